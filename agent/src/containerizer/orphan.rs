@@ -84,6 +84,14 @@ impl Orphan {
         }
     }
 
+    /// Whether processes of the task are left after its main process has ended.
+    pub(super) fn has_processes(&self) -> bool {
+        match self.remains.groups.first() {
+            Some(group) => cgroups::processes(group).is_ok_and(|all| !all.is_empty()),
+            None => !self.strays().is_empty(),
+        }
+    }
+
     /// How the main process, which has ended, did so.
     pub(super) fn status(&self) -> WaitStatus {
         let Some(process) = &self.process else { return WaitStatus::Unknown };

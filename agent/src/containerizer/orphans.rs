@@ -140,6 +140,7 @@ async fn follow(
             }
         }
     }
+    wait_for_grace(&orphan, &killed).await;
     // Never closed: an error is as good as a permit.
     let _permit = clearing.acquire().await;
     let container = orphan.container.clone();
@@ -149,6 +150,19 @@ async fn follow(
         (WaitStatus::Unknown, Vec::new())
     });
     Ended { container, status, reports }
+}
+
+/// Leaves the rest of the grace period to the processes that outlive the main one. They are not
+/// our children, so nothing reports their end.
+async fn wait_for_grace(orphan: &Arc<Orphan>, kill_at: &watch::Receiver<Option<Instant>>) {
+    let is_in_grace = || kill_at.borrow().is_some_and(|at| Instant::now() < at);
+    while is_in_grace() {
+        let orphan = Arc::clone(orphan);
+        match tokio::task::spawn_blocking(move || orphan.has_processes()).await {
+            Ok(true) => tokio::time::sleep(LOOK).await,
+            Ok(false) | Err(_) => return,
+        }
+    }
 }
 
 async fn end_of(process: Option<&HeldProcess>) {

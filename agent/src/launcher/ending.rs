@@ -41,7 +41,10 @@ impl Tasks {
                     self.signal(&name, main.pid, Signal::TERM);
                 }
             }
-            // Killed already, since all tasks are being ended.
+            Stage::Ending { .. } if self.in_grace.contains(&name) => {
+                self.set_kill_time(&name, grace, now);
+            }
+            // Its remaining processes are being killed already.
             Stage::Ending { .. } => {}
         }
     }
@@ -67,10 +70,25 @@ impl Tasks {
         }
     }
 
-    /// Ends what is left of a task whose main process ended, step by step.
+    /// Checks whether tasks in their grace period have processes left. The last process of a task
+    /// is always the launcher's child, so this is needed only after children were reaped.
+    pub(super) fn settle_in_grace(&mut self, now: Instant) {
+        for name in std::mem::take(&mut self.in_grace) {
+            self.settle(&name, now);
+        }
+    }
+
+    /// Ends what is left of a task whose main process ended, step by step. If the task was
+    /// asked to end, its processes have until the end of the grace period: a shell dies of SIGTERM
+    /// at once, while the program that it started may still be saving data.
     pub(super) fn settle(&mut self, name: &Rc<str>, now: Instant) {
         let Some(task) = self.tasks.get(name) else { return };
         let Stage::Ending { main, .. } = task.stage else { return };
+        if task.is_in_grace(now) && self.has_processes(name, task, main.pid) {
+            self.in_grace.insert(Rc::clone(name));
+            return;
+        }
+        self.in_grace.remove(name);
         if task.traces.has_groups() {
             self.workers.clean(Clean {
                 container: name.as_ref().to_owned(),
@@ -127,6 +145,13 @@ impl Tasks {
         }
         // In case it has left its cgroup, which root may do.
         send(&[pid], signal);
+    }
+
+    fn has_processes(&self, name: &str, task: &Task, main: i32) -> bool {
+        match task.traces.first_group(name) {
+            Some(dir) => cgroups::processes(cgroups::path(&dir)).is_ok_and(|all| !all.is_empty()),
+            None => !self.strays(main, &task.traces.marker(name)).is_empty(),
+        }
     }
 
     fn strays(&self, main: i32, marker: &[u8]) -> Vec<i32> {

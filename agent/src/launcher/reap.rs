@@ -11,7 +11,7 @@ pub(super) fn reap(tasks: &mut Tasks, now: Instant) {
     while let Some((pid, end)) = sys::ended_child() {
         // Until it is reaped, its number and that of its process group can't be reused: what is
         // left in the group can be killed without the risk of hitting another process.
-        if tasks.is_main(pid)
+        if tasks.ends_its_group(pid, now)
             && let Some(group) = Pid::from_raw(pid)
         {
             let _ = rustix::process::kill_process_group(group, Signal::KILL);
@@ -19,4 +19,5 @@ pub(super) fn reap(tasks: &mut Tasks, now: Instant) {
         sys::collect(pid);
         tasks.child_ended(pid, end, now);
     }
+    tasks.settle_in_grace(now);
 }

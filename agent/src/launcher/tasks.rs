@@ -14,7 +14,7 @@
 //! knows that a number still refers to the same process.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd},
     rc::Rc,
     time::{Duration, Instant},
@@ -40,6 +40,8 @@ pub(super) struct Tasks {
     layouts: Layouts,
     /// The main processes that are not reaped.
     pub(super) mains: BTreeMap<i32, Rc<str>>,
+    /// Tasks whose main process has ended, while others use the rest of the grace period.
+    pub(super) in_grace: BTreeSet<Rc<str>>,
     /// Children that ended before their task was known.
     early: BTreeMap<i32, End>,
     /// Memory watches, by descriptor.
@@ -67,6 +69,13 @@ pub(super) struct Task {
     pub(super) given_up: bool,
 }
 
+impl Task {
+    /// Whether it was asked to end, and SIGKILL isn't due yet.
+    pub(super) fn is_in_grace(&self, now: Instant) -> bool {
+        self.kill_at.is_some_and(|at| now < at)
+    }
+}
+
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Stage {
     Starting,
@@ -89,6 +98,7 @@ impl Tasks {
             ends: Ends::default(),
             layouts: Layouts::default(),
             mains: BTreeMap::new(),
+            in_grace: BTreeSet::new(),
             early: BTreeMap::new(),
             watches: BTreeMap::new(),
             unwatched: Vec::new(),
@@ -275,9 +285,13 @@ impl Tasks {
         }
     }
 
-    /// Whether a child that ended is a task's main process, or one whose start isn't reported yet.
-    pub(super) fn is_main(&self, pid: i32) -> bool {
-        self.mains.contains_key(&pid) || self.workers.is_starting(pid)
+    /// Whether the process group of a child that ended must be killed: the child is a task's main
+    /// process outside a grace period, or one whose start isn't reported yet.
+    pub(super) fn ends_its_group(&self, pid: i32, now: Instant) -> bool {
+        match self.mains.get(&pid).and_then(|name| self.tasks.get(name)) {
+            Some(task) => !task.is_in_grace(now),
+            None => self.workers.is_starting(pid),
+        }
     }
 
     /// Handles the end of a child that was reaped.

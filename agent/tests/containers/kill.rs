@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use meros_agent::containerizer::WaitStatus;
 
-use crate::fixture::{Host, container, eventually, is_alive};
+use crate::fixture::{Host, another_launcher, container, eventually, is_alive, kill};
 
 /// A task whose processes ignore SIGTERM: itself, a child, and a grandchild in a session of its own
 /// whose parent is gone.
@@ -170,4 +170,42 @@ async fn orphans_of_one_task_do_not_end_with_another() {
     Host::exited(host.event().await);
     assert!(!is_alive(orphan));
     host.stop().await;
+}
+
+#[tokio::test]
+async fn programs_that_a_shell_started_have_the_grace_period() {
+    const SAVES: &str = "sh -c 'trap \"sleep 0.5; echo saved >> stdout; exit\" TERM; \
+        echo $$ > $WORK/program; while true; do sleep 0.05; done'";
+    for (rest, launcher_dies) in [("; true", false), (" | cat", false), (" & wait", true)] {
+        for mut host in Host::all().await {
+            host.running("a", &format!("{SAVES}{rest}")).await;
+            host.process("program").await;
+            if launcher_dies {
+                let launcher = host.launcher();
+                kill(launcher);
+                another_launcher(&host, launcher).await;
+            }
+            // The end is reported with the last process, long before this time is over.
+            host.containers.kill(container("a"), Duration::from_secs(600));
+            Host::exited(host.event().await);
+            assert_eq!(host.output("a"), "saved\n", "{rest}");
+            host.stop().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_second_kill_shortens_the_grace_of_a_program_that_outlives_its_shell() {
+    for mut host in Host::all().await {
+        let line = "sh -c 'trap \"\" TERM; echo $$ > $WORK/program; sleep 1000; true'; true";
+        let shell = host.running("a", line).await;
+        let program = host.process("program").await;
+        host.containers.kill(container("a"), Duration::from_secs(600));
+        eventually(|| (!is_alive(shell)).then_some(())).await;
+        assert!(is_alive(program));
+        host.containers.kill(container("a"), Duration::from_millis(100));
+        assert_eq!(Host::exited(host.event().await).1, WaitStatus::Signaled(15));
+        assert!(!is_alive(program));
+        host.stop().await;
+    }
 }
