@@ -32,6 +32,7 @@ use crate::limits::RateLimit;
 use crate::log::raft::{LeaderLog, Membership, Node, RaftStatus, Registry};
 use crate::metrics::Counters;
 use crate::server::{AgentHandler, Handlers};
+use crate::store::StoreHandle;
 use crate::trust;
 use crate::whitelist::Whitelist;
 
@@ -65,7 +66,7 @@ impl Leadership {
         plugins: &Plugins,
         port: u16,
         node: Node<Registry>,
-        store_members: watch::Receiver<Membership>,
+        store: StoreHandle,
         term: u64,
     ) -> io::Result<(Self, Handlers)> {
         let registry = node.read_state(|registry| registry.state().clone())?;
@@ -111,7 +112,7 @@ impl Leadership {
             views,
             pattern_limits: config.pattern_limits,
             masters: node,
-            store_members,
+            store,
             tasks: tasks.clone(),
         });
         let links = AgentLinkServer::new(AgentLinkService::new(Arc::clone(&api)))

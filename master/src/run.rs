@@ -31,12 +31,10 @@ use crate::config::Config;
 use crate::identity::Identity;
 use crate::leadership::{EndReason, Leadership};
 use crate::log::LogError;
-use crate::log::raft::{
-    self, MasterAddress, MemberInfo, Membership, Node, RaftService, RaftStatus, Registry,
-};
+use crate::log::raft::{self, MasterAddress, MemberInfo, Node, RaftService, RaftStatus, Registry};
 use crate::server::{AgentHandler, Handlers};
 use crate::standby::Standby;
-use crate::store::{self, StoreError};
+use crate::store::{self, StoreError, StoreHandle};
 use crate::trust::{self, CertificateRenewer, EnrolmentService};
 
 /// The largest message of another master: one log entry, which contains up to a megabyte or one
@@ -142,19 +140,18 @@ pub async fn run(
     let (security, accepted) = Security::new(identities.clone(), config.tls_only).with_framed();
     let authorization = Authorization::new(Arc::clone(&plugins.authorizer));
     let state = store::service(store.clone(), Arc::clone(&plugins.authenticator), authorization);
-    let (store_members, leadership) = (store.node().membership(), None);
     let mut role = Role {
         config,
         plugins,
         port,
         address,
         node,
-        store_members,
+        store: store.clone(),
         identities,
         leader,
         handlers,
         standby,
-        leadership,
+        leadership: None,
     };
     // A single master leads already, so it shouldn't be reachable before it can answer.
     role.apply_status().await?;
@@ -241,8 +238,7 @@ struct Role {
     /// The address of this master.
     address: MasterAddress,
     node: Node<Registry>,
-    /// Membership of the state store's Raft group.
-    store_members: watch::Receiver<Membership>,
+    store: StoreHandle,
     /// This master's certificate.
     identities: Identities,
     /// The leader's address.
@@ -299,14 +295,8 @@ impl Role {
         match status {
             RaftStatus::Leading { term } if self.leadership.is_none() => {
                 let (config, plugins, node) = (&self.config, &self.plugins, self.node.clone());
-                let begun = Leadership::begin(
-                    config,
-                    plugins,
-                    self.port,
-                    node,
-                    self.store_members.clone(),
-                    term,
-                );
+                let begun =
+                    Leadership::begin(config, plugins, self.port, node, self.store.clone(), term);
                 let begun = begun.await;
                 let (leadership, handlers) = begun.map_err(RunError::Thread)?;
                 self.leadership = Some(leadership);

@@ -1,4 +1,4 @@
-//! `meros backup`, `meros restore` and `meros master recover`: backups of the registry, and recovery.
+//! `meros backup`, `meros restore` and `meros master recover`.
 
 use std::fs;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
@@ -41,14 +41,15 @@ pub(crate) struct Stopped {
     work_dir: PathBuf,
 }
 
-/// Writes a backup of the registry.
+/// Writes a backup of registry and state store.
 pub(crate) async fn backup(flags: Backup) -> Result<(), Failure> {
-    let copy = Api::master(&flags.cluster.master).bytes(Method::POST, "/masters/backup").await?;
+    let copy =
+        Api::master(&flags.cluster.master).bytes(Method::POST, "/masters/backup?format=2").await?;
     let failed =
         |error: &dyn std::fmt::Display| Failure::new(format!("{}: {error}", flags.file.display()));
-    backup::check(&copy).map_err(|error| failed(&error))?;
+    warn_if_incomplete(&backup::check(&copy).map_err(|error| failed(&error))?);
     whole_file::replace(&flags.file, &copy, 0o600).map_err(|error| failed(&error))?;
-    println!("{} has a backup of the registry, {} bytes", flags.file.display(), copy.len());
+    println!("{} has a backup of the cluster, {} bytes", flags.file.display(), copy.len());
     Ok(())
 }
 
@@ -58,12 +59,23 @@ pub(crate) fn restore(flags: &Restore) -> Result<(), Failure> {
         |error: &dyn std::fmt::Display| Failure::new(format!("{}: {error}", flags.file.display()));
     let copy = fs::read(&flags.file).map_err(|error| failed(&error))?;
     let work_dir = &flags.master.work_dir;
+    warn_if_incomplete(&backup::check(&copy).map_err(|error| failed(&error))?);
     backup::restore(work_dir, &copy).map_err(|error| failed(&error))?;
     println!(
-        "start the master with --work-dir {}; others join it anew, with work directories that are empty",
+        "start the master with --work-dir {} at the address of one of the lost masters, where agents \
+         and frameworks look for it\nother masters join it with empty work directories",
         work_dir.display()
     );
     Ok(())
+}
+
+fn warn_if_incomplete(contents: &backup::Contents<'_>) {
+    if !contents.has_store() {
+        eprintln!(
+            "warning: an earlier release made this backup, so it lacks Marathon's apps and the state \
+             of other frameworks; `meros app list --json` saves the apps of a running cluster"
+        );
+    }
 }
 
 /// Makes a stopped master continue alone, after the majority was lost.

@@ -91,7 +91,7 @@ pub(crate) enum Verb {
     Weights(OrderOrList<weights::Order>),
     /// List the masters, with the leader and the replication lag
     Masters(Listing),
-    /// Back up the registry: agents, quota, weights, certificates
+    /// Back up the masters: apps, state of frameworks, agents, quota, weights, certificates
     Backup(backup::Backup),
     /// Create a new master from a backup
     Restore(backup::Restore),

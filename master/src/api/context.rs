@@ -5,7 +5,6 @@ use std::sync::Arc;
 use http::StatusCode;
 use meros_master_core::{Answer, Input, PatternLimits, ReplyTo};
 use meros_runtime::inbox::{Inbox, Refused};
-use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
 use crate::api::respond::Rejection;
@@ -14,8 +13,9 @@ use crate::api::views::Views;
 use crate::api::{Authentication, Authorization};
 use crate::connections::Connections;
 use crate::identity::Identity;
-use crate::log::raft::{Membership, Node, Registry};
+use crate::log::raft::{Node, Registry};
 use crate::metrics::{Counter, Counters};
+use crate::store::StoreHandle;
 
 pub(crate) struct Api {
     pub(crate) identity: Arc<Identity>,
@@ -30,8 +30,7 @@ pub(crate) struct Api {
     pub(crate) pattern_limits: PatternLimits,
     /// This master's node in the registry's Raft group.
     pub(crate) masters: Node<Registry>,
-    /// Membership of the state store's Raft group.
-    pub(crate) store_members: watch::Receiver<Membership>,
+    pub(crate) store: StoreHandle,
     /// Tasks of event streams and agent links. The role waits for them when it stops.
     pub(crate) tasks: TaskTracker,
 }
@@ -143,7 +142,7 @@ pub(crate) mod tests {
             views,
             pattern_limits,
             masters: crate::log::raft::tests::single_member(),
-            store_members: watch::Sender::new(Membership::default()).subscribe(),
+            store: crate::store::tests::single_member(),
             tasks,
         }
     }

@@ -78,13 +78,15 @@ pub(crate) async fn answer(api: &Api, path: &str, mut request: Request) -> Respo
         return Rejection::method(allowed, &request.method).into_response();
     }
     if is_read {
-        let view = serde_json::to_vec(&view(members, &api.store_members.borrow()))
+        let view = serde_json::to_vec(&view(members, &api.store.node().membership().borrow()))
             .expect("names and numbers are JSON");
         return json(&request, view);
     }
     // POST and not GET, because a backup contains the authority's private key.
     if path == "/masters/backup" {
-        return match backup::of(&api.masters) {
+        // `meros backup` of the first release asks for no format, and refuses all but its own.
+        let store = (request.query.get("format") == Some("2")).then_some(&api.store);
+        return match backup::of(&api.masters, store).await {
             Ok(backup) => respond::body("application/octet-stream", backup.into()),
             Err(error) => respond::text(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         };

@@ -66,21 +66,7 @@ impl Drop for TemporaryFile {
 
 impl SnapshotTransfer for DatabaseTransfer {
     fn send(&self, _: &Snapshot, out: &mut dyn FnMut(Bytes) -> io::Result<()>) -> io::Result<()> {
-        let database = self.shared.upgrade().ok_or_else(stopped)?.database();
-        let (mut piece, mut bytes) = (Piece::default(), 0);
-        let all = database.for_each_write(&mut |write| {
-            let kept = to_message(write);
-            bytes += kept.encoded_len();
-            piece.kept.push(kept);
-            if bytes >= CHUNK_BYTES {
-                bytes = 0;
-                out(std::mem::take(&mut piece).encode_to_vec().into())?;
-            }
-            Ok(())
-        });
-        let (applied, revision) = all.map_err(io::Error::other)?;
-        piece.end = Some(piece::End { applied, revision });
-        out(piece.encode_to_vec().into())
+        export(&self.shared.upgrade().ok_or_else(stopped)?.database(), out)
     }
 
     fn receive(&self) -> io::Result<Box<dyn SnapshotReceiver>> {
@@ -98,12 +84,8 @@ impl SnapshotTransfer for DatabaseTransfer {
 
 impl SnapshotReceiver for ReceivedDatabase {
     fn take(&mut self, piece: Bytes) -> io::Result<()> {
-        let Piece { kept, end } = Piece::decode(piece)?;
-        let writes = kept.into_iter().map(from_message).collect::<Option<_>>();
-        let writes = writes.ok_or_else(|| io::Error::other("an invalid row"))?;
-        let piece::End { applied, revision } = end.unwrap_or_default();
-        self.applied = applied;
-        self.database.write((applied, revision), writes).map_err(io::Error::other)
+        self.applied = import(&self.database, piece)?;
+        Ok(())
     }
 
     fn end(self: Box<Self>, _: &mut Snapshot) -> io::Result<()> {
@@ -115,6 +97,37 @@ impl SnapshotReceiver for ReceivedDatabase {
         shared.set_received(*self);
         Ok(())
     }
+}
+
+/// Passes a consistent copy of the database to `out`, in chunks.
+pub(super) fn export(
+    database: &StoreDatabase,
+    out: &mut dyn FnMut(Bytes) -> io::Result<()>,
+) -> io::Result<()> {
+    let (mut piece, mut bytes) = (Piece::default(), 0);
+    let all = database.for_each_write(&mut |write| {
+        let kept = to_message(write);
+        bytes += kept.encoded_len();
+        piece.kept.push(kept);
+        if bytes >= CHUNK_BYTES {
+            bytes = 0;
+            out(std::mem::take(&mut piece).encode_to_vec().into())?;
+        }
+        Ok(())
+    });
+    let (applied, revision) = all.map_err(io::Error::other)?;
+    piece.end = Some(piece::End { applied, revision });
+    out(piece.encode_to_vec().into())
+}
+
+/// Writes a chunk of [`export`]. Returns the last applied entry, or 0 if more chunks follow.
+pub(super) fn import(database: &StoreDatabase, chunk: Bytes) -> io::Result<u64> {
+    let Piece { kept, end } = Piece::decode(chunk)?;
+    let writes = kept.into_iter().map(from_message).collect::<Option<_>>();
+    let writes = writes.ok_or_else(|| io::Error::other("an invalid row"))?;
+    let piece::End { applied, revision } = end.unwrap_or_default();
+    database.write((applied, revision), writes).map_err(io::Error::other)?;
+    Ok(applied)
 }
 
 fn to_message(write: Write) -> piece::Kept {

@@ -1,13 +1,16 @@
 //! The handle on this master's replica of the state store.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
+use bytes::Bytes;
 use meros_master_raft::RequestError;
 use meros_master_store::{LeaseId, Limits, Op, Refused};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
+use super::database_transfer;
 use super::state_machine::StoreStateMachine;
 use super::worker::{Shared, WorkerInput};
 use crate::log::raft::{Node, RaftStatus};
@@ -99,6 +102,24 @@ impl StoreHandle {
         })?;
         self.shared.applied(index).await;
         Ok(())
+    }
+
+    /// A copy of the database with all acknowledged writes, in chunks.
+    ///
+    /// # Errors
+    /// Another master leads the store, or the database can't be read.
+    pub(crate) async fn export(&self) -> io::Result<Vec<Bytes>> {
+        self.catch_up().await.map_err(io::Error::other)?;
+        let database = self.shared.database();
+        let copy = move || {
+            let mut chunks = Vec::new();
+            database_transfer::export(&database, &mut |chunk| {
+                chunks.push(chunk);
+                Ok(())
+            })?;
+            Ok(chunks)
+        };
+        tokio::task::spawn_blocking(copy).await?
     }
 
     /// The address of the store's leader, unless this master leads.

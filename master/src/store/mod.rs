@@ -25,11 +25,12 @@ mod revision_notifier;
 mod service;
 mod state_machine;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod view;
 mod worker;
 
 pub use database::StoreError;
-pub(crate) use open::open;
+pub(crate) use handle::StoreHandle;
+pub(crate) use open::{open, restore};
 pub(crate) use service::service;
 pub(crate) use state_machine::StoreStateMachine;

@@ -10,10 +10,11 @@ use bytes::Bytes;
 use meros_master_raft::PersistedState;
 use meros_master_store::Limits;
 use meros_proto::raft::Member;
+use meros_runtime::whole_file;
 use meros_runtime::work_dir::WorkDir;
 use tokio::sync::oneshot;
 
-use super::database::StoreError;
+use super::database::{StoreDatabase, StoreError};
 use super::handle::StoreHandle;
 use super::replica::Replica;
 use super::state_machine::StoreStateMachine;
@@ -61,6 +62,29 @@ pub(crate) fn open(
     let (handle, ended) = start(&folder, info, limits)?;
     tokio::spawn(members::follow(registry, handle.node()));
     Ok((handle, ended))
+}
+
+/// Writes the database of a backup, from which the first start of the master creates a group.
+/// Replaces what an interrupted restore has left.
+///
+/// # Errors
+/// The chunks are invalid or can't be written, or a master has used the store in `work_dir`.
+pub(crate) fn restore(work_dir: &WorkDir, chunks: &[&[u8]]) -> Result<(), StoreError> {
+    let folder = raft::folder(work_dir, STORE);
+    if raft::saved(&folder, STORE)?.is_some() {
+        return Err(StoreError::io(&folder)(std::io::ErrorKind::AlreadyExists.into()));
+    }
+    let path = folder.join(DATABASE);
+    fs::create_dir_all(&folder)
+        .and_then(|()| fs::write(&path, ""))
+        .map_err(StoreError::io(&path))?;
+    let database = StoreDatabase::open(&path)?;
+    for chunk in chunks {
+        database_transfer::import(&database, Bytes::copy_from_slice(chunk))
+            .map_err(StoreError::io(&path))?;
+    }
+    database.sync()?;
+    whole_file::sync_folder(&path).map_err(StoreError::io(&path))
 }
 
 /// Creates a group of one in `folder`, with the content of the database and log of another group.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meros_master_raft::Committed;
 use meros_master_store::{Limits, Op, Refused, State, Write};
+use meros_runtime::clock::Clock;
 
 use super::database::{StoreDatabase, StoreError};
 use crate::log::raft::entry;
@@ -52,7 +53,11 @@ impl Replica {
         // At least 1: index 0 would mean that nothing precedes the log, and new members wouldn't
         // get the database.
         self.applied = self.applied.max(1);
-        self.database.write((self.applied, self.state.revision()), Vec::new())?;
+        // No store makes a million revisions a second, so the time in microseconds is beyond all that
+        // the lost group handed out, also if the same backup is restored twice.
+        let mut writes = Vec::new();
+        self.state.restart_at(Clock::start().now().wall.as_nanos() / 1_000, &mut writes);
+        self.database.write((self.applied, self.state.revision()), writes)?;
         self.database.sync()?;
         Ok(self.applied)
     }

@@ -42,6 +42,31 @@ impl State {
         }
     }
 
+    /// Continues a store whose latest changes may be lost, as after a restore. `revision` must be
+    /// beyond all that were handed out, so that versions and fencing tokens never repeat.
+    ///
+    /// Clients may remember the lost changes. All leases end and the history is dropped, which
+    /// makes leaders and watchers read the rows again.
+    pub fn restart_at(&mut self, revision: u64, writes: &mut Vec<Write>) {
+        if self.namespaces.is_empty() {
+            return;
+        }
+        self.revision = self.revision.max(revision);
+        for lease in self.leases.keys().copied().collect::<Vec<_>>() {
+            self.end(lease, writes);
+        }
+        let no_history = Limits { history: 1, ..self.limits.clone() };
+        for (name, namespace) in &mut self.namespaces {
+            // Two empty transactions: the history keeps the last, and begins after the first.
+            for _ in 0..2 {
+                self.revision += 1;
+                namespace.change(name, (self.revision, 0), NewRows::new(), writes);
+            }
+            namespace.compact(name, &no_history, writes);
+            writes.push(namespace_write(name, namespace));
+        }
+    }
+
     /// Checks that `principal` may use the namespace. Without authentication, everyone may use
     /// every namespace.
     ///

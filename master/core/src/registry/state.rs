@@ -15,7 +15,7 @@ use crate::registry::{Activity, AdmittedAgent, Maintenance, Op, Quota, Rejected,
 /// effect.
 pub const VERSION: u32 = 3;
 
-/// The registry's state. Only [`State::apply`] changes it. The same operations always lead to equal
+/// The registry's state. Only [`State::apply`] changes a running one. The same operations always lead to equal
 /// states.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct State {
@@ -64,6 +64,16 @@ impl State {
         let mut state = Self::default();
         ops.into_iter().try_for_each(|op| state.apply(op))?;
         Ok(state)
+    }
+
+    /// Skips all ids that may have been handed out between this state and `now`: a million, and a
+    /// hundred for each second of the cluster's age. Restoring the same state again later therefore
+    /// skips the ids of the first restore, too.
+    pub fn skip_lost_ids(&mut self, now: Timestamp) {
+        let Some(cluster) = &self.cluster else { return };
+        let skipped = 1_000_000 + now.as_millis().saturating_sub(cluster.created.as_millis()) / 10;
+        self.framework_ids = self.framework_ids.saturating_add(skipped);
+        self.agent_ids = self.agent_ids.saturating_add(skipped);
     }
 
     /// `None` until the cluster is created.

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use meros_master_core::registry::{State, VERSION};
 use meros_master_raft::PersistedState;
 use meros_proto::raft::Member;
+use meros_runtime::clock::Clock;
 use meros_runtime::work_dir::WorkDir;
 
 use super::state_machine::StateMachine;
@@ -19,11 +20,13 @@ pub(crate) fn has_registry(work_dir: &WorkDir) -> bool {
 
 /// Creates a master that is the only one of its cluster. It publishes its address when it runs.
 pub(crate) fn create_single(work_dir: &WorkDir, state: &State) -> Result<(), StorageError> {
+    let mut state = state.clone();
+    state.skip_lost_ids(Clock::start().now().wall);
     let member = Member { id: new_member_id(), address: String::new() };
     MemberStorage::create(
         &folder(work_dir, REGISTRY),
         REGISTRY,
-        &PersistedState::founding(member, Registry::encode(state)),
+        &PersistedState::founding(member, Registry::encode(&state)),
     )
 }
 

@@ -30,6 +30,11 @@ fn open(dir: &Path, limits: &Limits) -> (StoreHandle, Ended) {
     start(dir, member_info(&address), limits.clone()).expect("it starts")
 }
 
+/// A store for tests that don't use it.
+pub(crate) fn single_member() -> StoreHandle {
+    open(tempfile::tempdir().expect("a folder").path(), &Limits::default()).0
+}
+
 async fn stop((handle, ended): (StoreHandle, Ended)) {
     handle.stop().await;
     ended.await.expect("no panic").expect("it stops in order");
@@ -124,4 +129,34 @@ async fn a_lease_also_expires_after_a_restart() {
     let late = apply(&running.0, put("k", vec![2], LeaseMode::Under(lease))).await;
     assert_eq!(late, Err(Refused::LeaseEnded(lease)));
     stop(running).await;
+}
+
+#[tokio::test]
+async fn a_restored_store_has_the_rows_but_no_leases_and_repeats_no_revision() {
+    let (dir, limits) = (tempfile::tempdir().expect("a folder"), Limits::default());
+    let lost = open(dir.path(), &limits);
+    apply(&lost.0, put("kept", vec![1], LeaseMode::Nothing)).await.expect("it fits");
+    let begin = put("leader", vec![2], LeaseMode::Begin { ttl: Duration::from_hours(1) });
+    let lease = LeaseId(apply(&lost.0, begin).await.expect("it begins"));
+    let chunks = lost.0.export().await.expect("it leads");
+    let mut last = apply(&lost.0, put("late", vec![3], LeaseMode::Nothing)).await.expect("it fits");
+    stop(lost).await;
+
+    for attempt in ["first", "second"] {
+        let work_dir =
+            meros_runtime::work_dir::WorkDir::take(&dir.path().join(attempt)).expect("new");
+        super::restore(&work_dir, &chunks.iter().map(|it| &it[..]).collect::<Vec<_>>())
+            .expect("valid");
+        let restored = open(&work_dir.file("raft/store"), &limits);
+        assert_eq!(rows(&restored.0), [("kept".to_owned(), Bytes::from(vec![1]))]);
+        let fenced = apply(&restored.0, put("k", vec![4], LeaseMode::Under(lease))).await;
+        assert_eq!(fenced, Err(Refused::LeaseEnded(lease)));
+        let view =
+            View::open(restored.0.shared.database().read().expect("it reads"), "test", None, 0);
+        assert!(view.expect("known").changes("", last).is_err(), "a watcher must list again");
+        let next =
+            apply(&restored.0, put("k", vec![4], LeaseMode::Nothing)).await.expect("it fits");
+        assert!(next > std::mem::replace(&mut last, next));
+        stop(restored).await;
+    }
 }
