@@ -92,10 +92,7 @@ pub async fn run(
     // A file that can't be had is a reason not to start.
     let alone = match process.config.state {
         StateIn::Masters => None,
-        StateIn::File => {
-            let work_dir = process.config.work_dir.clone();
-            Some(recover(&process, move || Ok(Rows::in_file(&work_dir)?)).await?)
-        }
+        StateIn::File => Some(recover(&process, None, Framework::Known).await?),
     };
     let stop = CancellationToken::new();
     let service = warp::service(api::filter(Arc::clone(&process.leader_state)));
@@ -109,7 +106,7 @@ pub async fn run(
             let deposed = &CancellationToken::new();
             let signals =
                 StopSignals { deposed, abdicated: None, shutdown: &shutdown, tenure: None };
-            lead(&process, recovered, signals, &mut http_server).await
+            lead_terms(&process, None, recovered, signals, &mut http_server).await
         }
         None => run_elections(&process, &shutdown, &mut http_server).await,
     };
@@ -200,13 +197,32 @@ async fn lead_until_lost(
     shutdown: &CancellationToken,
     http_server: &mut HttpServer,
 ) -> Result<(), RunError> {
-    let store = leadership.store();
-    let work_dir = process.config.work_dir.clone();
-    let recovered = recover(process, move || Ok(Rows::with_masters(store, &work_dir)?)).await?;
+    let store = Some(leadership.store());
+    let recovered = recover(process, store.clone(), Framework::Known).await?;
     let (deposed, abdicated) = (leadership.lost(), Some(abdicated.clone()));
     let tenure = Some(leadership.tenure().clone());
-    lead(process, recovered, StopSignals { deposed, abdicated, shutdown, tenure }, http_server)
-        .await
+    let signals = StopSignals { deposed, abdicated, shutdown, tenure };
+    lead_terms(process, store, recovered, signals, http_server).await
+}
+
+/// Leads, and continues as a new framework whenever the master has removed the old one. The master
+/// has ended its tasks then, so nothing runs twice.
+async fn lead_terms(
+    process: &Process,
+    store: Option<Masters>,
+    mut recovered: (Rows, Marathon),
+    signals: StopSignals<'_>,
+    http_server: &mut HttpServer,
+) -> Result<(), RunError> {
+    loop {
+        match lead(process, recovered, signals.clone(), http_server).await {
+            Err(RunError::Scheduler(error @ SchedulerError::Removed(_))) => {
+                warn!(%error, "starting all apps again under a new framework id");
+                recovered = recover(process, store.clone(), Framework::Removed).await?;
+            }
+            ended => return ended,
+        }
+    }
 }
 
 /// Whether leading again would fail the same way. It wouldn't after unreachable masters, a change of the leader,
@@ -228,14 +244,29 @@ fn host_and_port(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// Takes up what an earlier term left, on a thread that may wait for a disk or the masters.
+/// What the master says about the stored framework id.
+#[derive(PartialEq, Eq)]
+enum Framework {
+    Known,
+    Removed,
+}
+
+/// Reads what an earlier term left in the masters' `store`, or else in the file.
 async fn recover(
     process: &Process,
-    open: impl FnOnce() -> Result<Rows, RunError> + Send + 'static,
+    store: Option<Masters>,
+    framework: Framework,
 ) -> Result<(Rows, Marathon), RunError> {
     let (config, now) = (process.config.core.clone(), process.clock.now());
+    let work_dir = process.config.work_dir.clone();
     let reading = tokio::task::spawn_blocking(move || {
-        let rows = open()?;
+        let mut rows = match store {
+            Some(store) => Rows::with_masters(store, &work_dir)?,
+            None => Rows::in_file(&work_dir)?,
+        };
+        if framework == Framework::Removed {
+            rows.forget_framework()?;
+        }
         let stored = rows.all()?.into_iter().map(|row| (row.key, row.value.to_vec()));
         let (_, seed) = uuid::Uuid::new_v4().as_u64_pair();
         let core = Marathon::recover(config, seed, now, stored).map_err(RunError::Recover)?;

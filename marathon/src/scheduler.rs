@@ -33,10 +33,7 @@ pub enum SchedulerError {
     #[error("the master sent this Marathon away: {0}")]
     SentAway(String),
     /// The framework was torn down, or was away for too long.
-    #[error(
-        "the master has removed this framework and ended its tasks ({0}); with another \
-         --framework-name, or with --state file another --work-dir, it starts anew"
-    )]
+    #[error("the master has removed this framework and ended its tasks: {0}")]
     Removed(String),
 }
 

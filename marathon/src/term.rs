@@ -46,6 +46,7 @@ pub(crate) struct Process {
 }
 
 /// Signals that end a term.
+#[derive(Clone)]
 pub(crate) struct StopSignals<'a> {
     /// The leadership is lost.
     pub(crate) deposed: &'a CancellationToken,

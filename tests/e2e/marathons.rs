@@ -178,3 +178,39 @@ async fn assert_as_many_run(roles: &Roles, tasks: &[String]) {
 async fn stop_deposed(marathon: Role) {
     marathon.stop_allowing(&[DEPOSED, AWAY, &["disconnected from the master"]].concat()).await;
 }
+
+/// Deletes an app and waits until its tasks have ended.
+async fn remove(api: &Api, id: &str) {
+    deployed(api, &api.delete(&format!("/v2/apps/{id}")).await).await;
+}
+
+#[tokio::test]
+async fn apps_continue_under_a_new_id_when_the_framework_was_removed() {
+    for state in ["masters", "file"] {
+        let roles = Roles::start(1).await;
+        let line = ["--state", state, "--failover-timeout", "1"];
+        let mut marathon = roles.marathon_with(&line).await;
+        let first = ids(&deploy(&marathon.api, &sleeper("/app", 2)).await);
+        let id = marathon.api.get("/v2/info").await["frameworkId"].clone();
+        let teardown = json!({"type": "TEARDOWN", "teardown": {"framework_id": {"value": id}}});
+        roles.master.api.post("/api/v1", &teardown).await.expect(200);
+        marathon.process.logs("under a new framework id").await;
+        let second = ids(&running(&marathon.api, "app", 2).await);
+        assert!(second.iter().all(|task| !first.contains(task)), "{first:?} and {second:?}");
+        assert_ne!(marathon.api.get("/v2/info").await["frameworkId"], id);
+
+        marathon.process.signal(Signal::KILL);
+        until("the end of the failover timeout", async || {
+            let shown = roles.master.api.get("/frameworks").await;
+            if list(&shown["frameworks"]).is_empty() { Ok(()) } else { Err(shown) }
+        })
+        .await;
+        let mut marathon = roles.marathon_with(&line).await;
+        marathon.process.logs("under a new framework id").await;
+        let third = ids(&running(&marathon.api, "app", 2).await);
+        assert!(third.iter().all(|task| !second.contains(task)), "{second:?} and {third:?}");
+        remove(&marathon.api, "app").await;
+        marathon.stop_allowing(&["removed"]).await;
+        roles.stop_allowing(&["removed"]).await;
+    }
+}

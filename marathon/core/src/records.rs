@@ -24,7 +24,7 @@ pub use row::BadRow;
 /// A row to write or to remove.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Record {
-    /// The id that the framework goes by, for ever.
+    /// The id that the framework goes by, until the master removes it.
     Framework(FrameworkId),
     /// The root's version and its groups.
     Root(Arc<Root>),
@@ -64,4 +64,10 @@ impl Record {
     pub fn row(&self) -> Row {
         row::encode(self)
     }
+}
+
+/// Whether the row `key` is void once the master has removed the framework and ended its tasks.
+/// Without these rows Marathon subscribes as a new framework and starts all apps again.
+pub fn ends_with_framework(key: &str) -> bool {
+    key == "framework" || key.starts_with("instance:")
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use meros_marathon_core::records::Record;
+use meros_marathon_core::records::{Record, ends_with_framework};
 use meros_runtime::durable::Durable;
 use meros_sdk::state::{Change, Expect, File, Row, StateError, StateStore, Transaction};
 
@@ -74,6 +74,15 @@ impl Rows {
         let mut rows = self.store.list(prefix)?;
         rows.iter_mut().for_each(|row| drop(row.key.drain(..prefix.len())));
         Ok(rows)
+    }
+
+    /// Removes the framework's id and all instances. Blocks.
+    ///
+    /// # Errors
+    /// When the rows can't be read or written.
+    pub(crate) fn forget_framework(&mut self) -> Result<(), StateError> {
+        let keys = self.all()?.into_iter().map(|row| row.key);
+        self.write(keys.filter(|key| ends_with_framework(key)).map(|key| (key, None)).collect())
     }
 
     fn prefix(&self) -> &'static str {
