@@ -28,7 +28,7 @@ use crate::term::{Process, StopSignals, lead};
 
 /// The row whose lease the leader holds.
 const LEADER_ROW: &str = "leader";
-/// How long a Marathon that abdicated leaves the election to others.
+/// How long a Marathon that abdicated or could not write leaves the election to others.
 const ABDICATION_PAUSE: Duration = Duration::from_secs(1);
 /// How long a former leader tries to give its lease back. The masters may be unreachable; the lease expires anyway.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -167,6 +167,7 @@ async fn run_elections(
         let abdicated = CancellationToken::new();
         let ended = lead_until_lost(process, &leadership, &abdicated, shutdown, http_server).await;
         leader_state.follow(None);
+        let could_not_write = matches!(ended, Err(RunError::Persist(_)));
         match ended {
             Err(error) if is_permanent(&error) && holds(&leadership).await => {
                 // Another Marathon may be able to lead.
@@ -179,7 +180,7 @@ async fn run_elections(
         if !matches!(timeout(RESIGN_TIMEOUT, leadership.resign()).await, Ok(Ok(()))) {
             warn!("resigning at the masters failed: another Marathon leads once the lease is over");
         }
-        if abdicated.is_cancelled() {
+        if abdicated.is_cancelled() || could_not_write {
             shutdown.run_until_cancelled(tokio::time::sleep(ABDICATION_PAUSE)).await;
         }
     }
@@ -233,7 +234,9 @@ fn is_permanent(error: &RunError) -> bool {
     };
     match error {
         RunError::State(error) | RunError::Schema(SchemaError::State(error)) => !passes(error),
-        RunError::Persist(error) => !store::cause(error).is_some_and(passes),
+        // A full store refuses one change. The next term continues without it.
+        RunError::Persist(error) => !store::cause(error)
+            .is_some_and(|cause| passes(cause) || matches!(cause, StateError::Refused(_))),
         RunError::Scheduler(SchedulerError::SentAway(why)) => !why.contains("failed over"),
         _ => true,
     }

@@ -214,3 +214,20 @@ async fn apps_continue_under_a_new_id_when_the_framework_was_removed() {
         roles.stop_allowing(&["removed"]).await;
     }
 }
+
+#[tokio::test]
+async fn apps_and_deployments_larger_than_a_value_of_the_store_survive_a_restart() {
+    let roles = Roles::start(0).await;
+    let marathon = roles.marathon_with(&[]).await;
+    let mut app = sleeper("/large", 1);
+    app["labels"] = json!({"text": "x".repeat(2_500_000)});
+    assert_eq!(marathon.api.post("/v2/apps", &app).await.status, 201);
+    marathon.stop().await;
+    let marathon = roles.marathon_with(&[]).await;
+    leader(&marathon.api, "").await;
+    assert!(marathon.api.get("/v2/apps/large").await["app"]["labels"] == app["labels"]);
+    assert_eq!(list(&marathon.api.get("/v2/deployments").await).len(), 1);
+    remove(&marathon.api, "large").await;
+    marathon.stop().await;
+    roles.stop().await;
+}

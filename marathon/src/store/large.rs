@@ -10,7 +10,7 @@ use meros_sdk::state::{Change, Expect, StateError, StateStore, Transaction};
 /// Limits of a transaction of the masters' store, with some room for names and numbers.
 const CHANGES_MAX: usize = 128;
 const BYTES_MAX: usize = 4_000_000;
-const VALUE_BYTES_MAX: usize = 1_000_000;
+pub(super) const VALUE_BYTES_MAX: usize = 1_000_000;
 
 /// Marks the rows below [`PIECES`] as complete.
 const WHOLE: &str = "ahead";

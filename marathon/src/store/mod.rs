@@ -3,9 +3,10 @@
 //! Either the masters keep them, and any Marathon of the same name can take over, or a file does, for
 //! one that runs alone. [`schema`] says of which layout they are, and takes a file's rows along when
 //! the masters begin to keep them; [`large`] has batches apply whole that are larger than the masters
-//! take at once.
+//! take at once, and [`long_values`] splits values that are longer than they take.
 
 mod large;
+mod long_values;
 mod schema;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use meros_marathon_core::records::{Record, ends_with_framework};
 use meros_runtime::durable::Durable;
 use meros_sdk::state::{Change, Expect, File, Row, StateError, StateStore, Transaction};
 
+use long_values::LongValues;
 pub(crate) use schema::SchemaError;
 
 /// The file in the work directory.
@@ -29,6 +31,7 @@ const PREFIX: &str = "state/";
 pub(crate) struct Rows {
     store: Box<dyn StateStore>,
     place: Place,
+    long_values: LongValues,
 }
 
 /// How rows are laid out.
@@ -47,7 +50,7 @@ impl Rows {
     /// When another process has them, or they are something else.
     pub(crate) fn in_file(work_dir: &Path) -> Result<Self, StateError> {
         let file = File::open(work_dir.join(FILE), KIND)?;
-        Ok(Self { store: Box::new(file), place: Place::File })
+        Ok(Self { store: Box::new(file), place: Place::File, long_values: LongValues::default() })
     }
 
     /// Takes up the rows that the masters keep: finishes what another began, and brings their layout up
@@ -59,8 +62,9 @@ impl Rows {
         store: impl StateStore,
         work_dir: &Path,
     ) -> Result<Self, SchemaError> {
-        let rows = Self { store: Box::new(store), place: Place::Masters };
-        large::finish(&*rows.store)?;
+        large::finish(&store)?;
+        let long_values = LongValues::find(&store)?;
+        let mut rows = Self { store: Box::new(store), place: Place::Masters, long_values };
         rows.bring_up_to_date(work_dir)?;
         Ok(rows)
     }
@@ -72,7 +76,10 @@ impl Rows {
     pub(crate) fn all(&self) -> Result<Vec<Row>, StateError> {
         let prefix = self.prefix();
         let mut rows = self.store.list(prefix)?;
-        rows.iter_mut().for_each(|row| drop(row.key.drain(..prefix.len())));
+        for row in &mut rows {
+            self.long_values.join(&*self.store, row)?;
+            row.key.drain(..prefix.len());
+        }
         Ok(rows)
     }
 
@@ -93,7 +100,7 @@ impl Rows {
     }
 
     /// Writes rows (`None`: removes them), all or none.
-    fn write(&self, rows: BTreeMap<String, Option<Vec<u8>>>) -> Result<(), StateError> {
+    fn write(&mut self, rows: BTreeMap<String, Option<Vec<u8>>>) -> Result<(), StateError> {
         // Nobody else writes here: nothing is expected of the rows before.
         let change = |(key, value): (String, Option<Vec<u8>>)| {
             let (key, expect) = (format!("{}{key}", self.prefix()), Expect::Any);
@@ -102,10 +109,13 @@ impl Rows {
                 None => Change::Delete { key, expect },
             }
         };
-        let changes: Vec<Change> = rows.into_iter().map(change).collect();
+        let mut changes: Vec<Change> = rows.into_iter().map(change).collect();
         match self.place {
             Place::File => self.store.commit(Transaction::from(changes)).map(drop),
-            Place::Masters => large::commit(&*self.store, changes),
+            Place::Masters => {
+                self.long_values.split(&mut changes);
+                large::commit(&*self.store, changes)
+            }
         }
     }
 }

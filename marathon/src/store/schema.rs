@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | none | nothing is there, or the rows are in a file of the work directory |
 //! | 1 | the rows of the core, each with a format of its own, below `state/` |
+//! | 2 | the same, with the rest of long values below `more/` |
 
 use std::path::{Path, PathBuf};
 
@@ -13,9 +14,10 @@ use tracing::{info, warn};
 use super::{FILE, Rows};
 
 /// The row that names the layout.
-const LAYOUT: &str = "layout";
-/// The one that this release writes.
-const NEWEST: u32 = 1;
+pub(super) const LAYOUT: &str = "layout";
+pub(super) const FIRST: u32 = 1;
+pub(super) const WITH_LONG_VALUES: u32 = 2;
+const NEWEST: u32 = WITH_LONG_VALUES;
 
 /// Why the rows that the masters store can't be read.
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +42,7 @@ pub enum SchemaError {
 
 impl Rows {
     /// Leaves the rows in the newest layout.
-    pub(super) fn bring_up_to_date(&self, work_dir: &Path) -> Result<(), SchemaError> {
+    pub(super) fn bring_up_to_date(&mut self, work_dir: &Path) -> Result<(), SchemaError> {
         let file = work_dir.join(FILE);
         let Some(layout) = self.store.get(LAYOUT)? else { return self.begin(&file) };
         let text = String::from_utf8_lossy(&layout.value).into_owned();
@@ -56,7 +58,7 @@ impl Rows {
     }
 
     /// The first time: what an earlier release kept in a file is taken along.
-    fn begin(&self, file: &Path) -> Result<(), SchemaError> {
+    fn begin(&mut self, file: &Path) -> Result<(), SchemaError> {
         let is_there = file.exists();
         if is_there {
             let work_dir = file.parent().unwrap_or(Path::new("."));
@@ -65,7 +67,10 @@ impl Rows {
             self.write(rows.into_iter().map(|row| (row.key, Some(row.value.to_vec()))).collect())?;
             info!(rows = count, file = %file.display(), "the masters keep the state from now on");
         }
-        self.store.commit(Transaction::new().put(LAYOUT, NEWEST.to_string()))?;
+        // Long values in the file have set it already.
+        if self.store.get(LAYOUT)?.is_none() {
+            self.store.commit(Transaction::new().put(LAYOUT, FIRST.to_string()))?;
+        }
         if is_there {
             // Nobody is to take an old state for the newest one.
             let aside = file.with_extension("redb.moved");
@@ -88,13 +93,13 @@ mod tests {
     #[test]
     fn what_a_file_held_is_taken_along_once() {
         let work_dir = tempfile::tempdir().expect("a temporary folder");
-        let alone = Rows::in_file(work_dir.path()).expect("a new file");
+        let mut alone = Rows::in_file(work_dir.path()).expect("a new file");
         let row = |value: &str| BTreeMap::from([("root".to_owned(), Some(value.into()))]);
         alone.write(row("from the file")).expect("it writes");
         drop(alone);
 
         let masters = Arc::new(Memory::new());
-        let rows = Rows::with_masters(Arc::clone(&masters), work_dir.path()).expect("it moves");
+        let mut rows = Rows::with_masters(Arc::clone(&masters), work_dir.path()).expect("it moves");
         let all = rows.all().expect("it reads");
         assert_eq!((all.len(), &*all[0].key, &*all[0].value), (1, "root", &b"from the file"[..]));
         assert!(!work_dir.path().join(FILE).exists());
@@ -109,7 +114,7 @@ mod tests {
     #[test]
     fn the_layout_of_a_later_release_is_refused() {
         let masters = Memory::new();
-        masters.commit(Transaction::new().put(LAYOUT, "2")).expect("it writes");
+        masters.commit(Transaction::new().put(LAYOUT, "3")).expect("it writes");
         let error = Rows::with_masters(masters, Path::new("/nowhere")).err().expect("refused");
         assert!(error.to_string().contains("run the release that wrote it"), "{error}");
     }
