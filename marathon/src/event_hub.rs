@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,8 +21,8 @@ use tracing::{info, warn};
 use crate::api::model::event_view;
 use crate::metrics::Metrics;
 
-/// Events that may wait for the hub.
-const BACKLOG: usize = 16_384;
+/// Events that may wait for the hub: more than one change of the largest app makes.
+const BACKLOG: usize = 131_072;
 /// The interval of keep-alive messages.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
@@ -40,12 +41,16 @@ struct Listener {
     /// Empty: all types.
     types: BTreeSet<String>,
     frames: mpsc::Sender<Bytes>,
+    /// How many events had been dropped when it subscribed. After one more its stream is closed.
+    dropped_before: u64,
 }
 
 /// Publishes events and adds clients. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct EventHub {
     notices: mpsc::Sender<HubMessage>,
+    /// Counts the events that didn't fit into the backlog.
+    dropped: Arc<AtomicU64>,
     /// Frames that may wait for one listener.
     outstanding_max: usize,
 }
@@ -59,8 +64,14 @@ impl EventHub {
         shutdown: CancellationToken,
     ) -> (Self, impl Future<Output = ()> + Send) {
         let (notices, inbox) = mpsc::channel(BACKLOG);
-        let listeners = Listeners { now: Box::new(now), metrics, all: Vec::new() };
-        (Self { notices, outstanding_max }, listeners.run(inbox, shutdown))
+        let dropped = Arc::new(AtomicU64::new(0));
+        let listeners = Listeners {
+            now: Box::new(now),
+            metrics,
+            dropped: Arc::clone(&dropped),
+            all: Vec::new(),
+        };
+        (Self { notices, dropped, outstanding_max }, listeners.run(inbox, shutdown))
     }
 
     /// Publishes an event of the core.
@@ -80,14 +91,16 @@ impl EventHub {
         types: BTreeSet<String>,
     ) -> mpsc::Receiver<Bytes> {
         let (frames, receiver) = mpsc::channel(self.outstanding_max.max(1));
+        let dropped_before = self.dropped.load(Ordering::Relaxed);
+        let listener = Listener { address, types, frames, dropped_before };
         // When the hub has ended, the stream that is returned ends at once.
-        let _ = self.notices.send(HubMessage::Attach(Listener { address, types, frames })).await;
+        let _ = self.notices.send(HubMessage::Attach(listener)).await;
         receiver
     }
 
     fn send(&self, notice: HubMessage) {
         if let Err(mpsc::error::TrySendError::Full(_)) = self.notices.try_send(notice) {
-            warn!("an event was dropped: the event hub doesn't keep up");
+            self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
@@ -95,6 +108,7 @@ impl EventHub {
 struct Listeners {
     now: Box<dyn Fn() -> Timestamp + Send>,
     metrics: Arc<Metrics>,
+    dropped: Arc<AtomicU64>,
     all: Vec<Listener>,
 }
 
@@ -154,7 +168,13 @@ impl Listeners {
 
     fn send(&mut self, frame: &Bytes, wants: impl Fn(&Listener) -> bool) {
         let mut gone = Vec::new();
+        let dropped = self.dropped.load(Ordering::Relaxed);
         self.all.retain(|listener| {
+            if listener.dropped_before != dropped {
+                warn!(address = listener.address, "event stream closed: too many events at once");
+                gone.push(listener.address.clone());
+                return false;
+            }
             if !wants(listener) {
                 return true;
             }
@@ -231,5 +251,20 @@ mod tests {
         let mut frames = event_hub.attach("a".into(), ["none".to_owned()].into()).await;
         assert_eq!(frames.recv().await.as_deref(), Some(&b"\r\n"[..]));
         assert_eq!(frames.recv().await.as_deref(), Some(&b"\r\n"[..]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn streams_are_closed_when_the_hub_has_dropped_an_event() {
+        let event_hub = event_hub(16);
+        let mut frames = event_hub.attach("1.2.3.4".into(), ["rare".to_owned()].into()).await;
+        // The hub's task can't run before the next await.
+        for _ in 0..BACKLOG {
+            event_hub.publish_api("frequent", Timestamp::default(), json!({}));
+        }
+        event_hub.publish_api("rare", Timestamp::default(), json!({}));
+        let end = tokio::time::timeout(KEEP_ALIVE / 2, next(&mut frames)).await;
+        assert_eq!(end, Ok(None));
+        let mut again = event_hub.attach("1.2.3.4".into(), BTreeSet::new()).await;
+        assert!(next(&mut again).await.is_some());
     }
 }
