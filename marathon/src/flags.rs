@@ -20,8 +20,8 @@ pub enum StateIn {
 /// The flags of a Marathon.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Flags {
-    /// The masters, as HOST:PORT with IPv6 in brackets, separated by commas. One of them leads; the
-    /// others are asked when it is lost. With https:// before it TLS is spoken; SSL_CERT_FILE names the file of
+    /// The masters, as HOST:PORT with IPv6 in brackets, separated by commas. One is enough: it names
+    /// the others. With https:// before it TLS is spoken; SSL_CERT_FILE names the file of
     /// the authority to believe.
     #[arg(
         long,
@@ -68,8 +68,8 @@ pub struct Flags {
     )]
     pub leader_timeout: u64,
 
-    /// Where the state is with --state file. One Marathon at a time uses it. With --state masters, what an
-    /// earlier release left there is taken along.
+    /// Where the state is with --state file. One Marathon at a time uses it. With --state masters it holds the
+    /// id of this process and the masters' addresses, and a state file in it is moved to the masters.
     #[arg(
         long,
         env = "MEROS_WORK_DIR",

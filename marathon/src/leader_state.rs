@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_sdk::election::Leader;
 use meros_sdk::http::{HttpClient, Limits};
 use tokio::sync::watch;
 
@@ -49,12 +48,12 @@ impl LeaderState {
         self.leadership.send_replace(Leadership::Leading(api));
     }
 
-    /// Another Marathon may lead. A lease that an earlier process of this one held doesn't count.
-    pub(crate) fn follow(&self, leader: Option<&Leader>) {
-        let other = leader.filter(|leader| leader.name != self.own);
-        let leadership = other.map_or(Leadership::Electing, |leader| {
-            Leadership::Following(leader.name.as_str().into())
-        });
+    /// Another Marathon leads, at this address, or none.
+    pub(crate) fn follow(&self, leader: Option<&str>) {
+        // Requests would come back here.
+        let other = leader.filter(|leader| *leader != self.own);
+        let leadership =
+            other.map_or(Leadership::Electing, |leader| Leadership::Following(leader.into()));
         self.leadership.send_replace(leadership);
     }
 

@@ -14,6 +14,7 @@ mod config;
 mod flags;
 mod run;
 
+mod candidate;
 mod leader_state;
 mod term;
 

@@ -9,15 +9,17 @@ use meros_plugin_api::Plugins;
 use meros_runtime::clock::Clock;
 use meros_runtime::server::{self, Bound, ListenError};
 use meros_sdk::driver::AddressError;
-use meros_sdk::election::{Election, Leadership};
+use meros_sdk::election::{Candidate, Election, Leadership};
 use meros_sdk::state::{Masters, StateError};
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 
 use crate::api;
+use crate::candidate::{CandidateFiles, address_in};
 use crate::config::Config;
 use crate::flags::StateIn;
 use crate::leader_state::LeaderState;
@@ -79,8 +81,10 @@ pub async fn run(
     ready: oneshot::Sender<Bound>,
 ) -> Result<(), RunError> {
     let (listener, Bound { address }) = server::listen(config.listen).await?;
+    let store = Masters::new(&config.masters, &*config.framework_name, config.credential.as_ref())?;
     let clock = Clock::start();
     let process = Process {
+        masters: store.discovered().clone(),
         leader_state: Arc::new(LeaderState::new(host_and_port(&config.hostname, address.port()))),
         config: Arc::new(config),
         authorizer: plugins.authorizer,
@@ -108,7 +112,7 @@ pub async fn run(
                 StopSignals { deposed, abdicated: None, shutdown: &shutdown, tenure: None };
             lead_terms(&process, None, recovered, signals, &mut http_server).await
         }
-        None => run_elections(&process, &shutdown, &mut http_server).await,
+        None => run_elections(&process, &store, &shutdown, &mut http_server).await,
     };
     http_server.stop().await;
     ended
@@ -134,19 +138,25 @@ impl HttpServer {
 /// Takes part in elections, and leads whenever elected.
 async fn run_elections(
     process: &Process,
+    store: &Masters,
     shutdown: &CancellationToken,
     http_server: &mut HttpServer,
 ) -> Result<(), RunError> {
     let Process { config, leader_state, .. } = process;
-    let store = Masters::new(&config.masters, &*config.framework_name, config.credential.as_ref())?;
+    let (files, _storing) = open_candidate_files(process).await?;
+    let candidate = Candidate {
+        name: &leader_state.own,
+        id: &files.id,
+        predecessor: files.predecessor.as_deref(),
+    };
     // When no master answered for that long, nobody leads.
     let store = store.patient_for(config.leader_timeout);
     let election = Election::new(store, LEADER_ROW, config.leader_timeout);
     let mut warned = false;
     while !shutdown.is_cancelled() {
-        let campaign = election.campaign(&leader_state.own, |leader| {
+        let campaign = election.campaign_as(candidate, |leader, id| {
             warned = false;
-            leader_state.follow(leader);
+            leader_state.follow(id.and_then(address_in).or(leader.map(|leader| &*leader.name)));
         });
         let elected = tokio::select! {
             () = shutdown.cancelled() => return Ok(()),
@@ -185,6 +195,25 @@ async fn run_elections(
         }
     }
     Ok(())
+}
+
+/// Opens this process's files, and stores the discovered masters until the handle is dropped.
+async fn open_candidate_files(
+    process: &Process,
+) -> Result<(Arc<CandidateFiles>, AbortOnDropHandle<()>), RunError> {
+    let (config, masters) = (Arc::clone(&process.config), process.masters.clone());
+    let port = process.address.port();
+    let files = spawn_blocking(move || Arc::new(CandidateFiles::open(&config, port, &masters)));
+    let files = files.await.map_err(|error| RunError::Thread(error.into()))?;
+    let mut changes = process.masters.subscribe();
+    let shared = (Arc::clone(&files), Arc::clone(&process.config));
+    let storing = tokio::spawn(async move {
+        while changes.changed().await.is_ok() {
+            let ((files, config), masters) = (shared.clone(), changes.borrow_and_update().clone());
+            let _ = spawn_blocking(move || files.store_masters(&config, &masters)).await;
+        }
+    });
+    Ok((files, AbortOnDropHandle::new(storing)))
 }
 
 async fn holds(leadership: &Leadership) -> bool {
@@ -262,7 +291,7 @@ async fn recover(
 ) -> Result<(Rows, Marathon), RunError> {
     let (config, now) = (process.config.core.clone(), process.clock.now());
     let work_dir = process.config.work_dir.clone();
-    let reading = tokio::task::spawn_blocking(move || {
+    let reading = spawn_blocking(move || {
         let mut rows = match store {
             Some(store) => Rows::with_masters(store, &work_dir)?,
             None => Rows::in_file(&work_dir)?,

@@ -11,7 +11,7 @@ use meros_proto::time::Now;
 use meros_runtime::clock::Clock;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
-use meros_sdk::driver::Driver;
+use meros_sdk::driver::{DiscoveredMasters, Driver};
 use meros_sdk::election::Tenure;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -43,6 +43,7 @@ pub(crate) struct Process {
     /// Where it listens.
     pub(crate) address: SocketAddr,
     pub(crate) leader_state: Arc<LeaderState>,
+    pub(crate) masters: DiscoveredMasters,
 }
 
 /// Signals that end a term.
@@ -85,7 +86,7 @@ pub(crate) async fn lead(
 
     let options = scheduler::options(config, &core, &leader_state.own);
     let framework = options.framework.clone();
-    let (calls, events) = Driver::start(options)?;
+    let (calls, events) = Driver::start_with(options, process.masters.clone())?;
     let (not_sent, not_sent_inbox) = mpsc::channel(NOT_SENT_MAX);
     let caller = Caller { calls: calls.clone(), framework, not_sent };
     let (prober, asked) = Prober::new();

@@ -164,8 +164,14 @@ pub async fn run(
     let masters = masters.max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX);
     let enrolments = EnrolmentServer::new(EnrolmentService::new(role.node.clone()));
     let always = Routes::new(masters).add_service(enrolments).add_service(state).prepare();
-    let serving =
-        crate::server::serve(listener, current_handlers, always, security, stop_serving.clone());
+    let serving = crate::server::serve(
+        listener,
+        current_handlers,
+        always,
+        role.node.membership(),
+        security,
+        stop_serving.clone(),
+    );
     let serving = tokio::spawn(serving);
     info!(address = %bound.address, "the master is up");
     // The receiver may have been dropped.

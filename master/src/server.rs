@@ -6,11 +6,12 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Method, Request};
 use http_body_util::Either;
 use hyper::body::Incoming;
-use meros_proto::versions::{LEADER_HEADER, LOST_HEADER};
+use meros_proto::versions::{LEADER_HEADER, LOST_HEADER, MASTERS_HEADER};
 use meros_runtime::server::{self, Connection};
 use meros_runtime::tls::accept::Security;
 use tokio::net::TcpListener;
@@ -24,12 +25,14 @@ use warp::filters::BoxedFilter;
 use warp::reply::Response;
 
 use crate::api::canonical;
-use crate::log::raft::MasterAddress;
+use crate::log::raft::{MasterAddress, Membership};
 use crate::standby::LeaderAddress;
 
 /// gRPC services that every master provides: Raft, enrolment, and the state store, whose leader may
 /// be another master than the registry's.
-const LEADER_INDEPENDENT: [&str; 3] = ["/meros.raft.v1.", "/meros.trust.v1.", "/meros.state.v1."];
+const LEADER_INDEPENDENT: [&str; 3] = ["/meros.raft.v1.", "/meros.trust.v1.", STATE_STORE];
+
+const STATE_STORE: &str = "/meros.state.v1.";
 /// The gRPC service for agents.
 const AGENTS: &str = "/meros.agent.v1.";
 /// How long an agent waits here for a new leader: the election timeout and an election. Must be
@@ -59,6 +62,7 @@ pub(crate) async fn serve(
     listener: TcpListener,
     handlers: watch::Receiver<Handlers>,
     always: Routes,
+    membership: watch::Receiver<Membership>,
     security: Security,
     shutdown: CancellationToken,
 ) {
@@ -66,7 +70,11 @@ pub(crate) async fn serve(
     let service = tower::service_fn(move |request: Request<Incoming>| {
         let (mut handlers, always) = (handlers.clone(), always.clone());
         let has_certificates = identities.borrow().is_some();
-        async move {
+        let is_framework = is_subscribe(&request) || request.uri().path().starts_with(STATE_STORE);
+        // Only a cluster with certificates can have several masters.
+        let masters =
+            (is_framework && has_certificates).then(|| membership.borrow().addresses.join(","));
+        let answer = async move {
             let grpc = match is_grpc(&request) {
                 false => {
                     if is_subscribe(&request) {
@@ -98,7 +106,13 @@ pub(crate) async fn serve(
                 }
             };
             Ok(answer.map(Either::Left))
-        }
+        };
+        answer.map_ok(|mut answer| {
+            if let Some(masters) = masters.and_then(|masters| masters.try_into().ok()) {
+                answer.headers_mut().insert(MASTERS_HEADER, masters);
+            }
+            answer
+        })
     });
     server::serve(listener, service, Some(security), shutdown).await;
 }

@@ -20,6 +20,9 @@ pub const SERVER_HEADER: &str = concat!("Meros/", env!("CARGO_PKG_VERSION"));
 /// The header in which a master that doesn't lead tells an agent the leader's `host:port`.
 pub const LEADER_HEADER: &str = "meros-leader";
 
+/// The header in which a master names all masters to frameworks: `host:port`, separated by commas.
+pub const MASTERS_HEADER: &str = "meros-masters";
+
 /// The header in which an agent tells which master it has lost: whoever believes that this one still leads
 /// is to look again before it sends the agent back there.
 pub const LOST_HEADER: &str = "meros-lost-leader";

@@ -11,6 +11,7 @@ use crate::cluster::{AWAY, Role, Roles, registered};
 use crate::http::{Api, list, text};
 use crate::leftovers::processes_of_task;
 use crate::marathon::{deploy, deployed, ids, running, sleeper};
+use crate::process::Process;
 use crate::wait::until;
 
 /// A short timeout, so that the loss of a leader is noticed soon.
@@ -21,7 +22,7 @@ const DEPOSED: &[&str] =
     &["leads no more", "lost the lease", "was paused", "failed over", "lost its leadership"];
 
 /// Waits until the Marathon at `api` knows a leader other than `other_than`. Returns it.
-async fn leader(api: &Api, other_than: &str) -> String {
+pub(crate) async fn leader(api: &Api, other_than: &str) -> String {
     until("a leader", async || {
         let answer = api.send(Method::GET, "/v2/leader", "").await;
         let leader = text(&answer.json()["leader"]).to_owned();
@@ -229,5 +230,30 @@ async fn apps_and_deployments_larger_than_a_value_of_the_store_survive_a_restart
     assert_eq!(list(&marathon.api.get("/v2/deployments").await).len(), 1);
     remove(&marathon.api, "large").await;
     marathon.stop().await;
+    roles.stop().await;
+}
+
+#[tokio::test]
+async fn marathons_of_one_name_elect_one_leader_and_a_restart_takes_over_at_once() {
+    let roles = Roles::start(0).await;
+    let start = async |ip: &str, port: &str| {
+        let (master, work_dir) = (roles.master.address(), roles.home.join(ip));
+        let own = ["marathon", "--ip", ip, "--port", port, "--work-dir", &work_dir];
+        let same = ["--master", &master, "--hostname", "vm", "--leader-timeout", "600000"];
+        Role::listening(Process::start(&roles.home, &[&own[..], &same].concat())).await
+    };
+    let mut first = start("127.0.0.11", "0").await;
+    let port = first.api.address.port().to_string();
+    assert_eq!(leader(&first.api, "").await, format!("vm:{port}"));
+    let second = start("127.0.0.12", &port).await;
+    // The second waits for an election before it answers, and has only its own name to forward to.
+    assert_eq!(second.api.send(Method::GET, "/v2/leader", "").await.status, 502);
+    assert!(!second.process.stderr().contains("this Marathon leads"));
+    second.stop().await;
+    first.process.signal(Signal::KILL);
+    assert!(!first.process.ended().await.stderr.contains("leads no more"));
+    let again = start("127.0.0.11", "0").await;
+    leader(&again.api, "").await;
+    again.stop().await;
     roles.stop().await;
 }

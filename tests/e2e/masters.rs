@@ -159,8 +159,9 @@ async fn a_standby_redirects_to_the_leader() {
         if now == (leads + 1) % 3 { Ok(()) } else { Err(json!(now)) }
     })
     .await;
-    let store = crate::state::store(&standby.address(), "test").patient_for(Duration::ZERO);
     until("that it leads the store, too", async || {
+        // A new client each time, which knows no other master.
+        let store = crate::state::store(&standby.address(), "test").patient_for(Duration::ZERO);
         store.get("k").await.map_err(|error| error.to_string())
     })
     .await;
@@ -256,15 +257,16 @@ async fn a_cluster_is_recovered_from_one_master_or_from_a_backup() {
 async fn a_marathon_keeps_its_apps_when_the_leading_master_is_lost() {
     let home = Home::new();
     let Masters { all: mut masters, for_agents, .. } = three(&home).await;
-    let (work_dir, all) = (home.join("agent"), masters.iter().map(Role::address));
-    let all = all.collect::<Vec<_>>().join(",");
+    let work_dir = home.join("agent");
     let line = ["--join", &for_agents, "--work-dir", &work_dir, "--hostname", "127.0.0.1"];
     let more = ["--recovery-timeout", RECOVERY_TIMEOUT, "--resources", "cpus:4;mem:2048"];
     let agent = Role::start(&home, "agent", &[&line[..], &more].concat()).await;
     let leads = leader(&masters).await;
     registered(&masters[leads].api, 1).await;
     let work_dir = home.join("marathon");
-    let line = ["--master", &all, "--work-dir", &work_dir, "--hostname", "127.0.0.1"];
+    // It knows only the master that will be lost.
+    let only = masters[leads].address();
+    let line = ["--master", &only, "--work-dir", &work_dir, "--hostname", "127.0.0.1"];
     let marathon = Role::start(&home, "marathon", &line).await;
     let kept = ids(&deploy(&marathon.api, &sleeper("/app", 2)).await);
 
@@ -281,6 +283,9 @@ async fn a_marathon_keeps_its_apps_when_the_leading_master_is_lost() {
     deployed(&marathon.api, &scaled.await).await;
     let tasks = ids(&running(&marathon.api, "app", 4).await);
     assert!(kept.iter().all(|task| tasks.contains(task)), "{kept:?} in {tasks:?}");
+    drop(marathon);
+    let marathon = Role::start(&home, "marathon", &line).await;
+    crate::marathons::leader(&marathon.api, "").await;
     let removed = marathon.api.delete("/v2/apps/app").await;
     deployed(&marathon.api, &removed).await;
 

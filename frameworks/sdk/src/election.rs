@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{debug, warn};
 
@@ -31,6 +31,18 @@ pub struct Leader {
     pub name: String,
     /// See [`Leadership::token`].
     pub token: u64,
+}
+
+/// A candidate whose name may not be unique.
+#[derive(Debug, Clone, Copy)]
+pub struct Candidate<'a> {
+    /// The name that others see.
+    pub name: &'a str,
+    /// Text that no other process has.
+    pub id: &'a str,
+    /// The id of a process that is known to have ended. If that is the leader, it is replaced
+    /// without waiting for its lease to expire.
+    pub predecessor: Option<&'a str>,
 }
 
 impl Election {
@@ -62,28 +74,77 @@ impl Election {
         name: &str,
         mut seen: impl FnMut(Option<&Leader>),
     ) -> Result<Leadership, StateError> {
+        self.run(name, None, |leader, _| {
+            seen(leader);
+            leader.is_some_and(|leader| leader.name == name)
+        })
+        .await
+    }
+
+    /// As [`Election::campaign`], but tells processes apart by their ids. `seen` also gets the leader's
+    /// id, if it has one. It is stored in a second row, whose key is the office with `.id`.
+    ///
+    /// # Errors
+    /// See [`StateError`].
+    pub async fn campaign_as(
+        &self,
+        candidate: Candidate<'_>,
+        mut seen: impl FnMut(Option<&Leader>, Option<&str>),
+    ) -> Result<Leadership, StateError> {
+        self.run(candidate.name, Some(candidate.id), |leader, id| {
+            let is_own = id.is_some() && [Some(candidate.id), candidate.predecessor].contains(&id);
+            if is_own {
+                seen(None, None);
+            } else {
+                seen(leader, id);
+            }
+            is_own
+        })
+        .await
+    }
+
+    /// Campaigns. `replaces` gets each leader with its id, and says whether to end its lease.
+    async fn run(
+        &self,
+        name: &str,
+        id: Option<&str>,
+        mut replaces: impl FnMut(Option<&Leader>, Option<&str>) -> bool,
+    ) -> Result<Leadership, StateError> {
+        let id_row = format!("{}.id", self.office);
         loop {
             let (leader, revision) = self.read_leader().await?;
-            seen(leader.as_ref());
+            let leader_id = match (&leader, id) {
+                (Some(leader), Some(_)) => {
+                    self.store.get(&id_row).await?.0.filter(|row| row.version == leader.token)
+                }
+                _ => None,
+            };
+            let leader_id = leader_id.as_ref().map(|row| String::from_utf8_lossy(&row.value));
             let is_taken = leader.is_some();
-            if let Some(Leader { token, .. }) = leader.filter(|leader| leader.name == name) {
+            if replaces(leader.as_ref(), leader_id.as_deref())
+                && let Some(Leader { token, .. }) = leader
+            {
                 match self.store.end_lease(Lease { id: token, ttl: self.ttl }).await {
                     Ok(()) | Err(StateError::LeaseEnded(_)) => continue,
                     Err(error) => return Err(error),
                 }
             }
             if is_taken {
-                match self.store.watch(&self.office, revision).next().await {
-                    Ok(_) | Err(StateError::OutOfReach(_)) => continue,
-                    Err(error) => return Err(error),
+                // A watch notices neither a host that vanished nor masters that joined; a new request does.
+                match timeout(self.ttl, self.store.watch(&self.office, revision).next()).await {
+                    Err(_) | Ok(Ok(_) | Err(StateError::OutOfReach(_))) => continue,
+                    Ok(Err(error)) => return Err(error),
                 }
             }
             let began = Instant::now();
-            let take = Transaction::new().put_expecting(
+            let mut take = Transaction::new().put_expecting(
                 &*self.office,
                 name.as_bytes().to_vec(),
                 Expect::Absent,
             );
+            if let Some(id) = id {
+                take = take.put(&*id_row, id.to_owned());
+            }
             match self.store.begin_lease(self.ttl, take).await {
                 Ok(lease) => return Ok(self.begin(lease, began)),
                 Err(StateError::Conflict { .. }) => debug!("another candidate was faster"),

@@ -13,6 +13,7 @@ mod options;
 mod address;
 #[doc(hidden)]
 pub mod answer;
+mod discovery;
 mod interpret;
 mod leader_search;
 pub mod machine;
@@ -24,6 +25,7 @@ mod subscription;
 
 pub use address::{Address, AddressError};
 pub use calls::{Calls, Link, SendError, launch_operation};
+pub use discovery::DiscoveredMasters;
 pub use event::{
     Ack, CallFailed, CallFailure, Event, OperationAck, OperationUpdate, Subscribed, Update,
 };

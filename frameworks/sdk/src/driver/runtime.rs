@@ -17,6 +17,7 @@ use tracing::Instrument;
 use super::address::AddressError;
 use super::call_sender::CallSender;
 use super::calls::{Calls, Link, Shared};
+use super::discovery::DiscoveredMasters;
 use super::event::Event;
 use super::machine::{Effect, Input, Machine};
 use super::options::{Credential, Options};
@@ -48,6 +49,18 @@ impl Driver {
     /// # Panics
     /// There is no Tokio runtime.
     pub fn start(options: Options) -> Result<(Calls, Events), AddressError> {
+        Self::start_with(options, DiscoveredMasters::default())
+    }
+
+    /// The same, but also tries the masters that others discover, such as
+    /// [`Masters::discovered`](crate::state::Masters::discovered).
+    ///
+    /// # Errors
+    /// As [`Driver::start`].
+    pub fn start_with(
+        options: Options,
+        discovered: DiscoveredMasters,
+    ) -> Result<(Calls, Events), AddressError> {
         let clock = Clock::start();
         let seed = options.seed.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().1);
         let machine = Machine::new(options.clone(), clock.now(), seed)?;
@@ -79,6 +92,7 @@ impl Driver {
             machine,
             clock,
             options,
+            discovered,
             authorization,
             inbox,
             events,
@@ -123,6 +137,7 @@ struct Runtime {
     machine: Machine,
     clock: Clock,
     options: Options,
+    discovered: DiscoveredMasters,
     authorization: Option<String>,
     inbox: mpsc::Sender<Input>,
     events: mpsc::Sender<Event>,
@@ -137,7 +152,12 @@ struct Runtime {
 impl Runtime {
     async fn run(mut self, mut inputs: mpsc::Receiver<Input>, mut call_senders: JoinSet<()>) {
         let mut batch = Vec::with_capacity(BATCH_MAX);
+        let mut discovered = self.discovered.subscribe();
+        discovered.mark_changed();
         loop {
+            if discovered.has_changed().unwrap_or(false) {
+                self.machine.set_discovered(discovered.borrow_and_update().clone());
+            }
             self.step(&mut batch).await;
             if self.machine.is_ended() || self.stop.is_cancelled() {
                 break;
@@ -192,6 +212,7 @@ impl Runtime {
                         within,
                         encoding: self.options.encoding,
                         authorization: self.authorization.clone(),
+                        discovered: self.discovered.clone(),
                     },
                     self.inbox.clone(),
                 );

@@ -5,10 +5,12 @@ use std::time::Duration;
 use meros_proto::recordio;
 use meros_proto::subscription;
 use meros_proto::v1::scheduler;
+use meros_proto::versions::MASTERS_HEADER;
 use meros_proto::wire::{self, Encoding};
 use tokio::sync::mpsc;
 
 use super::address::Address;
+use super::discovery::DiscoveredMasters;
 use super::machine::Input;
 use crate::http::{HttpClient, Limits, Method, StatusCode, Streaming};
 
@@ -27,6 +29,7 @@ pub(super) struct Attempt {
     pub(super) within: Duration,
     pub(super) encoding: Encoding,
     pub(super) authorization: Option<String>,
+    pub(super) discovered: DiscoveredMasters,
 }
 
 /// Sends SUBSCRIBE and passes on the result and the events, until the stream or the driver ends.
@@ -50,6 +53,7 @@ pub(super) async fn subscribe(attempt: Attempt, inbox: mpsc::Sender<Input>) {
         Err(error) => Input::Failed { attempt: number, why: error.to_string() },
         Ok(stream) if stream.status != StatusCode::OK => refused(number, stream).await,
         Ok(stream) => {
+            attempt.discovered.learn(&attempt.master, stream.header(MASTERS_HEADER));
             let stream_id = stream.header("mesos-stream-id").map(str::to_owned);
             if inbox.send(Input::Opened { attempt: number, stream_id }).await.is_err() {
                 return;

@@ -58,6 +58,8 @@ pub type Out = Outputs<Infallible, Effect>;
 pub struct Machine {
     options: Options,
     configured: Vec<Address>,
+    /// The masters that the cluster has named, except the configured ones.
+    discovered: Vec<Address>,
     /// The last known leader, if it isn't a configured master.
     learned: Option<Address>,
     framework_id: Option<FrameworkId>,
@@ -129,6 +131,7 @@ impl Machine {
             options.framework.id.as_ref().and_then(|id| FrameworkId::try_from(id).ok());
         Ok(Self {
             configured,
+            discovered: Vec::new(),
             learned: None,
             framework_id,
             state: State::Searching(LeaderSearch::first(now.mono)),
@@ -141,6 +144,12 @@ impl Machine {
             rng: StdRng::seed_from_u64(seed),
             options,
         })
+    }
+
+    /// Sets the masters that are asked in addition to the configured ones.
+    pub fn set_discovered(&mut self, mut masters: Vec<Address>) {
+        masters.retain(|master| !self.configured.contains(master));
+        self.discovered = masters;
     }
 
     /// Whether the driver has ended.

@@ -35,10 +35,11 @@ impl Machine {
         }
     }
 
-    /// The configured masters and the last leader.
+    /// The last leader, and the configured and discovered masters.
     fn masters(&self) -> Vec<Address> {
-        let learned = self.learned.iter().filter(|master| !self.configured.contains(master));
-        learned.chain(&self.configured).cloned().collect()
+        let known = || self.configured.iter().chain(&self.discovered);
+        let learned = self.learned.iter().filter(|leader| known().all(|master| master != *leader));
+        learned.chain(known()).cloned().collect()
     }
 
     fn ask(&mut self, now: Mono, master: Address, hops: u32, out: &mut Out) {

@@ -6,26 +6,24 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper_util::client::legacy::connect::HttpConnector;
 use meros_proto::state::state_store_client::StateStoreClient;
 use meros_proto::state::{self as wire, change, commit_request, commit_response};
+use meros_proto::versions::MASTERS_HEADER;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use super::Lease;
+use super::connections::Connections;
 use crate::backoff::Backoff;
-use crate::driver::{Address, AddressError, Credential};
-use crate::http::tls::{self, InnerProtocol};
+use crate::driver::{AddressError, Credential, DiscoveredMasters};
 use crate::state::store::check_keys;
 use crate::state::{Change, Expect, Row, StateError, StateStore, Transaction};
 
-/// The timeout for connecting to a master.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a call is retried by default.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,7 +45,7 @@ pub struct Masters {
 #[derive(Debug)]
 struct Shared {
     namespace: String,
-    masters: Vec<(Address, Channel)>,
+    masters: Connections,
     /// The index of the last master that answered.
     current: AtomicUsize,
     authorization: Option<AsciiMetadataValue>,
@@ -65,24 +63,7 @@ impl Masters {
         namespace: impl Into<String>,
         credential: Option<&Credential>,
     ) -> Result<Self, AddressError> {
-        if masters.is_empty() {
-            return Err(AddressError::NoMaster);
-        }
-        let channel = |text: &String| {
-            let address = Address::parse(text)?;
-            let malformed = |_| AddressError::Malformed(text.clone());
-            let endpoint = Endpoint::from_shared(address.url("")).map_err(malformed)?;
-            let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
-            if !address.is_secure() {
-                return Ok((address, endpoint.connect_lazy()));
-            }
-            let mut connector = HttpConnector::new();
-            connector.set_nodelay(true);
-            let connector = tls::with_tls(connector, InnerProtocol::Http2)
-                .map_err(AddressError::Unbelievable)?;
-            Ok((address, endpoint.connect_with_connector_lazy(connector)))
-        };
-        let masters = masters.iter().map(channel).collect::<Result<_, AddressError>>()?;
+        let masters = Connections::new(masters)?;
         // Base64 is always a valid header.
         let authorization = credential.and_then(|one| one.basic().parse().ok());
         let shared = Shared {
@@ -93,6 +74,11 @@ impl Masters {
             runtime: Handle::current(),
         };
         Ok(Self { shared: Arc::new(shared), patience: RETRY_TIMEOUT, under: None })
+    }
+
+    /// The masters that are tried in addition to the configured ones. Every response updates them.
+    pub fn discovered(&self) -> &DiscoveredMasters {
+        &self.shared.masters.discovered
     }
 
     /// The same store, whose calls fail if no master answers for `patience`. The default is 30 s.
@@ -232,14 +218,22 @@ impl Masters {
         let mut rng = StdRng::seed_from_u64(uuid::Uuid::new_v4().as_u64_pair().1);
         loop {
             let at = self.shared.current.load(Ordering::Relaxed);
-            let (address, channel) = &self.shared.masters[at % self.shared.masters.len()];
-            let client = StateStoreClient::new(channel.clone());
+            let master = self.shared.masters.nth(at);
+            let (address, channel) =
+                master.map_err(|error| StateError::Refused(error.to_string()))?;
+            let client = StateStoreClient::new(channel);
             let mut request = Request::new(message.clone());
             if let Some(authorization) = &self.shared.authorization {
                 request.metadata_mut().insert("authorization", authorization.clone());
             }
             let call = call(client.max_decoding_message_size(ANSWER_BYTES_MAX), request);
-            let why = match timeout(ANSWER_TIMEOUT, call).await {
+            let answer = timeout(ANSWER_TIMEOUT, call).await;
+            if let Ok(answer) = &answer {
+                let headers = answer.as_ref().map_or_else(Status::metadata, Response::metadata);
+                let masters = headers.get(MASTERS_HEADER).and_then(|value| value.to_str().ok());
+                self.discovered().learn(&address, masters);
+            }
+            let why = match answer {
                 Ok(Ok(answer)) => return Ok(answer.into_inner()),
                 Ok(Err(status)) => match interpret_error(&status, self.under) {
                     Some(error) => return Err(error),

@@ -4,6 +4,7 @@
 //! Transactions have unique IDs, so repeating them is safe.
 
 mod client;
+mod connections;
 mod lease;
 mod watch;
 
