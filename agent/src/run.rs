@@ -8,6 +8,7 @@ use meros_agent_core::input::Found;
 use meros_agent_core::{Agent, Input};
 use meros_plugin_api::Plugins;
 use meros_plugin_api::container_runtime::{AtShutdown, RuntimeHost};
+use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
 use meros_runtime::server::{self, Bound};
@@ -204,9 +205,15 @@ pub async fn run(
         .fetching(fetches);
     let api = Arc::new(api);
     let executors = executors.map(|listener| {
-        tokio::spawn(api::serve(ForExecutors(Arc::clone(&api)), listener, api_done.clone()))
+        tokio::spawn(api::serve(
+            ForExecutors(Arc::clone(&api)),
+            listener,
+            BrowserPolicy::default(),
+            api_done.clone(),
+        ))
     });
-    let api = tokio::spawn(api::serve(api, listener, api_done.clone()));
+    let browsers = BrowserPolicy::new(bound.address.ip(), &host.hostname);
+    let api = tokio::spawn(api::serve(api, listener, browsers, api_done.clone()));
     info!(address = %bound.address, announced = %host.address, resources = %host.resources, "agent started");
     // Fails when the caller isn't interested.
     let _ = ready.send(bound);

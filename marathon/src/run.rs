@@ -7,6 +7,7 @@ use std::time::Duration;
 use meros_marathon_core::{Marathon, RecoverError};
 use meros_plugin_api::Plugins;
 use meros_runtime::clock::Clock;
+use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::server::{self, Bound, ListenError};
 use meros_sdk::driver::AddressError;
 use meros_sdk::election::{Candidate, Election, Leadership};
@@ -100,7 +101,8 @@ pub async fn run(
     };
     let stop = CancellationToken::new();
     let service = warp::service(api::filter(Arc::clone(&process.leader_state)));
-    let server = tokio::spawn(server::serve(listener, service, None, stop.clone()));
+    let browsers = BrowserPolicy::new(address.ip(), &process.config.hostname);
+    let server = tokio::spawn(server::serve(listener, service, browsers, None, stop.clone()));
     let mut http_server = HttpServer { stop, server: Some(server) };
     info!(%address, "listening");
     // The receiver may be gone.

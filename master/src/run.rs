@@ -14,6 +14,7 @@ use meros_proto::raft::Member;
 use meros_proto::raft::raft_link_server::RaftLinkServer;
 use meros_proto::trust::enrolment_server::EnrolmentServer;
 use meros_runtime::clock::Clock;
+use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::server::{self, Bound, ListenError};
 use meros_runtime::tls::Party;
 use meros_runtime::tls::accept::Security;
@@ -169,6 +170,7 @@ pub async fn run(
         current_handlers,
         always,
         role.node.membership(),
+        BrowserPolicy::new(bound.address.ip(), &role.config.hostname),
         security,
         stop_serving.clone(),
     );

@@ -12,6 +12,7 @@ use http::{Method, Request};
 use http_body_util::Either;
 use hyper::body::Incoming;
 use meros_proto::versions::{LEADER_HEADER, LOST_HEADER, MASTERS_HEADER};
+use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::server::{self, Connection};
 use meros_runtime::tls::accept::Security;
 use tokio::net::TcpListener;
@@ -63,6 +64,7 @@ pub(crate) async fn serve(
     handlers: watch::Receiver<Handlers>,
     always: Routes,
     membership: watch::Receiver<Membership>,
+    browsers: BrowserPolicy,
     security: Security,
     shutdown: CancellationToken,
 ) {
@@ -114,7 +116,7 @@ pub(crate) async fn serve(
             answer
         })
     });
-    server::serve(listener, service, Some(security), shutdown).await;
+    server::serve(listener, service, browsers, Some(security), shutdown).await;
 }
 
 /// Waits until there is a leader other than `lost`, at most for `within`, and returns who serves

@@ -6,6 +6,7 @@ use bytes::Buf;
 use futures_util::Stream;
 use http::{HeaderMap, Method, StatusCode};
 use meros_proto::caller::Caller;
+use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::http::{BodyError, Query, accepts_gzip, read_body};
 use meros_runtime::server::{self, Connection, Listener};
 use tokio_util::sync::CancellationToken;
@@ -53,6 +54,7 @@ const BODY_BYTES_MAX: usize = 4 << 20;
 pub(crate) async fn serve(
     api: impl Answers,
     listener: impl Into<Listener>,
+    browsers: BrowserPolicy,
     done: CancellationToken,
 ) {
     let api = Arc::new(api);
@@ -67,7 +69,7 @@ pub(crate) async fn serve(
             let api = Arc::clone(&api);
             async move { respond(&*api, method, path, query, headers, connection, body).await }
         });
-    server::serve(listener, warp::service(route), None, done).await;
+    server::serve(listener, warp::service(route), browsers, None, done).await;
 }
 
 async fn respond(

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use meros_agent_core::{Agent, Input};
 use meros_plugin_api::Plugins;
 use meros_proto::containers::RuntimeKind;
+use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::inbox::{Bounds, Inbox};
 use meros_runtime::log_file;
 use meros_runtime::runner::Runner;
@@ -109,7 +110,8 @@ pub(crate) async fn run(
     let pretending = tokio::spawn(pretending);
     let talking = talk(links, &inbox, &links_done);
     let api = HerdApi { hosts, inbox: inbox.clone(), plugins };
-    let api = tokio::spawn(api::serve(api, listener, api_done.clone()));
+    let browsers = BrowserPolicy::new(bound.address.ip(), &config.hostname);
+    let api = tokio::spawn(api::serve(api, listener, browsers, api_done.clone()));
     info!(address = %bound.address, agents = simulation.agents, "hollow agents started");
     // Fails when the caller isn't interested.
     let _ = ready.send(bound);

@@ -5,8 +5,12 @@
 
 use bytes::Bytes;
 use futures_util::stream;
-use http::header::{CONNECTION, CONTENT_LENGTH, HOST, LOCATION, TE, TRANSFER_ENCODING, UPGRADE};
+use http::header::{
+    CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, HOST, LOCATION, ORIGIN, TE, TRANSFER_ENCODING,
+    UPGRADE,
+};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use meros_runtime::http::browser::SEC_FETCH_SITE;
 use meros_runtime::server::Connection;
 use meros_sdk::http::{HttpError, Streaming};
 use tracing::debug;
@@ -27,6 +31,10 @@ const HOP_BY_HOP: [HeaderName; 7] = [
     HOST,
     CONTENT_LENGTH,
 ];
+
+/// Headers of a request that this Marathon has acted on: it checked the origin against its own
+/// address, and decompressed the body.
+const HANDLED_HERE: [HeaderName; 3] = [ORIGIN, SEC_FETCH_SITE, CONTENT_ENCODING];
 
 /// A request for the leader.
 pub(super) struct Forwarded<'a> {
@@ -66,6 +74,7 @@ pub(super) async fn forward(
     let mut sent: Vec<(&str, &str)> = headers
         .iter()
         .filter(|(name, _)| !HOP_BY_HOP.contains(name))
+        .filter(|(name, _)| !HANDLED_HERE.contains(name))
         .filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)))
         .collect();
     sent.extend([(VIA, &*own), (FORWARDED_FOR, &*peer)]);

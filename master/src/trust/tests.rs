@@ -54,7 +54,13 @@ async fn port_with(security: Security) -> (String, CancellationToken) {
         Ok::<_, Infallible>(http::Response::new(Full::new(Bytes::from(format!("{party:?}")))))
     });
     let shutdown = CancellationToken::new();
-    tokio::spawn(server::serve(listener, service, Some(security), shutdown.clone()));
+    tokio::spawn(server::serve(
+        listener,
+        service,
+        Default::default(),
+        Some(security),
+        shutdown.clone(),
+    ));
     (bound.address.to_string(), shutdown)
 }
 

@@ -11,10 +11,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::{TryFutureExt, ok};
 use http::header::{HeaderValue, SERVER};
-use http::{Request, Response};
-use http_body_util::BodyExt;
+use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -28,6 +29,7 @@ use tower::util::BoxCloneService;
 use tower::{Service, ServiceExt};
 use tracing::{Instrument, debug, info_span, warn};
 
+use crate::http::browser::{BrowserPolicy, Verdict};
 use crate::tls::Party;
 use crate::tls::accept::{Security, open};
 use crate::tls::framed::{self, FramedConnection};
@@ -134,6 +136,7 @@ type Served = BoxCloneService<Request<Incoming>, Answer, Infallible>;
 pub async fn serve<S, B>(
     listener: impl Into<Listener>,
     service: S,
+    browsers: BrowserPolicy,
     security: Option<Security>,
     shutdown: CancellationToken,
 ) where
@@ -145,7 +148,29 @@ pub async fn serve<S, B>(
 {
     let boxed = |answer: Response<B>| answer.map(|body| body.map_err(Into::into).boxed_unsync());
     let service = BoxCloneService::new(service.map_response(boxed));
-    accept(listener.into(), service, security, shutdown).await;
+    accept(listener.into(), checking_browsers(service, browsers), security, shutdown).await;
+}
+
+fn checking_browsers(service: Served, policy: BrowserPolicy) -> Served {
+    let policy = Arc::new(policy);
+    let own = |status, text: &'static str| {
+        let mut answer = Response::new(Full::from(text).map_err(Into::into).boxed_unsync());
+        *answer.status_mut() = status;
+        answer
+    };
+    BoxCloneService::new(tower::service_fn(move |request: Request<Incoming>| {
+        let (answer, headers) = match policy.check(&request) {
+            Verdict::Handle(headers) => (Either::Left(service.clone().oneshot(request)), headers),
+            Verdict::Preflight(headers) => (Either::Right(ok(own(StatusCode::OK, ""))), headers),
+            Verdict::Refuse(why) => {
+                (Either::Right(ok(own(StatusCode::FORBIDDEN, why))), HeaderMap::new())
+            }
+        };
+        answer.map_ok(|mut answer: Answer| {
+            answer.headers_mut().extend(headers);
+            answer
+        })
+    }))
 }
 
 async fn accept(
@@ -301,7 +326,6 @@ async fn answer(service: Served, request: Request<Incoming>) -> Result<Answer, I
 #[cfg(test)]
 mod tests {
     use super::*;
-    use http_body_util::Full;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
@@ -333,7 +357,8 @@ mod tests {
             Ok::<_, Infallible>(Response::new(Full::new(Bytes::from(peer))))
         });
         let shutdown = CancellationToken::new();
-        let served = tokio::spawn(serve(listener, echo, None, shutdown.clone()));
+        let served =
+            tokio::spawn(serve(listener, echo, BrowserPolicy::default(), None, shutdown.clone()));
         let mut client = TcpStream::connect(address).await.expect("it listens");
         let own = client.local_addr().expect("it is connected").to_string();
         client.write_all(b"GET / HTTP/1.0\r\n\r\n").await.expect("it is read");
@@ -364,7 +389,8 @@ mod tests {
             std::future::pending::<Result<Response<Full<Bytes>>, Infallible>>()
         });
         let shutdown = CancellationToken::new();
-        let served = tokio::spawn(serve(listener, never, None, shutdown.clone()));
+        let served =
+            tokio::spawn(serve(listener, never, BrowserPolicy::default(), None, shutdown.clone()));
         let mut client = TcpStream::connect(address).await.expect("it listens");
         client.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.expect("it is read");
         arrivals.recv().await.expect("the request arrives");

@@ -123,7 +123,8 @@ async fn serve(handle: &StoreHandle, address: &str) -> Serving {
     let routes = Routes::new(service).prepare();
     let address = address.parse().expect("it was an address before");
     let (listener, _) = server::listen(address).await.expect("the port is free again");
-    let serving = server::serve(listener, routes, Some(security), stopping.clone());
+    let serving =
+        server::serve(listener, routes, Default::default(), Some(security), stopping.clone());
     let task = tokio::spawn(async { tokio::join!(serving, receiving).0 });
     Serving { stopping, task }
 }

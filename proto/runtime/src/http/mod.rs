@@ -5,6 +5,7 @@
 
 mod accept;
 mod body;
+pub mod browser;
 mod call;
 mod gzip;
 mod jsonp;
