@@ -7,12 +7,17 @@ use super::{Field, Kind, Shape};
 /// The impl of one message.
 pub(super) fn message(out: &mut String, ty: &str, fields: &[Field]) {
     let messages: String = fields.iter().filter_map(entry).collect();
+    let texts = fields.iter().filter(|field| {
+        matches!((&field.kind, &field.shape), (Kind::Text, Shape::One | Shape::Many))
+    });
+    let texts: Vec<i32> = texts.map(|field| field.number).collect();
     write!(
         out,
         "impl bulk::Shaped for {ty} {{
     const SHAPE: &'static bulk::Shape = &bulk::Shape {{
         bytes: ::core::mem::size_of::<Self>(),
         messages: &[{messages}],
+        texts: &{texts:?},
     }};
 }}
 "

@@ -25,7 +25,7 @@ const LIGHT: usize = 1 << 20;
 /// No message takes more by itself.
 const MESSAGE_MAX: usize = 8 << 10;
 /// As deep as readers follow.
-const DEPTH_MAX: u32 = 100;
+pub(crate) const DEPTH_MAX: u32 = 100;
 
 /// What a message takes in memory, and where messages are in it.
 #[doc(hidden)]
@@ -35,6 +35,8 @@ pub struct Shape {
     pub bytes: usize,
     /// Each field that holds messages.
     pub messages: &'static [Field],
+    /// The numbers of the fields that hold strings.
+    pub texts: &'static [u32],
 }
 
 /// A field that holds messages.
@@ -109,7 +111,7 @@ impl Budget {
 
 /// Takes a field off the front: its number, and its content if that has a length. `None` at the end,
 /// and where the bytes are broken.
-fn next_field<'a>(rest: &mut &'a [u8]) -> Option<(u32, Option<&'a [u8]>)> {
+pub(crate) fn next_field<'a>(rest: &mut &'a [u8]) -> Option<(u32, Option<&'a [u8]>)> {
     let key = decode_varint(rest).ok()?;
     let field = u32::try_from(key >> 3).ok()?;
     let skipped = match key & 7 {

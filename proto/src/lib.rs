@@ -28,6 +28,7 @@ pub mod link_codec;
 pub mod bulk;
 pub mod json;
 pub mod recordio;
+pub mod repair;
 pub mod required;
 pub mod wire;
 

@@ -273,3 +273,26 @@ async fn the_tasks_of_a_group_start_together_share_a_directory_and_fail_together
     scheduler.accepted(json!({"type": "TEARDOWN"})).await;
     roles.stop().await;
 }
+
+#[tokio::test]
+async fn a_large_result_with_a_cut_character_reaches_the_scheduler() {
+    let roles = Roles::start(1).await;
+    let info = json!({"user": crate::scheduler::user(), "name": "foreign"});
+    let mut scheduler = Scheduler::subscribe(roles.master.api.address, info).await;
+    let offer = scheduler.offer().await;
+    launch(&scheduler, &offer, &["one"]).await;
+    let agent = roles.agents[0].api.address;
+    let mut executor = Executor::subscribe(agent, &scheduler.framework, "runner", &[], &[]).await;
+    executor.event("LAUNCH").await;
+    let mut update = executor.unsent("one", "TASK_FINISHED", 1);
+    update["status"]["message"] = json!("na~");
+    update["status"]["data"] = json!("A".repeat(24 << 20));
+    let call = json!({"type": "UPDATE", "update": update});
+    let mut request = executor.caller.request("application/json", call);
+    *request.iter_mut().rfind(|byte| **byte == b'~').expect("it is in the message") = 0xc3;
+    assert_eq!(crate::raw_http::exchange(agent, &request).await.status, 202);
+    let status = scheduler.status_of("TASK_FINISHED").await;
+    assert_eq!((text(&status["message"]), text(&status["data"]).len()), ("na\u{fffd}", 24 << 20));
+    scheduler.accepted(json!({"type": "TEARDOWN"})).await;
+    roles.stop().await;
+}

@@ -47,8 +47,8 @@ impl Answers for ForExecutors {
     }
 }
 
-/// Nothing that an agent is asked is anywhere near as long.
-const BODY_BYTES_MAX: usize = 4 << 20;
+/// As for schedulers: a status update carries a task's result, and a SUBSCRIBE all unacknowledged ones.
+const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// Serves what `api` answers until `done` is cancelled.
 pub(crate) async fn serve(
@@ -82,7 +82,7 @@ async fn respond(
     body: impl Stream<Item = Result<impl Buf, warp::Error>>,
 ) -> Response {
     let takes_gzip = accepts_gzip(&headers);
-    let body = match read_body(body, BODY_BYTES_MAX).await {
+    let body = match read_body(&headers, body, BODY_BYTES_MAX).await {
         Ok(body) => body,
         Err(error) => return refusal(&error).into_response(takes_gzip),
     };
@@ -94,9 +94,10 @@ async fn respond(
 }
 
 fn refusal(error: &BodyError) -> Answer {
-    match error {
-        BodyError::TooLarge(_) => Answer::empty(StatusCode::PAYLOAD_TOO_LARGE),
-        BodyError::Busy => Answer::text(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
-        BodyError::Broken(_) => Answer::text(StatusCode::BAD_REQUEST, "The body is cut short"),
-    }
+    let status = match error {
+        BodyError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
+        BodyError::Busy => StatusCode::SERVICE_UNAVAILABLE,
+        BodyError::Broken(_) => StatusCode::BAD_REQUEST,
+    };
+    Answer::text(status, format!("Failed to read the body: {error}"))
 }

@@ -91,9 +91,10 @@ impl Request {
 /// # Errors
 /// 413 when it is longer, 503 when too many large ones are being read, 400 when it breaks off.
 pub(crate) async fn read_body<B: Buf, E: Display>(
+    headers: &HeaderMap,
     body: impl Stream<Item = Result<B, E>>,
 ) -> Result<Bytes, ApiError> {
-    shell_http::read_body(body, BODY_BYTES_MAX).await.map_err(|error| match error {
+    shell_http::read_body(headers, body, BODY_BYTES_MAX).await.map_err(|error| match error {
         BodyError::TooLarge(max) => ApiError::Message(
             StatusCode::PAYLOAD_TOO_LARGE,
             format!("The request body is longer than {max} bytes."),

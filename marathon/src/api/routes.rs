@@ -76,7 +76,7 @@ where
     E: std::fmt::Display,
 {
     let RequestHead { method, path, query, headers, connection } = head;
-    let body = match read_body(body).await {
+    let body = match read_body(&headers, body).await {
         Ok(body) => body,
         Err(error) => return refuse(error),
     };
@@ -106,7 +106,7 @@ where
 {
     let RequestHead { method, path, query, headers, connection } = head;
     let caller = Caller::anonymous(Some(connection.peer));
-    let reply = match read_body(body).await {
+    let reply = match read_body(&headers, body).await {
         Ok(body) => {
             let request =
                 Request::new(method, path.as_str(), &query, headers.clone(), caller, body);

@@ -73,7 +73,7 @@ impl Request {
     /// # Errors
     /// 413: too large. 503: too many bodies in memory. 408: too slow. 400: the connection broke.
     pub(crate) async fn take_body(&mut self) -> Result<Bytes, Rejection> {
-        let reading = read_body(&mut self.body, BODY_BYTES_MAX);
+        let reading = read_body(&self.headers, &mut self.body, BODY_BYTES_MAX);
         match tokio::time::timeout(BODY_TIMEOUT, reading).await {
             Ok(Ok(body)) => Ok(body),
             Ok(Err(BodyError::TooLarge(_))) => Err(Rejection::new(

@@ -34,7 +34,8 @@ use crate::tls::Party;
 use crate::tls::accept::{Security, open};
 use crate::tls::framed::{self, FramedConnection};
 
-/// Timeout for a request's headers, and for idle connections.
+/// Timeout for the headers of a connection's first request. After that it may be idle for ever:
+/// Mesos's scheduler library takes the loss of its connection for calls as a disconnection.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Timeout for requests in progress when the role stops.
@@ -269,7 +270,6 @@ async fn serve_http(
     let builder = protocol_options();
     let serving = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(serving);
-    // Hyper's timeout for headers starts only once it has detected the protocol.
     let first_request_timeout = tokio::time::sleep(HEADERS_TIMEOUT);
     tokio::pin!(first_request_timeout);
     let (mut awaits_request, mut stopping) = (true, false);
@@ -308,7 +308,7 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
 
 fn protocol_options() -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADERS_TIMEOUT);
+    builder.http1().header_read_timeout(None);
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -400,5 +400,20 @@ mod tests {
         // The client gets an end or a reset, depending on the system.
         let _ = client.read_to_end(&mut read).await;
         assert!(read.is_empty(), "nothing was answered");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_stays_open_between_requests() {
+        let (mut client, stream) = tokio::io::duplex(1 << 10);
+        let service = BoxCloneService::new(tower::service_fn(|_| ok(Answer::default())));
+        let connection = Connection { peer: ANY, party: None, cut: CancellationToken::new() };
+        tokio::spawn(serve_http(stream, connection, service, CancellationToken::new()));
+        for _ in 0..2 {
+            client.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.expect("it is open");
+            let mut answer = Vec::with_capacity(1 << 10);
+            client.read_buf(&mut answer).await.expect("it answers");
+            assert!(answer.starts_with(b"HTTP/1.1 200"));
+            tokio::time::sleep(Duration::from_hours(24)).await;
+        }
     }
 }

@@ -4,11 +4,16 @@
 //! process's memory. Small ones, like almost all calls, are exempt.
 
 use std::fmt::Display;
+use std::io::Read;
 use std::pin::pin;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use futures_util::{Stream, StreamExt};
+use flate2::bufread::MultiGzDecoder;
+use futures_util::{Stream, StreamExt, stream};
+use http::header::{CONTENT_ENCODING, HeaderMap};
 use tokio::sync::Semaphore;
+
+use super::members;
 
 /// Bytes of each body that don't count.
 const SMALL_BYTES: usize = 64 << 10;
@@ -26,21 +31,42 @@ pub enum BodyError {
     /// The budget is exhausted.
     #[error("too many large bodies are being read at once")]
     Busy,
-    /// The connection broke.
+    /// The connection broke, or the compressed data is invalid.
     #[error("{0}")]
     Broken(String),
 }
 
-/// Reads a body of at most `bytes_max`.
+/// Reads a body of at most `bytes_max`, before and after it is decompressed as `headers` say.
 ///
 /// # Errors
 /// See [`BodyError`]. [`TooLarge`](BodyError::TooLarge) and [`Busy`](BodyError::Busy) are returned
 /// before the rest of the body is read.
 pub async fn read_body<B: Buf, E: Display>(
+    headers: &HeaderMap,
     chunks: impl Stream<Item = Result<B, E>>,
     bytes_max: usize,
 ) -> Result<Bytes, BodyError> {
-    read_within(&BUDGET, chunks, bytes_max).await
+    let body = read_within(&BUDGET, chunks, bytes_max).await?;
+    let is_gzip = |(coding, _): (&str, _)| {
+        ["gzip", "x-gzip"].iter().any(|it| coding.eq_ignore_ascii_case(it))
+    };
+    if body.is_empty() || !members(headers, &CONTENT_ENCODING).any(is_gzip) {
+        return Ok(body);
+    }
+    read_within(&BUDGET, decompressed(body), bytes_max).await
+}
+
+/// Decompresses in small steps, between which other tasks run.
+fn decompressed(body: Bytes) -> impl Stream<Item = Result<Bytes, String>> {
+    stream::try_unfold(MultiGzDecoder::new(body.reader()), |mut decoder| async {
+        tokio::task::yield_now().await;
+        let mut chunk = Vec::new();
+        match (&mut decoder).take(SMALL_BYTES as u64).read_to_end(&mut chunk) {
+            Ok(0) => Ok(None),
+            Ok(_) => Ok(Some((chunk.into(), decoder))),
+            Err(error) => Err(format!("the body is not valid gzip: {error}")),
+        }
+    })
 }
 
 async fn read_within<B: Buf, E: Display>(
@@ -68,7 +94,6 @@ async fn read_within<B: Buf, E: Display>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures_util::stream;
 
     #[tokio::test]
     async fn a_body_over_the_limit_is_rejected_while_it_is_read() {
@@ -79,7 +104,10 @@ mod tests {
             (vec![], true),
         ] {
             let chunks: Vec<_> = chunks.into_iter().map(Ok::<_, String>).collect();
-            assert_eq!(read_body(stream::iter(chunks), 4).await.is_ok(), accepted);
+            assert_eq!(
+                read_body(&HeaderMap::new(), stream::iter(chunks), 4).await.is_ok(),
+                accepted
+            );
         }
     }
 
@@ -102,7 +130,18 @@ mod tests {
     #[tokio::test]
     async fn an_incomplete_body_is_an_error() {
         let chunks = stream::iter([Ok(&b"ab"[..]), Err("connection reset")]);
-        let error = read_body(chunks, 4).await.expect_err("it broke off");
+        let error = read_body(&HeaderMap::new(), chunks, 4).await.expect_err("it broke off");
         assert_eq!(error, BodyError::Broken("connection reset".to_owned()));
+    }
+
+    #[tokio::test]
+    async fn a_compressed_body_is_limited_by_its_decompressed_size() {
+        let headers = HeaderMap::from_iter([(CONTENT_ENCODING, "gzip".parse().unwrap())]);
+        let read =
+            |body: Bytes, max| read_body(&headers, stream::iter([Ok::<_, String>(body)]), max);
+        let packed = crate::http::gzip(&[7; 200_000]);
+        assert_eq!(read(packed.clone(), 200_000).await, Ok(vec![7; 200_000].into()));
+        assert_eq!(read(packed.clone(), 199_999).await, Err(BodyError::TooLarge(199_999)));
+        assert!(matches!(read(packed.slice(..50), 200_000).await, Err(BodyError::Broken(_))));
     }
 }

@@ -5,6 +5,7 @@
 //! almost all calls, need next to nothing of it.
 
 use meros_proto::bulk::{self, Shaped};
+use meros_proto::repair;
 use meros_proto::wire::{self, DecodeError, Encoding, Wire};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -28,7 +29,8 @@ pub enum CallError {
     Unreadable(#[from] DecodeError),
 }
 
-/// Decodes a call from an untrusted client, if there is enough memory.
+/// Decodes a call from an untrusted client, if there is enough memory. Text that isn't valid
+/// Unicode is repaired.
 ///
 /// # Errors
 /// See [`CallError`].
@@ -36,7 +38,12 @@ pub fn decode_call<T: Wire + Shaped>(
     encoding: Encoding,
     body: &[u8],
 ) -> Result<(T, MemoryPermit), CallError> {
-    decode_within(&BUDGET, encoding, body)
+    decode_within(&BUDGET, encoding, body).or_else(|error| {
+        let CallError::Unreadable(DecodeError::Json(_) | DecodeError::Protobuf(_)) = error else {
+            return Err(error);
+        };
+        decode_within(&BUDGET, encoding, &repair::text::<T>(encoding, body).ok_or(error)?)
+    })
 }
 
 fn decode_within<T: Wire + Shaped>(
