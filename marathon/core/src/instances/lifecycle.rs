@@ -209,7 +209,8 @@ impl Marathon {
         if drained {
             self.forget_delay(instance.id.app());
         } else if condition.backs_off() {
-            self.launch_failed(now, &instance.spec);
+            let launched = instance.task.as_ref().map_or(now.wall, |task| task.staged_at);
+            self.launch_failed(now, launched, &instance.spec);
         } else if matches!(condition, Condition::Staging | Condition::Starting | Condition::Running)
         {
             self.launch_went_on(now, &instance.spec);

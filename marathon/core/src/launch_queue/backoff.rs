@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use meros_proto::time::{Mono, Now};
+use meros_proto::time::{Mono, Now, Timestamp};
 
 use crate::apps::AppSpec;
 use crate::path_id::PathId;
@@ -27,6 +27,8 @@ struct Delay {
     length: Duration,
     /// When the pause began.
     since: Mono,
+    /// When the pause last grew. Tasks launched before that fail in the same round.
+    grew: Timestamp,
 }
 
 /// When a delay ends and when it is forgotten.
@@ -39,18 +41,26 @@ pub(crate) struct Times {
 }
 
 impl Delays {
-    /// Notes that a launch failed: the first pause, or a longer one.
-    pub(crate) fn failed(&mut self, now: Mono, spec: &AppSpec) -> Times {
+    /// Notes that a task failed that was `launched` then: the first pause, or a longer one.
+    /// Instances that fail together count as one failure.
+    pub(crate) fn failed(&mut self, now: Now, launched: Timestamp, spec: &AppSpec) -> Times {
         let config = spec.version_info.last_config_change;
         let backoff = &spec.backoff;
-        let length = match self.of.get(&spec.id).filter(|delay| delay.config == config) {
+        let mut grew = now.wall;
+        let length = match self.find(spec) {
             None => backoff.initial,
+            Some(delay) if launched < delay.grew => {
+                grew = delay.grew;
+                delay.length
+            }
             // A product beyond all durations is beyond the longest pause, too.
             Some(delay) => Duration::try_from_secs_f64(delay.length.as_secs_f64() * backoff.factor)
                 .unwrap_or(backoff.max),
         };
-        let delay = Delay { config, length: length.min(backoff.max), since: now };
-        let times = delay.times(spec);
+        let delay = Delay { config, length: length.min(backoff.max), since: now.mono, grew };
+        let mut times = delay.times(spec);
+        // The next task can only prove itself after the pause.
+        times.forgotten = times.forgotten + delay.length;
         self.of.insert(spec.id.clone(), delay);
         times
     }
@@ -103,13 +113,21 @@ mod tests {
         Mono::from_nanos(seconds * 1_000_000_000)
     }
 
+    impl Delays {
+        /// A task fails as soon as it is launched.
+        fn crashed(&mut self, mono: Mono, spec: &AppSpec) -> Times {
+            let wall = Timestamp::from_nanos(mono.as_nanos());
+            self.failed(Now { mono, wall }, wall, spec)
+        }
+    }
+
     #[test]
     fn the_pause_grows_by_its_factor_up_to_the_longest() {
         let spec = app("/a", 1);
         let mut delays = Delays::default();
         let mut pauses = Vec::new();
         for _ in 0..45 {
-            let over = delays.failed(at(100), &spec).over;
+            let over = delays.crashed(at(100), &spec).over;
             pauses.push(over.since(at(100)).as_secs_f64());
         }
         for (nth, seconds) in [(0, 1.0), (1, 1.15), (2, 1.3225), (3, 1.520_875), (4, 1.749_006)] {
@@ -125,7 +143,7 @@ mod tests {
         let spec = app("/a", 1);
         let mut delays = Delays::default();
         assert_eq!(delays.went_on(at(1), &spec), None);
-        delays.failed(at(1), &spec);
+        delays.crashed(at(1), &spec);
         assert!(delays.holds(at(1), &spec));
         assert!(!delays.holds(at(2), &spec));
         let times = delays.went_on(at(10), &spec).unwrap();
@@ -139,20 +157,43 @@ mod tests {
     fn scaling_keeps_a_delay_and_another_configuration_has_none() {
         let mut spec = app("/a", 1);
         let mut delays = Delays::default();
-        delays.failed(at(1), &spec);
+        delays.crashed(at(1), &spec);
         spec.instances = 5;
         spec.version_info.last_scaling = Version::from_millis(9);
         assert!(delays.holds(at(1), &spec));
         spec.version_info.last_config_change = Version::from_millis(9);
         assert!(!delays.holds(at(1), &spec));
-        assert_eq!(delays.failed(at(1), &spec).over, at(2));
+        assert_eq!(delays.crashed(at(1), &spec).over, at(2));
     }
 
     #[test]
     fn the_first_pause_is_no_longer_than_the_longest() {
         let mut spec = app("/a", 1);
         spec.backoff.max = Duration::from_millis(500);
-        let over = Delays::default().failed(at(1), &spec).over;
+        let over = Delays::default().crashed(at(1), &spec).over;
         assert_eq!(over.since(at(1)), Duration::from_millis(500));
+    }
+
+    #[test]
+    fn instances_that_fail_together_count_once() {
+        let (spec, mut delays) = (app("/a", 20), Delays::default());
+        for (launched, pause_ms) in [(0, 1_000), (10, 1_150)] {
+            let now = Now {
+                mono: at(launched + 1),
+                wall: Timestamp::from_millis(launched * 1_000 + 1_000),
+            };
+            for _ in 0..20 {
+                let over = delays.failed(now, Timestamp::from_millis(launched * 1_000), &spec).over;
+                assert_eq!(over.since(now.mono).as_millis(), pause_ms);
+            }
+        }
+    }
+
+    #[test]
+    fn the_longest_pause_is_remembered_beyond_its_end() {
+        let mut spec = app("/a", 1);
+        spec.backoff.initial = spec.backoff.max;
+        let times = Delays::default().crashed(at(0), &spec);
+        assert!(times.forgotten > times.over + spec.backoff.max);
     }
 }

@@ -113,8 +113,8 @@ impl Marathon {
     }
 
     /// A launch of an app failed, or ended too soon.
-    pub(crate) fn launch_failed(&mut self, now: Now, spec: &AppSpec) {
-        let times = self.queue.delays.failed(now.mono, spec);
+    pub(crate) fn launch_failed(&mut self, now: Now, launched: Timestamp, spec: &AppSpec) {
+        let times = self.queue.delays.failed(now, launched, spec);
         self.set_delay_timers(&spec.id, times);
     }
 
