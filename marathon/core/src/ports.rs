@@ -104,11 +104,17 @@ impl AppSpec {
         self.ports.iter().map(|definition| definition.port).chain(mapped)
     }
 
-    /// The same, to be changed.
+    /// Those that Marathon assigns where they are 0. With `requirePorts` a port's number is demanded
+    /// of the agent, so 0 must keep meaning any port.
     pub(crate) fn service_ports_mut(&mut self) -> impl Iterator<Item = &mut u16> {
         let mappings = self.container.iter_mut().flat_map(|container| &mut container.port_mappings);
         let mapped = mappings.map(|mapping| &mut mapping.service_port);
-        self.ports.iter_mut().map(|definition| &mut definition.port).chain(mapped)
+        let is_assigned = !self.require_ports;
+        self.ports
+            .iter_mut()
+            .filter(move |_| is_assigned)
+            .map(|definition| &mut definition.port)
+            .chain(mapped)
     }
 }
 

@@ -16,6 +16,8 @@ use crate::path_id::PathId;
 pub(crate) enum Timer {
     /// An app's launches need wait no longer.
     DelayOver(PathId),
+    /// An app's new instances may be placed beside its old ones.
+    ShareHosts(PathId),
     /// An app has run for so long that its delay is forgotten.
     DelayForgotten(PathId),
     /// A launch takes too long.

@@ -28,19 +28,27 @@ impl Draft {
         }
         let all_ports = self.root.apps.values().flat_map(|spec| spec.service_ports());
         let mut taken: BTreeSet<u16> = all_ports.collect();
+        // These are used again by their own apps.
+        taken.extend(
+            incomplete
+                .iter()
+                .filter_map(|id| old.apps.get(id))
+                .flat_map(|spec| spec.service_ports()),
+        );
+        let mut free = range.clone().filter(|number| !taken.contains(number));
         for id in incomplete {
             let Some(spec) = self.root.apps.get_mut(&id) else { continue };
             let spec = Arc::make_mut(spec);
             let before = old.apps.get(&id);
-            if let Err(Exhausted) = assign(spec, before.map(|spec| &**spec), &mut taken, &range) {
+            if let Err(Exhausted) = assign(spec, before.map(|spec| &**spec), &mut free, &range) {
                 // The upper bound is written as the first number that is not in the range.
                 let (from, to) = (u32::from(*range.start()), u32::from(*range.end()) + 1);
                 let mapped = !spec.port_mappings().is_empty();
                 let path = if mapped { "/container/portMappings" } else { "/portDefinitions" };
                 return Err(ChangeError::Invalid(vec![Violation {
                     path: path.into(),
-                    message: format!("All ports in the range [{from}-{to}) are already in use"),
-                }]));
+                    message: format!("All ports in the range [{from}-{to}) are already in use"), },
+Violation { path: path.into(), message: "raise --local-port-max, or use \"portDefinitions\": [] for apps without ports".into() }]));
             }
         }
         Ok(())
@@ -53,7 +61,7 @@ struct Exhausted;
 fn assign(
     spec: &mut AppSpec,
     before: Option<&AppSpec>,
-    taken: &mut BTreeSet<u16>,
+    free: &mut impl Iterator<Item = u16>,
     range: &RangeInclusive<u16>,
 ) -> Result<(), Exhausted> {
     let own: BTreeSet<u16> = spec.service_ports().collect();
@@ -69,9 +77,8 @@ fn assign(
             .map(|at| free_again.remove(at));
         let number = match again {
             Some(number) => number,
-            None => range.clone().find(|number| !taken.contains(number)).ok_or(Exhausted)?,
+            None => free.next().ok_or(Exhausted)?,
         };
-        taken.insert(number);
         *port = number;
     }
     Ok(())

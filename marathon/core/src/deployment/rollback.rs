@@ -7,10 +7,13 @@ use std::sync::Arc;
 use meros_proto::time::Now;
 
 use super::{DeploymentId, Plan};
+use crate::apps::AppSpec;
 use crate::changes::Draft;
 use crate::groups::Root;
+use crate::instances::{Condition, Goal, Instance};
 use crate::output::{ChangeDone, ChangeError};
 use crate::path_id::PathId;
+use crate::records::Record;
 use crate::state::{Marathon, Out};
 
 impl Marathon {
@@ -34,7 +37,38 @@ impl Marathon {
         }
         let mut draft = revert(&self.root, &plan);
         draft.undoes = Some(id.clone());
-        self.carry_out(now, Ok(draft), PathId::root(), true, out)
+        let done = self.carry_out(now, Ok(draft), PathId::root(), true, out)?;
+        for put in &done.apps {
+            if let Some(before) =
+                plan.affected.get(&put.spec.id).and_then(|app| app.before.as_ref())
+            {
+                self.keep_instances(before, &put.spec, out);
+            }
+        }
+        Ok(done)
+    }
+
+    /// Gives the running instances of the configuration `before` the version that `restored` it,
+    /// so that they aren't replaced by equal ones.
+    fn keep_instances(&mut self, before: &AppSpec, restored: &Arc<AppSpec>, out: &mut Out) {
+        let config = |spec: &AppSpec| spec.version_info.last_config_change;
+        if config(before) == config(restored) {
+            return;
+        }
+        let stays = |instance: &&Arc<Instance>| {
+            config(&instance.spec) == config(before)
+                && instance.goal == Goal::Running
+                && instance.condition() == Condition::Running
+        };
+        let renewed = |instance: &Arc<Instance>| {
+            Arc::new(Instance { spec: Arc::clone(restored), ..Instance::clone(instance) })
+        };
+        for instance in self.instances.of(&before.id).filter(stays).map(renewed).collect::<Vec<_>>()
+        {
+            self.mark(&before.id);
+            self.instances.put(Arc::clone(&instance));
+            out.persist(Record::Instance(instance));
+        }
     }
 }
 

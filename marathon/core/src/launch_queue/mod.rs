@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-use meros_proto::time::{Now, Timestamp};
+use meros_proto::time::{Mono, Now, Timestamp};
 
 use crate::apps::AppSpec;
 use crate::offers::explain::OfferStats;
@@ -21,6 +22,9 @@ use crate::view::DelayLeft;
 pub(crate) mod backoff;
 
 use backoff::Delays;
+
+/// Longer than the master's default allocation interval, within which it offers all agents.
+const FREE_AGENT_WAIT: Duration = Duration::from_millis(1_500);
 
 /// The waiting launches of an app.
 #[derive(Debug, Clone)]
@@ -45,12 +49,20 @@ pub(crate) struct LaunchQueue {
     pub(crate) stats: BTreeMap<PathId, (Timestamp, Arc<OfferStats>)>,
     /// The constraints of apps that something waits of, read.
     rules: BTreeMap<PathId, (Version, Arc<Rules>)>,
+    /// Until when an app waits for agents without its old instances.
+    avoids_old_until: BTreeMap<PathId, Mono>,
     pub(crate) tokens: u64,
 }
 
 impl LaunchQueue {
     pub(crate) fn new(tokens: u64) -> Self {
-        Self { delays: Delays::default(), stats: BTreeMap::new(), rules: BTreeMap::new(), tokens }
+        Self {
+            delays: Delays::default(),
+            stats: BTreeMap::new(),
+            rules: BTreeMap::new(),
+            avoids_old_until: BTreeMap::new(),
+            tokens,
+        }
     }
 
     /// The constraints of an app. Read once for each of its versions: patterns are costly.
@@ -69,6 +81,7 @@ impl LaunchQueue {
     pub(crate) fn forget(&mut self, app: &PathId) {
         self.stats.remove(app);
         self.rules.remove(app);
+        self.avoids_old_until.remove(app);
     }
 }
 
@@ -78,7 +91,19 @@ impl Marathon {
     pub(crate) fn queue_begins(&mut self, now: Now, app: &PathId) {
         if self.instances.waiting(app).is_none() {
             self.queue.stats.insert(app.clone(), (now.wall, Arc::default()));
+            self.queue.avoids_old_until.remove(app);
         }
+    }
+
+    /// Whether to pass over an agent that fulfils an app's constraints only because its old instances
+    /// don't count. Such agents are used if no other one is offered soon.
+    pub(crate) fn avoids_old_instances(&mut self, now: Now, app: &PathId) -> bool {
+        let until =
+            *self.queue.avoids_old_until.entry(app.clone()).or_insert(now.mono + FREE_AGENT_WAIT);
+        if now.mono < until {
+            self.timers.set(Timer::ShareHosts(app.clone()), until);
+        }
+        now.mono < until
     }
 
     /// What waits, app by app.

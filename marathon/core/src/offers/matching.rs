@@ -32,6 +32,8 @@ struct Candidate {
     need: usize,
     /// Where its others are, once an offer was compared with that.
     neighbours: Option<Neighbours>,
+    /// The same, including the instances of older configurations.
+    with_old: Option<Neighbours>,
 }
 
 /// An offer that is being matched.
@@ -132,7 +134,13 @@ impl Marathon {
                     let numbered = needs.len();
                     let need = ResourceNeeds::of(&spec, self.config.accepted_roles);
                     let need = *needs.entry(need).or_insert(numbered);
-                    candidates.push(Candidate { spec, rules, need, neighbours: None });
+                    candidates.push(Candidate {
+                        spec,
+                        rules,
+                        need,
+                        neighbours: None,
+                        with_old: None,
+                    });
                 }
             }
         }
@@ -162,7 +170,8 @@ impl Marathon {
                     open.lacks.clear();
                     open.used_for.insert(at);
                     open.turn.push_back(at);
-                    if let Some(neighbours) = &mut candidate.neighbours {
+                    for neighbours in candidate.neighbours.iter_mut().chain(&mut candidate.with_old)
+                    {
                         candidate.rules.add(neighbours, &open.offer.agent);
                     }
                     open.launches.extend(self.launch(now, &id, &open.offer, taken, out));
@@ -186,7 +195,7 @@ impl Marathon {
         open: &mut OpenOffer,
         candidate: &mut Candidate,
     ) -> Result<TakenResources, Vec<NoMatch>> {
-        let Candidate { spec, rules, need, neighbours } = candidate;
+        let Candidate { spec, rules, need, neighbours, with_old } = candidate;
         let offer = &*open.offer;
         let home = self.connection.master.as_ref().and_then(|master| master.region.as_deref());
         // Those of an older configuration go soon: they don't count.
@@ -215,7 +224,14 @@ impl Marathon {
             None => resources::take(&open.free, spec, roles, generators),
         };
         match taken {
-            Ok(taken) if reasons.is_empty() => Ok(taken),
+            Ok(taken) if reasons.is_empty() => {
+                let all = || rules.neighbours(self.instances.of(&spec.id).map(|other| &**other));
+                let is_beside_old = rules.is_full(&offer.agent, with_old.get_or_insert_with(all));
+                match is_beside_old && self.avoids_old_instances(now, &spec.id) {
+                    true => Err(vec![NoMatch::UnfulfilledConstraint]),
+                    false => Ok(taken),
+                }
+            }
             Ok(_) => Err(reasons),
             Err(missing) => {
                 reasons.extend_from_slice(&missing);

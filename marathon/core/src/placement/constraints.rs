@@ -117,6 +117,13 @@ impl Rules {
         neighbours
     }
 
+    /// Whether a UNIQUE or MAX_PER constraint leaves no room on `agent` beside `neighbours`.
+    pub(crate) fn is_full(&self, agent: &Agent, neighbours: &Neighbours) -> bool {
+        self.rules.iter().zip(&neighbours.values).any(|(rule, values)| {
+            matches!(rule.test, Test::Unique | Test::MaxPer(_)) && !rule.holds(agent, values)
+        })
+    }
+
     /// Notes that an instance is placed on `agent`.
     pub(crate) fn add(&self, neighbours: &mut Neighbours, agent: &Agent) {
         for (rule, values) in self.rules.iter().zip(&mut neighbours.values) {

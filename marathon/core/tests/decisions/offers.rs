@@ -58,3 +58,13 @@ fn offers_are_not_turned_off_where_that_is_not_wanted() {
         assert_eq!(suppressed, suppress);
     }
 }
+
+#[test]
+fn port_zero_means_any_port_also_with_require_ports() {
+    let mut world = World::new(1, 1);
+    let mut spec = app("/a", 2);
+    spec.require_ports = true;
+    world.put(spec).unwrap();
+    world.run_until_deployed();
+    assert_eq!(world.running("/a").len(), 2);
+}

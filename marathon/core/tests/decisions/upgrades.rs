@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use meros_marathon_core::health::{self, Verdict};
-use meros_marathon_core::input::RootChange;
+use meros_marathon_core::input::{Input, RootChange};
 use meros_marathon_core::instances::Instance;
 use meros_marathon_core::output::ChangeDone;
+use meros_marathon_core::placement::{Constraint, Operator};
 use meros_marathon_core::version::Version;
 use meros_proto::v1::TaskState;
 
@@ -202,4 +203,44 @@ fn an_upgrade_that_a_change_of_size_overtakes_is_finished_all_the_same() {
     assert_eq!(running.len(), 6);
     assert!(running.iter().all(|instance| instance.spec.env["CHANGE"] == "1"));
     assert_eq!(world.master.tasks.len(), 6);
+}
+
+#[test]
+fn unique_instances_prefer_hosts_without_old_ones_and_fall_back_on_the_others() {
+    for (seed, agents) in (0..20).zip([6, 3].into_iter().cycle()) {
+        let mut world = World::new(seed, agents);
+        let mut spec = app("/a", 3);
+        spec.constraints =
+            vec![Constraint { field: "hostname".into(), operator: Operator::Unique, value: None }];
+        let mut hosts = std::collections::BTreeSet::new();
+        for spec in [spec.clone(), changed(spec, 1)] {
+            world.put(spec).unwrap();
+            world.run_until_deployed();
+            hosts.extend(
+                world.running("/a").iter().map(|it| it.task.clone().unwrap().agent.hostname),
+            );
+        }
+        assert_eq!(hosts.len(), agents, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_rollback_keeps_the_instances_that_were_not_replaced() {
+    let mut world = World::new(1, 3);
+    let mut spec = app("/a", 1);
+    world.put(spec.clone()).unwrap();
+    world.run_until_deployed();
+    let before = task_of(&world.only("/a"));
+    spec.cpus = 1_000.0;
+    let id = world.put(spec).unwrap().deployment;
+    world.run_for(Duration::from_secs(5));
+    world.ask(|reply| Input::CancelDeployment {
+        caller: Default::default(),
+        reply,
+        id,
+        force: false,
+    });
+    world.restart();
+    world.run_until_deployed();
+    assert_eq!(task_of(&world.only("/a")), before);
 }
