@@ -1,4 +1,4 @@
-//! Who may come in and do what: flags of Mesos to plugins.
+//! Turns Mesos's flags for authentication and authorization into plugins.
 
 use std::fs;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(crate) struct MasterFlags {
     #[arg(long, env = "MEROS_ACLS", value_name = "JSON|PATH")]
     acls: Option<String>,
 
-    /// Endpoints that answer 403 whoever asks, as Mesos's `{"disabled_endpoints":{"paths":[...]}}`, or a
+    /// Endpoints that answer 403 to all callers, as Mesos's `{"disabled_endpoints":{"paths":[...]}}`, or a
     /// file that holds them.
     #[arg(long, env = "MEROS_FIREWALL_RULES", value_name = "JSON|PATH")]
     firewall_rules: Option<String>,
@@ -36,15 +36,15 @@ pub(crate) struct MasterFlags {
     #[arg(long, env = "MEROS_CREDENTIALS", value_name = "PATH", hide_env_values = true)]
     credentials: Option<String>,
 
-    /// Ask schedulers who they are.
+    /// Require credentials of schedulers.
     #[arg(long, env = "MEROS_AUTHENTICATE_HTTP_FRAMEWORKS", requires = "credentials")]
     authenticate_http_frameworks: bool,
 
-    /// Ask who reads: /state, /metrics and the like.
+    /// Require credentials for reading /state, /metrics and the like.
     #[arg(long, env = "MEROS_AUTHENTICATE_HTTP_READONLY", requires = "credentials")]
     authenticate_http_readonly: bool,
 
-    /// Ask who gives orders, and whoever uses the operator API.
+    /// Require credentials for changes and for the operator API.
     #[arg(long, env = "MEROS_AUTHENTICATE_HTTP_READWRITE", requires = "credentials")]
     authenticate_http_readwrite: bool,
 }
@@ -57,7 +57,7 @@ pub(crate) struct AgentFlags {
     #[arg(long, env = "MEROS_ACLS", value_name = "JSON|PATH")]
     acls: Option<String>,
 
-    /// Endpoints that answer 403 whoever asks, as Mesos's `{"disabled_endpoints":{"paths":[...]}}`, or a
+    /// Endpoints that answer 403 to all callers, as Mesos's `{"disabled_endpoints":{"paths":[...]}}`, or a
     /// file that holds them.
     #[arg(long, env = "MEROS_FIREWALL_RULES", value_name = "JSON|PATH")]
     firewall_rules: Option<String>,
@@ -67,11 +67,11 @@ pub(crate) struct AgentFlags {
     #[arg(long, env = "MEROS_HTTP_CREDENTIALS", value_name = "PATH", hide_env_values = true)]
     http_credentials: Option<String>,
 
-    /// Ask who reads: /state, sandboxes and the like.
+    /// Require credentials for reading /state, sandboxes and the like.
     #[arg(long, env = "MEROS_AUTHENTICATE_HTTP_READONLY", requires = "http_credentials")]
     authenticate_http_readonly: bool,
 
-    /// Ask who gives orders, and whoever uses the operator API.
+    /// Require credentials for changes and for the operator API.
     #[arg(long, env = "MEROS_AUTHENTICATE_HTTP_READWRITE", requires = "http_credentials")]
     authenticate_http_readwrite: bool,
 
@@ -115,7 +115,7 @@ impl AgentFlags {
         let mut plugins = plugins(rules, credentials, &realms)?;
         if let Some(key) = self.jwt_secret_key.as_ref().filter(|_| self.authenticate_http_executors)
         {
-            let key = text_of("jwt-secret-key", key)?;
+            let key = key_of(key)?;
             if key.is_empty() {
                 return Err("--jwt-secret-key: an empty key keeps nobody out".to_owned());
             }
@@ -136,6 +136,9 @@ fn plugins(
     if let Some(acls) = acls {
         let acls =
             Acls::parse(&text_of("acls", acls)?).map_err(|error| format!("--acls: {error}"))?;
+        for warning in acls.warnings() {
+            tracing::warn!("--acls: {warning}");
+        }
         plugins.authorizer = Arc::new(acls);
     }
     if let Some(rules) = firewall {
@@ -154,9 +157,15 @@ fn plugins(
 
 /// What a flag says, or the file that it names. Of a `file://` the contents are here already.
 fn text_of(flag: &str, value: &str) -> Result<String, String> {
+    meros_runtime::text_file::value_or_file(value).map_err(|why| format!("--{flag}: {why}"))
+}
+
+/// The same for a key, which may be any word, and whose file is used byte for byte.
+fn key_of(value: &str) -> Result<String, String> {
     match value.strip_prefix("file://").unwrap_or(value) {
-        path if path.starts_with('/') || path.starts_with('.') => {
-            fs::read_to_string(path).map_err(|error| format!("--{flag}: read {path}: {error}"))
+        path if path.starts_with(['/', '.']) || std::path::Path::new(path).is_file() => {
+            fs::read_to_string(path)
+                .map_err(|error| format!("--jwt-secret-key: read {path}: {error}"))
         }
         text => Ok(text.to_owned()),
     }
@@ -196,8 +205,8 @@ mod tests {
         for (line, error) in [
             (&["--authenticate-http-readonly"][..], "--credentials"),
             (&["--credentials", "/nonexistent/x"], "--credentials: read /nonexistent/x"),
-            (&["--credentials", "ann"], "--credentials: line 1"),
-            (&["--acls", "{\"teardown\":[]}"], "--acls: there is no action 'teardown'"),
+            (&["--credentials", "ann a b"], "--credentials: line 1"),
+            (&["--acls", "{\"run_tasks\":1}"], "--acls: 'run_tasks'"),
             (&["--acls", "/nonexistent/x"], "--acls: read /nonexistent/x"),
             (&["--firewall-rules", "{\"paths\":[]}"], "--firewall-rules: unknown field"),
         ] {

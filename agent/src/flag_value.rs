@@ -1,6 +1,5 @@
 //! Reads the values of flags, and says which flag has a bad one.
 
-use std::fs;
 use std::time::Duration;
 
 use meros_proto::spans;
@@ -34,12 +33,12 @@ pub(crate) fn bad(flag: &'static str, why: impl ToString) -> ConfigError {
     ConfigError::Flag { flag, why: why.to_string() }
 }
 
-/// Mesos takes any flag's value from a file that is named as a URI.
+/// The value of a flag, or the text of the file that it names.
 pub(crate) fn value_or_file(text: String, flag: &'static str) -> Result<String, ConfigError> {
-    match text.strip_prefix("file://") {
-        None => Ok(text),
-        Some(path) => fs::read_to_string(path)
-            .map(|held| held.trim().to_owned())
-            .map_err(|error| bad(flag, format!("read {path}: {error}"))),
+    // A single word is more likely a mistaken value than a missing file.
+    if !text.contains(['/', '.']) && !std::path::Path::new(&text).is_file() {
+        return Ok(text);
     }
+    let value = meros_runtime::text_file::value_or_file(&text).map_err(|why| bad(flag, why))?;
+    Ok(value.trim().to_owned())
 }

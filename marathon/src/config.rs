@@ -143,7 +143,7 @@ fn credential(flags: &Flags) -> Result<Option<Credential>, ConfigError> {
     let Some(principal) = flags.mesos_authentication_principal.clone() else { return Ok(None) };
     let secret = match &flags.mesos_authentication_secret_file {
         None => String::new(),
-        Some(path) => std::fs::read_to_string(path)
+        Some(path) => meros_runtime::text_file::read(path)
             .map_err(|error| ConfigError::Secret { path: path.clone(), error })?,
     };
     Ok(Some(Credential { principal, secret: secret.trim_end().to_owned() }))

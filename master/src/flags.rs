@@ -325,6 +325,7 @@ fn part(text: &str) -> Result<f64, String> {
 
 /// Parses a `DomainInfo`, which must have a region and a zone.
 fn domain(text: &str) -> Result<DomainInfo, String> {
+    let text = meros_runtime::text_file::value_or_file(text)?;
     let info: DomainInfo = json::from_slice(text.as_bytes()).map_err(|error| error.to_string())?;
     match info.missing_required().is_empty() && info.fault_domain.is_some() {
         true => Ok(info),

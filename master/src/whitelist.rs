@@ -29,10 +29,14 @@ impl Whitelist {
     /// # Errors
     /// The core has ended.
     pub(crate) async fn read(&mut self) -> Result<(), Refused> {
-        let hosts = match tokio::fs::read_to_string(&self.path).await {
+        let path = self.path.clone();
+        let text = tokio::task::spawn_blocking(|| meros_runtime::text_file::read(path)).await;
+        let hosts = match text.unwrap_or_else(|error| Err(error.into())) {
             Ok(text) => {
-                let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-                lines.map(str::to_owned).collect()
+                let lines = text.lines().filter_map(|line| line.split('#').next());
+                let hosts =
+                    lines.flat_map(|line| line.split([',', ';'])).flat_map(str::split_whitespace);
+                hosts.map(str::to_owned).collect()
             }
             Err(error) => {
                 warn!(error = &error as &dyn std::error::Error, "the whitelist can't be read");

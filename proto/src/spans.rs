@@ -45,9 +45,19 @@ pub fn parse(text: &str) -> Result<Duration, SpanError> {
     if unit.is_empty() {
         return Err(SpanError::NoUnit(text.to_owned()));
     }
+    let lower = unit.to_ascii_lowercase();
+    let usual = match lower.as_str() {
+        "sec" | "second" | "seconds" => "secs",
+        "min" | "minute" | "minutes" => "mins",
+        "hr" | "hour" | "hours" => "hrs",
+        "day" => "days",
+        "week" => "weeks",
+        other => other,
+    };
+    // Single letters keep their case: `M` might mean months.
     let (.., nanos) = UNITS
         .iter()
-        .find(|(name, short, _)| *name == unit || *short == unit)
+        .find(|(name, short, _)| *name == usual || *short == unit)
         .ok_or_else(|| SpanError::Unit(unit.to_owned()))?;
     let number = number.trim();
     let count: f64 = number.parse().map_err(|_| SpanError::Number(number.to_owned()))?;
@@ -112,7 +122,7 @@ mod tests {
             ("15", SpanError::NoUnit(own("15"))),
             ("secs", SpanError::Number(own(""))),
             ("1.2.3secs", SpanError::Number(own("1.2.3"))),
-            ("5min", SpanError::Unit(own("min"))),
+            ("5M", SpanError::Unit(own("M"))),
             ("5fortnights", SpanError::Unit(own("fortnights"))),
             ("1e9secs", SpanError::Unit(own("e9secs"))),
             ("1e300weeks", SpanError::Unit(own("e300weeks"))),
@@ -120,6 +130,13 @@ mod tests {
             ("99999weeks", SpanError::TooLong(own("99999weeks"))),
         ] {
             assert_eq!(parse(text), Err(error), "{text}");
+        }
+    }
+
+    #[test]
+    fn units_may_be_written_out_in_any_case() {
+        for text in ["1 minute", "60Secs", "1min", "60 SECONDS"] {
+            assert_eq!(parse(text), Ok(Duration::from_secs(60)), "{text}");
         }
     }
 }

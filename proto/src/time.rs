@@ -7,7 +7,7 @@ use std::fmt;
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-use ::time::{Date, OffsetDateTime, PrimitiveDateTime, Time};
+use ::time::{Date, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
 
 /// The moment at which an input is handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -94,9 +94,11 @@ impl Timestamp {
         Self((seconds.max(0.0) * 1e9) as u64)
     }
 
-    /// Parses `YYYY-MM-DDTHH:MM:SS[.fraction]Z`, with any number of fraction digits.
+    /// Parses `YYYY-MM-DDTHH:MM:SS[.fraction]Z`, with any number of fraction digits. Instead of `Z`
+    /// there may be an offset: `+01:00`, `+0100` or `+01`.
     pub fn parse(text: &str) -> Option<Self> {
-        let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
+        let (date, time) = text.split_once(['T', 't', ' '])?;
+        let (time, zone) = time.split_at(time.find(['Z', 'z', '+', '-'])?);
         let (year, month, day) = triple(date, '-')?;
         let (time, fraction) = time.split_once('.').unwrap_or((time, ""));
         let (hour, minute, second) = triple(time, ':')?;
@@ -106,7 +108,8 @@ impl Timestamp {
         let nanos = format!("{fraction:0<9}").get(..9)?.parse().ok()?;
         let date = Date::from_calendar_date(year.into(), month.try_into().ok()?, day).ok()?;
         let time = Time::from_hms_nano(hour.try_into().ok()?, minute, second, nanos).ok()?;
-        let stamp = PrimitiveDateTime::new(date, time).assume_utc().unix_timestamp_nanos();
+        let stamp =
+            PrimitiveDateTime::new(date, time).assume_offset(offset(zone)?).unix_timestamp_nanos();
         stamp.try_into().ok().map(Self)
     }
 }
@@ -137,6 +140,19 @@ impl fmt::Display for Timestamp {
         let month = u8::from(month);
         write!(f, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
     }
+}
+
+fn offset(zone: &str) -> Option<UtcOffset> {
+    if zone.eq_ignore_ascii_case("z") {
+        return Some(UtcOffset::UTC);
+    }
+    let number = zone.replacen(':', "", 1);
+    let hhmm: i32 = match number.len() {
+        3 => number.parse::<i32>().ok()? * 100,
+        5 => number.parse().ok()?,
+        _ => return None,
+    };
+    UtcOffset::from_hms((hhmm / 100).try_into().ok()?, (hhmm % 100).try_into().ok()?, 0).ok()
 }
 
 /// Three numbers of digits alone.
@@ -192,6 +208,14 @@ mod tests {
             "1969-12-31T23:59:59Z",
         ] {
             assert_eq!(Timestamp::parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_offset_names_the_same_instant() {
+        for time in ["T04:56:18.527+00:00", "T05:56:18.527+01", " 04:26:18.527-0030"] {
+            let stamp = Timestamp::parse(&format!("2026-12-23{time}")).expect(time);
+            assert_eq!(stamp.to_string(), "2026-12-23T04:56:18.527Z");
         }
     }
 }

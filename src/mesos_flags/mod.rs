@@ -204,7 +204,7 @@ fn own_action<'a>(command: &'a Command, name: &str) -> Option<&'a ArgAction> {
 fn held(name: &str, value: String) -> Result<String, String> {
     match value.strip_prefix("file://") {
         None => Ok(value),
-        Some(path) => std::fs::read_to_string(path)
+        Some(path) => meros_runtime::text_file::read(path)
             .map(|held| held.trim().to_owned())
             .map_err(|error| format!("--{name}: read {path}: {error}")),
     }

@@ -5,6 +5,7 @@
 
 use std::fmt;
 
+use meros_runtime::text_file;
 use serde_json::Value;
 
 /// Why a text isn't JSON, and where.
@@ -20,13 +21,18 @@ pub(super) struct JsonError {
 /// # Errors
 /// The first thing that isn't JSON, or not even text.
 pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Value>, JsonError> {
-    let text = decode(bytes)?;
+    let text = text_file::decode(bytes)
+        .map_err(|error| JsonError { what: error.to_string(), line: None })?;
     let at_line = |what: String, number: usize| JsonError {
         what,
         line: text.lines().nth(number.saturating_sub(1)).map(|line| (number, line.to_owned())),
     };
     let plain = without_extensions(&text)
         .map_err(|line| at_line("a comment without an end begins".to_owned(), line))?;
+    if plain.trim_start().starts_with(|first: char| first.is_alphabetic() || first == '-') {
+        let what = r#"not JSON (YAML is not supported): write it as {"id": "web", "cmd": "..."}"#;
+        return Err(JsonError { what: what.to_owned(), line: None });
+    }
     let values = serde_json::Deserializer::from_str(&plain).into_iter();
     values
         .collect::<Result<Vec<Value>, _>>()
@@ -37,40 +43,6 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Value>, JsonError> {
 fn message(error: &serde_json::Error) -> String {
     let text = error.to_string();
     text.rsplit_once(" at line ").map_or(text.as_str(), |(message, _)| message).to_owned()
-}
-
-/// Text from UTF-8 or UTF-16, with or without a byte order mark. JSON begins with an ASCII character, so
-/// that a zero byte tells UTF-16 (RFC 4627, section 3).
-fn decode(bytes: &[u8]) -> Result<String, JsonError> {
-    match bytes {
-        [0xEF, 0xBB, 0xBF, rest @ ..] => decode_utf8(rest),
-        [0xFF, 0xFE, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
-        [0, 1..=u8::MAX, ..] => decode_utf16(bytes, u16::from_be_bytes),
-        [1..=u8::MAX, 0, ..] => decode_utf16(bytes, u16::from_le_bytes),
-        _ => decode_utf8(bytes),
-    }
-}
-
-fn decode_utf8(bytes: &[u8]) -> Result<String, JsonError> {
-    std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
-        let before = &bytes[..error.valid_up_to()];
-        let number = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-        let line = bytes.split(|byte| *byte == b'\n').nth(number - 1).unwrap_or_default();
-        JsonError {
-            what: "not UTF-8 (save the file in that encoding)".to_owned(),
-            line: Some((number, String::from_utf8_lossy(line).trim_end().to_owned())),
-        }
-    })
-}
-
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, JsonError> {
-    let (pairs, rest) = bytes.as_chunks();
-    let units = pairs.iter().map(|pair| unit(*pair));
-    match char::decode_utf16(units).collect::<Result<String, _>>() {
-        Ok(text) if rest.is_empty() => Ok(text),
-        _ => Err(JsonError { what: "not valid UTF-16: save the file as UTF-8".into(), line: None }),
-    }
 }
 
 /// Replaces comments (`//`, `#` and `/* */`) and trailing commas by as many spaces.
@@ -192,7 +164,7 @@ mod tests {
             (b"{\"a\":,}", "expected value at line 1: "),
             (b"{\"a\":1,,}", " at line 1: "),
             (b"[1]\n/* no end", "a comment without an end begins at line 2: /* no end"),
-            (b"{\n\"a\": \"\xFF\"}", "not UTF-8 (save the file in that encoding) at line 2: "),
+            (b"{\n\"a\": \"\xFF\"}", "line 2 is not UTF-8"),
             (b"\xFF\xFE{", "not valid UTF-16"),
         ] {
             let error = parse(text).expect_err("not JSON").to_string();

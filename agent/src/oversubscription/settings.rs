@@ -1,8 +1,8 @@
 //! What an operator decides of lending.
 
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
-use std::{fs, io};
 
 use meros_proto::resources::{Resource, Resources, Role};
 use meros_proto::spans;
@@ -150,7 +150,8 @@ impl Settings {
             None => Ok(Resources::new()),
             Some(Source::Fixed(lent)) => Ok(lent.clone()),
             Some(Source::File(path)) => {
-                let text = fs::read_to_string(path).map_err(|error: io::Error| error.to_string());
+                let text = meros_runtime::text_file::read(path)
+                    .map_err(|error: io::Error| error.to_string());
                 text.and_then(|text| lendable(text.trim()))
                     .map_err(|error| format!("{}: {error}", path.display()))
             }
@@ -226,7 +227,7 @@ mod tests {
     #[test]
     fn what_is_lent_is_revocable_and_said_in_the_flag_or_in_a_file() {
         let file = tempfile::NamedTempFile::new().expect("a temporary file");
-        fs::write(file.path(), "cpus:2;mem:64\n").expect("writable");
+        std::fs::write(file.path(), "cpus:2;mem:64\n").expect("writable");
         let path = file.path().display();
         for source in ["cpus:2;mem:64".to_owned(), format!("file://{path}")] {
             let line = format!("--resource-estimator fixed --oversubscribed-resources {source}");
@@ -237,7 +238,7 @@ mod tests {
         }
         let settings =
             settings(&format!("--oversubscribed-resources file://{path}")).expect("valid");
-        fs::write(file.path(), "cpus:much").expect("writable");
+        std::fs::write(file.path(), "cpus:much").expect("writable");
         assert!(settings.estimate().is_err());
     }
 

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use meros_plugin_api::authz::{Action, Authorizer, Decision, Object};
 use meros_proto::caller::Caller;
+use meros_proto::spelling::suggestion;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -16,6 +17,7 @@ use serde_json::{Map, Value};
 pub struct Acls {
     permissive: bool,
     entries: BTreeMap<&'static str, Vec<Entry>>,
+    warnings: Vec<String>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -23,9 +25,6 @@ pub enum AclError {
     /// The text isn't a JSON object.
     #[error("expecting a JSON object: {0}")]
     Json(serde_json::Error),
-    /// An action that Mesos doesn't have. Its rules would have no effect.
-    #[error("there is no action '{0}'")]
-    UnknownAction(String),
     #[error("'{action}': {why}")]
     Entry { action: &'static str, why: String },
 }
@@ -68,6 +67,9 @@ const ACTIONS: &[(&str, &str)] = &[
     ("view_tasks", "users"),
     ("view_executors", "users"),
     ("view_containers", "users"),
+    ("view_standalone_containers", "users"),
+    ("launch_nested_containers_under_parent_with_user", "users"),
+    ("launch_nested_container_sessions_under_parent_with_user", "users"),
     ("view_flags", "flags"),
     ("view_resource_providers", "resource_providers"),
     ("get_endpoints", "paths"),
@@ -126,19 +128,31 @@ impl Acls {
         let permissive = match file.remove("permissive") {
             None | Some(Value::Null) => true,
             Some(Value::Bool(permissive)) => permissive,
+            Some(Value::String(word)) if word == "true" || word == "false" => word == "true",
             Some(_) => {
                 let why = "expecting true or false".to_owned();
                 return Err(AclError::Entry { action: "permissive", why });
             }
         };
-        let mut entries = BTreeMap::new();
+        let (mut entries, mut warnings) = (BTreeMap::new(), Vec::new());
         for (name, list) in file {
             let known = ACTIONS.iter().find(|(action, _)| *action == name);
-            let Some((action, objects)) = known else { return Err(AclError::UnknownAction(name)) };
-            let read = read(list, objects).map_err(|why| AclError::Entry { action, why })?;
+            let Some((action, objects)) = known else {
+                let valid = ACTIONS.iter().map(|(action, _)| *action).chain(["permissive"]);
+                warnings
+                    .push(format!("unknown key {name:?} is ignored{}", suggestion(&name, valid)));
+                continue;
+            };
+            let read = read(list, objects, &mut warnings)
+                .map_err(|why| AclError::Entry { action, why })?;
             entries.insert(*action, read);
         }
-        Ok(Self { permissive, entries })
+        Ok(Self { permissive, entries, warnings })
+    }
+
+    /// Keys that were ignored, as Mesos does. A misspelled rule has no effect, so show these.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
     }
 
     fn permits(&self, action: &str, caller: Option<&str>, object: Option<&str>) -> bool {
@@ -204,7 +218,7 @@ fn names(value: &str, one: &str) -> bool {
     }
 }
 
-fn read(list: Value, objects: &str) -> Result<Vec<Entry>, String> {
+fn read(list: Value, objects: &str, warnings: &mut Vec<String>) -> Result<Vec<Entry>, String> {
     let list: Vec<Map<String, Value>> =
         serde_json::from_value(list).map_err(|error| error.to_string())?;
     let entry = |mut entry: Map<String, Value>| {
@@ -214,10 +228,9 @@ fn read(list: Value, objects: &str) -> Result<Vec<Entry>, String> {
         };
         let (principals, named) = (take("principals")?, take(objects)?);
         let read = Entry { principals, objects: check_objects(objects, named)? };
-        match entry.keys().next() {
-            Some(other) => Err(format!("an entry has no use for '{other}'")),
-            None => Ok(read),
-        }
+        warnings
+            .extend(entry.keys().map(|key| format!("unknown key {key:?} of an entry is ignored")));
+        Ok(read)
     };
     list.into_iter().map(entry).collect()
 }
@@ -242,14 +255,13 @@ fn check_objects(objects: &str, named: Entity) -> Result<Entity, String> {
 
 fn entity(value: Value) -> Result<Entity, String> {
     #[derive(Deserialize)]
-    #[serde(deny_unknown_fields)]
     struct Form {
         r#type: Option<String>,
         #[serde(default)]
         values: Vec<String>,
     }
     let form: Form = serde_json::from_value(value).map_err(|error| error.to_string())?;
-    match form.r#type.as_deref() {
+    match form.r#type.map(|word| word.to_uppercase()).as_deref() {
         Some("ANY") => Ok(Entity::Any),
         Some("NONE") => Ok(Entity::None),
         None | Some("SOME") if !form.values.is_empty() => Ok(Entity::Some(form.values)),
@@ -377,17 +389,12 @@ mod tests {
     fn rules_without_effect_are_rejected() {
         for (text, error) in [
             ("[]", "expecting a JSON object"),
-            (r#"{"update_quota":[]}"#, "there is no action 'update_quota'"),
             (r#"{"permissive":"no"}"#, "'permissive': expecting true or false"),
             (r#"{"run_tasks":[{"principals":{"type":"ANY"}}]}"#, "an entry has no 'users'"),
             (r#"{"run_tasks":[{"principals":{},"users":{"type":"ANY"}}]}"#, "principals: nobody"),
             (
                 r#"{"run_tasks":[{"principals":{"type":"ALL"},"users":{"type":"ANY"}}]}"#,
                 "'ALL' is none of",
-            ),
-            (
-                r#"{"run_tasks":[{"principals":{"type":"ANY"},"users":{"type":"ANY"},"roles":{}}]}"#,
-                "no use for 'roles'",
             ),
             (
                 r#"{"set_log_level":[{"principals":{"type":"ANY"},"level":{"values":["1"]}}]}"#,
@@ -401,5 +408,16 @@ mod tests {
             let found = Acls::parse(text).expect_err(text).to_string();
             assert!(found.contains(error), "{text}: {found}");
         }
+    }
+
+    #[test]
+    fn unknown_keys_are_ignored_with_a_warning() {
+        let text = r#"{"permissive": "false", "view_standalone_containers": [], "run_task": []}"#;
+        let acls = Acls::parse(text).expect("Mesos takes it");
+        assert!(!acls.permissive);
+        assert_eq!(
+            acls.warnings(),
+            [r#"unknown key "run_task" is ignored; did you mean 'run_tasks'?"#]
+        );
     }
 }

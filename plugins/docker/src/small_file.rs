@@ -15,5 +15,6 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
     if metadata.len() > BYTES_MAX {
         return Err(fail(&"it has more than 1 MB"));
     }
-    std::fs::read_to_string(path).map_err(|error| fail(&error))
+    let text = std::fs::read_to_string(path).map_err(|error| fail(&error))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }

@@ -28,6 +28,7 @@ pub mod bytes;
 pub mod host_name;
 pub mod logging;
 pub mod metrics;
+pub mod text_file;
 pub mod work_dir;
 
 pub mod client;

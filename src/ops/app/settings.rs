@@ -186,9 +186,9 @@ fn set_entry(
 
 /// The `NAME=VALUE` or `NAME` lines of a file, each with its place; comments and empty lines are left out.
 fn read_variables(file: &Path) -> Result<Vec<(String, String)>, Failure> {
-    let text = std::fs::read_to_string(file)
+    let text = meros_runtime::text_file::read(file)
         .map_err(|error| Failure::new(format!("--env-file {}: {error}", file.display())))?;
-    let lines = text.trim_start_matches('\u{feff}').lines().enumerate();
+    let lines = text.lines().enumerate();
     let lines = lines.map(|(index, line)| (index + 1, line.trim_start()));
     let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     let named = lines.map(|(number, line)| {
