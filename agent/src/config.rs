@@ -240,8 +240,9 @@ impl Config {
         let named = self.resources.as_deref().unwrap_or_default();
         let mut total =
             Resources::parse(named, &self.default_role).map_err(|error| bad("resources", error))?;
+        let names = Resources::names_in(named);
         for resource in measured.iter() {
-            if !total.names().any(|name| name == resource.name()) {
+            if !names.contains(resource.name()) {
                 total.add(resource.clone());
             }
         }
@@ -431,6 +432,19 @@ mod tests {
         ] {
             let error = config(&format!("--master a:1 {line}")).expect_err(line).to_string();
             assert!(error.starts_with(flag), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_resource_that_is_named_as_zero_is_not_measured() {
+        let parse = |text| Resources::parse(text, &Role::star()).expect("valid");
+        let json = r#"[{"name":"disk","type":"SCALAR","scalar":{"value":0}}]"#;
+        for (named, total) in [("disk:0;ports:[]", "cpus:8"), (json, "cpus:8;ports:[1-2]")] {
+            let config = config(&format!("--master a:1 --resources {named}")).expect("valid");
+            assert_eq!(
+                config.total_of(&parse("cpus:8;disk:7;ports:[1-2]")).expect("valid"),
+                parse(total)
+            );
         }
     }
 }

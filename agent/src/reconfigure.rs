@@ -13,7 +13,7 @@ use std::path::Path;
 
 use meros_agent_core::Record;
 use meros_proto::attributes::{Attribute, Attributes};
-use meros_proto::resources::Resources;
+use meros_proto::resources::{Name, Resources, Scalar};
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::durable::Durable;
@@ -50,7 +50,7 @@ impl fmt::Display for ReconfigurationPolicy {
 struct Description {
     hostname: String,
     resources: Resources,
-    attributes: BTreeSet<Attribute>,
+    attributes: BTreeSet<String>,
     domain: Option<v1::DomainInfo>,
 }
 
@@ -60,7 +60,7 @@ impl Description {
         Some(Self {
             hostname: info.hostname().to_owned(),
             resources: Resources::from_protos(&info.resources).ok()?,
-            attributes: attributes.iter().cloned().collect(),
+            attributes: attributes.iter().map(comparable).collect(),
             domain: info.domain.clone(),
         })
     }
@@ -78,9 +78,16 @@ impl Description {
         if now.domain != self.domain && !(additive && self.domain.is_none()) {
             return Some("--domain is not what it was".to_owned());
         }
+        // The first release measured a resource that was named as zero, so the same flags gave more.
+        let is_zero = |name: &Name| {
+            matches!(name, Name::Cpus | Name::Mem | Name::Disk | Name::Ports)
+                && now.resources.names().all(|other| other != name)
+        };
+        let before: Resources =
+            self.resources.iter().filter(|it| !is_zero(it.name())).cloned().collect();
         let fits = match additive {
-            true => now.resources.contains(&self.resources),
-            false => now.resources == self.resources,
+            true => now.resources.contains(&before),
+            false => now.resources == before,
         };
         if !fits {
             let (before, now) = (&self.resources, &now.resources);
@@ -90,7 +97,7 @@ impl Description {
             true => now.attributes.is_superset(&self.attributes),
             false => now.attributes == self.attributes,
         };
-        let listed = |attributes: &BTreeSet<Attribute>| {
+        let listed = |attributes: &BTreeSet<String>| {
             let all: Vec<_> = attributes.iter().map(ToString::to_string).collect();
             if all.is_empty() { "none".to_owned() } else { all.join(";") }
         };
@@ -102,6 +109,14 @@ impl Description {
             )
         })
     }
+}
+
+/// The same text for an attribute in all releases: the first one kept spaces and took negative
+/// numbers as scalars.
+fn comparable(attribute: &Attribute) -> String {
+    let value = attribute.value.to_string().replace(' ', "");
+    let number = value.parse().ok().and_then(|number| Scalar::from_f64(number).ok());
+    format!("{}:{}", attribute.name, number.map_or(value, |number| number.to_string()))
 }
 
 /// Checks that the agent may go on under the id that `records` gives it, and remembers how it
@@ -168,7 +183,7 @@ mod tests {
         Description {
             hostname: hostname.to_owned(),
             resources: Resources::parse(resources, &Role::star()).expect("resources of a test"),
-            attributes: attributes.iter().cloned().collect(),
+            attributes: attributes.iter().map(comparable).collect(),
             domain: None,
         }
     }
@@ -197,5 +212,29 @@ mod tests {
                 assert_eq!(objection.is_none(), fitting.contains(&policy), "{objection:?}");
             }
         }
+    }
+
+    #[test]
+    fn unchanged_flags_fit_what_the_first_release_made_of_them() {
+        use meros_proto::attributes::AttributeValue;
+        let described = |resources, attributes| {
+            let resources =
+                Resources::parse(resources, &meros_proto::resources::Role::star()).unwrap();
+            Description::of(
+                &Host { resources, attributes, ..crate::host::tests::host() }.info(None),
+            )
+            .unwrap()
+        };
+        let old = [
+            ("os", AttributeValue::Text("Debian 12".into())),
+            ("t", AttributeValue::Scalar(Scalar::from_millis(-5_000))),
+        ];
+        let old =
+            old.into_iter().map(|(name, value)| Attribute { name: name.into(), value }).collect();
+        let now = described("cpus:1;disk:0", Attributes::parse("os:Debian 12;t:-5.0").unwrap());
+        assert_eq!(
+            described("cpus:1;disk:900", old).objection(&now, ReconfigurationPolicy::Equal),
+            None
+        );
     }
 }

@@ -11,7 +11,11 @@ use crate::v1::value::Type as ValueType;
 
 /// The attributes of one agent.
 #[derive(Debug, Clone, Default)]
-pub struct Attributes(Vec<Attribute>);
+pub struct Attributes(
+    Vec<Attribute>,
+    /// The exact value of each that is a number. Messages carry it, as in Mesos.
+    Vec<Option<f64>>,
+);
 
 /// A name and its value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +29,7 @@ pub struct Attribute {
 /// What an attribute says.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AttributeValue {
-    /// A number; may be negative.
+    /// A number, rounded to thousandths. One beyond [`Scalar::MAX`] is shown as text.
     Scalar(Scalar),
     /// Numbers.
     Ranges(Ranges),
@@ -39,8 +43,9 @@ impl Attributes {
         Self::default()
     }
 
-    /// Reads `name:value;name:value`. A number makes a scalar, `[1-3]` ranges, all else text, which
-    /// may hold further colons. Empty items mean nothing.
+    /// Reads `name:value;name:value`. As in Mesos, spaces in values are removed; a number that isn't
+    /// negative makes a scalar, `[1-3]` ranges, all else text, which may hold further colons. Empty
+    /// items mean nothing.
     ///
     /// # Errors
     /// [`AttributeError`] for the first item that isn't an attribute.
@@ -50,7 +55,7 @@ impl Attributes {
             .filter(|item| !item.is_empty())
             .map(parse_item)
             .collect::<Result<_, _>>()
-            .map(Self)
+            .map(|(all, numbers)| Self(all, numbers))
     }
 
     /// Reads messages.
@@ -58,12 +63,12 @@ impl Attributes {
     /// # Errors
     /// [`AttributeError`] for the first that isn't an attribute.
     pub fn from_protos(messages: &[v1::Attribute]) -> Result<Self, AttributeError> {
-        messages.iter().map(read).collect::<Result<_, _>>().map(Self)
+        messages.iter().map(read).collect::<Result<_, _>>().map(|(all, numbers)| Self(all, numbers))
     }
 
     /// Writes messages, in the order given.
     pub fn to_protos(&self) -> Vec<v1::Attribute> {
-        self.0.iter().map(write).collect()
+        self.0.iter().zip(&self.1).map(|(attribute, number)| write(attribute, *number)).collect()
     }
 
     /// Whether there is none.
@@ -117,7 +122,8 @@ impl<'a> IntoIterator for &'a Attributes {
 
 impl FromIterator<Attribute> for Attributes {
     fn from_iter<I: IntoIterator<Item = Attribute>>(attributes: I) -> Self {
-        Self(attributes.into_iter().collect())
+        let (all, numbers) = attributes.into_iter().map(|attribute| (attribute, None)).unzip();
+        Self(all, numbers)
     }
 }
 
@@ -170,14 +176,19 @@ pub enum AttributeError {
     NoName,
 }
 
-fn parse_item(item: &str) -> Result<Attribute, AttributeError> {
+fn parse_item(item: &str) -> Result<(Attribute, Option<f64>), AttributeError> {
     let form = || AttributeError::Form(item.to_owned());
     let (name, value) = item.split_once(':').ok_or_else(form)?;
-    let (name, value) = (name.trim(), value.trim());
+    let (name, value) = (name.trim(), &*value.trim().replace(' ', ""));
     if name.is_empty() || value.is_empty() {
         return Err(form());
     }
-    let value = match parse_value(value) {
+    let parsed = match value.parse::<f64>() {
+        Ok(number) if number.is_finite() && number >= 0.0 => return Ok(numeric(name, number)),
+        Ok(_) => Ok(TextValue::Text(value.to_owned())),
+        Err(_) => parse_value(value),
+    };
+    let value = match parsed {
         Ok(TextValue::Resource(Value::Scalar(scalar))) => AttributeValue::Scalar(scalar),
         Ok(TextValue::Resource(Value::Ranges(ranges))) => AttributeValue::Ranges(ranges),
         Ok(TextValue::Resource(Value::Set(_))) => {
@@ -186,10 +197,10 @@ fn parse_item(item: &str) -> Result<Attribute, AttributeError> {
         Ok(TextValue::Text(text)) => AttributeValue::Text(text.into()),
         Err(problem) => return Err(AttributeError::Value { name: name.to_owned(), problem }),
     };
-    Ok(Attribute { name: name.into(), value })
+    Ok((Attribute { name: name.into(), value }, None))
 }
 
-fn read(message: &v1::Attribute) -> Result<Attribute, AttributeError> {
+fn read(message: &v1::Attribute) -> Result<(Attribute, Option<f64>), AttributeError> {
     let name = message.name.as_deref().filter(|name| !name.is_empty());
     let name = name.ok_or(AttributeError::NoName)?;
     let wrong = |problem: String| AttributeError::Value { name: name.to_owned(), problem };
@@ -197,8 +208,7 @@ fn read(message: &v1::Attribute) -> Result<Attribute, AttributeError> {
     let value = match message.r#type.and_then(|number| ValueType::try_from(number).ok()) {
         Some(ValueType::Scalar) => {
             let scalar = message.scalar.as_ref().and_then(|scalar| scalar.value);
-            let scalar = Scalar::from_f64(scalar.ok_or_else(missing)?);
-            AttributeValue::Scalar(scalar.map_err(|error| wrong(error.to_string()))?)
+            return Ok(numeric(name, scalar.filter(|it| it.is_finite()).ok_or_else(missing)?));
         }
         Some(ValueType::Ranges) => {
             let ranges = &message.ranges.as_ref().ok_or_else(missing)?.range;
@@ -216,13 +226,25 @@ fn read(message: &v1::Attribute) -> Result<Attribute, AttributeError> {
         Some(ValueType::Set) => return Err(AttributeError::Set(name.to_owned())),
         None => return Err(missing()),
     };
-    Ok(Attribute { name: name.into(), value })
+    Ok((Attribute { name: name.into(), value }, None))
 }
 
-fn write(attribute: &Attribute) -> v1::Attribute {
+fn numeric(name: &str, number: f64) -> (Attribute, Option<f64>) {
+    let value = match Scalar::from_f64(number) {
+        Ok(scalar) => AttributeValue::Scalar(scalar),
+        Err(_) => AttributeValue::Text(number.to_string().into()),
+    };
+    (Attribute { name: name.into(), value }, Some(number))
+}
+
+fn write(attribute: &Attribute, number: Option<f64>) -> v1::Attribute {
     let mut message =
         v1::Attribute { name: Some(attribute.name.to_string()), ..v1::Attribute::default() };
     let kind = match &attribute.value {
+        _ if number.is_some() => {
+            message.scalar = Some(v1::value::Scalar { value: number });
+            ValueType::Scalar
+        }
         AttributeValue::Scalar(scalar) => {
             message.scalar = Some(v1::value::Scalar { value: Some(scalar.as_f64()) });
             ValueType::Scalar
@@ -288,5 +310,15 @@ mod tests {
         assert_ne!(one, Attributes::parse("a:1;b:x").unwrap());
         assert_eq!(one.get_all("a").count(), 2);
         assert!(Attributes::parse("").unwrap().is_empty());
+    }
+
+    #[test]
+    fn messages_have_the_values_that_mesos_gives() {
+        let parsed = Attributes::parse("id:4520031799277581759;ratio:0.123456;t:-5;os:Debian 12");
+        let messages = Attributes::from_protos(&parsed.unwrap().to_protos()).unwrap().to_protos();
+        let numbers: Vec<_> = messages.iter().filter_map(|it| it.scalar?.value).collect();
+        assert_eq!(numbers, [4_520_031_799_277_581_759_u64 as f64, 0.123_456]);
+        let texts: Vec<_> = messages.into_iter().filter_map(|it| it.text?.value).collect();
+        assert_eq!(texts, ["-5", "Debian12"]);
     }
 }

@@ -10,7 +10,7 @@ use meros_agent_core::drain::Draining;
 use meros_agent_core::task::FrameworkSpec;
 use meros_agent_core::view::{TaskView, View};
 use meros_plugin_api::authz::{Action, Object};
-use meros_proto::attributes::{AttributeValue, Attributes};
+use meros_proto::attributes::Attributes;
 use meros_proto::ids::AgentId;
 use meros_proto::resources::{Name, ReservationFormat, Resources, Role, Value as Amount};
 use meros_proto::v1;
@@ -210,11 +210,10 @@ fn full(resources: &Resources) -> Value {
 }
 
 fn attributes_object(attributes: &Attributes) -> Value {
-    let values = attributes.iter().map(|attribute| {
-        let value = match &attribute.value {
-            AttributeValue::Scalar(scalar) => json!(scalar.as_f64()),
-            AttributeValue::Ranges(ranges) => json!(ranges.to_string()),
-            AttributeValue::Text(text) => json!(&**text),
+    let values = attributes.iter().zip(attributes.to_protos()).map(|(attribute, message)| {
+        let value = match message.scalar {
+            Some(number) => json!(number.value()),
+            None => json!(attribute.value.to_string()),
         };
         (attribute.name.to_string(), value)
     });

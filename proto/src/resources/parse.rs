@@ -25,6 +25,16 @@ impl Resources {
         Ok(all)
     }
 
+    /// The names in a text that [`Resources::parse`] accepts, including those of empty resources.
+    pub fn names_in(text: &str) -> Vec<Name> {
+        match serde_json::from_str::<Vec<v1::Resource>>(text) {
+            Ok(messages) => messages.iter().map(|message| Name::from(message.name())).collect(),
+            Err(_) => items(text)
+                .filter_map(|item| Some(parse_item(item, &Role::star()).ok()?.name().clone()))
+                .collect(),
+        }
+    }
+
     /// Reads a JSON array of resources, of any kind. What names no role is reserved to
     /// `default_role`, unless that is `*`.
     ///
@@ -72,9 +82,13 @@ pub(crate) fn parse_value(text: &str) -> Result<TextValue, String> {
     Ok(TextValue::Resource(value))
 }
 
+fn items(text: &str) -> impl Iterator<Item = &str> {
+    text.split([';', '\n']).map(str::trim).filter(|item| !item.is_empty())
+}
+
 fn parse_items(text: &str, default_role: &Role) -> Result<Resources, ParseError> {
     let mut all = Resources::new();
-    for item in text.split([';', '\n']).map(str::trim).filter(|item| !item.is_empty()) {
+    for item in items(text) {
         let resource = parse_item(item, default_role)?;
         if let Some(own) = all.iter().find(|own| own.name() == resource.name())
             && std::mem::discriminant(own.value()) != std::mem::discriminant(resource.value())
@@ -104,7 +118,10 @@ fn parse_item(item: &str, default_role: &Role) -> Result<Resource, ParseError> {
     let wrong = |problem: String| ParseError::Value { item: item.to_owned(), problem };
     let value = match parse_value(value).map_err(wrong)? {
         TextValue::Resource(value) => value,
-        TextValue::Text(_) => return Err(wrong("is not a number, ranges or a set".to_owned())),
+        TextValue::Text(_) => {
+            let example = "cpus:1.5;mem:2048;ports:[31000-32000], with sizes in MiB";
+            return Err(wrong(format!("is not a number, ranges or a set: write {example}")));
+        }
     };
     let invalid = |problem| ParseError::from(ResourceError { name: name.to_owned(), problem });
     if matches!(&value, Value::Scalar(amount) if amount.is_negative()) {
@@ -217,6 +234,9 @@ mod tests {
 
     #[test]
     fn what_is_no_resource_is_refused_with_the_reason() {
+        let example = "write cpus:1.5;mem:2048;ports:[31000-32000], with sizes in MiB";
+        let not_a_value =
+            |item| format!("the value of {item} is not a number, ranges or a set: {example}");
         for (text, message) in [
             ("cpus", "'cpus' is not of the form name:value or name(role):value"),
             (":4", "':4' is not of the form name:value or name(role):value"),
@@ -225,9 +245,9 @@ mod tests {
             ("cpus(a b):4", "role 'a b' must not contain whitespace or backspace"),
             ("cpus():4", "role '' is empty"),
             ("cpus:", "the value of 'cpus:' is empty"),
-            ("cpus:x", "the value of 'cpus:x' is not a number, ranges or a set"),
-            ("cpus:1:2", "the value of 'cpus:1:2' is not a number, ranges or a set"),
-            ("cpus:nan", "the value of 'cpus:nan' is not a number, ranges or a set"),
+            ("cpus:x", &not_a_value("'cpus:x'")),
+            ("cpus:1:2", &not_a_value("'cpus:1:2'")),
+            ("cpus:nan", &not_a_value("'cpus:nan'")),
             ("mem:1e99", "the value of 'mem:1e99' is larger than 1125899906842.624"),
             ("cpus:-1", "resource 'cpus' is invalid: its amount is negative"),
             ("cpus:[1-2]", "resource 'cpus' is invalid: it must be of type SCALAR"),
