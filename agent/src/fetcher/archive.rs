@@ -1,5 +1,5 @@
-//! Archives are unpacked as they are read, by the ending of their names. What leads out of the sandbox is
-//! refused.
+//! Unpacks archives as they are read. The name's ending says whether a file is one, so that a `.jar`
+//! stays whole; its content says which kind. Paths that lead out of the sandbox are refused.
 //!
 //! What comes before the next file of an archive, or the list of a zip's files, is kept in memory by who reads
 //! it, and may unpack to a thousand times its length: there is a limit to it.
@@ -7,6 +7,7 @@
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use bzip2::read::MultiBzDecoder;
@@ -57,8 +58,27 @@ const ENDINGS: [(&str, Archive); 9] = [
 impl Archive {
     /// What a file of this name is; `None`: no archive that can be unpacked.
     pub(super) fn named(name: &Path) -> Option<Self> {
-        let name = name.to_str()?;
+        let name = name.to_str()?.to_ascii_lowercase();
         ENDINGS.iter().find(|(ending, _)| name.ends_with(ending)).map(|(_, archive)| *archive)
+    }
+
+    /// Corrects the kind by the first bytes of `file`: servers and build tools compress and
+    /// decompress files without renaming them.
+    ///
+    /// # Errors
+    /// The file can't be read.
+    pub(super) fn by_content(self, file: &File) -> io::Result<Self> {
+        let mut start = [0; 262];
+        let length = file.read_at(&mut start, 0)?;
+        Ok(match &start[..length] {
+            _ if self == Self::Gzip => self,
+            [0x1f, 0x8b, ..] => Self::Tar(Packing::Gzip),
+            [b'P', b'K', 3, 4, ..] => Self::Zip,
+            [.., b'u', b's', b't', b'a', b'r'] => Self::Tar(Packing::Plain),
+            [b'B', b'Z', b'h', ..] => Self::Tar(Packing::Bzip2),
+            [0xfd, b'7', b'z', b'X', b'Z', ..] => Self::Tar(Packing::Xz),
+            _ => self,
+        })
     }
 
     /// Whether much memory is needed to unpack it.
@@ -235,6 +255,7 @@ mod tests {
         let archive = Archive::named(Path::new(name)).expect("an archive");
         let file = File::open(file).expect("it was written");
         let stop = CancellationToken::new();
+        let archive = archive.by_content(&file).expect("it is readable");
         let outcome = archive.unpack(file, Path::new(name), &sandbox, &stop);
         (dir, outcome)
     }
@@ -250,6 +271,10 @@ mod tests {
             ("a.tar.gz", &gzipped(&tar)),
             ("a.tgz", &gzipped(&tar)),
             ("a.tbz2", &bzip2),
+            ("plain.tgz", &tar),
+            ("packed.tar", &gzipped(&tar)),
+            ("OTHER.ZIP", &bzip2),
+            ("zip.tar.gz", &zipped("bin/run")),
             ("a.txz", &include_bytes!("tests/run.tar.xz").to_vec()),
             ("a.zip", &zipped("bin/run")),
         ] {
@@ -334,7 +359,7 @@ mod tests {
 
     #[test]
     fn what_is_no_archive_is_known_by_its_name() {
-        for name in ["a", "a.jar", "a.tar.zst", "tar", "a.TAR"] {
+        for name in ["a", "a.jar", "a.tar.zst", "tar", "a.war"] {
             assert_eq!(Archive::named(Path::new(name)), None, "{name}");
         }
         assert_eq!(Archive::named(Path::new("a.gz")), Some(Archive::Gzip));

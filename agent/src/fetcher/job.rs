@@ -196,11 +196,17 @@ impl Job<'_> {
             Then::Extract => match Archive::named(&name) {
                 None => Ok(Some("and not unpacked, since it is no archive by its name")),
                 Some(archive) => {
+                    let opened = self.work(move || {
+                        let file = open()?;
+                        Ok((archive.by_content(&file)?, file))
+                    });
+                    let (archive, file) =
+                        opened.await.map_err(|why| format!("unpack it: {why}"))?;
                     let _turn = match archive.is_heavy() {
                         true => self.tools.heavy.acquire().await.ok(),
                         false => None,
                     };
-                    let done = self.work(move || archive.unpack(open()?, &name, &sandbox, &stop));
+                    let done = self.work(move || archive.unpack(file, &name, &sandbox, &stop));
                     done.await.map(|()| Some("unpacked")).map_err(|why| format!("unpack it: {why}"))
                 }
             },

@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use meros_proto::v1::command_info::Uri;
+use meros_runtime::http::percent_decoded;
 
+use super::archive::Archive;
 use crate::sandbox::paths::within;
 
 /// One thing to fetch.
@@ -48,7 +50,7 @@ impl Item {
             return Err("the URI has a character that it must not have".to_owned());
         }
         let name = match uri.output_file.as_deref() {
-            None => within(base_name(value)?).filter(|name| name.components().count() == 1),
+            None => within(&file_name(value)?).filter(|name| name.components().count() == 1),
             Some(output) => within(output),
         };
         Ok(Self {
@@ -61,6 +63,23 @@ impl Item {
             },
             cache: uri.cache(),
         })
+    }
+}
+
+/// The name of the fetched file. Of a web address that is the decoded end of its path. The query
+/// counts, as in Mesos, only if the path has no name, or if only the query names an archive.
+fn file_name(value: &str) -> Result<String, String> {
+    let with_query = base_name(value).map(str::to_owned);
+    if !matches!(source(value, None), Ok(Source::Http(_))) {
+        return with_query;
+    }
+    let address = percent_decoded(value.split(['?', '#']).next().unwrap_or(value));
+    let is_archive = |name: &str| Archive::named(Path::new(name)).is_some();
+    match base_name(&address) {
+        Ok(name) if is_archive(name) || !with_query.as_deref().is_ok_and(is_archive) => {
+            Ok(name.to_owned())
+        }
+        _ => with_query,
     }
 }
 
@@ -114,7 +133,10 @@ mod tests {
         let http = |url: &str| Source::Http(url.to_owned());
         for (value, source, name) in [
             ("http://h/a/b.tgz", http("http://h/a/b.tgz"), "b.tgz"),
-            ("https://h/b?x=1", http("https://h/b?x=1"), "b?x=1"),
+            ("https://h/b?x=1", http("https://h/b?x=1"), "b"),
+            ("https://h/a.tgz?C=A/s3&S=0", http("https://h/a.tgz?C=A/s3&S=0"), "a.tgz"),
+            ("http://h/..%2Fa%20b#c", http("http://h/..%2Fa%20b#c"), "a b"),
+            ("http://h/get?f=a.zip", http("http://h/get?f=a.zip"), "get?f=a.zip"),
             ("file:///a/b", file("/a/b"), "b"),
             ("file://localhost/a/b", file("/a/b"), "b"),
             (" /a/b ", file("/a/b"), "b"),
