@@ -49,7 +49,7 @@ impl Standby {
         }
         match path {
             "/health" => return respond::empty(StatusCode::OK),
-            "/version" => return json(&request, version::render(&self.identity)),
+            "/version" => return json(&request, version::render()),
             "/logging/toggle" => return logging::toggle(&self.authorization, &request),
             path @ ("/flags" | "/metrics" | "/metrics/snapshot") if is_read(&request.method) => {
                 return self.own_endpoint(path, &request);

@@ -72,6 +72,9 @@ fn write(field: &Field) -> String {
     };
     match field.shape {
         Shape::Table => format!("        encode::table(&mut map, {name:?}, &self.{ident})?;\n"),
+        Shape::Many if field.shown_empty => {
+            format!("        encode::plain(&mut map, {name:?}, &Some(&self.{ident}))?;\n")
+        }
         Shape::Many => {
             format!("        encode::{many}{generic}(&mut map, {name:?}, &self.{ident})?;\n")
         }

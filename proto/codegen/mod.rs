@@ -14,6 +14,9 @@ use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, Fi
 
 use names::Rust;
 
+/// Responses of the operator APIs whose empty lists Mesos prints. It leaves out all others.
+const WITH_EMPTY_LISTS: [&str; 4] = ["GetTasks", "GetAgents", "GetFrameworks", "GetExecutors"];
+
 /// The same descriptors with every field optional, so that prost keeps which ones were set.
 pub(crate) fn presence_kept(contract: &FileDescriptorSet) -> FileDescriptorSet {
     fn relax(message: &mut DescriptorProto) {
@@ -98,6 +101,8 @@ struct Field {
     required: bool,
     /// An explicit default of a field that is not deprecated: printed in JSON also when unset.
     shown_default: bool,
+    /// A list that is printed in JSON also when it is empty.
+    shown_empty: bool,
 }
 
 enum Shape {
@@ -138,6 +143,7 @@ impl Field {
             kind,
             shape,
             required: field.label() == Label::Required,
+            shown_empty: WITH_EMPTY_LISTS.contains(&owner.name()) && !deprecated,
             shown_default: field.default_value.is_some()
                 && !deprecated
                 && field.label() == Label::Optional,

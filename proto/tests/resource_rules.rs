@@ -79,7 +79,7 @@ fn a_reservation_that_is_none_is_refused_with_the_reason() {
             "'reservation.role' must not be set in the old format",
         ),
         (
-            r#""role":"r","reservations":[{"type":"STATIC","role":"r"}]"#,
+            r#""role":"q","reservations":[{"type":"STATIC","role":"r"}]"#,
             "'role' and 'reservation' must not be set together with 'reservations'",
         ),
         (

@@ -23,7 +23,8 @@ async fn is_offered_nothing(scheduler: &mut Scheduler) {
 #[tokio::test]
 async fn an_offer_is_for_one_agent_and_one_role() {
     rule(1, async |client| {
-        let mut scheduler = client.subscribe(json!({"role": "web"})).await;
+        let info = json!({"roles": ["web"], "capabilities": [{"type": "MULTI_ROLE"}]});
+        let mut scheduler = client.subscribe(info).await;
         let offer = scheduler.offer().await;
         assert_eq!(offer["allocation_info"], json!({"role": "web"}));
         for resource in list(&offer["resources"]) {

@@ -106,7 +106,7 @@ async fn an_invalid_framework_gets_an_error_event() {
             json!({"roles": ["a"]}),
             json!({"role": "a", "capabilities": multi_role()}),
             json!({"roles": ["a", "a"], "capabilities": multi_role()}),
-            json!({"failover_timeout": -1}),
+            json!({"failover_timeout": 1e10}),
             json!({"offer_filters": {"*": {"min_allocatable_resources": {"quantities": [{}]}}}}),
         ] {
             client.refusal(&subscription(fields)).await;

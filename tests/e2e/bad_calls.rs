@@ -136,7 +136,7 @@ async fn an_invalid_subscription_gets_an_error_event_and_its_stream_ends() {
         (json!({"roles": ["a", "a"], "capabilities": [{"type": "MULTI_ROLE"}]}), "duplicate"),
         (json!({"role": "a b"}), "role"),
         (json!({"role": "/a"}), "role"),
-        (json!({"failover_timeout": -1}), "failover_timeout"),
+        (json!({"failover_timeout": 1e10}), "failover_timeout"),
     ] {
         let mut call = subscribe();
         for (field, value) in change.as_object().expect("fields") {

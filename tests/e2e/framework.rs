@@ -30,7 +30,7 @@ async fn a_subscription_begins_with_an_id_a_heartbeat_and_offers() {
     let offer = scheduler.offer().await;
     assert_eq!(
         (&offer["hostname"], &offer["allocation_info"]),
-        (&json!("127.0.0.1"), &json!({"role": "*"}))
+        (&json!("127.0.0.1"), &json!(null))
     );
     let value = |name: &str| {
         let resource = list(&offer["resources"]).iter().find(|one| one["name"] == name);

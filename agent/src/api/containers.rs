@@ -69,7 +69,13 @@ impl Api {
             })
         };
         let running = running(&self.host, view, nested);
-        let running: Vec<_> = running.into_iter().filter(seen).collect();
+        let is = |name, id: &str| request.query.filled(name).is_none_or(|wanted| wanted == id);
+        let is_wanted = |one: &Running| {
+            is("container_id", one.container.as_str())
+                && is("framework_id", one.framework.as_str())
+                && is("executor_id", &one.executor)
+        };
+        let running: Vec<_> = running.into_iter().filter(seen).filter(is_wanted).collect();
         let reported = reported(&self.runtimes, &running).await;
         let (isolators, sizes) = (self.isolators.clone(), self.sizes.clone());
         let measured = move || measured(isolators.as_deref(), &sizes, running, reported);
@@ -194,6 +200,8 @@ fn measured(
         let mut usage = usage.unwrap_or_default();
         usage.timestamp = Some(Clock::start().now().wall.as_secs_f64());
         usage.cpus_limit = Some(one.resources.cpus().as_f64());
+        usage.cpus_soft_limit = usage.cpus_limit;
+        usage.mem_soft_limit_bytes = Some(megabytes(one.resources.mem()));
         // A limit that the kernel doesn't keep is still what the task was sized for.
         usage.mem_limit_bytes = usage.mem_limit_bytes.or(Some(megabytes(one.resources.mem())));
         // Volumes lie elsewhere.

@@ -16,6 +16,7 @@ pub(super) fn is_endpoint(path: &[&str]) -> bool {
         ["health" | "version" | "state" | "flags" | "metrics" | "containers"]
             | ["metrics", "snapshot"]
             | ["monitor", "statistics"]
+            | ["system", "stats"]
             | ["logging", "toggle"]
             | ["files", "browse" | "read" | "download" | "debug"]
             | ["containerizer", "debug"]
@@ -53,6 +54,7 @@ impl Api {
         match path {
             ["health"] => Answer::empty(StatusCode::OK),
             ["logging", "toggle"] => self.toggle_logging(request),
+            ["system", "stats"] => Answer::json(&meros_runtime::metrics::system_stats(), callback),
             ["version"] => Answer::json(&version(), callback),
             ["flags"] => Answer::json(&json!({ "flags": self.flags() }), callback),
             _ => {
@@ -114,5 +116,7 @@ impl Api {
 }
 
 fn version() -> Value {
-    json!({ "version": MESOS_VERSION, "build_date": "", "build_time": 0.0, "build_user": "" })
+    let built = meros_runtime::clock::build_time();
+    let (date, time) = (built.to_string(), built.as_secs_f64());
+    json!({ "version": MESOS_VERSION, "build_date": date, "build_time": time, "build_user": "" })
 }

@@ -29,7 +29,7 @@ use meros_plugin_api::Plugins;
 use meros_plugin_api::authn::{Authenticated, Realm};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
-use meros_runtime::http::{Query, media, percent_decoded};
+use meros_runtime::http::{Query, endpoint_of, media, percent_decoded};
 use meros_runtime::runner::RunnerMetrics;
 use tokio::sync::oneshot;
 
@@ -203,6 +203,27 @@ fn realm_of(path: &[&str]) -> Option<Realm> {
     })
 }
 
+/// The endpoints of Mesos, which also answer all paths below them.
+const ENDPOINTS: &[&str] = &[
+    "api/v1",
+    "api/v1/executor",
+    "api/v1/resource_provider",
+    "containerizer/debug",
+    "containers",
+    "files/browse",
+    "files/debug",
+    "files/download",
+    "files/read",
+    "flags",
+    "health",
+    "logging/toggle",
+    "metrics/snapshot",
+    "monitor/statistics",
+    "state",
+    "system/stats",
+    "version",
+];
+
 /// A path's parts without what makes no difference to the agent of this number.
 fn plain(path: &str, number: u32) -> Vec<String> {
     let mut parts: Vec<String> =
@@ -214,6 +235,9 @@ fn plain(path: &str, number: u32) -> Vec<String> {
         && let Some(bare) = last.strip_suffix(".json")
     {
         *last = bare.to_owned();
+    }
+    if let Some(endpoint) = endpoint_of(&parts.join("/"), ENDPOINTS) {
+        return endpoint.split('/').map(str::to_owned).collect();
     }
     parts
 }

@@ -12,7 +12,7 @@ use meros_agent_core::view::{TaskView, View};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::attributes::Attributes;
 use meros_proto::ids::AgentId;
-use meros_proto::resources::{Name, ReservationFormat, Resources, Role, Value as Amount};
+use meros_proto::resources::{Name, Resources, Role, Value as Amount};
 use meros_proto::v1;
 use meros_proto::versions::MESOS_VERSION;
 use meros_proto::wire::{self, Encoding};
@@ -31,13 +31,19 @@ pub(super) fn state(host: &Host, view: &View, flags: Value, viewer: &Viewer<'_>)
         let list = if view.has_work_of(&framework.id) { &mut active } else { &mut completed };
         list.push(framework_object(host, view, framework, viewer));
     }
-    let reservations = resources.reservations().into_iter();
-    let reservations: Vec<(Role, Resources)> =
-        reservations.filter(|(role, _)| viewer.sees_role(role.as_str())).collect();
+    let seen = |resources: &Resources| -> Vec<(Role, Resources)> {
+        resources
+            .reservations()
+            .into_iter()
+            .filter(|(role, _)| viewer.sees_role(role.as_str()))
+            .collect()
+    };
+    let (reservations, used) = (seen(resources), view.used());
+    let built = meros_runtime::clock::build_time();
     let mut state = json!({
         "version": MESOS_VERSION,
-        "build_date": "",
-        "build_time": 0.0,
+        "build_date": built.to_string(),
+        "build_time": built.as_secs_f64(),
         "build_user": "",
         "start_time": host.started.as_secs_f64(),
         "id": view.agent.as_ref().map_or("", AgentId::as_str),
@@ -49,6 +55,8 @@ pub(super) fn state(host: &Host, view: &View, flags: Value, viewer: &Viewer<'_>)
         "unreserved_resources": resources_object(&resources.unreserved()),
         "reserved_resources_full": reserved(&reservations, full),
         "unreserved_resources_full": full(&resources.unreserved()),
+        "reserved_resources_allocated": reserved(&seen(&used), resources_object),
+        "unreserved_resources_allocated": resources_object(&used.unreserved()),
         "attributes": attributes_object(&host.attributes),
         "master_id": view.master,
         "frameworks": active,
@@ -156,7 +164,8 @@ fn task_object(
     if let Some(check) = &info.health_check {
         object["health_check"] = json!(check);
     }
-    let user = info.command.as_ref().and_then(|command| command.user.as_deref());
+    let command = info.command.as_ref().or_else(|| info.executor.as_ref()?.command.as_ref());
+    let user = command.and_then(|command| command.user.as_deref());
     if let Some(user) = user.or(framework.user.as_deref()) {
         object["user"] = json!(user);
     }
@@ -206,7 +215,7 @@ fn reserved(by_role: &[(Role, Resources)], show: impl Fn(&Resources) -> Value) -
 }
 
 fn full(resources: &Resources) -> Value {
-    json!(resources.to_protos(ReservationFormat::Refined))
+    json!(resources.to_endpoint_protos())
 }
 
 fn attributes_object(attributes: &Attributes) -> Value {

@@ -69,10 +69,22 @@ impl Api {
 
     /// The checks in the order in which Mesos makes them.
     async fn try_operator(&self, request: &Request) -> Result<Answer, Answer> {
+        // The only call that is sent as a stream.
+        if request.method == Method::POST
+            && request.header("content-type") == Some("application/recordio")
+        {
+            return Err(not_implemented(call::Type::AttachContainerInput));
+        }
         let encoding = call_encoding(request)?;
         let (call, _room) = read::<Call>(encoding, &request.body)?;
         if call.r#type.is_none() {
             return Err(missing("type"));
+        }
+        // Their clients accept only RecordIO, and would take a 406 for their own mistake.
+        if let asked @ (call::Type::LaunchNestedContainerSession
+        | call::Type::AttachContainerOutput) = call.r#type()
+        {
+            return Err(not_implemented(asked));
         }
         let answer = answer_encoding(request)?;
         let response = match call.r#type() {
@@ -158,8 +170,7 @@ impl Api {
                 | call::Type::GetAgent
         );
         if !is_built {
-            let refusal = format!("{} is not implemented by this agent", asked.as_str_name());
-            return Err(Answer::text(StatusCode::NOT_IMPLEMENTED, refusal));
+            return Err(not_implemented(asked));
         }
         let view = self.view(request).await?;
         let reader = Reader { host: &self.host, view: &view, viewer: self.viewer(request) };
@@ -254,6 +265,11 @@ impl Api {
 
 fn of(kind: response::Type) -> Response {
     Response { r#type: Some(kind.into()), ..Response::default() }
+}
+
+fn not_implemented(call: call::Type) -> Answer {
+    let refusal = format!("{} is not implemented by this agent", call.as_str_name());
+    Answer::text(StatusCode::NOT_IMPLEMENTED, refusal)
 }
 
 fn missing(field: &str) -> Answer {

@@ -17,7 +17,7 @@ use meros_proto::v1::agent::response::{
 };
 use meros_proto::wire::{self, Encoding};
 
-use super::model::drain_config;
+use super::model::{drain_config, executor_name};
 use super::viewer::Viewer;
 use crate::executor::id::executor_of;
 use crate::host::Host;
@@ -76,7 +76,7 @@ impl Reader<'_> {
         all
     }
 
-    /// GET_EXECUTORS: those that tasks brought. Commands have none that anybody could talk to.
+    /// GET_EXECUTORS: those that tasks brought, and one for each command, as in Mesos.
     pub(super) fn executors(&self) -> GetExecutors {
         let decoded = |encoded: &bytes::Bytes| get_executors::Executor {
             executor_info: Some(wire::decode(Encoding::Protobuf, encoded).unwrap_or_default()),
@@ -96,19 +96,40 @@ impl Reader<'_> {
             }
         }
         GetExecutors {
-            executors: here.map(|one| decoded(&one.spec.encoded)).collect(),
-            completed_executors: over.into_values().collect(),
+            executors: here
+                .map(|one| decoded(&one.spec.encoded))
+                .chain(self.view.tasks.iter().filter_map(|task| self.command_executor(task)))
+                .collect(),
+            completed_executors: over
+                .into_values()
+                .chain(self.view.completed.iter().filter_map(|task| self.command_executor(task)))
+                .collect(),
         }
+    }
+
+    fn command_executor(&self, task: &TaskView) -> Option<get_executors::Executor> {
+        if task.spec.executor.is_some() || !self.sees_task(task) {
+            return None;
+        }
+        let key = &task.spec.key;
+        let info: v1::TaskInfo = wire::decode(Encoding::Protobuf, &task.spec.encoded).ok()?;
+        let executor_info = Some(v1::ExecutorInfo {
+            executor_id: Some((&executor_of(&task.spec)).into()),
+            framework_id: Some((&key.framework).into()),
+            name: Some(executor_name(key, info.command.as_ref())),
+            source: Some(key.task.to_string()),
+            container: info.container,
+            labels: info.labels,
+            discovery: info.discovery.map(|discovery| *discovery),
+            ..v1::ExecutorInfo::default()
+        });
+        Some(get_executors::Executor { executor_info })
     }
 
     /// GET_TASKS. Queued are those whose container or executor isn't there yet.
     pub(super) fn tasks(&self) -> GetTasks {
         let mut all = GetTasks::default();
-        // An entry without a TaskInfo only carries the answer to a kill of an unknown task.
-        let seen = |task: &&TaskView| {
-            let sees = |framework: &FrameworkSpec| self.viewer.sees_task(framework, &task.spec);
-            !task.spec.encoded.is_empty() && self.is_seen(&task.spec.key.framework, sees)
-        };
+        let seen = |task: &&TaskView| self.sees_task(task);
         for task in self.view.tasks.iter().filter(seen) {
             let waits = self.view.executors.iter().any(|one| one.queued.contains(&task.spec.key));
             let list = if is_terminal(task.state) {
@@ -162,6 +183,12 @@ impl Reader<'_> {
         }
     }
 
+    fn sees_task(&self, task: &TaskView) -> bool {
+        let sees = |framework: &FrameworkSpec| self.viewer.sees_task(framework, &task.spec);
+        // An entry without a TaskInfo only carries the answer to a kill of an unknown task.
+        !task.spec.encoded.is_empty() && self.is_seen(&task.spec.key.framework, sees)
+    }
+
     /// Whether the viewer sees a framework, and `sees` something of it. What is known of none is
     /// nobody's secret.
     fn is_seen(&self, framework: &FrameworkId, sees: impl Fn(&FrameworkSpec) -> bool) -> bool {
@@ -192,7 +219,7 @@ impl Reader<'_> {
             container: info.container.map(|container| *container),
             health_check: info.health_check.map(|check| *check),
             kill_policy: info.kill_policy,
-            user: info.command.and_then(|command| command.user),
+            user: info.command.or_else(|| info.executor?.command).and_then(|command| command.user),
             ..v1::Task::default()
         }
     }

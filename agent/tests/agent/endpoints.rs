@@ -81,7 +81,7 @@ async fn executors_find_what_is_for_them_on_a_socket_and_nothing_else() {
 #[tokio::test]
 async fn what_is_unknown_or_not_built_is_refused() {
     let (host, mut master, _dir) = Host::registered().await;
-    for path in ["/", "/nothing", "/state/more", "/api/v2", "/files", "/files/delete"] {
+    for path in ["/", "/nothing", "/states", "/api/v2", "/files", "/files/delete"] {
         assert_eq!(host.get(path).await.status, 404, "{path}");
     }
     let json = "Content-Type: application/json\r\n";

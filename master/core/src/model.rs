@@ -245,6 +245,8 @@ pub struct Offer {
     /// The framework has RESERVATION_REFINEMENT, so it reads `reservations` instead of the older
     /// format.
     pub refined: bool,
+    /// Whether the framework has MULTI_ROLE. Others don't expect the role in an offer.
+    pub multi_role: bool,
     /// Planned maintenance of the agent's machine.
     pub unavailability: Option<Unavailability>,
     /// The framework's executors on the agent.

@@ -240,8 +240,12 @@ fn kill(kill: &call::Kill) -> Result<SchedulerCall, String> {
 
 fn acknowledge(acknowledge: &call::Acknowledge) -> Result<SchedulerCall, String> {
     let uuid = acknowledge.uuid.as_ref().ok_or_else(|| missing("uuid"))?;
+    // Some libraries also acknowledge updates that name no agent. As in Mesos that is no error: the
+    // core drops the call like one for any unknown agent.
+    let agent =
+        optional_agent_id(acknowledge.agent_id.as_ref().filter(|id| !id.value().is_empty()))?;
     Ok(SchedulerCall::Acknowledge {
-        agent: agent_id(acknowledge.agent_id.as_ref())?,
+        agent: agent.unwrap_or_else(|| AgentId::parse("none").expect("a word is a valid id")),
         task: task_id(acknowledge.task_id.as_ref())?,
         uuid: Uuid::from_bytes(uuid).ok_or_else(|| "Not a valid UUID".to_owned())?,
     })

@@ -69,6 +69,11 @@ fn format(refined: bool) -> ReservationFormat {
 /// An offer as sent to its framework.
 pub(crate) fn offer(offer: &Offer) -> v1::Offer {
     let agent: v1::AgentInfo = kept(&offer.agent_spec.raw);
+    let mut resources = offer.resources.to_protos(format(offer.refined));
+    // Frameworks without MULTI_ROLE may compare whole resources, and would find none that fits.
+    if !offer.multi_role {
+        resources.iter_mut().for_each(|resource| resource.allocation_info = None);
+    }
     v1::Offer {
         id: Some((&offer.id).into()),
         framework_id: Some((&offer.framework).into()),
@@ -76,10 +81,12 @@ pub(crate) fn offer(offer: &Offer) -> v1::Offer {
         hostname: Some(offer.agent_spec.hostname.to_string()),
         url: Some(agent_url(&offer.agent_spec)),
         domain: agent.domain,
-        resources: offer.resources.to_protos(format(offer.refined)),
+        resources,
         attributes: agent.attributes,
         executor_ids: offer.executors.iter().map(Into::into).collect(),
-        allocation_info: Some(v1::resource::AllocationInfo { role: Some(offer.role.to_string()) }),
+        allocation_info: offer
+            .multi_role
+            .then(|| v1::resource::AllocationInfo { role: Some(offer.role.to_string()) }),
         unavailability: offer.unavailability.map(unavailability),
     }
 }

@@ -10,7 +10,7 @@ use http::header::{HeaderValue, LOCATION};
 use http::{Method, StatusCode};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
-use meros_runtime::http::{accepts_gzip, jsonp, percent_decoded};
+use meros_runtime::http::{accepts_gzip, endpoint_of, jsonp, percent_decoded};
 use warp::Filter;
 use warp::filters::BoxedFilter;
 use warp::reply::Response;
@@ -73,14 +73,47 @@ async fn answer(api: Arc<Api>, mut request: Request) -> Response {
 pub(crate) const METRICS: (Action, Object<'static>) =
     (Action::GetEndpoint, Object::Path("/metrics/snapshot"));
 
-/// Removes the prefix `/master`, the suffix `.json` and trailing slashes.
+/// The endpoints of Mesos that also answer all paths below them.
+const ENDPOINTS: &[&str] = &[
+    "/api/v1",
+    "/api/v1/scheduler",
+    "/create-volumes",
+    "/destroy-volumes",
+    "/files/browse",
+    "/files/debug",
+    "/files/download",
+    "/files/read",
+    "/flags",
+    "/frameworks",
+    "/health",
+    "/logging/toggle",
+    "/machine/down",
+    "/machine/up",
+    "/maintenance/schedule",
+    "/maintenance/status",
+    "/metrics/snapshot",
+    "/reserve",
+    "/roles",
+    "/slaves",
+    "/state",
+    "/state-summary",
+    "/system/stats",
+    "/tasks",
+    "/teardown",
+    "/unreserve",
+    "/version",
+    "/weights",
+];
+
+/// Removes the prefix `/master`, the suffix `.json`, trailing slashes, and what follows an endpoint.
+/// Authentication and firewall rules go by the result, too.
 pub(crate) fn canonical(path: &str) -> &str {
     let path = path.trim_end_matches('/');
     let path = match path.strip_prefix("/master") {
         Some(rest) if rest.starts_with('/') => rest,
         _ => path,
     };
-    path.strip_suffix(".json").unwrap_or(path)
+    endpoint_of(path, ENDPOINTS).or(path.strip_suffix(".json")).unwrap_or(path)
 }
 
 /// An endpoint for `GET`.
@@ -105,7 +138,7 @@ impl Resource {
             "/state-summary" => Self::View(|_| Ok(View::StateSummary)),
             "/slaves" => Self::View(|request| Ok(View::slaves(&request.query))),
             "/frameworks" => Self::View(|request| Ok(View::frameworks(&request.query))),
-            "/tasks" => Self::View(|request| View::tasks(&request.query)),
+            "/tasks" => Self::View(|request| Ok(View::tasks(&request.query))),
             "/roles" => Self::View(|_| Ok(View::Roles)),
             "/weights" => Self::View(|_| Ok(View::Weights)),
             "/quota" => Self::View(|_| Ok(View::Quota)),
@@ -141,7 +174,7 @@ async fn read_endpoint(api: &Api, request: Request, resource: Resource) -> Respo
     match resource {
         Resource::Health => respond::empty(StatusCode::OK),
         Resource::Redirect => redirect(api),
-        Resource::Version => json(&request, version::render(&api.identity)),
+        Resource::Version => json(&request, version::render()),
         Resource::Flags => json(&request, legacy::flags(&api.identity)),
         Resource::SystemStats => json(&request, legacy::system_stats()),
         Resource::View(view) => match view(&request) {

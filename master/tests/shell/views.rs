@@ -98,8 +98,8 @@ async fn unknown_paths_and_methods_have_different_errors() {
         ("DELETE", "/health", 405),
         ("GET", "/teardown", 405),
         ("GET", "/api/v1", 405),
-        ("GET", "/tasks?limit=many", 400),
-        ("GET", "/tasks?order=up", 400),
+        ("GET", "/tasks?limit=many", 200),
+        ("GET", "/tasks?order=up", 200),
         ("GET", "/state?jsonp=alert(1)", 400),
     ] {
         let answer = http::send(master.address, method, path, &[], b"").await;

@@ -28,3 +28,10 @@ impl Clock {
         }
     }
 }
+
+/// When the running binary was built: the time of its file, which keeps builds reproducible.
+pub fn build_time() -> Timestamp {
+    let modified = std::fs::metadata("/proc/self/exe").and_then(|file| file.modified());
+    let age = modified.ok().and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
+    Timestamp::from_millis(age.unwrap_or_default().as_secs() * 1_000)
+}

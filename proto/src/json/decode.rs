@@ -240,7 +240,7 @@ scalar_kind! {
     Double(f64) from double
 }
 scalar_kind! {
-    /// Bytes as base64, with or without padding.
+    /// Bytes as base64, with or without padding and line breaks.
     Base64(Bytes) from base64
 }
 
@@ -275,7 +275,9 @@ fn base64<E: Error>(value: Scalar) -> Result<Bytes, E> {
         &ALPHABET,
         GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
     );
-    match ENGINE.decode(text::<E>(value)?) {
+    let mut text = text::<E>(value)?.into_bytes();
+    text.retain(|byte| !byte.is_ascii_whitespace());
+    match ENGINE.decode(text) {
         Ok(bytes) => Ok(bytes.into()),
         Err(error) => Err(E::custom(format_args!("not base64: {error}"))),
     }
@@ -298,7 +300,10 @@ impl<'de, T: TryFrom<i128>> Deserialize<'de> for Integer<T> {
             Scalar::Unsigned(number) => Some(i128::from(*number)),
             Scalar::Signed(number) => Some(i128::from(*number)),
             Scalar::Double(number) if number.fract() == 0.0 => Some(*number as i128),
-            Scalar::Text(text) => text.parse().ok(),
+            Scalar::Text(text) => text.parse().ok().or_else(|| {
+                let number = text.parse::<f64>().ok().filter(|number| number.fract() == 0.0)?;
+                Some(number as i128)
+            }),
             Scalar::Double(_) | Scalar::Flag(_) => None,
         };
         let whole = whole.ok_or_else(|| value.unexpected("a whole number"))?;

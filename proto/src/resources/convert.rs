@@ -25,6 +25,28 @@ pub enum ReservationFormat {
 }
 
 impl Resources {
+    /// Writes messages as the older endpoints show them: with `reservations`, and with `role` and
+    /// `reservation` where these can express it.
+    pub fn to_endpoint_protos(&self) -> Vec<v1::Resource> {
+        let mut messages = self.to_protos(ReservationFormat::Refined);
+        for message in &mut messages {
+            match &message.reservations[..] {
+                [] => message.role = Some("*".to_owned()),
+                [only] => {
+                    message.role.clone_from(&only.role);
+                    let is_dynamic = only.r#type() == v1::resource::reservation_info::Type::Dynamic;
+                    message.reservation = is_dynamic.then(|| v1::resource::ReservationInfo {
+                        r#type: None,
+                        role: None,
+                        ..only.clone()
+                    });
+                }
+                _ => {}
+            }
+        }
+        messages
+    }
+
     /// Reads messages, each in either format. Empty resources are dropped.
     ///
     /// # Errors
@@ -225,6 +247,13 @@ fn write_value(value: &Value, message: &mut v1::Resource) {
 fn read_reservations(message: &v1::Resource) -> Result<Vec<Reservation>, Problem> {
     match message.reservations.as_slice() {
         [] => Ok(read_legacy_reservation(message)?.into_iter().collect()),
+        // The older endpoints show both formats, and operators send that back.
+        [only] if message.role.is_some() && message.role == only.role => {
+            let reservation = read_reservation(only)?;
+            let agrees = message.reservation.is_none()
+                || read_legacy_reservation(message)?.as_ref() == Some(&reservation);
+            if agrees { Ok(vec![reservation]) } else { Err(Problem::MixedFormats) }
+        }
         _ if message.role.is_some() || message.reservation.is_some() => Err(Problem::MixedFormats),
         stack => {
             let stack = stack.iter().map(read_reservation).collect::<Result<Vec<_>, _>>()?;
@@ -394,5 +423,24 @@ fn write_disk_source(source: &DiskSource) -> disk_info::Source {
         id: source.id.as_deref().map(String::from),
         metadata: source.metadata.to_proto(),
         profile: source.profile.as_deref().map(String::from),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_endpoints_show_can_be_sent_back() {
+        let mut all = Resources::parse("cpus:1;mem(a):2", &Role::star()).unwrap();
+        let dynamic = Reservation::dynamically(Role::parse("b").unwrap(), Some("ops"));
+        all.add(Resource::scalar(Name::Disk, Scalar::from(3)).with_reservation(dynamic));
+        let shown = all.to_endpoint_protos();
+        assert!(
+            shown
+                .iter()
+                .all(|it| it.role.is_some() && it.reservations.is_empty() == (it.role() == "*"))
+        );
+        assert_eq!(Resources::from_protos(&shown).unwrap(), all);
     }
 }

@@ -49,7 +49,10 @@ async fn an_agent_lists_its_tasks_by_their_progress() {
         assert_eq!(state["get_frameworks"], agent.get("GET_FRAMEWORKS").await);
         let framework = &state["get_frameworks"]["frameworks"][0]["framework_info"];
         assert_eq!(framework["id"]["value"], *scheduler.framework, "{state}");
-        assert_eq!(agent.get("GET_EXECUTORS").await, json!({}), "commands have none");
+        let executors = agent.get("GET_EXECUTORS").await;
+        for (list, id) in [("executors", "running"), ("completed_executors", "over")] {
+            assert_eq!(executors[list][0]["executor_info"]["executor_id"]["value"], id);
+        }
     }
     drop(scheduler);
     roles.stop().await;

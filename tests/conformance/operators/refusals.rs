@@ -266,8 +266,6 @@ async fn invalid_older_requests_are_explained_and_change_nothing() {
         (Method::DELETE, "/state", String::new()),
         (Method::GET, "/nothing", String::new()),
         (Method::GET, "/redirect/elsewhere", String::new()),
-        (Method::GET, "/tasks?limit=x", String::new()),
-        (Method::GET, "/tasks?order=up", String::new()),
         (Method::GET, "/state?jsonp=a(b", String::new()),
         (Method::GET, "/metrics/snapshot?timeout=soon", String::new()),
         (Method::GET, "/logging/toggle?level=1", String::new()),

@@ -118,6 +118,7 @@ impl Master {
             role,
             resources,
             refined: framework.spec.capabilities.reservation_refinement,
+            multi_role: framework.spec.capabilities.multi_role,
             unavailability: agent.unavailability,
             made: now.wall,
         });

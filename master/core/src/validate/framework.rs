@@ -169,9 +169,9 @@ fn suppressed(roles: &[Role], suppressed: &[String]) -> Result<BTreeSet<Role>, F
 fn failover_timeout(info: &v1::FrameworkInfo) -> Result<Duration, FrameworkError> {
     let seconds = info.failover_timeout();
     // Mesos stores it as 64-bit nanoseconds.
-    let representable = seconds.is_finite() && (0.0..=9.2e9).contains(&seconds);
+    let representable = seconds.is_finite() && seconds.abs() <= 9.2e9;
     match representable {
-        true => Ok(Duration::from_secs_f64(seconds)),
+        true => Ok(Duration::from_secs_f64(seconds.max(0.0))),
         false => Err(FrameworkError::FailoverTimeout(seconds.to_string())),
     }
 }
@@ -270,9 +270,9 @@ mod tests {
             (multi_role(&["a", "a"]), None, "duplicate role 'a'"),
             (multi_role(&["a"]), Some("b"), "Suppressed role 'b'"),
             (
-                v1::FrameworkInfo { failover_timeout: Some(-1.0), ..info() },
+                v1::FrameworkInfo { failover_timeout: Some(-1e10), ..info() },
                 None,
-                "failover_timeout (-1)",
+                "failover_timeout (-10000000000)",
             ),
             (
                 v1::FrameworkInfo { failover_timeout: Some(f64::NAN), ..info() },

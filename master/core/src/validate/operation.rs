@@ -252,7 +252,7 @@ mod tests {
         };
         let expected = reserve(reserved(Kind::Dynamic)).expect("it is valid");
         assert_eq!(reserve(legacy("web")), Ok(expected));
-        let mixed = v1::Resource { role: Some("web".to_owned()), ..reserved(Kind::Dynamic) };
+        let mixed = v1::Resource { role: Some("db".to_owned()), ..reserved(Kind::Dynamic) };
         for (resource, fault) in [
             (mixed, "must not be set together"),
             (legacy("*"), "'*' cannot be reserved"),

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use meros_master_core::{AgentView, RecoveredAgent, Snapshot};
-use meros_proto::resources::{ReservationFormat, Resources};
+use meros_proto::resources::Resources;
 use meros_proto::v1;
 use prost::Message;
 use serde::Serialize;
@@ -77,9 +77,8 @@ impl Serialize for AgentObject<'_> {
             false => Cow::Owned(spec.resources.unreserved()),
         };
         reserved.retain(|role, _| self.viewer.sees_role(role.as_str()));
-        let as_messages = |resources: &Resources| {
-            self.viewer.seen_of(resources).to_protos(ReservationFormat::Legacy)
-        };
+        let as_messages =
+            |resources: &Resources| self.viewer.seen_of(resources).to_endpoint_protos();
         let full = self.full.then(|| Full {
             reserved_resources_full: reserved
                 .iter()

@@ -59,6 +59,7 @@ struct Fields<'a, L, U, C, O> {
     executors: Vec<ExecutorObject>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     labels: Vec<v1::Label>,
+    offer_constraints: &'a v1::scheduler::OfferConstraints,
 }
 
 impl<'a> FrameworkSummary<'a> {
@@ -107,6 +108,7 @@ impl Serialize for FrameworkObject<'_> {
             offers: Sequence(framework.offers.iter().map(|offer| OfferObject::new(offer))),
             executors: tasks::executors(framework, self.viewer),
             labels,
+            offer_constraints: spec.constraints.message(),
         }
         .serialize(serializer)
     }

@@ -65,6 +65,8 @@ struct LeaderInfo<'a> {
     id: &'a str,
     pid: String,
     port: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    domain: Option<&'a v1::DomainInfo>,
     hostname: &'a str,
 }
 
@@ -99,6 +101,7 @@ impl<'a> State<'a> {
                 id: identity.id.as_str(),
                 pid: identity.pid(),
                 port: identity.address.port(),
+                domain: identity.domain.as_ref(),
                 hostname: &identity.hostname,
             },
             log_dir: flag("log_dir"),
@@ -112,7 +115,7 @@ impl Serialize for State<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let completed = self.snapshot.completed_frameworks.iter().map(Arc::as_ref);
         Fields {
-            build: Build::of(self.identity),
+            build: Build::new(),
             head: self.head(),
             slaves: Sequence(agents::all(self.snapshot, self.viewer)),
             recovered_slaves: Sequence(agents::recovered(self.snapshot)),

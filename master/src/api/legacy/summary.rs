@@ -9,12 +9,12 @@ use serde::Serialize;
 
 use crate::api::legacy::agents::{self, AgentObject};
 use crate::api::legacy::frameworks::FrameworkSummary;
-use crate::api::legacy::tasks::{all_frameworks, all_tasks};
+use crate::api::legacy::tasks::all_tasks;
 use crate::api::legacy::viewer::Viewer;
 use crate::identity::Identity;
 
-/// The object has no fields for the newer states UNREACHABLE, DROPPED and GONE.
-const COUNTED: [TaskState; 9] = [
+/// The object has no fields for the newer states DROPPED and GONE.
+const COUNTED: [TaskState; 10] = [
     TaskState::TaskStaging,
     TaskState::TaskStarting,
     TaskState::TaskRunning,
@@ -24,6 +24,7 @@ const COUNTED: [TaskState; 9] = [
     TaskState::TaskFailed,
     TaskState::TaskLost,
     TaskState::TaskError,
+    TaskState::TaskUnreachable,
 ];
 
 type Counts = BTreeMap<&'static str, u64>;
@@ -77,7 +78,7 @@ impl<'a> Summary<'a> {
         let mut by_framework: BTreeMap<&FrameworkId, TaskCounts<&AgentId>> = BTreeMap::new();
         let sees =
             |framework: &&FrameworkView| viewer.sees_framework(&framework.id, &framework.spec);
-        for framework in all_frameworks(snapshot).filter(sees) {
+        for framework in snapshot.frameworks.iter().filter(sees) {
             for task in all_tasks(framework) {
                 if !viewer.sees_task(&framework.spec, task) {
                     continue;

@@ -22,26 +22,18 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    /// Parses the query of `/tasks`. A negative limit means no limit.
-    pub(super) fn from_query(query: &Query) -> Result<Self, String> {
-        let number = |name: &str, default: i64| match query.filled(name) {
-            None => Ok(default),
-            Some(text) => {
-                text.parse::<i64>().map_err(|_| format!("Failed to parse '{name}': '{text}'"))
-            }
-        };
-        let oldest_first = match query.filled("order") {
-            None | Some("des") => false,
-            Some("asc") => true,
-            Some(other) => return Err(format!("'order' must be 'asc' or 'des', not '{other}'")),
-        };
-        Ok(Self {
+    /// Parses the query of `/tasks`. A negative limit means no limit. As in Mesos, invalid values
+    /// mean the default.
+    pub(super) fn from_query(query: &Query) -> Self {
+        let number =
+            |name, default: i64| query.get(name).and_then(|it| it.parse().ok()).unwrap_or(default);
+        Self {
             framework: query.filled("framework_id").map(str::to_owned),
             task: query.filled("task_id").map(str::to_owned),
-            oldest_first,
-            offset: usize::try_from(number("offset", 0)?).unwrap_or(0),
-            limit: usize::try_from(number("limit", 100)?).ok(),
-        })
+            oldest_first: query.get("order") == Some("asc"),
+            offset: usize::try_from(number("offset", 0)).unwrap_or(0),
+            limit: usize::try_from(number("limit", 100)).ok(),
+        }
     }
 
     fn of<'a>(&self, snapshot: &'a Snapshot, viewer: &Viewer<'_>) -> Vec<&'a Task> {

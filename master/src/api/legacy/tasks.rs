@@ -207,8 +207,13 @@ pub(super) struct ExecutorObject {
     framework_id: String,
     slave_id: String,
     source: String,
-    command: v1::CommandInfo,
+    command: serde_json::Value,
     resources: serde_json::Value,
+    role: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    labels: Vec<v1::Label>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    r#type: Option<&'static str>,
 }
 
 impl ExecutorObject {
@@ -216,13 +221,22 @@ impl ExecutorObject {
         let info: v1::TaskInfo = convert::kept(&task.raw);
         let executor = info.executor.map(|executor| *executor).unwrap_or_default();
         let resources = Resources::from_protos(&executor.resources).unwrap_or_default();
+        let r#type = executor.r#type.map(|_| executor.r#type().as_str_name());
+        let info = executor.command.unwrap_or_default();
+        let mut command = serde_json::json!(info);
+        // Mesos always has these two.
+        command["argv"] = info.arguments.into();
+        command["uris"] = serde_json::json!(info.uris);
         Self {
             executor_id: executor.executor_id.map(|id| id.value().to_owned()).unwrap_or_default(),
             name: executor.name.unwrap_or_default(),
             framework_id: task.framework.to_string(),
             slave_id: task.agent.to_string(),
             source: executor.source.unwrap_or_default(),
-            command: executor.command.unwrap_or_default(),
+            command,
+            role: task.role.to_string(),
+            labels: labels(executor.labels),
+            r#type,
             resources: serde_json::to_value(ResourceSums(&resources)).unwrap_or_default(),
         }
     }

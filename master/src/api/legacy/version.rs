@@ -3,8 +3,6 @@
 use meros_proto::versions::MESOS_VERSION;
 use serde::Serialize;
 
-use crate::identity::Identity;
-
 /// pymesos compares the parts of `version` as integers.
 #[derive(Debug, Serialize)]
 pub(super) struct Build {
@@ -18,12 +16,12 @@ pub(super) struct Build {
 }
 
 impl Build {
-    /// The build time isn't known, so the master's start time is used.
-    pub(super) fn of(identity: &Identity) -> Self {
+    pub(super) fn new() -> Self {
+        let built = meros_runtime::clock::build_time();
         Self {
             version: MESOS_VERSION,
-            build_date: identity.started.to_string(),
-            build_time: identity.started.as_secs_f64(),
+            build_date: built.to_string(),
+            build_time: built.as_secs_f64(),
             build_user: "meros",
             git_sha: "",
             git_branch: "",
@@ -32,6 +30,6 @@ impl Build {
     }
 }
 
-pub(crate) fn render(identity: &Identity) -> Vec<u8> {
-    serde_json::to_vec(&Build::of(identity)).expect("texts and finite numbers are JSON")
+pub(crate) fn render() -> Vec<u8> {
+    serde_json::to_vec(&Build::new()).expect("texts and finite numbers are JSON")
 }

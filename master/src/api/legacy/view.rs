@@ -1,6 +1,5 @@
 //! The views of the whole cluster, their parameters, and how they are rendered.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use meros_master_core::Snapshot;
@@ -44,12 +43,8 @@ impl View {
         Self::Frameworks(query.filled("framework_id").map(str::to_owned))
     }
 
-    /// Parses the query of `/tasks`.
-    ///
-    /// # Errors
-    /// The reason, for the client.
-    pub(crate) fn tasks(query: &Query) -> Result<Self, String> {
-        task_page::Page::from_query(query).map(Self::Tasks)
+    pub(crate) fn tasks(query: &Query) -> Self {
+        Self::Tasks(task_page::Page::from_query(query))
     }
 }
 
@@ -91,11 +86,9 @@ pub(crate) fn render(source: &ViewSource, snapshot: &Snapshot, wanted: &ViewRequ
     Rendered::json(text, wanted.gzip)
 }
 
-/// The body of `/system/stats.json`: the host's metrics under their older names.
+/// The body of `/system/stats.json`.
 pub(crate) fn system_stats() -> Vec<u8> {
-    let older = |key: String| key.trim_start_matches("system/").replace("load_", "avg_load_");
-    let numbers = meros_runtime::metrics::host().into_iter();
-    json(&numbers.map(|(key, value)| (older(key), value)).collect::<BTreeMap<_, _>>())
+    json(&meros_runtime::metrics::system_stats())
 }
 
 pub(crate) fn flags(identity: &Identity) -> Vec<u8> {

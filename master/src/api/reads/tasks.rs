@@ -59,7 +59,7 @@ pub(super) fn executors(snapshot: &Snapshot, viewer: &Viewer<'_>) -> GetExecutor
 
 pub(crate) fn task(task: &Task) -> v1::Task {
     let info: v1::TaskInfo = kept(&task.raw);
-    let user = info.command.and_then(|command| command.user);
+    let user = info.command.or_else(|| info.executor?.command).and_then(|command| command.user);
     v1::Task {
         name: Some(task.name.to_string()),
         task_id: Some((&task.id).into()),

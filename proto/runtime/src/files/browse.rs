@@ -11,8 +11,9 @@ use std::{
     path::PathBuf,
 };
 
-use rustix::fs::{Mode, OFlags, ResolveFlags};
+use rustix::fs::{Mode, OFlags};
 
+use super::beneath::open_beneath;
 use super::owner;
 
 /// The most bytes that one read returns: 16 pages.
@@ -234,21 +235,7 @@ impl Files {
             }
             Root::File(_) => return Err(not_found(path)),
         };
-        let directory = rustix::fs::open(
-            directory,
-            OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC,
-            Mode::empty(),
-        )
-        .map_err(|e| missing_or("open", path, e.into()))?;
-        rustix::fs::openat2(
-            directory,
-            below,
-            flags | OFlags::CLOEXEC,
-            Mode::empty(),
-            ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS,
-        )
-        .map(File::from)
-        .map_err(|e| missing_or("open", path, e.into()))
+        open_beneath(directory, below, flags).map_err(|e| missing_or("open", path, e.into()))
     }
 }
 

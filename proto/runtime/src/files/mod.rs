@@ -3,6 +3,7 @@
 //!
 //! [`Files`] reads them. [`requests`] converts queries and responses.
 
+mod beneath;
 mod browse;
 pub mod owner;
 pub mod requests;

@@ -139,12 +139,14 @@ impl FilesError {
 
 impl Download {
     /// The response headers that make a browser save the file.
-    pub fn headers(&self) -> [(&'static str, String); 3] {
+    pub fn headers(&self) -> [(&'static str, String); 4] {
         // Removes characters that would end the quoted name or the header.
         let name: String =
             self.name.chars().filter(|c| !c.is_control() && !matches!(c, '"' | '\\')).collect();
         [
-            ("content-type", "application/octet-stream".to_owned()),
+            ("content-type", mime_guess::from_path(&name).first_or_octet_stream().to_string()),
+            // A task's file must never run as a page of the agent.
+            ("content-security-policy", "sandbox".to_owned()),
             ("content-disposition", format!("attachment; filename=\"{name}\"")),
             ("content-length", self.size.to_string()),
         ]

@@ -30,6 +30,12 @@ pub fn host() -> Vec<(String, f64)> {
     .to_vec()
 }
 
+/// The same under the older names of `/system/stats.json`.
+pub fn system_stats() -> serde_json::Value {
+    let older = |key: String| key.trim_start_matches("system/").replace("load_", "avg_load_");
+    host().into_iter().map(|(key, value)| (older(key), value)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

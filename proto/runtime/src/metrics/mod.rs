@@ -12,7 +12,7 @@ use meros_proto::spans;
 
 use crate::http::Query;
 
-pub use host::host;
+pub use host::{host, system_stats};
 pub use text::{Kind, MEDIA_TYPE, Metric, describe, prometheus};
 pub use timer::Timer;
 
