@@ -70,6 +70,7 @@ pub async fn run(
         None => None,
     };
     let host = Arc::new(describe::host(&config, &work_dir, bound.address).await?);
+    let recovery_began = std::time::Instant::now();
     let (mut log, mut records) = AgentLog::open(&work_dir.file(work_dir::LOG))?;
     let described = work_dir.file(work_dir::DESCRIPTION);
     // To end what another agent left, this one needn't be like it.
@@ -189,8 +190,14 @@ pub async fn run(
     let checker = tokio::spawn(checker.run(background_done.clone()));
     let fetcher = tokio::spawn(fetcher.run(background_done.clone()));
     let (sandboxes, mailbox) = (work_dir.path().to_owned(), Mailbox::from(inbox.clone()));
-    let gc =
-        gc::run(config.gc.clone(), sandboxes.clone(), mailbox.clone(), background_done.clone());
+    let gc_metrics = Arc::default();
+    let gc = gc::run(
+        config.gc.clone(),
+        Arc::clone(&gc_metrics),
+        sandboxes.clone(),
+        mailbox.clone(),
+        background_done.clone(),
+    );
     let gc = tokio::spawn(gc);
     let quota = quota::run(config.quota.clone(), sandboxes, mailbox, background_done.clone());
     let quota = tokio::spawn(quota);
@@ -202,6 +209,7 @@ pub async fn run(
         .hearing_over(streams.clone())
         .measuring(containerizer.isolators(), runner.metrics())
         .asking(runtimes.clone())
+        .reporting(gc_metrics, recovery_began.elapsed())
         .fetching(fetches);
     let api = Arc::new(api);
     let executors = executors.map(|listener| {

@@ -47,7 +47,7 @@ pub(crate) struct Connections {
     /// Limits the memory of executor messages that wait for a scheduler.
     message_limits: Mutex<HashMap<StreamRef, ByteLimit>>,
     calls: Mutex<HashMap<ReplyTo, oneshot::Sender<Answer>>>,
-    watchers: Watchers,
+    pub(crate) watchers: Watchers,
     /// Set to the reason when the core wants the role to stop.
     stop_reason: watch::Sender<Option<String>>,
     counters: Arc<Counters>,

@@ -15,7 +15,6 @@ use meros_proto::link::agent_link_server::AgentLinkServer;
 use meros_runtime::clock::Clock;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
@@ -29,7 +28,7 @@ use crate::config::Config;
 use crate::connections::Connections;
 use crate::identity::Identity;
 use crate::limits::RateLimit;
-use crate::log::raft::{LeaderLog, Membership, Node, RaftStatus, Registry};
+use crate::log::raft::{LeaderLog, Node, RaftStatus, Registry};
 use crate::metrics::Counters;
 use crate::server::{AgentHandler, Handlers};
 use crate::store::StoreHandle;
@@ -89,6 +88,7 @@ impl Leadership {
 
         let authorization = Authorization::new(Arc::clone(&plugins.authorizer));
         let (views, rendering) = Views::start(ViewSource {
+            masters: node.clone(),
             inbox: runner.inbox(),
             connections: Arc::clone(&connections),
             identity: Arc::clone(&identity),

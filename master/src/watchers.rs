@@ -95,6 +95,10 @@ impl Watchers {
         (watch, token)
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.lock().cut_off.len()
+    }
+
     pub(crate) fn remove(&self, watcher: WatcherRef) {
         let mut all = self.lock();
         all.awaiting_snapshot.remove(&watcher);

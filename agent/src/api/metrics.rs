@@ -21,7 +21,9 @@ impl Api {
     pub(super) fn numbers(&self, view: &View) -> BTreeMap<String, f64> {
         let mut all = snapshot(&self.host, view, self.pace.as_deref());
         let fetches = self.fetches.iter().flat_map(Fetches::numbers);
-        all.extend(fetches.map(|(name, count)| (name.to_owned(), count as f64)));
+        let counts = fetches.chain(self.gc.numbers());
+        all.extend(counts.map(|(name, count)| (name.to_owned(), count as f64)));
+        all.insert("slave/recovery_time_secs".to_owned(), self.recovery_time.as_secs_f64());
         all
     }
 }
@@ -39,6 +41,7 @@ fn snapshot(host: &Host, view: &View, pace: Option<&RunnerMetrics>) -> BTreeMap<
     set("slave/uptime_secs", now.as_secs_f64() - host.started.as_secs_f64());
     set("slave/registered", f64::from(u8::from(view.master.is_some())));
     set("slave/recovery_errors", 0.0);
+    set("containerizer/mesos/container_destroy_errors", 0.0);
 
     let full = view.room == Room::Reserve;
     set("slave/log_disk_full", f64::from(u8::from(full)));

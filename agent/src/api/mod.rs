@@ -19,6 +19,7 @@ mod serve;
 mod viewer;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
@@ -39,6 +40,7 @@ use crate::fetcher::Fetches;
 use crate::host::Host;
 use crate::mailbox::Mailbox;
 use crate::runtimes::Runtimes;
+use crate::sandbox::gc::GcMetrics;
 use crate::sandbox::sizes::Sizes;
 
 pub(crate) use answer::Answer;
@@ -61,6 +63,8 @@ pub(crate) struct Api {
     pace: Option<Arc<RunnerMetrics>>,
     /// `None`: nothing is fetched here.
     fetches: Option<Fetches>,
+    gc: Arc<GcMetrics>,
+    recovery_time: Duration,
 }
 
 /// A request, whole.
@@ -86,6 +90,8 @@ impl Api {
             runtimes: Runtimes::default(),
             pace: None,
             fetches: None,
+            gc: Arc::default(),
+            recovery_time: Duration::ZERO,
         }
     }
 
@@ -102,6 +108,11 @@ impl Api {
     /// The same for an agent that has these runtimes beside the built-in one.
     pub(crate) fn asking(self, runtimes: Runtimes) -> Self {
         Self { runtimes, ..self }
+    }
+
+    /// The same for an agent that deletes old sandboxes, and took this long to recover.
+    pub(crate) fn reporting(self, gc: Arc<GcMetrics>, recovery_time: Duration) -> Self {
+        Self { gc, recovery_time, ..self }
     }
 
     /// The same for an agent that fetches what commands bring along.

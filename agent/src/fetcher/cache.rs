@@ -110,6 +110,11 @@ impl Cache {
         })
     }
 
+    /// The used bytes and the capacity.
+    pub(super) fn size(&self) -> (u64, u64) {
+        (self.bytes.load(Ordering::Relaxed), self.bytes_max)
+    }
+
     /// Room for so many bytes. What was used longest ago, and is not in use now, makes way for it.
     pub(super) fn reserve(&self, bytes: u64) -> Option<Room> {
         let mut entries = self.entries();

@@ -23,6 +23,7 @@ use crate::containerizer::LaunchSpec;
 #[derive(Debug, Clone)]
 pub(crate) struct Fetches {
     asks: mpsc::UnboundedSender<Ask>,
+    tools: Arc<Tools>,
     counts: Arc<Counts>,
 }
 
@@ -51,9 +52,12 @@ impl Fetches {
     }
 
     /// How the fetching went, under the names that Mesos's tools look for.
-    pub(crate) fn numbers(&self) -> [(&'static str, u64); 2] {
+    pub(crate) fn numbers(&self) -> [(&'static str, u64); 4] {
         let Counts { succeeded, failed } = &*self.counts;
+        let (used, total) = self.tools.cache.as_ref().map(|cache| cache.size()).unwrap_or_default();
         [
+            ("containerizer/fetcher/cache_size_total_bytes", total),
+            ("containerizer/fetcher/cache_size_used_bytes", used),
             ("containerizer/fetcher/task_fetches_succeeded", succeeded.load(Ordering::Relaxed)),
             ("containerizer/fetcher/task_fetches_failed", failed.load(Ordering::Relaxed)),
         ]
@@ -86,7 +90,8 @@ impl Fetcher {
         let (sender, asks) = mpsc::unbounded_channel();
         let (stops, jobs, counts) = (HashMap::new(), JoinSet::new(), Arc::<Counts>::default());
         let tools = Arc::new(Tools::new(settings, work_dir));
-        let fetches = Fetches { asks: sender, counts: Arc::clone(&counts) };
+        let fetches =
+            Fetches { asks: sender, tools: Arc::clone(&tools), counts: Arc::clone(&counts) };
         (Self { tools, answers, asks, counts, stops, jobs }, fetches)
     }
 

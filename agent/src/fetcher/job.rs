@@ -29,7 +29,7 @@ pub(super) struct Tools {
     frameworks_home: Option<PathBuf>,
     sources: Sources,
     /// `None`: there is none, and all is fetched anew.
-    cache: Option<Cache>,
+    pub(super) cache: Option<Cache>,
     /// For archives that need much memory to be unpacked.
     heavy: Semaphore,
 }

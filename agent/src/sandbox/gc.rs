@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use std::fs::{self, DirEntry};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 
 use meros_proto::spans;
@@ -86,9 +88,32 @@ impl Settings {
     }
 }
 
+/// The results of all sweeps.
+#[derive(Debug, Default)]
+pub(crate) struct GcMetrics {
+    deleted: AtomicU64,
+    failed: AtomicU64,
+    pending: AtomicU64,
+    age_max_secs: AtomicU64,
+}
+
+impl GcMetrics {
+    /// The values under Mesos's names.
+    pub(crate) fn numbers(&self) -> [(&'static str, u64); 4] {
+        [
+            ("gc/path_removals_succeeded", &self.deleted),
+            ("gc/path_removals_failed", &self.failed),
+            ("gc/path_removals_pending", &self.pending),
+            ("slave/executor_directory_max_allowed_age_secs", &self.age_max_secs),
+        ]
+        .map(|(name, value)| (name, value.load(Relaxed)))
+    }
+}
+
 /// Deletes the old sandboxes of the agent in `work_dir` until `done`.
 pub(crate) async fn run(
     settings: Settings,
+    metrics: Arc<GcMetrics>,
     work_dir: PathBuf,
     inbox: Mailbox,
     done: CancellationToken,
@@ -102,8 +127,11 @@ pub(crate) async fn run(
             let sandboxes = aside("old sandboxes", move || runs_in(&all)).await?;
             // Asked for after the directories: what was made since isn't among them.
             let (live, settings) = (live(&inbox).await?, settings.clone());
-            aside("old sandboxes", move || sweep(sandboxes, &live, settings.delay_at(used(&disk))))
-                .await
+            let metrics = Arc::clone(&metrics);
+            aside("old sandboxes", move || {
+                sweep(&metrics, sandboxes, &live, settings.delay_at(used(&disk)));
+            })
+            .await
         };
         tokio::select! {
             () = done.cancelled() => return,
@@ -144,19 +172,30 @@ fn folders(folder: &Path) -> impl Iterator<Item = DirEntry> {
 }
 
 /// Deletes those of `sandboxes` that ended `stays` ago, and marks those that are `live`.
-fn sweep(sandboxes: Vec<PathBuf>, live: &BTreeSet<String>, stays: Duration) {
+fn sweep(metrics: &GcMetrics, sandboxes: Vec<PathBuf>, live: &BTreeSet<String>, stays: Duration) {
+    let mut pending = 0;
     for sandbox in sandboxes {
         let container = sandbox.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let done = match live.contains(container) {
             true => mark(&sandbox),
-            false if age(&sandbox).is_some_and(|age| age >= stays) => delete(&sandbox),
-            false => Ok(()),
+            false if age(&sandbox).is_some_and(|age| age >= stays) => {
+                let result = delete(&sandbox);
+                let count = if result.is_ok() { &metrics.deleted } else { &metrics.failed };
+                count.fetch_add(1, Relaxed);
+                result
+            }
+            false => {
+                pending += 1;
+                Ok(())
+            }
         };
         if let Err(error) = done {
             let error = &error as &dyn std::error::Error;
             warn!(error, sandbox = %sandbox.display(), "could not look after a sandbox");
         }
     }
+    metrics.pending.store(pending, Relaxed);
+    metrics.age_max_secs.store(stays.as_secs(), Relaxed);
 }
 
 /// It is in use now.
@@ -218,13 +257,15 @@ mod tests {
             names
         };
         let hour = Duration::from_secs(3_600);
-        sweep(runs_in(work.path()), &BTreeSet::new(), hour);
+        let metrics = GcMetrics::default();
+        sweep(&metrics, runs_in(work.path()), &BTreeSet::new(), hour);
         assert_eq!(left(), ["c1", "c2", "c3", "c4"]);
         let live = BTreeSet::from(["c2".to_owned(), "c3".to_owned()]);
-        sweep(runs_in(work.path()), &live, Duration::ZERO);
+        sweep(&metrics, runs_in(work.path()), &live, Duration::ZERO);
         assert_eq!(left(), ["c2", "c3"]);
         assert!(!at("slaves/a").exists() && !at(&format!("{newer}/two/runs/latest")).is_symlink());
-        sweep(runs_in(work.path()), &BTreeSet::new(), Duration::ZERO);
+        sweep(&metrics, runs_in(work.path()), &BTreeSet::new(), Duration::ZERO);
+        assert!(matches!(metrics.numbers().map(|(_, value)| value), [(2..), 0, 0, 0]));
         assert!(left().is_empty() && at("slaves").is_dir() && !at("slaves/b").exists());
     }
 
@@ -237,8 +278,13 @@ mod tests {
         let long_ago = Timestamps { last_access: long_ago, last_modification: long_ago };
         rustix::fs::utimensat(CWD, &sandbox, &long_ago, AtFlags::empty()).expect("it is ours");
         let hour = Duration::from_secs(3_600);
-        sweep(vec![sandbox.clone()], &BTreeSet::from(["c".to_owned()]), hour);
-        sweep(vec![sandbox.clone()], &BTreeSet::new(), hour);
+        sweep(
+            &GcMetrics::default(),
+            vec![sandbox.clone()],
+            &BTreeSet::from(["c".to_owned()]),
+            hour,
+        );
+        sweep(&GcMetrics::default(), vec![sandbox.clone()], &BTreeSet::new(), hour);
         assert!(sandbox.exists(), "it ended a moment ago");
     }
 }

@@ -179,6 +179,8 @@ pub struct Counters {
     pub valid_acknowledgements: u64,
     /// Acknowledgements that were dropped.
     pub invalid_acknowledgements: u64,
+    /// Acknowledgements of operations that were forwarded.
+    pub valid_operation_acknowledgements: u64,
     /// Messages from schedulers that were forwarded to their executors.
     pub valid_framework_messages: u64,
     /// Messages from schedulers to executors on disconnected agents.

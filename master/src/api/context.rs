@@ -119,7 +119,9 @@ pub(crate) mod tests {
         let counters = Arc::new(Counters::new());
         let connections = Arc::new(Connections::new(Arc::clone(&counters)));
         let authorization = Authorization::new(Arc::new(PermitAll));
+        let masters = crate::log::raft::tests::single_member();
         let (views, _) = Views::start(ViewSource {
+            masters: masters.clone(),
             inbox: runner.inbox(),
             connections: Arc::clone(&connections),
             identity: Arc::clone(&identity),
@@ -141,7 +143,7 @@ pub(crate) mod tests {
             counters,
             views,
             pattern_limits,
-            masters: crate::log::raft::tests::single_member(),
+            masters,
             store: crate::store::tests::single_member(),
             tasks,
         }

@@ -20,6 +20,7 @@ use crate::api::legacy::{self, View};
 use crate::api::respond::Rendered;
 use crate::connections::Connections;
 use crate::identity::Identity;
+use crate::log::raft::{Node, Registry};
 use crate::metrics::Counters;
 
 /// Requests that may wait while a batch is rendered.
@@ -50,6 +51,7 @@ pub(crate) struct Views {
 
 /// What the rendering thread needs.
 pub(crate) struct ViewSource {
+    pub(crate) masters: Node<Registry>,
     pub(crate) inbox: Inbox<Input>,
     pub(crate) connections: Arc<Connections>,
     pub(crate) identity: Arc<Identity>,

@@ -13,6 +13,34 @@ pub(super) const METRICS: &[Metric] = &[
         "Always 0: an agent that can't read its log doesn't start.",
     ),
     Metric::new(
+        "slave/recovery_time_secs",
+        Gauge,
+        "Seconds that reading the log and finding the tasks took.",
+    ),
+    Metric::new(
+        "slave/executor_directory_max_allowed_age_secs",
+        Gauge,
+        "Seconds that old sandboxes are kept at the current disk usage.",
+    ),
+    Metric::new("gc/path_removals_succeeded", Counter, "Old sandboxes that were deleted."),
+    Metric::new("gc/path_removals_failed", Counter, "Failed attempts to delete a sandbox."),
+    Metric::new("gc/path_removals_pending", Gauge, "Old sandboxes that are still kept."),
+    Metric::new(
+        "containerizer/fetcher/cache_size_total_bytes",
+        Gauge,
+        "Capacity of the fetcher's cache.",
+    ),
+    Metric::new(
+        "containerizer/fetcher/cache_size_used_bytes",
+        Gauge,
+        "Used part of the fetcher's cache.",
+    ),
+    Metric::new(
+        "containerizer/mesos/container_destroy_errors",
+        Counter,
+        "Always 0: the launcher kills a container until it is empty.",
+    ),
+    Metric::new(
         "slave/log_disk_full",
         Gauge,
         "1 while the log can't grow, so that no task is started.",

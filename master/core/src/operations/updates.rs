@@ -78,6 +78,7 @@ impl Master {
         if known.is_some_and(|status| status.uuid == Some(uuid)) {
             self.remove_operation(&key);
         }
+        self.counters.valid_operation_acknowledgements += 1;
         let (framework, operation) = key;
         let message = AgentMessage::AcknowledgeOperation { framework, operation, uuid };
         self.agents.send(on, message, out);

@@ -54,6 +54,13 @@ pub(crate) fn numbers(snapshot: &Snapshot, source: &ViewSource) -> Numbers {
     put("master/elected", 1.0);
     let uptime = snapshot.taken.as_secs_f64() - snapshot.started.as_secs_f64();
     put("master/uptime_secs", uptime.max(0.0));
+    put("master/operator_event_stream_subscribers", source.connections.watchers.count() as f64);
+    put("master/operations/total", snapshot.operations.len() as f64);
+    put(
+        "registrar/registry_size_bytes",
+        source.masters.read_state(|it| it.size()).unwrap_or(0) as f64,
+    );
+    put("registrar/log/ensemble_size", source.masters.membership().borrow().votes.len() as f64);
     agents(snapshot, &mut put);
     frameworks(snapshot, &mut put);
     tasks(snapshot, &mut put);
@@ -76,12 +83,10 @@ fn latencies(metrics: &RunnerMetrics, waiting: usize) -> Vec<(String, f64)> {
     let mut all = metrics.commits.read("registrar/state_store_ms");
     all.extend(metrics.rounds.read("allocator/mesos/allocation_run_ms"));
     all.extend(metrics.batches.read("master/batch_ms"));
+    // A round follows each batch, so the batch is all that it waits for.
+    all.extend(metrics.batches.read("allocator/mesos/allocation_run_latency_ms"));
     let waiting = waiting as f64;
-    let others = [
-        ("master/event_queue_messages", waiting),
-        ("registrar/log/recovered", 1.0),
-        ("registrar/log/ensemble_size", 1.0),
-    ];
+    let others = [("master/event_queue_messages", waiting), ("registrar/log/recovered", 1.0)];
     all.extend(others.map(|(key, value)| (key.to_owned(), value)));
     all
 }
@@ -161,6 +166,14 @@ fn counters_of_core(snapshot: &Snapshot, put: &mut impl FnMut(&str, f64)) {
         ("invalid_status_updates", counters.invalid_status_updates),
         ("valid_status_update_acknowledgements", counters.valid_acknowledgements),
         ("invalid_status_update_acknowledgements", counters.invalid_acknowledgements),
+        (
+            "valid_operation_status_update_acknowledgements",
+            counters.valid_operation_acknowledgements,
+        ),
+        (
+            "invalid_operation_status_update_acknowledgements",
+            calls.acknowledge_operation.saturating_sub(counters.valid_operation_acknowledgements),
+        ),
         ("slave_registrations", counters.agent_registrations),
         ("slave_reregistrations", counters.agent_reregistrations),
         ("slave_removals", counters.agent_removals),

@@ -5,7 +5,7 @@
 //! ```
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use meros_master_core::registry::{Op, State, Trust};
@@ -24,6 +24,8 @@ pub(crate) struct Registry {
     /// The registry version up to which this master supports operations.
     supported_version: u32,
     state: State,
+    /// The size of the encoded state, if it was asked for since the last change.
+    size: OnceLock<usize>,
     /// The part of the state that authenticates connections.
     trust: watch::Sender<Option<Arc<Trust>>>,
 }
@@ -35,8 +37,12 @@ impl Registry {
     /// # Errors
     /// As [`StateMachine::restore`].
     pub(super) fn open(snapshot: &Snapshot, supported_version: u32) -> Result<Self, String> {
-        let mut registry =
-            Self { supported_version, state: State::default(), trust: watch::Sender::default() };
+        let mut registry = Self {
+            supported_version,
+            state: State::default(),
+            size: OnceLock::new(),
+            trust: watch::Sender::default(),
+        };
         // A member that waits to join has no state yet.
         if snapshot.index > 0 {
             registry.restore(snapshot)?;
@@ -46,6 +52,11 @@ impl Registry {
 
     pub(crate) fn state(&self) -> &State {
         &self.state
+    }
+
+    /// The size of a snapshot in bytes.
+    pub(crate) fn size(&self) -> usize {
+        *self.size.get_or_init(|| self.state.encode().len())
     }
 
     /// The current and future certificate authority.
@@ -111,6 +122,7 @@ impl StateMachine for Registry {
             }
             self.check_version()?;
         }
+        self.size.take();
         self.publish_trust();
         Ok(())
     }
@@ -126,6 +138,7 @@ impl StateMachine for Registry {
 
     fn restore(&mut self, snapshot: &Snapshot) -> Result<(), String> {
         self.state = Self::decode(&snapshot.data)?;
+        self.size.take();
         self.publish_trust();
         self.check_version()
     }

@@ -210,6 +210,26 @@ pub(super) const METRICS: &[Metric] = &[
         "Status updates of unknown tasks, frameworks or agents.",
     ),
     Metric::new(
+        "master/operator_event_stream_subscribers",
+        Gauge,
+        "Open event streams of the operator API.",
+    ),
+    Metric::new(
+        "master/operations/total",
+        Gauge,
+        "Operations whose final status isn't acknowledged.",
+    ),
+    Metric::new(
+        "master/valid_operation_status_update_acknowledgements",
+        Counter,
+        "Acknowledgements of operations that were forwarded.",
+    ),
+    Metric::new(
+        "master/invalid_operation_status_update_acknowledgements",
+        Counter,
+        "Acknowledgements of operations that were dropped.",
+    ),
+    Metric::new(
         "master/valid_status_update_acknowledgements",
         Counter,
         "Acknowledgements that were passed on to agents.",
@@ -305,6 +325,12 @@ pub(super) const METRICS: &[Metric] = &[
         Counter,
         "Allocation rounds that had agents to consider.",
     ),
+    Metric::new(
+        "allocator/mesos/allocation_run_latency_ms",
+        Timer,
+        "Milliseconds that a round waits for the inputs before it.",
+    ),
+    Metric::new("registrar/registry_size_bytes", Gauge, "Size of the registry's snapshot."),
     Metric::new(
         "allocator/mesos/allocation_run_ms",
         Timer,
