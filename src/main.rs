@@ -102,7 +102,7 @@ fn main() -> ExitCode {
             role::run(flags.role, log, &line.notes, plugins, role::agent)
         }
         Verb::Marathon(flags) => {
-            role::run(*flags, Ok(None), &[], || Ok(Plugins::default()), meros_marathon::run)
+            role::run(*flags, Ok(None), &line.notes, || Ok(Plugins::default()), meros_marathon::run)
         }
         Verb::Ops(verb) => ops::run(verb),
         Verb::Serve(flags) => serve::run(flags),

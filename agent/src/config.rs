@@ -330,7 +330,7 @@ impl fmt::Display for Overhead {
 }
 
 fn master(text: &str) -> Result<String, ConfigError> {
-    let text = text.trim();
+    let text = &host_name::with_port(text, host_name::MASTER_PORT);
     // tonic takes anything for a URI's authority; an address without a port would become port 80.
     let valid = text
         .rsplit_once(':')
@@ -401,9 +401,9 @@ mod tests {
 
     #[test]
     fn several_masters_are_taken_and_what_is_no_address_is_refused() {
-        let masters = config("--master a:5050,[::1]:5050").expect("two addresses").masters;
+        let masters = config("--master a,[::1]:5050").expect("two addresses").masters;
         assert_eq!(masters, ["a:5050", "[::1]:5050"]);
-        for text in ["a", ":5050", "a:b", "a:70000", "zk://a:2181/mesos"] {
+        for text in [":5050", "a:b", "a:70000", "zk://a:2181/mesos"] {
             let error = config(&format!("--master {text}")).expect_err(text);
             assert!(error.to_string().starts_with("--master: "), "{error}");
         }

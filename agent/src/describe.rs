@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use meros_runtime::clock::Clock;
+use meros_runtime::host_name::reachable_address;
 use meros_runtime::logging;
 use meros_runtime::work_dir::WorkDir;
 
@@ -22,7 +23,7 @@ pub(crate) async fn host(
 ) -> Result<Host, RunError> {
     let total = config.total_of(&resources::detect(work_dir.path()))?;
     let (ip, masters) = (bound.ip(), config.masters.clone());
-    let reachable = tokio::task::spawn_blocking(move || host::reachable_address(ip, &masters));
+    let reachable = tokio::task::spawn_blocking(move || reachable_address(ip, &masters));
     let ip = config.advertise_ip.unwrap_or(reachable.await.unwrap_or(bound.ip()));
     let port = config.advertise_port.unwrap_or(bound.port());
     Ok(Host {

@@ -1,7 +1,7 @@
 //! Who this agent is on the wire: the host, its address, and what it offers.
 
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -97,24 +97,6 @@ pub(crate) fn boot_id() -> String {
         .map_or_else(|_| uuid::Uuid::new_v4().to_string(), |text| text.trim().to_owned())
 }
 
-/// The address under which others reach this host: `listening` where that names one, else the
-/// source address of the way to a master. Looks names up: it may block.
-pub(crate) fn reachable_address(listening: IpAddr, masters: &[String]) -> IpAddr {
-    if !listening.is_unspecified() {
-        return listening;
-    }
-    let mut found = masters.iter().filter_map(|master| {
-        let master = master.to_socket_addrs().ok()?.next()?;
-        let any: SocketAddr =
-            if master.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0u16; 8], 0).into() };
-        // Connecting a datagram socket sends nothing: it only asks the routing table.
-        let socket = UdpSocket::bind(any).ok()?;
-        socket.connect(master).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    });
-    found.next().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
@@ -134,16 +116,5 @@ pub(crate) mod tests {
             started: Timestamp::default(),
             flags: Arc::new([]),
         }
-    }
-
-    #[test]
-    fn the_address_that_routes_to_the_master_is_announced() {
-        let local: IpAddr = [127, 0, 0, 1].into();
-        let any: IpAddr = [0, 0, 0, 0].into();
-        let master = ["127.0.0.1:5050".to_owned()];
-        assert_eq!(reachable_address(any, &master), local);
-        assert_eq!(reachable_address(any, &["no such name:1".to_owned()]), local);
-        let other: IpAddr = [127, 0, 0, 9].into();
-        assert_eq!(reachable_address(other, &master), other);
     }
 }

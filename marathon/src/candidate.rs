@@ -5,7 +5,7 @@
 //! Ids aren't reused, so hosts that were cloned with their disks don't replace each other endlessly.
 
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use meros_runtime::work_dir::{WorkDir, WorkDirError};
@@ -90,16 +90,8 @@ fn routed_ip(config: &Config) -> Option<IpAddr> {
     if !config.listen.ip().is_unspecified() || config.hostname != host_name::own() {
         return None;
     }
-    let resolve = |master: &String| Address::parse(master).ok()?.as_str().to_socket_addrs().ok();
-    config.masters.iter().filter_map(resolve).flatten().find_map(|master| {
-        let any: IpAddr = match master {
-            SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-            SocketAddr::V6(_) if config.listen.is_ipv6() => Ipv6Addr::UNSPECIFIED.into(),
-            SocketAddr::V6(_) => return None,
-        };
-        // Connecting a UDP socket only looks up the route.
-        let socket = UdpSocket::bind((any, 0)).ok()?;
-        socket.connect(master).ok()?;
-        Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_loopback())
-    })
+    let bare = |master: &String| Some(Address::parse(master).ok()?.to_string());
+    let masters: Vec<String> = config.masters.iter().filter_map(bare).collect();
+    let ip = host_name::reachable_address(config.listen.ip(), &masters);
+    (!ip.is_loopback() && (ip.is_ipv4() || config.listen.is_ipv6())).then_some(ip)
 }

@@ -8,6 +8,7 @@ use meros_marathon_core::config::Config as CoreConfig;
 use meros_runtime::host_name;
 use meros_sdk::driver::{Address, AddressError, Credential};
 
+use crate::api::admission::HttpFlags;
 use crate::flags::{Flags, StateIn};
 
 /// The configuration of a Marathon.
@@ -39,6 +40,10 @@ pub struct Config {
     pub events_outstanding_max: usize,
     /// How many health and readiness checks may be under way.
     pub health_checks_at_once_max: usize,
+    /// The most instances that a request may give one app.
+    pub instances_max: u32,
+    /// Access to the REST API.
+    pub http: HttpFlags,
     /// What the core decides by.
     pub core: CoreConfig,
 }
@@ -73,11 +78,12 @@ pub enum ConfigError {
 impl TryFrom<Flags> for Config {
     type Error = ConfigError;
 
-    fn try_from(flags: Flags) -> Result<Self, ConfigError> {
+    fn try_from(mut flags: Flags) -> Result<Self, ConfigError> {
         if flags.master.is_empty() {
             return Err(ConfigError::Master(AddressError::NoMaster));
         }
-        for master in &flags.master {
+        for master in &mut flags.master {
+            *master = host_name::with_port(master, host_name::MASTER_PORT);
             Address::parse(master).map_err(ConfigError::Master)?;
         }
         let (min, max) = (flags.local_port_min, flags.local_port_max);
@@ -96,6 +102,8 @@ impl TryFrom<Flags> for Config {
             hostname,
             core: core(&flags),
             credential: credential(&flags)?,
+            instances_max: flags.max_instances_per_app,
+            http: flags.http,
             state: flags.state,
             leader_timeout: Duration::from_millis(flags.leader_timeout),
             work_dir: flags.work_dir,
@@ -142,7 +150,7 @@ fn core(flags: &Flags) -> CoreConfig {
 fn credential(flags: &Flags) -> Result<Option<Credential>, ConfigError> {
     let Some(principal) = flags.mesos_authentication_principal.clone() else { return Ok(None) };
     let secret = match &flags.mesos_authentication_secret_file {
-        None => String::new(),
+        None => flags.mesos_authentication_secret.clone().unwrap_or_default(),
         Some(path) => meros_runtime::text_file::read(path)
             .map_err(|error| ConfigError::Secret { path: path.clone(), error })?,
     };
@@ -183,7 +191,7 @@ mod tests {
     #[test]
     fn what_nobody_could_use_is_refused_with_the_flag_that_is_wrong() {
         for (arguments, names) in [
-            (&["--master", "nowhere"][..], "--master"),
+            (&["--master", "no:port"][..], "--master"),
             (&["--master", "m:1", "--hostname", "a b"], "--hostname"),
             (&["--master", "m:1", "--local-port-min", "30000"], "--local-port-min"),
             (

@@ -8,6 +8,8 @@ use std::path::PathBuf;
 
 use meros_marathon_core::config::{AcceptedRoles, GpuScheduling};
 
+use crate::api::admission::HttpFlags;
+
 /// Where a Marathon's state is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum StateIn {
@@ -103,6 +105,17 @@ pub struct Flags {
     )]
     pub mesos_authentication_secret_file: Option<PathBuf>,
 
+    /// The secret itself, which other users of the host can read in the command line.
+    #[arg(
+        long,
+        env = "MEROS_MESOS_AUTHENTICATION_SECRET",
+        value_name = "SECRET",
+        hide_env_values = true,
+        requires = "mesos_authentication_principal",
+        conflicts_with = "mesos_authentication_secret_file"
+    )]
+    pub mesos_authentication_secret: Option<String>,
+
     /// Seconds for which the master keeps the tasks while this Marathon is away. A week by default,
     /// so that an upgrade or a broken host costs no task.
     #[arg(long, env = "MEROS_FAILOVER_TIMEOUT", value_name = "SECONDS", default_value_t = 604_800)]
@@ -143,6 +156,10 @@ pub struct Flags {
     /// With so many deployments running, further changes are refused.
     #[arg(long, env = "MEROS_MAX_RUNNING_DEPLOYMENTS", value_name = "N", default_value_t = 100)]
     pub max_running_deployments: usize,
+
+    /// Requests for more instances of one app are refused as a mistake.
+    #[arg(long, env = "MEROS_MAX_INSTANCES_PER_APP", value_name = "N", default_value_t = 100_000)]
+    pub max_instances_per_app: u32,
 
     /// How many instances one offer may start.
     #[arg(long, env = "MEROS_MAX_INSTANCES_PER_OFFER", value_name = "N", default_value_t = 1_000)]
@@ -264,6 +281,10 @@ pub struct Flags {
         default_value_t = 1_024
     )]
     pub event_stream_max_outstanding_messages: usize,
+
+    /// Access to the REST API.
+    #[command(flatten)]
+    pub http: HttpFlags,
 }
 
 impl Default for Flags {
@@ -282,6 +303,7 @@ impl Default for Flags {
             mesos_user: None,
             mesos_authentication_principal: None,
             mesos_authentication_secret_file: None,
+            mesos_authentication_secret: None,
             failover_timeout: 604_800,
             accepted_resource_roles_default_behavior: AcceptedRoles::Any,
             env_vars_prefix: String::new(),
@@ -290,6 +312,7 @@ impl Default for Flags {
             local_port_min: 10_000,
             local_port_max: 20_000,
             max_running_deployments: 100,
+            max_instances_per_app: 100_000,
             max_instances_per_offer: 1_000,
             launch_tokens: 10_000,
             launch_token_refresh_interval: 30_000,
@@ -309,6 +332,7 @@ impl Default for Flags {
             max_versions: 50,
             max_concurrent_marathon_health_checks: 256,
             event_stream_max_outstanding_messages: 1_024,
+            http: HttpFlags::default(),
         }
     }
 }

@@ -28,6 +28,7 @@ mod api;
 
 mod metrics;
 
+pub use api::admission::HttpFlags;
 pub use config::{Config, ConfigError};
 pub use flags::{Flags, StateIn};
 pub use meros_runtime::server::Bound;

@@ -100,8 +100,10 @@ pub async fn run(
         StateIn::File => Some(recover(&process, None, Framework::Known).await?),
     };
     let stop = CancellationToken::new();
-    let service = warp::service(api::filter(Arc::clone(&process.leader_state)));
-    let browsers = BrowserPolicy::new(address.ip(), &process.config.hostname);
+    let service =
+        warp::service(api::filter(Arc::clone(&process.leader_state), &process.config.http));
+    let browsers = BrowserPolicy::new(address.ip(), &process.config.hostname)
+        .allowing(&process.config.http.access_control_allow_origin);
     let server = tokio::spawn(server::serve(listener, service, browsers, None, stop.clone()));
     let mut http_server = HttpServer { stop, server: Some(server) };
     info!(%address, "listening");

@@ -60,7 +60,7 @@ fn framework_info(config: &Config, roles: BTreeSet<String>, leader: &str) -> v1:
         checkpoint: Some(true),
         hostname: Some(config.hostname.clone()),
         principal: config.credential.as_ref().map(|credential| credential.principal.clone()),
-        webui_url: Some(format!("http://{leader}")),
+        webui_url: config.http.webui_url.clone().or_else(|| Some(format!("http://{leader}"))),
         roles: roles.into_iter().collect(),
         capabilities: capabilities.map(|kind| Capability { r#type: Some(kind.into()) }).to_vec(),
         ..v1::FrameworkInfo::default()

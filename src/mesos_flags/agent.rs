@@ -2,11 +2,10 @@
 
 use crate::mesos_flags::Fate::{Built, Idle, Refused};
 use crate::mesos_flags::Takes::{Switch, Value};
-use crate::mesos_flags::{Flag, flag, renamed};
+use crate::mesos_flags::{Flag, LOG, flag, renamed};
 
 const BASIC: &str = "HTTP basic is the built-in authentication";
 const NO_MODULES: &str = "modules of Mesos can't be loaded";
-const LOG: &str = "the log goes to standard error, and MEROS_LOG says how much of it";
 const NO_IMAGES: &str =
     "only Docker containers have images yet: other tasks that ask for one fail with the reason";
 const HOST_NETWORK: &str = "only Docker containers have networks of their own";
@@ -113,8 +112,11 @@ pub(super) const FLAGS: &[Flag] = &[
         Value,
         Refused("the capabilities of tasks aren't restricted yet"),
     ),
+    flag("egress_burst", Value, Idle(HOST_NETWORK)),
+    flag("egress_ceil_limit", Value, Idle(HOST_NETWORK)),
     flag("egress_flow_classifier_parent", Value, Idle(HOST_NETWORK)),
     flag("egress_rate_limit_per_container", Value, Idle(HOST_NETWORK)),
+    flag("egress_rate_per_cpu", Value, Idle(HOST_NETWORK)),
     flag("egress_unique_flow_per_container", Switch, Idle(HOST_NETWORK)),
     flag("enforce_container_disk_quota", Switch, Built),
     flag("enforce_container_ports", Switch, Idle("the ports that tasks listen on aren't watched")),
@@ -159,6 +161,11 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("image_gc_config", Value, Idle(NO_IMAGES)),
     flag("image_providers", Value, Idle(NO_IMAGES)),
     flag("image_provisioner_backend", Value, Idle(NO_IMAGES)),
+    flag("ingress_burst", Value, Idle(HOST_NETWORK)),
+    flag("ingress_ceil_limit", Value, Idle(HOST_NETWORK)),
+    flag("ingress_isolate_existing_containers", Switch, Idle(HOST_NETWORK)),
+    flag("ingress_rate_limit_per_container", Value, Idle(HOST_NETWORK)),
+    flag("ingress_rate_per_cpu", Value, Idle(HOST_NETWORK)),
     flag("initialize_driver_logging", Switch, Idle("there are no drivers")),
     flag("ip", Value, Built),
     flag("ip6", Value, Idle(HOST_NETWORK)),
@@ -183,16 +190,24 @@ pub(super) const FLAGS: &[Flag] = &[
         Value,
         Idle("what has ended is shown until the log is compacted"),
     ),
+    flag("maximum_egress_rate_limit", Value, Idle(HOST_NETWORK)),
+    flag("maximum_ingress_rate_limit", Value, Idle(HOST_NETWORK)),
     flag("memory_profiling", Switch, Idle("there is no memory profiler")),
+    flag("minimum_egress_rate_limit", Value, Idle(HOST_NETWORK)),
+    flag("minimum_ingress_rate_limit", Value, Idle(HOST_NETWORK)),
     flag("modules", Value, Refused(NO_MODULES)),
     flag("modules_dir", Value, Refused(NO_MODULES)),
     flag("network_cni_config_dir", Value, Idle(HOST_NETWORK)),
     flag("network_cni_metrics", Switch, Idle(HOST_NETWORK)),
     flag("network_cni_plugins_dir", Value, Idle(HOST_NETWORK)),
     flag("network_cni_root_dir_persist", Switch, Idle(HOST_NETWORK)),
+    flag("network_enable_rate_statistics", Switch, Idle(HOST_NETWORK)),
     flag("network_enable_snmp_statistics", Switch, Idle(HOST_NETWORK)),
     flag("network_enable_socket_statistics_details", Switch, Idle(HOST_NETWORK)),
     flag("network_enable_socket_statistics_summary", Switch, Idle(HOST_NETWORK)),
+    flag("network_link_speed", Value, Idle(HOST_NETWORK)),
+    flag("network_rate_statistics_interval", Value, Idle(HOST_NETWORK)),
+    flag("network_rate_statistics_window", Value, Idle(HOST_NETWORK)),
     flag("nvidia_gpu_devices", Value, Idle("there are no GPUs yet")),
     flag("oversubscribed_resources_interval", Value, Built),
     flag("perf_duration", Value, Idle(NO_PERF)),

@@ -2,12 +2,11 @@
 
 use crate::mesos_flags::Fate::{Built, Idle, Refused};
 use crate::mesos_flags::Takes::{File, Switch, Value};
-use crate::mesos_flags::{Flag, flag, renamed};
+use crate::mesos_flags::{Flag, LOG, flag, renamed};
 
 const NO_DRIVERS: &str = "there are no drivers to authenticate: HTTP has flags of its own";
 const BASIC: &str = "HTTP basic is the built-in authentication";
 const NO_MODULES: &str = "modules of Mesos can't be loaded";
-const LOG: &str = "the log goes to standard error, and MEROS_LOG says how much of it";
 
 pub(super) const FLAGS: &[Flag] = &[
     flag("acls", Value, Built),
@@ -84,6 +83,7 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("registry_max_agent_age", Value, Built),
     flag("registry_max_agent_count", Value, Built),
     flag("registry_store_timeout", Value, Idle("the masters keep the registry themselves")),
+    flag("registry_strict", Switch, Refused("Mesos accepts only false, too")),
     flag("require_agent_domain", Switch, Built),
     renamed("role_sorter", "user_sorter", Value, Built),
     flag("roles", Value, Refused("any role may be used: there is no list of permitted ones")),

@@ -1,4 +1,4 @@
-//! Command lines and environments that were written for Mesos's master and agent.
+//! Command lines and environments that were written for Mesos's master and agent, or for Marathon.
 //!
 //! Start at [`translate`]: it turns them into what clap parses. A flag of Mesos is one of ours of the
 //! same name, does nothing here and is noted in the log, or is refused, since leaving it out would
@@ -7,8 +7,10 @@
 //!
 //! Names may have `-` or `_`; switches may be `--x`, `--no-x`, `--x=false` and `--x=0`; a value `file://PATH`
 //! is what the file holds; `MESOS_X` is a variable for `--x`, behind the flag itself and `MEROS_X`.
+//! Marathon's variables are `MARATHON_X`, and an empty one turns a switch on.
 
 mod agent;
+mod marathon;
 mod master;
 #[cfg(test)]
 mod tests;
@@ -16,9 +18,20 @@ mod tests;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 
-use clap::{ArgAction, Command};
+use clap::{Arg, ArgAction, Command};
 
-/// A flag of Mesos 1.11.
+const LOG: &str = "the log goes to standard error, and MEROS_LOG says how much of it";
+
+/// Flags that also have a variable with another name.
+const OTHER_VARIABLES: [(&str, &str); 5] = [
+    ("ip", "LIBPROCESS_IP"),
+    ("port", "LIBPROCESS_PORT"),
+    ("advertise_ip", "LIBPROCESS_ADVERTISE_IP"),
+    ("advertise_port", "LIBPROCESS_ADVERTISE_PORT"),
+    ("http_credentials", "MESOSPHERE_HTTP_CREDENTIALS"),
+];
+
+/// A flag of Mesos 1.11 or Marathon 1.11.
 #[derive(Debug)]
 struct Flag {
     name: &'static str,
@@ -59,7 +72,7 @@ pub(crate) struct Translated {
 }
 
 /// Translates the arguments after the program's name. `command` is the whole of ours, `variable`
-/// looks into the environment. All verbs but `master` and `agent` are left alone.
+/// looks into the environment. Verbs that run no role are left alone.
 ///
 /// # Errors
 /// Why a flag is refused, in a line for the operator.
@@ -89,6 +102,7 @@ fn table_of(verb: &str) -> Option<&'static [Flag]> {
     match verb {
         "master" => Some(master::FLAGS),
         "agent" => Some(agent::FLAGS),
+        "marathon" => Some(marathon::FLAGS),
         _ => None,
     }
 }
@@ -105,7 +119,8 @@ fn find<'a>(table: &'a [Flag], name: &str) -> Option<(&'a Flag, bool)> {
 struct Reading<'a> {
     table: &'static [Flag],
     command: &'a Command,
-    given: BTreeSet<&'static str>,
+    /// The flags of the command line, by [`Reading::key`].
+    given: BTreeSet<String>,
     translated: Translated,
 }
 
@@ -122,6 +137,7 @@ impl Reading<'_> {
                 None => (long, None),
             };
             let name = name.replace('-', "_");
+            self.given.insert(self.key(&name));
             let Some((flag, is_on)) = find(self.table, &name) else {
                 let value = value.map(|value| format!("={value}")).unwrap_or_default();
                 self.translated
@@ -144,13 +160,27 @@ impl Reading<'_> {
 
     /// Looks for the flags that the line didn't have.
     fn take_variables(&mut self, variable: impl Fn(&str) -> Option<String>) -> Result<(), String> {
-        let of_mesos = |name: &str| variable(&format!("MESOS_{}", name.to_uppercase()));
+        let is_marathon = self.command.get_name() == "marathon";
+        let prefix = if is_marathon { "MARATHON" } else { "MESOS" };
+        let named = |name: &str| variable(&format!("{prefix}_{}", name.to_uppercase()));
         for flag in self.table {
-            let value = of_mesos(flag.name).or_else(|| flag.older.and_then(of_mesos));
-            let is_ours = variable(&format!("MEROS_{}", flag.name.to_uppercase())).is_some();
-            if let Some(value) = value.filter(|value| !value.is_empty())
+            let other = OTHER_VARIABLES.iter().find(|(name, other)| {
+                *name == flag.name && other.starts_with("MESOSPHERE") == is_marathon
+            });
+            // Every task has LIBPROCESS_PORT=0.
+            let other = || variable(other?.1).filter(|value| value != "0");
+            let value = match named(flag.name).or_else(|| flag.older.and_then(named)).or_else(other)
+            {
+                Some(value) if value.is_empty() => {
+                    (is_marathon && flag.takes == Takes::Switch).then(|| "true".to_owned())
+                }
+                value => value,
+            };
+            let key = self.key(flag.name);
+            let is_ours = variable(&format!("MEROS_{}", key.to_uppercase())).is_some();
+            if let Some(value) = value
                 && !is_ours
-                && !self.given.contains(flag.name)
+                && !self.given.contains(&key)
             {
                 self.take(flag, value)?;
             }
@@ -158,15 +188,20 @@ impl Reading<'_> {
         Ok(())
     }
 
+    /// One name for a flag and its aliases, with underscores.
+    fn key(&self, name: &str) -> String {
+        own_flag(self.command, name).and_then(Arg::get_long).unwrap_or(name).replace('-', "_")
+    }
+
     fn take(&mut self, flag: &Flag, value: String) -> Result<(), String> {
         let name = flag.name;
-        self.given.insert(name);
+        self.given.insert(self.key(name));
         let value = match (flag.takes, value.as_str()) {
             (Takes::Switch, "1") => "true".to_owned(),
             (Takes::Switch, "0") => "false".to_owned(),
             _ => value,
         };
-        let Some(action) = own_action(self.command, name) else {
+        let Some(action) = own_flag(self.command, name).map(Arg::get_action) else {
             return match flag.fate {
                 Fate::Refused(why) if value != "false" => Err(format!("--{name}: {why}")),
                 Fate::Refused(_) | Fate::Built => Ok(()),
@@ -193,11 +228,13 @@ impl Reading<'_> {
     }
 }
 
-/// How our flag of that name is read, if there is one.
-fn own_action<'a>(command: &'a Command, name: &str) -> Option<&'a ArgAction> {
+/// Our flag with that name or alias.
+fn own_flag<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     let name = name.replace('_', "-");
-    let own = command.get_arguments().find(|own| own.get_long() == Some(&name));
-    own.map(clap::Arg::get_action)
+    command.get_arguments().find(|own| {
+        own.get_long() == Some(&name)
+            || own.get_all_aliases().is_some_and(|all| all.contains(&&*name))
+    })
 }
 
 /// A value, or what is in the file that it names.

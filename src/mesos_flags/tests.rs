@@ -6,7 +6,7 @@ use std::ffi::{OsStr, OsString};
 use clap::{Command, CommandFactory};
 
 use crate::Cli;
-use crate::mesos_flags::{Fate, Flag, Takes, Translated, own_action, table_of, translate};
+use crate::mesos_flags::{Fate, Flag, Takes, Translated, own_flag, table_of, translate};
 
 fn translated(line: &str, variables: &[(&str, &str)]) -> Result<Translated, String> {
     let variables: BTreeMap<&str, &str> = variables.iter().copied().collect();
@@ -67,6 +67,23 @@ fn variables_of_mesos_count_behind_flags_and_our_own() {
         ("master", &[("MESOS_CLUSTER", "old"), ("MEROS_CLUSTER", "new")], "master"),
         ("master", &[("MESOS_SLAVE_PING_TIMEOUT", "9secs")], "master --agent-ping-timeout=9secs"),
         ("agent", &[("MESOS_SWITCH_USER", "0")], "agent --switch-user=false"),
+        (
+            "master",
+            &[("LIBPROCESS_IP", "10.0.0.1"), ("LIBPROCESS_PORT", "0")],
+            "master --ip=10.0.0.1",
+        ),
+        ("marathon --framework_name m --ha", &[], "marathon --framework-name=m"),
+        (
+            "marathon",
+            &[("MARATHON_HTTP_PORT", "1"), ("MARATHON_APP_ID", "/m")],
+            "marathon --http-port=1",
+        ),
+        ("marathon --port=2", &[("MARATHON_HTTP_PORT", "1")], "marathon --port=2"),
+        (
+            "marathon",
+            &[("MARATHON_DISABLE_SUPPRESS_OFFERS", "")],
+            "marathon --disable-suppress-offers",
+        ),
         // What an executor finds in its environment is no flag.
         ("agent", &[("MESOS_SANDBOX", "/x"), ("MESOS_MASTER", "a:1")], "agent --master=a:1"),
     ] {
@@ -96,7 +113,7 @@ fn documented(verb: &str) -> String {
 fn row(command: &Command, flag: &Flag) -> String {
     let no = if flag.takes == Takes::Switch { "[no-]" } else { "" };
     let older = flag.older.map(|older| format!(", `--{no}{older}`")).unwrap_or_default();
-    let (state, text) = match (own_action(command, flag.name), flag.fate) {
+    let (state, text) = match (own_flag(command, flag.name), flag.fate) {
         (Some(_), _) => ("built", help(command, flag.name)),
         (None, Fate::Idle(why)) => ("does nothing", why.to_owned()),
         (None, Fate::Refused(why)) => ("refused", why.to_owned()),
@@ -107,8 +124,7 @@ fn row(command: &Command, flag: &Flag) -> String {
 
 /// The first sentence of a flag's help.
 fn help(command: &Command, name: &str) -> String {
-    let name = name.replace('_', "-");
-    let own = command.get_arguments().find(|own| own.get_long() == Some(&name));
+    let own = own_flag(command, name);
     let help = own.and_then(clap::Arg::get_help).map(ToString::to_string).unwrap_or_default();
     help.split(". ").next().unwrap_or_default().trim_end_matches('.').to_owned()
 }
@@ -119,7 +135,7 @@ fn the_documentation_of_the_flags_says_what_the_binary_does() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/flags.md");
     let text = std::fs::read_to_string(path).expect("the file is part of the project");
     let mut wanted = text.clone();
-    for verb in ["master", "agent"] {
+    for verb in ["master", "agent", "marathon"] {
         let heading = format!("## `meros {verb}`\n\n");
         let (before, after) = wanted.split_once(&heading).expect("each verb has its heading");
         let rest = after.find("\n\n").map_or("", |end| &after[end + 1..]);

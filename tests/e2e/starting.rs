@@ -78,8 +78,8 @@ async fn an_invalid_flag_is_reported_in_one_line() {
         (&["agent", "--master", "127.0.0.1:9", "--resources", "cpus"][..], "--resources"),
         (&["agent", "--master", "127.0.0.1:9", "--resources", "cpus:-1"], "--resources"),
         (&["agent", "--master", "127.0.0.1:9", "--attributes", "rack"], "--attributes"),
-        (&["agent", "--master", "nowhere"], "--master"),
-        (&["marathon", "--master", "nowhere"], "--master"),
+        (&["agent", "--master", "no:port"], "--master"),
+        (&["marathon", "--master", "no:port"], "--master"),
         (&["master", "--hostname", "a b"], "--hostname"),
         (&["master", "--work-dir", &file], &file),
     ] {

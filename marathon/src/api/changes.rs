@@ -54,6 +54,7 @@ pub(crate) async fn create(api: &Api, request: &Request) -> Result<Reply, ApiErr
     let body = read(&request.json()?, named_app)?;
     let id = ids::absolute(body.id.as_deref().unwrap_or_default(), "/");
     api.gate.check(&request.caller, Action::CreateRunSpec, &id)?;
+    check_instances(api, &body)?;
     let defaults = AppDefaults::of(&api.config);
     let spec = Arc::new(normalise::complete(&id, body, &defaults, None)?);
     let change = RootChange::PutApps(vec![PutApp { spec, expect: Expect::Absent }]);
@@ -223,6 +224,7 @@ fn put_of(
 ) -> Result<PutApp, ApiError> {
     let defaults = &AppDefaults::of(&api.config);
     let RequestedApp { id, body, .. } = wanted;
+    check_instances(api, body)?;
     let body = body.clone();
     match known {
         Some(old) if mode != Mode::Replace => {
@@ -245,6 +247,16 @@ fn put_of(
             Ok(PutApp { spec: Arc::new(spec), expect: Expect::Absent })
         }
     }
+}
+
+/// Each instance is stored, also while it waits: a mistyped million would block Marathon for minutes.
+fn check_instances(api: &Api, body: &AppBody) -> Result<(), ApiError> {
+    let most = api.config.instances_max;
+    if body.instances > Some(most.into()) {
+        let message = format!("must be at most {most} (--max-instances-per-app)");
+        return Err(ApiError::invalid("/instances", message));
+    }
+    Ok(())
 }
 
 /// The stored version that `body` asks for.

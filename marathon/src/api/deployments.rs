@@ -15,7 +15,7 @@ use super::model::deployment_view::DeploymentView;
 pub(crate) async fn list(api: &Api, request: &Request) -> Result<Reply, ApiError> {
     let view = api.view().await?;
     let seen = view.deployments.iter().filter(|deployment| {
-        deployment.plan.affected.keys().all(|app| sees(api, &request.caller, app))
+        deployment.plan.affected.keys().any(|app| sees(api, &request.caller, app))
     });
     Ok(Reply::ok(
         &seen.map(|deployment| DeploymentView::new(&view, deployment)).collect::<Vec<_>>(),

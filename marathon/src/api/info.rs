@@ -14,12 +14,16 @@ use super::http::{Reply, Request};
 /// How long the client has to read the answer.
 const ABDICATES_AFTER: Duration = Duration::from_millis(500);
 
-/// GET `/ping`: text, unless the client wants nothing but HTML. Clients that ask for JSON are
-/// answered in text too: those in the field compare with the bare word.
+/// GET `/ping`, in the first of text, HTML and JSON that the client names.
 pub(crate) fn ping(request: &Request) -> Reply {
-    let html = request.accepts("text/html") && !request.accepts("text/plain");
-    let media_type = if html { "text/html" } else { "text/plain" };
-    Reply::typed(StatusCode::OK, media_type, "pong")
+    let forms = [("text/plain", "pong"), ("text/html", "pong"), ("application/json", "\"pong\"")];
+    let is_text = |accepted: &str| matches!(accepted, "" | "*/*") || accepted.starts_with("text/");
+    let takes_text = request.accepted().next().is_none() || request.accepted().any(is_text);
+    let named = forms.into_iter().find(|(media_type, _)| request.accepts(media_type));
+    match named.or(takes_text.then_some(forms[0])) {
+        Some((media_type, body)) => Reply::typed(StatusCode::OK, media_type, body),
+        None => Reply::empty(StatusCode::NO_CONTENT),
+    }
 }
 
 /// GET `/v2/leader`
@@ -70,10 +74,11 @@ pub(crate) async fn info(api: &Api, request: &Request) -> Result<Reply, ApiError
 fn marathon_config(api: &Api) -> Value {
     let config = &api.config;
     let core = &config.core;
+    let origins = &config.http.access_control_allow_origin;
     let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let prefix = (!core.env_prefix.is_empty()).then_some(core.env_prefix.as_str());
     json!({
-        "access_control_allow_origin": null,
+        "access_control_allow_origin": (!origins.is_empty()).then_some(origins),
         "checkpoint": true,
         "decline_offer_duration": millis(core.decline_offer),
         "default_network_name": config.default_network_name,
@@ -112,7 +117,7 @@ fn marathon_config(api: &Api) -> Value {
         "task_lost_expunge_initial_delay": 300_000,
         "task_lost_expunge_interval": 30_000,
         "task_reservation_timeout": 20_000,
-        "webui_url": null,
+        "webui_url": config.http.webui_url,
         "maintenance_mode": true,
     })
 }

@@ -8,6 +8,7 @@
 //!
 //! Invariant: a client's mistake is never answered with a 5xx.
 
+pub(crate) mod admission;
 pub(crate) mod authorize;
 pub(crate) mod context;
 mod proxy;

@@ -15,6 +15,7 @@ use warp::Filter;
 use warp::filters::BoxedFilter;
 use warp::reply::{Reply as _, Response};
 
+use super::admission::{Admission, HttpFlags};
 use super::context::Api;
 use super::errors::ApiError;
 use super::http::{Reply, Request, read_body};
@@ -23,7 +24,11 @@ use super::{apps, changes, deployments, events, groups, ids, info, kills, metric
 use crate::leader_state::{LeaderState, Leadership};
 
 /// The whole API as a warp filter.
-pub(crate) fn filter(leader_state: Arc<LeaderState>) -> BoxedFilter<(Response,)> {
+pub(crate) fn filter(
+    leader_state: Arc<LeaderState>,
+    flags: &HttpFlags,
+) -> BoxedFilter<(Response,)> {
+    let admission = Arc::new(Admission::new(flags));
     let query = warp::query::raw().or(warp::any().map(String::new)).unify();
     warp::method()
         .and(warp::path::full())
@@ -34,8 +39,13 @@ pub(crate) fn filter(leader_state: Arc<LeaderState>) -> BoxedFilter<(Response,)>
         .then(
             move |method, path: warp::path::FullPath, query: String, headers, connection, body| {
                 let leader_state = Arc::clone(&leader_state);
+                let admission = Arc::clone(&admission);
                 let body = Box::pin(body);
                 async move {
+                    let (principal, _permit) = match admission.admit(path.as_str(), &headers) {
+                        Ok(admitted) => admitted,
+                        Err(error) => return refuse(error),
+                    };
                     let head = RequestHead { method, path, query, headers, connection };
                     let api = match leader_state.leadership().await {
                         Leadership::Leading(api) => api,
@@ -45,7 +55,7 @@ pub(crate) fn filter(leader_state: Arc<LeaderState>) -> BoxedFilter<(Response,)>
                         Leadership::Electing => return refuse(proxy::no_leader()),
                     };
                     api.metrics.requests_active.add(1);
-                    let response = answer(&api, head, body).await;
+                    let response = answer(&api, principal, head, body).await;
                     api.metrics.requests_active.sub(1);
                     api.metrics.answered(response.status());
                     response
@@ -89,14 +99,20 @@ where
     proxy::forward(leader_state, leader, request).await.unwrap_or_else(refuse)
 }
 
-/// A refusal by a Marathon that doesn't lead.
+/// A refusal before the request reaches the leader's handlers.
 fn refuse(error: ApiError) -> Response {
     let json = warp::reply::json(&error.body());
-    warp::reply::with_status(json, error.status()).into_response()
+    let mut response = warp::reply::with_status(json, error.status()).into_response();
+    if error.status() == StatusCode::UNAUTHORIZED {
+        let challenge = http::HeaderValue::from_static("Basic realm=\"Mesosphere\"");
+        response.headers_mut().insert(http::header::WWW_AUTHENTICATE, challenge);
+    }
+    response
 }
 
 async fn answer<B, E>(
     api: &Arc<Api>,
+    principal: Option<String>,
     head: RequestHead,
     body: Pin<Box<impl futures_util::Stream<Item = Result<B, E>> + Send>>,
 ) -> Response
@@ -105,7 +121,7 @@ where
     E: std::fmt::Display,
 {
     let RequestHead { method, path, query, headers, connection } = head;
-    let caller = Caller::anonymous(Some(connection.peer));
+    let caller = Caller { principal, ..Caller::anonymous(Some(connection.peer)) };
     let reply = match read_body(&headers, body).await {
         Ok(body) => {
             let request =

@@ -1,0 +1,106 @@
+//! Decides whether a request is handled at all: by its credential, and by the current load.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, StatusCode};
+use meros_sdk::driver::Credential;
+use subtle::ConstantTimeEq;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::errors::ApiError;
+
+/// Marathon's flags for access to the REST API.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub struct HttpFlags {
+    /// Require this user and password by HTTP basic authentication, except for /ping.
+    #[arg(long, env = "MEROS_HTTP_CREDENTIALS", value_name = "USER:PASSWORD", hide_env_values = true, value_parser = credential)]
+    pub http_credentials: Option<Credential>,
+
+    /// Origins whose web pages may use the API, separated by commas; * allows all.
+    #[arg(
+        long,
+        env = "MEROS_ACCESS_CONTROL_ALLOW_ORIGIN",
+        value_name = "ORIGIN,...",
+        value_delimiter = ','
+    )]
+    pub access_control_allow_origin: Vec<String>,
+
+    /// Answer 503 while this many requests are in progress.
+    #[arg(long, env = "MEROS_HTTP_MAX_CONCURRENT_REQUESTS", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub http_max_concurrent_requests: Option<u32>,
+
+    /// The link to this Marathon that the master shows. Default: the leader's address.
+    #[arg(long, env = "MEROS_WEBUI_URL", value_name = "URL")]
+    pub webui_url: Option<String>,
+}
+
+fn credential(text: &str) -> Result<Credential, &'static str> {
+    let (user, password) = text.split_once(':').ok_or("write it as USER:PASSWORD")?;
+    Ok(Credential { principal: user.to_owned(), secret: password.to_owned() })
+}
+
+pub(super) struct Admission {
+    credential: Option<Credential>,
+    in_progress: Semaphore,
+}
+
+impl Admission {
+    pub(super) fn new(flags: &HttpFlags) -> Self {
+        let most =
+            flags.http_max_concurrent_requests.map_or(Semaphore::MAX_PERMITS, |n| n as usize);
+        Self { credential: flags.http_credentials.clone(), in_progress: Semaphore::new(most) }
+    }
+
+    /// Returns the caller's principal, and a permit to keep until the request is answered.
+    ///
+    /// # Errors
+    /// 401 or 503.
+    pub(super) fn admit(
+        &self,
+        path: &str,
+        headers: &HeaderMap,
+    ) -> Result<(Option<String>, SemaphorePermit<'_>), ApiError> {
+        let required = self.credential.as_ref().filter(|_| path != "/ping");
+        if let Some(Credential { principal, secret }) = required {
+            let given = basic(headers).unwrap_or_default();
+            if !bool::from(given.ct_eq(format!("{principal}:{secret}").as_bytes())) {
+                let message = "Missing or wrong credentials".to_owned();
+                return Err(ApiError::Message(StatusCode::UNAUTHORIZED, message));
+            }
+        }
+        let permit = self.in_progress.try_acquire().map_err(|_| ApiError::overloaded())?;
+        Ok((required.map(|credential| credential.principal.clone()), permit))
+    }
+}
+
+/// The `USER:PASSWORD` of a request.
+fn basic(headers: &HeaderMap) -> Option<Vec<u8>> {
+    let (scheme, encoded) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_need_the_credential_and_a_free_place() {
+        let admission = Admission::new(&HttpFlags {
+            http_credentials: credential("a:b:c").ok(),
+            http_max_concurrent_requests: Some(1),
+            ..HttpFlags::default()
+        });
+        let admit = |path, pair: &str| {
+            let value = format!("Basic {}", STANDARD.encode(pair)).parse().unwrap();
+            admission
+                .admit(path, &HeaderMap::from_iter([(AUTHORIZATION, value)]))
+                .map_err(|error| error.status().as_u16())
+        };
+        assert_eq!(admit("/v2/apps", "a:b").err(), Some(401));
+        assert_eq!(admit("/ping", "").err(), None);
+        let (principal, _permit) = admit("/v2/apps", "a:b:c").unwrap();
+        assert_eq!(principal.as_deref(), Some("a"));
+        assert_eq!(admit("/v2/apps", "a:b:c").err(), Some(503));
+    }
+}
