@@ -23,6 +23,9 @@ pub const LEADER_HEADER: &str = "meros-leader";
 /// The header in which a master names all masters to frameworks: `host:port`, separated by commas.
 pub const MASTERS_HEADER: &str = "meros-masters";
 
+/// The header in which Marathon names a key of the request that it ignored, once for each.
+pub const WARNING_HEADER: &str = "meros-warning";
+
 /// The header in which an agent tells which master it has lost: whoever believes that this one still leads
 /// is to look again before it sends the agent back there.
 pub const LOST_HEADER: &str = "meros-lost-leader";

@@ -16,6 +16,15 @@ fn not_valid(path: &str, error: &str) -> (u16, Value) {
     (422, json!({"message": "Object is not valid", "details": [{"path": path, "errors": [error]}]}))
 }
 
+/// Returns the part of an error that Marathon sends too.
+fn without_hints(mut body: Value) -> Value {
+    let details = body.get_mut("details").and_then(Value::as_array_mut);
+    for detail in details.into_iter().flatten().filter_map(Value::as_object_mut) {
+        detail.remove("hint");
+    }
+    body
+}
+
 #[tokio::test]
 async fn an_invalid_app_is_refused_with_the_path_of_each_error() {
     let dev = Dev::start(&["--agents", "1"]).await;
@@ -70,7 +79,7 @@ async fn an_invalid_app_is_refused_with_the_path_of_each_error() {
         ),
     ] {
         let answer = dev.marathon.post("/v2/apps", &app).await;
-        assert_eq!((answer.status, answer.json()), (status, body), "POST {app}");
+        assert_eq!((answer.status, without_hints(answer.json())), (status, body), "POST {app}");
     }
     let several = json!({"id": "/x", "cmd": 1, "cpus": "a", "mem": -1});
     let details = json!([
@@ -79,7 +88,7 @@ async fn an_invalid_app_is_refused_with_the_path_of_each_error() {
         {"path": "/mem", "errors": ["error.min"]},
     ]);
     let answer = dev.marathon.post("/v2/apps", &several).await.expect(422);
-    assert_eq!(answer, json!({"message": "Invalid JSON", "details": details}));
+    assert_eq!(without_hints(answer), json!({"message": "Invalid JSON", "details": details}));
     assert_eq!(dev.marathon.get("/v2/deployments").await, json!([]), "nothing was begun");
     dev.stop().await;
 }

@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use http::StatusCode;
 use meros_marathon_core::apps::AppSpec;
@@ -25,7 +25,7 @@ use super::model::app_info::AppInfoView;
 use super::model::app_view::AppView;
 use super::model::deployment_view::{DeploymentResult, Identified};
 use super::model::event_view;
-use super::model::reader::{At, Faults, list};
+use super::model::reader::{At, Faults, Findings, list};
 use super::normalise::AppDefaults;
 use super::{ids, normalise};
 
@@ -51,7 +51,7 @@ impl Mode {
 
 /// POST `/v2/apps`
 pub(crate) async fn create(api: &Api, request: &Request) -> Result<Reply, ApiError> {
-    let body = read(&request.json()?, named_app)?;
+    let body = read(&request.json()?, &request.warnings, named_app)?;
     let id = ids::absolute(body.id.as_deref().unwrap_or_default(), "/");
     api.gate.check(&request.caller, Action::CreateRunSpec, &id)?;
     check_instances(api, &body)?;
@@ -110,14 +110,17 @@ pub(crate) fn deployed(status: StatusCode, done: &ChangeDone) -> Reply {
     Reply::json(status, &DeploymentResult::new(done)).with_deployment(done.deployment.as_str())
 }
 
-/// Reads a body, or returns all errors in its shape.
+/// Reads a body, or returns all errors in its shape. Sets `warnings` to its ignored keys.
 pub(crate) fn read<T>(
     body: &serde_json::Value,
+    warnings: &OnceLock<Vec<String>>,
     read: impl FnOnce(At<'_>) -> Option<T>,
 ) -> Result<T, ApiError> {
-    let faults = RefCell::new(Faults::default());
-    let value = read(At::root(body, &faults));
-    match (value, faults.into_inner()) {
+    let findings = RefCell::default();
+    let value = read(At::root(body, &findings));
+    let Findings { faults, asked } = findings.into_inner();
+    warnings.get_or_init(|| asked.warnings(body));
+    match (value, faults) {
         (Some(value), faults) if faults.is_empty() => Ok(value),
         (_, faults) => Err(ApiError::WrongShape(faults)),
     }
@@ -129,7 +132,7 @@ pub(crate) fn force(request: &Request) -> bool {
 }
 
 async fn change_one(api: &Api, request: &Request, id: &str, mode: Mode) -> Result<Reply, ApiError> {
-    let body = read(&request.json()?, app)?;
+    let body = read(&request.json()?, &request.warnings, app)?;
     let wanted = [RequestedApp { id: id.to_owned(), body, prefix: String::new() }];
     let done = change_all(api, request, &wanted, mode).await?;
     let created = done.apps.first().is_some_and(|put| put.created);
@@ -141,7 +144,7 @@ async fn change_one(api: &Api, request: &Request, id: &str, mode: Mode) -> Resul
 }
 
 async fn change_many(api: &Api, request: &Request, mode: Mode) -> Result<Reply, ApiError> {
-    let bodies = read(&request.json()?, list(named_app))?;
+    let bodies = read(&request.json()?, &request.warnings, list(named_app))?;
     let wanted: Vec<_> = bodies
         .into_iter()
         .enumerate()

@@ -100,7 +100,13 @@ impl ApiError {
 fn details(faults: &Faults) -> Vec<Value> {
     faults
         .iter()
-        .map(|(path, errors)| json!({"path": path, "errors": errors.collect::<Vec<_>>()}))
+        .map(|(path, errors)| {
+            let mut detail = json!({"path": path, "errors": errors.collect::<Vec<_>>()});
+            if let Some(hint) = faults.hint(path) {
+                detail["hint"] = json!(hint);
+            }
+            detail
+        })
         .collect()
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, Bytes};
 use futures_util::Stream;
@@ -33,6 +34,8 @@ pub(crate) struct Request {
     pub(crate) caller: Caller,
     /// The body.
     pub(crate) body: Bytes,
+    /// For the headers of the response, also if that is an error.
+    pub(crate) warnings: Arc<OnceLock<Vec<String>>>,
 }
 
 impl Request {
@@ -56,6 +59,7 @@ impl Request {
             headers,
             caller,
             body,
+            warnings: Arc::default(),
         }
     }
 
@@ -64,7 +68,10 @@ impl Request {
     /// # Errors
     /// 400 "Invalid JSON" with the parser's text.
     pub(crate) fn json(&self) -> Result<serde_json::Value, ApiError> {
-        serde_json::from_slice(&self.body).map_err(|error| ApiError::NotJson(error.to_string()))
+        let not_json = |error: &dyn Display| ApiError::NotJson(error.to_string());
+        let text =
+            meros_runtime::text_file::decode(&self.body).map_err(|error| not_json(&error))?;
+        serde_json::from_str(&text).map_err(|error| not_json(&error))
     }
 
     /// Whether the client names `media_type` among those it takes.
@@ -164,7 +171,7 @@ impl Reply {
     #[must_use]
     pub(crate) fn with_header(mut self, name: HeaderName, value: &str) -> Self {
         if let Ok(value) = HeaderValue::from_str(value) {
-            self.headers.insert(name, value);
+            self.headers.append(name, value);
         }
         self
     }

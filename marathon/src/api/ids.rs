@@ -11,6 +11,8 @@ use super::model::reader::{At, Faults, text};
 /// What every segment of an id matches, as clients are told.
 const SEGMENT: &str = r"^(([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])\.)*([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])|(\.|\.\.)$";
 
+const ALLOWED: &str = "a-z and 0-9, with - . or / between them, such as /shop/web-1";
+
 /// What the last segment of an id may not be: the paths below an app's own are named so.
 const RESERVED: [&str; 5] = ["restart", "tasks", "versions", ".", ".."];
 
@@ -33,7 +35,7 @@ pub(crate) fn in_json(at: At<'_>) -> Option<String> {
     if id.is_empty() {
         at.fault::<()>("error.minLength");
     }
-    if IN_JSON.is_match(&id) { Some(id) } else { at.fault("error.pattern") }
+    if IN_JSON.is_match(&id) { Some(id) } else { at.explained("error.pattern", ALLOWED) }
 }
 
 /// The absolute id that path segments name; empty ones are dropped.
@@ -78,6 +80,7 @@ pub(crate) fn check(id: &str, path: &str, faults: &mut Faults) {
     let segments: Vec<_> = id.split('/').skip(1).collect();
     if segments.iter().any(|segment| !SEGMENT_FULL.is_match(segment)) {
         faults.add(path, format!("must fully match regular expression '{SEGMENT}'"));
+        faults.explain(path, ALLOWED);
     }
     if segments.last().is_some_and(|last| RESERVED.contains(last)) {
         faults.add(

@@ -122,10 +122,12 @@ where
 {
     let RequestHead { method, path, query, headers, connection } = head;
     let caller = Caller { principal, ..Caller::anonymous(Some(connection.peer)) };
+    let mut warnings = Arc::default();
     let reply = match read_body(&headers, body).await {
         Ok(body) => {
             let request =
                 Request::new(method, path.as_str(), &query, headers.clone(), caller, body);
+            warnings = Arc::clone(&request.warnings);
             let reply = route(api, request).await;
             if api.still_leads().await { reply } else { Err(leadership_lost()) }
         }
@@ -139,6 +141,9 @@ where
         }
         Reply::from(error)
     });
+    let name = http::HeaderName::from_static(meros_proto::versions::WARNING_HEADER);
+    let warnings = warnings.get().into_iter().flatten();
+    let reply = warnings.fold(reply, |reply, text| reply.with_header(name.clone(), text));
     api.response.build(&headers, reply).await
 }
 

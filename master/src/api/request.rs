@@ -75,6 +75,8 @@ impl Request {
     pub(crate) async fn take_body(&mut self) -> Result<Bytes, Rejection> {
         let reading = read_body(&self.headers, &mut self.body, BODY_BYTES_MAX);
         match tokio::time::timeout(BODY_TIMEOUT, reading).await {
+            // A byte order mark, from `curl -d @FILE`. No protobuf message begins with these bytes.
+            Ok(Ok(body)) if body.starts_with(b"\xef\xbb\xbf") => Ok(body.slice(3..)),
             Ok(Ok(body)) => Ok(body),
             Ok(Err(BodyError::TooLarge(_))) => Err(Rejection::new(
                 StatusCode::PAYLOAD_TOO_LARGE,

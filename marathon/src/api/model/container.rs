@@ -64,6 +64,12 @@ pub(crate) fn container(at: At<'_>) -> Option<ContainerBody> {
     let unsupported = unsupported.into_iter().map(|part| part.within("/container")).collect();
     let older = fields.at("docker").and_then(|at| at.fields());
     let older = older.as_ref();
+    if let Some(refused) = older.filter(|_| !in_docker) {
+        // These keys are spelled right: don't warn of them next to the refusal.
+        for key in ["image", "forcePullImage", "privileged", "parameters"] {
+            refused.at(key);
+        }
+    }
     Some(ContainerBody {
         docker,
         volumes,

@@ -2,6 +2,7 @@
 //!
 //! Core types are never serialised themselves: what a view doesn't name, no client comes to rest on.
 
+mod ignored_keys;
 pub(crate) mod reader;
 
 pub(crate) mod app;

@@ -74,7 +74,11 @@ fn network_name(at: At<'_>) -> Option<String> {
         && bytes.first().is_some_and(outer)
         && bytes.last().is_some_and(outer)
         && bytes.iter().all(|byte| outer(byte) || matches!(byte, b'-' | b'_'));
-    if fits { Some(name) } else { at.fault("error.pattern") }
+    if fits {
+        Some(name)
+    } else {
+        at.explained("error.pattern", "up to 63 of a-z and 0-9, with - or _ between them")
+    }
 }
 
 /// Reads `ipAddress`. Its `groups` never had an effect.

@@ -69,7 +69,11 @@ fn port_name(at: At<'_>) -> Option<String> {
         && name.bytes().all(plain)
         && !name.starts_with('-')
         && !name.ends_with('-');
-    if fits { Some(name) } else { at.fault("error.pattern") }
+    if fits {
+        Some(name)
+    } else {
+        at.explained("error.pattern", "a-z, 0-9 and -, such as http-admin")
+    }
 }
 
 /// One of `portDefinitions`.

@@ -6,7 +6,7 @@
 //! read field by field through [`At`], by functions that note a fault and give `None` where the
 //! value isn't theirs.
 //!
-//! `null` equals absent, everywhere. Unknown fields are not looked at.
+//! `null` equals absent, everywhere. Unknown fields only cause warnings.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,36 +14,62 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+use super::ignored_keys::AskedKeys;
+
 /// The greatest whole number of Marathon's schema.
 pub(crate) const MAX_INT: i64 = i32::MAX as i64;
 
 /// The validation errors of a document: messages by path.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Faults(BTreeMap<String, BTreeSet<String>>);
+pub(crate) struct Faults {
+    messages: BTreeMap<String, BTreeSet<String>>,
+    /// What is allowed at a path, for people. Clients compare the messages, so those can't say it.
+    hints: BTreeMap<String, String>,
+}
+
+/// All that was noted while a document was read.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    pub(crate) faults: Faults,
+    pub(crate) asked: AskedKeys,
+}
 
 impl Faults {
     /// Notes `message` for `path` (`/cpus`, `/constraints(0)`, `/`), once.
     pub(crate) fn add(&mut self, path: &str, message: impl Into<String>) {
         let path = if path.is_empty() { "/" } else { path };
-        self.0.entry(path.to_owned()).or_default().insert(message.into());
+        self.messages.entry(path.to_owned()).or_default().insert(message.into());
+    }
+
+    /// Says what is allowed at `path`.
+    pub(crate) fn explain(&mut self, path: &str, hint: &str) {
+        self.hints.insert(path.to_owned(), hint.to_owned());
+    }
+
+    pub(crate) fn hint(&self, path: &str) -> Option<&String> {
+        self.hints.get(path)
     }
 
     /// Whether nothing is wrong.
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.messages.is_empty()
     }
 
     /// The paths in their order, each with its messages.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = &str>)> {
-        self.0.iter().map(|(path, messages)| (path.as_str(), messages.iter().map(String::as_str)))
+        self.messages
+            .iter()
+            .map(|(path, messages)| (path.as_str(), messages.iter().map(String::as_str)))
     }
 
     /// Takes over what was found under another root: `prefix` goes before each path.
     pub(crate) fn absorb(&mut self, prefix: &str, other: Self) {
-        for (path, messages) in other.0 {
+        self.hints
+            .extend(other.hints.into_iter().map(|(path, hint)| (format!("{prefix}{path}"), hint)));
+        for (path, messages) in other.messages {
             let path = if path == "/" { prefix.to_owned() } else { format!("{prefix}{path}") };
             let path = if path.is_empty() { "/".to_owned() } else { path };
-            self.0.entry(path).or_default().extend(messages);
+            self.messages.entry(path).or_default().extend(messages);
         }
     }
 }
@@ -53,13 +79,13 @@ impl Faults {
 pub(crate) struct At<'a> {
     value: &'a Value,
     path: String,
-    faults: &'a RefCell<Faults>,
+    findings: &'a RefCell<Findings>,
 }
 
 impl<'a> At<'a> {
     /// The top of a document.
-    pub(crate) fn root(value: &'a Value, faults: &'a RefCell<Faults>) -> Self {
-        Self { value, path: String::new(), faults }
+    pub(crate) fn root(value: &'a Value, findings: &'a RefCell<Findings>) -> Self {
+        Self { value, path: String::new(), findings }
     }
 
     /// The value itself, as it was sent.
@@ -69,15 +95,32 @@ impl<'a> At<'a> {
 
     /// Notes `message` for this place and gives nothing.
     pub(crate) fn fault<T>(&self, message: &str) -> Option<T> {
-        self.faults.borrow_mut().add(&self.path, message);
+        self.findings.borrow_mut().faults.add(&self.path, message);
         None
+    }
+
+    /// The same with a hint that says what is allowed.
+    pub(crate) fn explained<T>(&self, message: &str, hint: &str) -> Option<T> {
+        self.findings.borrow_mut().faults.explain(&self.path, hint);
+        self.fault(message)
+    }
+
+    /// Notes that this is no number, with the unit that the field's name implies.
+    fn no_number<T>(&self) -> Option<T> {
+        let example = match self.path.rsplit('/').next().unwrap_or_default() {
+            "mem" | "disk" => "MiB, such as 512",
+            "cpus" => "cores, such as 0.5",
+            name if name.ends_with("Seconds") => "seconds, such as 30",
+            _ => "such as 1",
+        };
+        self.explained("error.expected.jsnumber", &format!("no quotes and no unit: {example}"))
     }
 
     /// The object here.
     pub(crate) fn fields(&self) -> Option<Fields<'a>> {
         match self.value {
             Value::Object(map) => {
-                Some(Fields { map, path: self.path.clone(), faults: self.faults })
+                Some(Fields { map, path: self.path.clone(), findings: self.findings })
             }
             _ => self.fault("error.expected.jsobject"),
         }
@@ -89,7 +132,7 @@ impl<'a> At<'a> {
         let at = |(index, value)| At {
             value,
             path: format!("{}({index})", self.path),
-            faults: self.faults,
+            findings: self.findings,
         };
         Some(items.iter().enumerate().map(at).collect())
     }
@@ -99,20 +142,25 @@ impl<'a> At<'a> {
 pub(crate) struct Fields<'a> {
     map: &'a Map<String, Value>,
     path: String,
-    faults: &'a RefCell<Faults>,
+    findings: &'a RefCell<Findings>,
 }
 
 impl<'a> Fields<'a> {
     /// The place of field `name`, unless it is absent or null.
-    pub(crate) fn at(&self, name: &str) -> Option<At<'a>> {
+    pub(crate) fn at(&self, name: &'static str) -> Option<At<'a>> {
+        self.findings.borrow_mut().asked.add(self.map, name);
+        self.entry(name)
+    }
+
+    fn entry(&self, name: &str) -> Option<At<'a>> {
         let value = self.map.get(name).filter(|value| !value.is_null())?;
-        Some(At { value, path: format!("{}/{name}", self.path), faults: self.faults })
+        Some(At { value, path: format!("{}/{name}", self.path), findings: self.findings })
     }
 
     /// Field `name`, if it is there.
     pub(crate) fn optional<T>(
         &self,
-        name: &str,
+        name: &'static str,
         read: impl FnOnce(At<'a>) -> Option<T>,
     ) -> Option<T> {
         self.at(name).and_then(read)
@@ -121,19 +169,22 @@ impl<'a> Fields<'a> {
     /// Field `name`, which must be there.
     pub(crate) fn required<T>(
         &self,
-        name: &str,
+        name: &'static str,
         read: impl FnOnce(At<'a>) -> Option<T>,
     ) -> Option<T> {
         if let Some(at) = self.at(name) {
             return read(at);
         }
-        self.faults.borrow_mut().add(&format!("{}/{name}", self.path), "error.path.missing");
+        self.findings
+            .borrow_mut()
+            .faults
+            .add(&format!("{}/{name}", self.path), "error.path.missing");
         None
     }
 
     /// Every entry with its key, for maps; null values are left out.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&'a str, At<'a>)> {
-        self.map.keys().filter_map(|key| Some((key.as_str(), self.at(key)?)))
+        self.map.keys().filter_map(|key| Some((key.as_str(), self.entry(key)?)))
     }
 }
 
@@ -159,9 +210,9 @@ pub(crate) fn boolean(at: At<'_>) -> Option<bool> {
 /// A number of at least `min` and at most `max`.
 pub(crate) fn number(min: f64, max: f64) -> impl Fn(At<'_>) -> Option<f64> {
     move |at| match at.value().as_f64() {
-        None => at.fault("error.expected.jsnumber"),
-        Some(number) if number < min => at.fault("error.min"),
-        Some(number) if number > max => at.fault("error.max"),
+        None => at.no_number(),
+        Some(number) if number < min => at.explained("error.min", &format!("at least {min}")),
+        Some(number) if number > max => at.explained("error.max", &format!("at most {max}")),
         Some(number) => Some(number),
     }
 }
@@ -170,7 +221,7 @@ pub(crate) fn number(min: f64, max: f64) -> impl Fn(At<'_>) -> Option<f64> {
 pub(crate) fn integer(min: i64, max: i64) -> impl Fn(At<'_>) -> Option<i64> {
     move |at| {
         let Value::Number(number) = at.value() else {
-            return at.fault("error.expected.jsnumber");
+            return at.no_number();
         };
         let whole = number.as_i64().or_else(|| {
             let float = number.as_f64().filter(|float| float.fract() == 0.0)?;
@@ -178,8 +229,8 @@ pub(crate) fn integer(min: i64, max: i64) -> impl Fn(At<'_>) -> Option<i64> {
         });
         match whole.filter(|whole| i32::try_from(*whole).is_ok()) {
             None => at.fault("error.expected.int"),
-            Some(whole) if whole < min => at.fault("error.min"),
-            Some(whole) if whole > max => at.fault("error.max"),
+            Some(whole) if whole < min => at.explained("error.min", &format!("at least {min}")),
+            Some(whole) if whole > max => at.explained("error.max", &format!("at most {max}")),
             Some(whole) => Some(whole),
         }
     }
@@ -200,7 +251,10 @@ pub(crate) fn one_of<T: Copy>(words: &'static [(&'static str, T)]) -> impl Fn(At
     move |at| {
         let Value::String(word) = at.value() else { return at.fault("error.expected.jsstring") };
         let found = words.iter().find(|(name, _)| name == word);
-        found.map(|(_, value)| *value).or_else(|| at.fault("error.unknown.enum.literal"))
+        found.map(|(_, value)| *value).or_else(|| {
+            let names: Vec<&str> = words.iter().map(|(name, _)| *name).collect();
+            at.explained("error.unknown.enum.literal", &format!("one of {}", names.join(" | ")))
+        })
     }
 }
 
@@ -236,9 +290,9 @@ mod tests {
         expected: Result<T, &[(&str, &str)]>,
     ) {
         let value: Value = serde_json::from_str(document).expect("the test's document is JSON");
-        let faults = RefCell::new(Faults::default());
+        let faults = RefCell::new(Findings::default());
         let got = read(At::root(&value, &faults));
-        let faults = faults.into_inner();
+        let faults = faults.into_inner().faults;
         let flat: Vec<_> = faults
             .iter()
             .flat_map(|(path, messages)| messages.map(move |message| (path, message)))

@@ -37,7 +37,11 @@ fn port_name(at: At<'_>) -> Option<String> {
         && name
             .bytes()
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
-    if fits { Some(name) } else { at.fault("error.pattern") }
+    if fits {
+        Some(name)
+    } else {
+        at.explained("error.pattern", "a-z, 0-9 and -, such as http-api")
+    }
 }
 
 /// A check as it is shown.

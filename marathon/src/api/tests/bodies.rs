@@ -15,14 +15,14 @@ const DEFAULTS: AppDefaults<'_> =
 
 /// What POST makes of a body.
 pub(super) fn created(body: &Value) -> Result<AppSpec, ApiError> {
-    let body = read(body, named_app)?;
+    let body = read(body, &Default::default(), named_app)?;
     let id = ids::absolute(body.id.as_deref().unwrap_or_default(), "/");
     normalise::complete(&id, body, &DEFAULTS, None)
 }
 
 /// What PUT makes of a body.
 pub(super) fn updated(old: &AppSpec, body: &Value) -> Result<AppSpec, ApiError> {
-    normalise::changed(old, read(body, app)?, &DEFAULTS)
+    normalise::changed(old, read(body, &Default::default(), app)?, &DEFAULTS)
 }
 
 /// `(path, message)` of every fault, in the order in which the client sees them.
