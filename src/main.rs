@@ -3,6 +3,11 @@
 //! Only arguments and wiring live here. A role's logic is in its room; a verb talks HTTP to the
 //! roles. Exit codes: 0 done or stopped in order, 1 failed, 2 bad usage, 3 a role could not start.
 
+#![warn(clippy::print_stdout, clippy::print_stderr, reason = "they panic on a closed pipe")]
+
+#[macro_use]
+mod output;
+
 mod access;
 mod containerizers;
 mod dev;
@@ -118,6 +123,6 @@ const EXIT_NOT_STARTED: u8 = 3;
 
 /// Says in one line why the command ends, and with which code.
 fn fail(code: u8, error: impl std::fmt::Display) -> ExitCode {
-    eprintln!("error: {error}");
+    errln!("error: {error}");
     ExitCode::from(code)
 }

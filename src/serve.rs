@@ -38,7 +38,7 @@ async fn serve(flags: Flags) -> ExitCode {
         (Err(error), _) => return fail(EXIT_FAILED, format_args!("listen on {address}: {error}")),
         (_, Err(error)) => return fail(EXIT_NOT_STARTED, error),
     };
-    println!("serving on http://{address}");
+    outln!("serving on http://{address}");
     let text = flags.text + "\n";
     let answer = warp::any().map(move || text.clone());
     warp::serve(answer)

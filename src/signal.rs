@@ -32,7 +32,7 @@ pub(crate) fn shutdown() -> io::Result<CancellationToken> {
                 _ = interrupt.recv() => {}
             }
             if first.get_or_insert_with(Instant::now).elapsed() > ONE_SIGNAL {
-                eprintln!("stopping at once");
+                errln!("stopping at once");
                 std::process::exit(EXIT_INTERRUPTED);
             }
             cancelled.cancel();

@@ -75,11 +75,11 @@ pub(crate) fn run(flags: Flags) -> ExitCode {
             Err(failure) => return fail(EXIT_NOT_STARTED, failure),
         };
         let served = serve(&mut cluster, apps, &shutdown).await;
-        println!("\nstopping: tasks are being ended");
+        outln!("\nstopping: tasks are being ended");
         let stopped = cluster.stop().await;
         match served.and(stopped) {
             Ok(()) => {
-                println!("stopped");
+                outln!("stopped");
                 ExitCode::SUCCESS
             }
             Err(failure) => fail(EXIT_FAILED, failure),
@@ -130,7 +130,7 @@ async fn serve(
 
 async fn deploy(marathon: &Api, apps: Definitions) -> Result<(), Failure> {
     let ids = apps.ids();
-    println!("deploying {}", ids.join(", "));
+    outln!("deploying {}", ids.join(", "));
     let follower = Follower::start(marathon, Progress::Shown).await?;
     let answer = marathon.call(Method::PUT, "/v2/apps?force=true", Some(&apps.to_body())).await;
     let answer = answer.map_err(|failure| failure.name_fields(|path| apps.locate(path)))?;

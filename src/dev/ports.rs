@@ -24,7 +24,7 @@ pub(super) fn choose(role: &str, requested: Option<u16>, default: u16) -> Result
                 .hint(format!("name one with --{role}-port"))
         })?;
     if port != default {
-        println!("port {default} is in use: the {role} listens on {port}");
+        outln!("port {default} is in use: the {role} listens on {port}");
     }
     Ok(port)
 }

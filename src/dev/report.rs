@@ -8,27 +8,24 @@ use crate::ops::{Api, Failure};
 
 /// Prints the addresses of all roles.
 pub(super) fn addresses(cluster: &Cluster) {
-    println!("master    http://{}", cluster.master);
-    println!("marathon  http://{}", cluster.marathon);
+    outln!("master    http://{}", cluster.master);
+    outln!("marathon  http://{}", cluster.marathon);
     for (index, agent) in cluster.agents.iter().enumerate() {
-        println!("agent {}   http://{agent}", index + 1);
+        outln!("agent {}   http://{agent}", index + 1);
     }
-    println!();
+    outln!();
 }
 
 /// Prints how to deploy apps, when none were given.
 pub(super) fn how_to_submit(cluster: &Cluster) {
-    println!("no apps yet. Deploy some from another terminal:");
-    println!(
-        "  meros app run --marathon {} --name hello --cmd 'exec meros serve'",
-        cluster.marathon
-    );
-    println!("  meros app deploy --marathon {} examples/hello.json", cluster.marathon);
-    println!(
+    outln!("no apps yet. Deploy some from another terminal:");
+    outln!("  meros app run --marathon {} --name hello --cmd 'exec meros serve'", cluster.marathon);
+    outln!("  meros app deploy --marathon {} examples/hello.json", cluster.marathon);
+    outln!(
         "  curl -X POST -H 'Content-Type: application/json' http://{}/v2/apps -d @examples/hello.json",
         cluster.marathon
     );
-    println!("Ctrl-C stops the cluster");
+    outln!("Ctrl-C stops the cluster");
 }
 
 #[derive(Debug, Deserialize)]
@@ -61,8 +58,8 @@ pub(super) async fn instances(marathon: &Api, apps: &[String]) -> Result<(), Fai
         let agent = agent.rsplit('-').next().unwrap_or_default().to_owned();
         table.row(vec![task.app_id, task.id, agent, addresses.join(" "), task.state]);
     }
-    println!();
+    outln!();
     table.print("no instances");
-    println!("\nCtrl-C ends the tasks and stops the cluster");
+    outln!("\nCtrl-C ends the tasks and stops the cluster");
     Ok(())
 }

@@ -228,7 +228,7 @@ impl Change {
             Some(follower) => follower.follow(&marathon, id).await,
             None if self.format.json => Ok(()),
             None => {
-                println!("deployment {id} is under way");
+                outln!("deployment {id} is under way");
                 Ok(())
             }
         }

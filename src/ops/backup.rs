@@ -49,7 +49,7 @@ pub(crate) async fn backup(flags: Backup) -> Result<(), Failure> {
         |error: &dyn std::fmt::Display| Failure::new(format!("{}: {error}", flags.file.display()));
     warn_if_incomplete(&backup::check(&copy).map_err(|error| failed(&error))?);
     whole_file::replace(&flags.file, &copy, 0o600).map_err(|error| failed(&error))?;
-    println!("{} has a backup of the cluster, {} bytes", flags.file.display(), copy.len());
+    outln!("{} has a backup of the cluster, {} bytes", flags.file.display(), copy.len());
     Ok(())
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn restore(flags: &Restore) -> Result<(), Failure> {
     let work_dir = &flags.master.work_dir;
     warn_if_incomplete(&backup::check(&copy).map_err(|error| failed(&error))?);
     backup::restore(work_dir, &copy).map_err(|error| failed(&error))?;
-    println!(
+    outln!(
         "start the master with --work-dir {} at the address of one of the lost masters, where agents \
          and frameworks look for it\nother masters join it with empty work directories",
         work_dir.display()
@@ -71,7 +71,7 @@ pub(crate) fn restore(flags: &Restore) -> Result<(), Failure> {
 
 fn warn_if_incomplete(contents: &backup::Contents<'_>) {
     if !contents.has_store() {
-        eprintln!(
+        errln!(
             "warning: an earlier release made this backup, so it lacks Marathon's apps and the state \
              of other frameworks; `meros app list --json` saves the apps of a running cluster"
         );
@@ -81,7 +81,7 @@ fn warn_if_incomplete(contents: &backup::Contents<'_>) {
 /// Makes a stopped master continue alone, after the majority was lost.
 pub(crate) fn recover(master: &Stopped, is_sure: bool) -> Result<(), Failure> {
     let work_dir = &master.work_dir;
-    eprintln!(
+    errln!(
         "This is for a cluster that has lost most of its masters FOR GOOD.\n\
          \n\
          The master of {} will go on alone with what it has. What only the others had\n\
@@ -94,7 +94,7 @@ pub(crate) fn recover(master: &Stopped, is_sure: bool) -> Result<(), Failure> {
             .hint("answer with: lost, or give --others-are-lost"));
     }
     let rescued = backup::recover(work_dir).map_err(|error| Failure::new(error.to_string()))?;
-    println!(
+    outln!(
         "cluster {} goes on with {} agents: start the master as before, without --join\n\
          what was there before is in {}",
         rescued.cluster,
@@ -109,7 +109,7 @@ fn agrees() -> io::Result<bool> {
     if !stdin.is_terminal() {
         return Ok(false);
     }
-    eprint!("Type `lost` if the others are: ");
+    write!(io::stderr(), "Type `lost` if the others are: ")?;
     io::stderr().flush()?;
     let mut line = String::new();
     stdin.lock().read_line(&mut line)?;

@@ -125,7 +125,7 @@ impl Follower {
 
     fn say(&self, line: &str) {
         if self.progress == Progress::Shown {
-            println!("{line}");
+            outln!("{line}");
         }
     }
 }

@@ -49,7 +49,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
             json!({ "seconds": grace.as_secs(), "nanos": grace.subsec_nanos() });
     }
     order(&master, &json!({ "type": "DRAIN_AGENT", "drain_agent": drain })).await?;
-    println!("draining agent {} on {}", agent.id, escape(&agent.hostname));
+    outln!("draining agent {} on {}", agent.id, escape(&agent.hostname));
     if flags.no_wait { Ok(()) } else { follow(&master, &agent.id, flags.gone).await }
 }
 
@@ -59,7 +59,7 @@ pub(crate) async fn reactivate(which: Which) -> Result<(), Failure> {
     let agent = find(&master, &which.agent).await?;
     let order_of = json!({ "agent_id": { "value": agent.id } });
     order(&master, &json!({ "type": "REACTIVATE_AGENT", "reactivate_agent": order_of })).await?;
-    println!("agent {} on {} is offered again", agent.id, escape(&agent.hostname));
+    outln!("agent {} on {} is offered again", agent.id, escape(&agent.hostname));
     Ok(())
 }
 
@@ -101,7 +101,7 @@ async fn follow(master: &Api, id: &str, is_gone_then: bool) -> Result<(), Failur
         let Some(agent) = agents.find(id) else {
             return match is_gone_then {
                 true => {
-                    println!("agent {id} is drained and gone");
+                    outln!("agent {id} is drained and gone");
                     Ok(())
                 }
                 false => Err(Failure::new(format!("the master lost agent {id}"))
@@ -110,7 +110,7 @@ async fn follow(master: &Api, id: &str, is_gone_then: bool) -> Result<(), Failur
         };
         match agent.state() {
             State::Drained if !is_gone_then => {
-                println!("agent {id} is drained; `meros reactivate {id}` has it offered again");
+                outln!("agent {id} is drained; `meros reactivate {id}` has it offered again");
                 return Ok(());
             }
             State::Draining | State::Drained => {}
@@ -121,7 +121,7 @@ async fn follow(master: &Api, id: &str, is_gone_then: bool) -> Result<(), Failur
         let used = &agent.used_resources;
         let now = format!("still in use: {} cpus, {} MB", number(used.cpus), number(used.mem));
         if now != said {
-            println!("{now}");
+            outln!("{now}");
             said = now;
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -102,10 +102,10 @@ async fn show(wanted: &str, listing: &Listing) -> Result<(), Failure> {
         ("in use", format!("{} cpus, {} MB", number(used.cpus), number(used.mem))),
     ] {
         if !value.is_empty() {
-            println!("{name:<10} {}", escape(&value));
+            outln!("{name:<10} {}", escape(&value));
         }
     }
-    println!();
+    outln!();
     let agents = Agents::of(&master).await?;
     let mut table = Table::new(&["TASK", "STATE", "AGENT"]);
     for task in

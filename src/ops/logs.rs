@@ -139,6 +139,10 @@ impl Output {
 fn print(data: &[u8]) -> Result<(), Failure> {
     let mut out = std::io::stdout().lock();
     let written = out.write_all(data).and_then(|()| out.flush());
+    if written.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe) {
+        // The reader has all that it wants, and printing is all that this command does.
+        std::process::exit(0);
+    }
     written.map_err(|error| Failure::new(format!("write: {error}")))
 }
 

@@ -91,12 +91,12 @@ pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
             plan(&machines, Some(window)).await?;
             let lasts = lasts.map(|lasts| format!(" for {}", elapsed(lasts))).unwrap_or_default();
             let from = Timestamp::from_nanos(nanos(begins));
-            println!("planned: {}, from {from}{lasts}", machines.hosts.join(", "));
+            outln!("planned: {}, from {from}{lasts}", machines.hosts.join(", "));
             machines.warn_of_unknown().await
         }
         Some(Order::Cancel(machines)) => {
             plan(&machines, None).await?;
-            println!("not planned any more: {}", machines.hosts.join(", "));
+            outln!("not planned any more: {}", machines.hosts.join(", "));
             Ok(())
         }
         Some(Order::Start(machines)) => machines.put("/machine/down", "down").await,
@@ -145,7 +145,7 @@ impl Machines {
         let is_known =
             |host: &&String| agents.iter().any(|one| one.hostname.eq_ignore_ascii_case(host));
         for host in self.hosts.iter().filter(|host| !is_known(host)) {
-            println!("no agent is on {host} now; `meros agents` shows their hosts");
+            outln!("no agent is on {host} now; `meros agents` shows their hosts");
         }
         Ok(())
     }
@@ -157,7 +157,7 @@ impl Machines {
         done.map_err(|failure| {
             failure.or_hint("`meros maintenance` shows what is planned, and what is down")
         })?;
-        println!("{state}: {}", self.hosts.join(", "));
+        outln!("{state}: {}", self.hosts.join(", "));
         Ok(())
     }
 }

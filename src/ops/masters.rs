@@ -89,15 +89,15 @@ pub(crate) async fn order(order: Order) -> Result<(), Failure> {
     let Which { which, cluster } = which;
     let (path, body) = (format!("/masters/{path}"), json!({ "master": which }));
     Api::master(&cluster.master).call(Method::POST, &path, Some(&body)).await?;
-    println!("master {which} {done}");
+    outln!("master {which} {done}");
     Ok(())
 }
 
 async fn renew_authority(cluster: &Cluster) -> Result<(), Failure> {
     let answer = Api::master(&cluster.master).call(Method::POST, "/masters/renew-ca", None).await?;
-    println!("the cluster has a new authority for certificates: make a backup that knows it");
+    outln!("the cluster has a new authority for certificates: make a backup that knows it");
     if let Some(until) = answer["former_until"].as_str() {
-        println!("hosts that are away now have time to come back until {until}");
+        outln!("hosts that are away now have time to come back until {until}");
     }
     Ok(())
 }
@@ -111,8 +111,8 @@ async fn tokens(change: bool, cluster: &Cluster, format: Format) -> Result<(), F
     }
     let Invitations { master, agent } =
         serde_json::from_value(answer).map_err(|error| Failure::new(error.to_string()))?;
-    println!("On each host that is to join, run one of:\n");
-    println!("    meros master --join {master}\n    meros agent --join {agent}\n");
+    outln!("On each host that is to join, run one of:\n");
+    outln!("    meros master --join {master}\n    meros agent --join {agent}\n");
     Ok(())
 }
 

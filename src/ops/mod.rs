@@ -141,7 +141,7 @@ pub(crate) fn carry_out(verb: impl Future<Output = Result<(), Failure>>) -> Exit
 
 /// Prints JSON, indented.
 pub(crate) fn print_json(value: &serde_json::Value) {
-    println!("{value:#}");
+    outln!("{value:#}");
 }
 
 /// Formats a duration in its two greatest units: `3 days 4 h`, `12 min`, `8 s`.

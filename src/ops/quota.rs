@@ -74,12 +74,12 @@ pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
                     .hint(format!("`meros quota remove {role}` takes a quota away")));
             }
             update(&cluster, &role, &guarantee, &limit, force).await?;
-            println!("role {role} has a quota");
+            outln!("role {role} has a quota");
             Ok(())
         }
         Some(Order::Remove { role, cluster }) => {
             update(&cluster, &role, &Amounts::new(), &Amounts::new(), true).await?;
-            println!("role {role} has no quota");
+            outln!("role {role} has no quota");
             Ok(())
         }
     }

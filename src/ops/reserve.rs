@@ -46,7 +46,7 @@ async fn change(flags: &Flags, call: &str, field: &str, done: &str) -> Result<()
     changed.map_err(|failure| {
         failure.or_hint("`meros agents --wide` shows what agents have, and what is reserved")
     })?;
-    println!("{} of agent {} {done} role {}", flags.resources, agent.id, flags.role);
+    outln!("{} of agent {} {done} role {}", flags.resources, agent.id, flags.role);
     Ok(())
 }
 

@@ -32,24 +32,24 @@ pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
     let metric = |name: &str| metrics.get(&format!("master/{name}")).copied().unwrap_or_default();
     let count = |name: &str| number(metric(name));
     let state = |ok: bool, good: &str, bad: &str| painted(if ok { good } else { bad }, colours());
-    println!(
+    outln!(
         "master      {}  {}  up {}",
         listing.cluster.master,
         state(metric("elected") == 1.0, "active", "inactive"),
         elapsed(Duration::from_secs_f64(metric("uptime_secs").max(0.0)))
     );
-    println!(
+    outln!(
         "agents      {} active, {} disconnected, {} unreachable",
         count("slaves_active"),
         count("slaves_disconnected"),
         count("slaves_unreachable")
     );
-    println!(
+    outln!(
         "frameworks  {} active, {} disconnected",
         count("frameworks_active"),
         count("frameworks_disconnected")
     );
-    println!(
+    outln!(
         "tasks       {} running, {} staging, {} starting, {} failed, {} lost",
         count("tasks_running"),
         count("tasks_staging"),
@@ -60,16 +60,16 @@ pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
     let used = |name: &str| {
         format!("{}/{}", count(&format!("{name}_used")), count(&format!("{name}_total")))
     };
-    println!("used        cpus {}, mem {} MB, disk {} MB", used("cpus"), used("mem"), used("disk"));
+    outln!("used        cpus {}, mem {} MB, disk {} MB", used("cpus"), used("mem"), used("disk"));
     match marathon.map(serde_json::from_value::<Info>) {
-        Ok(Ok(info)) => println!(
+        Ok(Ok(info)) => outln!(
             "marathon    {}  {}  version {}, framework {}",
             info.leader.as_deref().unwrap_or("no leader"),
             state(info.framework_id.is_some(), "active", "disconnected"),
             info.version,
             info.framework_id.as_deref().unwrap_or("not registered yet")
         ),
-        Ok(Err(_)) | Err(_) => println!("marathon    none at {}", listing.cluster.marathon),
+        Ok(Err(_)) | Err(_) => outln!("marathon    none at {}", listing.cluster.marathon),
     }
     Ok(())
 }

@@ -24,9 +24,9 @@ impl Table {
     /// Prints the table, or `none` if it is empty.
     pub(crate) fn print(&self, none: &str) {
         if self.rows.is_empty() {
-            println!("{none}");
+            outln!("{none}");
         } else {
-            print!("{}", self.render(colours()));
+            crate::output::print(format_args!("{}", self.render(colours())));
         }
     }
 

@@ -37,7 +37,7 @@ pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
         weights.iter().map(|one| json!({ "role": one.role, "weight": one.weight })).collect();
     Api::master(&cluster.master).call(Method::PUT, "/weights", Some(&body)).await?;
     for Weight { role, weight } in weights {
-        println!("role {role} has weight {}", number(weight));
+        outln!("role {role} has weight {}", number(weight));
     }
     Ok(())
 }

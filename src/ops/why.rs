@@ -65,9 +65,9 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     }
     let explanation = Explanation::deserialize(answer)
         .map_err(|error| Failure::new(format!("unexpected answer of the master: {error}")))?;
-    println!("{} has {} offers to answer", escape(&explanation.name), explanation.offers);
+    outln!("{} has {} offers to answer", escape(&explanation.name), explanation.offers);
     for role in explanation.roles {
-        println!("\n{}", escape(&role.headline()));
+        outln!("\n{}", escape(&role.headline()));
         let mut table = Table::new(&["AGENTS", "WHY NOT"]);
         if role.agents_coming > 0 {
             let message = "none of these: they are offered to it next".to_owned();

@@ -78,34 +78,36 @@ pub(super) async fn run(marathon: &Api, path: &str, format: Format) -> Result<()
     let app: App =
         serde_json::from_value(value).map_err(|error| Failure::new(error.to_string()))?;
     let command = app.cmd.clone().unwrap_or_else(|| app.args.join(" "));
-    println!("id         {}", app.id);
-    println!("version    {}", app.version);
+    outln!("id         {}", app.id);
+    outln!("version    {}", app.version);
     if let Some(image) = app.container.image() {
-        println!("image      {}", escape(image));
+        outln!("image      {}", escape(image));
     }
     if !command.is_empty() {
-        println!("command    {}", escape_lines(&command).replace('\n', "\n           "));
+        outln!("command    {}", escape_lines(&command).replace('\n', "\n           "));
     }
-    println!(
+    outln!(
         "each       {} cpus, {} MiB memory, {} MiB disk",
         number(app.cpus),
         number(app.mem),
         number(app.disk)
     );
-    println!(
+    outln!(
         "instances  {} wanted, {} running, {} starting",
-        app.instances, app.tasks_running, app.tasks_staged
+        app.instances,
+        app.tasks_running,
+        app.tasks_staged
     );
     // It only explains the line above.
     let reasons = waiting::reasons(marathon, &BTreeSet::from([app.id.clone()])).await;
     for reason in reasons.unwrap_or_default() {
-        println!("waiting    {}", reason.trim_start_matches(&app.id).trim_start_matches(": "));
+        outln!("waiting    {}", reason.trim_start_matches(&app.id).trim_start_matches(": "));
     }
     for deployment in &app.deployments {
-        println!("deploying  {}", deployment.id);
+        outln!("deploying  {}", deployment.id);
     }
     if let Some(ended) = &app.last_task_failure {
-        println!(
+        outln!(
             "last end   {} {} on {} at {}: {}",
             ended.task_id,
             ended.state,
@@ -114,7 +116,7 @@ pub(super) async fn run(marathon: &Api, path: &str, format: Format) -> Result<()
             escape(&ended.message)
         );
     }
-    println!();
+    outln!();
     print_tasks(app.tasks);
     Ok(())
 }
