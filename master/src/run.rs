@@ -274,6 +274,7 @@ impl Role {
         };
         let mut joining = std::pin::pin!(joining);
         let mut has_joined = false;
+        let _warning = AbortOnDropHandle::new(tokio::spawn(warn_without_leader(node.clone())));
         loop {
             self.apply_status().await?;
             tokio::select! {
@@ -332,6 +333,7 @@ impl Role {
             println!(
                 "    meros master --join {master}@{at}\n    meros agent --join {agent}@{at}\n"
             );
+            println!("To run apps, start on any host: meros marathon --master {at}\n");
             self.config.init = false;
         }
         Ok(())
@@ -344,6 +346,23 @@ impl Role {
             self.leader.send_replace(None);
             leadership.abandon();
         }
+    }
+}
+
+/// Explains why a master finds no leader after its start. The others don't contact a removed
+/// member, so it may not know of its removal.
+async fn warn_without_leader(node: Node<Registry>) {
+    tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+    let is_member = node.membership().borrow().votes.contains_key(&node.id());
+    let mut status = node.status();
+    let elected = status.wait_for(|status| !matches!(status, RaftStatus::Electing));
+    // An election that happens to be under way ends in this time.
+    if !is_member || tokio::time::timeout(std::time::Duration::from_secs(5), elected).await.is_err()
+    {
+        warn!(
+            "no leader: either most masters can't be reached, or this one was removed (see `meros \
+             masters`); a removed master joins again with --join and an empty work directory"
+        );
     }
 }
 

@@ -114,7 +114,8 @@ async fn serve(
     report::addresses(cluster);
     let marathon = Api::marathon(&cluster.marathon.to_string());
     if apps.is_empty() {
-        report::how_to_submit(cluster);
+        let stored: serde_json::Value = marathon.get("/v2/apps").await?;
+        report::how_to_submit(cluster, stored["apps"].as_array().map_or(0, Vec::len));
     } else {
         tokio::select! {
             deployed = deploy(&marathon, apps) => deployed?,
@@ -131,12 +132,14 @@ async fn serve(
 async fn deploy(marathon: &Api, apps: Definitions) -> Result<(), Failure> {
     let ids = apps.ids();
     outln!("deploying {}", ids.join(", "));
-    let follower = Follower::start(marathon, Progress::Shown).await?;
+    let mut follower = Follower::start(marathon, &ids, Progress::Shown).await;
     let answer = marathon.call(Method::PUT, "/v2/apps?force=true", Some(&apps.to_body())).await;
+    marathon.print_warnings(&|path| apps.locate(path));
     let answer = answer.map_err(|failure| failure.name_fields(|path| apps.locate(path)))?;
-    match answer["deploymentId"].as_str() {
-        Some(id) => follower.follow(marathon, id).await?,
-        None => return Err(Failure::new("Marathon named no deployment")),
-    }
+    let id = answer["deploymentId"]
+        .as_str()
+        .ok_or_else(|| Failure::new("Marathon named no deployment"))?;
+    follower.follow(marathon, id).await?;
+    follower.say_done(id);
     report::instances(marathon, &ids).await
 }

@@ -17,12 +17,15 @@ pub(super) fn addresses(cluster: &Cluster) {
 }
 
 /// Prints how to deploy apps, when none were given.
-pub(super) fn how_to_submit(cluster: &Cluster) {
-    outln!("no apps yet. Deploy some from another terminal:");
+pub(super) fn how_to_submit(cluster: &Cluster, stored_apps: usize) {
+    match stored_apps {
+        0 => outln!("no apps yet. Deploy some from another terminal:"),
+        count => outln!("apps from the last run: {count}. Deploy more from another terminal:"),
+    }
     outln!("  meros app run --marathon {} --name hello --cmd 'exec meros serve'", cluster.marathon);
-    outln!("  meros app deploy --marathon {} examples/hello.json", cluster.marathon);
+    outln!("  meros app deploy --marathon {} APP.json", cluster.marathon);
     outln!(
-        "  curl -X POST -H 'Content-Type: application/json' http://{}/v2/apps -d @examples/hello.json",
+        "  curl -X POST -H 'Content-Type: application/json' http://{}/v2/apps -d @APP.json",
         cluster.marathon
     );
     outln!("Ctrl-C stops the cluster");

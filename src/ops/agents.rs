@@ -26,7 +26,6 @@ pub(crate) struct Agent {
     /// `slave(1)@ip:port`
     pid: String,
     active: bool,
-    version: String,
     registered_time: f64,
     domain: Value,
     reserved_resources: BTreeMap<String, Amounts>,
@@ -84,7 +83,7 @@ impl Agent {
     }
 
     /// The cells of [`WIDE`].
-    fn details(&self) -> [String; 5] {
+    fn details(&self, release: String) -> [String; 5] {
         let reserved = self.reserved_resources.iter();
         let reserved = reserved.map(|(role, held)| format!("{role}:{}", number(held.cpus)));
         let place = |part: &str| self.domain["fault_domain"][part]["name"].as_str();
@@ -93,7 +92,7 @@ impl Agent {
             self.resources.ports.clone().unwrap_or_default(),
             reserved.collect::<Vec<_>>().join(";"),
             domain.map(|(region, zone)| format!("{region}/{zone}")).unwrap_or_default(),
-            self.version.clone(),
+            release,
             Timestamp::from_millis((self.registered_time * 1e3) as u64).to_string(),
         ]
     }
@@ -142,14 +141,17 @@ pub(crate) async fn run(Flags { listing, wide }: Flags) -> Result<(), Failure> {
     headings.extend(WIDE.iter().filter(|_| wide));
     headings.push("ATTRIBUTES");
     let mut table = Table::new(&headings);
-    for agent in Agents::of(&master).await?.slaves {
+    let agents = Agents::of(&master).await?.slaves;
+    let asked = agents.iter().filter(|_| wide).map(|agent| Api::agent(agent.address()));
+    let mut releases = super::api::releases(asked.collect()).await.into_iter();
+    for agent in agents {
         let used = |of: fn(&Amounts) -> f64| {
             format!("{}/{}", number(of(&agent.used_resources)), number(of(&agent.resources)))
         };
         let state = agent.state();
         let mut cells = vec![used(|a| a.cpus), used(|a| a.mem), used(|a| a.disk)];
-        if wide {
-            cells.extend(agent.details());
+        if let Some(release) = releases.next() {
+            cells.extend(agent.details(release));
         }
         cells.push(attributes(&agent));
         let address = agent.address().to_owned();

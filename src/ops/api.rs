@@ -1,23 +1,27 @@
 //! Requests to a role's HTTP API.
 
+use std::cell::RefCell;
 use std::fmt;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use meros_sdk::http::{HttpClient, HttpError, Method, Response, StatusCode, Streaming};
+use futures_util::{StreamExt, stream};
+use meros_proto::versions::WARNING_HEADER;
+use meros_sdk::http::{HeaderMap, HttpError, Method, Response, StatusCode, Streaming};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::Failure;
+use super::servers::{Request, SendError, Servers};
+use super::terminal::escape;
 
 /// One role's HTTP API.
 pub(crate) struct Api {
-    http: HttpClient,
+    servers: Servers,
     role: Role,
-    /// `http` or `https`.
-    scheme: &'static str,
-    /// `HOST:PORT`.
-    address: String,
+    /// Warnings in responses that weren't taken yet.
+    warnings: RefCell<Vec<String>>,
     /// The `Authorization` header.
     authorization: Option<String>,
 }
@@ -25,6 +29,9 @@ pub(crate) struct Api {
 /// The credential for roles that authenticate, as `principal:secret`. A variable and not a flag, since all users of
 /// a host can read command lines.
 const CREDENTIAL: &str = "MEROS_CREDENTIAL";
+
+/// For a body, after its headers. A backup may have gigabytes.
+const BODY_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Clone, Copy)]
 enum Role {
@@ -49,12 +56,39 @@ impl Api {
     fn at(role: Role, address: &str) -> Self {
         let credential = std::env::var(CREDENTIAL).ok().filter(|pair| !pair.is_empty());
         let authorization = credential.map(|pair| format!("Basic {}", STANDARD.encode(pair)));
-        let (scheme, address) = match address.strip_prefix("https://") {
-            Some(address) => ("https", address),
-            None => ("http", address.strip_prefix("http://").unwrap_or(address)),
+        let port = match role {
+            Role::Master => meros_runtime::host_name::MASTER_PORT,
+            Role::Agent => 5051,
+            Role::Marathon => 8080,
         };
-        let address = address.trim_end_matches('/').to_owned();
-        Self { http: HttpClient::new(), role, scheme, address, authorization }
+        Self {
+            servers: Servers::new(address, port),
+            role,
+            warnings: RefCell::default(),
+            authorization,
+        }
+    }
+
+    /// The address of the server that answered last: `HOST:PORT`, with `https://` for TLS.
+    pub(super) fn address(&self) -> String {
+        self.servers.current().trim_start_matches("http://").to_owned()
+    }
+
+    /// Prints the warnings of all responses so far. `name` names their fields for the user.
+    pub(crate) fn print_warnings(&self, name: &dyn Fn(&str) -> Option<String>) {
+        for warning in self.warnings.take() {
+            let named = warning
+                .split_once(": ")
+                .and_then(|(path, text)| Some(format!("{}: {text}", name(path)?)));
+            errln!("warning: {}", escape(&named.unwrap_or(warning)));
+        }
+    }
+
+    /// The server's release of Meros. The versions in the APIs are those of Mesos and Marathon.
+    pub(super) async fn release(&self) -> Option<String> {
+        let path = if matches!(self.role, Role::Marathon) { "/ping" } else { "/health" };
+        let answer = self.send(Method::GET, path, None).await.ok()?;
+        Some(answer.header("Server")?.strip_prefix("Meros/")?.to_owned())
     }
 
     /// Sends GET, and parses the answer.
@@ -82,15 +116,18 @@ impl Api {
         self.send(method, path, None).await.map(|answer| answer.body.to_vec())
     }
 
-    /// Opens a stream of server-sent events.
-    pub(crate) async fn events(&self, path: &str) -> Result<Streaming, Failure> {
-        let headers = self.headers(&[("Accept", "text/event-stream")]);
-        let stream = self.http.stream(Method::GET, &self.url(path), &headers, "").await;
-        let stream = stream.map_err(|error| self.unreachable(error))?;
-        if stream.status.is_success() {
-            return Ok(stream);
-        }
-        Err(Failure::new(format!("{} refused its events: {}", self.role, stream.status)))
+    /// Opens a stream of server-sent events, if that is possible now.
+    pub(crate) async fn events(&self, path: &str) -> Option<Streaming> {
+        let headers = &self.headers(&[("Accept", "text/event-stream")]);
+        self.servers
+            .send_once(&Request { method: Method::GET, path, headers, body: String::new() })
+            .await
+            .ok()
+    }
+
+    fn keep_warnings(&self, headers: &HeaderMap) {
+        let warnings = headers.get_all(WARNING_HEADER).iter().filter_map(|it| it.to_str().ok());
+        self.warnings.borrow_mut().extend(warnings.map(str::to_owned));
     }
 
     async fn send(
@@ -100,25 +137,36 @@ impl Api {
         body: Option<&Value>,
     ) -> Result<Response, Failure> {
         let json = [("Content-Type", "application/json"), ("Accept", "application/json")];
-        let headers = self.headers(&json);
-        let body = body.map(Value::to_string).unwrap_or_default();
-        let url = self.url(path);
-        let response = self.http.request(method.clone(), &url, &headers, body.clone());
-        let mut answer = response.await.map_err(|error| self.unreachable(error))?;
-        // Standby masters redirect to the leader.
-        if answer.status == StatusCode::TEMPORARY_REDIRECT
-            && let Some(leader) = answer.header("Location").and_then(|it| it.strip_prefix("//"))
-        {
-            let url = format!("{}://{leader}", self.scheme);
-            let response = self.http.request(method, &url, &headers, body);
-            answer = response.await.map_err(|error| self.unreachable(error))?;
-        }
+        let (headers, body) =
+            (&self.headers(&json), body.map(Value::to_string).unwrap_or_default());
+        let answer = match self.servers.send(&Request { method, path, headers, body }).await {
+            Ok(answer) => tokio::time::timeout(BODY_TIMEOUT, answer.whole(usize::MAX))
+                .await
+                .map_err(|_| Failure::new(format!("{} did not finish its answer", self.role)))?
+                .map_err(|error| self.unreachable(error))?,
+            Err(SendError::Refused(answer)) => *answer,
+            Err(SendError::Unreachable(error)) => return Err(self.unreachable(error)),
+            Err(SendError::LeaderUnreachable(error)) => {
+                return Err(Failure::new(format!("the leader can't be reached: {error}")).hint(
+                    "give all addresses, separated by commas, or check the leader's --hostname",
+                ));
+            }
+        };
+        self.keep_warnings(&answer.headers);
         match answer.status {
             status if status.is_success() => Ok(answer),
-            StatusCode::UNAUTHORIZED => {
-                Err(Failure::new(format!("{} requires authentication", self.role))
-                    .hint(format!("set {CREDENTIAL}=PRINCIPAL:SECRET in the environment")))
-            }
+            StatusCode::UNAUTHORIZED if self.authorization.is_some() => Err(Failure::from_answer(
+                answer.status,
+                format!("{} rejected the principal or the secret", self.role),
+                &Value::Null,
+            )
+            .hint(format!("check {CREDENTIAL}=PRINCIPAL:SECRET in the environment"))),
+            StatusCode::UNAUTHORIZED => Err(Failure::from_answer(
+                answer.status,
+                format!("{} requires authentication", self.role),
+                &Value::Null,
+            )
+            .hint(format!("set {CREDENTIAL}=PRINCIPAL:SECRET in the environment"))),
             StatusCode::FORBIDDEN if self.authorization.is_none() => Err(self
                 .rejected(&answer)
                 .hint(format!("authenticate by {CREDENTIAL}=PRINCIPAL:SECRET in the environment"))),
@@ -141,10 +189,6 @@ impl Api {
     fn headers<'a>(&'a self, own: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
         let authorization = self.authorization.as_deref().map(|value| ("Authorization", value));
         own.iter().copied().chain(authorization).collect()
-    }
-
-    fn url(&self, path: &str) -> String {
-        format!("{}://{}{path}", self.scheme, self.address)
     }
 
     fn unreachable(&self, error: HttpError) -> Failure {
@@ -170,7 +214,8 @@ impl Api {
     fn unexpected(&self, path: &str, error: serde_json::Error) -> Failure {
         let what = format!(
             "{} at {} sent an unexpected answer to {path}: {error}",
-            self.role, self.address
+            self.role,
+            self.address()
         );
         Failure::new(what).hint("is another program listening there?")
     }
@@ -184,4 +229,14 @@ impl fmt::Display for Role {
             Self::Marathon => "Marathon",
         })
     }
+}
+
+/// The release of each server, or `?` for those that don't answer within a few seconds.
+pub(super) async fn releases(servers: Vec<Api>) -> Vec<String> {
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(3);
+    let ask = async |server: Api| {
+        let release = tokio::time::timeout_at(deadline, server.release()).await;
+        release.ok().flatten().unwrap_or_else(|| "?".to_owned())
+    };
+    stream::iter(servers).map(ask).buffered(256).collect().await
 }

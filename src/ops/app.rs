@@ -1,29 +1,35 @@
 //! `meros app`: long-running apps, through Marathon.
 
+mod change;
 mod constraints;
 mod definitions;
 mod draft;
 mod health;
 mod mounts;
 mod ports;
+mod rollback;
 mod run;
 mod settings;
 mod show;
 mod units;
 mod update;
 mod upgrade;
+mod why;
 
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use meros_sdk::http::Method;
+use meros_sdk::http::{Method, StatusCode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::deployment::{Follower, Progress};
+use super::app_state::{AppState, items};
 use super::listing::Listing;
 use super::table::Table;
-use super::{Api, Cluster, Failure, Format, number, print_json};
+use super::{Api, Failure, Format, names, number, print_json};
+use change::{Change, ChangeRequest};
 
 pub(crate) use definitions::Definitions;
 
@@ -72,6 +78,20 @@ Examples:
         #[command(flatten)]
         listing: Listing,
     },
+    /// Explain why an app isn't running as requested
+    Why {
+        /// The app's id, or a unique beginning of it
+        id: String,
+        #[command(flatten)]
+        listing: Listing,
+    },
+    /// Return an app to its previous version
+    Rollback {
+        /// The app's id
+        id: String,
+        #[command(flatten)]
+        change: Change,
+    },
     /// Change the number of an app's instances
     Scale {
         /// The app's id
@@ -97,21 +117,6 @@ Examples:
     },
 }
 
-/// Arguments of all verbs that change something.
-#[derive(Debug, clap::Args)]
-struct Change {
-    /// Override running deployments of the app
-    #[arg(long)]
-    force: bool,
-    /// Don't wait until the deployment is finished
-    #[arg(short = 'd', long, visible_alias = "detach")]
-    no_wait: bool,
-    #[command(flatten)]
-    cluster: Cluster,
-    #[command(flatten)]
-    format: Format,
-}
-
 /// Runs the verb.
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     match flags.verb {
@@ -119,25 +124,39 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         Verb::Update(flags) => update::run(*flags).await,
         Verb::Deploy { files, change } => {
             let apps = Definitions::read(&files)?;
-            let made = change.make(Method::PUT, "/v2/apps", Some(&apps.to_body())).await;
-            made.map_err(|failure| failure.name_fields(|path| apps.locate(path)))
+            change
+                .make(ChangeRequest {
+                    method: Method::PUT,
+                    path: "/v2/apps".to_owned(),
+                    body: Some(apps.to_body()),
+                    apps: apps.ids(),
+                    name_field: &|path| apps.locate(path),
+                })
+                .await
         }
         Verb::List(Listing { cluster, format }) => {
             list(&Api::marathon(&cluster.marathon), format).await
         }
         Verb::Show { id, listing: Listing { cluster, format } } => {
-            show::run(&Api::marathon(&cluster.marathon), &path(&id), format).await
+            show::run(&Api::marathon(&cluster.marathon), &id, format).await
         }
+        Verb::Why { id, listing: Listing { cluster, format } } => {
+            why::run(&Api::marathon(&cluster.marathon), &id, format).await
+        }
+        Verb::Rollback { id, change } => rollback::run(&id, change).await,
         Verb::Scale { id, instances, change } => {
             let body = json!({ "instances": instances });
-            let path = path(&id);
             // PUT would try to create a missing app, and report missing fields.
-            change.make(Method::PATCH, &path, Some(&body)).await
+            change.make(ChangeRequest::for_app(Method::PATCH, &id, Some(body))).await
         }
         Verb::Restart { id, change } => {
-            change.make(Method::POST, &format!("{}/restart", path(&id)), None).await
+            let mut request = ChangeRequest::for_app(Method::POST, &id, None);
+            request.path.push_str("/restart");
+            change.make(request).await
         }
-        Verb::Remove { id, change } => change.make(Method::DELETE, &path(&id), None).await,
+        Verb::Remove { id, change } => {
+            change.make(ChangeRequest::for_app(Method::DELETE, &id, None)).await
+        }
     }
 }
 
@@ -148,6 +167,7 @@ struct Listed {
     id: String,
     instances: u64,
     tasks_running: u64,
+    tasks_unhealthy: u64,
     cpus: f64,
     mem: f64,
     cmd: Option<String>,
@@ -167,18 +187,25 @@ async fn list(marathon: &Api, format: Format) -> Result<(), Failure> {
         return Ok(());
     }
     let mut table = Table::new(&["ID", "RUNNING", "STATE", "CPUS", "MEM(MB)", "COMMAND"]);
-    for app in marathon.get::<AppList>("/v2/apps").await?.apps {
+    let apps = marathon.get::<AppList>("/v2/apps").await?.apps;
+    let has_trouble = apps.iter().any(|app| !matches!(app.state(), "running" | "suspended"));
+    for app in apps {
         let running = format!("{}/{}", app.tasks_running, app.instances);
         let (state, command) = (app.state().to_owned(), app.command());
         table.row(vec![app.id, running, state, number(app.cpus), number(app.mem), command]);
     }
     table.print("no apps; create one with `meros app run IMAGE` or `meros app deploy FILE`");
+    if has_trouble && std::io::stderr().is_terminal() {
+        errln!("`meros app why ID` shows what an app waits for");
+    }
     Ok(())
 }
 
 impl Listed {
     fn state(&self) -> &'static str {
-        if !self.deployments.is_empty() {
+        if self.tasks_unhealthy > 0 {
+            "unhealthy"
+        } else if !self.deployments.is_empty() {
             "deploying"
         } else if self.instances == 0 {
             "suspended"
@@ -206,36 +233,28 @@ impl Listed {
     }
 }
 
-impl Change {
-    /// Sends the change, and waits until its deployment is finished.
-    async fn make(self, method: Method, path: &str, body: Option<&Value>) -> Result<(), Failure> {
-        let marathon = Api::marathon(&self.cluster.marathon);
-        // Always sent, since DELETE defaults to true.
-        let path = format!("{path}?force={}", self.force);
-        let shown = if self.format.json { Progress::Silent } else { Progress::Shown };
-        let follower = match self.no_wait {
-            true => None,
-            false => Some(Follower::start(&marathon, shown).await?),
-        };
-        let answer = marathon.call(method, &path, body).await?;
-        if self.format.json {
-            print_json(&answer);
+/// Reads the app whose id is `wanted`, or the only one whose id begins with it. Verbs that change an
+/// app need its whole id: a repeated `remove web` must not hit `web-shop`.
+async fn find(marathon: &Api, wanted: &str) -> Result<AppState, Failure> {
+    let read = async |id| marathon.get::<Value>(&format!("{}?embed=readiness", path(id))).await;
+    let found;
+    let mut answer = match read(wanted).await {
+        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
+            let all = marathon.get::<AppList>("/v2/apps").await?.apps;
+            let id = definitions::absolute_id("/", wanted);
+            found = names::find(("app", "app list"), &id, all, |app| vec![&app.id])?;
+            read(&found.id).await?
         }
-        // A new app is returned with its deployments.
-        let id = answer["deploymentId"].as_str().or(answer["deployments"][0]["id"].as_str());
-        let id = id.ok_or_else(|| Failure::new("Marathon named no deployment"))?;
-        match follower {
-            Some(follower) => follower.follow(&marathon, id).await,
-            None if self.format.json => Ok(()),
-            None => {
-                outln!("deployment {id} is under way");
-                Ok(())
-            }
-        }
-    }
+        answer => answer?,
+    };
+    let app = answer["app"].take();
+    let queue: Value = marathon.get("/v2/queue?embed=lastUnusedOffers").await?;
+    let queued = items(&queue["queue"]).find(|item| item["app"]["id"] == app["id"]);
+    Ok(AppState { queued: queued.cloned().unwrap_or_default(), app })
 }
 
 /// The path of an app: ids may be given with or without a leading slash.
 fn path(id: &str) -> String {
-    format!("/v2/apps/{}", id.trim_start_matches('/'))
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.');
+    format!("/v2/apps/{}", utf8_percent_encode(id.trim_start_matches('/'), ESCAPED))
 }

@@ -1,18 +1,27 @@
-//! Follows a deployment to its end, and shows its progress.
+//! Follows a deployment to its end, shows its progress, and checks its result.
+//!
+//! Events only make this prompt: without them, as during a failover, Marathon is asked every second.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::app_state::{AppState, items, text};
 use super::events::Events;
 use super::table::{colours, painted};
 use super::terminal::escape;
-use super::{Api, Failure, waiting};
+use super::{Api, Failure};
 
-/// Without events for so long, a deployment waits for something that the user may want to know.
-const QUIET: Duration = Duration::from_secs(3);
+/// How often the apps are looked at while a deployment waits.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An app counts as crashing when this many tasks for each instance end after its deployment.
+const FAILURES_MAX: u64 = 3;
+
+const WAY_OUT: &str =
+    "Marathon keeps trying; `meros app why ID` explains, `meros app rollback ID` goes back";
 
 /// Whether progress is printed: not if the output is JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +32,14 @@ pub(crate) enum Progress {
 
 /// Watches events. It is created before a change is sent, so that no event of it is missed.
 pub(crate) struct Follower {
-    events: Events,
+    events: Option<Events>,
+    /// The absolute ids of the apps that the change is about.
+    apps: BTreeSet<String>,
+    /// What they waited for at the last look, and all such lines that were printed.
+    reasons: Vec<String>,
+    printed: BTreeSet<String>,
+    /// How many tasks of each app have failed.
+    failed: BTreeMap<String, u64>,
     progress: Progress,
     began: Instant,
     /// Why a task of each app failed last.
@@ -32,44 +48,35 @@ pub(crate) struct Follower {
 
 impl Follower {
     /// Opens the event stream. Call this before the change.
-    pub(crate) async fn start(marathon: &Api, progress: Progress) -> Result<Self, Failure> {
-        Ok(Self {
-            events: Events::open(marathon).await?,
+    pub(crate) async fn start(marathon: &Api, apps: &[String], progress: Progress) -> Self {
+        Self {
+            events: Events::open(marathon).await,
+            apps: apps.iter().cloned().collect(),
+            reasons: Vec::new(),
+            printed: BTreeSet::new(),
+            failed: BTreeMap::new(),
             progress,
             began: Instant::now(),
             failures: BTreeMap::new(),
-        })
+        }
     }
 
     /// Prints the deployment's steps and the states of its tasks until it has ended.
-    pub(crate) async fn follow(mut self, marathon: &Api, id: &str) -> Result<(), Failure> {
-        let mut apps = BTreeSet::new();
-        let mut step = 0;
-        let mut reasons = Vec::new();
+    pub(crate) async fn follow(&mut self, marathon: &Api, id: &str) -> Result<(), Failure> {
+        let (mut step, mut next_look) = (0, Instant::now() + LOOK_INTERVAL);
         loop {
-            let Ok(event) = timeout(QUIET, self.events.next()).await else {
-                // It only explains: what matters is whether the events go on.
-                let current = waiting::reasons(marathon, &apps).await.unwrap_or_default();
-                for reason in current.iter().filter(|reason| !reasons.contains(*reason)) {
-                    self.say(&format!("    waiting  {reason}"));
-                }
-                reasons = current;
-                continue;
-            };
-            let Some(event) = event? else {
-                self.reopen(marathon).await?;
+            let Some(event) = self.next_event(marathon, next_look).await? else {
                 if !is_running(marathon, id).await? {
                     break;
                 }
+                self.look(marathon).await?;
+                next_look = Instant::now() + LOOK_INTERVAL;
                 continue;
             };
             match event["eventType"].as_str().unwrap_or_default() {
                 "deployment_info" if event["plan"]["id"] == id => {
                     step += 1;
-                    self.say_step(step, &event, &mut apps);
-                }
-                "status_update_event" if apps.contains(text(&event["appId"])) => {
-                    self.say_status(&event);
+                    self.say_step(step, &event);
                 }
                 "deployment_success" if event["id"] == id => break,
                 "deployment_failed" if event["id"] == id => {
@@ -80,22 +87,117 @@ impl Follower {
                 _ => {}
             }
         }
+        Ok(())
+    }
+
+    /// Waits until the apps are as the change `version` requested, and their tasks have lasted for
+    /// `monitor`. A deployment proves less: it ends as soon as tasks start, and is empty if the
+    /// definition was stored before.
+    pub(super) async fn verify(
+        &mut self,
+        marathon: &Api,
+        version: &str,
+        monitor: Duration,
+    ) -> Result<(), Failure> {
+        self.failed.clear();
+        let mut first_seen: BTreeMap<String, Instant> = BTreeMap::new();
+        loop {
+            let (states, now) = (self.look(marathon).await?, Instant::now());
+            if states.len() < self.apps.len() {
+                return Err(Failure::new("another request has removed the app"));
+            }
+            let mut is_done = true;
+            for state in &states {
+                self.check_progress(state, version)?;
+                is_done &= state.is_as_requested();
+                for task in state.serving() {
+                    is_done &= now - *first_seen.entry(task.to_owned()).or_insert(now) >= monitor;
+                }
+            }
+            if is_done {
+                return Ok(());
+            }
+            while self.next_event(marathon, now + LOOK_INTERVAL).await?.is_some() {}
+        }
+    }
+
+    /// Fails if waiting for an app is pointless.
+    fn check_progress(&self, state: &AppState, version: &str) -> Result<(), Failure> {
+        let (id, instances) = (state.id(), state.app["instances"].as_u64().unwrap_or(0));
+        if text(&state.app["version"]) > version {
+            return Err(Failure::new(format!("another request has changed {id}")));
+        }
+        if state.is_outdated() && !state.is_as_requested() {
+            let hint = format!("`meros app restart {id}` replaces them");
+            return Err(Failure::new(format!("tasks of {id} run an earlier version")).hint(hint));
+        }
+        match self.failed.get(id).is_some_and(|count| *count >= FAILURES_MAX * instances.max(1)) {
+            true => {
+                Err(self.giving_up(&format!("tasks of {id} keep ending: {}", self.failures[id])))
+            }
+            false => Ok(()),
+        }
+    }
+
+    /// A failure with what the apps waited for last.
+    pub(super) fn giving_up(&self, what: &str) -> Failure {
+        let reasons: String = self.reasons.iter().flat_map(|reason| ["\n  ", reason]).collect();
+        Failure::new(format!("{what}{reasons}")).hint(WAY_OUT)
+    }
+
+    pub(crate) fn say_done(&self, id: &str) {
         self.say(&format!("deployment {id} done in {}", shown(self.began.elapsed())));
-        Ok(())
     }
 
-    async fn reopen(&mut self, marathon: &Api) -> Result<(), Failure> {
-        self.events = Events::open(marathon).await?;
-        Ok(())
+    /// Reads the apps, and prints new reasons why they wait.
+    async fn look(&mut self, marathon: &Api) -> Result<Vec<AppState>, Failure> {
+        let states = AppState::read(marathon, &self.apps).await?;
+        self.reasons.clear();
+        for state in &states {
+            for reason in state.reasons() {
+                let line = format!("{}: {}", state.id(), escape(&reason));
+                if self.printed.insert(line.clone()) {
+                    self.say(&format!("    waiting  {line}"));
+                }
+                self.reasons.push(line);
+            }
+        }
+        if self.failed.values().any(|count| *count > FAILURES_MAX)
+            && self.printed.insert(WAY_OUT.to_owned())
+        {
+            self.say(&format!("    hint: {WAY_OUT}"));
+        }
+        Ok(states)
     }
 
-    fn say_step(&self, step: usize, event: &Value, apps: &mut BTreeSet<String>) {
+    /// The next event before `until`. Prints it if it is about a task of the apps.
+    async fn next_event(
+        &mut self,
+        marathon: &Api,
+        until: Instant,
+    ) -> Result<Option<Value>, Failure> {
+        let Some(events) = &mut self.events else {
+            sleep_until(until).await;
+            self.events = Events::open(marathon).await;
+            return Ok(None);
+        };
+        let Ok(event) = timeout_at(until, events.next()).await else { return Ok(None) };
+        let Some(event) = event? else {
+            self.events = None;
+            return Ok(None);
+        };
+        if self.apps.contains(text(&event["appId"])) {
+            self.say_status(&event);
+        }
+        Ok(Some(event))
+    }
+
+    fn say_step(&self, step: usize, event: &Value) {
         let total = event["plan"]["steps"].as_array().map_or(0, Vec::len);
         let actions = event["currentStep"]["actions"].as_array().into_iter().flatten();
         let actions: Vec<String> = actions
             .map(|action| {
                 let app = text(&action["app"]);
-                apps.insert(app.to_owned());
                 format!("{} {app}", text(&action["action"]))
             })
             .collect();
@@ -103,11 +205,16 @@ impl Follower {
     }
 
     fn say_status(&mut self, event: &Value) {
-        let (state, app) = (text(&event["taskStatus"]), text(&event["appId"]));
+        let (state, mut message) = match text(&event["eventType"]) {
+            "status_update_event" => (text(&event["taskStatus"]), text(&event["message"])),
+            "unhealthy_instance_kill_event" => ("unhealthy", text(&event["reason"])),
+            _ => return,
+        };
+        let app = text(&event["appId"]);
         let ports = event["ports"].as_array().into_iter().flatten();
         let ports: Vec<String> = ports.map(|port| format!(":{port}")).collect();
-        let mut message = text(&event["message"]);
-        if matches!(state, "TASK_FAILED" | "TASK_ERROR") {
+        if matches!(state, "TASK_FAILED" | "TASK_ERROR" | "TASK_FINISHED" | "unhealthy") {
+            *self.failed.entry(app.to_owned()).or_default() += 1;
             let last = self.failures.insert(app.to_owned(), message.to_owned());
             if last.is_some_and(|last| last == message) {
                 message = "for the same reason";
@@ -140,9 +247,5 @@ fn shown(took: Duration) -> String {
 
 async fn is_running(marathon: &Api, id: &str) -> Result<bool, Failure> {
     let running: Value = marathon.get("/v2/deployments").await?;
-    Ok(running.as_array().into_iter().flatten().any(|deployment| deployment["id"] == id))
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+    Ok(items(&running).any(|deployment| deployment["id"] == id))
 }

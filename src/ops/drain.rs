@@ -32,7 +32,7 @@ pub(crate) struct Flags {
 /// An agent.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Which {
-    /// The agent's id, or its host name if that is unique
+    /// The agent's id, its end (S1) or its host name; a unique beginning is enough
     #[arg(value_name = "AGENT")]
     agent: String,
     #[command(flatten)]
@@ -79,18 +79,17 @@ impl Which {
     }
 }
 
-/// Finds an agent by its id, or by its host name if that is unique.
+/// Finds an agent by its id, the end of its id, its host name or its address.
 pub(super) async fn find(master: &Api, wanted: &str) -> Result<Agent, Failure> {
     let all = Agents::of(master).await?.slaves;
-    let mut found: Vec<Agent> =
-        all.into_iter().filter(|one| one.id == wanted || one.hostname == wanted).collect();
-    match found.len() {
-        1 => Ok(found.remove(0)),
-        0 => Err(Failure::new(format!("there is no agent {wanted}"))
-            .hint("`meros agents` lists them by id and host")),
-        several => Err(Failure::new(format!("{several} agents are on {wanted}"))
-            .hint("name one by its id: `meros agents` lists them")),
-    }
+    super::names::find(("agent", "agents"), wanted, all, |agent| {
+        vec![
+            &agent.id,
+            agent.id.rsplit('-').next().unwrap_or_default(),
+            &agent.hostname,
+            agent.address(),
+        ]
+    })
 }
 
 /// Prints the resources in use whenever they change, until the agent is drained.

@@ -16,9 +16,9 @@ pub(crate) struct Events {
 
 impl Events {
     /// Opens the stream. Later events are not missed.
-    pub(crate) async fn open(marathon: &Api) -> Result<Self, Failure> {
+    pub(crate) async fn open(marathon: &Api) -> Option<Self> {
         let stream = marathon.events("/v2/events?plan-format=light").await?;
-        Ok(Self { stream, unread: Vec::new() })
+        Some(Self { stream, unread: Vec::new() })
     }
 
     /// The next event's data. `None`: the stream has ended.

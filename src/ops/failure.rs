@@ -62,6 +62,11 @@ impl Failure {
         self
     }
 
+    /// Whether the role answered at all.
+    pub(super) fn is_answer(&self) -> bool {
+        self.status.is_some()
+    }
+
     /// Whether the role answered with `status`.
     pub(super) fn has_status(&self, status: StatusCode) -> bool {
         self.status == Some(status)
@@ -83,7 +88,11 @@ impl Fault {
         let messages = detail["errors"].as_array().into_iter().flatten();
         Self {
             field: detail["path"].as_str().unwrap_or("/").to_owned(),
-            messages: messages.filter_map(Value::as_str).map(readable).collect(),
+            messages: messages
+                .chain([&detail["hint"]])
+                .filter_map(Value::as_str)
+                .map(readable)
+                .collect(),
         }
     }
 }
@@ -94,6 +103,7 @@ fn readable(message: &str) -> String {
         "error.path.missing" => "is missing",
         "error.expected.jsstring" => "must be a string",
         "error.expected.jsnumber" => "must be a number",
+        "error.expected.int" => "must be a whole number",
         "error.expected.jsboolean" => "must be true or false",
         "error.expected.jsarray" => "must be a list",
         "error.expected.jsobject" => "must be an object",

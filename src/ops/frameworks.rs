@@ -43,31 +43,55 @@ pub(crate) enum Order {
         #[command(flatten)]
         listing: Listing,
     },
+    /// Remove a framework and end all its tasks. A running Marathon starts its apps again
+    Teardown {
+        /// The framework's whole id, or its whole name if that is unique
+        #[arg(value_name = "FRAMEWORK")]
+        wanted: String,
+        #[command(flatten)]
+        cluster: super::Cluster,
+    },
 }
 
 /// Prints the list, or one framework.
 pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
     match flags.order {
         Some(Order::Show { wanted, listing }) => show(&wanted, &listing).await,
+        Some(Order::Teardown { wanted, cluster }) => {
+            teardown(&Api::master(&cluster.master), &wanted).await
+        }
         None => list(flags.listing).await,
     }
 }
 
-/// Finds a framework by its id, or by its name if that is unique, in the answer to `/frameworks`.
+/// Finds a framework in the answer to `/frameworks`. Active ones come before completed ones.
 fn find<'a>(all: &'a Value, wanted: &str) -> Result<&'a Value, Failure> {
-    let lists = ["frameworks", "completed_frameworks"].map(|list| all[list].as_array());
-    let all = || lists.iter().copied().flatten().flatten();
-    let by_name: Vec<&Value> = all().filter(|one| one["name"] == wanted).collect();
-    match (all().find(|one| one["id"] == wanted), by_name.as_slice()) {
-        (Some(found), _) => Ok(found),
-        (None, [found]) => Ok(*found),
-        (None, []) => Err(Failure::new(format!("there is no framework {wanted}"))
-            .hint("`meros frameworks` lists them by id and name")),
-        (None, several) => {
-            let message = format!("{} frameworks are called {wanted}", several.len());
-            Err(Failure::new(message).hint("name one by its id: `meros frameworks`"))
-        }
+    let list = |name| all[name].as_array().into_iter().flatten();
+    let is_taken = |name: &Value| list("frameworks").any(|active| active["name"] == *name);
+    let completed =
+        list("completed_frameworks").filter(|one| one["id"] == wanted || !is_taken(&one["name"]));
+    super::names::find(
+        ("framework", "frameworks"),
+        wanted,
+        list("frameworks").chain(completed).collect(),
+        |one| {
+            let id = one["id"].as_str().unwrap_or_default();
+            vec![id, one["name"].as_str().unwrap_or(id), id.rsplit('-').next().unwrap_or(id)]
+        },
+    )
+}
+
+async fn teardown(master: &Api, wanted: &str) -> Result<(), Failure> {
+    let all: Value = master.get("/frameworks").await?;
+    let found = find(&all, wanted)?;
+    let (id, name) = (&found["id"], &found["name"]);
+    if id != wanted && name != wanted {
+        return Err(Failure::new(format!("give the whole id or name: {id} or {name}")));
     }
+    let call = serde_json::json!({"type": "TEARDOWN", "teardown": {"framework_id": {"value": id}}});
+    master.call(meros_sdk::http::Method::POST, "/api/v1", Some(&call)).await?;
+    outln!("framework {} is removed, and its tasks are being ended", escape(wanted));
+    Ok(())
 }
 
 /// Resolves a framework's id or unique name to its id.

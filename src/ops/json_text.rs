@@ -3,6 +3,7 @@
 //! [`parse`] blanks out what JSON doesn't have instead of removing it, so that the lines and columns of errors
 //! are those of the file.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use meros_runtime::text_file;
@@ -37,6 +38,32 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Value>, JsonError> {
     values
         .collect::<Result<Vec<Value>, _>>()
         .map_err(|error| at_line(message(&error), error.line()))
+}
+
+/// A warning for each key that an object has twice: only the last one counts. `bytes` must be what
+/// [`parse`] accepts.
+pub(super) fn repeated_keys(bytes: &[u8]) -> Vec<String> {
+    let text =
+        without_extensions(&text_file::decode(bytes).unwrap_or_default()).unwrap_or_default();
+    let (mut objects, mut warnings) = (Vec::new(), Vec::new());
+    let (mut at, mut line, mut string) = (0, 1, "");
+    while let Some(byte) = text.as_bytes().get(at) {
+        match byte {
+            b'"' => {
+                string = &text[at..end_of_string(text.as_bytes(), at)];
+                at += string.len() - 1;
+            }
+            b'\n' => line += 1,
+            b'{' => objects.push(BTreeSet::new()),
+            b'}' => drop(objects.pop()),
+            b':' if objects.last_mut().is_some_and(|keys| !keys.insert(string)) => {
+                warnings.push(format!("line {line}: {string} is repeated; the last one counts"));
+            }
+            _ => {}
+        }
+        at += 1;
+    }
+    warnings
 }
 
 /// serde_json's message without its position, which [`JsonError`] shows itself.

@@ -9,13 +9,13 @@ use meros_sdk::http::{Method, StatusCode};
 use serde_json::json;
 
 use super::agents::Agents;
-use super::tasks::{Task, Tasks};
+use super::tasks::{Task, Tasks, id_matches, in_task_id};
 use super::{Api, Cluster, Failure};
 
 /// Arguments of `meros logs`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
-    /// The task's id, or a part of it that is unique
+    /// An app's id for all its instances, or a task's id or a unique part of it
     task: String,
     /// Print the output of all tasks whose id contains the text, each line with its task
     #[arg(short, long)]
@@ -54,6 +54,9 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
             output.print_new().await?;
         }
         if are_over {
+            if !flags.stderr && outputs.iter().all(|output| output.offset == 0) {
+                errln!("standard output is empty; --stderr prints standard error");
+            }
             return outputs.iter_mut().try_for_each(Output::print_rest);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -149,10 +152,14 @@ fn print(data: &[u8]) -> Result<(), Failure> {
 /// Finds a task by its id or a part of it, which must be unique unless `all` are wanted. Running tasks take precedence
 /// over ended ones.
 fn find(tasks: Vec<Task>, wanted: &str, all: bool) -> Result<Vec<Task>, Failure> {
-    let part = wanted.trim_start_matches('/').replace('/', "_");
+    let app = format!("{}.instance-", in_task_id(wanted));
+    let is_app = tasks.iter().any(|task| task.id.starts_with(&app));
     let (live, ended): (Vec<Task>, Vec<Task>) = tasks
         .into_iter()
-        .filter(|task| task.id == wanted || task.id.contains(&part))
+        .filter(|task| match is_app && !all {
+            true => task.id == wanted || task.id.starts_with(&app),
+            false => id_matches(&task.id, wanted),
+        })
         .partition(|task| !task.has_ended());
     let mut found = if live.is_empty() { ended } else { live };
     if let Some(exact) = found.iter().position(|task| task.id == wanted) {
@@ -163,6 +170,9 @@ fn find(tasks: Vec<Task>, wanted: &str, all: bool) -> Result<Vec<Task>, Failure>
             .hint("`meros tasks --all` lists them")),
         1 => Ok(found),
         _ if all => Ok(found),
+        // Of an app that keeps failing, the newest task says why.
+        _ if is_app && found[0].has_ended() => Ok(vec![found.swap_remove(0)]),
+        _ if is_app => Ok(found),
         _ => {
             let ids: Vec<&str> = found.iter().map(|task| task.id.as_str()).collect();
             let list = ids.join("\n  ");

@@ -87,9 +87,13 @@ pub(crate) async fn order(order: Order) -> Result<(), Failure> {
         Order::Recover { master, others_are_lost } => return recover(&master, others_are_lost),
     };
     let Which { which, cluster } = which;
-    let (path, body) = (format!("/masters/{path}"), json!({ "master": which }));
-    Api::master(&cluster.master).call(Method::POST, &path, Some(&body)).await?;
-    outln!("master {which} {done}");
+    let master = Api::master(&cluster.master);
+    let all = master.get::<Masters>("/masters").await?.masters;
+    let found =
+        super::names::find(("master", "masters"), &which, all, |it| vec![&it.id, &it.address])?;
+    let (path, body) = (format!("/masters/{path}"), json!({ "master": found.id }));
+    master.call(Method::POST, &path, Some(&body)).await?;
+    outln!("master {} {done}", found.address);
     Ok(())
 }
 
@@ -113,6 +117,7 @@ async fn tokens(change: bool, cluster: &Cluster, format: Format) -> Result<(), F
         serde_json::from_value(answer).map_err(|error| Failure::new(error.to_string()))?;
     outln!("On each host that is to join, run one of:\n");
     outln!("    meros master --join {master}\n    meros agent --join {agent}\n");
+    outln!("To run apps, start on any host: meros marathon --master {}", api.address());
     Ok(())
 }
 
@@ -123,12 +128,14 @@ pub(crate) async fn list(listing: Listing) -> Result<(), Failure> {
         print_json(&master.get::<Value>("/masters").await?);
         return Ok(());
     }
-    let mut table = Table::new(&["MASTER", "ROLE", "STATE", "BEHIND", "ID"]);
-    for Master { id, address, role, active, lag } in
-        master.get::<Masters>("/masters").await?.masters
-    {
+    let mut table = Table::new(&["MASTER", "ROLE", "STATE", "BEHIND", "ID", "VERSION"]);
+    let all = master.get::<Masters>("/masters").await?.masters;
+    let scheme = if master.address().starts_with("https://") { "https://" } else { "" };
+    let asked = all.iter().map(|one| Api::master(&format!("{scheme}{}", one.address)));
+    let releases = super::api::releases(asked.collect()).await;
+    for (Master { id, address, role, active, lag }, release) in all.into_iter().zip(releases) {
         let state = if active { "up" } else { "silent" };
-        table.row(vec![address, role, state.to_owned(), lag.to_string(), id]);
+        table.row(vec![address, role, state.to_owned(), lag.to_string(), id, release]);
     }
     table.print("there are no masters");
     Ok(())

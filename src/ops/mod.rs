@@ -3,6 +3,7 @@
 mod agents;
 mod api;
 pub(crate) mod app;
+mod app_state;
 mod backup;
 pub(crate) mod deployment;
 mod drain;
@@ -14,9 +15,11 @@ mod listing;
 mod logs;
 mod maintenance;
 pub(crate) mod masters;
+mod names;
 mod quota;
 mod reserve;
 mod roles;
+mod servers;
 mod status;
 pub(crate) mod table;
 mod tasks;
@@ -39,10 +42,10 @@ use crate::EXIT_FAILED;
 /// The addresses of the roles.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Cluster {
-    /// Address of a master; https://HOST:PORT uses TLS
+    /// Addresses of one or more masters, separated by commas; https://HOST:PORT uses TLS
     #[arg(long, env = "MEROS_MASTER", value_name = "HOST:PORT", default_value = "127.0.0.1:5050")]
     pub(crate) master: String,
-    /// Address of a Marathon; https://HOST:PORT uses TLS
+    /// Addresses of one or more Marathons, separated by commas; https://HOST:PORT uses TLS
     #[arg(
         long,
         env = "MEROS_MARATHON",
@@ -63,7 +66,7 @@ pub(crate) struct Format {
 /// The verbs for a running cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Run, update, deploy, list, show, scale, restart or remove apps
+    /// Run, update, deploy, list, show, explain, scale, restart, roll back or remove apps
     App(app::Flags),
     /// List tasks
     Tasks(tasks::Flags),
@@ -79,7 +82,7 @@ pub(crate) enum Verb {
     Unreserve(reserve::Flags),
     /// Schedule maintenance of machines, take them down and bring them back up
     Maintenance(OrderOrList<maintenance::Order>),
-    /// List frameworks, or show one
+    /// List frameworks, show one, or tear one down
     Frameworks(OrderOrList<frameworks::Order>),
     /// Explain why a framework gets the offers that it gets, and no others
     Why(why::Flags),

@@ -22,9 +22,12 @@ struct Info {
 /// Prints the state of master, agents, tasks and Marathon. Fails if the master can't be reached.
 pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
+    // A standby answers with its own metrics. This request takes the client to the leader.
+    master.get::<Value>("/slaves?slave_id=none").await?;
     let metrics: BTreeMap<String, f64> = master.get("/metrics/snapshot").await?;
     // Marathon is optional: a cluster may run other frameworks only.
-    let marathon = Api::marathon(&listing.cluster.marathon).get::<Value>("/v2/info").await;
+    let marathon_api = Api::marathon(&listing.cluster.marathon);
+    let marathon = marathon_api.get::<Value>("/v2/info").await;
     if listing.format.json {
         print_json(&json!({ "master": metrics, "marathon": marathon.ok() }));
         return Ok(());
@@ -33,10 +36,11 @@ pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
     let count = |name: &str| number(metric(name));
     let state = |ok: bool, good: &str, bad: &str| painted(if ok { good } else { bad }, colours());
     outln!(
-        "master      {}  {}  up {}",
-        listing.cluster.master,
+        "master      {}  {}  up {}, version {}",
+        master.address(),
         state(metric("elected") == 1.0, "active", "inactive"),
-        elapsed(Duration::from_secs_f64(metric("uptime_secs").max(0.0)))
+        elapsed(Duration::from_secs_f64(metric("uptime_secs").max(0.0))),
+        master.release().await.as_deref().unwrap_or("?")
     );
     outln!(
         "agents      {} active, {} disconnected, {} unreachable",
@@ -66,9 +70,10 @@ pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
             "marathon    {}  {}  version {}, framework {}",
             info.leader.as_deref().unwrap_or("no leader"),
             state(info.framework_id.is_some(), "active", "disconnected"),
-            info.version,
+            marathon_api.release().await.unwrap_or(info.version),
             info.framework_id.as_deref().unwrap_or("not registered yet")
         ),
+        Err(failure) if failure.is_answer() => outln!("marathon    {failure}"),
         Ok(Err(_)) | Err(_) => outln!("marathon    none at {}", listing.cluster.marathon),
     }
     Ok(())

@@ -12,7 +12,7 @@ use super::{Api, Failure, number, print_json};
 /// Arguments of `meros tasks`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
-    /// List only tasks whose id contains this text
+    /// List only tasks whose id or app's id contains this text
     #[arg(value_name = "TEXT", default_value = "")]
     filter: String,
     /// List tasks that have ended, too
@@ -92,8 +92,19 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
 
 impl Flags {
     fn shows(&self, id: &str, state: &str) -> bool {
-        id.contains(&self.filter) && (self.all || !has_ended(state))
+        id_matches(id, &self.filter) && (self.all || !has_ended(state))
     }
+}
+
+/// Whether a task's id contains `text`, which may be an app's id or a short name of `meros logs`.
+pub(super) fn id_matches(id: &str, text: &str) -> bool {
+    let part = in_task_id(text);
+    id.contains(&part) || id.replacen(".instance-", ".", 1).contains(&part)
+}
+
+/// An app's id as it appears in the ids of its tasks: `/shop/web` is `shop_web`.
+pub(super) fn in_task_id(app: &str) -> String {
+    app.trim_start_matches('/').replace('/', "_")
 }
 
 /// Formats ranges of ports for people: `[31000-31000, 31002-31005]` is `31000, 31002-31005`.

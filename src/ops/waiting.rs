@@ -1,28 +1,13 @@
 //! Why an app's instances aren't started yet, from Marathon's launch queue.
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
 
-use super::{Api, Failure};
-
-/// A line for each of `apps` that has instances to start.
-pub(super) async fn reasons(
-    marathon: &Api,
-    apps: &BTreeSet<String>,
-) -> Result<Vec<String>, Failure> {
-    let answer: Value = marathon.get("/v2/queue").await?;
-    let items = answer["queue"].as_array().into_iter().flatten();
-    let of_apps =
-        items.filter(|item| item["app"]["id"].as_str().is_some_and(|id| apps.contains(id)));
-    Ok(of_apps.filter_map(reason).collect())
-}
-
-fn reason(item: &Value) -> Option<String> {
+/// Why the instances of an item of `/v2/queue` wait.
+pub(super) fn reason(item: &Value) -> Option<String> {
     let count = item["count"].as_u64().filter(|count| *count > 0)?;
-    let id = item["app"]["id"].as_str()?;
     let instances = if count == 1 { "instance" } else { "instances" };
-    let is_delayed = item["delay"]["timeLeftSeconds"].as_u64() > Some(0);
+    let is_delayed =
+        item["delay"]["timeLeftSeconds"].as_u64() > Some(0) || item["delay"]["overdue"] == false;
     let rejections = item["processedOffersSummary"]["rejectSummaryLastOffers"].as_array();
     let rejections: Vec<String> = rejections.into_iter().flatten().filter_map(rejection).collect();
     let why = match rejections.is_empty() {
@@ -31,14 +16,18 @@ fn reason(item: &Value) -> Option<String> {
         true => "waiting for offers of agents".to_owned(),
         false => format!("no agent fits: {}", rejections.join(", ")),
     };
-    Some(format!("{id}: {count} {instances} to start: {why}"))
+    Some(format!("{count} {instances} to start: {why}"))
 }
 
 /// How many agents were turned down for one reason.
 fn rejection(line: &Value) -> Option<String> {
     let count = line["declined"].as_u64().filter(|count| *count > 0)?;
-    let reason = line["reason"].as_str()?;
-    let why = match reason {
+    Some(format!("{count} {}", in_words(line["reason"].as_str()?)))
+}
+
+/// Describes an agent that was turned down for `reason`.
+pub(super) fn in_words(reason: &str) -> &str {
+    match reason {
         "UnfulfilledRole" => "offered to another role",
         "UnfulfilledConstraint" => "against the constraints",
         "NoCorrespondingReservationFound" => "without the reservation",
@@ -52,8 +41,7 @@ fn rejection(line: &Value) -> Option<String> {
         }
         "DeclinedScarceResources" => "kept for apps that need GPUs",
         other => other,
-    };
-    Some(format!("{count} {why}"))
+    }
 }
 
 #[cfg(test)]
@@ -77,18 +65,15 @@ mod tests {
         ]);
         for (item, line) in [
             (item(0, 0, json!([])), None),
-            (
-                item(1, 0, json!([])),
-                Some("/web: 1 instance to start: waiting for offers of agents"),
-            ),
+            (item(1, 0, json!([])), Some("1 instance to start: waiting for offers of agents")),
             (
                 item(2, 9, json!([])),
-                Some("/web: 2 instances to start: after failures, the next try is delayed"),
+                Some("2 instances to start: after failures, the next try is delayed"),
             ),
             (
                 item(3, 0, rejections),
                 Some(
-                    "/web: 3 instances to start: no agent fits: 2 against the constraints, \
+                    "3 instances to start: no agent fits: 2 against the constraints, \
                      1 without the ports that it needs (`meros agents --wide` shows theirs)",
                 ),
             ),

@@ -82,6 +82,9 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         }
         table.print("there are no agents");
     }
+    if explanation.name.contains("marathon") {
+        outln!("\n`meros app why ID` shows why Marathon doesn't use offers for an app");
+    }
     Ok(())
 }
 

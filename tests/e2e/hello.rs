@@ -53,7 +53,7 @@ async fn dev_without_a_file_prints_a_command_that_deploys_apps() {
     let mut dev = Dev::start(&["--agents", "1"]).await;
     dev.process.says("no apps yet").await;
     let deploys = format!("  meros app deploy --marathon {} ", dev.marathon.address);
-    assert_eq!(dev.process.says(&deploys).await, "examples/hello.json");
+    assert_eq!(dev.process.says(&deploys).await, "APP.json");
     let posts = dev.process.says("  curl -X POST -H 'Content-Type: application/json' ").await;
     assert!(posts.starts_with(&format!("http://{}/v2/apps ", dev.marathon.address)), "{posts}");
     let file = dev.home.write("app.json", sleeper("/mine", 2));

@@ -72,9 +72,9 @@ async fn long_output_with_multibyte_characters_is_complete() {
 async fn an_ambiguous_task_name_lists_the_candidates() {
     let dev = Dev::start(&["--agents", "1"]).await;
     let tasks = ids(&deploy(&dev.marathon, &sleeper("/sleeper", 2)).await);
-    let ended = dev.verb(&["logs", "sleeper"]).await;
+    let ended = dev.verb(&["logs", "sleep"]).await;
     assert_eq!((ended.code, ended.stdout.as_str()), (Some(1), ""), "{ended:?}");
-    assert!(ended.stderr.starts_with("error: 2 tasks match \"sleeper\":\n"), "{}", ended.stderr);
+    assert!(ended.stderr.starts_with("error: 2 tasks match \"sleep\":\n"), "{}", ended.stderr);
     for part in [&*tasks[0], &tasks[1], "hint: name one of them"] {
         assert!(ended.stderr.contains(part), "no {part:?} in {}", ended.stderr);
     }

@@ -137,6 +137,9 @@ fn read_file(file: &Path, apps: &mut Vec<Definition>) -> Result<(), Failure> {
     let failed = |why: &dyn std::fmt::Display| Failure::new(format!("{source}: {why}"));
     read.map_err(|error| failed(&error))?;
     let values = json_text::parse(&bytes).map_err(|error| failed(&error))?;
+    for warning in json_text::repeated_keys(&bytes) {
+        errln!("warning: {}", crate::ops::terminal::escape(&format!("{source}: {warning}")));
+    }
     let mut reader = Reader { source: &source, apps, count: 0 };
     for value in values {
         reader.add(value, "/", &[]).map_err(|why| failed(&why))?;

@@ -4,6 +4,7 @@ use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::Change;
+use super::change::ChangeRequest;
 use super::definitions::absolute_id;
 use super::draft::Draft;
 use super::settings::Settings;
@@ -52,9 +53,13 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
         return Ok(());
     }
     let id = app["id"].as_str().unwrap_or_default().to_owned();
-    let made = flags.change.make(Method::POST, "/v2/apps", Some(&app)).await;
+    let request = ChangeRequest {
+        path: "/v2/apps".to_owned(),
+        name_field: &|path| draft.option(path),
+        ..ChangeRequest::for_app(Method::POST, &id, Some(app))
+    };
+    let made = flags.change.make(request).await;
     made.map_err(|failure| {
-        let failure = failure.name_fields(|path| draft.option(path));
         // The other reason for this status, a running deployment, has its own hint.
         match failure.has_status(StatusCode::CONFLICT) {
             true => failure

@@ -1,13 +1,11 @@
 //! `meros app show`: one app with its tasks.
 
-use std::collections::BTreeSet;
-
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::ops::table::Table;
 use crate::ops::terminal::{escape, escape_lines};
-use crate::ops::{Api, Failure, Format, number, print_json, waiting};
+use crate::ops::{Api, Failure, Format, number, print_json};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -16,6 +14,9 @@ struct App {
     instances: u64,
     tasks_running: u64,
     tasks_staged: u64,
+    tasks_healthy: u64,
+    tasks_unhealthy: u64,
+    health_checks: Vec<Value>,
     cpus: f64,
     mem: f64,
     disk: f64,
@@ -67,10 +68,10 @@ struct Task {
     started_at: Option<String>,
 }
 
-/// Prints the app at `path`.
-pub(super) async fn run(marathon: &Api, path: &str, format: Format) -> Result<(), Failure> {
-    let mut answer: Value = marathon.get(path).await?;
-    let value = answer["app"].take();
+/// Prints an app.
+pub(super) async fn run(marathon: &Api, id: &str, format: Format) -> Result<(), Failure> {
+    let state = super::find(marathon, id).await?;
+    let (reasons, value) = (state.reasons(), state.app);
     if format.json {
         print_json(&value);
         return Ok(());
@@ -98,10 +99,11 @@ pub(super) async fn run(marathon: &Api, path: &str, format: Format) -> Result<()
         app.tasks_running,
         app.tasks_staged
     );
-    // It only explains the line above.
-    let reasons = waiting::reasons(marathon, &BTreeSet::from([app.id.clone()])).await;
-    for reason in reasons.unwrap_or_default() {
-        outln!("waiting    {}", reason.trim_start_matches(&app.id).trim_start_matches(": "));
+    if !app.health_checks.is_empty() {
+        outln!("health     {} healthy, {} unhealthy", app.tasks_healthy, app.tasks_unhealthy);
+    }
+    for reason in reasons {
+        outln!("waiting    {}", escape(&reason));
     }
     for deployment in &app.deployments {
         outln!("deploying  {}", deployment.id);

@@ -3,6 +3,7 @@
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
+use super::change::ChangeRequest;
 use super::constraints::{Constraint, constraint};
 use super::draft::Draft;
 use super::mounts::unmount;
@@ -76,8 +77,8 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
         print_json(&changes);
         return Ok(());
     }
-    let made = flags.change.make(Method::PATCH, &path, Some(&changes)).await;
-    made.map_err(|failure| failure.name_fields(|path| draft.option(path)))
+    let request = ChangeRequest::for_app(Method::PATCH, &flags.id, Some(changes));
+    flags.change.make(ChangeRequest { name_field: &|path| draft.option(path), ..request }).await
 }
 
 impl Flags {

@@ -1,0 +1,98 @@
+//! Sends a change of apps, and waits until they are as requested.
+
+use std::time::Duration;
+
+use meros_proto::spans;
+use meros_sdk::http::Method;
+use serde_json::Value;
+
+use crate::ops::app_state::text;
+use crate::ops::deployment::{Follower, Progress};
+use crate::ops::{Api, Cluster, Failure, Format, print_json};
+
+/// Arguments of all verbs that change something.
+#[derive(Debug, clap::Args)]
+pub(super) struct Change {
+    /// Override running deployments of the app
+    #[arg(long)]
+    force: bool,
+    /// Don't wait until the app is as requested
+    #[arg(short = 'd', long, visible_alias = "detach")]
+    no_wait: bool,
+    /// Fail if the app isn't as requested after this time, such as 5m. The deployment continues
+    #[arg(long, value_name = "TIME", value_parser = spans::parse)]
+    timeout: Option<Duration>,
+    /// How long all tasks must stay up before the change counts as done
+    #[arg(long, value_name = "TIME", value_parser = spans::parse, default_value = "2s")]
+    monitor: Duration,
+    #[command(flatten)]
+    pub(super) cluster: Cluster,
+    #[command(flatten)]
+    format: Format,
+}
+
+/// A request that starts a deployment.
+pub(super) struct ChangeRequest<'a> {
+    pub(super) method: Method,
+    pub(super) path: String,
+    pub(super) body: Option<Value>,
+    /// The absolute ids of the apps.
+    pub(super) apps: Vec<String>,
+    /// Names a field of the body as the user knows it.
+    pub(super) name_field: &'a dyn Fn(&str) -> Option<String>,
+}
+
+impl ChangeRequest<'_> {
+    /// A request to the path of one app.
+    pub(super) fn for_app(method: Method, id: &str, body: Option<Value>) -> Self {
+        let apps = vec![super::definitions::absolute_id("/", id)];
+        Self { method, path: super::path(id), body, apps, name_field: &|_| None }
+    }
+}
+
+impl Change {
+    pub(super) fn unforced(self) -> Self {
+        Self { force: false, ..self }
+    }
+
+    pub(super) async fn make(self, request: ChangeRequest<'_>) -> Result<(), Failure> {
+        let ChangeRequest { method, path, body, apps, name_field } = request;
+        let marathon = Api::marathon(&self.cluster.marathon);
+        // Always sent, since DELETE defaults to true.
+        let path = format!("{path}?force={}", self.force);
+        let shown = if self.format.json { Progress::Silent } else { Progress::Shown };
+        let follower = match self.no_wait {
+            true => None,
+            false => Some(Follower::start(&marathon, &apps, shown).await),
+        };
+        let answer = marathon.call(method.clone(), &path, body.as_ref()).await;
+        marathon.print_warnings(name_field);
+        let answer = answer.map_err(|failure| failure.name_fields(name_field))?;
+        if self.format.json {
+            print_json(&answer);
+        }
+        // A new app is returned with its deployments.
+        let id = answer["deploymentId"].as_str().or(answer["deployments"][0]["id"].as_str());
+        let id = id.ok_or_else(|| Failure::new("Marathon named no deployment"))?;
+        let Some(mut follower) = follower else {
+            if !self.format.json {
+                outln!("deployment {id} is under way");
+            }
+            return Ok(());
+        };
+        let waiting = async {
+            follower.follow(&marathon, id).await?;
+            match method == Method::DELETE && path.starts_with("/v2/apps") {
+                true => Ok(()),
+                false => follower.verify(&marathon, text(&answer["version"]), self.monitor).await,
+            }
+        };
+        let limit = self.timeout.unwrap_or(Duration::MAX);
+        let result = tokio::time::timeout(limit, waiting).await;
+        result.map_err(|_| {
+            follower.giving_up(&format!("not as requested after {}", spans::text(limit)))
+        })??;
+        follower.say_done(id);
+        Ok(())
+    }
+}

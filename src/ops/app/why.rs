@@ -1,0 +1,66 @@
+//! `meros app why`: what an app waits for, and why each agent was turned down.
+
+use serde_json::{Value, json};
+
+use crate::ops::app_state::{AppState, items, text};
+use crate::ops::table::Table;
+use crate::ops::terminal::escape;
+use crate::ops::{Api, Failure, Format, number, print_json, waiting};
+
+pub(super) async fn run(marathon: &Api, id: &str, format: Format) -> Result<(), Failure> {
+    let state = super::find(marathon, id).await?;
+    let AppState { app, queued } = &state;
+    if format.json {
+        print_json(&json!({
+            "id": state.id(),
+            "asRequested": state.is_as_requested(),
+            "reasons": state.reasons(),
+            "delay": queued["delay"],
+            "lastUnusedOffers": queued["lastUnusedOffers"],
+            "lastTaskFailure": app["lastTaskFailure"],
+        }));
+        return Ok(());
+    }
+    outln!("{}: {} of {} instances are up", state.id(), state.serving().count(), app["instances"]);
+    for reason in state.reasons() {
+        outln!("  {}", escape(&reason));
+    }
+    if queued["delay"]["overdue"] == false {
+        let left = &queued["delay"]["timeLeftSeconds"];
+        outln!("  next try in {left} s; a restart or a changed definition starts at once");
+    }
+    for deployment in items(&app["deployments"]) {
+        outln!("  deployment {} is under way", text(&deployment["id"]));
+    }
+    if items(&queued["lastUnusedOffers"]).next().is_some() {
+        print_agents(app, queued);
+    }
+    Ok(())
+}
+
+fn print_agents(app: &Value, queued: &Value) {
+    const RESOURCES: [&str; 3] = ["cpus", "mem", "disk"];
+    let [cpus, mem, disk] = RESOURCES.map(|name| number(app[name].as_f64().unwrap_or_default()));
+    outln!("\neach instance needs {cpus} cpus, {mem} MiB memory, {disk} MiB disk");
+    for constraint in items(&app["constraints"]) {
+        outln!("and {}", escape(&items(constraint).map(text).collect::<Vec<_>>().join(" ")));
+    }
+    let mut table =
+        Table::new(&["AGENT", "HOST", "FREE CPUS", "MEM(MB)", "DISK(MB)", "TURNED DOWN"]);
+    for unused in items(&queued["lastUnusedOffers"]) {
+        let offer = &unused["offer"];
+        let free = |name| {
+            let named = items(&offer["resources"]).filter(|resource| resource["name"] == name);
+            number(named.filter_map(|resource| resource["scalar"].as_f64()).fold(0.0, |a, b| a + b))
+        };
+        let agent = text(&offer["agentId"]).rsplit('-').next().unwrap_or_default();
+        let reasons: Vec<&str> =
+            items(&unused["reason"]).map(text).map(waiting::in_words).collect();
+        let mut row = vec![agent.to_owned(), text(&offer["hostname"]).to_owned()];
+        row.extend(RESOURCES.map(free));
+        row.push(reasons.join(", "));
+        table.row(row);
+    }
+    outln!();
+    table.print("no agent was offered");
+}

@@ -1,0 +1,119 @@
+//! Compares apps with what was requested, and says what they wait for.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::{Api, Failure, waiting};
+
+/// An app with its tasks and its item in the launch queue.
+pub(super) struct AppState {
+    pub(super) app: Value,
+    /// Null if no instance waits.
+    pub(super) queued: Value,
+}
+
+impl AppState {
+    /// Reads those of the apps `ids` that exist.
+    pub(super) async fn read(marathon: &Api, ids: &BTreeSet<String>) -> Result<Vec<Self>, Failure> {
+        let only = ids.first().filter(|_| ids.len() == 1).map(|id| format!("&id={id}"));
+        let path = format!(
+            "/v2/apps?embed=tasks&embed=readiness&embed=lastTaskFailure{}",
+            only.unwrap_or_default()
+        );
+        let (apps, queue): (Value, Value) =
+            (marathon.get(&path).await?, marathon.get("/v2/queue").await?);
+        let queue: BTreeMap<&str, &Value> =
+            items(&queue["queue"]).map(|item| (text(&item["app"]["id"]), item)).collect();
+        let state = |app: &Value| Self {
+            app: app.clone(),
+            queued: queue.get(text(&app["id"])).copied().cloned().unwrap_or_default(),
+        };
+        Ok(items(&apps["apps"]).filter(|app| ids.contains(text(&app["id"]))).map(state).collect())
+    }
+
+    pub(super) fn id(&self) -> &str {
+        text(&self.app["id"])
+    }
+
+    /// The ids of the tasks that run the current definition and pass its health checks.
+    pub(super) fn serving(&self) -> impl Iterator<Item = &str> {
+        let serves = |task: &&Value| self.is_current(task) && self.obstacle(task).is_none();
+        items(&self.app["tasks"]).filter(serves).map(|task| text(&task["id"]))
+    }
+
+    /// Whether as many tasks serve as were requested.
+    pub(super) fn is_as_requested(&self) -> bool {
+        Some(self.serving().count() as u64) >= self.app["instances"].as_u64()
+    }
+
+    /// Whether tasks of an earlier definition run that no deployment will replace.
+    pub(super) fn is_outdated(&self) -> bool {
+        let is_old = |task| !self.is_current(task) && task["state"] == "TASK_RUNNING";
+        items(&self.app["deployments"]).next().is_none() && items(&self.app["tasks"]).any(is_old)
+    }
+
+    /// Why the app isn't as requested. The lines stay the same while nothing changes.
+    pub(super) fn reasons(&self) -> Vec<String> {
+        let mut obstacles: BTreeMap<String, usize> = BTreeMap::new();
+        for task in items(&self.app["tasks"]) {
+            let obstacle = match self.is_current(task) {
+                true => self.obstacle(task),
+                false => Some("of an earlier version".to_owned()),
+            };
+            if let Some(obstacle) = obstacle {
+                *obstacles.entry(obstacle).or_default() += 1;
+            }
+        }
+        let mut reasons = Vec::from_iter(waiting::reason(&self.queued));
+        reasons.extend(obstacles.into_iter().map(|(obstacle, count)| {
+            format!("{count} {} {obstacle}", if count == 1 { "task" } else { "tasks" })
+        }));
+        let failure = &self.app["lastTaskFailure"];
+        if !self.is_as_requested() && self.is_current(failure) {
+            let (message, id) = (text(&failure["message"]), self.id());
+            reasons.push(format!("last failure: {message} (see `meros logs {id} --stderr`)"));
+        }
+        reasons
+    }
+
+    /// Versions are times in one format, so they sort as text.
+    fn is_current(&self, task: &Value) -> bool {
+        task["version"].as_str() >= Some(text(&self.app["versionInfo"]["lastConfigChangeAt"]))
+    }
+
+    fn obstacle(&self, task: &Value) -> Option<String> {
+        let results = || items(&task["healthCheckResults"]);
+        let checks = || items(&self.app["healthChecks"]);
+        if task["state"] != "TASK_RUNNING" {
+            return Some(text(&task["state"]).trim_start_matches("TASK_").to_lowercase());
+        }
+        if let Some(failed) = results().find(|result| result["alive"] == false) {
+            let cause = Some(text(&failed["lastFailureCause"])).filter(|cause| !cause.is_empty());
+            return Some(format!("unhealthy: {}", cause.unwrap_or("a health check failed")));
+        }
+        if results().count() < checks().count() {
+            let most =
+                |field| checks().filter_map(|check| check[field].as_u64()).max().unwrap_or(0);
+            let [delay, interval, grace] =
+                ["delaySeconds", "intervalSeconds", "gracePeriodSeconds"].map(most);
+            return Some(format!(
+                "not healthy yet (delaySeconds {delay}, intervalSeconds {interval}, gracePeriodSeconds {grace})"
+            ));
+        }
+        let is_unready =
+            |result: &&Value| result["taskId"] == task["id"] && result["ready"] == false;
+        let unready = items(&self.app["readinessCheckResults"]).find(is_unready)?;
+        Some(format!("not ready by the check {}", unready["name"]))
+    }
+}
+
+/// The elements of a JSON list; none of anything else.
+pub(super) fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+/// A JSON string; empty for anything else.
+pub(super) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}

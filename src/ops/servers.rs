@@ -1,0 +1,151 @@
+//! Finds the server of a role that can answer: tries each given address, follows redirects to the
+//! leader, and waits for an election.
+
+use std::cell::RefCell;
+use std::time::{Duration, Instant};
+
+use meros_runtime::host_name;
+use meros_sdk::http::{HttpClient, HttpError, Method, Response, StatusCode, Streaming};
+
+/// Longer than Marathon's default `--leader-timeout`.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+const REDIRECTS_MAX: usize = 3;
+const REFUSAL_BYTES_MAX: usize = 16 << 20;
+
+/// Answers that mean that nothing was done for lack of a leader, so any request can be repeated.
+const NO_LEADER: [&str; 4] = [
+    "No leader elected",
+    "doesn't lead the state store",
+    "Could not determine the current leader",
+    "Connection to leader refused",
+];
+
+/// The servers of one role.
+pub(super) struct Servers {
+    http: HttpClient,
+    /// `SCHEME://HOST:PORT` of each; the one that answered last comes first.
+    bases: RefCell<Vec<String>>,
+}
+
+pub(super) struct Request<'a> {
+    pub(super) method: Method,
+    pub(super) path: &'a str,
+    pub(super) headers: &'a [(&'a str, &'a str)],
+    pub(super) body: String,
+}
+
+/// Why a request failed.
+pub(super) enum SendError {
+    Unreachable(HttpError),
+    /// The server redirected to a leader that can't be reached.
+    LeaderUnreachable(HttpError),
+    Refused(Box<Response>),
+}
+
+impl Servers {
+    /// `addresses` are separated by commas; `port` is for those without one.
+    pub(super) fn new(addresses: &str, port: u16) -> Self {
+        let base = |address: &str| {
+            let address = host_name::with_port(address.trim().trim_end_matches('/'), port);
+            if address.contains("://") { address } else { format!("http://{address}") }
+        };
+        let bases = addresses.trim_matches([',', ' ']).split(',').map(base).collect();
+        Self { http: HttpClient::new(), bases: RefCell::new(bases) }
+    }
+
+    /// The URL of the server that answered last.
+    pub(super) fn current(&self) -> String {
+        self.bases.borrow()[0].clone()
+    }
+
+    /// Sends a request until a server handles it. One that may have had an effect isn't repeated.
+    pub(super) async fn send(&self, request: &Request<'_>) -> Result<Streaming, SendError> {
+        let began = Instant::now();
+        loop {
+            match self.send_once(request).await {
+                Err(error) if error.is_election() && began.elapsed() < ELECTION_TIMEOUT => {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// The same without waiting for an election.
+    pub(super) async fn send_once(&self, request: &Request<'_>) -> Result<Streaming, SendError> {
+        let bases = self.bases.borrow().clone();
+        let mut failure: Option<SendError> = None;
+        for base in bases {
+            let error = match self.send_to(base, request).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+            let may_repeat = match &error {
+                SendError::Unreachable(error) => error.is_unsent() || request.method.is_safe(),
+                other => other.is_election(),
+            };
+            if !may_repeat {
+                return Err(error);
+            }
+            failure = failure.filter(SendError::is_election).or(Some(error));
+        }
+        Err(failure.expect("splitting a text gives at least one address"))
+    }
+
+    async fn send_to(
+        &self,
+        mut base: String,
+        request: &Request<'_>,
+    ) -> Result<Streaming, SendError> {
+        let Request { method, path, headers, body } = request;
+        let mut redirects = 0;
+        loop {
+            let url = format!("{base}{path}");
+            let answer = match self.http.stream(method.clone(), &url, headers, body.clone()).await {
+                Err(error) if redirects > 0 && error.is_unsent() => {
+                    return Err(SendError::LeaderUnreachable(error));
+                }
+                answer => answer.map_err(SendError::Unreachable)?,
+            };
+            if answer.status.is_success() {
+                let mut bases = self.bases.borrow_mut();
+                bases.retain(|other| *other != base);
+                bases.insert(0, base);
+                return Ok(answer);
+            }
+            match leader_in(&answer, &base, path) {
+                Some(leader) if redirects < REDIRECTS_MAX => {
+                    (base, redirects) = (leader, redirects + 1);
+                }
+                _ => {
+                    let answer = answer.whole(REFUSAL_BYTES_MAX).await;
+                    return Err(SendError::Refused(Box::new(
+                        answer.map_err(SendError::Unreachable)?,
+                    )));
+                }
+            }
+        }
+    }
+}
+
+impl SendError {
+    fn is_election(&self) -> bool {
+        match self {
+            Self::Unreachable(_) => false,
+            Self::LeaderUnreachable(_) => true,
+            Self::Refused(answer) => {
+                answer.status.is_server_error()
+                    && NO_LEADER.iter().any(|text| answer.text().contains(text))
+            }
+        }
+    }
+}
+
+/// The server to which a standby redirects the same path. The scheme stays, so TLS is never dropped.
+fn leader_in(answer: &Streaming, base: &str, path: &str) -> Option<String> {
+    let is_redirect = [StatusCode::TEMPORARY_REDIRECT, StatusCode::FOUND].contains(&answer.status);
+    let (_, location) = answer.header("Location").filter(|_| is_redirect)?.split_once("//")?;
+    let (scheme, _) = base.split_once("//")?;
+    Some(format!("{scheme}//{}", location.strip_suffix(path)?))
+}
