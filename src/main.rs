@@ -28,7 +28,7 @@ use meros_proto::versions::MEROS_VERSION;
 
 /// A master's threads free what others allocated: this one takes a tenth off the cost of a launch.
 #[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// A cluster of machines as one: offers resources to frameworks, keeps apps running.
 #[derive(Debug, Parser)]

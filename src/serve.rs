@@ -3,6 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::process::ExitCode;
 
+use meros_runtime::http::browser::BrowserPolicy;
+use meros_runtime::server;
 use tokio::net::TcpListener;
 use warp::Filter;
 
@@ -41,10 +43,6 @@ async fn serve(flags: Flags) -> ExitCode {
     outln!("serving on http://{address}");
     let text = flags.text + "\n";
     let answer = warp::any().map(move || text.clone());
-    warp::serve(answer)
-        .incoming(listener)
-        .graceful(async move { shutdown.cancelled().await })
-        .run()
-        .await;
+    server::serve(listener, warp::service(answer), BrowserPolicy::default(), None, shutdown).await;
     ExitCode::SUCCESS
 }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use meros_agent_core::input::Found;
 use meros_agent_core::{Agent, Input};
 use meros_plugin_api::Plugins;
@@ -49,7 +50,17 @@ use crate::work_dir;
 ///
 /// # Errors
 /// See [`RunError`].
-pub async fn run(
+pub fn run(
+    config: Config,
+    plugins: Plugins,
+    shutdown: CancellationToken,
+    ready: oneshot::Sender<Bound>,
+) -> BoxFuture<'static, Result<(), RunError>> {
+    // Boxed, so that the role is compiled in this crate and not in each one that runs it.
+    Box::pin(run_role(config, plugins, shutdown, ready))
+}
+
+async fn run_role(
     config: Config,
     plugins: Plugins,
     shutdown: CancellationToken,

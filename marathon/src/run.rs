@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use meros_marathon_core::{Marathon, RecoverError};
 use meros_plugin_api::Plugins;
 use meros_runtime::clock::Clock;
@@ -75,7 +76,17 @@ fn chain(error: &dyn std::error::Error) -> String {
 ///
 /// # Errors
 /// See [`RunError`].
-pub async fn run(
+pub fn run(
+    config: Config,
+    plugins: Plugins,
+    shutdown: CancellationToken,
+    ready: oneshot::Sender<Bound>,
+) -> BoxFuture<'static, Result<(), RunError>> {
+    // Boxed, so that the role is compiled in this crate and not in each one that runs it.
+    Box::pin(run_role(config, plugins, shutdown, ready))
+}
+
+async fn run_role(
     config: Config,
     plugins: Plugins,
     shutdown: CancellationToken,

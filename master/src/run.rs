@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Instant;
 
+use futures_util::future::BoxFuture;
 use meros_master_raft::RequestError;
 use meros_master_store::Limits;
 use meros_plugin_api::Plugins;
@@ -84,7 +85,17 @@ pub enum RunError {
 ///
 /// # Errors
 /// See [`RunError`].
-pub async fn run(
+pub fn run(
+    config: Config,
+    plugins: Plugins,
+    shutdown: CancellationToken,
+    ready: oneshot::Sender<Bound>,
+) -> BoxFuture<'static, Result<(), RunError>> {
+    // Boxed, so that the role is compiled in this crate and not in each one that runs it.
+    Box::pin(run_role(config, plugins, shutdown, ready))
+}
+
+async fn run_role(
     config: Config,
     plugins: Plugins,
     shutdown: CancellationToken,

@@ -100,18 +100,24 @@ pub fn encode<T: Wire>(encoding: Encoding, message: &T) -> Vec<u8> {
     }
 }
 
+/// An `inline` function is compiled only where it is used. That suits directions that only clients
+/// and tests need; the others are compiled here, once for all roles.
 macro_rules! wire {
-    ($($message:ty),* $(,)?) => {$(
+    (parse: #[$parse:meta], write: #[$write:meta], $($message:ty),* $(,)?) => {$(
         impl Wire for $message {
+            #[$parse]
             fn parse_json(text: &[u8]) -> Result<Self, serde_json::Error> {
                 json::from_slice(text)
             }
+            #[$parse]
             fn parse_protobuf(bytes: &[u8]) -> Result<Self, prost::DecodeError> {
                 Self::decode(bytes)
             }
+            #[$write]
             fn to_json(&self) -> Vec<u8> {
                 json::to_vec(self)
             }
+            #[$write]
             fn to_protobuf(&self) -> Vec<u8> {
                 self.encode_to_vec()
             }
@@ -120,12 +126,26 @@ macro_rules! wire {
 }
 
 wire! {
-    v1::scheduler::Call, v1::scheduler::Event, v1::scheduler::Response,
-    v1::executor::Call, v1::executor::Event,
-    v1::agent::Call, v1::agent::Response, v1::agent::ProcessIo,
-    v1::master::Call, v1::master::Response, v1::master::Event,
-    v1::resource_provider::Call, v1::resource_provider::Event,
-    v1::TaskInfo, v1::TaskStatus, v1::Task, v1::FrameworkInfo, v1::AgentInfo, v1::MasterInfo,
+    parse: #[inline(never)], write: #[inline(never)],
+    v1::scheduler::Call, v1::scheduler::Event,
+    v1::TaskInfo, v1::TaskStatus, v1::FrameworkInfo, v1::AgentInfo, v1::MasterInfo,
     v1::maintenance::Schedule, v1::ExecutorInfo, v1::Offer, v1::Resource, v1::CommandInfo,
     v1::OperationStatus, v1::offer::Operation,
+    v1::ContainerInfo, v1::ContainerStatus, v1::DiscoveryInfo, v1::HealthCheck,
+}
+
+wire! {
+    parse: #[inline(never)], write: #[inline],
+    v1::executor::Call, v1::agent::Call, v1::master::Call,
+}
+
+wire! {
+    parse: #[inline], write: #[inline(never)],
+    v1::executor::Event, v1::agent::Response, v1::master::Response, v1::master::Event, v1::Task,
+}
+
+wire! {
+    parse: #[inline], write: #[inline],
+    v1::scheduler::Response, v1::agent::ProcessIo,
+    v1::resource_provider::Call, v1::resource_provider::Event,
 }

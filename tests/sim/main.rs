@@ -36,7 +36,7 @@ mod seeds;
 
 /// With the system's allocator a quarter of a run is spent on memory.
 #[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[test]
 fn random_histories_keep_all_invariants_and_converge() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Uri;
-use meros_runtime::tls::connect::{MasterConnector, Sessions, root_cause};
+use meros_runtime::tls::connect::{MasterConnector, Sessions, open_channel, root_cause};
 use meros_runtime::tls::identity::Identities;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
@@ -50,7 +50,7 @@ impl Dialling {
             let connector = connector.clone();
             async move { connector.handshake(connect_from(source, to).await?).await }
         });
-        match timeout(within, endpoint.connect_with_connector(dial)).await {
+        match timeout(within, open_channel(endpoint, tower::util::BoxService::new(dial))).await {
             Ok(connected) => connected.map_err(|error| root_cause(&error)),
             Err(_) => Err(format!("no connection within {within:?}")),
         }

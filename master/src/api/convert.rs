@@ -3,18 +3,17 @@
 //! Messages that the core keeps encoded are decoded only here. They were checked when received, so
 //! one that can't be decoded is a bug and is shown empty.
 
-use bytes::Bytes;
 use meros_master_core::{AgentSpec, GeneratedStatus, InverseOffer, Offer, OperationStatus, Status};
 use meros_proto::resources::ReservationFormat;
 use meros_proto::time::Timestamp;
 use meros_proto::v1;
-use prost::Message;
+use meros_proto::wire::Wire;
 
 use crate::api::maintenance::unavailability;
 
 /// Decodes a message that the core keeps encoded.
-pub(crate) fn kept<T: Message + Default>(raw: &Bytes) -> T {
-    T::decode(raw.clone()).unwrap_or_default()
+pub(crate) fn kept<T: Wire>(raw: &[u8]) -> T {
+    T::parse_protobuf(raw).unwrap_or_default()
 }
 
 pub(crate) fn task_status(status: &Status) -> v1::TaskStatus {
@@ -25,7 +24,7 @@ pub(crate) fn task_status(status: &Status) -> v1::TaskStatus {
 }
 
 fn made_status(made: &GeneratedStatus) -> v1::TaskStatus {
-    let details: v1::TaskStatus = made.details.as_ref().map(kept).unwrap_or_default();
+    let details: v1::TaskStatus = made.details.as_deref().map(kept).unwrap_or_default();
     v1::TaskStatus {
         task_id: Some(v1::TaskId { value: Some(made.task.to_string()) }),
         state: Some(made.state.into()),

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{TryFutureExt, ok};
+use futures_util::future::{BoxFuture, TryFutureExt, ok};
 use http::header::{HeaderValue, SERVER};
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -149,7 +149,18 @@ pub async fn serve<S, B>(
 {
     let boxed = |answer: Response<B>| answer.map(|body| body.map_err(Into::into).boxed_unsync());
     let service = BoxCloneService::new(service.map_response(boxed));
-    accept(listener.into(), checking_browsers(service, browsers), security, shutdown).await;
+    start(listener.into(), checking_browsers(service, browsers), security, shutdown).await;
+}
+
+/// An `async fn` is compiled in every crate that awaits it, here with all of hyper's server. A boxed
+/// future is compiled once.
+fn start(
+    listener: Listener,
+    service: Served,
+    security: Option<Security>,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(accept(listener, service, security, shutdown))
 }
 
 fn checking_browsers(service: Served, policy: BrowserPolicy) -> Served {

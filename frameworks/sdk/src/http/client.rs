@@ -8,7 +8,7 @@ use http::{Method, Request, Uri};
 use http_body_util::Full;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::client::legacy::{Builder, Client};
+use hyper_util::client::legacy::{Builder, Client, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 
 use super::error::cause;
@@ -131,12 +131,13 @@ impl HttpClient {
             .unwrap_or(Err(HttpError::TimedOut { authority: authority.clone(), within }))
     }
 
-    async fn send(
+    /// Not async, so that hyper's client is compiled here and not in every crate that sends.
+    fn start(
         &self,
         request: Request<Full<Bytes>>,
         authority: &str,
-    ) -> Result<Streaming, HttpError> {
-        let asked = match request.uri().scheme_str() {
+    ) -> Result<ResponseFuture, HttpError> {
+        Ok(match request.uri().scheme_str() {
             Some("https") => {
                 let secure = self.secure.get_or_init(|| {
                     let connector = tls::with_tls(self.limits.connector(), InnerProtocol::Http1)?;
@@ -149,8 +150,15 @@ impl HttpClient {
                 secure.as_ref().map_err(unbelievable)?.request(request)
             }
             _ => self.plain.request(request),
-        };
-        let answer = asked.await.map_err(|error| {
+        })
+    }
+
+    async fn send(
+        &self,
+        request: Request<Full<Bytes>>,
+        authority: &str,
+    ) -> Result<Streaming, HttpError> {
+        let answer = self.start(request, authority)?.await.map_err(|error| {
             let (authority, why) = (authority.to_owned(), cause(&error));
             if error.is_connect() {
                 HttpError::Connect { authority, why }

@@ -4,7 +4,6 @@
 //! encoded message; all others are decoded.
 
 use meros_proto::v1;
-use prost::Message;
 use serde::Serialize;
 use serde::ser::Serializer;
 
@@ -17,7 +16,7 @@ impl Serialize for ContainerStatus<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match CommonStatus::read(self.0) {
             Some(common) => common.serialize(serializer),
-            None => v1::ContainerStatus::decode(self.0).unwrap_or_default().serialize(serializer),
+            None => crate::api::convert::kept::<v1::ContainerStatus>(self.0).serialize(serializer),
         }
     }
 }
@@ -103,6 +102,7 @@ fn single_text(message: &[u8], number: u32) -> Option<&str> {
 mod tests {
     use super::*;
     use meros_proto::v1::network_info::{IpAddress, PortMapping, Protocol};
+    use prost::Message;
 
     fn network(addresses: Vec<IpAddress>) -> v1::NetworkInfo {
         v1::NetworkInfo { ip_addresses: addresses, ..Default::default() }

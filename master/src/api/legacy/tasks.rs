@@ -7,7 +7,7 @@ use std::sync::Arc;
 use meros_master_core::{FrameworkView, Snapshot, Status, Task};
 use meros_proto::resources::Resources;
 use meros_proto::v1;
-use prost::Message;
+use meros_proto::wire::Wire;
 use serde::Serialize;
 use serde::ser::Serializer;
 
@@ -131,9 +131,9 @@ impl<'a, T> LazyMessage<'a, T> {
     }
 }
 
-impl<T: Message + Default + Serialize> Serialize for LazyMessage<'_, T> {
+impl<T: Wire + Serialize> Serialize for LazyMessage<'_, T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        T::decode(self.0).unwrap_or_default().serialize(serializer)
+        convert::kept::<T>(self.0).serialize(serializer)
     }
 }
 

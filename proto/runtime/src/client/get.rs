@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, LOCATION, USER_AGENT};
 use http::uri::Scheme;
 use http::{HeaderValue, Request, StatusCode, Uri};
@@ -14,9 +15,10 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tokio_util::either::Either;
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Answer {
@@ -53,7 +55,18 @@ pub enum GetError {
 ///
 /// # Errors
 /// See [`GetError`]. There is no timeout, so callers must set one.
-pub async fn get(
+pub fn get<'a>(
+    tls: &'a TlsConnector,
+    user_agent: &'static str,
+    url: &'a str,
+    body_bytes_max: usize,
+    informational: &'a Informational,
+) -> BoxFuture<'a, Result<Answer, GetError>> {
+    // Boxed, so that hyper's client is compiled once for all callers.
+    Box::pin(connect_and_get(tls, user_agent, url, body_bytes_max, informational))
+}
+
+async fn connect_and_get(
     tls: &TlsConnector,
     user_agent: &'static str,
     url: &str,
@@ -69,11 +82,11 @@ pub async fn get(
     let request =
         request(&uri, user_agent, informational).ok_or_else(|| GetError::Url(url.to_owned()))?;
     if !secure {
-        return exchange(stream, request, body_bytes_max).await;
+        return exchange(Either::Left(stream), request, body_bytes_max).await;
     }
     let name = ServerName::try_from(host.to_owned()).map_err(|_| GetError::Url(url.to_owned()))?;
     let stream = tls.connect(name, stream).await.map_err(GetError::Tls)?;
-    exchange(stream, request, body_bytes_max).await
+    exchange(Either::Right(stream), request, body_bytes_max).await
 }
 
 fn request(
@@ -97,7 +110,7 @@ fn request(
 }
 
 async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
+    stream: Either<TcpStream, TlsStream<TcpStream>>,
     request: Request<Empty<Bytes>>,
     body_bytes_max: usize,
 ) -> Result<Answer, GetError> {

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -19,6 +20,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 use tonic::transport::{Channel, Endpoint};
+use tower::util::BoxService;
 
 use super::identity::{Identity, crypto};
 use super::token::Digest;
@@ -136,11 +138,19 @@ impl MasterConnector {
                 connector.handshake(stream).await
             }
         });
-        match timeout(within, endpoint.connect_with_connector(dial)).await {
+        match timeout(within, open_channel(endpoint, BoxService::new(dial))).await {
             Ok(connected) => connected.map_err(|error| root_cause(&error)),
             Err(_) => Err(format!("no connection within {within:?}")),
         }
     }
+}
+
+/// Opens a gRPC channel. Boxed and not generic, so that the HTTP/2 client is compiled once.
+pub fn open_channel(
+    endpoint: Endpoint,
+    dial: BoxService<Uri, Stream, io::Error>,
+) -> BoxFuture<'static, Result<Channel, tonic::transport::Error>> {
+    Box::pin(async move { endpoint.connect_with_connector(dial).await })
 }
 
 /// The innermost cause of an error, in one line. The outer errors of tonic and hyper contain no
