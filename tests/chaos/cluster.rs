@@ -59,16 +59,7 @@ impl Members {
             "master",
             &[&["--init"], &MASTER[..]].concat(),
         );
-        let said = async |begin: &str| {
-            until(begin, async || {
-                let log = first.log();
-                let found = log.lines().find_map(|line| line.trim().strip_prefix(begin));
-                found.map(str::to_owned).ok_or(log)
-            })
-            .await
-        };
-        let for_masters = said("meros master --join ").await;
-        let for_agents = said("meros agent --join ").await;
+        let (for_masters, for_agents) = (first.token("master").await, first.token("agent").await);
         let mut all = vec![first];
         for number in 2..=MASTERS {
             let line = [&["--join", &for_masters], &MASTER[..]].concat();

@@ -10,6 +10,8 @@
 mod http;
 #[path = "../e2e/leftovers.rs"]
 mod leftovers;
+#[path = "../e2e/marathon.rs"]
+mod marathon;
 #[path = "../e2e/wait.rs"]
 mod wait;
 
@@ -23,6 +25,8 @@ mod apps;
 mod tasks;
 
 mod nemesis;
+
+mod disaster;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -42,13 +46,7 @@ const RECOVERS_WITHIN: Duration = Duration::from_secs(180);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_promised_is_lost() {
-    let Some(span) = number("MEROS_CHAOS_SECS").map(Duration::from_secs) else {
-        return println!("left out: MEROS_CHAOS_SECS says for how long it is to rage");
-    };
-    let mut network = match Network::new() {
-        Ok(network) => network,
-        Err(why) => return println!("left out: {why}"),
-    };
+    let Some((span, mut network)) = network_if_asked() else { return };
     let seed = number("MEROS_CHAOS_SEED").unwrap_or(SEED);
     let folder = Folder::new();
     println!("MEROS_CHAOS_SEED={seed}, logs are in {}", folder.path().display());
@@ -95,6 +93,13 @@ async fn run_under_load(
     wrong.extend(apps.wrong());
     wrong.extend(members.all.iter().filter_map(Member::find_unexplained_exit));
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// The duration of the faults and a network, or `None` if these tests are left out.
+fn network_if_asked() -> Option<(Duration, Network)> {
+    let seconds = number("MEROS_CHAOS_SECS").ok_or("MEROS_CHAOS_SECS is not set".to_owned());
+    let both = seconds.and_then(|seconds| Ok((Duration::from_secs(seconds), Network::new()?)));
+    both.inspect_err(|why| println!("left out: {why}")).ok()
 }
 
 fn number(variable: &str) -> Option<u64> {

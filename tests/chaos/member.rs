@@ -40,9 +40,12 @@ impl Member {
         let size = CString::new(DISK).expect("it has no zeros");
         mount("tmpfs", &disk, "tmpfs", MountFlags::empty(), Some(&*size)).expect("we are root");
         let work_dir = disk.join("work").display().to_string();
-        let own =
-            [role, "--ip", &host.address, "--hostname", &host.address, "--work-dir", &work_dir];
-        let arguments = own.iter().chain(more).map(|argument| (*argument).to_owned()).collect();
+        let address = ["--ip", &host.address, "--hostname", &host.address];
+        // All hosts have the same name, which Marathons must cope with.
+        let address = address.iter().filter(|_| role != "marathon");
+        let own = [role, "--work-dir", &work_dir];
+        let arguments =
+            own.iter().chain(address).chain(more).map(|argument| (*argument).to_owned()).collect();
         let log = folder.join(format!("{name}.log"));
         let mut member = Self {
             name: name.to_owned(),
@@ -78,6 +81,17 @@ impl Member {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
+    /// The token for `role` that the first master prints.
+    pub(crate) async fn token(&self, role: &str) -> String {
+        let begin = format!("meros {role} --join ");
+        crate::wait::until(&begin, async || {
+            let log = self.log();
+            let found = log.lines().find_map(|line| line.trim().strip_prefix(&begin));
+            found.map(str::to_owned).ok_or(log)
+        })
+        .await
+    }
+
     /// A panic or an exit that no fault explains.
     pub(crate) fn find_unexplained_exit(&self) -> Option<String> {
         let log = self.log();
@@ -102,6 +116,12 @@ impl Member {
             }
             self.spawn();
         }
+    }
+
+    /// Starts it again after a kill, without a flag and all that follows it.
+    pub(crate) fn restart_without(&mut self, flag: &str) {
+        self.arguments.truncate(self.arguments.iter().take_while(|word| *word != flag).count());
+        self.spawn();
     }
 
     pub(crate) fn apply_fault(&mut self, fault: Fault) {

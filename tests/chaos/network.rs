@@ -5,6 +5,7 @@
 //! dropped.
 
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The last number of the first host's address. The test itself has the one before.
 const FIRST_ADDRESS: usize = 2;
@@ -48,7 +49,8 @@ impl Network {
     /// # Errors
     /// The system's message if networks can't be created: without root, or in a container.
     pub(crate) fn new() -> Result<Self, String> {
-        let id = std::process::id();
+        static MADE: AtomicU32 = AtomicU32::new(0);
+        let id = std::process::id() * 2 + MADE.fetch_add(1, Ordering::Relaxed);
         let range = format!("10.{}.{}", 128 + (id >> 8) % 128, id % 256);
         let network = Self { name: format!("mc{id}"), range, hosts: Vec::new() };
         run("nft", "--version")?;

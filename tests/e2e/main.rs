@@ -41,10 +41,13 @@ mod unreachable;
 mod upgrades;
 mod versions;
 
+mod any_server;
 mod app_definitions;
 mod app_docker;
 mod app_run;
+mod app_waiting;
 mod cli;
+mod client_habits;
 mod logs;
 mod operators;
 mod roles;
