@@ -70,7 +70,7 @@ async fn requests_are_checked_in_mesoss_order() {
         let answer = post(&master, headers, body).await;
         assert_eq!(answer.status, status, "{headers:?} {body}: {}", answer.text());
         assert!(answer.text().starts_with(text), "{headers:?} {body}: {}", answer.text());
-        assert_eq!(answer.headers["server"], "Meros/0.1.0");
+        assert_eq!(answer.headers["server"], meros_proto::versions::SERVER_HEADER);
     }
     let answer = http::get(master.address, "/api/v1/scheduler").await;
     assert_eq!((answer.status, answer.headers["allow"].as_str()), (405, "POST"));

@@ -104,7 +104,7 @@ async fn unknown_paths_and_methods_have_different_errors() {
     ] {
         let answer = http::send(master.address, method, path, &[], b"").await;
         assert_eq!(answer.status, status, "{method} {path}: {}", answer.text());
-        assert_eq!(answer.headers["server"], "Meros/0.1.0");
+        assert_eq!(answer.headers["server"], meros_proto::versions::SERVER_HEADER);
         if status == 405 {
             assert!(answer.headers.contains_key("allow"), "{method} {path}");
         }
