@@ -156,7 +156,9 @@ pub fn settle(
             destroy(work_dir, volume)?;
         }
     }
-    delete(work_dir.join("volumes").join(DOOMED));
+    // Deleting runs in the background, so the folder must stay: more is moved into it meanwhile.
+    let doomed = fs::read_dir(work_dir.join("volumes").join(DOOMED));
+    doomed.into_iter().flatten().flatten().for_each(|entry| delete(entry.path()));
     for ((volume, mark), directory) in volumes.iter().zip(kept) {
         match mark {
             Some(mark) if !directory.exists() || is_older(&directory, mark) => {
