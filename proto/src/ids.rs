@@ -299,6 +299,13 @@ fn container_rule(text: &str) -> Result<(), IdProblem> {
     })
 }
 
+impl v1::TaskStatus {
+    /// The task's id as text; empty if it is missing.
+    pub fn task_id(&self) -> &str {
+        self.task_id.as_ref().map_or("", |id| id.value())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -36,8 +36,8 @@
 //!         Ok(())
 //!     }
 //!     async fn update(&mut self, _: &mut Cluster, status: &v1::TaskStatus) -> HandlerResult {
-//!         println!("{}", status.state().as_str_name()); // acknowledged once this returns Ok
-//!         Ok(())
+//!         println!("{}: {}", status.task_id(), status.state().as_str_name());
+//!         Ok(()) // now it is acknowledged
 //!     }
 //! }
 //!

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
 use rustls::ClientConfig;
 use rustls::crypto::ring;
@@ -13,8 +13,14 @@ static CLIENT_CONFIG: LazyLock<Result<ClientConfig, String>> = LazyLock::new(|| 
     let versions = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;
-    let config = versions.with_native_roots().map_err(|error| error.to_string())?;
-    Ok(config.with_no_client_auth())
+    let (found, mut roots) =
+        (rustls_native_certs::load_native_certs(), rustls::RootCertStore::empty());
+    roots.add_parsable_certificates(found.certs);
+    if roots.is_empty() {
+        let causes: String = found.errors.iter().map(|error| format!(": {error}")).collect();
+        return Err(format!("no CA certificates were found{causes}"));
+    }
+    Ok(versions.with_root_certificates(roots).with_no_client_auth())
 });
 
 /// The protocol inside of TLS.
