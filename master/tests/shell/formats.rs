@@ -63,6 +63,46 @@ async fn check_registry(work_dir: &Path, expected: &Value) -> TestMaster {
     master
 }
 
+/// Compares Marathon's rows with what the release reported. `large` is the version of an app that
+/// takes several rows.
+async fn check_store(master: &TestMaster, expected: &Value, large: Option<&str>) {
+    let url = format!("http://{}", master.address);
+    let channel = Channel::from_shared(url).expect("a URI").connect().await;
+    let mut client = StateStoreClient::new(channel.expect("it listens"));
+    let mut rows = BTreeMap::new();
+    loop {
+        let after = rows.keys().next_back().cloned().unwrap_or_default();
+        let request =
+            ListRequest { namespace: "marathon".to_owned(), after, ..ListRequest::default() };
+        let page = client.list(request).await.expect("it answers").into_inner();
+        rows.extend(page.rows.into_iter().map(|row| (row.key, row.value)));
+        if !page.more {
+            break;
+        }
+    }
+    let read = |key: &str| -> Value {
+        let first = rows.get(key).unwrap_or_else(|| panic!("no {key} in {:?}", rows.keys()));
+        let more = rows.iter().filter(|row| row.0.starts_with(&format!("more/{key}#")));
+        let value: Vec<u8> = first.iter().chain(more.flat_map(|row| row.1)).copied().collect();
+        serde_json::from_slice(&value).expect("Marathon's rows are JSON")
+    };
+    assert_eq!(read("state/current:/shop/web")["body"], expected["app"]["version"]);
+    for version in expected["versions"].as_array().expect("a list") {
+        let version = version.as_str().expect("a version");
+        assert_eq!(read(&format!("state/app:/shop/web@{version}"))["body"]["version"], version);
+    }
+    for id in expected["deployments"].as_object().expect("deployments by id").keys() {
+        read(&format!("state/deployment:{id}"));
+    }
+    let instances = rows.keys().filter(|key| key.starts_with("state/instance:shop_web."));
+    assert_eq!(instances.count(), 2);
+
+    assert_eq!(read("layout"), if large.is_some() { 2 } else { 1 });
+    if let Some(version) = large {
+        assert_eq!(read(&format!("state/app:/large@{version}"))["body"]["version"], version);
+    }
+}
+
 #[tokio::test]
 async fn the_registry_of_any_release_is_read_completely_and_its_certificates_stay() {
     for release in Samples::of_all_releases() {
@@ -81,7 +121,12 @@ async fn the_backup_of_any_release_is_restored_completely() {
         let backup = std::fs::read(release.path("backup")).expect("it is there");
         let work_dir = tempfile::tempdir().expect("a temporary directory");
         meros_master::backup::restore(work_dir.path(), &backup).expect("it is whole");
-        check_registry(work_dir.path(), &release.expected).await.stop().await;
+        let master = check_registry(work_dir.path(), &release.expected).await;
+        // The first release backed up only the registry.
+        if release.expected["backup has the store"] == true {
+            check_store(&master, &release.expected["marathon"], None).await;
+        }
+        master.stop().await;
     }
 }
 
@@ -90,31 +135,8 @@ async fn what_frameworks_stored_with_any_release_is_found_again() {
     for release in Samples::of_all_releases() {
         let work_dir = release.unpack("master");
         let master = TestMaster::start_in(work_dir.path(), 0).await.expect("it starts");
-        let url = format!("http://{}", master.address);
-        let channel = Channel::from_shared(url).expect("a URI").connect().await;
-        let mut client = StateStoreClient::new(channel.expect("it listens"));
-        let request = ListRequest { namespace: "marathon".to_owned(), ..ListRequest::default() };
-        let page = client.list(request).await.expect("it answers").into_inner();
-        assert!(!page.more);
-        let rows: BTreeMap<&str, &[u8]> =
-            page.rows.iter().map(|row| (&*row.key, &*row.value)).collect();
-
-        let expected = &release.expected["marathon"];
-        assert_eq!(rows["layout"], b"1");
-        let read = |key: &str| -> Value {
-            let value = rows.get(key).unwrap_or_else(|| panic!("no {key} in {:?}", rows.keys()));
-            serde_json::from_slice(value).expect("Marathon's rows are JSON")
-        };
-        assert_eq!(read("state/current:/shop/web")["body"], expected["app"]["version"]);
-        for version in expected["versions"].as_array().expect("a list") {
-            let version = version.as_str().expect("a version");
-            assert_eq!(read(&format!("state/app:/shop/web@{version}"))["body"]["version"], version);
-        }
-        for id in expected["deployments"].as_object().expect("deployments by id").keys() {
-            read(&format!("state/deployment:{id}"));
-        }
-        let instances = rows.keys().filter(|key| key.starts_with("state/instance:shop_web."));
-        assert_eq!(instances.count(), 2);
+        let large = release.expected["version of the large app"].as_str();
+        check_store(&master, &release.expected["marathon"], large).await;
         master.stop().await;
     }
 }
