@@ -36,8 +36,10 @@ async fn a_port_in_use_is_reported_in_one_line() {
         let said = refusal(&line, &Process::run(&home, &line).await);
         assert!(said.starts_with(&in_use), "{verb}: {said}");
     }
-    for flag in ["--master-port", "--marathon-port"] {
-        let line = ["dev", flag, &port];
+    for (flag, other) in
+        [("--master-port", "--marathon-port"), ("--marathon-port", "--master-port")]
+    {
+        let line = ["dev", flag, &port, other, "0"];
         let said = refusal(&line, &Process::run(&home, &line).await);
         assert!(said.starts_with(&format!("error: port {port} is in use")), "{flag}: {said}");
     }
