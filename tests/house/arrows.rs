@@ -16,7 +16,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-master-store", &["meros-proto"]),
     ("meros-master-raft", &["meros-proto"]),
     ("meros-agent-core", &["meros-proto"]),
-    ("meros-marathon-core", &["meros-proto"]),
+    ("meros-placement", &["meros-proto"]),
+    ("meros-marathon-core", &["meros-placement", "meros-proto"]),
     (
         "meros-master",
         &[
@@ -29,11 +30,18 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("meros-agent", &["meros-agent-core", "meros-plugin-api", "meros-proto", "meros-runtime"]),
-    ("meros-sdk", &["meros-proto"]),
+    ("meros-sdk", &["meros-placement", "meros-proto"]),
     ("meros-examples", &["meros-proto", "meros-sdk"]),
     (
         "meros-marathon",
-        &["meros-marathon-core", "meros-plugin-api", "meros-proto", "meros-sdk", "meros-runtime"],
+        &[
+            "meros-marathon-core",
+            "meros-placement",
+            "meros-plugin-api",
+            "meros-proto",
+            "meros-sdk",
+            "meros-runtime",
+        ],
     ),
     (
         "meros",

@@ -3,8 +3,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const CORES: &[&str] =
-    &["master/core", "master/store", "master/raft", "agent/core", "marathon/core"];
+const CORES: &[&str] = &[
+    "master/core",
+    "master/store",
+    "master/raft",
+    "agent/core",
+    "marathon/core",
+    "frameworks/placement",
+];
 
 /// All Rust files below a directory of the project, without build output.
 fn rust_files(below: &str) -> Vec<PathBuf> {

@@ -9,12 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use meros_placement::Constraint;
 use meros_proto::resources::{Name, Scalar};
 use serde::{Deserialize, Serialize};
 
 use crate::health::{HealthCheck, ReadinessCheck, StatusCheck};
 use crate::path_id::PathId;
-use crate::placement::Constraint;
 use crate::version::Version;
 
 mod container;

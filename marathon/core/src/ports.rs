@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use meros_placement::HostPort;
 use meros_proto::ids::TaskId;
 
 use crate::apps::{AppSpec, Networking, PortDefinition, PortMapping, Protocol};
@@ -34,23 +35,6 @@ pub(crate) struct PortRequest<'a> {
     in_container: bool,
     /// The container networks that it is for. Empty: all.
     pub(crate) networks: &'a [String],
-}
-
-/// The agent's port that a port of an app needs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum HostPort {
-    /// Nothing.
-    None,
-    /// Any port.
-    Any,
-    /// This port.
-    Fixed(u16),
-}
-
-impl HostPort {
-    fn numbered(number: u16) -> Self {
-        if number == 0 { Self::Any } else { Self::Fixed(number) }
-    }
 }
 
 impl<'a> PortRequest<'a> {

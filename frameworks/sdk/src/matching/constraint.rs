@@ -1,8 +1,8 @@
 //! Placement constraints: a field, an operator and an argument.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
+use meros_placement::{Condition, ValueCounts, pattern};
 use regex::Regex;
 
 use super::site::{Field, Site};
@@ -95,37 +95,25 @@ impl Constraint {
     /// Whether an instance may run at `site` if others run at `placed`.
     pub fn allows(&self, site: &Site, placed: &[Site]) -> bool {
         let value = site.value(&self.field);
-        let Some(value) = value else {
-            return matches!(self.operator, Operator::Unlike(_));
+        let condition = match &self.operator {
+            // Also a text that looks like a number.
+            Operator::Equal(wanted) if value.as_ref() == Some(wanted) => return true,
+            Operator::Equal(wanted) => Condition::is(wanted),
+            Operator::Like(regex) => Condition::Like(Some(regex)),
+            Operator::Unlike(regex) => Condition::Unlike(Some(regex)),
+            Operator::Cluster => Condition::Cluster(None),
+            Operator::Unique => Condition::Unique,
+            Operator::MaxPer(most) => Condition::MaxPer(*most),
+            Operator::GroupBy(groups) => Condition::GroupBy(*groups),
         };
-        match &self.operator {
-            Operator::Equal(wanted) => value == *wanted,
-            Operator::Like(regex) => regex.is_match(&value),
-            Operator::Unlike(regex) => !regex.is_match(&value),
-            Operator::Cluster => {
-                placed.iter().all(|other| other.value(&self.field).is_none_or(|v| v == value))
-            }
-            Operator::Unique => !self.count(placed).contains_key(&value),
-            Operator::MaxPer(most) => self.count(placed).get(&value).is_none_or(|n| n < most),
-            Operator::GroupBy(groups) => {
-                let counts = self.count(placed);
-                // Groups without instances count, too.
-                let least = match counts.len() < *groups {
-                    true => 0,
-                    false => counts.values().copied().min().unwrap_or(0),
-                };
-                counts.get(&value).copied().unwrap_or(0) <= least
-            }
+        let mut others = ValueCounts::default();
+        if condition.compares() {
+            placed
+                .iter()
+                .filter_map(|site| site.value(&self.field))
+                .for_each(|value| others.add(&value));
         }
-    }
-
-    /// The number of instances by value.
-    fn count(&self, placed: &[Site]) -> BTreeMap<String, usize> {
-        let mut counts = BTreeMap::new();
-        for value in placed.iter().filter_map(|site| site.value(&self.field)) {
-            *counts.entry(value).or_insert(0) += 1;
-        }
-        counts
+        condition.holds(value.as_deref(), &others)
     }
 }
 
@@ -152,7 +140,7 @@ fn inside(regex: &Regex) -> &str {
 
 /// A regular expression that must match the whole value.
 fn whole(text: &str) -> Result<Regex, ConstraintError> {
-    Regex::new(&format!("^(?:{text})$")).map_err(|_| ConstraintError::Regex(text.to_owned()))
+    pattern(text).map_err(|_| ConstraintError::Regex(text.to_owned()))
 }
 
 fn required<'a>(
@@ -216,6 +204,9 @@ mod tests {
             ("rack GROUP_BY", "h1 rack:b", vec!["h1 rack:a", "h1 rack:a", "h2 rack:b"], true),
             ("rack GROUP_BY 3", "h1 rack:a", vec!["h1 rack:a", "h2 rack:b"], false),
             ("rack GROUP_BY 3", "h3 rack:c", vec!["h1 rack:a", "h2 rack:b"], true),
+            ("size IS 4.0", "h1 size:4", vec![], true),
+            ("free IS [1-3,7-9]", "h1 free:[7-9,1-3]", vec![], true),
+            ("rack CLUSTER", "h1 rack:a", vec!["h2 rack:a", "h3 rack:b"], true),
             ("size IS 4", "h1 size:4", vec![], true),
         ] {
             let parts: Vec<&str> = constraint.split(' ').collect();

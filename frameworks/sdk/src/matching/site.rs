@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use meros_placement::ranges_text;
 use meros_proto::attributes::{AttributeValue, Attributes};
 
 /// The location of an offer or a task.
@@ -62,7 +63,9 @@ impl Site {
             Field::Zone => self.zone.clone(),
             Field::Attribute(name) => self.attributes.get(name).map(|value| match value {
                 AttributeValue::Scalar(number) => number.to_string(),
-                AttributeValue::Ranges(ranges) => ranges.to_string(),
+                AttributeValue::Ranges(ranges) => {
+                    ranges_text(ranges.iter().map(|range| (range.begin(), range.end())).collect())
+                }
                 AttributeValue::Text(text) => text.to_string(),
             }),
         }

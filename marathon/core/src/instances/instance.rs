@@ -1,10 +1,10 @@
 //! An instance and its task: the records that are kept, and what can be read off them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_proto::ids::{AgentId, TaskId};
+use meros_placement::Agent;
+use meros_proto::ids::TaskId;
 use meros_proto::time::{Mono, Timestamp};
 
 use super::condition::Condition;
@@ -90,21 +90,6 @@ impl RunTime {
     }
 }
 
-/// An agent, as its offers describe it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Agent {
-    /// Its id.
-    pub id: AgentId,
-    /// Its host name.
-    pub hostname: String,
-    /// Its region, where it has one.
-    pub region: Option<String>,
-    /// Its zone, where it has one.
-    pub zone: Option<String>,
-    /// Its attributes in the text form of constraints; the first where a name repeats.
-    pub attributes: BTreeMap<String, String>,
-}
-
 /// An address of a task.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct IpAddress {
@@ -115,6 +100,11 @@ pub struct IpAddress {
 }
 
 impl Instance {
+    /// The agent of its task.
+    pub(crate) fn agent(&self) -> Option<&Agent> {
+        self.task.as_ref().map(|task| &task.agent)
+    }
+
     /// What its task is doing.
     pub fn condition(&self) -> Condition {
         self.task.as_ref().map_or(Condition::Scheduled, |task| task.condition)

@@ -21,8 +21,9 @@ mod unreachable;
 pub(crate) mod victims;
 
 pub use condition::Condition;
-pub use instance::{Agent, Goal, Instance, IpAddress, RunTime, Task};
+pub use instance::{Goal, Instance, IpAddress, RunTime, Task};
 pub use instance_id::InstanceId;
+pub use meros_placement::Agent;
 
 #[cfg(test)]
 pub(crate) mod tests {

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use meros_placement::Operator;
+
 use super::{Condition, Instance, InstanceId};
 use crate::apps::KillSelection;
-use crate::placement::{self, Operator};
 
 /// Chooses `count` of an app's instances to go.
 ///
@@ -101,7 +102,7 @@ impl Spread {
         let mut group_of = Vec::with_capacity(placed.len());
         for instance in placed {
             let agent = instance.task.as_ref().map(|task| &task.agent);
-            let value = agent.and_then(|agent| placement::value_of(field, agent));
+            let value = agent.and_then(|agent| agent.value(field));
             let group = *known.entry(value).or_insert(sizes.len());
             if group == sizes.len() {
                 sizes.push(0);
@@ -182,7 +183,7 @@ mod tests {
                     with_task("/a", Condition::Running, host, Timestamp::from_millis(at as u64));
                 let mut spread = Instance::clone(&running);
                 let mut spec = crate::apps::AppSpec::clone(&spread.spec);
-                spec.constraints = vec![placement::Constraint {
+                spec.constraints = vec![meros_placement::Constraint {
                     field: "hostname".into(),
                     operator: Operator::GroupBy,
                     value: None,

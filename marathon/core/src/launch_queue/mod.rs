@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_placement::Rules;
 use meros_proto::time::{Mono, Now, Timestamp};
 
 use crate::apps::AppSpec;
 use crate::offers::explain::OfferStats;
 use crate::output::ChangeError;
 use crate::path_id::PathId;
-use crate::placement::Rules;
 use crate::state::Marathon;
 use crate::timers::Timer;
 use crate::version::Version;
@@ -70,7 +70,7 @@ impl LaunchQueue {
         match self.rules.get(&spec.id) {
             Some((version, rules)) if *version == spec.version => Arc::clone(rules),
             _ => {
-                let rules = Arc::new(Rules::of(spec));
+                let rules = Arc::new(Rules::of(&spec.constraints));
                 self.rules.insert(spec.id.clone(), (spec.version, Arc::clone(&rules)));
                 rules
             }

@@ -7,19 +7,19 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use meros_placement::{Neighbours, ResourceNeeds, Rules, TakenResources};
 use meros_proto::resources::{Resources, Scalar};
 use meros_proto::time::Now;
 use meros_proto::v1;
 use rand::seq::SliceRandom;
 
 use super::explain::{NoMatch, UnusedOffer};
-use super::resources::{self, ResourceNeeds, TakenResources};
+use super::resources;
 use super::{Maintenance, Offer};
 use crate::apps::AppSpec;
 use crate::config::GpuScheduling;
 use crate::instances::{Condition, Instance, InstanceId, Task};
 use crate::output::{Call, Effect};
-use crate::placement::{Neighbours, Rules};
 use crate::state::{Marathon, Out};
 use crate::tasks;
 use crate::timers::Timer;
@@ -132,7 +132,7 @@ impl Marathon {
                 if !self.queue.delays.holds(now.mono, &spec) {
                     let rules = self.queue.rules_of(&spec);
                     let numbered = needs.len();
-                    let need = ResourceNeeds::of(&spec, self.config.accepted_roles);
+                    let need = resources::needs(&spec, self.config.accepted_roles);
                     let need = *needs.entry(need).or_insert(numbered);
                     candidates.push(Candidate {
                         spec,
@@ -202,7 +202,11 @@ impl Marathon {
         let placed = || {
             let current = spec.version_info.last_config_change;
             let others = self.instances.of(&spec.id);
-            rules.neighbours(others.filter(|other| other.spec.version >= current).map(|o| &**o))
+            rules.neighbours(
+                others
+                    .filter(|other| other.spec.version >= current)
+                    .filter_map(|other| other.agent()),
+            )
         };
         let mut reasons = Vec::new();
         if rules.is_too_remote(&offer.agent, home)
@@ -225,7 +229,9 @@ impl Marathon {
         };
         match taken {
             Ok(taken) if reasons.is_empty() => {
-                let all = || rules.neighbours(self.instances.of(&spec.id).map(|other| &**other));
+                let all = || {
+                    rules.neighbours(self.instances.of(&spec.id).filter_map(|other| other.agent()))
+                };
                 let is_beside_old = rules.is_full(&offer.agent, with_old.get_or_insert_with(all));
                 match is_beside_old && self.avoids_old_instances(now, &spec.id) {
                     true => Err(vec![NoMatch::UnfulfilledConstraint]),

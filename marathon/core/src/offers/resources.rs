@@ -2,45 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use meros_proto::resources::{Name, Resource, Resources, Scalar, Value};
+use meros_placement::{ResourceNeeds, Shortage, TakenResources};
+use meros_proto::resources::{Name, Resources};
 use rand::rngs::StdRng;
 
 use super::explain::NoMatch;
-use super::ports;
 use crate::apps::AppSpec;
 use crate::config::AcceptedRoles;
-use crate::ports::HostPort;
 
-/// The label that marks a reservation as made for one instance.
-const INSTANCE_LABEL: &str = "marathon_task_id";
-
-/// The resources that a launch needs. Launches with equal needs are compared with an offer once.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ResourceNeeds {
-    scalars: Vec<(Name, Scalar)>,
-    /// The host ports, in order.
-    ports: Vec<HostPort>,
-    roles: BTreeSet<String>,
-}
-
-impl ResourceNeeds {
-    /// What an instance of `spec` needs.
-    pub(crate) fn of(spec: &AppSpec, default: AcceptedRoles) -> Self {
-        Self {
-            scalars: spec.scalars(),
-            ports: spec.port_requests().map(|port| port.host_port).collect(),
-            roles: accepted_roles(spec, default).into_iter().map(str::to_owned).collect(),
-        }
+/// What an instance of `spec` needs. Launches with equal needs are compared with an offer once.
+pub(crate) fn needs(spec: &AppSpec, default: AcceptedRoles) -> ResourceNeeds {
+    ResourceNeeds {
+        scalars: spec.scalars(),
+        ports: spec.port_requests().map(|port| port.host_port).collect(),
+        roles: accepted_roles(spec, default).into_iter().map(str::to_owned).collect(),
     }
-}
-
-/// The resources and ports that a launch takes.
-#[derive(Debug, PartialEq)]
-pub(crate) struct TakenResources {
-    /// The resources.
-    pub(crate) resources: Resources,
-    /// The host ports, in the order of those of the app's ports that have one.
-    pub(crate) ports: Vec<u16>,
 }
 
 /// Takes what one instance of `spec` needs out of `free`; or says all that is missing, in order.
@@ -50,71 +26,17 @@ pub(crate) fn take(
     default: AcceptedRoles,
     rng: &mut StdRng,
 ) -> Result<TakenResources, Vec<NoMatch>> {
-    let accepted = accepted_roles(spec, default);
-    let usable = |resource: &Resource| is_usable(resource) && accepted.contains(role_of(resource));
-    match take_of(&free.filter(usable), spec, rng) {
-        Err(missing) if take_of(&free.filter(is_usable), spec, rng).is_ok() => {
-            Err([vec![NoMatch::UnfulfilledRole], missing].concat())
-        }
-        result => result,
-    }
-}
-
-fn take_of(
-    usable: &Resources,
-    spec: &AppSpec,
-    rng: &mut StdRng,
-) -> Result<TakenResources, Vec<NoMatch>> {
-    let mut resources = Resources::new();
-    let mut missing = Vec::new();
-    for (name, amount) in spec.scalars() {
-        let reason = match name {
-            Name::Cpus => NoMatch::InsufficientCpus,
-            Name::Mem => NoMatch::InsufficientMemory,
-            Name::Disk => NoMatch::InsufficientDisk,
-            _ => NoMatch::InsufficientGpus,
-        };
-        match take_scalar(usable, &name, amount) {
-            Some(parts) => resources += parts,
-            None => missing.push(reason),
-        }
-    }
-    match ports::take(usable, spec, rng) {
-        Some((parts, ports)) if missing.is_empty() => {
-            resources += parts;
-            return Ok(TakenResources { resources, ports });
-        }
-        Some(_) => {}
-        None => missing.push(NoMatch::InsufficientPorts),
-    }
-    Err(missing)
-}
-
-/// Takes `amount` of a scalar, of reserved resources first: others can't use those.
-fn take_scalar(usable: &Resources, name: &Name, amount: Scalar) -> Option<Resources> {
-    let mut parts = Resources::new();
-    let mut left = amount;
-    for resource in reserved_first(usable, name) {
-        let Some(there) = resource.as_scalar() else { continue };
-        let part = there.min(left);
-        parts.add(resource.clone().with_value(Value::Scalar(part)));
-        left -= part;
-        if left.is_zero() {
-            return Some(parts);
-        }
-    }
-    None
-}
-
-/// The entries of a resource, the reserved ones first.
-pub(super) fn reserved_first<'a>(
-    usable: &'a Resources,
-    name: &'a Name,
-) -> impl Iterator<Item = &'a Resource> {
-    let named = || usable.iter().filter(move |resource| resource.name() == name);
-    named()
-        .filter(|resource| !resource.is_unreserved())
-        .chain(named().filter(|resource| resource.is_unreserved()))
+    let reason = |shortage| match shortage {
+        Shortage::Role => NoMatch::UnfulfilledRole,
+        Shortage::Resource(Name::Cpus) => NoMatch::InsufficientCpus,
+        Shortage::Resource(Name::Mem) => NoMatch::InsufficientMemory,
+        Shortage::Resource(Name::Disk) => NoMatch::InsufficientDisk,
+        Shortage::Resource(Name::Ports) => NoMatch::InsufficientPorts,
+        Shortage::Resource(_) => NoMatch::InsufficientGpus,
+    };
+    needs(spec, default)
+        .take(free, rng)
+        .map_err(|missing| missing.into_iter().map(reason).collect())
 }
 
 /// The roles whose resources an app takes.
@@ -125,24 +47,6 @@ fn accepted_roles(spec: &AppSpec, default: AcceptedRoles) -> BTreeSet<&str> {
         (None, AcceptedRoles::Unreserved) => BTreeSet::from(["*"]),
         (None, AcceptedRoles::Reserved) => BTreeSet::from([&*spec.role]),
     }
-}
-
-/// The role in the sense of `acceptedResourceRoles`.
-fn role_of(resource: &Resource) -> &str {
-    resource.reserved_role().map_or("*", |role| role.as_str())
-}
-
-/// Whether an ordinary launch may have it at all: nothing that may be taken back, that is shared,
-/// that holds data or is a disk of its own, or that is reserved for one instance.
-fn is_usable(resource: &Resource) -> bool {
-    let for_an_instance = resource
-        .reservations()
-        .iter()
-        .any(|reservation| reservation.labels.iter().any(|(key, _)| key == INSTANCE_LABEL));
-    !resource.is_revocable()
-        && !resource.is_shared()
-        && resource.disk().is_none()
-        && !for_an_instance
 }
 
 #[cfg(test)]

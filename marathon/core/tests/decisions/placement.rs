@@ -8,7 +8,7 @@ use meros_marathon_core::input::{Input, RootChange};
 use meros_marathon_core::offers::Offer;
 use meros_marathon_core::offers::explain::NoMatch;
 use meros_marathon_core::output::Call;
-use meros_marathon_core::placement::{Constraint, Operator};
+use meros_placement::{Constraint, Operator};
 use meros_proto::ids::{FrameworkId, OfferId};
 use meros_proto::resources::{ReservationFormat, Resources, Role};
 use meros_proto::v1;

@@ -7,7 +7,7 @@ use meros_marathon_core::input::{Expect, Input, KillMode, KillTargets, PutApp, R
 use meros_marathon_core::instances::Condition;
 use meros_marathon_core::offers::explain::NoMatch;
 use meros_marathon_core::output::{Answer, ChangeError, KillDone};
-use meros_marathon_core::placement::{Constraint, Operator};
+use meros_placement::{Constraint, Operator};
 use meros_proto::caller::Caller;
 use meros_proto::v1::TaskState;
 use std::collections::BTreeSet;

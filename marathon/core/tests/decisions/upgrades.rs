@@ -6,8 +6,8 @@ use meros_marathon_core::health::{self, Verdict};
 use meros_marathon_core::input::{Input, RootChange};
 use meros_marathon_core::instances::Instance;
 use meros_marathon_core::output::ChangeDone;
-use meros_marathon_core::placement::{Constraint, Operator};
 use meros_marathon_core::version::Version;
+use meros_placement::{Constraint, Operator};
 use meros_proto::v1::TaskState;
 
 use crate::health::http;

@@ -1,6 +1,6 @@
 //! Constraints: `["rack", "GROUP_BY", "3"]`, read and shown.
 
-use meros_marathon_core::placement::{Constraint, Operator, pattern};
+use meros_placement::{Constraint, Operator, pattern};
 use serde::ser::SerializeSeq;
 use serde::{Serialize, Serializer};
 

@@ -5,8 +5,24 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::resources::reserved_first;
-use crate::apps::AppSpec;
-use crate::ports::HostPort;
+
+/// The agent's port that a port of an app needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum HostPort {
+    /// Nothing.
+    None,
+    /// Any port.
+    Any,
+    /// This port.
+    Fixed(u16),
+}
+
+impl HostPort {
+    /// The port `number`, or any for 0.
+    pub fn numbered(number: u16) -> Self {
+        if number == 0 { Self::Any } else { Self::Fixed(number) }
+    }
+}
 
 /// Takes the host ports of one instance. `None` when they are not all to be had.
 ///
@@ -14,7 +30,7 @@ use crate::ports::HostPort;
 /// isn't the next one given out. Two ports of the app may want the same one, for TCP and for UDP.
 pub(super) fn take(
     usable: &Resources,
-    spec: &AppSpec,
+    wanted: &[HostPort],
     rng: &mut StdRng,
 ) -> Option<(Resources, Vec<u16>)> {
     let fixed = |host_port| match host_port {
@@ -22,8 +38,7 @@ pub(super) fn take(
         HostPort::Any => Some(None),
         HostPort::Fixed(port) => Some(Some(u64::from(port))),
     };
-    let wanted: Vec<Option<u64>> =
-        spec.port_requests().filter_map(|port| fixed(port.host_port)).collect();
+    let wanted: Vec<Option<u64>> = wanted.iter().copied().filter_map(fixed).collect();
     let mut free: Vec<(&Resource, Ranges)> = reserved_first(usable, &Name::Ports)
         .filter_map(|resource| Some((resource, resource.as_ranges()?.clone())))
         .collect();
@@ -72,24 +87,12 @@ mod tests {
     use rand::SeedableRng;
 
     use super::*;
-    use crate::apps::tests::app;
-    use crate::apps::{PortDefinition, Protocol};
-    use crate::ports::tests::networked;
 
     fn ports_of(free: &str, wanted: &[u16], require: bool) -> Option<Vec<u16>> {
-        let mut spec = app("/a", 1);
-        spec.require_ports = require;
-        spec.ports = wanted
-            .iter()
-            .map(|port| PortDefinition {
-                port: *port,
-                protocol: Protocol::Tcp,
-                name: None,
-                labels: Default::default(),
-            })
-            .collect();
+        let port = |port: &u16| if require { HostPort::numbered(*port) } else { HostPort::Any };
+        let wanted: Vec<_> = wanted.iter().map(port).collect();
         let free = Resources::parse(free, &Role::star()).unwrap();
-        let (taken, ports) = take(&free, &spec, &mut StdRng::seed_from_u64(7))?;
+        let (taken, ports) = take(&free, &wanted, &mut StdRng::seed_from_u64(7))?;
         assert!(free.contains(&taken));
         assert_eq!(taken.ports().len(), ports.iter().collect::<BTreeSet<_>>().len() as u64);
         Some(ports)
@@ -106,8 +109,9 @@ mod tests {
             (&[Some(54)], None),
             (&[Some(0), Some(0), Some(0)], None),
         ] {
-            let mappings: Vec<_> = wanted.iter().map(|port| (80, *port)).collect();
-            let taken = take(&free, &networked(&mappings), &mut rng);
+            let mappings: Vec<_> =
+                wanted.iter().map(|port| port.map_or(HostPort::None, HostPort::numbered)).collect();
+            let taken = take(&free, &mappings, &mut rng);
             assert_eq!(taken.map(|(_, ports)| ports), ports, "{wanted:?}");
         }
     }

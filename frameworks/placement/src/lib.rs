@@ -1,0 +1,23 @@
+//! Decides where a task may run, and what it takes of an offer. All frameworks share it, so that
+//! a constraint means the same in each.
+//!
+//! [`Rules`] compares [`Constraint`]s with the [`Agent`] of an [`Offer`] and with the agents of
+//! related tasks. [`ResourceNeeds::take`] selects resources and ports, or names each [`Shortage`].
+//!
+//! Pure, so that cores can use it. [`Agent`] and [`Constraint`] are part of stored formats.
+
+mod agent;
+mod condition;
+mod constraint;
+mod offer;
+mod ports;
+mod resources;
+mod rules;
+
+pub use agent::{Agent, ranges_text};
+pub use condition::{Condition, ValueCounts, pattern};
+pub use constraint::{Constraint, Operator};
+pub use offer::{BadOffer, Maintenance, Offer};
+pub use ports::HostPort;
+pub use resources::{ResourceNeeds, Shortage, TakenResources};
+pub use rules::{Neighbours, Rules};

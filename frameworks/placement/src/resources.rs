@@ -1,0 +1,130 @@
+//! Selects the resources of an offer that a task takes.
+
+use std::collections::BTreeSet;
+
+use meros_proto::resources::{Name, Resource, Resources, Scalar, Value};
+use rand::rngs::StdRng;
+
+use crate::ports::{self, HostPort};
+
+/// The label that marks a reservation as made for one instance.
+const INSTANCE_LABEL: &str = "marathon_task_id";
+
+/// The resources that a task needs.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ResourceNeeds {
+    /// Amounts above zero.
+    pub scalars: Vec<(Name, Scalar)>,
+    /// The host ports, in order.
+    pub ports: Vec<HostPort>,
+    /// The roles whose reservations it accepts; `*` for unreserved resources.
+    pub roles: BTreeSet<String>,
+}
+
+/// The resources and ports that a launch takes.
+#[derive(Debug, PartialEq)]
+pub struct TakenResources {
+    /// The resources.
+    pub resources: Resources,
+    /// The host ports, in the order of those of the app's ports that have one.
+    pub ports: Vec<u16>,
+}
+
+/// What an offer lacks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Shortage {
+    /// It would suffice with the resources of roles that the task doesn't accept.
+    Role,
+    /// It has too little of this.
+    Resource(Name),
+}
+
+impl ResourceNeeds {
+    /// Selects resources of `free`.
+    ///
+    /// # Errors
+    /// All that is missing: the role, the scalars in their order, the ports.
+    pub fn take(
+        &self,
+        free: &Resources,
+        rng: &mut StdRng,
+    ) -> Result<TakenResources, Vec<Shortage>> {
+        let usable =
+            |resource: &Resource| is_usable(resource) && self.roles.contains(role_of(resource));
+        match self.take_of(&free.filter(usable), rng) {
+            Err(missing) if self.take_of(&free.filter(is_usable), rng).is_ok() => {
+                Err([vec![Shortage::Role], missing].concat())
+            }
+            result => result,
+        }
+    }
+
+    fn take_of(
+        &self,
+        usable: &Resources,
+        rng: &mut StdRng,
+    ) -> Result<TakenResources, Vec<Shortage>> {
+        let mut resources = Resources::new();
+        let mut missing = Vec::new();
+        for (name, amount) in &self.scalars {
+            match take_scalar(usable, name, *amount) {
+                Some(parts) => resources += parts,
+                None => missing.push(Shortage::Resource(name.clone())),
+            }
+        }
+        match ports::take(usable, &self.ports, rng) {
+            Some((parts, ports)) if missing.is_empty() => {
+                resources += parts;
+                return Ok(TakenResources { resources, ports });
+            }
+            Some(_) => {}
+            None => missing.push(Shortage::Resource(Name::Ports)),
+        }
+        Err(missing)
+    }
+}
+
+/// Takes `amount` of a scalar, of reserved resources first: others can't use those.
+fn take_scalar(usable: &Resources, name: &Name, amount: Scalar) -> Option<Resources> {
+    let mut parts = Resources::new();
+    let mut left = amount;
+    for resource in reserved_first(usable, name) {
+        let Some(there) = resource.as_scalar() else { continue };
+        let part = there.min(left);
+        parts.add(resource.clone().with_value(Value::Scalar(part)));
+        left -= part;
+        if left.is_zero() {
+            return Some(parts);
+        }
+    }
+    None
+}
+
+/// The entries of a resource, the reserved ones first.
+pub(super) fn reserved_first<'a>(
+    usable: &'a Resources,
+    name: &'a Name,
+) -> impl Iterator<Item = &'a Resource> {
+    let named = || usable.iter().filter(move |resource| resource.name() == name);
+    named()
+        .filter(|resource| !resource.is_unreserved())
+        .chain(named().filter(|resource| resource.is_unreserved()))
+}
+
+/// The role in the sense of `acceptedResourceRoles`.
+fn role_of(resource: &Resource) -> &str {
+    resource.reserved_role().map_or("*", |role| role.as_str())
+}
+
+/// Whether an ordinary launch may have it at all: nothing that may be taken back, that is shared,
+/// that holds data or is a disk of its own, or that is reserved for one instance.
+fn is_usable(resource: &Resource) -> bool {
+    let for_an_instance = resource
+        .reservations()
+        .iter()
+        .any(|reservation| reservation.labels.iter().any(|(key, _)| key == INSTANCE_LABEL));
+    !resource.is_revocable()
+        && !resource.is_shared()
+        && resource.disk().is_none()
+        && !for_an_instance
+}
