@@ -3,61 +3,21 @@
 //! Flags carry Marathon's names, written with dashes; spans are in milliseconds where Marathon's
 //! are. Text is checked here as far as one flag goes; what is derived is in [`crate::config`].
 
-use std::net::IpAddr;
 use std::path::PathBuf;
 
 use meros_marathon_core::config::{AcceptedRoles, GpuScheduling};
-
-use crate::api::admission::HttpFlags;
-
-/// Where a Marathon's state is stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum StateIn {
-    /// The masters.
-    Masters,
-    /// A file.
-    File,
-}
+use meros_service::ServiceFlags;
 
 /// The flags of a Marathon.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Flags {
-    /// The masters, as HOST:PORT with IPv6 in brackets, separated by commas. One is enough: it names
-    /// the others. With https:// before it TLS is spoken; SSL_CERT_FILE names the file of
-    /// the authority to believe.
-    #[arg(
-        long,
-        env = "MEROS_MASTER",
-        value_name = "HOST:PORT,...",
-        value_delimiter = ',',
-        required = true
-    )]
-    pub master: Vec<String>,
-
-    /// Address to listen on.
-    #[arg(
-        long,
-        alias = "http-address",
-        env = "MEROS_IP",
-        value_name = "ADDRESS",
-        default_value = "0.0.0.0"
-    )]
-    pub ip: IpAddr,
+    /// The flags that all frameworks have.
+    #[command(flatten)]
+    pub service: ServiceFlags,
 
     /// Port of the REST API; 0 takes any free one.
     #[arg(long, alias = "http-port", env = "MEROS_PORT", default_value_t = 8080)]
     pub port: u16,
-
-    /// Name under which clients and the master reach this Marathon, when the host's own isn't known
-    /// to them.
-    #[arg(long, env = "MEROS_HOSTNAME", value_name = "NAME")]
-    pub hostname: Option<String>,
-
-    /// Who keeps apps, instances and deployments. The masters do for all Marathons of one
-    /// --framework-name: one of them leads, the others take over when it is lost. A file in --work-dir is
-    /// for one that runs alone, or on masters of Mesos.
-    #[arg(long, env = "MEROS_STATE", value_name = "WHERE", default_value = "masters")]
-    pub state: StateIn,
 
     /// Milliseconds after which another Marathon leads when nothing is heard of the one that does.
     #[arg(
@@ -87,39 +47,6 @@ pub struct Flags {
     /// The framework's own role: apps get resources offered to it.
     #[arg(long, env = "MEROS_MESOS_ROLE", value_name = "ROLE", default_value = "*")]
     pub mesos_role: String,
-
-    /// The user that tasks run as which name none. Default: the one that runs this process.
-    #[arg(long, env = "MEROS_MESOS_USER", value_name = "USER")]
-    pub mesos_user: Option<String>,
-
-    /// Who this framework says it is, for masters that ask.
-    #[arg(long, env = "MEROS_MESOS_AUTHENTICATION_PRINCIPAL", value_name = "PRINCIPAL")]
-    pub mesos_authentication_principal: Option<String>,
-
-    /// A file with the secret of --mesos-authentication-principal.
-    #[arg(
-        long,
-        env = "MEROS_MESOS_AUTHENTICATION_SECRET_FILE",
-        value_name = "FILE",
-        requires = "mesos_authentication_principal"
-    )]
-    pub mesos_authentication_secret_file: Option<PathBuf>,
-
-    /// The secret itself, which other users of the host can read in the command line.
-    #[arg(
-        long,
-        env = "MEROS_MESOS_AUTHENTICATION_SECRET",
-        value_name = "SECRET",
-        hide_env_values = true,
-        requires = "mesos_authentication_principal",
-        conflicts_with = "mesos_authentication_secret_file"
-    )]
-    pub mesos_authentication_secret: Option<String>,
-
-    /// Seconds for which the master keeps the tasks while this Marathon is away. A week by default,
-    /// so that an upgrade or a broken host costs no task.
-    #[arg(long, env = "MEROS_FAILOVER_TIMEOUT", value_name = "SECONDS", default_value_t = 604_800)]
-    pub failover_timeout: u64,
 
     /// Whose resources apps take that don't name roles: any, unreserved or reserved.
     #[arg(long, env = "MEROS_ACCEPTED_RESOURCE_ROLES_DEFAULT_BEHAVIOR", value_name = "WHICH",
@@ -272,69 +199,6 @@ pub struct Flags {
         default_value_t = 256
     )]
     pub max_concurrent_marathon_health_checks: usize,
-
-    /// How many events may wait for one listener before it is cut off.
-    #[arg(
-        long,
-        env = "MEROS_EVENT_STREAM_MAX_OUTSTANDING_MESSAGES",
-        value_name = "N",
-        default_value_t = 1_024
-    )]
-    pub event_stream_max_outstanding_messages: usize,
-
-    /// Access to the REST API.
-    #[command(flatten)]
-    pub http: HttpFlags,
-}
-
-impl Default for Flags {
-    /// What no argument and no variable gives. The masters are still to be named.
-    fn default() -> Self {
-        Self {
-            master: Vec::new(),
-            ip: IpAddr::from([0, 0, 0, 0]),
-            port: 8080,
-            hostname: None,
-            state: StateIn::Masters,
-            leader_timeout: 10_000,
-            work_dir: PathBuf::from("/var/lib/meros/marathon"),
-            framework_name: "marathon".to_owned(),
-            mesos_role: "*".to_owned(),
-            mesos_user: None,
-            mesos_authentication_principal: None,
-            mesos_authentication_secret_file: None,
-            mesos_authentication_secret: None,
-            failover_timeout: 604_800,
-            accepted_resource_roles_default_behavior: AcceptedRoles::Any,
-            env_vars_prefix: String::new(),
-            default_network_name: None,
-            mesos_bridge_name: "mesos-bridge".to_owned(),
-            local_port_min: 10_000,
-            local_port_max: 20_000,
-            max_running_deployments: 100,
-            max_instances_per_app: 100_000,
-            max_instances_per_offer: 1_000,
-            launch_tokens: 10_000,
-            launch_token_refresh_interval: 30_000,
-            decline_offer_duration: 120_000,
-            min_revive_offers_interval: 50,
-            task_launch_confirm_timeout: 300_000,
-            task_launch_timeout: 300_000,
-            reconciliation_initial_delay: 15_000,
-            reconciliation_interval: 600_000,
-            scale_apps_interval: 300_000,
-            kill_chunk_size: 100,
-            kill_retry_timeout: 30_000,
-            disable_maintenance_mode: false,
-            draining_seconds: 0,
-            gpu_scheduling_behavior: GpuScheduling::Restricted,
-            disable_suppress_offers: false,
-            max_versions: 50,
-            max_concurrent_marathon_health_checks: 256,
-            event_stream_max_outstanding_messages: 1_024,
-            http: HttpFlags::default(),
-        }
-    }
 }
 
 fn accepted_roles(text: &str) -> Result<AcceptedRoles, String> {
@@ -372,22 +236,15 @@ mod tests {
     #[test]
     fn only_the_master_must_be_named() {
         let flags = parse(&["--master", "a:5050,[::1]:5050"]).expect("complete");
-        assert_eq!(flags.master, ["a:5050", "[::1]:5050"]);
-        assert_eq!((flags.port, flags.failover_timeout), (8080, 604_800));
+        assert_eq!(flags.service.master, ["a:5050", "[::1]:5050"]);
+        assert_eq!((flags.port, flags.service.failover_timeout), (8080, 604_800));
         assert!(parse(&[]).is_err());
-    }
-
-    #[test]
-    fn the_command_lines_defaults_are_those_of_the_struct() {
-        let flags = parse(&["--master", "a:5050"]).expect("complete");
-        let default = Flags { master: vec!["a:5050".to_owned()], ..Flags::default() };
-        assert_eq!(format!("{flags:?}"), format!("{default:?}"));
     }
 
     #[test]
     fn the_older_names_of_address_and_port_work_too() {
         let flags = parse(&["--master", "a:1", "--http-address", "127.0.0.1", "--http-port", "1"]);
-        assert_eq!(flags.expect("complete").ip, IpAddr::from([127, 0, 0, 1]));
+        assert_eq!(flags.expect("complete").service.ip, std::net::IpAddr::from([127, 0, 0, 1]));
     }
 
     #[test]

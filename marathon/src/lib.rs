@@ -1,36 +1,16 @@
-//! The marathon role: runs Marathon's core, and connects it to the master, the store and the REST API.
+//! The marathon role: Marathon's v2 REST `api`, and the `probes` of health and readiness.
 //!
-//! The core ([`meros_marathon_core`]) decides; this crate gives it a thread and a store, speaks with
-//! the master through the SDK, and serves Marathon's v2 REST API. Start at [`run()`], which wires
-//! it: one Marathon of several leads, for a `term`, and the others pass requests on to it (`leader_state`).
-//! `scheduler` turns the master's events into inputs and the core's wishes into calls,
-//! `store` keeps its records, `core_client` is how the `api` asks it, `event_hub` serves the
-//! event stream, `probes` runs health and readiness checks.
-//!
-//! An ordinary framework: it knows nothing of the master but the public scheduler API and the state store
-//! that is open to all.
-
-mod config;
-mod flags;
-mod run;
-
-mod candidate;
-mod leader_state;
-mod term;
-
-mod core_client;
-mod event_hub;
-mod probes;
-mod scheduler;
-mod store;
+//! The core ([`meros_marathon_core`]) decides. [`meros_service`] elects the leader, stores the
+//! core's records and speaks with the master. Start at [`run()`], which connects them.
 
 mod api;
+mod config;
+mod flags;
+mod probes;
+mod run;
 
-mod metrics;
-
-pub use api::admission::HttpFlags;
 pub use config::{Config, ConfigError};
-pub use flags::{Flags, StateIn};
+pub use flags::Flags;
 pub use meros_runtime::server::Bound;
-pub use run::{RunError, run};
-pub use scheduler::SchedulerError;
+pub use meros_service::RunError;
+pub use run::run;

@@ -17,7 +17,19 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-master-raft", &["meros-proto"]),
     ("meros-agent-core", &["meros-proto"]),
     ("meros-placement", &["meros-proto"]),
-    ("meros-marathon-core", &["meros-placement", "meros-proto"]),
+    ("meros-service-core", &["meros-placement", "meros-proto"]),
+    (
+        "meros-service",
+        &[
+            "meros-placement",
+            "meros-plugin-api",
+            "meros-proto",
+            "meros-runtime",
+            "meros-sdk",
+            "meros-service-core",
+        ],
+    ),
+    ("meros-marathon-core", &["meros-service-core", "meros-placement", "meros-proto"]),
     (
         "meros-master",
         &[
@@ -36,6 +48,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "meros-marathon",
         &[
             "meros-marathon-core",
+            "meros-service",
             "meros-placement",
             "meros-plugin-api",
             "meros-proto",

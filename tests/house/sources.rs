@@ -10,6 +10,7 @@ const CORES: &[&str] = &[
     "agent/core",
     "marathon/core",
     "frameworks/placement",
+    "frameworks/service/core",
 ];
 
 /// All Rust files below a directory of the project, without build output.

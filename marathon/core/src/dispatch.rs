@@ -4,7 +4,7 @@ use meros_proto::machine::Core;
 use meros_proto::time::{Mono, Now};
 
 use crate::connection::Master;
-use crate::input::Input;
+use crate::input::{Input, MasterEvent};
 use crate::output::{Answer, Effect};
 use crate::records::Record;
 use crate::state::{Marathon, Out};
@@ -37,15 +37,17 @@ impl Core for Marathon {
                 let answer = Answer::View(self.view(now));
                 out.effect(Effect::Reply { to: reply, answer });
             }
-            Input::Registered { framework, master, region } => {
+            Input::Master(MasterEvent::Registered { framework, master, region }) => {
                 self.registered(now, framework, Master { host: master, region }, out);
             }
-            Input::Disconnected => self.disconnected(now, out),
-            Input::Offers(offers) => self.offers.extend(offers),
-            Input::Rescinded(offer) => self.offers.retain(|known| known.id != offer),
+            Input::Master(MasterEvent::Disconnected) => self.disconnected(now, out),
+            Input::Master(MasterEvent::Offers(offers)) => self.offers.extend(offers),
+            Input::Master(MasterEvent::Rescinded(offer)) => {
+                self.offers.retain(|known| known.id != offer);
+            }
             Input::Probed { id, outcome } => self.probed(now, id, outcome, out),
             Input::ReadinessProbed { id, outcome } => self.readiness_probed(now, id, outcome),
-            Input::Status(update) => self.status(now, update, out),
+            Input::Master(MasterEvent::Status(update)) => self.status(now, update, out),
         }
     }
 

@@ -3,19 +3,14 @@
 use std::sync::Arc;
 
 use meros_proto::caller::Caller;
-use meros_proto::ids::{FrameworkId, OfferId, TaskId};
+use meros_proto::ids::TaskId;
+pub use meros_service_core::{MasterEvent, ReplyTo};
 
 use crate::apps::AppSpec;
 use crate::deployment::DeploymentId;
 use crate::health::{ProbeId, ProbeOutcome, ReadinessOutcome};
-use crate::instances::status::TaskUpdate;
-use crate::offers::Offer;
 use crate::path_id::PathId;
 use crate::version::Version;
-
-/// Identifies a request. Chosen by the shell, and returned with the answer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ReplyTo(pub u64);
 
 /// Events and requests that change Marathon's state, or read it.
 #[derive(Debug, Clone)]
@@ -68,21 +63,8 @@ pub enum Input {
         /// Who waits for [`Answer::View`](crate::output::Answer::View).
         reply: ReplyTo,
     },
-    /// The master took the subscription.
-    Registered {
-        /// The id that it goes by.
-        framework: FrameworkId,
-        /// The master's host name.
-        master: String,
-        /// The master's region, where it has one: agents of others are remote.
-        region: Option<String>,
-    },
-    /// The connection to the master is gone.
-    Disconnected,
-    /// New offers, read by [`Offer::parse`].
-    Offers(Vec<Offer>),
-    /// An offer was rescinded.
-    Rescinded(OfferId),
+    /// An event of the master.
+    Master(MasterEvent),
     /// How a probe went ([`Effect::Probe`](crate::output::Effect::Probe)).
     Probed {
         /// Which.
@@ -98,8 +80,12 @@ pub enum Input {
         /// How.
         outcome: ReadinessOutcome,
     },
-    /// A task status, read by [`TaskUpdate::parse`].
-    Status(TaskUpdate),
+}
+
+impl From<MasterEvent> for Input {
+    fn from(event: MasterEvent) -> Self {
+        Self::Master(event)
+    }
 }
 
 /// A change of apps. It is complete: its result doesn't depend on what else changed before.

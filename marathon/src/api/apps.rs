@@ -8,12 +8,11 @@ use meros_marathon_core::version::Version;
 use meros_marathon_core::view::View;
 use meros_plugin_api::authz::Action;
 use meros_proto::caller::Caller;
+use meros_service::http::{ApiError, Reply, Request, render};
 use serde::Serialize;
 
-use super::context::{Api, app_id, render};
+use super::context::{Api, app_id, no_app};
 use super::embed::Embed;
-use super::errors::ApiError;
-use super::http::{Reply, Request};
 use super::model::app_info::AppInfoView;
 use super::model::app_view::AppView;
 use super::model::task_view::TaskView;
@@ -79,7 +78,7 @@ pub(crate) async fn list(api: Arc<Api>, request: Request) -> Result<Reply, ApiEr
     let embed = Embed::LIST.and(&request.query);
     let view = api.view().await?;
     render(move || {
-        let now = api.now();
+        let now = api.term.now();
         let apps = view.root.apps.values().filter(|app| filter.takes(app));
         let apps = apps.filter(|app| sees(&api, &request.caller, &app.id));
         Ok(Reply::ok(&Apps {
@@ -99,7 +98,7 @@ pub(crate) async fn list_group(
     let view = api.view().await?;
     let group = known_group(&view, &group)?;
     render(move || {
-        let now = api.now();
+        let now = api.term.now();
         let apps = view.root.apps_within(&group);
         let apps = apps.filter(|app| sees(&api, &request.caller, &app.id));
         Ok(Reply::ok(&AppsOfGroup {
@@ -114,7 +113,7 @@ pub(crate) async fn one(api: &Api, request: &Request, id: &str) -> Result<Reply,
     let embed = Embed::ONE.and(&request.query);
     let view = api.view().await?;
     let app = known_app(api, &view, &request.caller, id)?;
-    Ok(Reply::ok(&One { app: AppInfoView::new(&view, app, embed, api.now()) }))
+    Ok(Reply::ok(&One { app: AppInfoView::new(&view, app, embed, api.term.now()) }))
 }
 
 /// GET `/v2/apps/{id}/tasks`
@@ -184,8 +183,8 @@ pub(crate) fn known_app<'a>(
     caller: &Caller,
     id: &str,
 ) -> Result<&'a Arc<AppSpec>, ApiError> {
-    let app = view.root.apps.get(&app_id(id)?).ok_or_else(|| ApiError::no_app(id))?;
-    api.gate.check(caller, Action::ViewRunSpec, id)?;
+    let app = view.root.apps.get(&app_id(id)?).ok_or_else(|| no_app(id))?;
+    api.term.gate.check(caller, Action::ViewRunSpec, id)?;
     Ok(app)
 }
 
@@ -196,5 +195,5 @@ fn known_group(view: &View, group: &str) -> Result<PathId, ApiError> {
 
 /// Whether `caller` may see the run spec `id`.
 pub(crate) fn sees(api: &Api, caller: &Caller, id: &PathId) -> bool {
-    api.gate.permits(caller, Action::ViewRunSpec, id.as_str())
+    api.term.gate.permits(caller, Action::ViewRunSpec, id.as_str())
 }

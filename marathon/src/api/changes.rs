@@ -15,19 +15,22 @@ use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
 use meros_marathon_core::view::View;
 use meros_plugin_api::authz::Action;
+use meros_service::http::{ApiError, Reply, Request};
+use meros_service::json::{At, Faults, Findings, list};
 
 use super::apps::no_version;
-use super::context::{Api, app_id, refused};
-use super::errors::ApiError;
-use super::http::{Reply, Request};
+use super::context::{Api, app_id, no_app, refused};
+use super::model::app::HARMLESS_KEYS;
 use super::model::app::{AppBody, app, named_app};
 use super::model::app_info::AppInfoView;
 use super::model::app_view::AppView;
 use super::model::deployment_view::{DeploymentResult, Identified};
 use super::model::event_view;
-use super::model::reader::{At, Faults, Findings, list};
 use super::normalise::AppDefaults;
 use super::{ids, normalise};
+
+/// Names the deployment that a request started.
+const DEPLOYMENT_ID: http::HeaderName = http::HeaderName::from_static("marathon-deployment-id");
 
 /// How often an update is computed again after a concurrent change of the app.
 const RACES_MAX: usize = 32;
@@ -53,7 +56,7 @@ impl Mode {
 pub(crate) async fn create(api: &Api, request: &Request) -> Result<Reply, ApiError> {
     let body = read(&request.json()?, &request.warnings, named_app)?;
     let id = ids::absolute(body.id.as_deref().unwrap_or_default(), "/");
-    api.gate.check(&request.caller, Action::CreateRunSpec, &id)?;
+    api.term.gate.check(&request.caller, Action::CreateRunSpec, &id)?;
     check_instances(api, &body)?;
     let defaults = AppDefaults::of(&api.config);
     let spec = Arc::new(normalise::complete(&id, body, &defaults, None)?);
@@ -61,11 +64,11 @@ pub(crate) async fn create(api: &Api, request: &Request) -> Result<Reply, ApiErr
     let done = api.change(&request.caller, force(request), change).await?.map_err(refused)?;
     announce(api, request, &done);
     let created = done.apps.first().map(|put| Arc::clone(&put.spec));
-    let created = created.ok_or_else(|| ApiError::no_app(&id))?;
+    let created = created.ok_or_else(|| no_app(&id))?;
     let shown = AppInfoView::created(&created, Identified::new(&done.deployment));
     Ok(Reply::json(StatusCode::CREATED, &shown)
         .with_location(request, &id)
-        .with_deployment(done.deployment.as_str()))
+        .with_header(DEPLOYMENT_ID, done.deployment.as_str()))
 }
 
 /// PUT `/v2/apps/{id}`
@@ -90,7 +93,7 @@ pub(crate) async fn patch_many(api: &Api, request: &Request) -> Result<Reply, Ap
 
 /// DELETE `/v2/apps/{id}`: forced unless the client says otherwise.
 pub(crate) async fn delete(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
-    api.gate.check(&request.caller, Action::DeleteRunSpec, id)?;
+    api.term.gate.check(&request.caller, Action::DeleteRunSpec, id)?;
     let force = request.query.flag("force", true);
     let change = RootChange::DeleteApp(app_id(id)?);
     let done = api.change(&request.caller, force, change).await?.map_err(refused)?;
@@ -99,7 +102,7 @@ pub(crate) async fn delete(api: &Api, request: &Request, id: &str) -> Result<Rep
 
 /// POST `/v2/apps/{id}/restart`
 pub(crate) async fn restart(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
-    api.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
+    api.term.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
     let change = RootChange::RestartApp(app_id(id)?);
     let done = api.change(&request.caller, force(request), change).await?.map_err(refused)?;
     Ok(deployed(StatusCode::OK, &done))
@@ -107,7 +110,8 @@ pub(crate) async fn restart(api: &Api, request: &Request, id: &str) -> Result<Re
 
 /// The response to a change that started a deployment.
 pub(crate) fn deployed(status: StatusCode, done: &ChangeDone) -> Reply {
-    Reply::json(status, &DeploymentResult::new(done)).with_deployment(done.deployment.as_str())
+    Reply::json(status, &DeploymentResult::new(done))
+        .with_header(DEPLOYMENT_ID, done.deployment.as_str())
 }
 
 /// Reads a body, or returns all errors in its shape. Sets `warnings` to its ignored keys.
@@ -119,7 +123,7 @@ pub(crate) fn read<T>(
     let findings = RefCell::default();
     let value = read(At::root(body, &findings));
     let Findings { faults, asked } = findings.into_inner();
-    warnings.get_or_init(|| asked.warnings(body));
+    warnings.get_or_init(|| asked.warnings(body, HARMLESS_KEYS));
     match (value, faults) {
         (Some(value), faults) if faults.is_empty() => Ok(value),
         (_, faults) => Err(ApiError::WrongShape(faults)),
@@ -207,7 +211,7 @@ fn puts(
     for wanted in wanted {
         let known = PathId::parse(&wanted.id).ok().and_then(|id| view.root.apps.get(&id));
         let action = if known.is_some() { Action::UpdateRunSpec } else { Action::CreateRunSpec };
-        api.gate.check(&request.caller, action, &wanted.id)?;
+        api.term.gate.check(&request.caller, action, &wanted.id)?;
         match put_of(api, view, wanted, known, mode) {
             Ok(put) => puts.push(put),
             Err(ApiError::NotValid(found)) => faults.absorb(&wanted.prefix, found),
@@ -243,7 +247,7 @@ fn put_of(
             Ok(PutApp { spec: Arc::new(spec), expect: Expect::Any })
         }
         None if mode == Mode::UpdateOnly || (mode == Mode::Update && body.version.is_some()) => {
-            Err(ApiError::no_app(id))
+            Err(no_app(id))
         }
         None => {
             let spec = normalise::complete(id, body, defaults, None)?;
@@ -285,6 +289,6 @@ fn announce(api: &Api, request: &Request, done: &ChangeDone) {
     for put in &done.apps {
         let app = AppView::new(&put.spec);
         let body = event_view::api_post(&request.client_ip(), &request.uri, &app);
-        api.event_hub.publish_api("api_post_event", api.now(), body);
+        api.term.event_hub.publish("api_post_event", api.term.now(), body);
     }
 }

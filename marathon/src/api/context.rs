@@ -1,6 +1,5 @@
 //! The context of all request handlers: configuration, core client, event hub, authorisation.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use http::StatusCode;
@@ -10,67 +9,27 @@ use meros_marathon_core::output::{Answer, ChangeDone, ChangeError, KillDone};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::view::View;
 use meros_proto::caller::Caller;
-use meros_proto::time::Timestamp;
-use meros_runtime::clock::Clock;
-use meros_runtime::inbox::Refused;
-use meros_sdk::driver::Calls;
-use meros_sdk::election::Tenure;
-use tokio_util::sync::CancellationToken;
+use meros_runtime::inbox::{Inbox, Refused};
+use meros_service::http::ApiError;
+use meros_service::json::Faults;
+use meros_service::{PendingReplies, Term};
+use serde_json::json;
 
-use super::authorize::Gate;
-use super::errors::ApiError;
-use super::http::Reply;
-use super::model::reader::Faults;
-use super::response::ResponseBuilder;
+use super::metrics::DeploymentCounts;
 use crate::config::Config;
-use crate::core_client::CoreClient;
-use crate::event_hub::EventHub;
-use crate::metrics::Metrics;
 
 /// Shared by all handlers.
 pub(crate) struct Api {
     /// Sends requests to the core.
-    pub(crate) core: CoreClient,
-    /// Publishes events.
-    pub(crate) event_hub: EventHub,
-    /// Authorisation.
-    pub(crate) gate: Gate,
-    /// Metrics.
-    pub(crate) metrics: Arc<Metrics>,
-    /// The calls to the master, for what is known of the leader.
-    pub(crate) calls: Calls,
+    pub(crate) inbox: Inbox<Input>,
+    pub(crate) replies: PendingReplies<Answer>,
+    pub(crate) term: Arc<Term>,
+    pub(crate) deployments: Arc<DeploymentCounts>,
     /// How this Marathon was started.
     pub(crate) config: Arc<Config>,
-    /// Where it listens.
-    pub(crate) address: SocketAddr,
-    /// Where it is reached: `host:port`.
-    pub(crate) leader: String,
-    /// Cancelled when it is to lead no more; `None` when no other could.
-    pub(crate) abdicated: Option<CancellationToken>,
-    /// Tells whether nobody else has led meanwhile; `None` when no other could.
-    pub(crate) tenure: Option<Tenure>,
-    /// Adds the headers that all responses have.
-    pub(crate) response: ResponseBuilder,
-    /// The clock that stamps events.
-    pub(crate) clock: Clock,
-    /// When the role started.
-    pub(crate) started: Timestamp,
 }
 
 impl Api {
-    /// The present moment, for stamps.
-    pub(crate) fn now(&self) -> Timestamp {
-        self.clock.now().wall
-    }
-
-    /// Whether this Marathon still leads. Answers of one that lost its leadership may be outdated.
-    pub(crate) async fn still_leads(&self) -> bool {
-        match &self.tenure {
-            Some(tenure) => tenure.holds().await,
-            None => true,
-        }
-    }
-
     /// A snapshot of everything.
     ///
     /// # Errors
@@ -96,9 +55,9 @@ impl Api {
         let asked = self.ask(|reply| Input::Change { caller, reply, force, change }).await?;
         let Answer::Changed(result) = asked else { return Err(unexpected_answer()) };
         match &result {
-            Ok(_) => self.metrics.deployments.add(1),
+            Ok(_) => self.deployments.started.add(1),
             Err(ChangeError::Locked(_) | ChangeError::TooManyDeployments(_)) => {
-                self.metrics.deployments_dismissed.add(1);
+                self.deployments.dismissed.add(1);
             }
             Err(_) => {}
         }
@@ -152,7 +111,12 @@ impl Api {
     }
 
     async fn ask(&self, input: impl FnOnce(ReplyTo) -> Input) -> Result<Answer, ApiError> {
-        self.core.ask(input).await.map_err(|refused| match refused {
+        let send = |to| match input(to) {
+            // Kills have a lane that changes and reads can't fill.
+            kill @ Input::Kill { .. } => self.inbox.send_urgent(kill),
+            other => self.inbox.try_send(other),
+        };
+        self.replies.ask(send).await.map_err(|refused| match refused {
             Refused::Full => ApiError::overloaded(),
             Refused::Stopped => ApiError::Message(
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -167,20 +131,12 @@ impl Api {
 /// # Errors
 /// 404.
 pub(crate) fn app_id(absolute: &str) -> Result<PathId, ApiError> {
-    PathId::parse(absolute).map_err(|_| ApiError::no_app(absolute))
+    PathId::parse(absolute).map_err(|_| no_app(absolute))
 }
 
-/// Renders what may be large on a thread that may take its time.
-///
-/// # Errors
-/// As `render`.
-pub(crate) async fn render(
-    render: impl FnOnce() -> Result<Reply, ApiError> + Send + 'static,
-) -> Result<Reply, ApiError> {
-    match tokio::task::spawn_blocking(render).await {
-        Ok(reply) => reply,
-        Err(error) => Err(ApiError::Message(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())),
-    }
+/// 404: there is no app `id`.
+pub(crate) fn no_app(id: &str) -> ApiError {
+    ApiError::not_found(format!("App '{id}' does not exist"))
 }
 
 /// The error response for a change that the core refused.
@@ -194,7 +150,8 @@ pub(crate) fn refused(error: ChangeError) -> ApiError {
             ApiError::Message(StatusCode::CONFLICT, message)
         }
         ChangeError::Locked(deployments) => {
-            ApiError::Locked { deployments: deployments.iter().map(ToString::to_string).collect() }
+            let ids: Vec<_> = deployments.iter().map(|id| json!({"id": id.as_str()})).collect();
+            ApiError::Body(StatusCode::CONFLICT, json!({"message": message, "deployments": ids}))
         }
         ChangeError::TooManyDeployments(_) => ApiError::Message(StatusCode::FORBIDDEN, message),
         ChangeError::Invalid(violations) => {

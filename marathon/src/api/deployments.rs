@@ -3,12 +3,11 @@
 use http::StatusCode;
 use meros_marathon_core::deployment::DeploymentId;
 use meros_plugin_api::authz::Action;
+use meros_service::http::{ApiError, Reply, Request};
 
 use super::apps::sees;
 use super::changes::deployed;
 use super::context::Api;
-use super::errors::ApiError;
-use super::http::{Reply, Request};
 use super::model::deployment_view::DeploymentView;
 
 /// GET `/v2/deployments`
@@ -27,7 +26,7 @@ pub(crate) async fn cancel(api: &Api, request: &Request, id: &str) -> Result<Rep
     let view = api.view().await?;
     let known = view.deployments.iter().find(|deployment| deployment.plan.id.as_str() == id);
     for app in known.iter().flat_map(|deployment| deployment.plan.affected.keys()) {
-        api.gate.check(&request.caller, Action::UpdateRunSpec, app.as_str())?;
+        api.term.gate.check(&request.caller, Action::UpdateRunSpec, app.as_str())?;
     }
     let force = request.query.flag("force", false);
     let id = DeploymentId::from_text(id);

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use http::StatusCode;
 use meros_plugin_api::authz::Action;
+use meros_service::http::{ApiError, Reply, Request};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::context::Api;
-use super::errors::ApiError;
-use super::http::{Reply, Request};
 
 /// GET `/v2/events`. `Accept: text/event-stream` is the switch; `plan-format` is ignored, since
 /// there is one format only.
@@ -19,8 +18,8 @@ pub(crate) async fn stream(api: &Api, request: &Request) -> Result<Reply, ApiErr
             "The event stream needs the header Accept: text/event-stream".to_owned(),
         ));
     }
-    api.gate.check(&request.caller, Action::ViewSystem, "/v2/events")?;
+    api.term.gate.check(&request.caller, Action::ViewSystem, "/v2/events")?;
     let types: BTreeSet<_> = request.query.all("event_type").map(str::to_owned).collect();
-    let frames = api.event_hub.attach(request.client_ip(), types).await;
+    let frames = api.term.event_hub.attach(request.client_ip(), types).await;
     Ok(Reply::frames(Box::pin(ReceiverStream::new(frames))))
 }

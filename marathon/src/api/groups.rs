@@ -9,13 +9,12 @@ use meros_marathon_core::view::View;
 use meros_proto::caller::Caller;
 use meros_proto::time::Timestamp;
 use meros_runtime::http::Query;
+use meros_service::http::{ApiError, Reply, Request, render};
 use serde::Serialize;
 
 use super::apps::sees;
-use super::context::{Api, render};
+use super::context::Api;
 use super::embed::Embed;
-use super::errors::ApiError;
-use super::http::{Reply, Request};
 use super::model::app_info::AppInfoView;
 
 /// A group and, as asked for, what is in it.
@@ -71,7 +70,7 @@ pub(crate) async fn one(api: Arc<Api>, request: Request, id: String) -> Result<R
             view: &view,
             root: &view.root,
             parts,
-            now: api.now(),
+            now: api.term.now(),
             sees: &|app| sees(&api, &request.caller, app),
         };
         let group = shown.group(&id).ok_or_else(unknown)?;
@@ -87,7 +86,7 @@ pub(crate) async fn apps(api: Arc<Api>, request: Request, id: String) -> Result<
     render(move || {
         let id = PathId::parse(&id).ok().filter(|id| view.root.groups.contains_key(id));
         let id = id.ok_or_else(|| ApiError::not_found("Group does not exist"))?;
-        let now = api.now();
+        let now = api.term.now();
         let caller: &Caller = &request.caller;
         let apps = view.root.apps_within(&id).filter(|app| sees(&api, caller, &app.id));
         let apps: Vec<_> = apps.map(|app| AppInfoView::new(&view, app, embed, now)).collect();

@@ -4,9 +4,8 @@
 
 use std::sync::LazyLock;
 
+use meros_service::json::{At, Faults, text};
 use regex::Regex;
-
-use super::model::reader::{At, Faults, text};
 
 /// What every segment of an id matches, as clients are told.
 const SEGMENT: &str = r"^(([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])\.)*([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])|(\.|\.\.)$";

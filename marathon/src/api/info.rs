@@ -5,11 +5,10 @@ use std::time::Duration;
 use http::StatusCode;
 use meros_plugin_api::authz::Action;
 use meros_proto::versions::MARATHON_VERSION;
+use meros_service::http::{ApiError, Reply, Request};
 use serde_json::{Map, Value, json};
 
 use super::context::Api;
-use super::errors::ApiError;
-use super::http::{Reply, Request};
 
 /// How long the client has to read the answer.
 const ABDICATES_AFTER: Duration = Duration::from_millis(500);
@@ -28,14 +27,14 @@ pub(crate) fn ping(request: &Request) -> Reply {
 
 /// GET `/v2/leader`
 pub(crate) fn leader(api: &Api, request: &Request) -> Result<Reply, ApiError> {
-    api.gate.check(&request.caller, Action::ViewSystem, "/v2/leader")?;
-    Ok(Reply::ok(&json!({"leader": api.leader})))
+    api.term.gate.check(&request.caller, Action::ViewSystem, "/v2/leader")?;
+    Ok(Reply::ok(&json!({"leader": api.term.leader})))
 }
 
 /// DELETE `/v2/leader`: another may lead, once this answer is out.
 pub(crate) fn abdicate(api: &Api, request: &Request) -> Result<Reply, ApiError> {
-    api.gate.check(&request.caller, Action::UpdateSystem, "/v2/leader")?;
-    let Some(abdicated) = api.abdicated.clone() else {
+    api.term.gate.check(&request.caller, Action::UpdateSystem, "/v2/leader")?;
+    let Some(abdicated) = api.term.abdicated.clone() else {
         return Err(ApiError::not_found(
             "This Marathon keeps its state in a file: there is no other to lead.",
         ));
@@ -56,25 +55,25 @@ pub(crate) fn plugins() -> Reply {
 ///
 /// The keys of the three `*_config` objects are exactly Marathon's: clients construct from them.
 pub(crate) async fn info(api: &Api, request: &Request) -> Result<Reply, ApiError> {
-    api.gate.check(&request.caller, Action::ViewSystem, "/v2/info")?;
+    api.term.gate.check(&request.caller, Action::ViewSystem, "/v2/info")?;
     let view = api.view().await?;
     Ok(Reply::ok(&json!({
         "name": "marathon",
         "version": MARATHON_VERSION,
         "buildref": "unknown",
         "elected": true,
-        "leader": api.leader,
+        "leader": api.term.leader,
         "frameworkId": view.framework.as_ref().map(|id| id.as_str()),
         "marathon_config": marathon_config(api),
         "zookeeper_config": zookeeper_config(),
-        "http_config": {"http_port": api.address.port(), "https_port": null},
+        "http_config": {"http_port": api.term.address.port(), "https_port": null},
     })))
 }
 
 fn marathon_config(api: &Api) -> Value {
     let config = &api.config;
     let core = &config.core;
-    let origins = &config.http.access_control_allow_origin;
+    let origins = &config.service.http.access_control_allow_origin;
     let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let prefix = (!core.env_prefix.is_empty()).then_some(core.env_prefix.as_str());
     json!({
@@ -84,25 +83,25 @@ fn marathon_config(api: &Api) -> Value {
         "default_network_name": config.default_network_name,
         "env_vars_prefix": prefix,
         "executor": "//cmd",
-        "failover_timeout": config.failover_timeout.as_secs(),
+        "failover_timeout": config.service.failover_timeout.as_secs(),
         "features": [],
-        "framework_name": config.framework_name,
-        "ha": api.abdicated.is_some(),
-        "hostname": config.hostname,
+        "framework_name": config.service.framework_name,
+        "ha": api.term.abdicated.is_some(),
+        "hostname": config.service.hostname,
         "launch_token": core.launch_tokens,
         "launch_token_refresh_interval": millis(core.launch_token_refresh),
         "leader_proxy_connection_timeout_ms": 5_000,
         "leader_proxy_read_timeout_ms": 10_000,
         "local_port_max": core.service_ports.end(),
         "local_port_min": core.service_ports.start(),
-        "master": config.masters.join(","),
+        "master": config.service.masters.join(","),
         "max_instances_per_offer": core.max_instances_per_offer,
         "mesos_bridge_name": core.bridge_name,
         "mesos_heartbeat_failure_threshold": 5,
         "mesos_heartbeat_interval": 15_000,
-        "mesos_leader_ui_url": api.calls.link().map(|link| link.master.url("")),
+        "mesos_leader_ui_url": api.term.calls.link().map(|link| link.master.url("")),
         "mesos_role": core.role,
-        "mesos_user": config.mesos_user,
+        "mesos_user": config.service.mesos_user,
         "new_group_enforce_role": "off",
         "min_revive_offers_interval": millis(core.min_revive_interval),
         "offer_matching_timeout": 3_000,
@@ -117,7 +116,7 @@ fn marathon_config(api: &Api) -> Value {
         "task_lost_expunge_initial_delay": 300_000,
         "task_lost_expunge_interval": 30_000,
         "task_reservation_timeout": 20_000,
-        "webui_url": config.http.webui_url,
+        "webui_url": config.service.http.webui_url,
         "maintenance_mode": true,
     })
 }

@@ -8,15 +8,14 @@ use meros_marathon_core::instances::InstanceId;
 use meros_marathon_core::output::KillDone;
 use meros_plugin_api::authz::Action;
 use meros_proto::ids::TaskId;
+use meros_service::http::{ApiError, Reply, Request};
+use meros_service::json::{At, list, text};
 use regex::Regex;
 use serde::Serialize;
 
 use super::apps::known_app;
 use super::changes::{deployed, force, read};
 use super::context::Api;
-use super::errors::ApiError;
-use super::http::{Reply, Request};
-use super::model::reader::{At, list, text};
 use super::model::task_view::TaskView;
 
 /// Anything that ever named a task: today's ids and those of old releases.
@@ -38,7 +37,7 @@ pub(crate) async fn of_app(api: &Api, request: &Request, id: &str) -> Result<Rep
     let mode = mode(request)?;
     let view = api.view().await?;
     let app = known_app(api, &view, &request.caller, id)?.id.clone();
-    api.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
+    api.term.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
     let host = request.query.get("host").filter(|host| *host != "*").map(str::to_owned);
     let done = api.kill(&request.caller, KillTargets::App { app, host }, mode).await?;
     Ok(shown(&done))
@@ -54,7 +53,7 @@ pub(crate) async fn one(
     let mode = mode(request)?;
     let view = api.view().await?;
     let app = known_app(api, &view, &request.caller, id)?;
-    api.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
+    api.term.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
     let unknown = || ApiError::not_found(format!("Task '{task}' does not exist"));
     let known = view
         .instances_of(&app.id)
@@ -81,7 +80,7 @@ pub(crate) async fn many(api: &Api, request: &Request) -> Result<Reply, ApiError
             task.ok_or_else(|| ApiError::bad_request(format!("'{name}' is not a valid task id")))?;
         // Only ids of today's form can name a task that is known; others are skipped.
         if let Some(instance) = InstanceId::of_task(&name) {
-            api.gate.check(&request.caller, Action::UpdateRunSpec, instance.app().as_str())?;
+            api.term.gate.check(&request.caller, Action::UpdateRunSpec, instance.app().as_str())?;
             tasks.push(task);
         }
     }

@@ -5,19 +5,27 @@ use std::fmt::Write;
 use http::StatusCode;
 use meros_marathon_core::view::View;
 use meros_plugin_api::authz::Action;
+use meros_service::http::{ApiError, Reply, Request};
+use meros_service::metrics::Number;
 use serde_json::{Map, Value, json};
 
 use super::context::Api;
-use super::errors::ApiError;
-use super::http::{Reply, Request};
 use super::model::task_view::Counts;
+
+/// Counted for as long as the process runs.
+#[derive(Debug, Default)]
+pub(crate) struct DeploymentCounts {
+    pub(crate) started: Number,
+    /// Changes that were refused because of too many deployments or a lock.
+    pub(crate) dismissed: Number,
+}
 
 /// GET `/metrics`: JSON, but text for a scraper that asks for Prometheus's formats.
 pub(crate) async fn show(api: &Api, request: &Request) -> Result<Reply, ApiError> {
     if request.accepts("application/openmetrics-text") {
         return prometheus(api, request).await;
     }
-    api.gate.check(&request.caller, Action::GetEndpoint, "/metrics")?;
+    api.term.gate.check(&request.caller, Action::GetEndpoint, "/metrics")?;
     let view = api.view().await?;
     let as_object = |numbers: Vec<(String, u64)>, key: &str| -> Map<String, Value> {
         numbers.into_iter().map(|(name, value)| (name, json!({key: value}))).collect()
@@ -25,7 +33,7 @@ pub(crate) async fn show(api: &Api, request: &Request) -> Result<Reply, ApiError
     Ok(Reply::ok(&json!({
         "version": "4.0.0",
         "gauges": as_object(gauges(api, &view), "value"),
-        "counters": as_object(api.metrics.counters(), "count"),
+        "counters": as_object(counters(api), "count"),
         "histograms": {},
         "meters": {},
         "timers": {},
@@ -34,10 +42,10 @@ pub(crate) async fn show(api: &Api, request: &Request) -> Result<Reply, ApiError
 
 /// GET `/metrics/prometheus`
 pub(crate) async fn prometheus(api: &Api, request: &Request) -> Result<Reply, ApiError> {
-    api.gate.check(&request.caller, Action::GetEndpoint, "/metrics")?;
+    api.term.gate.check(&request.caller, Action::GetEndpoint, "/metrics")?;
     let view = api.view().await?;
     let mut text = String::new();
-    for (kind, numbers) in [("gauge", gauges(api, &view)), ("counter", api.metrics.counters())] {
+    for (kind, numbers) in [("gauge", gauges(api, &view)), ("counter", counters(api))] {
         for (name, value) in numbers {
             let name = name.replace(['.', '-'], "_");
             writeln!(text, "# TYPE {name} {kind}\n{name} {value}")
@@ -51,7 +59,7 @@ pub(crate) async fn prometheus(api: &Api, request: &Request) -> Result<Reply, Ap
 fn gauges(api: &Api, view: &View) -> Vec<(String, u64)> {
     let instances = view.instances.values().flat_map(|instances| instances.values());
     let counts = Counts::of(instances.map(AsRef::as_ref));
-    let uptime = (api.now().as_millis().saturating_sub(api.started.as_millis())) / 1_000;
+    let uptime = (api.term.now().as_millis().saturating_sub(api.term.started.as_millis())) / 1_000;
     let sizes = [
         ("marathon.apps.active.gauge", view.root.apps.len()),
         ("marathon.pods.active.gauge", 0),
@@ -63,5 +71,13 @@ fn gauges(api: &Api, view: &View) -> Vec<(String, u64)> {
     let times = ["marathon.uptime.gauge.seconds", "marathon.leadership.duration.gauge.seconds"];
     let sizes = sizes.into_iter().map(|(name, size)| (name.to_owned(), size as u64));
     let times = times.into_iter().map(|name| (name.to_owned(), uptime));
-    sizes.chain(times).chain(api.metrics.gauges()).collect()
+    sizes.chain(times).chain(api.term.metrics.gauges("marathon")).collect()
+}
+
+fn counters(api: &Api) -> Vec<(String, u64)> {
+    let own = [
+        ("marathon.deployments.counter".to_owned(), api.deployments.started.get()),
+        ("marathon.deployments.dismissed.counter".to_owned(), api.deployments.dismissed.get()),
+    ];
+    own.into_iter().chain(api.term.metrics.counters("marathon")).collect()
 }

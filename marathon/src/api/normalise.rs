@@ -12,10 +12,10 @@ use meros_marathon_core::apps::{
     UpgradeStrategy, VolumeSource,
 };
 use meros_marathon_core::path_id::PathId;
+use meros_service::http::ApiError;
+use meros_service::json::{Faults, count, seconds};
 
-use super::errors::ApiError;
 use super::model::app::{AppBody, KillSelectionBody, UnreachableBody};
-use super::model::reader::{Faults, count, seconds};
 use super::model::{check, constraint, fetch, health_check, port};
 use super::{ids, validate};
 use crate::config::Config;

@@ -2,12 +2,11 @@
 
 use http::StatusCode;
 use meros_plugin_api::authz::Action;
+use meros_service::http::{ApiError, Reply, Request};
 use serde::Serialize;
 
 use super::apps::sees;
 use super::context::{Api, app_id};
-use super::errors::ApiError;
-use super::http::{Reply, Request};
 use super::model::queue_view::QueueItemView;
 
 #[derive(Serialize)]
@@ -19,7 +18,7 @@ struct Queue<'a> {
 pub(crate) async fn list(api: &Api, request: &Request) -> Result<Reply, ApiError> {
     let with_offers = request.query.all("embed").any(|embed| embed == "lastUnusedOffers");
     let view = api.view().await?;
-    let now = api.now();
+    let now = api.term.now();
     let items = view.queue.iter().filter(|item| sees(api, &request.caller, &item.app.id));
     Ok(Reply::ok(&Queue {
         queue: items.map(|item| QueueItemView::new(item, now, with_offers)).collect(),
@@ -28,7 +27,7 @@ pub(crate) async fn list(api: &Api, request: &Request) -> Result<Reply, ApiError
 
 /// DELETE `/v2/queue/{id}/delay`
 pub(crate) async fn reset_delay(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
-    api.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
+    api.term.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
     let not_queued = |_| ApiError::not_found(format!("Application {id} not found in tasks queue."));
     let app = app_id(id).map_err(not_queued)?;
     api.reset_delay(&request.caller, app).await?;

@@ -1,150 +1,23 @@
-//! Routes requests: to the leader if another Marathon leads, else to their handler.
+//! Routes requests to their handlers.
 //!
 //! Ids hold slashes, so paths are matched by hand: empty segments are dropped, then the word at the
 //! end (`tasks`, `versions`, `restart`, `*`) tells an app's own path from what is below it. No app
 //! can be named by such a word.
 
-use std::pin::Pin;
 use std::sync::Arc;
 
-use http::{HeaderMap, Method, StatusCode};
-use meros_proto::caller::Caller;
-use meros_runtime::server::Connection;
-use tracing::{debug, warn};
-use warp::Filter;
-use warp::filters::BoxedFilter;
-use warp::reply::{Reply as _, Response};
+use futures_util::future::BoxFuture;
+use http::{Method, StatusCode};
+use meros_service::Handler;
+use meros_service::http::{ApiError, Reply, Request};
 
-use super::admission::{Admission, HttpFlags};
 use super::context::Api;
-use super::errors::ApiError;
-use super::http::{Reply, Request, read_body};
-use super::proxy::{self, Forwarded};
 use super::{apps, changes, deployments, events, groups, ids, info, kills, metrics, queue, tasks};
-use crate::leader_state::{LeaderState, Leadership};
 
-/// The whole API as a warp filter.
-pub(crate) fn filter(
-    leader_state: Arc<LeaderState>,
-    flags: &HttpFlags,
-) -> BoxedFilter<(Response,)> {
-    let admission = Arc::new(Admission::new(flags));
-    let query = warp::query::raw().or(warp::any().map(String::new)).unify();
-    warp::method()
-        .and(warp::path::full())
-        .and(query)
-        .and(warp::header::headers_cloned())
-        .and(warp::ext::get::<Connection>())
-        .and(warp::body::stream())
-        .then(
-            move |method, path: warp::path::FullPath, query: String, headers, connection, body| {
-                let leader_state = Arc::clone(&leader_state);
-                let admission = Arc::clone(&admission);
-                let body = Box::pin(body);
-                async move {
-                    let (principal, _permit) = match admission.admit(path.as_str(), &headers) {
-                        Ok(admitted) => admitted,
-                        Err(error) => return refuse(error),
-                    };
-                    let head = RequestHead { method, path, query, headers, connection };
-                    let api = match leader_state.leadership().await {
-                        Leadership::Leading(api) => api,
-                        Leadership::Following(leader) => {
-                            return forward_to_leader(&leader_state, &leader, head, body).await;
-                        }
-                        Leadership::Electing => return refuse(proxy::no_leader()),
-                    };
-                    api.metrics.requests_active.add(1);
-                    let response = answer(&api, principal, head, body).await;
-                    api.metrics.requests_active.sub(1);
-                    api.metrics.answered(response.status());
-                    response
-                }
-            },
-        )
-        .boxed()
-}
-
-/// A request before its body is read.
-struct RequestHead {
-    method: Method,
-    path: warp::path::FullPath,
-    query: String,
-    headers: HeaderMap,
-    connection: Connection,
-}
-
-/// Forwards a request to the leader.
-async fn forward_to_leader<B, E>(
-    leader_state: &LeaderState,
-    leader: &str,
-    head: RequestHead,
-    body: Pin<Box<impl futures_util::Stream<Item = Result<B, E>> + Send>>,
-) -> Response
-where
-    B: bytes::Buf,
-    E: std::fmt::Display,
-{
-    let RequestHead { method, path, query, headers, connection } = head;
-    let body = match read_body(&headers, body).await {
-        Ok(body) => body,
-        Err(error) => return refuse(error),
-    };
-    let uri = match query.as_str() {
-        "" => path.as_str().to_owned(),
-        query => format!("{}?{query}", path.as_str()),
-    };
-    let (headers, connection) = (&headers, &connection);
-    let request = Forwarded { method, uri, headers, connection, body };
-    proxy::forward(leader_state, leader, request).await.unwrap_or_else(refuse)
-}
-
-/// A refusal before the request reaches the leader's handlers.
-fn refuse(error: ApiError) -> Response {
-    let json = warp::reply::json(&error.body());
-    let mut response = warp::reply::with_status(json, error.status()).into_response();
-    if error.status() == StatusCode::UNAUTHORIZED {
-        let challenge = http::HeaderValue::from_static("Basic realm=\"Mesosphere\"");
-        response.headers_mut().insert(http::header::WWW_AUTHENTICATE, challenge);
+impl Handler for Api {
+    fn handle(self: Arc<Self>, request: Request) -> BoxFuture<'static, Result<Reply, ApiError>> {
+        Box::pin(async move { route(&self, request).await })
     }
-    response
-}
-
-async fn answer<B, E>(
-    api: &Arc<Api>,
-    principal: Option<String>,
-    head: RequestHead,
-    body: Pin<Box<impl futures_util::Stream<Item = Result<B, E>> + Send>>,
-) -> Response
-where
-    B: bytes::Buf,
-    E: std::fmt::Display,
-{
-    let RequestHead { method, path, query, headers, connection } = head;
-    let caller = Caller { principal, ..Caller::anonymous(Some(connection.peer)) };
-    let mut warnings = Arc::default();
-    let reply = match read_body(&headers, body).await {
-        Ok(body) => {
-            let request =
-                Request::new(method, path.as_str(), &query, headers.clone(), caller, body);
-            warnings = Arc::clone(&request.warnings);
-            let reply = route(api, request).await;
-            if api.still_leads().await { reply } else { Err(leadership_lost()) }
-        }
-        Err(error) => Err(error),
-    };
-    let reply = reply.unwrap_or_else(|error| {
-        if error.status().is_server_error() {
-            warn!(%error, "a request failed");
-        } else {
-            debug!(%error, "a request was refused");
-        }
-        Reply::from(error)
-    });
-    let name = http::HeaderName::from_static(meros_proto::versions::WARNING_HEADER);
-    let warnings = warnings.get().into_iter().flatten();
-    let reply = warnings.fold(reply, |reply, text| reply.with_header(name.clone(), text));
-    api.response.build(&headers, reply).await
 }
 
 /// Finds the handler. HEAD is answered as GET; the server leaves the body out.
@@ -255,14 +128,6 @@ async fn route_groups(
 /// 404 with a message, never 5xx: clients give up on it instead of trying the next host.
 fn unsupported(what: &str) -> ApiError {
     ApiError::not_found(format!("{what}: not supported by this version"))
-}
-
-/// 503: it is unknown whether a change was stored, and what was read may be outdated.
-fn leadership_lost() -> ApiError {
-    ApiError::Message(
-        StatusCode::SERVICE_UNAVAILABLE,
-        "This Marathon has lost its leadership: ask again.".to_owned(),
-    )
 }
 
 fn unknown_path(request: &Request) -> ApiError {

@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use meros_marathon_core::instances::{Condition, Instance};
 use meros_runtime::http::Query;
+use meros_service::http::{ApiError, Reply, Request, render};
 use serde::Serialize;
 
 use super::apps::sees;
-use super::context::{Api, render};
-use super::errors::ApiError;
-use super::http::{Reply, Request};
+use super::context::Api;
 use super::model::task_view::TaskView;
 
 #[derive(Serialize)]

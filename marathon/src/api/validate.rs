@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use meros_marathon_core::apps::{AppSpec, Limit, UnreachableStrategy};
 use meros_marathon_core::health::{CheckKind, CheckPort, HealthCheckKind};
+use meros_service::json::Faults;
 
 use super::model::fetch;
-use super::model::reader::Faults;
 
 mod container;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use meros_marathon_core::events::EventKind;
 use meros_marathon_core::health::{ProbeId, ProbeOutcome, ReadinessOutcome};
-use meros_marathon_core::input::{Input, KillMode, ReplyTo, RootChange};
-use meros_marathon_core::instances::status::TaskUpdate;
+use meros_marathon_core::input::{Input, KillMode, MasterEvent, ReplyTo, RootChange};
+use meros_marathon_core::instances::TaskUpdate;
 use meros_marathon_core::offers::Offer;
 use meros_marathon_core::output::{Answer, Call, Effect};
 use meros_marathon_core::path_id::PathId;
@@ -173,19 +173,26 @@ impl MarathonProcess {
                 Event::Subscribed(subscribed) => {
                     kernel.counts.add("marathon subscribed");
                     let (framework, master) = (subscribed.framework_id, subscribed.master);
-                    self.feed(kernel, Input::Registered { framework, master, region: None });
+                    self.feed(
+                        kernel,
+                        Input::Master(MasterEvent::Registered { framework, master, region: None }),
+                    );
                 }
-                Event::Disconnected { .. } => self.feed(kernel, Input::Disconnected),
+                Event::Disconnected { .. } => {
+                    self.feed(kernel, Input::Master(MasterEvent::Disconnected));
+                }
                 Event::Offers(offers) => {
                     let parsed: Result<Vec<_>, _> = offers.iter().map(Offer::parse).collect();
                     match parsed {
-                        Ok(offers) => self.feed(kernel, Input::Offers(offers)),
+                        Ok(offers) => self.feed(kernel, Input::Master(MasterEvent::Offers(offers))),
                         Err(error) => {
                             kernel.report_violation("every message makes sense", error.to_string());
                         }
                     }
                 }
-                Event::Rescind(offer) => self.feed(kernel, Input::Rescinded(offer)),
+                Event::Rescind(offer) => {
+                    self.feed(kernel, Input::Master(MasterEvent::Rescinded(offer)));
+                }
                 Event::Update(update) => self.updated(kernel, &update.status),
                 Event::CallFailed(failed) => self.call_failed(kernel, *failed),
                 // A SUBSCRIBE of an earlier life was delayed in the network and arrived after this
@@ -215,7 +222,7 @@ impl MarathonProcess {
         {
             kernel.report_violation(rule, how);
         }
-        self.feed(kernel, Input::Status(update));
+        self.feed(kernel, Input::Master(MasterEvent::Status(update)));
     }
 
     fn call_failed(&mut self, kernel: &mut Kernel, failed: CallFailed) {
@@ -258,7 +265,7 @@ impl MarathonProcess {
                 unreachable_since: None,
                 addresses: Vec::new(),
             };
-            self.feed(kernel, Input::Status(update));
+            self.feed(kernel, Input::Master(MasterEvent::Status(update)));
         }
     }
 

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
     use crate::apps::tests::app;
     use crate::config::Config;
-    use crate::input::{Expect, Input, PutApp, ReplyTo, RootChange};
+    use crate::input::{Expect, Input, MasterEvent, PutApp, ReplyTo, RootChange};
     use crate::output::Answer;
 
     /// What a batch of inputs makes Marathon call, its records and its events.
@@ -163,7 +163,7 @@ mod tests {
 
     fn registered() -> Input {
         let framework = FrameworkId::parse("f").unwrap();
-        Input::Registered { framework, master: "m".into(), region: None }
+        Input::Master(MasterEvent::Registered { framework, master: "m".into(), region: None })
     }
 
     fn put(name: &str, role: &str) -> Input {
@@ -188,8 +188,14 @@ mod tests {
         assert_eq!(records, [Record::Framework(FrameworkId::parse("f").unwrap())]);
         assert!(matches!(events[..], [EventKind::SchedulerRegistered { .. }]));
 
-        let (calls, records, events) =
-            batch(&mut marathon, vec![Input::Disconnected, Input::Disconnected, registered()]);
+        let (calls, records, events) = batch(
+            &mut marathon,
+            vec![
+                Input::Master(MasterEvent::Disconnected),
+                Input::Master(MasterEvent::Disconnected),
+                registered(),
+            ],
+        );
         assert_eq!(calls, [all, Call::Suppress { roles: roles(&["*"]) }]);
         assert_eq!(records, [], "the id is known");
         let again = EventKind::SchedulerReregistered { master: "m".into() };
@@ -211,7 +217,8 @@ mod tests {
         let (calls, ..) = batch(&mut marathon, vec![put("/b", "*")]);
         assert_eq!(calls, [Call::Revive { roles: roles(&["*"]) }]);
         assert_eq!(batch(&mut marathon, Vec::new()).0, [], "nothing is new");
-        let (calls, ..) = batch(&mut marathon, vec![Input::Disconnected, registered()]);
+        let (calls, ..) =
+            batch(&mut marathon, vec![Input::Master(MasterEvent::Disconnected), registered()]);
         assert_eq!(calls[1..], [Call::Revive { roles: roles(&["*", "dev"]) }]);
     }
 }

@@ -20,8 +20,9 @@ mod results;
 mod verdict;
 
 pub use checks::{CheckCommand, CheckKind, CheckPort, HealthCheck, HealthCheckKind, StatusCheck};
+pub use meros_service_core::CheckResult;
 pub use probe::{Probe, ProbeId, ProbeOutcome, ProbeTarget, ReadinessOutcome, ReadinessProbe};
 pub use readiness::{ReadinessCheck, ReadinessResponse, ReadinessResult};
-pub use record::{CheckResult, HealthRecord};
+pub use record::HealthRecord;
 pub use verdict::{Verdict, is_up, verdict};
 pub(crate) use verdict::{is_ready, of_records};

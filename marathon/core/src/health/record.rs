@@ -51,23 +51,3 @@ impl HealthRecord {
 fn just_after(at: Timestamp) -> Timestamp {
     Timestamp::from_nanos(at.as_nanos().saturating_add(1))
 }
-
-/// The result of a check that is only shown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CheckResult {
-    /// Of a GET.
-    Http {
-        /// The status code; none: there was no answer.
-        status: Option<u16>,
-    },
-    /// Of a connection.
-    Tcp {
-        /// Whether it came about; not known yet: none.
-        succeeded: Option<bool>,
-    },
-    /// Of a command.
-    Command {
-        /// Its exit code; none: it hasn't ended yet.
-        exit_code: Option<i32>,
-    },
-}

@@ -6,6 +6,7 @@ use std::time::Duration;
 use meros_placement::Agent;
 use meros_proto::ids::TaskId;
 use meros_proto::time::{Mono, Timestamp};
+use meros_service_core::IpAddress;
 
 use super::condition::Condition;
 use super::instance_id::InstanceId;
@@ -88,15 +89,6 @@ impl RunTime {
     pub fn at(&self, now: Mono) -> Duration {
         now.since(self.since).saturating_add(self.before)
     }
-}
-
-/// An address of a task.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct IpAddress {
-    /// The address.
-    pub address: String,
-    /// Whether it is an IPv6 address.
-    pub v6: bool,
 }
 
 impl Instance {

@@ -15,7 +15,7 @@ use meros_proto::time::Now;
 use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
 
-use super::status::TaskUpdate;
+use super::TaskUpdate;
 use super::{Condition, Goal, Instance, InstanceId, RunTime, Task};
 use crate::events::EventKind;
 use crate::output::{Call, Effect};

@@ -5,8 +5,11 @@
 //! offer for it. Ended tasks leave nothing here: the instance is scheduled again, or gone, by its
 //! [`Goal`].
 //!
-//! Start at [`Instance`]; a [`status`] moves one on in `lifecycle`, goals are set in `goal`, and
+//! Start at [`Instance`]; a [`TaskUpdate`] moves one on in `lifecycle`, goals are set in `goal`, and
 //! `kill` and `unreachable` follow up on time.
+//!
+//! A status is acknowledged once its record is durable. Repeated, late and reordered ones change
+//! nothing and are acknowledged too.
 
 pub mod condition;
 mod goal;
@@ -15,15 +18,15 @@ pub mod instance_id;
 pub(crate) mod kill;
 mod lifecycle;
 pub(crate) mod registry;
-pub mod status;
 pub(crate) mod tally;
 mod unreachable;
 pub(crate) mod victims;
 
 pub use condition::Condition;
-pub use instance::{Goal, Instance, IpAddress, RunTime, Task};
+pub use instance::{Goal, Instance, RunTime, Task};
 pub use instance_id::InstanceId;
 pub use meros_placement::Agent;
+pub use meros_service_core::{IpAddress, TaskUpdate};
 
 #[cfg(test)]
 pub(crate) mod tests {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use meros_marathon_core::events::EventKind;
-use meros_marathon_core::input::{Input, KillMode, KillTargets};
+use meros_marathon_core::input::{Input, KillMode, KillTargets, MasterEvent};
 use meros_marathon_core::instances::{Condition, InstanceId};
 use meros_marathon_core::output::{Answer, Call};
 use meros_proto::caller::Caller;
@@ -25,7 +25,7 @@ fn all_of_a() -> KillTargets {
 
 fn status(task: &str, state: TaskState) -> Input {
     let agent = AgentId::parse("agent-0").unwrap();
-    Input::Status(update(&TaskId::parse(task).unwrap(), state, Some(agent)))
+    Input::Master(MasterEvent::Status(update(&TaskId::parse(task).unwrap(), state, Some(agent))))
 }
 
 #[test]

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use meros_marathon_core::input::Input;
-use meros_marathon_core::instances::status::TaskUpdate;
+use meros_marathon_core::input::{Input, MasterEvent};
+use meros_marathon_core::instances::TaskUpdate;
 use meros_marathon_core::offers::Offer;
 use meros_marathon_core::output::Call;
 use meros_proto::ids::{AgentId, OfferId, TaskId};
@@ -173,7 +173,9 @@ impl Master {
                             assert!(left.try_subtract(&wants), "{id} takes more than is offered");
                             self.start(now, id, info, wants);
                         }
-                        None => self.inbox.push(Input::Status(invalid_offer(&id, info))),
+                        None => self
+                            .inbox
+                            .push(Input::Master(MasterEvent::Status(invalid_offer(&id, info)))),
                     }
                 }
                 if let Some((agent, _)) = held {
@@ -248,7 +250,11 @@ impl Master {
 
     fn kill(&mut self, now: Now, id: &TaskId) {
         let Some(task) = self.tasks.get(id) else {
-            self.inbox.push(Input::Status(update(id, TaskState::TaskUnknown, None)));
+            self.inbox.push(Input::Master(MasterEvent::Status(update(
+                id,
+                TaskState::TaskUnknown,
+                None,
+            ))));
             return;
         };
         let lost = self.rng.random_bool(self.behaviour.lost_kills);
@@ -292,7 +298,7 @@ impl Master {
                 })
                 .collect(),
         };
-        self.inbox.extend(answers.into_iter().map(Input::Status));
+        self.inbox.extend(answers.into_iter().map(MasterEvent::Status).map(Input::Master));
     }
 
     /// A task's state is another by now.
@@ -364,16 +370,16 @@ impl Master {
         self.offers.retain(|offer, (agent, _)| {
             let keep = *agent != id;
             if !keep {
-                self.inbox.push(Input::Rescinded(offer.clone()));
+                self.inbox.push(Input::Master(MasterEvent::Rescinded(offer.clone())));
             }
             keep
         });
         let here = self.tasks.iter().filter(|(_, task)| task.agent == id && task.is_live());
         for (task, known) in here {
-            self.inbox.push(Input::Status(match reachable {
+            self.inbox.push(Input::Master(MasterEvent::Status(match reachable {
                 true => update_of(task, known),
                 false => update(task, TaskState::TaskUnreachable, Some(id.clone())),
-            }));
+            })));
         }
     }
 
@@ -437,7 +443,12 @@ impl Master {
             let uuid = Some(Bytes::copy_from_slice(&number.to_be_bytes()));
             let News { state, reason, healthy } = news;
             let update = update(&id, state, agent);
-            self.inbox.push(Input::Status(TaskUpdate { reason, healthy, uuid, ..update }));
+            self.inbox.push(Input::Master(MasterEvent::Status(TaskUpdate {
+                reason,
+                healthy,
+                uuid,
+                ..update
+            })));
         }
         self.later(now, RESEND, Happening::Send(id, number));
     }
@@ -471,7 +482,7 @@ impl Master {
         }
         if !offers.is_empty() {
             let parsed = offers.iter().map(|offer| Offer::parse(offer).unwrap());
-            self.inbox.push(Input::Offers(parsed.collect()));
+            self.inbox.push(Input::Master(MasterEvent::Offers(parsed.collect())));
         }
     }
 

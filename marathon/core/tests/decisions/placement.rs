@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meros_marathon_core::config::GpuScheduling;
-use meros_marathon_core::input::{Input, RootChange};
+use meros_marathon_core::input::{Input, MasterEvent, RootChange};
 use meros_marathon_core::offers::Offer;
 use meros_marathon_core::offers::explain::NoMatch;
 use meros_marathon_core::output::Call;
@@ -58,7 +58,7 @@ fn offer(resources: &str, adjust: impl FnOnce(&mut v1::Offer)) -> Offer {
 /// What becomes of one offer for one waiting instance: used, or why not.
 fn fate(world: &mut World, offer: Offer) -> Result<(), Vec<NoMatch>> {
     world.calls.clear();
-    world.batch(vec![Input::Offers(vec![offer])]);
+    world.batch(vec![Input::Master(MasterEvent::Offers(vec![offer]))]);
     let foreign = OfferId::parse("foreign").unwrap();
     let used = |call: &Call| matches!(call, Call::Accept { offer, .. } if *offer == foreign);
     if world.calls.iter().any(used) {
@@ -176,7 +176,11 @@ fn an_agent_in_another_region_is_used_only_by_apps_that_speak_of_regions() {
     let mut world = World::new(1, 0);
     let framework = FrameworkId::parse("marathon-0001").unwrap();
     let region = Some("home".to_owned());
-    world.batch(vec![Input::Registered { framework, master: "m".into(), region }]);
+    world.batch(vec![Input::Master(MasterEvent::Registered {
+        framework,
+        master: "m".into(),
+        region,
+    })]);
     world.put(app("/a", 1)).unwrap();
     let room = "cpus:1;mem:64;ports:[31000-31000]";
     let refused = fate(&mut world, offer(room, in_region("away")));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meros_marathon_core::input::Input;
+use meros_marathon_core::input::{Input, MasterEvent};
 use meros_marathon_core::instances::Condition;
 use meros_marathon_core::output::Call;
 use meros_proto::v1::TaskState;
@@ -145,7 +145,11 @@ fn a_launch_that_was_dropped_is_tried_again_after_its_pause() {
     world.put(app("/a", 1)).unwrap();
     world.run_until("it is launched", |view| view.queue.is_empty());
     let task = world.master.launched.first().unwrap().clone();
-    world.batch(vec![Input::Status(update(&task, TaskState::TaskDropped, None))]);
+    world.batch(vec![Input::Master(MasterEvent::Status(update(
+        &task,
+        TaskState::TaskDropped,
+        None,
+    )))]);
     assert_eq!(delay(&mut world), Some(1.0));
     world.run_for(Duration::from_secs(2));
     assert_eq!(world.master.launched.len(), 2);

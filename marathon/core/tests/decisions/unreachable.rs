@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use meros_marathon_core::apps::{KillSelection, UnreachableStrategy};
 use meros_marathon_core::events::EventKind;
-use meros_marathon_core::input::Input;
+use meros_marathon_core::input::{Input, MasterEvent};
 use meros_marathon_core::instances::Condition;
 use meros_proto::ids::TaskId;
 use meros_proto::v1::TaskState;
@@ -78,7 +78,11 @@ fn one_that_ends_after_it_was_replaced_is_not_launched_again() {
     let first = first_task(&mut world);
     world.run_for(Duration::from_secs(70));
     world.take_events();
-    world.batch(vec![Input::Status(update(&first, TaskState::TaskGone, None))]);
+    world.batch(vec![Input::Master(MasterEvent::Status(update(
+        &first,
+        TaskState::TaskGone,
+        None,
+    )))]);
     let told = world.take_events();
     let conditions: Vec<Condition> =
         told.iter().filter_map(|event| condition(&event.kind)).collect();

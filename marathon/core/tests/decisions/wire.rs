@@ -1,6 +1,6 @@
 //! What the pretended master says, as it is on the wire or as it is read from there.
 
-use meros_marathon_core::instances::status::TaskUpdate;
+use meros_marathon_core::instances::TaskUpdate;
 use meros_proto::ids::{AgentId, OfferId, TaskId};
 use meros_proto::resources::{ReservationFormat, Resources, Role};
 use meros_proto::v1;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use meros_marathon_core::apps::AppSpec;
 use meros_marathon_core::events::Event;
-use meros_marathon_core::input::{Expect, Input, PutApp, ReplyTo, RootChange};
+use meros_marathon_core::input::{Expect, Input, MasterEvent, PutApp, ReplyTo, RootChange};
 use meros_marathon_core::instances::{Condition, Instance, InstanceId};
 use meros_marathon_core::output::{Answer, Call, ChangeDone, ChangeError, Effect};
 use meros_marathon_core::path_id::PathId;
@@ -89,12 +89,16 @@ impl World {
         let framework = FrameworkId::parse("marathon-0001").unwrap();
         assert!(self.marathon.framework().is_none_or(|known| *known == framework));
         let master = "master.local".into();
-        self.batch(vec![Input::Registered { framework, master, region: None }]);
+        self.batch(vec![Input::Master(MasterEvent::Registered {
+            framework,
+            master,
+            region: None,
+        })]);
     }
 
     pub(crate) fn disconnect(&mut self) {
         self.master.disconnect();
-        self.batch(vec![Input::Disconnected]);
+        self.batch(vec![Input::Master(MasterEvent::Disconnected)]);
     }
 
     /// Cuts Marathon off, for a restart later: what it does until then is nothing.

@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 
 use meros_marathon_core::apps::{Fetch, Limit, PortDefinition, ResourceLimits};
 use meros_marathon_core::health::ReadinessCheck;
+use meros_service::json::{
+    At, Fields, MAX_INT, boolean, integer, list, map, nonempty_text, number, one_of, text,
+};
 use serde_json::Value;
 
 use super::check::{CheckBody, check};
@@ -16,12 +19,27 @@ use super::fetch::fetch;
 use super::health_check::{HealthCheckBody, health_check};
 use super::network::{IpAddressBody, NetworkBody, ip_address, network};
 use super::port::{self, port_definition};
-use super::reader::{
-    At, Fields, MAX_INT, boolean, integer, list, map, nonempty_text, number, one_of, text,
-};
 use super::readiness_check::readiness_check;
 use super::unsupported::{self, Unsupported};
 use crate::api::ids;
+
+/// Keys that Marathon shows or once had, and that clients send back.
+pub(crate) const HARMLESS_KEYS: &[&str] = &[
+    "deployments",
+    "groups",
+    "lastTaskFailure",
+    "readinessCheckResults",
+    "residency",
+    "storeUrls",
+    "tasks",
+    "tasksHealthy",
+    "tasksRunning",
+    "tasksStaged",
+    "taskStats",
+    "tasksStats",
+    "tasksUnhealthy",
+    "versionInfo",
+];
 
 /// The body of an app, field by field.
 #[derive(Debug, Clone, Default, PartialEq)]

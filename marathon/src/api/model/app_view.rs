@@ -11,6 +11,7 @@ use meros_marathon_core::apps::{
 };
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
+use meros_service::json::natural;
 use serde::{Serialize, Serializer};
 
 use super::check::CheckView;
@@ -19,7 +20,6 @@ use super::container::ContainerView;
 use super::fetch::FetchView;
 use super::health_check::HealthCheckView;
 use super::network::NetworkView;
-use super::number::natural;
 use super::port::PortDefinitionView;
 use super::readiness_check::ReadinessCheckView;
 

@@ -1,12 +1,12 @@
 //! `check`: what is asked of a task only to be shown. Read, completed and shown.
 
 use meros_marathon_core::health::{CheckCommand, CheckKind, CheckResult, StatusCheck};
+use meros_service::json::{
+    At, Faults, Fields, MAX_INT, integer, list, nonempty_text, one_of, seconds, text,
+};
 use serde::Serialize;
 
 use super::health_check::{PortBody, PortView};
-use super::reader::{
-    At, Faults, Fields, MAX_INT, integer, list, nonempty_text, one_of, seconds, text,
-};
 
 /// `check` as a client sends it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,10 +1,9 @@
 //! Constraints: `["rack", "GROUP_BY", "3"]`, read and shown.
 
 use meros_placement::{Constraint, Operator, pattern};
+use meros_service::json::Faults;
 use serde::ser::SerializeSeq;
 use serde::{Serialize, Serializer};
-
-use super::reader::Faults;
 
 /// A constraint as it is shown: a list of two or three strings.
 pub(crate) struct ConstraintView<'a>(&'a Constraint);

@@ -1,11 +1,11 @@
 //! `container`: read and shown.
 
 use meros_marathon_core::apps::{AppSpec, Container, Docker, Parameter, PortMapping, Volume};
+use meros_service::json::{At, boolean, list, nonempty_text, one_of, text};
 use serde::Serialize;
 
 use super::network::{DockerNetwork, docker_network};
 use super::port::{PortMappingView, port_mapping};
-use super::reader::{At, boolean, list, nonempty_text, one_of, text};
 use super::unsupported::{Unsupported, unless_empty};
 use super::volume::{VolumeBody, VolumeView, volume};
 

@@ -4,6 +4,7 @@
 
 use meros_marathon_core::events::{Event, EventKind};
 use meros_marathon_core::instances::IpAddress;
+use meros_service::event_hub::with_type;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -130,16 +131,6 @@ fn shown(addresses: &[IpAddress]) -> Vec<IpAddressView<'_>> {
 pub(crate) fn of_core(event: &Event) -> (&'static str, Value) {
     let (event_type, body) = parts(&event.kind);
     (event_type, with_type(event_type, event.at, body))
-}
-
-/// Puts the two fields in that every event has.
-pub(crate) fn with_type(event_type: &str, at: impl std::fmt::Display, body: Value) -> Value {
-    let mut body = body;
-    if let Value::Object(fields) = &mut body {
-        fields.insert("eventType".to_owned(), Value::from(event_type));
-        fields.insert("timestamp".to_owned(), Value::from(at.to_string()));
-    }
-    body
 }
 
 /// The body of `api_post_event`.

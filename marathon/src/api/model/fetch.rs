@@ -1,9 +1,8 @@
 //! `fetch`, and its older form `uris`: read and shown.
 
 use meros_marathon_core::apps::Fetch;
+use meros_service::json::{At, Faults, boolean, nonempty_text, text};
 use serde::Serialize;
-
-use super::reader::{At, Faults, boolean, nonempty_text, text};
 
 /// The longest URI that Marathon takes, in characters.
 const LENGTH_MAX: usize = 1_024;

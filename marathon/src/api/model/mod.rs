@@ -2,9 +2,6 @@
 //!
 //! Core types are never serialised themselves: what a view doesn't name, no client comes to rest on.
 
-mod ignored_keys;
-pub(crate) mod reader;
-
 pub(crate) mod app;
 pub(crate) mod check;
 pub(crate) mod constraint;
@@ -21,7 +18,6 @@ pub(crate) mod app_info;
 pub(crate) mod app_view;
 pub(crate) mod deployment_view;
 pub(crate) mod event_view;
-pub(crate) mod number;
 pub(crate) mod queue_view;
 pub(crate) mod task_stats;
 pub(crate) mod task_view;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use meros_marathon_core::apps::{Networking, PortMapping};
+use meros_service::json::{At, list, map, nonempty_text, one_of, text};
 use serde::Serialize;
 
 use super::port::discovery_port;
-use super::reader::{At, list, map, nonempty_text, one_of, text};
 
 /// One of `networks`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use meros_marathon_core::apps::{PortDefinition, PortMapping, Protocol};
+use meros_service::json::{At, integer, list, map, one_of, text};
 use serde::Serialize;
-
-use super::reader::{At, integer, list, map, one_of, text};
 
 const PROTOCOLS: &[(&str, Protocol)] = &[
     ("tcp", Protocol::Tcp),

@@ -6,10 +6,10 @@ use meros_proto::attributes::{Attribute, AttributeValue};
 use meros_proto::resources::ReservationFormat;
 use meros_proto::time::Timestamp;
 use meros_proto::v1;
+use meros_service::json::natural;
 use serde::Serialize;
 
 use super::app_view::AppView;
-use super::number::natural;
 use super::task_view::{optional_stamp, stamp};
 
 /// The waiting launches of one app.

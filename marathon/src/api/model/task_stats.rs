@@ -3,9 +3,9 @@
 use meros_marathon_core::apps::AppSpec;
 use meros_marathon_core::instances::Instance;
 use meros_proto::time::Timestamp;
+use meros_service::json::natural;
 use serde::Serialize;
 
-use super::number::natural;
 use super::task_view::Counts;
 
 /// The buckets; one without a task is left out.

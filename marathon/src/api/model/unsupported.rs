@@ -3,9 +3,8 @@
 //! A field that gets supported loses its row here. A field that asks for nothing (an empty list,
 //! `gpus: 0`) is let through, since clients send back what they read.
 
+use meros_service::json::{Faults, Fields};
 use serde_json::Value;
-
-use super::reader::{Faults, Fields};
 
 /// Whether a value asks for something.
 type Asks = fn(&Value) -> bool;

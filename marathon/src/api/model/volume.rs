@@ -1,9 +1,9 @@
 //! Volumes of a container: read and shown.
 
 use meros_marathon_core::apps::{ExternalVolume, Volume, VolumeSource};
+use meros_service::json::{At, boolean, nonempty_text, one_of};
 use serde::Serialize;
 
-use super::reader::{At, boolean, nonempty_text, one_of};
 use super::unsupported::Unsupported;
 
 /// The option that names the driver of an external volume.

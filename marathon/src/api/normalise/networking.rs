@@ -10,12 +10,12 @@ use std::collections::BTreeSet;
 use meros_marathon_core::apps::{
     AppSpec, Container, ContainerNetwork, Engine, Networking, PortDefinition, PortMapping,
 };
+use meros_service::json::Faults;
 
 use super::AppDefaults;
 use crate::api::model::app::AppBody;
 use crate::api::model::container::ContainerBody;
 use crate::api::model::network::{DockerNetwork, IpAddressBody, NetworkBody, NetworkMode};
-use crate::api::model::reader::Faults;
 
 /// Translates the older forms of networks and port mappings.
 pub(super) fn translate(body: &mut AppBody, defaults: &AppDefaults<'_>, faults: &mut Faults) {

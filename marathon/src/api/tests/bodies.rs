@@ -1,10 +1,10 @@
 //! From the bytes of a body to the app or to the refusal: one table for each kind of fault.
 
 use meros_marathon_core::apps::AppSpec;
+use meros_service::http::ApiError;
 use serde_json::{Value, json};
 
 use crate::api::changes::read;
-use crate::api::errors::ApiError;
 use crate::api::ids;
 use crate::api::model::app::{app, named_app};
 use crate::api::model::app_view::AppView;

@@ -1,9 +1,9 @@
 //! Health and readiness checks: what a client may send, what becomes of it, and how it is shown.
 
+use meros_service::http::ApiError;
 use serde_json::{Value, json};
 
 use super::bodies::{check, created, updated, with};
-use crate::api::errors::ApiError;
 use crate::api::model::app_view::AppView;
 
 const INDEX: &str = "Health check port indices must address an element of the ports array or \

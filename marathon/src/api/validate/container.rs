@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use meros_marathon_core::apps::{AppSpec, VolumeSource};
-
-use crate::api::model::reader::Faults;
+use meros_service::json::Faults;
 
 /// Notes every rule that the container of `app` breaks.
 pub(super) fn container(app: &AppSpec, faults: &mut Faults) {

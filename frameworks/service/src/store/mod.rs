@@ -1,6 +1,6 @@
 //! What outlives the process: the core's rows in a state store of the SDK, one commit a batch.
 //!
-//! Either the masters keep them, and any Marathon of the same name can take over, or a file does, for
+//! Either the masters keep them, and any process of the same framework can take over, or a file does, for
 //! one that runs alone. [`schema`] says of which layout they are, and takes a file's rows along when
 //! the masters begin to keep them; [`large`] has batches apply whole that are larger than the masters
 //! take at once, and [`long_values`] splits values that are longer than they take.
@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use meros_marathon_core::records::{Record, ends_with_framework};
 use meros_runtime::durable::Durable;
 use meros_sdk::state::{Change, Expect, File, Row, StateError, StateStore, Transaction};
 
@@ -22,8 +21,6 @@ pub(crate) use schema::SchemaError;
 
 /// The file in the work directory.
 const FILE: &str = "state.redb";
-/// The kind of the file: others are refused.
-const KIND: &str = "marathon";
 /// Where the masters keep the core's rows, so that others have room beside them.
 const PREFIX: &str = "state/";
 
@@ -47,9 +44,9 @@ impl Rows {
     /// Opens the rows in `work_dir`, which is made if it isn't there. Blocks.
     ///
     /// # Errors
-    /// When another process has them, or they are something else.
-    pub(crate) fn in_file(work_dir: &Path) -> Result<Self, StateError> {
-        let file = File::open(work_dir.join(FILE), KIND)?;
+    /// When another process has them, or they are of another `kind` of framework.
+    pub(crate) fn in_file(work_dir: &Path, kind: &str) -> Result<Self, StateError> {
+        let file = File::open(work_dir.join(FILE), kind)?;
         Ok(Self { store: Box::new(file), place: Place::File, long_values: LongValues::default() })
     }
 
@@ -61,11 +58,12 @@ impl Rows {
     pub(crate) fn with_masters(
         store: impl StateStore,
         work_dir: &Path,
+        kind: &str,
     ) -> Result<Self, SchemaError> {
         large::finish(&store)?;
         let long_values = LongValues::find(&store)?;
         let mut rows = Self { store: Box::new(store), place: Place::Masters, long_values };
-        rows.bring_up_to_date(work_dir)?;
+        rows.bring_up_to_date(work_dir, kind)?;
         Ok(rows)
     }
 
@@ -83,13 +81,13 @@ impl Rows {
         Ok(rows)
     }
 
-    /// Removes the framework's id and all instances. Blocks.
+    /// Removes the rows whose keys match. Blocks.
     ///
     /// # Errors
     /// When the rows can't be read or written.
-    pub(crate) fn forget_framework(&mut self) -> Result<(), StateError> {
+    pub(crate) fn remove(&mut self, is_removed: fn(&str) -> bool) -> Result<(), StateError> {
         let keys = self.all()?.into_iter().map(|row| row.key);
-        self.write(keys.filter(|key| ends_with_framework(key)).map(|key| (key, None)).collect())
+        self.write(keys.filter(|key| is_removed(key)).map(|key| (key, None)).collect())
     }
 
     fn prefix(&self) -> &'static str {
@@ -120,13 +118,18 @@ impl Rows {
     }
 }
 
-impl Durable for Rows {
-    type Record = Record;
+/// Stores the records of a core, each as a row.
+pub struct RecordStore<R> {
+    pub(crate) rows: Rows,
+    pub(crate) row_of: fn(&R) -> (String, Option<Vec<u8>>),
+}
 
-    fn commit(&mut self, records: Vec<Record>) -> io::Result<()> {
+impl<R: Send + 'static> Durable for RecordStore<R> {
+    type Record = R;
+
+    fn commit(&mut self, records: Vec<R>) -> io::Result<()> {
         // Of several changes of a row the last one counts.
-        let rows = records.iter().map(Record::row).map(|row| (row.key, row.value)).collect();
-        self.write(rows).map_err(io::Error::other)
+        self.rows.write(records.iter().map(self.row_of).collect()).map_err(io::Error::other)
     }
 }
 

@@ -6,11 +6,11 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::model::reader::Faults;
+use crate::json::Faults;
 
 /// An error response.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub(crate) enum ApiError {
+pub enum ApiError {
     /// 400: the body isn't JSON. Holds the parser's text.
     #[error("Invalid JSON")]
     NotJson(String),
@@ -20,15 +20,9 @@ pub(crate) enum ApiError {
     /// 422: of the right shape, but it breaks a rule.
     #[error("Object is not valid")]
     NotValid(Faults),
-    /// 409: other deployments hold what is to be changed.
-    #[error(
-        "App is locked by one or more deployments. Override with the option '?force=true'. \
-         View details at '/v2/deployments/<DEPLOYMENT_ID>'."
-    )]
-    Locked {
-        /// All that are in the way.
-        deployments: Vec<String>,
-    },
+    /// A body of the framework's own form.
+    #[error("{1}")]
+    Body(StatusCode, Value),
     /// Any other: a status and a message.
     #[error("{1}")]
     Message(StatusCode, String),
@@ -36,34 +30,29 @@ pub(crate) enum ApiError {
 
 impl ApiError {
     /// 400 with a message.
-    pub(crate) fn bad_request(message: impl Into<String>) -> Self {
+    pub fn bad_request(message: impl Into<String>) -> Self {
         Self::Message(StatusCode::BAD_REQUEST, message.into())
     }
 
     /// 404 with a message.
-    pub(crate) fn not_found(message: impl Into<String>) -> Self {
+    pub fn not_found(message: impl Into<String>) -> Self {
         Self::Message(StatusCode::NOT_FOUND, message.into())
     }
 
-    /// 404: there is no app `id`.
-    pub(crate) fn no_app(id: &str) -> Self {
-        Self::not_found(format!("App '{id}' does not exist"))
-    }
-
     /// 422 with a message only.
-    pub(crate) fn unprocessable(message: impl Into<String>) -> Self {
+    pub fn unprocessable(message: impl Into<String>) -> Self {
         Self::Message(StatusCode::UNPROCESSABLE_ENTITY, message.into())
     }
 
     /// 422 with one message for one path.
-    pub(crate) fn invalid(path: &str, message: impl Into<String>) -> Self {
+    pub fn invalid(path: &str, message: impl Into<String>) -> Self {
         let mut faults = Faults::default();
         faults.add(path, message);
         Self::NotValid(faults)
     }
 
     /// 503: more is asked than is taken in.
-    pub(crate) fn overloaded() -> Self {
+    pub fn overloaded() -> Self {
         Self::Message(
             StatusCode::SERVICE_UNAVAILABLE,
             "Too many requests are waiting. Try again later.".to_owned(),
@@ -71,27 +60,23 @@ impl ApiError {
     }
 
     /// The status to answer with.
-    pub(crate) fn status(&self) -> StatusCode {
+    pub fn status(&self) -> StatusCode {
         match self {
             Self::NotJson(_) => StatusCode::BAD_REQUEST,
             Self::WrongShape(_) | Self::NotValid(_) => StatusCode::UNPROCESSABLE_ENTITY,
-            Self::Locked { .. } => StatusCode::CONFLICT,
-            Self::Message(status, _) => *status,
+            Self::Body(status, _) | Self::Message(status, _) => *status,
         }
     }
 
     /// The body to answer with.
-    pub(crate) fn body(&self) -> Value {
+    pub fn body(&self) -> Value {
         let message = self.to_string();
         match self {
             Self::NotJson(details) => json!({"message": message, "details": details}),
             Self::WrongShape(faults) | Self::NotValid(faults) => {
                 json!({"message": message, "details": details(faults)})
             }
-            Self::Locked { deployments } => {
-                let ids: Vec<_> = deployments.iter().map(|id| json!({"id": id})).collect();
-                json!({"message": message, "deployments": ids})
-            }
+            Self::Body(_, body) => body.clone(),
             Self::Message(..) => json!({"message": message}),
         }
     }
@@ -141,16 +126,7 @@ mod tests {
                     {"path": "/mem", "errors": ["error.min"]},
                 ]}),
             ),
-            (
-                ApiError::Locked { deployments: vec!["d1".into()] },
-                409,
-                json!({
-                    "message": "App is locked by one or more deployments. Override with the option \
-                        '?force=true'. View details at '/v2/deployments/<DEPLOYMENT_ID>'.",
-                    "deployments": [{"id": "d1"}],
-                }),
-            ),
-            (ApiError::no_app("/x"), 404, json!({"message": "App '/x' does not exist"})),
+            (ApiError::not_found("no"), 404, json!({"message": "no"})),
         ] {
             assert_eq!((error.status().as_u16(), error.body()), (status, body));
         }

@@ -84,7 +84,8 @@ mod tests {
     #[test]
     fn a_value_of_any_length_is_read_back_and_leaves_no_pieces() {
         let masters = Arc::new(Memory::new());
-        let open = || Rows::with_masters(Arc::clone(&masters), Path::new("/nowhere")).unwrap();
+        let open =
+            || Rows::with_masters(Arc::clone(&masters), Path::new("/nowhere"), "test").unwrap();
         for (length, pieces, layout) in
             [(5_500_000, 5, "2"), (1_000_001, 1, "2"), (1_000_000, 0, "1")]
         {

@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use meros_marathon_core::events::Event;
 use meros_proto::time::Timestamp;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -18,7 +17,6 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::api::model::event_view;
 use crate::metrics::Metrics;
 
 /// Events that may wait for the hub: more than one change of the largest app makes.
@@ -28,10 +26,8 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// A message to the hub.
 enum HubMessage {
-    /// An event of the core.
-    Core(Event),
-    /// An event of the API: type, time, body.
-    Api(&'static str, Timestamp, Value),
+    /// Renders an event: its type and its body.
+    Event(Box<dyn FnOnce() -> (&'static str, Value) + Send>),
     /// A client subscribes.
     Attach(Listener),
 }
@@ -47,7 +43,7 @@ struct Listener {
 
 /// Publishes events and adds clients. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct EventHub {
+pub struct EventHub {
     notices: mpsc::Sender<HubMessage>,
     /// Counts the events that didn't fit into the backlog.
     dropped: Arc<AtomicU64>,
@@ -74,22 +70,18 @@ impl EventHub {
         (Self { notices, dropped, outstanding_max }, listeners.run(inbox, shutdown))
     }
 
-    /// Publishes an event of the core.
-    pub(crate) fn publish(&self, event: Event) {
-        self.send(HubMessage::Core(event));
+    /// Publishes an event. `render` makes its type and body, on the hub's task and only if there are listeners.
+    pub fn publish_with(&self, render: impl FnOnce() -> (&'static str, Value) + Send + 'static) {
+        self.send(HubMessage::Event(Box::new(render)));
     }
 
-    /// Publishes an event of the API.
-    pub(crate) fn publish_api(&self, event_type: &'static str, at: Timestamp, body: Value) {
-        self.send(HubMessage::Api(event_type, at, body));
+    /// Publishes `body` with its type and time.
+    pub fn publish(&self, event_type: &'static str, at: Timestamp, body: Value) {
+        self.publish_with(move || (event_type, with_type(event_type, at, body)));
     }
 
     /// Lets `address` listen to events of `types`; all, when there is none.
-    pub(crate) async fn attach(
-        &self,
-        address: String,
-        types: BTreeSet<String>,
-    ) -> mpsc::Receiver<Bytes> {
+    pub async fn attach(&self, address: String, types: BTreeSet<String>) -> mpsc::Receiver<Bytes> {
         let (frames, receiver) = mpsc::channel(self.outstanding_max.max(1));
         let dropped_before = self.dropped.load(Ordering::Relaxed);
         let listener = Listener { address, types, frames, dropped_before };
@@ -103,6 +95,16 @@ impl EventHub {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
+}
+
+/// Puts the two fields in that every event has.
+pub fn with_type(event_type: &str, at: impl std::fmt::Display, body: Value) -> Value {
+    let mut body = body;
+    if let Value::Object(fields) = &mut body {
+        fields.insert("eventType".to_owned(), Value::from(event_type));
+        fields.insert("timestamp".to_owned(), Value::from(at.to_string()));
+    }
+    body
 }
 
 struct Listeners {
@@ -132,14 +134,11 @@ impl Listeners {
 
     fn take(&mut self, notice: HubMessage) {
         match notice {
-            HubMessage::Core(event) if !self.all.is_empty() => {
-                let (event_type, body) = event_view::of_core(&event);
+            HubMessage::Event(render) if !self.all.is_empty() => {
+                let (event_type, body) = render();
                 self.broadcast(event_type, &body);
             }
-            HubMessage::Core(_) => {}
-            HubMessage::Api(event_type, at, body) => {
-                self.broadcast(event_type, &event_view::with_type(event_type, at, body));
-            }
+            HubMessage::Event(_) => {}
             HubMessage::Attach(listener) => {
                 info!(address = listener.address, "event stream attached");
                 let body = json!({"remoteAddress": listener.address});
@@ -152,7 +151,7 @@ impl Listeners {
     /// Publishes an event of the hub itself.
     fn announce(&mut self, event_type: &'static str, body: Value) {
         let at = (self.now)();
-        self.broadcast(event_type, &event_view::with_type(event_type, at, body));
+        self.broadcast(event_type, &with_type(event_type, at, body));
     }
 
     fn broadcast(&mut self, event_type: &str, body: &Value) {
@@ -225,7 +224,7 @@ mod tests {
         );
         let mut some = event_hub.attach("5.6.7.8".into(), ["b".to_owned()].into()).await;
         for event_type in ["a", "b"] {
-            event_hub.publish_api(event_type, Timestamp::default(), json!({}));
+            event_hub.publish(event_type, Timestamp::default(), json!({}));
         }
         assert!(next(&mut some).await.expect("wanted").starts_with("event: b\r\n"));
         assert!(next(&mut all).await.expect("all").contains("5.6.7.8"));
@@ -239,7 +238,7 @@ mod tests {
         let mut other =
             event_hub.attach("other".into(), ["event_stream_detached".to_owned()].into()).await;
         for _ in 0..3 {
-            event_hub.publish_api("a", Timestamp::default(), json!({}));
+            event_hub.publish("a", Timestamp::default(), json!({}));
         }
         assert!(next(&mut other).await.expect("an event").contains("\"remoteAddress\":\"slow\""));
         while next(&mut slow).await.is_some() {}
@@ -259,9 +258,9 @@ mod tests {
         let mut frames = event_hub.attach("1.2.3.4".into(), ["rare".to_owned()].into()).await;
         // The hub's task can't run before the next await.
         for _ in 0..BACKLOG {
-            event_hub.publish_api("frequent", Timestamp::default(), json!({}));
+            event_hub.publish("frequent", Timestamp::default(), json!({}));
         }
-        event_hub.publish_api("rare", Timestamp::default(), json!({}));
+        event_hub.publish("rare", Timestamp::default(), json!({}));
         let end = tokio::time::timeout(KEEP_ALIVE / 2, next(&mut frames)).await;
         assert_eq!(end, Ok(None));
         let mut again = event_hub.attach("1.2.3.4".into(), BTreeSet::new()).await;

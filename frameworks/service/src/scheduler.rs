@@ -1,14 +1,11 @@
 //! The scheduler client: turns events of the master into inputs of the core, and the core's calls into calls to the master.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use meros_marathon_core::Marathon;
-use meros_marathon_core::input::Input;
-use meros_marathon_core::instances::status::TaskUpdate;
-use meros_marathon_core::offers::Offer;
-use meros_marathon_core::output::Call;
-use meros_proto::ids::{AgentId, OfferId, TaskId};
+use meros_placement::Offer;
+use meros_proto::ids::{AgentId, FrameworkId, OfferId, TaskId};
 use meros_proto::v1;
 use meros_proto::v1::framework_info::{Capability, capability};
 use meros_proto::v1::scheduler::{self, call};
@@ -16,9 +13,10 @@ use meros_runtime::inbox::{Inbox, Refused};
 use meros_sdk::driver::{
     CallFailed, CallFailure, Calls, Event, Events, Options, SendError, launch_operation,
 };
+use meros_service_core::{Call, MasterEvent, TaskUpdate};
 use tracing::{debug, info, warn};
 
-use crate::config::Config;
+use crate::config::ServiceConfig;
 use crate::metrics::Metrics;
 
 /// How long the rest of an offer isn't offered again when the core doesn't say: Mesos's default.
@@ -29,25 +27,33 @@ const CALLS_MAX: usize = 65_536;
 /// Why the connection to the master ended for good.
 #[derive(Debug, thiserror::Error)]
 pub enum SchedulerError {
-    /// The master refuses this framework, or another Marathon took over.
-    #[error("the master sent this Marathon away: {0}")]
+    /// The master refuses this framework, or another process took over.
+    #[error("the master sent this framework away: {0}")]
     SentAway(String),
     /// The framework was torn down, or was away for too long.
     #[error("the master has removed this framework and ended its tasks: {0}")]
     Removed(String),
 }
 
-/// The options of the subscription: the stored framework id, if any, and all roles of `core`.
-pub(crate) fn options(config: &Config, core: &Marathon, leader: &str) -> Options {
-    let mut options =
-        Options::new(config.masters.clone(), framework_info(config, core.roles(), leader));
-    options.framework.id = core.framework().map(|id| id.to_proto());
+/// The options of the subscription: the stored framework id, if any, and all roles.
+pub(crate) fn options(
+    config: &ServiceConfig,
+    id: Option<FrameworkId>,
+    roles: BTreeSet<String>,
+    leader: &str,
+) -> Options {
+    let mut options = Options::new(config.masters.clone(), framework_info(config, roles, leader));
+    options.framework.id = id.map(|id| id.to_proto());
     options.credential = config.credential.clone();
     options.call_queue = CALLS_MAX;
     options
 }
 
-fn framework_info(config: &Config, roles: BTreeSet<String>, leader: &str) -> v1::FrameworkInfo {
+fn framework_info(
+    config: &ServiceConfig,
+    roles: BTreeSet<String>,
+    leader: &str,
+) -> v1::FrameworkInfo {
     let capabilities = [
         capability::Type::MultiRole,
         capability::Type::PartitionAware,
@@ -71,7 +77,8 @@ fn framework_info(config: &Config, roles: BTreeSet<String>, leader: &str) -> v1:
 pub(crate) type NotSent = tokio::sync::mpsc::Sender<Vec<TaskId>>;
 
 /// Sends the core's calls to the master. It only queues, and never waits.
-pub(crate) struct Caller {
+pub struct CallSender {
+    pub(crate) metrics: Arc<Metrics>,
     /// The driver's queue.
     pub(crate) calls: Calls,
     /// What the framework says of itself, for changes of its roles.
@@ -80,10 +87,11 @@ pub(crate) struct Caller {
     pub(crate) not_sent: NotSent,
 }
 
-impl Caller {
+impl CallSender {
     /// Queues one call. A call that can't be queued is made up for: launches are reported to the core as
     /// dropped, all else is asked for again by the core's own timers or at the next subscription.
-    pub(crate) fn perform(&mut self, call: Call) {
+    pub fn perform(&mut self, call: Call) {
+        self.metrics.called(&call);
         let launched = match &call {
             Call::Accept { launches, .. } => {
                 launches.iter().filter_map(|task| id_of(task)).collect()
@@ -155,11 +163,11 @@ fn id_of(task: &v1::TaskInfo) -> Option<TaskId> {
 ///
 /// # Errors
 /// When the master doesn't want this framework any more.
-pub(crate) async fn listen(
+pub(crate) async fn listen<I: From<MasterEvent>>(
     mut events: Events,
     mut not_sent: tokio::sync::mpsc::Receiver<Vec<TaskId>>,
     calls: Calls,
-    inbox: Inbox<Input>,
+    inbox: Inbox<I>,
     metrics: &Metrics,
 ) -> Result<(), SchedulerError> {
     let listener = Listener { calls, inbox, metrics };
@@ -186,13 +194,13 @@ fn region_of(info: &v1::MasterInfo) -> Option<String> {
     info.domain.as_ref()?.fault_domain.as_ref()?.region.as_ref()?.name.clone()
 }
 
-struct Listener<'a> {
+struct Listener<'a, I> {
     calls: Calls,
-    inbox: Inbox<Input>,
+    inbox: Inbox<I>,
     metrics: &'a Metrics,
 }
 
-impl Listener<'_> {
+impl<I: From<MasterEvent>> Listener<'_, I> {
     async fn take(&self, event: Event) -> Result<(), Refused> {
         match event {
             Event::Subscribed(subscribed) => {
@@ -202,7 +210,7 @@ impl Listener<'_> {
                 let hostname = info.hostname;
                 let master = hostname.unwrap_or(subscribed.master);
                 let framework = subscribed.framework_id;
-                self.inbox.send(Input::Registered { framework, master, region }).await
+                self.inbox.send(MasterEvent::Registered { framework, master, region }.into()).await
             }
             Event::Disconnected { why, renewing, .. } => {
                 if renewing {
@@ -210,10 +218,10 @@ impl Listener<'_> {
                 } else {
                     warn!(why, "disconnected from the master");
                 }
-                self.inbox.send(Input::Disconnected).await
+                self.inbox.send(MasterEvent::Disconnected.into()).await
             }
             Event::Offers(offers) => self.offers(&offers).await,
-            Event::Rescind(offer) => self.inbox.send(Input::Rescinded(offer)).await,
+            Event::Rescind(offer) => self.inbox.send(MasterEvent::Rescinded(offer).into()).await,
             Event::Update(update) => self.update(&update.status).await,
             Event::CallFailed(failed) => self.call_failed(*failed).await,
             Event::InverseOffers(_)
@@ -241,13 +249,13 @@ impl Listener<'_> {
                 }
             }
         }
-        self.inbox.send(Input::Offers(parsed)).await
+        self.inbox.send(MasterEvent::Offers(parsed).into()).await
     }
 
     async fn update(&self, status: &v1::TaskStatus) -> Result<(), Refused> {
         self.metrics.updated(status.state());
         match TaskUpdate::parse(status) {
-            Ok(update) => self.inbox.send(Input::Status(update)).await,
+            Ok(update) => self.inbox.send(MasterEvent::Status(update).into()).await,
             Err(error) => {
                 warn!(error = &error as &dyn std::error::Error, "a status makes no sense");
                 Ok(())
@@ -286,19 +294,9 @@ impl Listener<'_> {
 
     async fn dropped(&self, tasks: Vec<TaskId>, why: &str) -> Result<(), Refused> {
         for task in tasks {
-            let update = TaskUpdate {
-                task,
-                state: v1::TaskState::TaskDropped,
-                reason: None,
-                message: format!("The launch was dropped: {why}"),
-                agent: None,
-                uuid: None,
-                healthy: None,
-                check: None,
-                unreachable_since: None,
-                addresses: Vec::new(),
-            };
-            self.inbox.send(Input::Status(update)).await?;
+            let message = format!("The launch was dropped: {why}");
+            let update = TaskUpdate::new(task, v1::TaskState::TaskDropped, message);
+            self.inbox.send(MasterEvent::Status(update).into()).await?;
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use meros_runtime::http::{accepts_gzip, gzip};
 use warp::reply::{Reply as _, Response};
 
-use super::http::{Body, Reply};
+use super::message::{Body, Reply};
 
 /// Bodies from this size on are compressed.
 const GZIP_BYTES_MIN: usize = 860;
@@ -23,8 +23,8 @@ pub(crate) struct ResponseBuilder {
 }
 
 impl ResponseBuilder {
-    /// The headers of a Marathon that is reached at `leader`, as `host:port`.
-    pub(crate) fn new(leader: &str) -> Self {
+    /// The headers of a process that is reached at `leader`, as `host:port`.
+    pub(crate) fn new(leader_header: &'static str, leader: &str) -> Self {
         let mut headers = HeaderMap::new();
         let fixed = [
             (X_FRAME_OPTIONS, "DENY"),
@@ -37,7 +37,7 @@ impl ResponseBuilder {
             headers.insert(name, HeaderValue::from_static(value));
         }
         if let Ok(url) = HeaderValue::from_str(&format!("http://{leader}")) {
-            headers.insert(HeaderName::from_static("x-marathon-leader"), url);
+            headers.insert(HeaderName::from_static(leader_header), url);
         }
         Self { headers }
     }

@@ -1,7 +1,4 @@
-//! News of a task: what a status says, and what follows from it.
-//!
-//! A status is taken in once and acknowledged once its record is durable. Doubled, late and
-//! reordered ones change nothing and are acknowledged too.
+//! A parsed task status.
 
 use bytes::Bytes;
 use meros_proto::ids::{AgentId, IdError, TaskId};
@@ -9,9 +6,6 @@ use meros_proto::time::Timestamp;
 use meros_proto::v1;
 use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
-
-use super::IpAddress;
-use crate::health::CheckResult;
 
 /// A parsed task status.
 #[derive(Debug, Clone, PartialEq)]
@@ -38,7 +32,52 @@ pub struct TaskUpdate {
     pub addresses: Vec<IpAddress>,
 }
 
+/// An address of a task.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct IpAddress {
+    /// The address.
+    pub address: String,
+    /// Whether it is an IPv6 address.
+    pub v6: bool,
+}
+
+/// The result of a check that is only shown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CheckResult {
+    /// Of a GET.
+    Http {
+        /// The status code; none: there was no answer.
+        status: Option<u16>,
+    },
+    /// Of a connection.
+    Tcp {
+        /// Whether it came about; not known yet: none.
+        succeeded: Option<bool>,
+    },
+    /// Of a command.
+    Command {
+        /// Its exit code; none: it hasn't ended yet.
+        exit_code: Option<i32>,
+    },
+}
+
 impl TaskUpdate {
+    /// A status without details, which needs no acknowledgement.
+    pub fn new(task: TaskId, state: TaskState, message: String) -> Self {
+        Self {
+            task,
+            state,
+            reason: None,
+            message,
+            agent: None,
+            uuid: None,
+            healthy: None,
+            check: None,
+            unreachable_since: None,
+            addresses: Vec::new(),
+        }
+    }
+
     /// Reads a status as it is on the wire.
     ///
     /// # Errors

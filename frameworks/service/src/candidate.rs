@@ -1,4 +1,4 @@
-//! What a Marathon keeps in its work directory for elections: its id, and the masters it knows.
+//! What a process keeps in its work directory for elections: its id, and the masters it knows.
 //!
 //! Host names aren't unique, so each process has a random id. It stores the id in a folder that it
 //! locks. The next process that gets the lock knows that this one has ended, and takes over at once.
@@ -13,7 +13,7 @@ use meros_runtime::{host_name, whole_file};
 use meros_sdk::driver::{Address, DiscoveredMasters};
 use tracing::warn;
 
-use crate::config::Config;
+use crate::config::ServiceConfig;
 
 const ID: &str = "id";
 /// The value of `--master` in the first line, then a discovered master in each.
@@ -21,7 +21,7 @@ const MASTERS: &str = "masters";
 
 /// This process in elections.
 pub(crate) struct CandidateFiles {
-    /// A UUID; followed by `@IP:PORT` if other Marathons should use that instead of the host name.
+    /// A UUID; followed by `@IP:PORT` if other processes should use that instead of the host name.
     pub(crate) id: String,
     /// The id of the last process that had the folder.
     pub(crate) predecessor: Option<String>,
@@ -31,10 +31,10 @@ pub(crate) struct CandidateFiles {
 
 impl CandidateFiles {
     /// Locks a folder, stores a new id, and passes the stored masters to `discovered`. Blocks.
-    pub(crate) fn open(config: &Config, port: u16, discovered: &DiscoveredMasters) -> Self {
+    pub(crate) fn open(config: &ServiceConfig, port: u16, discovered: &DiscoveredMasters) -> Self {
         let folder = lock_folder(&config.work_dir)
             .inspect_err(|error| {
-                warn!(%error, "after a crash this Marathon will wait for --leader-timeout");
+                warn!(%error, "after a crash this process will wait for --leader-timeout");
             })
             .ok();
         let read = |name| fs::read_to_string(folder.as_ref()?.file(name)).ok();
@@ -54,7 +54,7 @@ impl CandidateFiles {
     }
 
     /// Stores the discovered masters for the next start. Blocks.
-    pub(crate) fn store_masters(&self, config: &Config, masters: &[Address]) {
+    pub(crate) fn store_masters(&self, config: &ServiceConfig, masters: &[Address]) {
         let mut lines = vec![config.masters.join(",")];
         lines.extend(masters.iter().map(|master| master.url("")));
         self.write(MASTERS, &lines.join("\n"));
@@ -73,7 +73,7 @@ pub(crate) fn address_in(id: &str) -> Option<&str> {
     id.split_once('@').map(|(_, address)| address)
 }
 
-/// Locks the first free folder: several Marathons of a host may share a work directory.
+/// Locks the first free folder: several processes of a host may share a work directory.
 fn lock_folder(work_dir: &Path) -> Result<WorkDir, WorkDirError> {
     let mut number = 1;
     loop {
@@ -84,9 +84,9 @@ fn lock_folder(work_dir: &Path) -> Result<WorkDir, WorkDirError> {
     }
 }
 
-/// The address from which this host reaches the masters, if Marathon would otherwise be known only
+/// The address from which this host reaches the masters, if this process would otherwise be known only
 /// by the host's own name, which others may not resolve.
-fn routed_ip(config: &Config) -> Option<IpAddr> {
+fn routed_ip(config: &ServiceConfig) -> Option<IpAddr> {
     if !config.listen.ip().is_unspecified() || config.hostname != host_name::own() {
         return None;
     }

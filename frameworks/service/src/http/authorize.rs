@@ -10,26 +10,26 @@ use super::errors::ApiError;
 
 /// Asks the configured authoriser.
 #[derive(Clone)]
-pub(crate) struct Gate {
+pub struct Gate {
     authorizer: Arc<dyn Authorizer>,
 }
 
 impl Gate {
     /// A gate that `authorizer` keeps.
-    pub(crate) fn new(authorizer: Arc<dyn Authorizer>) -> Self {
+    pub fn new(authorizer: Arc<dyn Authorizer>) -> Self {
         Self { authorizer }
     }
 
-    /// Whether `caller` may do `action` to the run spec `id`.
-    pub(crate) fn permits(&self, caller: &Caller, action: Action, id: &str) -> bool {
+    /// Whether `caller` may do `action` to the app or job `id`.
+    pub fn permits(&self, caller: &Caller, action: Action, id: &str) -> bool {
         self.authorizer.authorize(caller, action, &Object::Path(id)) == Decision::Permit
     }
 
-    /// Refuses what `caller` may not do to the run spec or endpoint `id`.
+    /// Refuses what `caller` may not do to the app, job or endpoint `id`.
     ///
     /// # Errors
     /// 403.
-    pub(crate) fn check(&self, caller: &Caller, action: Action, id: &str) -> Result<(), ApiError> {
+    pub fn check(&self, caller: &Caller, action: Action, id: &str) -> Result<(), ApiError> {
         if self.permits(caller, action, id) {
             return Ok(());
         }

@@ -1,34 +1,44 @@
-//! What is counted, under Marathon's names.
+//! Metrics that all frameworks have. Their names are Marathon's, after the framework's own prefix.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use http::StatusCode;
-use meros_marathon_core::output::Call;
 use meros_proto::v1::TaskState;
+use meros_service_core::Call;
 
 /// A number that goes up, or up and down.
 #[derive(Debug, Default)]
-pub(crate) struct Number(AtomicU64);
+pub struct Number(AtomicU64);
 
 impl Number {
     /// So many more.
-    pub(crate) fn add(&self, count: u64) {
+    pub fn add(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// So many fewer.
-    pub(crate) fn sub(&self, count: u64) {
-        self.0.fetch_sub(count, Ordering::Relaxed);
+    /// One more until the result is dropped, as it is when a client goes away in mid-request.
+    pub(crate) fn raise(&self) -> Raised<'_> {
+        self.add(1);
+        Raised(self)
     }
 
     /// Another value.
-    pub(crate) fn set(&self, value: u64) {
+    pub fn set(&self, value: u64) {
         self.0.store(value, Ordering::Relaxed);
     }
 
     /// The value.
-    pub(crate) fn get(&self) -> u64 {
+    pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Lowers a gauge when it is dropped.
+pub(crate) struct Raised<'a>(&'a Number);
+
+impl Drop for Raised<'_> {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -49,20 +59,16 @@ const TASK_STATES: [TaskState; 13] = [
     TaskState::TaskUnknown,
 ];
 
-/// Counters and gauges. Numbers of apps, instances and the like come from the core's snapshot.
+/// Counters and gauges.
 #[derive(Debug, Default)]
-pub(crate) struct Metrics {
+pub struct Metrics {
     /// Streams of events that are open.
-    pub(crate) event_streams: Number,
+    pub event_streams: Number,
     /// Requests being answered.
-    pub(crate) requests_active: Number,
+    pub requests_active: Number,
     responses: [Number; 5],
-    /// Deployments that were started.
-    pub(crate) deployments: Number,
-    /// Changes that were refused because of too many deployments or a lock.
-    pub(crate) deployments_dismissed: Number,
     /// Offers that came in.
-    pub(crate) offers_incoming: Number,
+    pub offers_incoming: Number,
     offers_used: Number,
     offers_declined: Number,
     tasks_launched: Number,
@@ -73,7 +79,7 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     /// Counts an answer.
-    pub(crate) fn answered(&self, status: StatusCode) {
+    pub fn answered(&self, status: StatusCode) {
         if let Some(class) = self.responses.get(usize::from(status.as_u16() / 100).wrapping_sub(1))
         {
             class.add(1);
@@ -81,7 +87,7 @@ impl Metrics {
     }
 
     /// Counts a call to the master.
-    pub(crate) fn called(&self, call: &Call) {
+    pub fn called(&self, call: &Call) {
         match call {
             Call::Accept { launches, .. } => {
                 self.offers_used.add(1);
@@ -95,41 +101,40 @@ impl Metrics {
     }
 
     /// Counts a status.
-    pub(crate) fn updated(&self, state: TaskState) {
+    pub fn updated(&self, state: TaskState) {
         if let Some(at) = TASK_STATES.iter().position(|known| *known == state) {
             self.updates[at].add(1);
         }
     }
 
     /// The counters by their names.
-    pub(crate) fn counters(&self) -> Vec<(String, u64)> {
+    pub fn counters(&self, prefix: &str) -> Vec<(String, u64)> {
         let fixed = [
-            ("marathon.deployments.counter", &self.deployments),
-            ("marathon.deployments.dismissed.counter", &self.deployments_dismissed),
-            ("marathon.tasks.launched.counter", &self.tasks_launched),
-            ("marathon.mesos.calls.revive.counter", &self.revives),
-            ("marathon.mesos.calls.suppress.counter", &self.suppresses),
-            ("marathon.mesos.offers.incoming.counter", &self.offers_incoming),
-            ("marathon.mesos.offers.used.counter", &self.offers_used),
-            ("marathon.mesos.offers.declined.counter", &self.offers_declined),
-            ("marathon.mesos.offer-operations.launch.counter", &self.tasks_launched),
+            ("tasks.launched.counter", &self.tasks_launched),
+            ("mesos.calls.revive.counter", &self.revives),
+            ("mesos.calls.suppress.counter", &self.suppresses),
+            ("mesos.offers.incoming.counter", &self.offers_incoming),
+            ("mesos.offers.used.counter", &self.offers_used),
+            ("mesos.offers.declined.counter", &self.offers_declined),
+            ("mesos.offer-operations.launch.counter", &self.tasks_launched),
         ];
-        let fixed = fixed.into_iter().map(|(name, number)| (name.to_owned(), number.get()));
+        let fixed =
+            fixed.into_iter().map(|(name, number)| (format!("{prefix}.{name}"), number.get()));
         let responses = self.responses.iter().enumerate().map(|(class, number)| {
-            (format!("marathon.http.responses.{}xx.counter", class + 1), number.get())
+            (format!("{prefix}.http.responses.{}xx.counter", class + 1), number.get())
         });
         let updates = TASK_STATES.iter().zip(&self.updates).map(|(state, number)| {
             let state = state.as_str_name().to_ascii_lowercase().replace('_', "-");
-            (format!("marathon.mesos.task-updates.{state}.counter"), number.get())
+            (format!("{prefix}.mesos.task-updates.{state}.counter"), number.get())
         });
         fixed.chain(responses).chain(updates).collect()
     }
 
     /// The gauges that are counted here, by their names.
-    pub(crate) fn gauges(&self) -> Vec<(String, u64)> {
+    pub fn gauges(&self, prefix: &str) -> Vec<(String, u64)> {
         vec![
-            ("marathon.http.event-streams.active.gauge".to_owned(), self.event_streams.get()),
-            ("marathon.http.requests.active.gauge".to_owned(), self.requests_active.get()),
+            (format!("{prefix}.http.event-streams.active.gauge"), self.event_streams.get()),
+            (format!("{prefix}.http.requests.active.gauge"), self.requests_active.get()),
         ]
     }
 }

@@ -42,9 +42,13 @@ pub enum SchemaError {
 
 impl Rows {
     /// Leaves the rows in the newest layout.
-    pub(super) fn bring_up_to_date(&mut self, work_dir: &Path) -> Result<(), SchemaError> {
+    pub(super) fn bring_up_to_date(
+        &mut self,
+        work_dir: &Path,
+        kind: &str,
+    ) -> Result<(), SchemaError> {
         let file = work_dir.join(FILE);
-        let Some(layout) = self.store.get(LAYOUT)? else { return self.begin(&file) };
+        let Some(layout) = self.store.get(LAYOUT)? else { return self.begin(&file, kind) };
         let text = String::from_utf8_lossy(&layout.value).into_owned();
         match text.parse::<u32>() {
             Ok(layout) if layout <= NEWEST => {}
@@ -52,17 +56,17 @@ impl Rows {
         }
         if file.exists() {
             let file = file.display();
-            warn!(%file, "the masters have this Marathon's state: the file is not looked at");
+            warn!(%file, "the masters have this framework's state: the file is not looked at");
         }
         Ok(())
     }
 
     /// The first time: what an earlier release kept in a file is taken along.
-    fn begin(&mut self, file: &Path) -> Result<(), SchemaError> {
+    fn begin(&mut self, file: &Path, kind: &str) -> Result<(), SchemaError> {
         let is_there = file.exists();
         if is_there {
             let work_dir = file.parent().unwrap_or(Path::new("."));
-            let rows = Self::in_file(work_dir)?.all()?;
+            let rows = Self::in_file(work_dir, kind)?.all()?;
             let count = rows.len();
             self.write(rows.into_iter().map(|row| (row.key, Some(row.value.to_vec()))).collect())?;
             info!(rows = count, file = %file.display(), "the masters keep the state from now on");
@@ -93,21 +97,22 @@ mod tests {
     #[test]
     fn what_a_file_held_is_taken_along_once() {
         let work_dir = tempfile::tempdir().expect("a temporary folder");
-        let mut alone = Rows::in_file(work_dir.path()).expect("a new file");
+        let mut alone = Rows::in_file(work_dir.path(), "test").expect("a new file");
         let row = |value: &str| BTreeMap::from([("root".to_owned(), Some(value.into()))]);
         alone.write(row("from the file")).expect("it writes");
         drop(alone);
 
         let masters = Arc::new(Memory::new());
-        let mut rows = Rows::with_masters(Arc::clone(&masters), work_dir.path()).expect("it moves");
+        let mut rows =
+            Rows::with_masters(Arc::clone(&masters), work_dir.path(), "test").expect("it moves");
         let all = rows.all().expect("it reads");
         assert_eq!((all.len(), &*all[0].key, &*all[0].value), (1, "root", &b"from the file"[..]));
         assert!(!work_dir.path().join(FILE).exists());
 
         rows.write(row("newer")).expect("it writes");
         // Another host has an old file of its own.
-        drop(Rows::in_file(work_dir.path()).expect("a new file"));
-        let rows = Rows::with_masters(masters, work_dir.path()).expect("it opens");
+        drop(Rows::in_file(work_dir.path(), "test").expect("a new file"));
+        let rows = Rows::with_masters(masters, work_dir.path(), "test").expect("it opens");
         assert_eq!(&*rows.all().expect("it reads")[0].value, b"newer");
     }
 
@@ -115,7 +120,8 @@ mod tests {
     fn the_layout_of_a_later_release_is_refused() {
         let masters = Memory::new();
         masters.commit(Transaction::new().put(LAYOUT, "3")).expect("it writes");
-        let error = Rows::with_masters(masters, Path::new("/nowhere")).err().expect("refused");
+        let error =
+            Rows::with_masters(masters, Path::new("/nowhere"), "test").err().expect("refused");
         assert!(error.to_string().contains("run the release that wrote it"), "{error}");
     }
 }

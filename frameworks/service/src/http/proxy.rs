@@ -1,6 +1,6 @@
-//! Forwards requests to the leading Marathon.
+//! Forwards requests to the leading process.
 //!
-//! `X-Marathon-Via` lists the Marathons that forwarded a request, so that two that take each other for the
+//! A header lists the processes that forwarded a request, so that two that take each other for the
 //! leader notice. Event streams are redirected to the leader's address instead.
 
 use bytes::Bytes;
@@ -17,9 +17,9 @@ use tracing::debug;
 use warp::reply::{Reply as _, Response};
 
 use super::errors::ApiError;
+use crate::framework::Names;
 use crate::leader_state::LeaderState;
 
-const VIA: &str = "x-marathon-via";
 const FORWARDED_FOR: &str = "x-forwarded-for";
 /// Headers that aren't forwarded, since they concern one connection.
 const HOP_BY_HOP: [HeaderName; 7] = [
@@ -32,7 +32,7 @@ const HOP_BY_HOP: [HeaderName; 7] = [
     CONTENT_LENGTH,
 ];
 
-/// Headers of a request that this Marathon has acted on: it checked the origin against its own
+/// Headers of a request that this process has acted on: it checked the origin against its own
 /// address, and decompressed the body.
 const HANDLED_HERE: [HeaderName; 3] = [ORIGIN, SEC_FETCH_SITE, CONTENT_ENCODING];
 
@@ -51,23 +51,24 @@ pub(super) fn no_leader() -> ApiError {
     bad_gateway("Could not determine the current leader")
 }
 
-/// Forwards a request to the Marathon at `leader`.
+/// Forwards a request to the process at `leader`.
 ///
 /// # Errors
 /// 502 when it can't be reached, or is asked in circles; 504 when it doesn't answer in time.
 pub(super) async fn forward(
     leader_state: &LeaderState,
+    names: &Names,
     leader: &str,
     request: Forwarded<'_>,
 ) -> Result<Response, ApiError> {
     let Forwarded { method, uri, headers, connection, body } = request;
     let own = format!("1.1 {}", leader_state.own);
-    let passed_on = headers.get_all(VIA).iter().filter_map(|via| via.to_str().ok());
+    let passed_on = headers.get_all(names.via_header).iter().filter_map(|via| via.to_str().ok());
     if passed_on.flat_map(|via| via.split(',')).any(|via| via.trim() == own) {
         return Err(bad_gateway("Detected proxying loop."));
     }
     let url = format!("http://{leader}{uri}");
-    if method == Method::GET && uri.split('?').next() == Some("/v2/events") {
+    if method == Method::GET && uri.split('?').next() == Some(names.events_path) {
         return Ok(redirect(&url));
     }
     let peer = connection.peer.ip().to_string();
@@ -77,7 +78,7 @@ pub(super) async fn forward(
         .filter(|(name, _)| !HANDLED_HERE.contains(name))
         .filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)))
         .collect();
-    sent.extend([(VIA, &*own), (FORWARDED_FOR, &*peer)]);
+    sent.extend([(names.via_header, &*own), (FORWARDED_FOR, &*peer)]);
     let answer = leader_state.client.stream(method, &url, &sent, body).await.map_err(|error| {
         debug!(%error, "the leader did not answer");
         match error {
@@ -89,10 +90,10 @@ pub(super) async fn forward(
             _ => bad_gateway("Failed to successfully establish a connection to the leader."),
         }
     })?;
-    Ok(response_of_leader(answer, &own))
+    Ok(response_of_leader(answer, names, &own))
 }
 
-fn response_of_leader(answer: Streaming, own: &str) -> Response {
+fn response_of_leader(answer: Streaming, names: &Names, own: &str) -> Response {
     let (status, headers) = (answer.status, answer.headers.clone());
     let pieces = stream::unfold(Some(answer), async |answer| {
         let mut answer = answer?;
@@ -108,7 +109,7 @@ fn response_of_leader(answer: Streaming, own: &str) -> Response {
         response.headers_mut().append(name, value.clone());
     }
     if let Ok(own) = HeaderValue::from_str(own) {
-        response.headers_mut().append(VIA, own);
+        response.headers_mut().append(names.via_header, own);
     }
     response
 }

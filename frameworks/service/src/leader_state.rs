@@ -1,4 +1,4 @@
-//! The current leader, for requests: this Marathon, another one, or none.
+//! The current leader, for requests: this process, another one, or none.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,8 @@ use std::time::Duration;
 use meros_sdk::http::{HttpClient, Limits};
 use tokio::sync::watch;
 
-use crate::api::context::Api;
+use crate::framework::Handler;
+use crate::term::Term;
 
 /// How long a request waits for a leader while there is none.
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(2_500);
@@ -14,12 +15,12 @@ const ELECTION_TIMEOUT: Duration = Duration::from_millis(2_500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Which Marathon answers requests.
+/// Which process answers requests.
 #[derive(Clone)]
 pub(crate) enum Leadership {
-    /// This Marathon answers.
-    Leading(Arc<Api>),
-    /// The Marathon at this `host:port` does.
+    /// This process answers.
+    Leading(Arc<Term>, Arc<dyn Handler>),
+    /// The process at this `host:port` does.
     Following(Arc<str>),
     /// There is no leader yet.
     Electing,
@@ -28,14 +29,14 @@ pub(crate) enum Leadership {
 /// The current leader, and a client to forward requests to it.
 pub(crate) struct LeaderState {
     leadership: watch::Sender<Leadership>,
-    /// Where this Marathon is reached: `host:port`.
+    /// Where this process is reached: `host:port`.
     pub(crate) own: String,
     /// Forwards requests.
     pub(crate) client: HttpClient,
 }
 
 impl LeaderState {
-    /// For the Marathon at `own`, before a leader is known.
+    /// For the process at `own`, before a leader is known.
     pub(crate) fn new(own: String) -> Self {
         let limits =
             Limits { connect: CONNECT_TIMEOUT, answer: ANSWER_TIMEOUT, ..Limits::default() };
@@ -43,12 +44,12 @@ impl LeaderState {
         Self { leadership: watch::Sender::new(Leadership::Electing), own, client }
     }
 
-    /// This Marathon leads from now on.
-    pub(crate) fn lead(&self, api: Arc<Api>) {
-        self.leadership.send_replace(Leadership::Leading(api));
+    /// This process leads from now on.
+    pub(crate) fn lead(&self, term: Arc<Term>, handler: Arc<dyn Handler>) {
+        self.leadership.send_replace(Leadership::Leading(term, handler));
     }
 
-    /// Another Marathon leads, at this address, or none.
+    /// Another process leads, at this address, or none.
     pub(crate) fn follow(&self, leader: Option<&str>) {
         // Requests would come back here.
         let other = leader.filter(|leader| *leader != self.own);

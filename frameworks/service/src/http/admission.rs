@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::errors::ApiError;
 
-/// Marathon's flags for access to the REST API.
+/// Flags for access to the REST API.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct HttpFlags {
     /// Require this user and password by HTTP basic authentication, except for /ping.
@@ -30,7 +30,7 @@ pub struct HttpFlags {
     #[arg(long, env = "MEROS_HTTP_MAX_CONCURRENT_REQUESTS", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub http_max_concurrent_requests: Option<u32>,
 
-    /// The link to this Marathon that the master shows. Default: the leader's address.
+    /// The link to this framework that the master shows. Default: the leader's address.
     #[arg(long, env = "MEROS_WEBUI_URL", value_name = "URL")]
     pub webui_url: Option<String>,
 }

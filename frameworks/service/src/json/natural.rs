@@ -6,7 +6,7 @@ use serde::Serializer;
 const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
 
 /// Writes a whole double without a fraction, as Marathon's decimals are.
-pub(crate) fn natural<S: Serializer>(number: &f64, serializer: S) -> Result<S::Ok, S::Error> {
+pub fn natural<S: Serializer>(number: &f64, serializer: S) -> Result<S::Ok, S::Error> {
     if number.fract() == 0.0 && number.abs() < WHOLE_MAX {
         serializer.serialize_i64(*number as i64)
     } else {

@@ -19,28 +19,28 @@ const BODY_BYTES_MAX: usize = 16 << 20;
 
 /// A request with its body.
 #[derive(Debug)]
-pub(crate) struct Request {
+pub struct Request {
     /// The method; HEAD is told apart only when the answer is sent.
-    pub(crate) method: Method,
+    pub method: Method,
     /// The path and the query as they came, for events.
-    pub(crate) uri: String,
+    pub uri: String,
     /// The decoded segments of the path, without empty ones.
-    pub(crate) segments: Vec<String>,
+    pub segments: Vec<String>,
     /// The parameters.
-    pub(crate) query: Query,
+    pub query: Query,
     /// The headers.
-    pub(crate) headers: HeaderMap,
+    pub headers: HeaderMap,
     /// Who asks.
-    pub(crate) caller: Caller,
+    pub caller: Caller,
     /// The body.
-    pub(crate) body: Bytes,
+    pub body: Bytes,
     /// For the headers of the response, also if that is an error.
-    pub(crate) warnings: Arc<OnceLock<Vec<String>>>,
+    pub warnings: Arc<OnceLock<Vec<String>>>,
 }
 
 impl Request {
     /// Puts a request together.
-    pub(crate) fn new(
+    pub fn new(
         method: Method,
         path: &str,
         raw_query: &str,
@@ -67,7 +67,7 @@ impl Request {
     ///
     /// # Errors
     /// 400 "Invalid JSON" with the parser's text.
-    pub(crate) fn json(&self) -> Result<serde_json::Value, ApiError> {
+    pub fn json(&self) -> Result<serde_json::Value, ApiError> {
         let not_json = |error: &dyn Display| ApiError::NotJson(error.to_string());
         let text =
             meros_runtime::text_file::decode(&self.body).map_err(|error| not_json(&error))?;
@@ -75,12 +75,12 @@ impl Request {
     }
 
     /// Whether the client names `media_type` among those it takes.
-    pub(crate) fn accepts(&self, media_type: &str) -> bool {
+    pub fn accepts(&self, media_type: &str) -> bool {
         self.accepted().any(|accepted| accepted.eq_ignore_ascii_case(media_type))
     }
 
     /// The media types that the client takes, without their parameters.
-    pub(crate) fn accepted(&self) -> impl Iterator<Item = &str> {
+    pub fn accepted(&self) -> impl Iterator<Item = &str> {
         let values = self.headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
         values
             .flat_map(|value| value.split(','))
@@ -88,7 +88,7 @@ impl Request {
     }
 
     /// The address of the client, as text without a port.
-    pub(crate) fn client_ip(&self) -> String {
+    pub fn client_ip(&self) -> String {
         self.caller.peer.map(|peer| peer.ip().to_string()).unwrap_or_default()
     }
 }
@@ -97,7 +97,7 @@ impl Request {
 ///
 /// # Errors
 /// 413 when it is longer, 503 when too many large ones are being read, 400 when it breaks off.
-pub(crate) async fn read_body<B: Buf, E: Display>(
+pub(super) async fn read_body<B: Buf, E: Display>(
     headers: &HeaderMap,
     body: impl Stream<Item = Result<B, E>>,
 ) -> Result<Bytes, ApiError> {
@@ -112,10 +112,10 @@ pub(crate) async fn read_body<B: Buf, E: Display>(
 }
 
 /// The frames of an event stream, until the server ends it.
-pub(crate) type Frames = Pin<Box<dyn Stream<Item = Bytes> + Send + Sync>>;
+pub type Frames = Pin<Box<dyn Stream<Item = Bytes> + Send + Sync>>;
 
 /// The body of a response.
-pub(crate) enum Body {
+pub enum Body {
     /// All of it is there.
     Whole(Bytes),
     /// It goes on; never compressed.
@@ -123,45 +123,41 @@ pub(crate) enum Body {
 }
 
 /// A response without the common headers.
-pub(crate) struct Reply {
+pub struct Reply {
     /// The status.
-    pub(crate) status: StatusCode,
+    pub status: StatusCode,
     /// Headers of its own.
-    pub(crate) headers: HeaderMap,
+    pub headers: HeaderMap,
     /// The body.
-    pub(crate) body: Body,
+    pub body: Body,
 }
 
 impl Reply {
     /// A JSON body.
-    pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Self {
+    pub fn json(status: StatusCode, body: &impl Serialize) -> Self {
         let body = serde_json::to_vec(body).expect("views hold no map whose keys aren't strings");
         Self::typed(status, "application/json", body)
     }
 
     /// 200 with a JSON body.
-    pub(crate) fn ok(body: &impl Serialize) -> Self {
+    pub fn ok(body: &impl Serialize) -> Self {
         Self::json(StatusCode::OK, body)
     }
 
     /// A body of another type.
-    pub(crate) fn typed(
-        status: StatusCode,
-        media_type: &'static str,
-        body: impl Into<Bytes>,
-    ) -> Self {
+    pub fn typed(status: StatusCode, media_type: &'static str, body: impl Into<Bytes>) -> Self {
         let mut headers = HeaderMap::new();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
         Self { status, headers, body: Body::Whole(body.into()) }
     }
 
     /// No body.
-    pub(crate) fn empty(status: StatusCode) -> Self {
+    pub fn empty(status: StatusCode) -> Self {
         Self { status, headers: HeaderMap::new(), body: Body::Whole(Bytes::new()) }
     }
 
     /// 200 with an event stream.
-    pub(crate) fn frames(frames: Frames) -> Self {
+    pub fn frames(frames: Frames) -> Self {
         let mut headers = HeaderMap::new();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream;charset=UTF-8"));
         Self { status: StatusCode::OK, headers, body: Body::Frames(frames) }
@@ -169,22 +165,16 @@ impl Reply {
 
     /// Adds a header; a value that can't stand in one is left out.
     #[must_use]
-    pub(crate) fn with_header(mut self, name: HeaderName, value: &str) -> Self {
+    pub fn with_header(mut self, name: HeaderName, value: &str) -> Self {
         if let Ok(value) = HeaderValue::from_str(value) {
             self.headers.append(name, value);
         }
         self
     }
 
-    /// Adds the id of the deployment that the request started.
-    #[must_use]
-    pub(crate) fn with_deployment(self, id: &str) -> Self {
-        self.with_header(HeaderName::from_static("marathon-deployment-id"), id)
-    }
-
     /// Adds `Location`: the bare id under the address that the client used, as Marathon has it.
     #[must_use]
-    pub(crate) fn with_location(self, request: &Request, id: &str) -> Self {
+    pub fn with_location(self, request: &Request, id: &str) -> Self {
         match request.headers.get(HOST).and_then(|host| host.to_str().ok()) {
             Some(host) => self.with_header(LOCATION, &format!("http://{host}{id}")),
             None => self.with_header(LOCATION, id),
@@ -195,5 +185,18 @@ impl Reply {
 impl From<ApiError> for Reply {
     fn from(error: ApiError) -> Self {
         Self::json(error.status(), &error.body())
+    }
+}
+
+/// Renders what may be large on a thread that may take its time.
+///
+/// # Errors
+/// As `render`.
+pub async fn render(
+    render: impl FnOnce() -> Result<Reply, ApiError> + Send + 'static,
+) -> Result<Reply, ApiError> {
+    match tokio::task::spawn_blocking(render).await {
+        Ok(reply) => reply,
+        Err(error) => Err(ApiError::Message(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())),
     }
 }

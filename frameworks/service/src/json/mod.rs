@@ -8,20 +8,24 @@
 //!
 //! `null` equals absent, everywhere. Unknown fields only cause warnings.
 
+mod ignored_keys;
+mod natural;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use super::ignored_keys::AskedKeys;
+pub use ignored_keys::AskedKeys;
+pub use natural::natural;
 
 /// The greatest whole number of Marathon's schema.
-pub(crate) const MAX_INT: i64 = i32::MAX as i64;
+pub const MAX_INT: i64 = i32::MAX as i64;
 
 /// The validation errors of a document: messages by path.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Faults {
+pub struct Faults {
     messages: BTreeMap<String, BTreeSet<String>>,
     /// What is allowed at a path, for people. Clients compare the messages, so those can't say it.
     hints: BTreeMap<String, String>,
@@ -29,41 +33,44 @@ pub(crate) struct Faults {
 
 /// All that was noted while a document was read.
 #[derive(Debug, Default)]
-pub(crate) struct Findings {
-    pub(crate) faults: Faults,
-    pub(crate) asked: AskedKeys,
+pub struct Findings {
+    /// The errors.
+    pub faults: Faults,
+    /// The keys that were read.
+    pub asked: AskedKeys,
 }
 
 impl Faults {
     /// Notes `message` for `path` (`/cpus`, `/constraints(0)`, `/`), once.
-    pub(crate) fn add(&mut self, path: &str, message: impl Into<String>) {
+    pub fn add(&mut self, path: &str, message: impl Into<String>) {
         let path = if path.is_empty() { "/" } else { path };
         self.messages.entry(path.to_owned()).or_default().insert(message.into());
     }
 
     /// Says what is allowed at `path`.
-    pub(crate) fn explain(&mut self, path: &str, hint: &str) {
+    pub fn explain(&mut self, path: &str, hint: &str) {
         self.hints.insert(path.to_owned(), hint.to_owned());
     }
 
-    pub(crate) fn hint(&self, path: &str) -> Option<&String> {
+    /// What is allowed at `path`.
+    pub fn hint(&self, path: &str) -> Option<&String> {
         self.hints.get(path)
     }
 
     /// Whether nothing is wrong.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.messages.is_empty()
     }
 
     /// The paths in their order, each with its messages.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = &str>)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = &str>)> {
         self.messages
             .iter()
             .map(|(path, messages)| (path.as_str(), messages.iter().map(String::as_str)))
     }
 
     /// Takes over what was found under another root: `prefix` goes before each path.
-    pub(crate) fn absorb(&mut self, prefix: &str, other: Self) {
+    pub fn absorb(&mut self, prefix: &str, other: Self) {
         self.hints
             .extend(other.hints.into_iter().map(|(path, hint)| (format!("{prefix}{path}"), hint)));
         for (path, messages) in other.messages {
@@ -76,7 +83,7 @@ impl Faults {
 
 /// A place in a document: the value there, its path, and where faults are noted.
 #[derive(Clone)]
-pub(crate) struct At<'a> {
+pub struct At<'a> {
     value: &'a Value,
     path: String,
     findings: &'a RefCell<Findings>,
@@ -84,23 +91,23 @@ pub(crate) struct At<'a> {
 
 impl<'a> At<'a> {
     /// The top of a document.
-    pub(crate) fn root(value: &'a Value, findings: &'a RefCell<Findings>) -> Self {
+    pub fn root(value: &'a Value, findings: &'a RefCell<Findings>) -> Self {
         Self { value, path: String::new(), findings }
     }
 
     /// The value itself, as it was sent.
-    pub(crate) fn value(&self) -> &'a Value {
+    pub fn value(&self) -> &'a Value {
         self.value
     }
 
     /// Notes `message` for this place and gives nothing.
-    pub(crate) fn fault<T>(&self, message: &str) -> Option<T> {
+    pub fn fault<T>(&self, message: &str) -> Option<T> {
         self.findings.borrow_mut().faults.add(&self.path, message);
         None
     }
 
     /// The same with a hint that says what is allowed.
-    pub(crate) fn explained<T>(&self, message: &str, hint: &str) -> Option<T> {
+    pub fn explained<T>(&self, message: &str, hint: &str) -> Option<T> {
         self.findings.borrow_mut().faults.explain(&self.path, hint);
         self.fault(message)
     }
@@ -117,7 +124,7 @@ impl<'a> At<'a> {
     }
 
     /// The object here.
-    pub(crate) fn fields(&self) -> Option<Fields<'a>> {
+    pub fn fields(&self) -> Option<Fields<'a>> {
         match self.value {
             Value::Object(map) => {
                 Some(Fields { map, path: self.path.clone(), findings: self.findings })
@@ -127,7 +134,7 @@ impl<'a> At<'a> {
     }
 
     /// The elements of the array here.
-    pub(crate) fn elements(&self) -> Option<Vec<At<'a>>> {
+    pub fn elements(&self) -> Option<Vec<At<'a>>> {
         let Value::Array(items) = self.value else { return self.fault("error.expected.jsarray") };
         let at = |(index, value)| At {
             value,
@@ -139,7 +146,7 @@ impl<'a> At<'a> {
 }
 
 /// The fields of a JSON object.
-pub(crate) struct Fields<'a> {
+pub struct Fields<'a> {
     map: &'a Map<String, Value>,
     path: String,
     findings: &'a RefCell<Findings>,
@@ -147,7 +154,7 @@ pub(crate) struct Fields<'a> {
 
 impl<'a> Fields<'a> {
     /// The place of field `name`, unless it is absent or null.
-    pub(crate) fn at(&self, name: &'static str) -> Option<At<'a>> {
+    pub fn at(&self, name: &'static str) -> Option<At<'a>> {
         self.findings.borrow_mut().asked.add(self.map, name);
         self.entry(name)
     }
@@ -158,7 +165,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Field `name`, if it is there.
-    pub(crate) fn optional<T>(
+    pub fn optional<T>(
         &self,
         name: &'static str,
         read: impl FnOnce(At<'a>) -> Option<T>,
@@ -167,7 +174,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Field `name`, which must be there.
-    pub(crate) fn required<T>(
+    pub fn required<T>(
         &self,
         name: &'static str,
         read: impl FnOnce(At<'a>) -> Option<T>,
@@ -183,13 +190,13 @@ impl<'a> Fields<'a> {
     }
 
     /// Every entry with its key, for maps; null values are left out.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (&'a str, At<'a>)> {
+    pub fn entries(&self) -> impl Iterator<Item = (&'a str, At<'a>)> {
         self.map.keys().filter_map(|key| Some((key.as_str(), self.entry(key)?)))
     }
 }
 
 /// Any string.
-pub(crate) fn text(at: At<'_>) -> Option<String> {
+pub fn text(at: At<'_>) -> Option<String> {
     match at.value() {
         Value::String(text) => Some(text.clone()),
         _ => at.fault("error.expected.jsstring"),
@@ -197,18 +204,18 @@ pub(crate) fn text(at: At<'_>) -> Option<String> {
 }
 
 /// A string of at least one character.
-pub(crate) fn nonempty_text(at: At<'_>) -> Option<String> {
+pub fn nonempty_text(at: At<'_>) -> Option<String> {
     text(at.clone())
         .and_then(|text| if text.is_empty() { at.fault("error.minLength") } else { Some(text) })
 }
 
 /// `true` or `false`.
-pub(crate) fn boolean(at: At<'_>) -> Option<bool> {
+pub fn boolean(at: At<'_>) -> Option<bool> {
     at.value().as_bool().or_else(|| at.fault("error.expected.jsboolean"))
 }
 
 /// A number of at least `min` and at most `max`.
-pub(crate) fn number(min: f64, max: f64) -> impl Fn(At<'_>) -> Option<f64> {
+pub fn number(min: f64, max: f64) -> impl Fn(At<'_>) -> Option<f64> {
     move |at| match at.value().as_f64() {
         None => at.no_number(),
         Some(number) if number < min => at.explained("error.min", &format!("at least {min}")),
@@ -218,7 +225,7 @@ pub(crate) fn number(min: f64, max: f64) -> impl Fn(At<'_>) -> Option<f64> {
 }
 
 /// A whole number of at least `min` and at most `max`. `3.0` is whole, as in Marathon.
-pub(crate) fn integer(min: i64, max: i64) -> impl Fn(At<'_>) -> Option<i64> {
+pub fn integer(min: i64, max: i64) -> impl Fn(At<'_>) -> Option<i64> {
     move |at| {
         let Value::Number(number) = at.value() else {
             return at.no_number();
@@ -237,17 +244,17 @@ pub(crate) fn integer(min: i64, max: i64) -> impl Fn(At<'_>) -> Option<i64> {
 }
 
 /// A count that [`integer`] has let through; it is within 0 and [`MAX_INT`].
-pub(crate) fn count(given: i64) -> u32 {
+pub fn count(given: i64) -> u32 {
     u32::try_from(given).unwrap_or(u32::MAX)
 }
 
 /// A span from a number of seconds that [`integer`] has let through.
-pub(crate) fn seconds(given: i64) -> Duration {
+pub fn seconds(given: i64) -> Duration {
     Duration::from_secs(given.unsigned_abs())
 }
 
 /// One of a closed set of words.
-pub(crate) fn one_of<T: Copy>(words: &'static [(&'static str, T)]) -> impl Fn(At<'_>) -> Option<T> {
+pub fn one_of<T: Copy>(words: &'static [(&'static str, T)]) -> impl Fn(At<'_>) -> Option<T> {
     move |at| {
         let Value::String(word) = at.value() else { return at.fault("error.expected.jsstring") };
         let found = words.iter().find(|(name, _)| name == word);
@@ -259,7 +266,7 @@ pub(crate) fn one_of<T: Copy>(words: &'static [(&'static str, T)]) -> impl Fn(At
 }
 
 /// An array of what `item` reads.
-pub(crate) fn list<T>(item: impl Fn(At<'_>) -> Option<T>) -> impl Fn(At<'_>) -> Option<Vec<T>> {
+pub fn list<T>(item: impl Fn(At<'_>) -> Option<T>) -> impl Fn(At<'_>) -> Option<Vec<T>> {
     move |at| {
         let elements = at.elements()?;
         let read: Vec<_> = elements.into_iter().map(&item).collect();
@@ -268,7 +275,7 @@ pub(crate) fn list<T>(item: impl Fn(At<'_>) -> Option<T>) -> impl Fn(At<'_>) -> 
 }
 
 /// An object used as a map, its values read by `item`.
-pub(crate) fn map<T>(
+pub fn map<T>(
     item: impl Fn(At<'_>) -> Option<T>,
 ) -> impl Fn(At<'_>) -> Option<BTreeMap<String, T>> {
     move |at| {

@@ -12,52 +12,34 @@ use serde_json::{Map, Value};
 const WARNINGS_MAX: usize = 16;
 const KEY_CHARS_MAX: usize = 60;
 
-/// Keys that Marathon shows or once had, and that clients send back.
-const HARMLESS: &[&str] = &[
-    "deployments",
-    "groups",
-    "lastTaskFailure",
-    "readinessCheckResults",
-    "residency",
-    "storeUrls",
-    "tasks",
-    "tasksHealthy",
-    "tasksRunning",
-    "tasksStaged",
-    "taskStats",
-    "tasksStats",
-    "tasksUnhealthy",
-    "versionInfo",
-];
-
 /// The keys that were asked for, by the address of their object. Maps such as `env` have no entry.
 #[derive(Debug, Default)]
-pub(crate) struct AskedKeys(HashMap<*const Map<String, Value>, Vec<&'static str>>);
+pub struct AskedKeys(HashMap<*const Map<String, Value>, Vec<&'static str>>);
 
 impl AskedKeys {
     pub(super) fn add(&mut self, object: &Map<String, Value>, key: &'static str) {
         self.0.entry(object).or_default().push(key);
     }
 
-    /// `PATH: TEXT` for the first ignored keys of `document`, in printable ASCII.
-    pub(crate) fn warnings(&self, document: &Value) -> Vec<String> {
+    /// `PATH: TEXT` for the first ignored keys of `document` except `harmless` ones, in printable ASCII.
+    pub fn warnings(&self, document: &Value, harmless: &[&str]) -> Vec<String> {
         let mut warnings = Vec::new();
-        self.walk(document, "", &mut warnings);
+        self.walk(document, "", harmless, &mut warnings);
         warnings
     }
 
-    fn walk(&self, value: &Value, path: &str, warnings: &mut Vec<String>) {
+    fn walk(&self, value: &Value, path: &str, harmless: &[&str], warnings: &mut Vec<String>) {
         for (index, item) in value.as_array().into_iter().flatten().enumerate() {
-            self.walk(item, &format!("{path}({index})"), warnings);
+            self.walk(item, &format!("{path}({index})"), harmless, warnings);
         }
         let Value::Object(object) = value else { return };
         let Some(asked) = self.0.get(&std::ptr::from_ref(object)) else { return };
         for (key, value) in object {
             if asked.contains(&&**key) {
-                self.walk(value, &format!("{path}/{key}"), warnings);
+                self.walk(value, &format!("{path}/{key}"), harmless, warnings);
             } else if warnings.len() < WARNINGS_MAX
                 && !value.is_null()
-                && !HARMLESS.contains(&&**key)
+                && !harmless.contains(&&**key)
             {
                 let shown: String = key.escape_default().take(KEY_CHARS_MAX).collect();
                 warnings.push(format!(

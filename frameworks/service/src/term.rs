@@ -1,40 +1,35 @@
-//! The time for which a Marathon leads: recover, subscribe, answer, and stop in order.
+//! The time for which a process leads: recover, subscribe, answer, and stop in order.
 
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use meros_marathon_core::Marathon;
-use meros_marathon_core::output::Effect;
 use meros_plugin_api::authz::Authorizer;
-use meros_proto::time::Now;
+use meros_proto::time::{Now, Timestamp};
 use meros_runtime::clock::Clock;
-use meros_runtime::inbox::Bounds;
-use meros_runtime::runner::Runner;
-use meros_sdk::driver::{DiscoveredMasters, Driver};
+use meros_sdk::driver::{Calls, DiscoveredMasters, Driver};
 use meros_sdk::election::Tenure;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
-use crate::api::authorize::Gate;
-use crate::api::context::Api;
-use crate::api::response::ResponseBuilder;
-use crate::config::Config;
-use crate::core_client::{CoreClient, PendingReplies};
+use crate::config::ServiceConfig;
+use crate::error::RunError;
 use crate::event_hub::EventHub;
+use crate::framework::{Framework, Started};
+use crate::http::{Gate, HttpServer};
 use crate::leader_state::LeaderState;
 use crate::metrics::Metrics;
-use crate::probes::prober::{self, Limits, Prober, Question};
-use crate::run::{HttpServer, RunError};
-use crate::scheduler::{self, Caller};
-use crate::store::Rows;
+use crate::scheduler::{self, CallSender};
+use crate::store::{RecordStore, Rows};
 
 /// Launches that could not be sent and are not yet reported to the core.
 const NOT_SENT_MAX: usize = 4_096;
 
 /// What stays the same while the process runs.
-pub(crate) struct Process {
-    pub(crate) config: Arc<Config>,
+pub(crate) struct Process<F> {
+    pub(crate) framework: Arc<F>,
+    pub(crate) config: Arc<ServiceConfig>,
     pub(crate) authorizer: Arc<dyn Authorizer>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,
@@ -46,16 +41,59 @@ pub(crate) struct Process {
     pub(crate) masters: DiscoveredMasters,
 }
 
+/// What the shell provides while this process leads.
+pub struct Term {
+    /// Publishes events.
+    pub event_hub: EventHub,
+    /// Authorisation.
+    pub gate: Gate,
+    /// Metrics.
+    pub metrics: Arc<Metrics>,
+    /// The calls to the master, for what is known of the leader.
+    pub calls: Calls,
+    /// Where it listens.
+    pub address: SocketAddr,
+    /// Where it is reached: `host:port`.
+    pub leader: String,
+    /// Cancelled when it is to lead no more; `None` when no other could.
+    pub abdicated: Option<CancellationToken>,
+    /// Tells whether nobody else has led meanwhile; `None` when no other could.
+    tenure: Option<Tenure>,
+    /// The clock that stamps events.
+    pub clock: Clock,
+    /// When the role started.
+    pub started: Timestamp,
+    /// Cancelled when the term ends.
+    pub stopping: CancellationToken,
+    /// Background tasks. The core runs until they have ended.
+    pub tasks: TaskTracker,
+}
+
+impl Term {
+    /// The present moment, for stamps.
+    pub fn now(&self) -> Timestamp {
+        self.clock.now().wall
+    }
+
+    /// Whether this process still leads. Answers of one that lost its leadership may be outdated.
+    pub(crate) async fn still_leads(&self) -> bool {
+        match &self.tenure {
+            Some(tenure) => tenure.holds().await,
+            None => true,
+        }
+    }
+}
+
 /// Signals that end a term.
 #[derive(Clone)]
 pub(crate) struct StopSignals<'a> {
     /// The leadership is lost.
     pub(crate) deposed: &'a CancellationToken,
-    /// A user asked for another leader; `None`: no other Marathon can lead.
+    /// A user asked for another leader; `None`: no other process can lead.
     pub(crate) abdicated: Option<CancellationToken>,
     /// The process stops.
     pub(crate) shutdown: &'a CancellationToken,
-    /// Checks that no other Marathon has led since; `None`: no other can.
+    /// Checks that no other process has led since; `None`: no other can.
     pub(crate) tenure: Option<Tenure>,
 }
 
@@ -65,54 +103,51 @@ pub(crate) struct StopSignals<'a> {
 ///
 /// # Errors
 /// See [`RunError`].
-pub(crate) async fn lead(
-    process: &Process,
-    (rows, core): (Rows, Marathon),
+pub(crate) async fn lead<F: Framework>(
+    process: &Process<F>,
+    (rows, core): (Rows, F::Core),
     signals: StopSignals<'_>,
     http_server: &mut HttpServer,
 ) -> Result<(), RunError> {
     let Process { config, metrics, clock, leader_state, .. } = process;
     let clock = *clock;
-    let waiting = Arc::new(PendingReplies::default());
     // Its own: when the term ends by itself, its parts must end though nobody asked them to.
     let stopping = CancellationToken::new();
+    let _stop_on_error = stopping.drop_guard_ref();
+    let tasks = TaskTracker::new();
     let (event_hub, event_hub_task) = EventHub::start(
         config.events_outstanding_max,
         Arc::clone(metrics),
         move || clock.now().wall,
         stopping.clone(),
     );
-    let event_hub_task = tokio::spawn(event_hub_task);
+    tasks.spawn(event_hub_task);
 
-    let options = scheduler::options(config, &core, &leader_state.own);
+    let (id, roles) = F::subscription(&core);
+    let options = scheduler::options(config, id, roles, &leader_state.own);
     let framework = options.framework.clone();
     let (calls, events) = Driver::start_with(options, process.masters.clone())?;
     let (not_sent, not_sent_inbox) = mpsc::channel(NOT_SENT_MAX);
-    let caller = Caller { calls: calls.clone(), framework, not_sent };
-    let (prober, asked) = Prober::new();
-    let perform =
-        performer(caller, Arc::clone(&waiting), event_hub.clone(), prober, Arc::clone(metrics));
-    let mut runner = Runner::spawn("marathon", core, Bounds::default(), rows, perform)
-        .map_err(RunError::Thread)?;
-    let limits = Limits::at_once(config.health_checks_at_once_max);
-    let asking = prober::run(asked, runner.inbox(), limits, stopping.clone());
-    let prober_task = tokio::spawn(asking);
-
-    leader_state.lead(Arc::new(Api {
-        core: CoreClient::new(runner.inbox(), Arc::clone(&waiting)),
+    let sender =
+        CallSender { metrics: Arc::clone(metrics), calls: calls.clone(), framework, not_sent };
+    let term = Arc::new(Term {
         event_hub,
         gate: Gate::new(Arc::clone(&process.authorizer)),
         metrics: Arc::clone(metrics),
-        response: ResponseBuilder::new(&leader_state.own),
         calls: calls.clone(),
-        config: Arc::clone(config),
         address: process.address,
         leader: leader_state.own.clone(),
         abdicated: signals.abdicated.clone(),
         tenure: signals.tenure,
         clock,
         started: process.started.wall,
-    }));
+        stopping: stopping.clone(),
+        tasks: tasks.clone(),
+    });
+    let store = RecordStore { rows, row_of: F::row };
+    let started = process.framework.start(Arc::clone(&term), core, store, sender);
+    let Started { mut runner, handler } = started.map_err(RunError::Thread)?;
+    leader_state.lead(term, handler);
 
     let listening =
         scheduler::listen(events, not_sent_inbox, calls.clone(), runner.inbox(), metrics);
@@ -139,15 +174,12 @@ pub(crate) async fn lead(
     }
     // Requests that are under way still need the core; the core's last calls still need the driver.
     stopping.cancel();
-    if core_ended {
-        waiting.cancel_all();
-    }
     let served = async {
         if signals.shutdown.is_cancelled() {
             http_server.stop().await;
         }
-        let _ = event_hub_task.await;
-        let _ = prober_task.await;
+        tasks.close();
+        tasks.wait().await;
     };
     if listened {
         served.await;
@@ -155,7 +187,6 @@ pub(crate) async fn lead(
         drain(served, &mut listening, &mut listened).await;
     }
     let stopped = if core_ended { Ok(()) } else { runner.stop().await };
-    waiting.cancel_all();
     calls.stop();
     if !listened {
         let _ = listening.await;
@@ -175,24 +206,4 @@ async fn drain<T>(
         _ = listening => *listened = true,
     }
     work.await;
-}
-
-/// Carries out the core's effects. It only queues, and never waits.
-fn performer(
-    mut caller: Caller,
-    waiting: Arc<PendingReplies>,
-    event_hub: EventHub,
-    prober: Prober,
-    metrics: Arc<Metrics>,
-) -> impl FnMut(Effect) + Send {
-    move |effect| match effect {
-        Effect::Call(call) => {
-            metrics.called(&call);
-            caller.perform(call);
-        }
-        Effect::Reply { to, answer } => waiting.answer(to, answer),
-        Effect::Publish(event) => event_hub.publish(event),
-        Effect::Probe(probe) => prober.ask(Question::Health(probe)),
-        Effect::ReadinessProbe(probe) => prober.ask(Question::Readiness(probe)),
-    }
 }

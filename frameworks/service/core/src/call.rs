@@ -1,0 +1,69 @@
+//! Calls that a core asks its shell to send.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use meros_proto::ids::{AgentId, OfferId, TaskId};
+use meros_proto::v1;
+
+/// A call to the master.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Call {
+    /// Launches tasks on an offer. What is left of it is refused for `refuse`.
+    Accept {
+        /// The offer.
+        offer: OfferId,
+        /// What is launched: at least one task.
+        launches: Vec<Arc<v1::TaskInfo>>,
+        /// How long the rest isn't wanted. `None`: Mesos's default.
+        refuse: Option<Duration>,
+    },
+    /// Refuses offers.
+    Decline {
+        /// Which.
+        offers: Vec<OfferId>,
+        /// For how long. `None`: Mesos's default.
+        refuse: Option<Duration>,
+    },
+    /// Ends a task.
+    Kill {
+        /// Which.
+        task: TaskId,
+        /// Where it runs, when that is known.
+        agent: Option<AgentId>,
+        /// From SIGTERM to SIGKILL, instead of the task's own period.
+        grace: Option<Duration>,
+    },
+    /// Says that a status was taken in.
+    Acknowledge {
+        /// The task.
+        task: TaskId,
+        /// Its agent.
+        agent: AgentId,
+        /// The status's id.
+        uuid: Bytes,
+    },
+    /// Wants offers for these roles again, refused ones too.
+    Revive {
+        /// The roles; never empty.
+        roles: Vec<String>,
+    },
+    /// Wants no offers for these roles.
+    Suppress {
+        /// The roles; never empty.
+        roles: Vec<String>,
+    },
+    /// Subscribes to other roles than before: now, and whenever the connection is made again.
+    ChangeRoles {
+        /// All roles from now on.
+        roles: Vec<String>,
+        /// Those of them that want no offers.
+        suppressed: Vec<String>,
+    },
+    /// Asks for the latest status of tasks; of all that the master knows when none is named.
+    Reconcile {
+        /// Tasks and where they are thought to be.
+        tasks: Vec<(TaskId, Option<AgentId>)>,
+    },
+}

@@ -1,0 +1,61 @@
+//! Why a framework could not start, or failed.
+
+use std::io;
+
+use meros_runtime::server::ListenError;
+use meros_sdk::driver::AddressError;
+use meros_sdk::state::StateError;
+
+use crate::scheduler::SchedulerError;
+use crate::store::{self, SchemaError};
+
+/// Why a process could not start, or failed.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// It can't listen.
+    #[error(transparent)]
+    Listen(#[from] ListenError),
+    /// The state can't be had.
+    #[error(transparent)]
+    State(#[from] StateError),
+    /// The state that the masters keep can't be taken up.
+    #[error(transparent)]
+    Schema(#[from] SchemaError),
+    /// The state makes no sense to this release.
+    #[error("recover the state: {}", chain(.0.as_ref()))]
+    Recover(Box<dyn std::error::Error + Send + Sync>),
+    /// A master's name isn't an address.
+    #[error(transparent)]
+    Master(#[from] AddressError),
+    /// The operating system gave no thread.
+    #[error("start a thread: {0}")]
+    Thread(io::Error),
+    /// Something could not be made durable. What was promised before is.
+    #[error("write the state: {0}")]
+    Persist(io::Error),
+    /// The master doesn't want this framework any more.
+    #[error(transparent)]
+    Scheduler(#[from] SchedulerError),
+}
+
+/// An error and its causes in one line.
+fn chain(error: &dyn std::error::Error) -> String {
+    let causes = std::iter::successors(Some(error), |error| error.source());
+    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+/// Whether leading again would fail the same way. It wouldn't after unreachable masters, a change of the leader,
+/// or "failed over": a former leader may have subscribed as the same framework for a moment.
+pub(crate) fn is_permanent(error: &RunError) -> bool {
+    let passes = |error: &StateError| {
+        matches!(error, StateError::LeaseEnded(_) | StateError::Unreachable { .. })
+    };
+    match error {
+        RunError::State(error) | RunError::Schema(SchemaError::State(error)) => !passes(error),
+        // A full store refuses one change. The next term continues without it.
+        RunError::Persist(error) => !store::cause(error)
+            .is_some_and(|cause| passes(cause) || matches!(cause, StateError::Refused(_))),
+        RunError::Scheduler(SchedulerError::SentAway(why)) => !why.contains("failed over"),
+        _ => true,
+    }
+}

@@ -1,0 +1,179 @@
+//! Serves a framework's API: by its handler while this process leads, else by the leader.
+
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+use futures_util::Stream;
+use http::{HeaderMap, Method, StatusCode};
+use meros_proto::caller::Caller;
+use meros_runtime::http::browser::BrowserPolicy;
+use meros_runtime::server::{self, Connection};
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+use warp::Filter;
+use warp::reply::{Reply as _, Response};
+
+use super::admission::Admission;
+use super::errors::ApiError;
+use super::message::{Reply, Request, read_body};
+use super::proxy::{self, Forwarded};
+use super::response::ResponseBuilder;
+use crate::leader_state::{LeaderState, Leadership};
+use crate::{Handler, Names, ServiceConfig, Term};
+
+/// The HTTP server.
+pub(crate) struct HttpServer {
+    stop: CancellationToken,
+    server: Option<JoinHandle<()>>,
+}
+
+impl HttpServer {
+    pub(crate) fn start(
+        listener: TcpListener,
+        address: SocketAddr,
+        config: &ServiceConfig,
+        leader_state: Arc<LeaderState>,
+        names: &'static Names,
+    ) -> Self {
+        let dispatcher = Arc::new(Dispatcher {
+            admission: Admission::new(&config.http),
+            response: ResponseBuilder::new(names.leader_header, &leader_state.own),
+            leader_state,
+            names,
+        });
+        let query = warp::query::raw().or(warp::any().map(String::new)).unify();
+        let filter = warp::method()
+            .and(warp::path::full())
+            .and(query)
+            .and(warp::header::headers_cloned())
+            .and(warp::ext::get::<Connection>())
+            .and(warp::body::stream())
+            .then(move |method, path, query, headers, connection, body| {
+                let head = RequestHead { method, path, query, headers, connection };
+                let dispatcher = Arc::clone(&dispatcher);
+                async move { dispatcher.dispatch(head, body).await.unwrap_or_else(refuse) }
+            });
+        let browsers = BrowserPolicy::new(address.ip(), &config.hostname)
+            .allowing(&config.http.access_control_allow_origin);
+        let stop = CancellationToken::new();
+        let serving =
+            server::serve(listener, warp::service(filter.boxed()), browsers, None, stop.clone());
+        Self { stop, server: Some(tokio::spawn(serving)) }
+    }
+
+    /// Returns once what was asked is answered, or cut off. Nothing more is taken.
+    pub(crate) async fn stop(&mut self) {
+        self.stop.cancel();
+        if let Some(server) = self.server.take() {
+            // It ends however it did.
+            let _ = server.await;
+        }
+    }
+}
+
+/// A request before its body is read.
+struct RequestHead {
+    method: Method,
+    path: warp::path::FullPath,
+    query: String,
+    headers: HeaderMap,
+    connection: Connection,
+}
+
+struct Dispatcher {
+    admission: Admission,
+    response: ResponseBuilder,
+    leader_state: Arc<LeaderState>,
+    names: &'static Names,
+}
+
+impl Dispatcher {
+    async fn dispatch<B: Buf, E: Display>(
+        &self,
+        head: RequestHead,
+        body: impl Stream<Item = Result<B, E>>,
+    ) -> Result<Response, ApiError> {
+        let (principal, _permit) = self.admission.admit(head.path.as_str(), &head.headers)?;
+        match self.leader_state.leadership().await {
+            Leadership::Electing => Err(proxy::no_leader()),
+            Leadership::Following(leader) => {
+                let body = read_body(&head.headers, body).await?;
+                self.forward(&leader, head, body).await
+            }
+            Leadership::Leading(term, handler) => {
+                let _active = term.metrics.requests_active.raise();
+                let RequestHead { method, path, query, headers, connection } = head;
+                let caller = Caller { principal, ..Caller::anonymous(Some(connection.peer)) };
+                let reply = match read_body(&headers, body).await {
+                    Ok(body) => {
+                        let request = Request::new(
+                            method,
+                            path.as_str(),
+                            &query,
+                            headers.clone(),
+                            caller,
+                            body,
+                        );
+                        self.answer(&term, handler, request).await
+                    }
+                    Err(error) => logged(error),
+                };
+                term.metrics.answered(reply.status);
+                Ok(self.response.build(&headers, reply).await)
+            }
+        }
+    }
+
+    async fn forward(
+        &self,
+        leader: &str,
+        head: RequestHead,
+        body: Bytes,
+    ) -> Result<Response, ApiError> {
+        let RequestHead { method, path, query, headers, connection } = head;
+        let uri = match query.as_str() {
+            "" => path.as_str().to_owned(),
+            query => format!("{}?{query}", path.as_str()),
+        };
+        let request = Forwarded { method, uri, headers: &headers, connection: &connection, body };
+        proxy::forward(&self.leader_state, self.names, leader, request).await
+    }
+
+    async fn answer(&self, term: &Term, handler: Arc<dyn Handler>, request: Request) -> Reply {
+        let warnings = Arc::clone(&request.warnings);
+        let mut reply = handler.handle(request).await;
+        if !term.still_leads().await {
+            // It is unknown whether a change was stored, and what was read may be outdated.
+            let message = format!("This {} has lost its leadership: ask again.", self.names.title);
+            reply = Err(ApiError::Message(StatusCode::SERVICE_UNAVAILABLE, message));
+        }
+        let name = http::HeaderName::from_static(meros_proto::versions::WARNING_HEADER);
+        let warnings = warnings.get().into_iter().flatten();
+        warnings
+            .fold(reply.unwrap_or_else(logged), |reply, text| reply.with_header(name.clone(), text))
+    }
+}
+
+fn logged(error: ApiError) -> Reply {
+    if error.status().is_server_error() {
+        warn!(%error, "a request failed");
+    } else {
+        debug!(%error, "a request was refused");
+    }
+    Reply::from(error)
+}
+
+/// A refusal before the request reaches the leader's handlers.
+fn refuse(error: ApiError) -> Response {
+    let json = warp::reply::json(&error.body());
+    let mut response = warp::reply::with_status(json, error.status()).into_response();
+    if error.status() == StatusCode::UNAUTHORIZED {
+        let challenge = http::HeaderValue::from_static("Basic realm=\"Mesosphere\"");
+        response.headers_mut().insert(http::header::WWW_AUTHENTICATE, challenge);
+    }
+    response
+}

@@ -1,0 +1,36 @@
+//! The shell of a framework with a REST API. The framework itself is a [`Framework`]: a pure core,
+//! and a [`Handler`] of requests.
+//!
+//! [`run()`] listens and takes part in elections. The elected process recovers the core from the
+//! store, subscribes, and answers requests for a [`Term`]; the others forward requests to it.
+//!
+//! It uses only the master's public scheduler API, and the state store that is open to all.
+
+mod config;
+mod error;
+mod flags;
+mod framework;
+mod run;
+
+mod candidate;
+mod leader_state;
+mod term;
+
+pub mod event_hub;
+pub mod metrics;
+mod replies;
+mod scheduler;
+mod store;
+
+pub mod http;
+pub mod json;
+
+pub use config::{ConfigError, ServiceConfig};
+pub use error::RunError;
+pub use flags::{ServiceFlags, StateIn};
+pub use framework::{Framework, Handler, Names, Started};
+pub use replies::{PendingReplies, Responder};
+pub use run::run;
+pub use scheduler::{CallSender, SchedulerError};
+pub use store::RecordStore;
+pub use term::Term;
