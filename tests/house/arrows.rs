@@ -17,6 +17,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-master-raft", &["meros-proto"]),
     ("meros-agent-core", &["meros-proto"]),
     ("meros-placement", &["meros-proto"]),
+    ("meros-batch-core", &["meros-placement", "meros-proto", "meros-service-core"]),
+    (
+        "meros-batch",
+        &["meros-batch-core", "meros-plugin-api", "meros-proto", "meros-runtime", "meros-service"],
+    ),
     ("meros-service-core", &["meros-placement", "meros-proto"]),
     (
         "meros-service",
@@ -60,6 +65,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "meros",
         &[
             "meros-access",
+            "meros-batch",
             "meros-agent",
             "meros-docker",
             "meros-marathon",
@@ -162,9 +168,13 @@ fn rooms_depend_on_each_other_along_the_arrows_only() {
 
 #[test]
 fn no_core_has_a_dependency_that_touches_the_world() {
-    for core in
-        ["meros-master-core", "meros-master-store", "meros-agent-core", "meros-marathon-core"]
-    {
+    for core in [
+        "meros-master-core",
+        "meros-master-store",
+        "meros-agent-core",
+        "meros-marathon-core",
+        "meros-batch-core",
+    ] {
         let tree = cargo(&[
             "tree",
             "--offline",

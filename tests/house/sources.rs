@@ -9,6 +9,7 @@ const CORES: &[&str] = &[
     "master/raft",
     "agent/core",
     "marathon/core",
+    "frameworks/batch/core",
     "frameworks/placement",
     "frameworks/service/core",
 ];

@@ -6,27 +6,27 @@ use meros_proto::time::Mono;
 
 /// All pending timers, by time.
 #[derive(Debug)]
-pub struct Timers<T> {
-    by_time: BTreeSet<(Mono, T)>,
-    set: BTreeMap<T, Mono>,
+pub struct Timers<T, At = Mono> {
+    by_time: BTreeSet<(At, T)>,
+    set: BTreeMap<T, At>,
 }
 
-impl<T> Default for Timers<T> {
+impl<T, At> Default for Timers<T, At> {
     fn default() -> Self {
         Self { by_time: BTreeSet::new(), set: BTreeMap::new() }
     }
 }
 
-impl<T: Ord + Clone> Timers<T> {
+impl<T: Ord + Clone, At: Ord + Copy> Timers<T, At> {
     /// Sets `timer` to `at`, whatever it was set to before.
-    pub fn set(&mut self, timer: T, at: Mono) {
+    pub fn set(&mut self, timer: T, at: At) {
         self.cancel(&timer);
         self.by_time.insert((at, timer.clone()));
         self.set.insert(timer, at);
     }
 
     /// Sets `timer` to `at`, unless it is set.
-    pub fn set_once(&mut self, timer: T, at: Mono) {
+    pub fn set_once(&mut self, timer: T, at: At) {
         if !self.set.contains_key(&timer) {
             self.set(timer, at);
         }
@@ -40,7 +40,7 @@ impl<T: Ord + Clone> Timers<T> {
     }
 
     /// Takes out the earliest timer that is due.
-    pub fn take_due(&mut self, now: Mono) -> Option<T> {
+    pub fn take_due(&mut self, now: At) -> Option<T> {
         let (at, _) = self.by_time.first()?;
         if *at > now {
             return None;
@@ -51,7 +51,7 @@ impl<T: Ord + Clone> Timers<T> {
     }
 
     /// When the next one is due.
-    pub fn next(&self) -> Option<Mono> {
+    pub fn next(&self) -> Option<At> {
         self.by_time.first().map(|(at, _)| *at)
     }
 }

@@ -1,0 +1,297 @@
+//! The life of an attempt: its launch, the statuses of its task, and what follows from its end.
+
+use std::sync::Arc;
+
+use meros_placement::Offer;
+use meros_proto::ids::{AgentId, TaskId};
+use meros_proto::task_state::is_terminal;
+use meros_proto::time::Now;
+use meros_proto::v1::task_status::Reason;
+use meros_proto::v1::{TaskInfo, TaskState};
+use meros_service_core::{Call, TaskUpdate};
+use rand::RngExt;
+
+use crate::machine::{Batch, Effect, Timer};
+use crate::run::{Attempt, AttemptState, Place, RunId, RunResult, RunState};
+use crate::task_info::task_info;
+use crate::{Millis, millis};
+
+/// An unconfirmed launch is asked about, and a kill is repeated, after this time.
+const ASK_AGAIN: Millis = 30_000;
+/// The master must not know a task for this long: the launch may still have been on its way.
+const DOUBT: Millis = 2_000;
+/// Keeps an agent that drops every task from causing a busy loop.
+const REPLACE_DELAY: Millis = 1_000;
+const RECONCILE_EVERY: Millis = 600_000;
+/// A run keeps so many successful attempts, and as many others.
+const ENDED_MAX: usize = 1_000;
+const MESSAGE_CHARS_MAX: usize = 1_000;
+const LAUNCHES_PER_OFFER: usize = 1_000;
+
+impl Batch {
+    /// Launches what fits into `offer`.
+    pub(crate) fn launch_on(&mut self, offer: &Offer, clock: Now) -> Vec<Arc<TaskInfo>> {
+        let (now, mut launches) = (self.now(), Vec::new());
+        let mut matching = self.queue.begin(offer, clock.wall);
+        while let Some((id, resources)) = self.queue.next_fit(&mut matching, &mut self.rng) {
+            let framework = self.framework.as_ref().map(ToString::to_string).unwrap_or_default();
+            let place = Place {
+                framework,
+                agent: offer.agent.id.to_string(),
+                host: offer.agent.hostname.clone(),
+            };
+            let run = self.run_mut(id);
+            let index = run.ready.pop_first().unwrap_or(run.info.next_index);
+            run.info.next_index = run.info.next_index.max(index + 1);
+            run.live.entry(index).or_insert_with(|| Attempt { index, ..Attempt::default() });
+            if run.info.started_at.is_none() {
+                run.info.started_at = Some(now);
+                let event = Effect::Publish(Box::new(run.info.clone()));
+                self.effects.push(event);
+                self.timers.cancel(&Timer::StartDeadline(id));
+            }
+            self.change_attempt(id, index, |attempt| {
+                (attempt.state, attempt.due_at) = (AttemptState::Starting, None);
+                (attempt.place, attempt.launched_at) = (Some(place), Some(now));
+            });
+            let run = &self.runs[&id];
+            launches.push(Arc::new(task_info(
+                &run.info,
+                &run.live[&index],
+                &offer.agent,
+                &resources,
+            )));
+            self.watch_attempt(id, index);
+            self.update_queue(id);
+            if launches.len() == LAUNCHES_PER_OFFER {
+                self.queue.want_revive();
+                break;
+            }
+        }
+        launches
+    }
+
+    /// Registers the task of an unfinished attempt, and sets its timer.
+    pub(crate) fn watch_attempt(&mut self, id: RunId, index: u32) {
+        let run = &self.runs[&id];
+        let attempt = &run.live[&index];
+        if attempt.place.is_some() {
+            self.tasks.insert(run.info.task_id(attempt), (id, index));
+        }
+        if attempt.state == AttemptState::Running && run.info.state != RunState::Stopping {
+            self.timers.cancel(&Timer::Attempt(id, index));
+        } else {
+            self.timers
+                .set(Timer::Attempt(id, index), attempt.due_at.unwrap_or(self.now() + ASK_AGAIN));
+        }
+    }
+
+    pub(crate) fn attempt_due(&mut self, id: RunId, index: u32) {
+        let run = &self.runs[&id];
+        let attempt = &run.live[&index];
+        if attempt.state == AttemptState::Waiting {
+            self.run_mut(id).ready.insert(index);
+            return self.update_queue(id);
+        }
+        if run.info.state == RunState::Stopping {
+            self.kill(id, index);
+        }
+        // Also at the end of the wait for an unreachable agent: it may be back, and we haven't heard.
+        self.call(Call::Reconcile { tasks: vec![self.task_of(id, index)] });
+        self.timers.set(Timer::Attempt(id, index), self.now() + ASK_AGAIN);
+    }
+
+    pub(crate) fn kill(&mut self, id: RunId, index: u32) {
+        let (task, agent) = self.task_of(id, index);
+        self.call(Call::Kill { task, agent, grace: None });
+        self.timers.set(Timer::Attempt(id, index), self.now() + ASK_AGAIN);
+    }
+
+    /// Asks for the state of our tasks, and of all others that the master takes for ours.
+    pub(crate) fn reconcile(&mut self) {
+        self.timers.set(Timer::Reconcile, self.now() + RECONCILE_EVERY);
+        let tasks: Vec<_> =
+            self.tasks.values().map(|(id, index)| self.task_of(*id, *index)).collect();
+        if !tasks.is_empty() {
+            self.call(Call::Reconcile { tasks });
+        }
+        self.call(Call::Reconcile { tasks: Vec::new() });
+    }
+
+    pub(crate) fn status(&mut self, update: TaskUpdate) {
+        use TaskState::{TaskRunning, TaskStaging, TaskStarting};
+        let is_alive = matches!(update.state, TaskStaging | TaskStarting | TaskRunning);
+        let known = self.tasks.get(&update.task).copied();
+        let is_wanted =
+            known.is_some_and(|(id, _)| self.runs[&id].info.state != RunState::Stopping);
+        if let Some((id, index)) = known {
+            self.apply_status(id, index, &update);
+        }
+        let TaskUpdate { task, agent, uuid, .. } = update;
+        if is_alive && !is_wanted {
+            self.call(Call::Kill { task: task.clone(), agent: agent.clone(), grace: None });
+        }
+        if let Some((agent, uuid)) = agent.zip(uuid) {
+            self.call(Call::Acknowledge { task, agent, uuid });
+        }
+    }
+
+    fn apply_status(&mut self, id: RunId, index: u32, update: &TaskUpdate) {
+        let (now, run) = (self.now(), &self.runs[&id]);
+        let attempt = &run.live[&index];
+        let doubted_since = self.doubted.remove(&update.task).unwrap_or(now);
+        let (state, due_at) = match update.state {
+            TaskState::TaskUnknown if now < doubted_since + DOUBT => {
+                self.doubted.insert(update.task.clone(), doubted_since);
+                return self.timers.set(Timer::Attempt(id, index), doubted_since + DOUBT);
+            }
+            // It lacks the exit code. The agent repeats its own update until that is acknowledged.
+            TaskState::TaskFailed if update.reason == Some(Reason::Reconciliation) => {
+                return self.timers.set(Timer::Attempt(id, index), now + ASK_AGAIN);
+            }
+            TaskState::TaskUnreachable => {
+                let due = attempt.due_at.unwrap_or(now + millis(run.info.spec.unreachable_seconds));
+                if due <= now || run.info.state == RunState::Stopping {
+                    return self.task_ended(id, index, update);
+                }
+                (AttemptState::Unreachable, Some(due))
+            }
+            state if is_terminal(state) || state == TaskState::TaskUnknown => {
+                return self.task_ended(id, index, update);
+            }
+            state if state == TaskState::TaskRunning || attempt.started_at.is_some() => {
+                (AttemptState::Running, None)
+            }
+            _ => (AttemptState::Starting, None),
+        };
+        if state != attempt.state {
+            self.change_attempt(id, index, |attempt| {
+                (attempt.state, attempt.due_at) = (state, due_at);
+                attempt.started_at =
+                    attempt.started_at.or((state == AttemptState::Running).then_some(now));
+            });
+        }
+        self.watch_attempt(id, index);
+    }
+
+    fn task_ended(&mut self, id: RunId, index: u32, update: &TaskUpdate) {
+        self.change_attempt(id, index, |attempt| {
+            attempt.message = update.message.chars().take(MESSAGE_CHARS_MAX).collect();
+            attempt.reason = update.reason.map(|reason| reason.as_str_name().into());
+        });
+        let run = &self.runs[&id];
+        let (spec, is_stopping) =
+            (Arc::clone(&run.info.spec), run.info.state == RunState::Stopping);
+        let is_good_code = run.live[&index]
+            .exit_code()
+            .is_some_and(|code| spec.success_exit_codes.contains(&code));
+        let is_at_limit = matches!(
+            update.reason,
+            Some(Reason::MaxCompletionTimeReached | Reason::ContainerLimitationMemory)
+        );
+        let state = match update.state {
+            TaskState::TaskFinished => AttemptState::Succeeded,
+            TaskState::TaskFailed if is_good_code && !is_at_limit => AttemptState::Succeeded,
+            TaskState::TaskFailed | TaskState::TaskError => AttemptState::Failed,
+            _ if is_stopping => AttemptState::Stopped,
+            _ => AttemptState::Lost,
+        };
+        let attempt = self.close_attempt(id, index, state);
+        if state == AttemptState::Succeeded {
+            self.run_mut(id).info.succeeded += 1;
+        } else if !is_stopping && !self.retry(id, &attempt, update.state) {
+            let info = &mut self.run_mut(id).info;
+            info.failed += 1;
+            info.message = match update.reason {
+                Some(Reason::MaxCompletionTimeReached) => "it reached its time limit".into(),
+                _ => attempt.message,
+            };
+            if spec.max_failed_indexes.is_some_and(|most| info.failed > most) {
+                let why = format!("too many indexes failed: {}", info.message);
+                return self.end_early(id, RunResult::Failed, &why);
+            }
+        }
+        self.advance(id);
+    }
+
+    /// Adds the attempt that follows `ended`, if the policy allows one.
+    fn retry(&mut self, id: RunId, ended: &Attempt, state: TaskState) -> bool {
+        let (now, info) = (self.now(), &self.runs[&id].info);
+        let policy = &info.spec.retry;
+        let never_ran = ended.started_at.is_none()
+            && matches!(state, TaskState::TaskDropped | TaskState::TaskUnknown);
+        let counts = ended.state == AttemptState::Failed || (policy.count_lost && !never_ran);
+        let is_final = state == TaskState::TaskError
+            || ended.failures >= policy.limit
+            || ended.exit_code().is_some_and(|code| policy.not_on_exit_codes.contains(&code))
+            || policy
+                .within_seconds
+                .is_some_and(|seconds| now >= info.created_at + millis(seconds));
+        if counts && is_final {
+            return false;
+        }
+        let grown = policy.delay_seconds * policy.factor.powf(ended.failures.into()).min(f64::MAX);
+        let capped = grown.min(policy.max_delay_seconds.max(policy.delay_seconds));
+        let delay = if counts {
+            millis(capped * (1.0 - policy.jitter * self.rng.random::<f64>()))
+        } else {
+            REPLACE_DELAY
+        };
+        let next = Attempt {
+            index: ended.index,
+            number: ended.number + 1,
+            failures: ended.failures + u32::from(counts),
+            due_at: Some(now + delay),
+            ..Attempt::default()
+        };
+        self.changes.put_attempt(id, &next);
+        self.run_mut(id).live.insert(ended.index, next);
+        self.watch_attempt(id, ended.index);
+        true
+    }
+
+    /// Moves an unfinished attempt to the ended ones.
+    pub(crate) fn close_attempt(&mut self, id: RunId, index: u32, state: AttemptState) -> Attempt {
+        let (now, (task, _)) = (self.now(), self.task_of(id, index));
+        self.forget_task(id, index, &task);
+        let run = self.run_mut(id);
+        run.ready.remove(&index);
+        let attempt = Attempt {
+            state,
+            ended_at: Some(now),
+            due_at: None,
+            ..run.live.remove(&index).unwrap_or_default()
+        };
+        let ended = &mut run.ended[usize::from(state == AttemptState::Succeeded)];
+        ended.push_back(attempt.clone());
+        if ended.len() > ENDED_MAX
+            && let Some(oldest) = ended.pop_front()
+        {
+            self.changes.remove_attempt(id, &oldest);
+        }
+        self.changes.put_attempt(id, &attempt);
+        attempt
+    }
+
+    pub(crate) fn forget_task(&mut self, id: RunId, index: u32, task: &TaskId) {
+        self.tasks.remove(task);
+        self.doubted.remove(task);
+        self.timers.cancel(&Timer::Attempt(id, index));
+    }
+
+    fn change_attempt(&mut self, id: RunId, index: u32, change: impl FnOnce(&mut Attempt)) {
+        if let Some(attempt) = self.runs.get_mut(&id).and_then(|run| run.live.get_mut(&index)) {
+            change(attempt);
+            self.changes.put_attempt(id, attempt);
+        }
+    }
+
+    fn task_of(&self, id: RunId, index: u32) -> (TaskId, Option<AgentId>) {
+        let run = &self.runs[&id];
+        let attempt = &run.live[&index];
+        (
+            run.info.task_id(attempt),
+            attempt.place.as_ref().and_then(|place| place.agent.parse().ok()),
+        )
+    }
+}

@@ -1,0 +1,215 @@
+//! The times of a schedule: cron, or an ISO 8601 repeating interval, in a time zone.
+//!
+//! When clocks change, a fixed time of day runs once: after a gap, and at the first of two equal
+//! times. Wildcards and periods of hours follow the elapsed time.
+
+use croner::Cron;
+use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
+use jiff::fmt::temporal::Pieces;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+use jiff::{Span, Timestamp, ZonedDateTime};
+
+use crate::Millis;
+use crate::spec::{Dialect, Schedule};
+
+/// Java's short names, which Chronos took.
+const SHORT_ZONES: [(&str, &str); 6] = [
+    ("PST", "America/Los_Angeles"),
+    ("CST", "America/Chicago"),
+    ("ECT", "Europe/Paris"),
+    ("IST", "Asia/Kolkata"),
+    ("JST", "Asia/Tokyo"),
+    ("CTT", "Asia/Shanghai"),
+];
+
+#[derive(Debug)]
+pub enum Calendar {
+    Cron(Box<Cron>, TimeZone),
+    Repeat(Repeat),
+}
+
+/// `R<count>/<start>/<period>`.
+#[derive(Debug)]
+pub struct Repeat {
+    /// `None`: for ever.
+    count: Option<u64>,
+    start: ZonedDateTime,
+    /// Zero: only the start.
+    period: Span,
+}
+
+impl Calendar {
+    /// `added` is the start of an interval that names none.
+    ///
+    /// # Errors
+    /// What is wrong, with an example.
+    pub fn parse(schedule: &Schedule, dialect: Dialect, added: Millis) -> Result<Self, String> {
+        let zone = schedule.time_zone.as_deref().map(time_zone).transpose()?;
+        match (&schedule.cron, &schedule.repeat) {
+            (Some(text), None) => {
+                Ok(Self::Cron(Box::new(cron(text, dialect)?), zone.unwrap_or(TimeZone::UTC)))
+            }
+            (None, Some(text)) => {
+                Repeat::parse(text, zone, added).map(Self::Repeat).map_err(|why| {
+                    format!(
+                        "cannot parse the schedule: {why}; an example is R/2030-01-01T02:00:00Z/P1D"
+                    )
+                })
+            }
+            _ => Err("needs either cron or repeat".into()),
+        }
+    }
+
+    /// The first time of a schedule that is added `now`. That of an interval may be in the past.
+    pub fn first(&self, now: Millis) -> Option<Millis> {
+        match self {
+            Self::Cron(..) => self.after(now),
+            Self::Repeat(repeat) => repeat.nth(0),
+        }
+    }
+
+    /// The first time after `time`.
+    pub fn after(&self, time: Millis) -> Option<Millis> {
+        match self {
+            Self::Cron(cron, zone) => {
+                Some(millis(&cron.find_next_occurrence(&whole_second(time, zone), false).ok()?))
+            }
+            Self::Repeat(repeat) => repeat.nth(repeat.count_until(time)),
+        }
+    }
+
+    /// The last time up to and including `time`.
+    pub fn latest(&self, time: Millis) -> Option<Millis> {
+        match self {
+            Self::Cron(cron, zone) => {
+                Some(millis(&cron.find_previous_occurrence(&whole_second(time, zone), true).ok()?))
+            }
+            Self::Repeat(repeat) => repeat.nth(repeat.count_until(time) - 1),
+        }
+    }
+
+    /// How many more runs it allows after `fired`. `None`: any number.
+    pub fn remaining(&self, fired: u64) -> Option<u64> {
+        match self {
+            Self::Cron(..) => None,
+            Self::Repeat(repeat) => repeat.count.map(|count| count.saturating_sub(fired)),
+        }
+    }
+
+    /// `time` in ISO 8601, with the offset that the schedule's zone has then.
+    pub fn local_text(&self, time: Millis) -> String {
+        let zone = match self {
+            Self::Cron(_, zone) => zone,
+            Self::Repeat(repeat) => repeat.start.time_zone(),
+        };
+        zoned(time, zone).strftime("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string().replace("+00:00", "Z")
+    }
+}
+
+impl Repeat {
+    fn parse(text: &str, zone: Option<TimeZone>, added: Millis) -> Result<Self, &'static str> {
+        let parts: Vec<&str> = text.split('/').map(str::trim).collect();
+        let [count, start, period] = parts[..] else { return Err("it needs three parts") };
+        let count = match count.strip_prefix('R').ok_or("it must begin with R")? {
+            "" => None,
+            digits => Some(digits.parse().map_err(|_| "the count is no number")?),
+        };
+        let start = match start {
+            "" => zoned(added, &zone.unwrap_or(TimeZone::UTC)),
+            text => start_time(text, zone).ok_or("the start is no date and time since 1970")?,
+        };
+        let period = match period {
+            "P" => Some(Span::new()),
+            text => text.parse().ok().filter(|_| text.starts_with('P')),
+        };
+        let repeat =
+            Self { count, start, period: period.ok_or("the period is no ISO 8601 duration")? };
+        if repeat.nth(1).is_some_and(|second| second - millis(&repeat.start) < 1_000) {
+            return Err("the period is shorter than a second");
+        }
+        Ok(repeat)
+    }
+
+    /// Always counted from the start, so that a short month or a clock change shifts no later time.
+    fn nth(&self, n: i64) -> Option<Millis> {
+        if n < 0 || (n > 0 && self.period.is_zero()) {
+            return None;
+        }
+        Some(millis(&self.start.checked_add(self.period.checked_mul(n).ok()?).ok()?))
+    }
+
+    /// The number of times up to and including `time`, by binary search.
+    fn count_until(&self, time: Millis) -> i64 {
+        let has_passed = |n| self.nth(n).is_some_and(|nth| nth <= time);
+        let (mut low, mut high) = (0, 1);
+        while has_passed(high) {
+            (low, high) = (high, high * 2);
+        }
+        while low < high {
+            let middle = low.midpoint(high);
+            if has_passed(middle) {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        low
+    }
+}
+
+/// A named zone replaces the text's offset, and the time of day stays, as in Chronos.
+fn start_time(text: &str, zone: Option<TimeZone>) -> Option<ZonedDateTime> {
+    let pieces = Pieces::parse(text).ok()?;
+    let zone = zone.or(pieces.to_numeric_offset().map(TimeZone::fixed)).unwrap_or(TimeZone::UTC);
+    let start = pieces.date().to_datetime(pieces.time().unwrap_or_default());
+    zone.to_zoned_datetime(start).ok().filter(|start| millis(start) > 0)
+}
+
+fn cron(text: &str, dialect: Dialect) -> Result<Cron, String> {
+    let parser = CronParser::builder()
+        .seconds(Seconds::Required)
+        .year(Year::Optional)
+        .sloppy_ranges(true)
+        .dom_and_dow(dialect == Dialect::Metronome)
+        .fixed_time_rule(FixedTimeRule::NoWildcard)
+        .build();
+    let example = "give minute, hour, day, month and weekday, such as 30 2 * * MON-FRI";
+    // Elsewhere a sixth field is the second, in front. Only Metronome has the year.
+    let text = match text.split_whitespace().count() {
+        1 if text.trim().starts_with('@') => text.trim().to_owned(),
+        5 => format!("0 {text}"),
+        6 if dialect == Dialect::Metronome => format!("0 {text}"),
+        _ => return Err(format!("wrong number of cron fields: {example}")),
+    };
+    parser
+        .parse(&text)
+        .map_err(|error| format!("{}; {example}", error.to_string().trim_end_matches('.')))
+}
+
+fn time_zone(name: &str) -> Result<TimeZone, String> {
+    let long = SHORT_ZONES.iter().find(|(short, _)| *short == name).map_or(name, |zone| zone.1);
+    let zone = TimeZoneDatabase::bundled().get(long.trim());
+    zone.map_err(|_| format!("unknown time zone '{name}'; an example is Europe/Berlin"))
+}
+
+/// `time` in UTC, by a pattern of `strftime`.
+pub fn utc_text(time: Millis, pattern: &str) -> String {
+    zoned(time, &TimeZone::UTC).strftime(pattern).to_string()
+}
+
+/// `2030-01-01T02:00:00.000Z`
+pub fn iso_text(time: Millis) -> String {
+    utc_text(time, "%Y-%m-%dT%H:%M:%S%.3fZ")
+}
+
+fn zoned(time: Millis, zone: &TimeZone) -> ZonedDateTime {
+    ZonedDateTime::new(Timestamp::from_millisecond(time).unwrap_or(Timestamp::MAX), zone.clone())
+}
+
+fn whole_second(time: Millis, zone: &TimeZone) -> ZonedDateTime {
+    zoned(time - time.rem_euclid(1_000), zone)
+}
+
+fn millis(time: &ZonedDateTime) -> Millis {
+    time.timestamp().as_millisecond()
+}

@@ -1,0 +1,210 @@
+//! Creates, changes and deletes jobs, and keeps the graph of their dependencies sound.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::calendar::Calendar;
+use crate::machine::{Batch, Timer};
+use crate::rows::Key;
+use crate::run::{RunId, RunResult};
+use crate::spec::{Dialect, JobSpec, Schedule};
+use crate::{Millis, Refusal, millis, validate};
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Job {
+    pub spec: Arc<JobSpec>,
+    /// The definition in the form of Chronos or Metronome, for their answers. Never read here.
+    pub document: Arc<str>,
+    pub state: JobState,
+    pub active: BTreeSet<RunId>,
+    /// Finished runs, the oldest first.
+    pub history: VecDeque<RunId>,
+}
+
+/// What changes with each run. It has a row of its own, since definitions may be large.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct JobState {
+    /// By the schedule's id.
+    pub cursors: BTreeMap<String, Cursor>,
+    /// Parents that have ended as required since this job's last run was made.
+    pub parents_done: BTreeSet<String>,
+    pub successes: u64,
+    pub failures: u64,
+    pub failures_in_a_row: u64,
+    pub last_success: Option<Millis>,
+    pub last_failure: Option<Millis>,
+    /// The time of the last trigger that made no run, and why.
+    pub last_skipped: Option<(Millis, String)>,
+}
+
+/// How far a schedule has come.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Cursor {
+    pub added: Millis,
+    /// `None`: it is over.
+    pub next: Option<Millis>,
+    pub fired: u64,
+}
+
+impl Job {
+    /// When a schedule fires next.
+    pub fn next_run(&self) -> Option<Millis> {
+        let enabled =
+            self.spec.schedules.iter().filter(|schedule| schedule.enabled && !self.spec.suspended);
+        enabled.filter_map(|schedule| self.state.cursors.get(&schedule.id)?.next).min()
+    }
+
+    /// The position that `new` takes over: sending a definition again fires nothing again.
+    fn cursor_for(&self, new: &Schedule) -> Option<Cursor> {
+        let old = self.spec.schedules.iter().find(|old| old.id == new.id)?;
+        let is_same =
+            (&old.cron, &old.repeat, &old.time_zone) == (&new.cron, &new.repeat, &new.time_zone);
+        self.state.cursors.get(&new.id).copied().filter(|_| is_same)
+    }
+}
+
+impl Batch {
+    pub fn job(&self, id: &str) -> Result<&Job, Refusal> {
+        self.jobs.get(id).ok_or_else(|| Refusal::NoJob(id.into()))
+    }
+
+    /// The jobs whose ids come after `id`, in order.
+    pub fn jobs_after(&self, id: &str) -> impl Iterator<Item = &Job> + use<'_> {
+        self.jobs.range::<str, _>((Bound::Excluded(id), Bound::Unbounded)).map(|(_, job)| job)
+    }
+
+    /// The jobs that depend on `id`.
+    pub fn children(&self, id: &str) -> Vec<String> {
+        let edges = self.edges.range((id.to_owned(), String::new())..);
+        edges.take_while(|edge| edge.0 == id).map(|edge| edge.1.clone()).collect()
+    }
+
+    /// Whether [`Batch::put_job`] would take `spec`.
+    pub fn check_job(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        validate::job(spec, self.now())?;
+        if let Some(old) = self.jobs.get(&spec.id).filter(|old| old.spec.api != spec.api) {
+            return Err(Refusal::Conflict(format!(
+                "job '{}' belongs to the {:?} API",
+                spec.id, old.spec.api
+            )));
+        }
+        let (mut open, mut seen) = (vec![spec.id.clone()], BTreeSet::new());
+        while let Some(id) = open.pop().filter(|_| !spec.after.jobs.is_empty()) {
+            Refusal::unless(
+                !spec.after.jobs.contains(&id),
+                "/after/jobs",
+                &format!("depending on '{id}' would make a cycle"),
+            )?;
+            open.extend(self.children(&id).into_iter().filter(|child| seen.insert(child.clone())));
+        }
+        spec.after.jobs.iter().try_for_each(|id| {
+            Refusal::unless(
+                self.jobs.contains_key(id),
+                "/after/jobs",
+                &format!("the parent '{id}' does not exist"),
+            )
+        })
+    }
+
+    /// Creates or replaces a job. Its runs keep the definitions that they have.
+    pub fn put_job(&mut self, spec: JobSpec, document: Arc<str>) -> Result<(), Refusal> {
+        self.check_job(&spec)?;
+        validate::size(&document, "/")?;
+        let (now, id) = (self.now(), spec.id.clone());
+        let job = self.jobs.entry(id.clone()).or_default();
+        // Chronos's users repeat a finished job by posting it again.
+        let may_restart = spec.api == Dialect::Chronos && job.active.is_empty();
+        let cursor = |schedule: &Schedule| {
+            let kept =
+                job.cursor_for(schedule).filter(|cursor| cursor.next.is_some() || !may_restart);
+            let cursor = kept.unwrap_or_else(|| {
+                let calendar = Calendar::parse(schedule, spec.api, now).ok();
+                let next =
+                    calendar.filter(|it| it.remaining(0) != Some(0)).and_then(|it| it.first(now));
+                Cursor { added: now, next, fired: 0 }
+            });
+            (schedule.id.clone(), cursor)
+        };
+        job.state.cursors = spec.schedules.iter().map(cursor).collect();
+        job.state.parents_done.retain(|parent| spec.after.jobs.contains(parent));
+        for parent in &job.spec.after.jobs {
+            self.edges.remove(&(parent.clone(), id.clone()));
+        }
+        self.edges.extend(spec.after.jobs.iter().map(|parent| (parent.clone(), id.clone())));
+        (job.spec, job.document) = (Arc::new(spec), document);
+        self.changes.mark(Key::JobState(id.clone()));
+        self.definition_changed(&id);
+        Ok(())
+    }
+
+    pub fn suspend_job(&mut self, id: &str, suspended: bool) -> Result<(), Refusal> {
+        let job = self.jobs.get_mut(id).ok_or_else(|| Refusal::NoJob(id.into()))?;
+        Arc::make_mut(&mut job.spec).suspended = suspended;
+        self.definition_changed(id);
+        Ok(())
+    }
+
+    fn definition_changed(&mut self, id: &str) {
+        self.changes.mark(Key::Job(id.into()));
+        self.set_job_timers(id);
+        for run in self.jobs[id].active.clone() {
+            self.update_queue(run);
+        }
+    }
+
+    /// Deletes a job with its history. Its tasks are killed, now or when reconciliation finds them.
+    pub fn delete_job(&mut self, id: &str, stop_runs: bool) -> Result<(), Refusal> {
+        let active = self.job(id)?.active.clone();
+        if let Some(child) = self.children(id).first() {
+            return Err(Refusal::Conflict(format!("job '{child}' depends on '{id}'")));
+        }
+        if !stop_runs && !active.is_empty() {
+            return Err(Refusal::Conflict(format!("job '{id}' has active runs")));
+        }
+        for run in active.into_iter().rev() {
+            self.end_early(run, RunResult::Stopped, "its job was deleted");
+        }
+        let job = self.jobs.remove(id).unwrap_or_default();
+        job.active.iter().chain(&job.history).for_each(|run| self.forget_run(*run));
+        for parent in &job.spec.after.jobs {
+            self.edges.remove(&(parent.clone(), id.into()));
+        }
+        self.set_job_timers(id);
+        self.changes.mark(Key::Job(id.into()));
+        self.changes.mark(Key::JobState(id.into()));
+        Ok(())
+    }
+
+    /// A job's state, which is stored at the end of the round. Chronos's clients may set its counters.
+    pub fn job_state_mut(&mut self, id: &str) -> Option<&mut JobState> {
+        let job = self.jobs.get_mut(id)?;
+        self.changes.mark(Key::JobState(id.into()));
+        Some(&mut job.state)
+    }
+
+    pub(crate) fn set_job_timers(&mut self, id: &str) {
+        let job = self.jobs.get(id);
+        let next_run = job.and_then(Job::next_run);
+        let expiry = job
+            .filter(|job| {
+                job.active.is_empty() && job.state.cursors.values().all(|it| it.next.is_none())
+            })
+            .and_then(|job| {
+                Some(
+                    millis(job.spec.delete_after_seconds?)
+                        + self.runs.get(job.history.back()?)?.info.ended_at?,
+                )
+            });
+        for (timer, at) in
+            [(Timer::Schedule(id.into()), next_run), (Timer::DeleteJob(id.into()), expiry)]
+        {
+            match at {
+                Some(at) => self.timers.set(timer, at),
+                None => self.timers.cancel(&timer),
+            }
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! The state, its inputs and effects, and the order of work in a round.
+
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use meros_placement::Offer;
+use meros_proto::ids::{FrameworkId, TaskId};
+use meros_proto::machine::{Core, Outputs};
+use meros_proto::time::{Mono, Now};
+use meros_service_core::{Call, MasterEvent, ReplyTo, Timers};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+
+use crate::Millis;
+use crate::jobs::Job;
+use crate::queue::LaunchQueue;
+use crate::rows::{Changes, Key, Row};
+use crate::run::{Run, RunId, RunInfo, RunResult};
+
+/// Timers use the wall clock. A jump of it is noticed after this time at the latest.
+const SLEEP_MAX: Millis = 30_000;
+/// More timers wait for the next round, so that requests and statuses get their turn.
+const TIMERS_PER_ROUND: usize = 2_000;
+
+/// What a request's function has returned.
+pub type Answer = Box<dyn Any + Send>;
+
+pub enum Input {
+    Master(MasterEvent),
+    /// Calls public methods of [`Batch`], with no other input in between. The result is sent once
+    /// the changes are durable.
+    Request(ReplyTo, Box<dyn FnOnce(&mut Batch) -> Answer + Send>),
+}
+
+impl From<MasterEvent> for Input {
+    fn from(event: MasterEvent) -> Self {
+        Self::Master(event)
+    }
+}
+
+#[derive(Debug)]
+pub enum Effect {
+    Call(Call),
+    Reply(ReplyTo, Answer),
+    /// A run was created, has started or has ended.
+    Publish(Box<RunInfo>),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Timer {
+    Schedule(String),
+    DeleteJob(String),
+    StartDeadline(RunId),
+    /// The unfinished attempt of an index needs a look.
+    Attempt(RunId, u32),
+    Reconcile,
+    Revive,
+}
+
+/// The batch framework's state.
+#[derive(Debug)]
+pub struct Batch {
+    pub(crate) framework: Option<FrameworkId>,
+    pub(crate) is_connected: bool,
+    pub(crate) jobs: BTreeMap<String, Job>,
+    /// Parent and child.
+    pub(crate) edges: BTreeSet<(String, String)>,
+    pub(crate) runs: BTreeMap<RunId, Run>,
+    pub(crate) last_run: RunId,
+    /// Run and index of each unfinished task.
+    pub(crate) tasks: BTreeMap<TaskId, (RunId, u32)>,
+    /// When the master first said that it doesn't know a task.
+    pub(crate) doubted: BTreeMap<TaskId, Millis>,
+    pub(crate) queue: LaunchQueue,
+    pub(crate) timers: Timers<Timer, Millis>,
+    pub(crate) rng: StdRng,
+    pub(crate) changes: Changes,
+    pub(crate) effects: Vec<Effect>,
+    offers: Vec<Offer>,
+    clock: Now,
+}
+
+impl Batch {
+    pub(crate) fn new(role: &str, seed: u64, clock: Now) -> Self {
+        Self {
+            framework: None,
+            is_connected: false,
+            jobs: BTreeMap::new(),
+            edges: BTreeSet::new(),
+            runs: BTreeMap::new(),
+            last_run: 0,
+            tasks: BTreeMap::new(),
+            doubted: BTreeMap::new(),
+            queue: LaunchQueue::new(role),
+            timers: Timers::default(),
+            rng: StdRng::seed_from_u64(seed),
+            changes: Changes::default(),
+            effects: Vec::new(),
+            offers: Vec::new(),
+            clock,
+        }
+    }
+
+    pub fn now(&self) -> Millis {
+        self.clock.wall.as_millis().cast_signed()
+    }
+
+    pub fn framework(&self) -> Option<&FrameworkId> {
+        self.framework.as_ref()
+    }
+
+    pub fn role(&self) -> &str {
+        self.queue.role()
+    }
+
+    /// Without a connection the call is dropped; reconciliation and timers make up for it.
+    pub(crate) fn call(&mut self, call: Call) {
+        if self.is_connected {
+            self.effects.push(Effect::Call(call));
+        }
+    }
+
+    fn master_event(&mut self, event: MasterEvent) {
+        match event {
+            MasterEvent::Registered { framework, region, .. } => {
+                self.framework = Some(framework);
+                self.changes.mark(Key::Framework);
+                self.is_connected = true;
+                self.queue.subscribed(region);
+                self.reconcile();
+            }
+            MasterEvent::Disconnected => {
+                self.is_connected = false;
+                self.offers.clear();
+            }
+            MasterEvent::Offers(offers) => self.offers.extend(offers),
+            MasterEvent::Rescinded(id) => self.offers.retain(|offer| offer.id != id),
+            MasterEvent::Status(update) => self.status(update),
+        }
+    }
+
+    fn timer_due(&mut self, timer: Timer) {
+        match timer {
+            Timer::Schedule(job) => self.fire_schedules(&job),
+            // A job that others depend on stays.
+            Timer::DeleteJob(job) => drop(self.delete_job(&job, false)),
+            Timer::StartDeadline(run) => {
+                self.end_early(run, RunResult::Failed, "it could not start in time");
+            }
+            Timer::Attempt(run, index) => self.attempt_due(run, index),
+            Timer::Reconcile => self.reconcile(),
+            Timer::Revive => {}
+        }
+    }
+}
+
+impl Core for Batch {
+    type Input = Input;
+    type Record = Row;
+    type Effect = Effect;
+
+    fn handle(&mut self, now: Now, input: Input, _: &mut Outputs<Row, Effect>) {
+        self.clock = now;
+        match input {
+            Input::Master(event) => self.master_event(event),
+            Input::Request(to, request) => {
+                let answer = request(self);
+                self.effects.push(Effect::Reply(to, answer));
+            }
+        }
+    }
+
+    fn round(&mut self, now: Now, out: &mut Outputs<Row, Effect>) {
+        self.clock = now;
+        for _ in 0..TIMERS_PER_ROUND {
+            let Some(timer) = self.timers.take_due(self.now()) else { break };
+            self.timer_due(timer);
+        }
+        let mut declined = Vec::new();
+        for offer in std::mem::take(&mut self.offers) {
+            match self.launch_on(&offer, now) {
+                launches if launches.is_empty() => declined.push(offer.id),
+                launches => self.call(Call::Accept { offer: offer.id, launches, refuse: None }),
+            }
+        }
+        if !declined.is_empty() {
+            self.call(Call::Decline { offers: declined, refuse: None });
+        }
+        match self.queue.demand(now.mono) {
+            Ok(Some(call)) => self.call(call),
+            Ok(None) => {}
+            Err(wait) => self.timers.set(Timer::Revive, self.now() + wait),
+        }
+        out.records.extend(self.take_rows());
+        out.effects.append(&mut self.effects);
+    }
+
+    fn deadline(&self) -> Option<Mono> {
+        let wait = (self.timers.next()? - self.now()).clamp(0, SLEEP_MAX);
+        Some(self.clock.mono + Duration::from_millis(wait.unsigned_abs()))
+    }
+}

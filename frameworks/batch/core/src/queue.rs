@@ -1,0 +1,246 @@
+//! The runs that wait for offers: by priority, then the oldest first. A run that doesn't fit an
+//! offer lets later ones pass.
+//!
+//! Runs with equal needs form a class, which is compared with an offer once. So the work for an
+//! offer grows with the number of different needs, not with the number of runs.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_placement::{Constraint, Offer, Operator, ResourceNeeds, Rules, Shortage};
+use meros_proto::ids::AgentId;
+use meros_proto::resources::{Name, Resources, Scalar};
+use meros_proto::time::{Mono, Timestamp};
+use meros_service_core::Call;
+use rand::rngs::StdRng;
+
+use crate::Millis;
+use crate::run::{RunId, RunInfo};
+
+/// A revive makes the master offer every agent again.
+const REVIVE_INTERVAL: Millis = 20;
+/// The agents whose reasons a class remembers.
+const REJECTIONS_MAX: usize = 1_000;
+
+type Rank = (Reverse<i32>, RunId);
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Needs {
+    resources: ResourceNeeds,
+    constraints: Vec<[String; 3]>,
+}
+
+#[derive(Debug)]
+struct Class {
+    rules: Rules,
+    /// Never empty.
+    runs: BTreeSet<Rank>,
+    /// Why the last offer of an agent didn't fit.
+    rejections: BTreeMap<AgentId, Rejection>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Rejection {
+    Resource(Name),
+    Constraint(usize),
+    Maintenance,
+    Region,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct LaunchQueue {
+    role: String,
+    /// The master's.
+    region: Option<String>,
+    classes: BTreeMap<Arc<Needs>, Class>,
+    members: BTreeMap<RunId, (Arc<Needs>, Rank)>,
+    needs_revive: bool,
+    revived_at: Option<Mono>,
+    is_suppressed: bool,
+}
+
+/// One offer while it is being filled.
+pub(crate) struct Matching<'a> {
+    offer: &'a Offer,
+    free: Resources,
+    /// The classes that may still fit, by the rank of their first run.
+    candidates: BTreeMap<Rank, Arc<Needs>>,
+}
+
+impl LaunchQueue {
+    pub(crate) fn new(role: &str) -> Self {
+        Self { role: role.into(), ..Self::default() }
+    }
+
+    pub(crate) fn role(&self) -> &str {
+        &self.role
+    }
+
+    pub(crate) fn subscribed(&mut self, region: Option<String>) {
+        (self.region, self.is_suppressed, self.needs_revive) = (region, false, true);
+    }
+
+    pub(crate) fn want_revive(&mut self) {
+        self.needs_revive = true;
+    }
+
+    pub(crate) fn add(&mut self, run: &RunInfo) {
+        if self.members.contains_key(&run.id) {
+            return;
+        }
+        let task = &run.spec.task;
+        let scalars = [(Name::Cpus, task.cpus), (Name::Mem, task.mem), (Name::Disk, task.disk)]
+            .into_iter()
+            .map(|(name, amount)| (name, Scalar::from_f64(amount).unwrap_or(Scalar::MAX)))
+            .filter(|(_, amount)| !amount.is_zero())
+            .collect();
+        let resources = ResourceNeeds {
+            scalars,
+            ports: Vec::new(),
+            roles: ["*".into(), self.role.clone()].into(),
+        };
+        let class = self
+            .classes
+            .entry(Arc::new(Needs { resources, constraints: task.constraints.clone() }));
+        let rank = (Reverse(run.spec.priority), run.id);
+        self.members.insert(run.id, (Arc::clone(class.key()), rank));
+        let class = class.or_insert_with(|| {
+            self.needs_revive = true;
+            Class {
+                rules: rules(&task.constraints),
+                runs: BTreeSet::new(),
+                rejections: BTreeMap::new(),
+            }
+        });
+        class.runs.insert(rank);
+    }
+
+    pub(crate) fn remove(&mut self, run: RunId) {
+        let Some((needs, rank)) = self.members.remove(&run) else { return };
+        let Some(class) = self.classes.get_mut(&needs) else { return };
+        class.runs.remove(&rank);
+        if class.runs.is_empty() {
+            self.classes.remove(&needs);
+        }
+    }
+
+    /// Finds the classes that may use the agent of `offer`.
+    pub(crate) fn begin<'a>(&mut self, offer: &'a Offer, now: Timestamp) -> Matching<'a> {
+        let is_in_maintenance =
+            offer.maintenance.is_some_and(|window| window.is_on(now, Duration::ZERO));
+        let mut candidates = BTreeMap::new();
+        for (needs, class) in &mut self.classes {
+            let (rules, agent) = (&class.rules, &offer.agent);
+            let rejection = rules
+                .broken(agent, &rules.neighbours(std::iter::empty()))
+                .map(Rejection::Constraint)
+                .or(rules.is_too_remote(agent, self.region.as_deref()).then_some(Rejection::Region))
+                .or(is_in_maintenance.then_some(Rejection::Maintenance));
+            match rejection {
+                Some(rejection) => class.reject(offer, rejection),
+                None => {
+                    candidates.extend(class.runs.first().map(|rank| (*rank, Arc::clone(needs))));
+                }
+            }
+        }
+        Matching { offer, free: offer.resources.clone(), candidates }
+    }
+
+    /// The first run that fits the rest of the offer, and its resources. The caller launches one
+    /// task, and removes the run if it needs no more.
+    pub(crate) fn next_fit(
+        &mut self,
+        matching: &mut Matching<'_>,
+        rng: &mut StdRng,
+    ) -> Option<(RunId, Resources)> {
+        loop {
+            let (rank, needs) = matching.candidates.pop_first()?;
+            let Some(class) = self.classes.get_mut(&needs) else { continue };
+            let first = *class.runs.first()?;
+            if first != rank {
+                matching.candidates.insert(first, needs);
+                continue;
+            }
+            match needs.resources.take(&matching.free, rng) {
+                Ok(taken) => {
+                    matching.free -= &taken.resources;
+                    matching.candidates.insert(rank, needs);
+                    return Some((rank.1, taken.resources));
+                }
+                Err(missing) => {
+                    if let Some(Shortage::Resource(name)) =
+                        missing.into_iter().find(|it| *it != Shortage::Role)
+                    {
+                        class.reject(matching.offer, Rejection::Resource(name));
+                    }
+                }
+            }
+        }
+    }
+
+    /// The call that turns offers on or off, if one is needed.
+    ///
+    /// # Errors
+    /// A revive has to wait this long.
+    pub(crate) fn demand(&mut self, now: Mono) -> Result<Option<Call>, Millis> {
+        let roles = || vec![self.role.clone()];
+        if self.classes.is_empty() {
+            return Ok((!std::mem::replace(&mut self.is_suppressed, true))
+                .then(|| Call::Suppress { roles: roles() }));
+        }
+        if !self.needs_revive {
+            return Ok(None);
+        }
+        let wait =
+            self.revived_at.map_or(0, |at| REVIVE_INTERVAL - now.since(at).as_millis() as Millis);
+        if wait > 0 {
+            return Err(wait);
+        }
+        (self.needs_revive, self.is_suppressed, self.revived_at) = (false, false, Some(now));
+        Ok(Some(Call::Revive { roles: roles() }))
+    }
+
+    /// Why a queued run has no offer.
+    pub(crate) fn explain(&self, run: RunId) -> String {
+        let class = self.members.get(&run).and_then(|(needs, _)| self.classes.get_key_value(needs));
+        let Some((needs, class)) = class.filter(|(_, class)| !class.rejections.is_empty()) else {
+            return format!(
+                "no offers for the role '{}': the agents are full, or a quota is reached",
+                self.role
+            );
+        };
+        let mut counts = BTreeMap::<_, usize>::new();
+        class.rejections.values().for_each(|rejection| *counts.entry(rejection).or_default() += 1);
+        let reasons = counts.into_iter().map(|(rejection, count)| match rejection {
+            Rejection::Resource(name) => format!("{count} without enough free {name}"),
+            Rejection::Constraint(at) => {
+                format!("{count} excluded by {}", needs.constraints[*at].join(" "))
+            }
+            Rejection::Maintenance => format!("{count} in maintenance"),
+            Rejection::Region => format!("{count} in another region"),
+        });
+        format!("no agent fits: {}", reasons.collect::<Vec<_>>().join(", "))
+    }
+}
+
+impl Class {
+    fn reject(&mut self, offer: &Offer, why: Rejection) {
+        self.rejections.insert(offer.agent.id.clone(), why);
+        if self.rejections.len() > REJECTIONS_MAX {
+            self.rejections.pop_first();
+        }
+    }
+}
+
+fn rules(constraints: &[[String; 3]]) -> Rules {
+    let constraint = |[field, operator, value]: &[String; 3]| {
+        Some(Constraint {
+            field: field.clone(),
+            operator: Operator::parse(operator)?,
+            value: Some(value.clone()),
+        })
+    };
+    Rules::of(&constraints.iter().filter_map(constraint).collect::<Vec<_>>())
+}

@@ -1,0 +1,186 @@
+//! The stored rows, and recovery from them. Each value is JSON: `[format, body]`.
+//!
+//! | key | body |
+//! | --- | --- |
+//! | `framework` | its id |
+//! | `job:ID` | the definition and its document |
+//! | `last-run` | the last run's id |
+//! | `run:ID` | a [`RunInfo`] |
+//! | `state:ID` | a [`JobState`](crate::JobState) |
+//! | `task:RUN:INDEX:NUMBER` | an [`Attempt`] |
+//!
+//! In the order of the keys, each row comes after those that it refers to.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
+use std::sync::Arc;
+
+use meros_proto::time::Now;
+use serde::Serialize;
+use serde_json::from_str;
+use serde_json::value::RawValue;
+
+use crate::jobs::Job;
+use crate::machine::{Batch, Timer};
+use crate::run::{Attempt, AttemptState, Run, RunId, RunInfo, RunState};
+
+const FORMAT: u32 = 1;
+pub const FRAMEWORK_ROW: &str = "framework";
+
+/// A key, and its value or none to remove it.
+pub type Row = (String, Option<Vec<u8>>);
+
+/// A row that this release can't read. None is ever skipped.
+#[derive(Debug, thiserror::Error)]
+#[error("the row {key:?}: {why}")]
+pub struct BadRow {
+    key: String,
+    why: String,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Key {
+    Framework,
+    Job(String),
+    LastRun,
+    Run(RunId),
+    JobState(String),
+}
+
+/// What has changed in this round. Each row is encoded once, however often it changed.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    keys: BTreeSet<Key>,
+    attempts: BTreeMap<(RunId, u32, u32), Option<Attempt>>,
+}
+
+impl Changes {
+    pub(crate) fn mark(&mut self, key: Key) {
+        self.keys.insert(key);
+    }
+
+    pub(crate) fn put_attempt(&mut self, run: RunId, attempt: &Attempt) {
+        self.attempts.insert((run, attempt.index, attempt.number), Some(attempt.clone()));
+    }
+
+    pub(crate) fn remove_attempt(&mut self, run: RunId, attempt: &Attempt) {
+        self.attempts.insert((run, attempt.index, attempt.number), None);
+    }
+}
+
+fn row(key: impl Into<String>, body: Option<impl Serialize>) -> Row {
+    let encode = |body| serde_json::to_vec(&(FORMAT, body)).expect("all keys of maps are strings");
+    (key.into(), body.map(encode))
+}
+
+impl Batch {
+    pub(crate) fn take_rows(&mut self) -> Vec<Row> {
+        let Changes { keys, attempts } = std::mem::take(&mut self.changes);
+        let rows = keys.into_iter().map(|key| match key {
+            Key::Framework => row(FRAMEWORK_ROW, self.framework.as_ref().map(|id| id.as_str())),
+            Key::Job(id) => {
+                row(format!("job:{id}"), self.jobs.get(&id).map(|job| (&job.spec, &job.document)))
+            }
+            Key::LastRun => row("last-run", Some(self.last_run)),
+            Key::Run(id) => row(format!("run:{id}"), self.runs.get(&id).map(|run| &run.info)),
+            Key::JobState(id) => {
+                row(format!("state:{id}"), self.jobs.get(&id).map(|job| &job.state))
+            }
+        });
+        let attempts = attempts.into_iter().map(|((run, index, number), attempt)| {
+            row(format!("task:{run}:{index}:{number}"), attempt)
+        });
+        rows.chain(attempts).collect()
+    }
+
+    /// Builds the state from all rows, in the order of their keys.
+    pub fn recover(
+        role: &str,
+        seed: u64,
+        now: Now,
+        rows: impl IntoIterator<Item = (String, Vec<u8>)>,
+    ) -> Result<Self, BadRow> {
+        let mut batch = Self::new(role, seed, now);
+        for (key, value) in rows {
+            if let Err(error) = batch.read_row(&key, &value) {
+                return Err(BadRow { key, why: error.to_string() });
+            }
+        }
+        batch.resume();
+        Ok(batch)
+    }
+
+    fn read_row(&mut self, key: &str, value: &[u8]) -> Result<(), Box<dyn Error>> {
+        let (format, body): (u32, &RawValue) = serde_json::from_slice(value)?;
+        if format != FORMAT {
+            return Err(format!("its format is {format}, and this release knows {FORMAT}").into());
+        }
+        let body = body.get();
+        match key.split(':').collect::<Vec<_>>()[..] {
+            [FRAMEWORK_ROW] => self.framework = Some(from_str::<String>(body)?.parse()?),
+            ["last-run"] => self.last_run = from_str(body)?,
+            ["job", id] => {
+                let (spec, document) = from_str(body)?;
+                let job = Job { spec, document, ..Job::default() };
+                self.edges
+                    .extend(job.spec.after.jobs.iter().map(|parent| (parent.clone(), id.into())));
+                self.jobs.insert(id.into(), job);
+            }
+            ["state", id] => {
+                self.jobs.get_mut(id).ok_or("its job is missing")?.state = from_str(body)?;
+            }
+            ["run", _] => {
+                let mut info: RunInfo = from_str(body)?;
+                let job = self.jobs.get_mut(&info.spec.id).ok_or("its job is missing")?;
+                // One copy in memory.
+                if info.spec == job.spec {
+                    info.spec = Arc::clone(&job.spec);
+                }
+                if info.state == RunState::Ended {
+                    job.history.push_back(info.id);
+                } else {
+                    job.active.insert(info.id);
+                }
+                self.runs.insert(info.id, Run::new(info));
+            }
+            ["task", run, _, _] => {
+                let attempt: Attempt = from_str(body)?;
+                let run = self.runs.get_mut(&run.parse()?).ok_or("its run is missing")?;
+                if attempt.ended_at.is_some() {
+                    run.ended[usize::from(attempt.state == AttemptState::Succeeded)]
+                        .push_back(attempt);
+                } else {
+                    run.live.insert(attempt.index, attempt);
+                }
+            }
+            _ => return Err("this release has no such rows".into()),
+        }
+        Ok(())
+    }
+
+    /// Restores what isn't stored: orders, timers and the queue.
+    fn resume(&mut self) {
+        let mut live = Vec::new();
+        for (id, run) in &mut self.runs {
+            for ended in &mut run.ended {
+                ended.make_contiguous().sort_unstable_by_key(|attempt| attempt.ended_at);
+            }
+            live.extend(run.live.keys().map(|index| (*id, *index)));
+            if let RunInfo { start_by: Some(at), started_at: None, result: None, .. } = run.info {
+                self.timers.set(Timer::StartDeadline(*id), at);
+            }
+        }
+        live.into_iter().for_each(|(id, index)| self.watch_attempt(id, index));
+        for job in self.jobs.values_mut() {
+            job.history
+                .make_contiguous()
+                .sort_unstable_by_key(|id| (self.runs[id].info.ended_at, *id));
+        }
+        let jobs: Vec<_> =
+            self.jobs.iter().map(|(id, job)| (id.clone(), job.active.clone())).collect();
+        for (id, active) in jobs {
+            self.set_job_timers(&id);
+            active.into_iter().for_each(|run| self.update_queue(run));
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Runs and attempts, as they are stored and read.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use meros_proto::ids::TaskId;
+use serde::{Deserialize, Serialize};
+
+use crate::Millis;
+use crate::calendar::utc_text;
+use crate::spec::{Dialect, JobSpec};
+
+/// Counts the runs of all jobs, from 1.
+pub type RunId = u64;
+
+/// A run without its attempts. Indexes from `next_index` on exist only as this record.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct RunInfo {
+    pub id: RunId,
+    pub spec: Arc<JobSpec>,
+    pub trigger: Trigger,
+    pub parameters: Parameters,
+    pub state: RunState,
+    /// Set as soon as it is decided, which may be before the last task has ended.
+    pub result: Option<RunResult>,
+    pub message: String,
+    pub scheduled_at: Millis,
+    pub created_at: Millis,
+    pub start_by: Option<Millis>,
+    pub started_at: Option<Millis>,
+    pub ended_at: Option<Millis>,
+    pub next_index: u32,
+    pub succeeded: u32,
+    pub failed: u32,
+}
+
+/// What the caller of a manual run may add.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Parameters {
+    pub args: Vec<String>,
+    /// A second request with the same token gets the first one's run, as long as that is kept.
+    pub token: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Trigger {
+    Manual,
+    Schedule,
+    CatchUp,
+    Dependency,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum RunState {
+    /// Behind an earlier run of its job.
+    Queued,
+    Active,
+    Stopping,
+    Ended,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum RunResult {
+    Succeeded,
+    Failed,
+    Stopped,
+}
+
+impl RunInfo {
+    /// The id of an attempt's task. The time keeps ids apart when a restored backup repeats run ids.
+    pub fn task_id(&self, attempt: &Attempt) -> TaskId {
+        let (job, due, run) = (&self.spec.id, self.scheduled_at, self.id);
+        let Attempt { index, number, .. } = attempt;
+        let id = match self.spec.api {
+            Dialect::Chronos => format!("ct:{due}:{number}:{job}:{run}"),
+            Dialect::Metronome => format!("{job}_{}.{number}", self.metronome_id()),
+            Dialect::Native => format!("{job}.{due}.{run}.{index}.{number}"),
+        };
+        TaskId::parse(&id).expect("validation limits the characters and the length of job ids")
+    }
+
+    /// The time of creation, and five characters.
+    pub fn metronome_id(&self) -> String {
+        format!("{}{:05x}", utc_text(self.created_at, "%Y%m%d%H%M%S"), self.id & 0xf_ffff)
+    }
+}
+
+/// One try of one index.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Attempt {
+    pub index: u32,
+    /// From 0.
+    pub number: u32,
+    /// The earlier attempts that count against the retry limit.
+    pub failures: u32,
+    pub state: AttemptState,
+    /// When a delay is over, or an unreachable task is given up.
+    pub due_at: Option<Millis>,
+    pub place: Option<Place>,
+    pub launched_at: Option<Millis>,
+    pub started_at: Option<Millis>,
+    pub ended_at: Option<Millis>,
+    /// Of the last status, as Mesos names it.
+    pub reason: Option<String>,
+    pub message: String,
+}
+
+/// Where a task's sandbox is.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Place {
+    pub framework: String,
+    pub agent: String,
+    pub host: String,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum AttemptState {
+    #[default]
+    Waiting,
+    Starting,
+    Running,
+    Unreachable,
+    Succeeded,
+    Failed,
+    Stopped,
+    /// Ended by the cluster: an agent was drained or lost, or the launch never arrived.
+    Lost,
+}
+
+impl Attempt {
+    /// Mesos reports it only in the status's message.
+    pub fn exit_code(&self) -> Option<i32> {
+        let reported =
+            self.message.split_once(" exited with status ").and_then(|(_, code)| code.parse().ok());
+        reported.or((self.state == AttemptState::Succeeded).then_some(0))
+    }
+
+    /// As `strsignal` describes it.
+    pub fn signal(&self) -> Option<&str> {
+        self.message.split_once(" terminated with signal ").map(|(_, signal)| signal)
+    }
+}
+
+/// A run with its attempts.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Run {
+    pub info: RunInfo,
+    /// Unfinished attempts by index.
+    pub(crate) live: BTreeMap<u32, Attempt>,
+    /// Indexes whose retry needs only an offer.
+    pub(crate) ready: BTreeSet<u32>,
+    /// The last unsuccessful and the last successful attempts: successes don't displace failures.
+    pub(crate) ended: [VecDeque<Attempt>; 2],
+}
+
+impl Run {
+    pub(crate) fn new(info: RunInfo) -> Self {
+        Self { info, live: BTreeMap::new(), ready: BTreeSet::new(), ended: Default::default() }
+    }
+
+    /// All that are kept, by index and number.
+    pub fn attempts(&self) -> Vec<&Attempt> {
+        let mut attempts: Vec<_> = self.ended.iter().flatten().chain(self.live.values()).collect();
+        attempts.sort_unstable_by_key(|attempt| (attempt.index, attempt.number));
+        attempts
+    }
+
+    /// The number of tasks that were launched and haven't ended.
+    pub fn running(&self) -> usize {
+        self.live.values().filter(|attempt| attempt.place.is_some()).count()
+    }
+
+    /// Whether it has a task to launch. An index that waits for a retry keeps its share of the parallelism.
+    pub(crate) fn wants_offer(&self) -> bool {
+        let RunInfo { spec, state, next_index, .. } = &self.info;
+        let has_room = spec.parallelism.is_none_or(|most| self.live.len() < most as usize);
+        *state == RunState::Active
+            && (!self.ready.is_empty() || (has_room && *next_index < spec.completions))
+    }
+}

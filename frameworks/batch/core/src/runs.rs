@@ -1,0 +1,154 @@
+//! The life of a run, from its creation until it leaves the history.
+
+use crate::Refusal;
+use crate::calendar::iso_text;
+use crate::machine::{Batch, Effect, Timer};
+use crate::rows::Key;
+use crate::run::{AttemptState, Run, RunId, RunInfo, RunResult, RunState};
+use crate::spec::Dialect;
+
+/// The attempts that an explanation names.
+const EXPLAINED_MAX: usize = 5;
+
+impl Batch {
+    pub fn run(&self, id: RunId) -> Result<&Run, Refusal> {
+        self.runs.get(&id).ok_or(Refusal::NoRun(id))
+    }
+
+    /// Kills a run's tasks. It ends with the last of them.
+    pub fn stop_run(&mut self, id: RunId) {
+        self.end_early(id, RunResult::Stopped, "a user stopped it");
+    }
+
+    /// Why a run, or a part of it, isn't running.
+    pub fn why_waiting(&self, run: &Run) -> Vec<String> {
+        let job = &self.jobs[&run.info.spec.id];
+        let whole = match run.info.state {
+            RunState::Queued => {
+                job.active.first().map(|first| format!("run {first} has to end first"))
+            }
+            _ if !run.wants_offer() => None,
+            _ if job.spec.suspended => Some("the job is suspended".into()),
+            _ if !self.is_connected => Some("there is no connection to the master".into()),
+            _ => Some(self.queue.explain(run.info.id)),
+        };
+        let delayed =
+            run.live.values().filter(|it| !run.ready.contains(&it.index)).filter_map(|attempt| {
+                let (index, due) = (attempt.index, iso_text(attempt.due_at?));
+                Some(match &attempt.place {
+                    None => format!("index {index} is tried again at {due}"),
+                    Some(place) => {
+                        format!("{} is unreachable; index {index} waits until {due}", place.host)
+                    }
+                })
+            });
+        whole.into_iter().chain(delayed.take(EXPLAINED_MAX)).collect()
+    }
+
+    pub(crate) fn add_run(&mut self, info: RunInfo) {
+        let id = info.id;
+        if let Some(job) = self.jobs.get_mut(&info.spec.id) {
+            job.active.insert(id);
+            if !std::mem::take(&mut job.state.parents_done).is_empty() {
+                self.changes.mark(Key::JobState(info.spec.id.clone()));
+            }
+        }
+        if let Some(at) = info.start_by {
+            self.timers.set(Timer::StartDeadline(id), at);
+        }
+        self.effects.push(Effect::Publish(Box::new(info.clone())));
+        self.runs.insert(id, Run::new(info));
+        self.changes.mark(Key::LastRun);
+        self.changes.mark(Key::Run(id));
+        self.update_queue(id);
+    }
+
+    /// A run that exists; it is stored at the end of the round.
+    pub(crate) fn run_mut(&mut self, id: RunId) -> &mut Run {
+        self.changes.mark(Key::Run(id));
+        self.runs.get_mut(&id).expect("tasks, timers and the queue are removed with their run")
+    }
+
+    pub(crate) fn update_queue(&mut self, id: RunId) {
+        let run = self
+            .runs
+            .get(&id)
+            .filter(|run| run.wants_offer() && !self.jobs[&run.info.spec.id].spec.suspended);
+        match run {
+            Some(run) => self.queue.add(&run.info),
+            None => self.queue.remove(id),
+        }
+    }
+
+    /// Decides a run's result before all of its indexes are done, and ends its attempts.
+    pub(crate) fn end_early(&mut self, id: RunId, result: RunResult, why: &str) {
+        if self.runs.get(&id).is_none_or(|run| run.info.result.is_some()) {
+            return;
+        }
+        let Run { info, live, .. } = self.run_mut(id);
+        (info.state, info.result, info.message) = (RunState::Stopping, Some(result), why.into());
+        let live: Vec<_> = live.values().map(|attempt| (attempt.index, attempt.state)).collect();
+        for (index, state) in live {
+            match state {
+                AttemptState::Waiting => drop(self.close_attempt(id, index, AttemptState::Stopped)),
+                _ => self.kill(id, index),
+            }
+        }
+        self.advance(id);
+    }
+
+    /// Queues a run for more tasks, or ends it if none is left.
+    pub(crate) fn advance(&mut self, id: RunId) {
+        self.update_queue(id);
+        let now = self.now();
+        let Run { info, live, ended, .. } = self.run_mut(id);
+        if !live.is_empty() || (info.result.is_none() && info.next_index < info.spec.completions) {
+            return;
+        }
+        let result = *info.result.get_or_insert(if info.failed == 0 {
+            RunResult::Succeeded
+        } else {
+            RunResult::Failed
+        });
+        (info.state, info.ended_at) = (RunState::Ended, Some(now));
+        let (spec, event) = (info.spec.clone(), Effect::Publish(Box::new(info.clone())));
+        // Empty collections keep their memory, and the history has many runs.
+        *live = Default::default();
+        ended.iter_mut().for_each(|attempts| attempts.shrink_to_fit());
+        self.effects.push(event);
+        self.timers.cancel(&Timer::StartDeadline(id));
+        self.move_to_history(&spec.id, id);
+        // Only Metronome counts a stopped run, as a failure.
+        if result != RunResult::Stopped || spec.api == Dialect::Metronome {
+            self.count_result(&spec.id, result == RunResult::Succeeded);
+        }
+    }
+
+    fn move_to_history(&mut self, job_id: &str, id: RunId) {
+        let Some(job) = self.jobs.get_mut(job_id) else { return };
+        job.active.remove(&id);
+        job.history.push_back(id);
+        let excess = job.history.len().saturating_sub(job.spec.history_limit as usize);
+        let expired: Vec<RunId> = job.history.drain(..excess).collect();
+        if let Some(&next) = job.active.first()
+            && self.runs[&next].info.state == RunState::Queued
+        {
+            self.run_mut(next).info.state = RunState::Active;
+            self.update_queue(next);
+        }
+        expired.into_iter().for_each(|run| self.forget_run(run));
+        self.set_job_timers(job_id);
+    }
+
+    pub(crate) fn forget_run(&mut self, id: RunId) {
+        let Some(run) = self.runs.remove(&id) else { return };
+        for attempt in run.live.values() {
+            self.forget_task(id, attempt.index, &run.info.task_id(attempt));
+        }
+        for attempt in run.attempts() {
+            self.changes.remove_attempt(id, attempt);
+        }
+        self.timers.cancel(&Timer::StartDeadline(id));
+        self.changes.mark(Key::Run(id));
+    }
+}

@@ -1,0 +1,279 @@
+//! The definition of a job. Its JSON is both the native API's and the stored one, so fields are
+//! never renamed, and new ones need a default.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct JobSpec {
+    pub id: String,
+    /// The API that owns the definition.
+    pub api: Dialect,
+    pub description: Option<String>,
+    pub labels: BTreeMap<String, String>,
+    pub task: Template,
+    pub schedules: Vec<Schedule>,
+    pub after: Dependencies,
+    pub overlap: Overlap,
+    /// No triggers fire and no tasks start. Running tasks go on.
+    pub suspended: bool,
+    /// The number of indexes of a run.
+    pub completions: u32,
+    /// `None`: as many at once as fit.
+    pub parallelism: Option<u32>,
+    /// A run is stopped when more indexes have failed. `None`: the others go on.
+    pub max_failed_indexes: Option<u32>,
+    /// Besides 0.
+    pub success_exit_codes: BTreeSet<i32>,
+    pub retry: Retry,
+    /// Dependent jobs take a failed run as a success.
+    pub soft_error: bool,
+    /// Higher ones get offers first.
+    pub priority: i32,
+    /// How long a task on an unreachable agent is waited for.
+    pub unreachable_seconds: f64,
+    /// The number of finished runs that are kept.
+    pub history_limit: u32,
+    /// The job is deleted so long after its last run has ended.
+    pub delete_after_seconds: Option<f64>,
+}
+
+impl Default for JobSpec {
+    fn default() -> Self {
+        Self {
+            id: String::new(),
+            api: Dialect::Native,
+            description: None,
+            labels: BTreeMap::new(),
+            task: Template::default(),
+            schedules: Vec::new(),
+            after: Dependencies::default(),
+            overlap: Overlap::Allow,
+            suspended: false,
+            completions: 1,
+            parallelism: None,
+            max_failed_indexes: None,
+            success_exit_codes: BTreeSet::new(),
+            retry: Retry::default(),
+            soft_error: false,
+            priority: 0,
+            unreachable_seconds: 600.0,
+            history_limit: 100,
+            delete_after_seconds: None,
+        }
+    }
+}
+
+/// An API. It determines task ids, task variables and the day rule of cron.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Dialect {
+    Native,
+    Chronos,
+    Metronome,
+}
+
+/// What each task of a job runs.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct Template {
+    pub cmd: Option<String>,
+    /// False: `cmd` is a program, and `args` its whole argument vector.
+    pub shell: bool,
+    /// Without `cmd`: the program and its arguments, or those of the image's entry point.
+    pub args: Vec<String>,
+    pub cpus: f64,
+    pub mem: f64,
+    pub disk: f64,
+    pub user: Option<String>,
+    pub env: BTreeMap<String, String>,
+    pub fetch: Vec<Fetch>,
+    /// Field, operator, value.
+    pub constraints: Vec<[String; 3]>,
+    pub docker: Option<Docker>,
+    pub time_limit_seconds: Option<f64>,
+    pub kill_grace_seconds: Option<f64>,
+}
+
+impl Default for Template {
+    fn default() -> Self {
+        Self {
+            cmd: None,
+            shell: true,
+            args: Vec::new(),
+            cpus: 0.1,
+            mem: 128.0,
+            disk: 0.0,
+            user: None,
+            env: BTreeMap::new(),
+            fetch: Vec::new(),
+            constraints: Vec::new(),
+            docker: None,
+            time_limit_seconds: None,
+            kill_grace_seconds: None,
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct Fetch {
+    pub uri: String,
+    pub extract: bool,
+    pub executable: bool,
+    pub cache: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dest_path: Option<String>,
+}
+
+impl Default for Fetch {
+    fn default() -> Self {
+        Self { uri: String::new(), extract: true, executable: false, cache: false, dest_path: None }
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct Docker {
+    pub image: String,
+    pub force_pull_image: bool,
+    pub privileged: bool,
+    /// `host`, `bridge`, `none` or a network's name. `None`: the host's.
+    pub network: Option<String>,
+    pub parameters: Vec<Parameter>,
+    pub volumes: Vec<Volume>,
+}
+
+/// An option of `docker run`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Parameter {
+    pub key: String,
+    pub value: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Volume {
+    pub container_path: String,
+    pub host_path: String,
+    #[serde(default)]
+    pub mode: VolumeMode,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum VolumeMode {
+    #[serde(alias = "ro")]
+    Ro,
+    #[default]
+    #[serde(alias = "rw")]
+    Rw,
+}
+
+/// Has either `cron` or `repeat`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct Schedule {
+    pub id: String,
+    pub cron: Option<String>,
+    /// An ISO 8601 repeating interval.
+    pub repeat: Option<String>,
+    pub time_zone: Option<String>,
+    pub missed: Missed,
+    /// A run that has launched nothing by then fails.
+    pub start_within_seconds: Option<f64>,
+    pub enabled: bool,
+}
+
+impl Default for Schedule {
+    fn default() -> Self {
+        Self {
+            id: "default".into(),
+            cron: None,
+            repeat: None,
+            time_zone: None,
+            missed: Missed::Once,
+            start_within_seconds: None,
+            enabled: true,
+        }
+    }
+}
+
+/// What becomes of the times that passed without a leader, or during a suspension.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Missed {
+    Skip,
+    Once,
+    All,
+}
+
+/// What a trigger does while the job has an unfinished run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Overlap {
+    Allow,
+    Forbid,
+    Replace,
+    Queue,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Dependencies {
+    pub jobs: BTreeSet<String>,
+    pub need: Need,
+    pub on: ParentResult,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Need {
+    #[default]
+    All,
+    Any,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ParentResult {
+    #[default]
+    Success,
+    Failure,
+    Either,
+}
+
+/// When a failed index is tried again.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct Retry {
+    /// Attempts after the first.
+    pub limit: u32,
+    pub delay_seconds: f64,
+    pub factor: f64,
+    pub max_delay_seconds: f64,
+    /// The greatest share by which a delay is shortened at random.
+    pub jitter: f64,
+    /// Later failures are final. Counts from the run's creation.
+    pub within_seconds: Option<f64>,
+    pub not_on_exit_codes: BTreeSet<i32>,
+    /// Whether the loss of a task that may have started is a failure. Otherwise it is replaced.
+    pub count_lost: bool,
+}
+
+impl Default for Retry {
+    fn default() -> Self {
+        Self {
+            limit: 0,
+            delay_seconds: 10.0,
+            factor: 2.0,
+            max_delay_seconds: 360.0,
+            jitter: 0.1,
+            within_seconds: None,
+            not_on_exit_codes: BTreeSet::new(),
+            count_lost: false,
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The rules that a definition must meet on its own, whichever API it came from.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use crate::calendar::Calendar;
+use crate::spec::{Dialect, JobSpec, Template};
+use crate::{Millis, Refusal};
+
+/// Leaves room for the numbers in a task's id.
+const ID_BYTES_MAX: usize = 190;
+/// Each run stores its definition and its arguments.
+const JSON_BYTES_MAX: usize = 256 << 10;
+const SCHEDULES_MAX: usize = 16;
+const SECONDS: RangeInclusive<f64> = 0.0..=3e9;
+
+pub(crate) fn job(spec: &JobSpec, now: Millis) -> Result<(), Refusal> {
+    let signs = if spec.api == Dialect::Chronos { "._- #" } else { "._-" };
+    let is_name = spec.id.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c));
+    let is_name = is_name && !spec.id.trim_matches('.').is_empty() && spec.id.len() <= ID_BYTES_MAX;
+    let rule =
+        format!("must be 1 to {ID_BYTES_MAX} letters, digits and . _ -, such as daily-report");
+    Refusal::unless(is_name, "/id", &rule)?;
+    size(spec, "/")?;
+    let (task, retry) = (&spec.task, &spec.retry);
+    for (path, value, range) in [
+        ("/task/cpus", Some(task.cpus), 0.001..=1e6),
+        ("/task/mem", Some(task.mem), 1.0..=1e9),
+        ("/task/disk", Some(task.disk), 0.0..=1e10),
+        ("/task/timeLimitSeconds", task.time_limit_seconds, 0.001..=*SECONDS.end()),
+        ("/task/killGraceSeconds", task.kill_grace_seconds, SECONDS),
+        ("/completions", Some(spec.completions.into()), 1.0..=1e9),
+        ("/parallelism", spec.parallelism.map(f64::from), 1.0..=1e9),
+        ("/historyLimit", Some(spec.history_limit.into()), 1.0..=1e4),
+        ("/unreachableSeconds", Some(spec.unreachable_seconds), SECONDS),
+        ("/deleteAfterSeconds", spec.delete_after_seconds, SECONDS),
+        ("/retry/delaySeconds", Some(retry.delay_seconds), SECONDS),
+        ("/retry/maxDelaySeconds", Some(retry.max_delay_seconds), SECONDS),
+        ("/retry/withinSeconds", retry.within_seconds, SECONDS),
+        ("/retry/factor", Some(retry.factor), 1.0..=100.0),
+        ("/retry/jitter", Some(retry.jitter), 0.0..=1.0),
+    ] {
+        within(path, value, range)?;
+    }
+    template(task)?;
+    schedules(spec, now)
+}
+
+fn template(task: &Template) -> Result<(), Refusal> {
+    let has_cmd = task.cmd.as_ref().is_some_and(|cmd| !cmd.trim().is_empty());
+    Refusal::unless(has_cmd || task.cmd.is_none(), "/task/cmd", "must not be empty")?;
+    let has_work = has_cmd || !task.args.is_empty() || task.docker.is_some();
+    Refusal::unless(has_work, "/task", "needs a command, arguments or a Docker image")?;
+    Refusal::unless(
+        task.docker.iter().all(|docker| !docker.image.is_empty()),
+        "/task/docker/image",
+        "is missing",
+    )?;
+    Refusal::unless(
+        task.fetch.iter().all(|fetch| !fetch.uri.is_empty()),
+        "/task/fetch",
+        "each entry needs a uri",
+    )?;
+    let is_variable = |name: &String| !name.is_empty() && !name.contains(['=', '\0']);
+    Refusal::unless(
+        task.env.keys().all(is_variable),
+        "/task/env",
+        "a name must not be empty or contain =",
+    )?;
+    for (index, [_, operator, value]) in task.constraints.iter().enumerate() {
+        let path = format!("/task/constraints({index})");
+        Refusal::unless(
+            matches!(&**operator, "IS" | "LIKE" | "UNLIKE"),
+            &path,
+            "the operator must be IS, LIKE or UNLIKE",
+        )?;
+        Refusal::unless(
+            operator == "IS" || meros_placement::pattern(value).is_ok(),
+            &path,
+            "the value is no regular expression",
+        )?;
+    }
+    Ok(())
+}
+
+fn schedules(spec: &JobSpec, now: Millis) -> Result<(), Refusal> {
+    Refusal::unless(
+        spec.schedules.len() <= SCHEDULES_MAX,
+        "/schedules",
+        &format!("at most {SCHEDULES_MAX}"),
+    )?;
+    let mut ids = BTreeSet::new();
+    for (index, schedule) in spec.schedules.iter().enumerate() {
+        let path = format!("/schedules({index})");
+        Refusal::unless(ids.insert(&schedule.id), &path, "each schedule needs an id of its own")?;
+        within(
+            &format!("{path}/startWithinSeconds"),
+            schedule.start_within_seconds,
+            1.0..=*SECONDS.end(),
+        )?;
+        match Calendar::parse(schedule, spec.api, now) {
+            Ok(calendar) => {
+                Refusal::unless(calendar.first(0).is_some(), &path, "no date matches it")?;
+            }
+            Err(message) => return Err(Refusal::Invalid { path, message }),
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn size(value: &impl serde::Serialize, path: &str) -> Result<(), Refusal> {
+    let fits = serde_json::to_vec(value).is_ok_and(|json| json.len() <= JSON_BYTES_MAX);
+    Refusal::unless(fits, path, "is larger than 256 KiB")
+}
+
+fn within(path: &str, value: Option<f64>, range: RangeInclusive<f64>) -> Result<(), Refusal> {
+    if value.is_none_or(|value| range.contains(&value)) {
+        return Ok(());
+    }
+    Err(Refusal::invalid(path, &format!("must be between {} and {}", range.start(), range.end())))
+}

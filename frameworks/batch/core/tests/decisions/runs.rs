@@ -1,0 +1,84 @@
+//! Arrays, retries, lost agents, and the reasons for waiting.
+
+use meros_batch_core::run::RunResult::{Failed, Succeeded};
+use meros_proto::v1::TaskState;
+use serde_json::json;
+
+use crate::world::World;
+
+#[test]
+fn an_array_has_rows_only_for_indexes_that_have_started() {
+    let mut world = World::with(&[json!({"completions": 1_000_000, "parallelism": 3})]);
+    world.start("a");
+    assert_eq!((world.running().len(), world.rows.len()), (3, 5 + 3));
+    world.batch.suspend_job("a", true).unwrap();
+    world.exit_all(0);
+    assert_eq!((world.running().len(), &*world.why(1)), (0, "the job is suspended"));
+    world.batch.suspend_job("a", false).unwrap();
+    world.pass(1);
+    assert!(world.running()[2].as_str().ends_with(".1.5.0"));
+}
+
+#[test]
+fn a_failed_index_stops_the_others_only_beyond_the_limit() {
+    let mut world = World::with(&[json!({"completions": 9, "maxFailedIndexes": 1})]);
+    world.start("a");
+    for (running, result) in [(4, None), (0, Some(Failed))] {
+        world.exit(&world.running()[0], 1);
+        world.pass(1);
+        assert_eq!((world.running().len(), world.runs("a")[0].result), (running, result));
+    }
+}
+
+#[test]
+fn retries_back_off_up_to_their_limit() {
+    let retry = json!({"limit": 3, "maxDelaySeconds": 30, "jitter": 0, "notOnExitCodes": [42]});
+    let mut world = World::with(&[json!({"retry": retry})]);
+    world.start("a");
+    for delay in [10, 20, 30] {
+        world.exit_all(1);
+        world.pass(delay - 1);
+        assert!(world.why(1).starts_with("index 0 is tried again at 2030-01-01T00:"));
+        world.pass(1);
+        assert_eq!(world.running().len(), 1);
+    }
+    world.exit_all(1);
+    world.start("a");
+    world.exit_all(42);
+    assert!(world.runs("a").iter().all(|run| run.result == Some(Failed)));
+    assert_eq!(world.launched.len(), 5);
+}
+
+#[test]
+fn an_unreachable_task_is_replaced_after_the_wait_and_killed_if_it_returns() {
+    let mut world = World::with(&[json!({"unreachableSeconds": 60})]);
+    world.start("a");
+    let first = world.running().remove(0);
+    world.report(&first, TaskState::TaskUnreachable, "");
+    world.pass(59);
+    assert!(world.why(1).starts_with("host is unreachable"));
+    world.pass(4);
+    let second = world.running();
+    world.report(&first, TaskState::TaskRunning, "");
+    world.pass(1);
+    assert_eq!((world.running(), world.launched.len()), (second, 2));
+    world.exit_all(0);
+    assert_eq!(world.runs("a")[0].result, Some(Succeeded));
+}
+
+#[test]
+fn runs_that_fit_nowhere_say_why_and_let_others_pass_by_priority() {
+    let mut world = World::with(&[
+        json!({"id": "large", "task": {"cmd": "x", "cpus": 5}}),
+        json!({"id": "picky", "task": {"cmd": "x", "constraints": [["rack", "IS", "r1"]]}}),
+        json!({"completions": 8}),
+        json!({"id": "urgent", "priority": 1}),
+    ]);
+    for job in ["large", "picky", "a", "urgent"] {
+        world.start(job);
+    }
+    assert_eq!(world.why(1), "no agent fits: 1 without enough free cpus");
+    assert_eq!(world.why(2), "no agent fits: 1 excluded by rack IS r1");
+    world.exit_all(0);
+    assert_eq!(world.launched[4].name(), "urgent");
+}

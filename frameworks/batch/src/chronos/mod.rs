@@ -1,0 +1,158 @@
+//! Chronos's API: `/v1/scheduler` of version 3, and `/scheduler` of version 2.
+
+mod job;
+mod reports;
+
+use http::StatusCode;
+use meros_batch_core::run::Parameters;
+use meros_batch_core::spec::Dialect::Chronos;
+use meros_batch_core::spec::JobSpec;
+use meros_batch_core::{Batch, Refusal};
+use meros_plugin_api::authz::Action::{DeleteRunSpec, UpdateRunSpec, ViewRunSpec};
+use meros_service::http::{ApiError, Reply};
+use serde_json::json;
+
+use crate::context::{Context, Failure, Outcome};
+use job::ChronosJob;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Version {
+    Two,
+    Three,
+}
+
+pub(crate) async fn route(
+    cx: Context<'_>,
+    version: Version,
+    method: &str,
+    path: &[&str],
+) -> Outcome {
+    match (method, path) {
+        ("GET", ["job", name]) => {
+            let job = cx
+                .with_job(Chronos, ViewRunSpec, name, |batch, id| Ok(batch.job(id)?.clone()))
+                .await?;
+            return Ok(Reply::ok(&job::view(&job, version)));
+        }
+        ("GET", _) => return reports::route(cx, version, path).await,
+        ("PUT", ["job", "success", name]) => return mark_successful(cx, name).await,
+        ("POST" | "PUT", [kind @ ("iso8601" | "dependency")]) => {
+            put(cx, version, *kind == "dependency").await?;
+        }
+        ("PUT", ["job", name]) => {
+            let args = cx.request.query.filled("arguments").map(|text| text.replace(';', ""));
+            cx.with_job(Chronos, UpdateRunSpec, name, |batch, id| run_now(batch, id, args)).await?;
+        }
+        ("DELETE", ["job", name]) => cx.with_job(Chronos, DeleteRunSpec, name, delete).await?,
+        ("DELETE", ["task", "kill", name]) => {
+            cx.with_job(Chronos, UpdateRunSpec, name, kill).await?;
+        }
+        (_, ["task", _] | ["job", _, "task", _, "progress"]) => {
+            return Err(ApiError::not_found("not supported by this version").into());
+        }
+        _ => return Err(cx.unknown_route()),
+    }
+    Ok(Reply::empty(StatusCode::NO_CONTENT))
+}
+
+/// Every refusal is 400, also for an unknown job.
+pub(crate) fn error(failure: Failure) -> ApiError {
+    let (status, message) = match failure {
+        Failure::Refused(Refusal::Invalid { path, message }) => {
+            let field = match path.as_str() {
+                "/id" => "name",
+                "/task" | "/task/cmd" => "command",
+                "/schedules(0)" => "schedule",
+                "/after/jobs" => "parents",
+                other => other.trim_start_matches("/task/").trim_start_matches('/'),
+            };
+            (StatusCode::BAD_REQUEST, format!("{field}: {message}"))
+        }
+        Failure::Refused(refusal) => (StatusCode::BAD_REQUEST, refusal.to_string()),
+        Failure::Http(ApiError::NotJson(why)) => {
+            (StatusCode::BAD_REQUEST, format!("invalid JSON: {why}"))
+        }
+        Failure::Http(error) => {
+            (error.status(), error.body()["message"].as_str().unwrap_or_default().into())
+        }
+    };
+    ApiError::Body(status, json!({"status": status.canonical_reason(), "message": message}))
+}
+
+async fn put(cx: Context<'_>, version: Version, is_dependent: bool) -> Outcome<()> {
+    let job = ChronosJob::read(cx.request.json()?)?;
+    let spec = job.to_spec(is_dependent, cx.api.config.chronos_retry_delay)?;
+    cx.authorize_put(&spec.id)?;
+    cx.request.warnings.get_or_init(|| job.warnings());
+    let document = json!(job).to_string();
+    cx.ask(move |batch| {
+        let id = spec.id.clone();
+        let is_allowed =
+            version == Version::Two || !id.contains([' ', '#']) || batch.job(&id).is_ok();
+        Refusal::unless(is_allowed, "/name", "may only have letters, digits and . _ -")?;
+        batch.put_job(spec, document.into())?;
+        if let Some(state) = batch.job_state_mut(&id) {
+            job.set_counters(state);
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Chronos drops the request silently if the job is disabled, or runs and isn't concurrent.
+fn run_now(batch: &mut Batch, id: &str, args: Option<String>) -> Outcome<()> {
+    if batch.job(id)?.spec.suspended {
+        return Ok(());
+    }
+    match batch.start_run(id, Parameters { args: args.into_iter().collect(), token: None }) {
+        Ok(_) | Err(Refusal::Conflict(_)) => Ok(()),
+        Err(refusal) => Err(refusal.into()),
+    }
+}
+
+fn kill(batch: &mut Batch, id: &str) -> Outcome<()> {
+    batch.job(id)?.active.clone().into_iter().for_each(|run| batch.stop_run(run));
+    Ok(())
+}
+
+/// Children inherit the job's parents. Those left without one take over its schedule.
+fn delete(batch: &mut Batch, id: &str) -> Outcome<()> {
+    let (parent, mut children) = (batch.job(id)?, Vec::new());
+    for child in batch.children(id) {
+        let child = batch.job(&child)?;
+        let mut spec = JobSpec::clone(&child.spec);
+        Refusal::unless(
+            spec.api == Chronos,
+            "/name",
+            &format!("job '{}' of another API depends on it", spec.id),
+        )?;
+        spec.after.jobs.remove(id);
+        spec.after.jobs.extend(parent.spec.after.jobs.iter().cloned());
+        if spec.after.jobs.is_empty() {
+            spec.schedules.extend(job::remaining_schedule(parent));
+        }
+        batch.check_job(&spec)?;
+        children.push((spec, child.document.clone()));
+    }
+    children.into_iter().try_for_each(|(spec, document)| batch.put_job(spec, document))?;
+    Ok(batch.delete_job(id, true)?)
+}
+
+async fn mark_successful(cx: Context<'_>, name: &str) -> Outcome {
+    let marked = cx.with_job(Chronos, UpdateRunSpec, name, |batch, id| {
+        if let Some(state) = batch.job_state_mut(id) {
+            state.parents_done.clear();
+        }
+        batch.count_result(id, true);
+        Ok(true)
+    });
+    let exists = match marked.await {
+        Err(Failure::Refused(_)) => false,
+        other => other?,
+    };
+    Ok(Reply::typed(
+        StatusCode::OK,
+        "text/plain",
+        format!("marked job {name} as successful: {exists}"),
+    ))
+}

@@ -1,0 +1,67 @@
+//! The command line of `meros batch`, and the settings that it makes.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use meros_service::{ConfigError, ServiceConfig, ServiceFlags};
+
+/// The default port: Chronos's in DC/OS and in its packages.
+pub const PORT: u16 = 4400;
+
+/// The flags of the batch framework.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Flags {
+    #[command(flatten)]
+    service: ServiceFlags,
+
+    /// Port of the REST APIs; 0 takes any free one.
+    #[arg(long, alias = "http-port", env = "MEROS_PORT", default_value_t = PORT)]
+    port: u16,
+
+    /// Directory for this process's id, and with --state file for all jobs.
+    #[arg(
+        long,
+        env = "MEROS_WORK_DIR",
+        value_name = "DIR",
+        default_value = "/var/lib/meros/batch"
+    )]
+    work_dir: PathBuf,
+
+    /// The framework's name. Processes with the same name share their jobs and elect a leader.
+    #[arg(long, env = "MEROS_BATCH_NAME", value_name = "NAME", default_value = "batch")]
+    framework_name: String,
+
+    /// Milliseconds of the leader's silence after which another process leads.
+    #[arg(long, env = "MEROS_LEADER_TIMEOUT", value_name = "MS", default_value_t = 3_000, value_parser = clap::value_parser!(u64).range(1_000..=3_600_000))]
+    leader_timeout: u64,
+
+    /// The role whose resources jobs use.
+    #[arg(long, env = "MEROS_MESOS_ROLE", value_name = "ROLE", default_value = "*")]
+    mesos_role: String,
+
+    /// Milliseconds before a Chronos job is retried. Applies to jobs that are posted afterwards.
+    #[arg(long, env = "MEROS_FAILURE_RETRY", value_name = "MS", default_value_t = 60_000)]
+    failure_retry: u32,
+}
+
+/// The settings of the batch framework.
+#[derive(Debug, Clone)]
+pub struct Config {
+    pub(crate) service: ServiceConfig,
+    pub(crate) role: String,
+    pub(crate) chronos_retry_delay: Duration,
+}
+
+impl TryFrom<Flags> for Config {
+    type Error = ConfigError;
+
+    fn try_from(flags: Flags) -> Result<Self, ConfigError> {
+        let Flags { service, framework_name, port, work_dir, .. } = flags;
+        let leader_timeout = Duration::from_millis(flags.leader_timeout);
+        Ok(Self {
+            service: ServiceConfig::new(service, framework_name, port, work_dir, leader_timeout)?,
+            role: flags.mesos_role,
+            chronos_retry_delay: Duration::from_millis(flags.failure_retry.into()),
+        })
+    }
+}

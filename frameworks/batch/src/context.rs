@@ -1,0 +1,163 @@
+//! What the handlers of all three APIs share: access to the core, and authorisation.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use meros_batch_core::spec::Dialect;
+use meros_batch_core::{Answer, Batch, Input, Job, Refusal};
+use meros_plugin_api::authz::Action;
+use meros_runtime::inbox::{Inbox, Refused};
+use meros_service::http::{ApiError, Reply, Request};
+use meros_service::{PendingReplies, Term};
+
+use crate::config::Config;
+
+/// The jobs that one input reads, so that a long list doesn't hold up the core.
+const PAGE: usize = 500;
+
+pub(crate) type Outcome<T = Reply> = Result<T, Failure>;
+
+/// Why a request failed. Each API has its own response for a refusal.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    Refused(Refusal),
+    Http(ApiError),
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<ApiError> for Failure {
+    fn from(error: ApiError) -> Self {
+        Self::Http(error)
+    }
+}
+
+impl From<Failure> for ApiError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Http(error) => error,
+            Failure::Refused(Refusal::Invalid { path, message }) => Self::invalid(&path, message),
+            Failure::Refused(Refusal::Conflict(message)) => {
+                Self::Message(StatusCode::CONFLICT, message)
+            }
+            Failure::Refused(missing) => Self::not_found(missing.to_string()),
+        }
+    }
+}
+
+pub(crate) struct Api {
+    pub(crate) inbox: Inbox<Input>,
+    pub(crate) replies: PendingReplies<Answer>,
+    pub(crate) term: Arc<Term>,
+    pub(crate) config: Config,
+}
+
+/// One request, with access to the core.
+#[derive(Clone, Copy)]
+pub(crate) struct Context<'a> {
+    pub(crate) api: &'a Api,
+    pub(crate) request: &'a Request,
+}
+
+impl Context<'_> {
+    /// Runs `work` on the core's thread, and returns once its changes are durable. Nothing is rolled
+    /// back, so `work` has to check before it changes anything.
+    pub(crate) async fn ask<T: Send + 'static>(
+        self,
+        work: impl FnOnce(&mut Batch) -> Outcome<T> + Send + 'static,
+    ) -> Outcome<T> {
+        let answer = self.send(Box::new(|batch| Box::new(work(batch)))).await?;
+        *answer.downcast().expect("the answer is what `work` returned")
+    }
+
+    async fn send(
+        self,
+        work: Box<dyn FnOnce(&mut Batch) -> Answer + Send>,
+    ) -> Result<Answer, ApiError> {
+        let answer =
+            self.api.replies.ask(|to| self.api.inbox.try_send(Input::Request(to, work))).await;
+        answer.map_err(|refused| match refused {
+            Refused::Full => ApiError::overloaded(),
+            Refused::Stopped => ApiError::Message(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "The leader is stopping: ask again.".into(),
+            ),
+        })
+    }
+
+    /// The same for an authorised `action` on a job that the API `through` shows.
+    pub(crate) async fn with_job<T: Send + 'static>(
+        self,
+        through: Dialect,
+        action: Action,
+        id: &str,
+        work: impl FnOnce(&mut Batch, &str) -> Outcome<T> + Send + 'static,
+    ) -> Outcome<T> {
+        self.authorize(action, id)?;
+        let id = id.to_owned();
+        self.ask(move |batch| match shows(through, batch.job(&id)?) {
+            true => work(batch, &id),
+            false => Err(Refusal::NoJob(id).into()),
+        })
+        .await
+    }
+
+    /// Reads up to `limit` jobs after the id `after`, of those that the caller may see.
+    pub(crate) async fn list<T: Send + 'static>(
+        self,
+        through: Dialect,
+        mut after: String,
+        limit: usize,
+        read: impl Fn(&Batch, &Job) -> T + Copy + Send + 'static,
+    ) -> Outcome<Vec<T>> {
+        let mut all = Vec::new();
+        while all.len() < limit {
+            let page: Vec<_> = self
+                .ask(move |batch| {
+                    let read = |job: &Job| {
+                        (job.spec.id.clone(), shows(through, job).then(|| read(batch, job)))
+                    };
+                    Ok(batch.jobs_after(&after).take(limit.min(PAGE)).map(read).collect())
+                })
+                .await?;
+            let Some((last, _)) = page.last() else { break };
+            after = last.clone();
+            let permitted =
+                page.into_iter().filter(|(id, _)| self.authorize(Action::ViewRunSpec, id).is_ok());
+            all.extend(permitted.filter_map(|(_, item)| item));
+        }
+        all.truncate(limit);
+        Ok(all)
+    }
+
+    pub(crate) fn authorize(self, action: Action, id: &str) -> Result<(), ApiError> {
+        self.api.term.gate.check(&self.request.caller, action, id)
+    }
+
+    /// For a request that creates or replaces a job.
+    pub(crate) fn authorize_put(self, id: &str) -> Result<(), ApiError> {
+        self.authorize(Action::CreateRunSpec, id).and(self.authorize(Action::UpdateRunSpec, id))
+    }
+
+    /// A whole number in the query.
+    pub(crate) fn number(self, name: &str, default: usize) -> Result<usize, ApiError> {
+        let number = self.request.query.filled(name).map_or(Ok(default), str::parse);
+        number.map_err(|_| {
+            ApiError::bad_request(format!("{name} must be a whole number, such as 10"))
+        })
+    }
+
+    pub(crate) fn unknown_route(self) -> Failure {
+        let body =
+            serde_json::json!({"message": "Unknown route.", "requestPath": self.request.uri});
+        ApiError::Body(StatusCode::NOT_FOUND, body).into()
+    }
+}
+
+fn shows(api: Dialect, job: &Job) -> bool {
+    api == Dialect::Native || api == job.spec.api
+}

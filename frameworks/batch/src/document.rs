@@ -1,0 +1,73 @@
+//! Reads JSON documents into types, with the path of the first mistake.
+
+use meros_batch_core::Refusal;
+use meros_proto::spelling::suggestion;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use serde_path_to_error::Segment;
+
+/// Beyond this a double no longer tells whole numbers apart.
+const WHOLE_MAX: f64 = 9e15;
+
+pub(crate) fn read<T: DeserializeOwned>(document: Value) -> Result<T, Refusal> {
+    Refusal::unless(document.is_object(), "/", "must be a JSON object")?;
+    serde_path_to_error::deserialize(tidy(document)).map_err(|error| {
+        let segment = |segment: &Segment| match segment {
+            Segment::Seq { index } => format!("({index})"),
+            key => format!("/{key}"),
+        };
+        let path: String = error.path().iter().map(segment).collect();
+        let message = error.inner().to_string();
+        let (path, message) = match message.split('`').collect::<Vec<_>>()[..] {
+            ["missing field ", name, ..] => (format!("{path}/{name}"), "is missing".into()),
+            ["unknown field ", name, _, ref valid @ ..] => {
+                (path, format!("is unknown{}", suggestion(name, valid.iter().copied().step_by(2))))
+            }
+            _ => (path, without_type_names(&message)),
+        };
+        Refusal::Invalid { path, message }
+    })
+}
+
+fn without_type_names(message: &str) -> String {
+    let Some((found, expected)) = message.rsplit_once(", expected ") else { return message.into() };
+    let expected = match expected {
+        "f64" => "a number without quotes or a unit",
+        "u32" | "u64" => "a whole number from 0",
+        "i32" => "a whole number",
+        "a sequence" => "a list",
+        name if name.starts_with("struct ") => "an object",
+        other => other,
+    };
+    format!("{found}, expected {expected}")
+}
+
+/// Removes null fields, which mean the same as absent ones, and writes `1.0` as `1`.
+pub(crate) fn tidy(value: Value) -> Value {
+    match value {
+        Value::Object(fields) => fields
+            .into_iter()
+            .filter(|field| !field.1.is_null())
+            .map(|(key, value)| (key, tidy(value)))
+            .collect(),
+        Value::Array(items) => items.into_iter().map(tidy).collect(),
+        other => match other.as_f64() {
+            Some(number) if number.fract() == 0.0 && number.abs() < WHOLE_MAX => {
+                (number as i64).into()
+            }
+            _ => other,
+        },
+    }
+}
+
+/// Refuses the first of `features` that a document uses.
+pub(crate) fn refuse_unsupported(features: &[(&str, bool)]) -> Result<(), Refusal> {
+    features.iter().try_for_each(|(path, is_used)| {
+        Refusal::unless(!is_used, path, "is not supported by this version")
+    })
+}
+
+/// An empty text is an absent one.
+pub(crate) fn filled(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
+}

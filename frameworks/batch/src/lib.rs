@@ -1,0 +1,19 @@
+//! The batch role: three REST APIs over one core ([`meros_batch_core`]).
+//!
+//! `native` shows all jobs. `chronos` and `metronome` translate their documents to the core's
+//! definitions, and each shows only the jobs that were made through it. [`meros_service`] does the
+//! rest. Start at [`run()`].
+
+mod config;
+mod run;
+
+mod context;
+mod document;
+mod routes;
+
+mod chronos;
+mod metronome;
+mod native;
+
+pub use config::{Config, Flags, PORT};
+pub use run::run;

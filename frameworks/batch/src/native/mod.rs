@@ -1,0 +1,161 @@
+//! `/v1/batch`: all jobs and runs, with everything that the core can do.
+
+pub(crate) mod views;
+
+use http::StatusCode;
+use meros_batch_core::Refusal;
+use meros_batch_core::run::{Parameters, RunId};
+use meros_batch_core::spec::Dialect::Native;
+use meros_batch_core::spec::JobSpec;
+use meros_plugin_api::authz::Action::{DeleteRunSpec, UpdateRunSpec, ViewRunSpec, ViewSystem};
+use meros_service::http::{Reply, render};
+use serde_json::{Value, json};
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::context::{Context, Outcome};
+use crate::document;
+use views::{JobView, RunView};
+
+const LIST_DEFAULT: usize = 100;
+const LIST_MAX: usize = 10_000;
+
+pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outcome {
+    match (method, path) {
+        ("GET", ["jobs"]) => list(cx).await,
+        ("GET", ["jobs", id]) => show(cx, id).await,
+        ("PUT", ["jobs", id]) => put(cx, id).await,
+        ("DELETE", ["jobs", id]) => {
+            let force = cx.request.query.flag("force", false);
+            cx.with_job(Native, DeleteRunSpec, id, move |batch, id| {
+                Ok(batch.delete_job(id, force)?)
+            })
+            .await?;
+            Ok(Reply::empty(StatusCode::NO_CONTENT))
+        }
+        ("POST", ["jobs", id, verb @ ("suspend" | "resume")]) => {
+            let suspended = *verb == "suspend";
+            cx.with_job(Native, UpdateRunSpec, id, move |batch, id| {
+                Ok(batch.suspend_job(id, suspended)?)
+            })
+            .await?;
+            Ok(Reply::empty(StatusCode::NO_CONTENT))
+        }
+        ("GET", ["jobs", id, "runs"]) => history(cx, id).await,
+        ("POST", ["jobs", id, "runs"]) if cx.request.body.is_empty() => {
+            start(cx, id, Parameters::default()).await
+        }
+        ("POST", ["jobs", id, "runs"]) => start(cx, id, document::read(cx.request.json()?)?).await,
+        (_, ["runs", id, rest @ ..]) => {
+            route_run(cx, method, id.parse().map_err(|_| cx.unknown_route())?, rest).await
+        }
+        ("GET", ["events"]) => {
+            cx.authorize(ViewSystem, "/v1/batch/events")?;
+            let frames =
+                cx.api.term.event_hub.attach(cx.request.client_ip(), ["run".into()].into()).await;
+            Ok(Reply::frames(Box::pin(ReceiverStream::new(frames))))
+        }
+        _ => Err(cx.unknown_route()),
+    }
+}
+
+async fn route_run(cx: Context<'_>, method: &str, id: RunId, path: &[&str]) -> Outcome {
+    let with_attempts = method == "GET" && cx.request.query.flag("attempts", true);
+    let view = cx.ask(move |batch| Ok(RunView::of(batch, batch.run(id)?, with_attempts))).await?;
+    let job = &view.info.spec.id;
+    cx.authorize(ViewRunSpec, job)?;
+    match (method, path) {
+        ("GET", []) => Ok(render(move || Ok(Reply::ok(&view.to_json()))).await?),
+        ("POST", ["stop"]) => {
+            cx.with_job(Native, UpdateRunSpec, job, move |batch, _| {
+                batch.stop_run(id);
+                Ok(())
+            })
+            .await?;
+            Ok(Reply::empty(StatusCode::ACCEPTED))
+        }
+        ("POST", ["retry"]) if view.info.ended_at.is_none() => {
+            Err(Refusal::Conflict(format!("run {id} has not ended")).into())
+        }
+        ("POST", ["retry"]) => {
+            start(cx, job, Parameters { args: view.info.parameters.args.clone(), token: None })
+                .await
+        }
+        _ => Err(cx.unknown_route()),
+    }
+}
+
+async fn list(cx: Context<'_>) -> Outcome {
+    let limit = limit(cx)?;
+    let after = cx.request.query.get("after").unwrap_or_default().to_owned();
+    let jobs = cx.list(Native, after, limit, JobView::of).await?;
+    let reply = render(move || {
+        let jobs: Vec<Value> = jobs.iter().map(JobView::to_json).collect();
+        Ok(Reply::ok(&json!({"jobs": jobs, "next": jobs.get(limit - 1).map(|last| &last["id"])})))
+    });
+    Ok(reply.await?)
+}
+
+async fn show(cx: Context<'_>, id: &str) -> Outcome {
+    let view = cx
+        .with_job(Native, ViewRunSpec, id, |batch, id| Ok(JobView::of(batch, batch.job(id)?)))
+        .await?;
+    Ok(Reply::ok(&view.to_json()))
+}
+
+async fn put(cx: Context<'_>, id: &str) -> Outcome {
+    cx.authorize_put(id)?;
+    let mut body = cx.request.json()?;
+    // What GET has returned may be sent back.
+    if let Some(fields) = body.as_object_mut() {
+        fields.remove("status");
+    }
+    let spec: JobSpec = document::read(body)?;
+    Refusal::unless(spec.id.is_empty() || spec.id == id, "/id", "differs from the id in the path")?;
+    Refusal::unless(spec.api == Native, "/api", "change this job through that API")?;
+    let id = id.to_owned();
+    let (is_new, view) = cx
+        .ask(move |batch| {
+            let is_new = batch.job(&id).is_err();
+            batch.put_job(JobSpec { id: id.clone(), ..spec }, "".into())?;
+            Ok((is_new, JobView::of(batch, batch.job(&id)?)))
+        })
+        .await?;
+    Ok(created_if(is_new, &view.to_json()))
+}
+
+async fn start(cx: Context<'_>, id: &str, parameters: Parameters) -> Outcome {
+    let (is_new, run) = cx
+        .with_job(Native, UpdateRunSpec, id, |batch, id| {
+            let (run, is_new) = batch.start_run(id, parameters)?;
+            Ok((is_new, batch.run(run)?.info.clone()))
+        })
+        .await?;
+    Ok(created_if(is_new, &views::run(&run)))
+}
+
+/// Unfinished runs, then finished ones; the newest first.
+async fn history(cx: Context<'_>, id: &str) -> Outcome {
+    let limit = limit(cx)?;
+    let runs: Vec<RunView> = cx
+        .with_job(Native, ViewRunSpec, id, move |batch, id| {
+            let job = batch.job(id)?;
+            let runs = job.history.iter().chain(&job.active).rev().take(limit);
+            runs.map(|run| Ok(RunView::of(batch, batch.run(*run)?, false))).collect()
+        })
+        .await?;
+    Ok(Reply::ok(&json!({"runs": runs.iter().map(RunView::to_json).collect::<Value>()})))
+}
+
+fn limit(cx: Context<'_>) -> Outcome<usize> {
+    let limit = cx.number("limit", LIST_DEFAULT)?;
+    Refusal::unless(
+        (1..=LIST_MAX).contains(&limit),
+        "limit",
+        &format!("must be between 1 and {LIST_MAX}"),
+    )?;
+    Ok(limit)
+}
+
+fn created_if(is_new: bool, body: &Value) -> Reply {
+    Reply::json(if is_new { StatusCode::CREATED } else { StatusCode::OK }, body)
+}

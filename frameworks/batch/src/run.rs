@@ -1,0 +1,94 @@
+//! Connects the core and the APIs to the shell that all frameworks share.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use meros_batch_core::{BadRow, Batch, Effect, FRAMEWORK_ROW, Input, Row};
+use meros_plugin_api::Plugins;
+use meros_proto::ids::FrameworkId;
+use meros_proto::time::Now;
+use meros_runtime::inbox::Bounds;
+use meros_runtime::runner::Runner;
+use meros_runtime::server::Bound;
+use meros_service::{
+    CallSender, Framework, Names, PendingReplies, RecordStore, RunError, Started, Term,
+};
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
+
+use crate::config::Config;
+use crate::context::Api;
+use crate::native::views;
+
+/// Runs the batch framework until `shutdown`. Says where it listens on `ready`.
+///
+/// # Errors
+/// See [`RunError`].
+pub fn run(
+    config: Config,
+    plugins: Plugins,
+    shutdown: CancellationToken,
+    ready: oneshot::Sender<Bound>,
+) -> BoxFuture<'static, Result<(), RunError>> {
+    let service = config.service.clone();
+    Box::pin(meros_service::run(BatchFramework(config), service, plugins, shutdown, ready))
+}
+
+struct BatchFramework(Config);
+
+impl Framework for BatchFramework {
+    const NAMES: Names = Names {
+        title: "batch framework",
+        kind: "batch",
+        via_header: "x-via",
+        leader_header: "x-leader",
+        events_path: "/v1/batch/events",
+    };
+    type Core = Batch;
+    type Input = Input;
+    type Record = Row;
+    type RecoverError = BadRow;
+
+    fn recover(
+        &self,
+        seed: u64,
+        now: Now,
+        rows: impl Iterator<Item = (String, Vec<u8>)>,
+    ) -> Result<Batch, BadRow> {
+        Batch::recover(&self.0.role, seed, now, rows)
+    }
+
+    fn row(record: &Row) -> Row {
+        record.clone()
+    }
+
+    /// Attempts stay: reconciliation finds their tasks unknown, and they end as lost.
+    fn ends_with_framework(key: &str) -> bool {
+        key == FRAMEWORK_ROW
+    }
+
+    fn subscription(core: &Batch) -> (Option<FrameworkId>, BTreeSet<String>) {
+        (core.framework().cloned(), [core.role().to_owned()].into())
+    }
+
+    fn start(
+        &self,
+        term: Arc<Term>,
+        core: Batch,
+        store: RecordStore<Row>,
+        mut calls: CallSender,
+    ) -> io::Result<Started<Input>> {
+        let (replies, responder) = PendingReplies::new();
+        let event_hub = term.event_hub.clone();
+        let perform = move |effect| match effect {
+            Effect::Call(call) => calls.perform(call),
+            Effect::Reply(to, answer) => responder.answer(to, answer),
+            Effect::Publish(run) => event_hub.publish_with(move || ("run", views::run(&run))),
+        };
+        let runner = Runner::spawn("batch", core, Bounds::default(), store, perform)?;
+        let api = Api { inbox: runner.inbox(), replies, term, config: self.0.clone() };
+        Ok(Started { runner, handler: Arc::new(api) })
+    }
+}
