@@ -123,6 +123,13 @@ impl Cluster {
         Role::start(&self.binary, &arguments)
     }
 
+    /// Starts a process of a built-in framework.
+    pub(crate) fn start_framework(&self, verb: &str, port: u16) -> anyhow::Result<Role> {
+        let work_dir = format!("--work-dir={}", self.dir.path().join(verb).display());
+        let (master, port) = (format!("--master={}", self.address), format!("--port={port}"));
+        Role::start(&self.binary, &[verb, "--ip=127.0.0.1", &port, &master, &work_dir])
+    }
+
     /// The agents' process.
     pub(crate) fn agents(&mut self) -> anyhow::Result<&mut Role> {
         self.agents.as_mut().context("the cluster has agents")
@@ -136,7 +143,7 @@ impl Cluster {
         .await
     }
 
-    async fn until(
+    pub(crate) async fn until(
         &self,
         what: &str,
         mut holds: impl AsyncFnMut(&Self) -> bool,

@@ -7,6 +7,7 @@
 //! output.
 
 mod allocate;
+mod batch;
 mod docker;
 mod failover;
 mod latency;
@@ -59,6 +60,8 @@ struct Cli {
 enum Bench {
     /// Rounds of the allocator alone, with up to 50,000 agents and 2,000 frameworks
     Allocate(allocate::Flags),
+    /// Jobs of the batch framework on simulated agents
+    Batch(batch::Flags),
     /// Short containers through the Docker runtime, compared with the plain Docker API
     Docker(docker::Flags),
     /// Short tasks end to end on a real agent, without isolation
@@ -83,6 +86,7 @@ impl Bench {
     fn name(&self) -> &'static str {
         match self {
             Self::Allocate(_) => "allocate",
+            Self::Batch(_) => "batch",
             Self::Docker(_) => "docker",
             Self::Spawn(_) => "spawn",
             Self::Launch(_) => "launch",
@@ -114,6 +118,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
     let place = Place::new(binary.unwrap_or_default(), cli.work_dir.as_deref())?;
     match cli.bench {
         Bench::Allocate(flags) => allocate::run(&flags, &mut report),
+        Bench::Batch(flags) => batch::run(&flags, &place, &mut report).await?,
         Bench::Docker(flags) => docker::run(&flags, &place, &mut report).await?,
         Bench::Spawn(flags) => spawn::run(&flags, &place, &mut report).await?,
         Bench::Launch(flags) => launch::run(&flags, &place, &mut report).await?,

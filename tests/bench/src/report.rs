@@ -32,6 +32,7 @@ pub(crate) struct Figure {
 pub(crate) enum Must {
     RatioAtLeast(f64),
     RatioAtMost(f64),
+    AtLeast(f64),
     AtMost(f64),
     Nothing,
 }
@@ -78,6 +79,7 @@ impl Figure {
         match self.must {
             Must::RatioAtLeast(bound) => (format!(">= {bound} x"), ratio >= bound),
             Must::RatioAtMost(bound) => (format!("<= {bound} x"), ratio <= bound),
+            Must::AtLeast(bound) => (format!(">= {}", number(bound)), self.value() >= bound),
             Must::AtMost(bound) => (format!("<= {}", number(bound)), self.value() <= bound),
             Must::Nothing => (String::new(), true),
         }

@@ -1,0 +1,215 @@
+//! The batch framework on simulated agents: runs per second, arrays, schedules, lists, failover.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use meros_proto::time::Timestamp;
+use meros_runtime::clock::Clock;
+use meros_sdk::http::Method;
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, Place, free_address};
+use crate::limits::exchanges;
+use crate::report::{Figure, Must, Report};
+use crate::role::Role;
+use crate::statistics::percentile;
+
+const CLIENTS: usize = 128;
+const AGENTS: u32 = 200;
+const ACTIVE_AT_FAILOVER: usize = 10_000;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    /// Runs that clients start, and elements of the array
+    #[arg(long, default_value_t = 30_000)]
+    tasks: usize,
+    /// Jobs that become due, spread over one minute
+    #[arg(long, default_value_t = 100_000)]
+    schedules: usize,
+}
+
+/// A cluster with one process of the framework.
+struct Setup {
+    batch: Role,
+    url: String,
+    cluster: Cluster,
+}
+
+pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Result<()> {
+    throughput(&Setup::start(place).await?, flags.tasks, report).await?;
+    failover(Setup::start(place).await?, report).await?;
+    schedules(&Setup::start(place).await?, flags.schedules, report).await
+}
+
+/// A job whose tasks end at once.
+fn job(key: &str, value: Value) -> Value {
+    json!({"task": {"cmd": "true"}, "labels": {"MEROS_SIMULATE_RUN_TIME": "1ms"}, key: value})
+}
+
+fn milliseconds(name: &'static str, runs: Vec<f64>, most: f64) -> Figure {
+    Figure { must: Must::AtMost(most), ..Figure::alone(name, "ms", runs) }
+}
+
+fn since(began: Instant) -> f64 {
+    began.elapsed().as_secs_f64() * 1e3
+}
+
+async fn throughput(setup: &Setup, tasks: usize, report: &mut Report) -> anyhow::Result<()> {
+    let limit = exchanges::rate(CLIENTS, tasks).await?;
+    let mut add_rate = |name, began| {
+        report.add(Figure {
+            limit: vec![limit],
+            must: Must::AtLeast(5_000.0),
+            ..Figure::alone(name, "1/s", vec![tasks as f64 * 1e3 / since(began)])
+        });
+    };
+    each(100, |n| setup.put(n, job("completions", json!(1)))).await?;
+    let began = Instant::now();
+    each(tasks, |n| setup.start_run(n % 100)).await?;
+    setup.until_tasks("finished", tasks).await?;
+    add_rate("runs_per_s", began);
+
+    setup.put(0, job("completions", json!(tasks))).await?;
+    let began = Instant::now();
+    setup.start_run(0).await?;
+    setup.until_tasks("finished", 2 * tasks).await?;
+    add_rate("array_tasks_per_s", began);
+    report.note("limit: an HTTP call and a gRPC message there and back for each task");
+    Ok(())
+}
+
+/// Also accepts the large array, while the process is still fresh.
+async fn failover(mut setup: Setup, report: &mut Report) -> anyhow::Result<()> {
+    let (before, began) = (setup.batch.private_bytes()?, Instant::now());
+    setup
+        .put(0, json!({"task": {"cmd": "true"}, "completions": 1_000_000, "parallelism": 1}))
+        .await?;
+    setup.start_run(0).await?;
+    report.add(milliseconds("accept_million", vec![since(began)], 50.0));
+    let grown = setup.batch.private_bytes()?.saturating_sub(before);
+    report.add(Figure::alone("million_bytes", "B", vec![grown as f64]));
+
+    each(ACTIVE_AT_FAILOVER - 1, |_| setup.start_run(0)).await?;
+    setup.until_tasks("running", ACTIVE_AT_FAILOVER).await?;
+    setup.put(1, job("completions", json!(1))).await?;
+    let (_standby, url) = start_batch(&setup.cluster).await?;
+    setup.url = url;
+    setup.batch.end(false);
+    let began = Instant::now();
+    setup
+        .cluster
+        .until("a new leader takes a run", async |_| setup.start_run(1).await.is_ok())
+        .await?;
+    setup.until_tasks("finished", 1).await?;
+    report.add(milliseconds("failover", vec![since(began)], 5_000.0));
+    let running = setup.cluster.metric("master/tasks_running").await?;
+    let killed = setup.cluster.metric("master/tasks_killed").await?;
+    ensure!(
+        (running, killed) == (ACTIVE_AT_FAILOVER as f64, 0.0),
+        "{running} tasks run, {killed} were killed"
+    );
+    Ok(())
+}
+
+async fn schedules(setup: &Setup, count: usize, report: &mut Report) -> anyhow::Result<()> {
+    let clock = Clock::start();
+    let first = clock.now().wall + Duration::from_micros(1_000_000 + 250 * count as u64);
+    let due = |n| first + Duration::from_secs(60).mul_f64(n as f64 / count as f64);
+    each(count, |n| {
+        setup.put(n, job("schedules", json!([{"repeat": format!("R/{}/P1D", due(n))}])))
+    })
+    .await?;
+    if clock.now().wall > first {
+        report.note("the first jobs were due before the last were created");
+    }
+    setup.until_tasks("finished", count).await?;
+
+    let (mut delays, mut lists, mut next) = (Vec::new(), Vec::new(), Some(String::new()));
+    while let Some(after) = next {
+        let began = Instant::now();
+        let page = setup.call(Method::GET, format!("?after={after}"), Value::Null).await?;
+        lists.push(since(began));
+        for job in page["jobs"].as_array().context("a list")? {
+            let time = |key: &str| {
+                job["status"]["lastRun"][key]
+                    .as_str()
+                    .and_then(Timestamp::parse)
+                    .context("a job has not run")
+            };
+            delays.push(
+                (time("startedAt")?.as_secs_f64() - time("scheduledAt")?.as_secs_f64()) * 1e3,
+            );
+        }
+        next = page["next"].as_str().map(str::to_owned);
+    }
+    report.add(milliseconds("schedule_delay_p99", vec![percentile(&delays, 99)], 1_000.0));
+    report.add(milliseconds("list_100_jobs", lists, 50.0));
+    report.add(Figure::alone(
+        "bytes_per_job_and_run",
+        "B",
+        vec![setup.batch.private_bytes()? as f64 / count as f64],
+    ));
+    report.note("delay: from the scheduled time until the run has its offer");
+    Ok(())
+}
+
+async fn each<F: Future<Output = anyhow::Result<Value>>>(
+    count: usize,
+    request: impl Fn(usize) -> F,
+) -> anyhow::Result<()> {
+    stream::iter(0..count)
+        .map(request)
+        .buffer_unordered(CLIENTS)
+        .try_for_each(async |_| Ok(()))
+        .await
+}
+
+async fn start_batch(cluster: &Cluster) -> anyhow::Result<(Role, String)> {
+    let address = free_address()?;
+    let (batch, url) = (
+        cluster.start_framework("batch", address.port())?,
+        format!("http://{address}/v1/batch/jobs"),
+    );
+    cluster
+        .until("the framework answers", async |cluster| {
+            cluster.http.get(&url).await.is_ok_and(|answer| answer.status.is_success())
+        })
+        .await?;
+    Ok((batch, url))
+}
+
+impl Setup {
+    async fn start(place: &Place) -> anyhow::Result<Self> {
+        let cluster = place.with_hollow(AGENTS, "cpus:8;mem:16384").await?;
+        let (batch, url) = start_batch(&cluster).await?;
+        Ok(Self { batch, url, cluster })
+    }
+
+    async fn put(&self, job: usize, definition: Value) -> anyhow::Result<Value> {
+        self.call(Method::PUT, format!("/job-{job}"), definition).await
+    }
+
+    async fn start_run(&self, job: usize) -> anyhow::Result<Value> {
+        self.call(Method::POST, format!("/job-{job}/runs"), json!({})).await
+    }
+
+    async fn call(&self, method: Method, path: String, body: Value) -> anyhow::Result<Value> {
+        let answer = self
+            .cluster
+            .http
+            .request(method, &format!("{}{path}", self.url), &[], body.to_string())
+            .await?;
+        ensure!(answer.status.is_success(), "{path}: {}", answer.text());
+        Ok(serde_json::from_slice(&answer.body)?)
+    }
+
+    async fn until_tasks(&self, state: &str, count: usize) -> anyhow::Result<()> {
+        let metric = format!("master/tasks_{state}");
+        self.cluster
+            .until(&format!("{count} tasks are {state}"), async |cluster| {
+                cluster.metric(&metric).await.is_ok_and(|tasks| tasks >= count as f64)
+            })
+            .await
+    }
+}
