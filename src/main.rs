@@ -48,6 +48,8 @@ enum Verb {
     Agent(Box<AgentLine>),
     /// Run Marathon, which keeps apps up
     Marathon(Box<meros_marathon::Flags>),
+    /// Run the batch framework: jobs, also through the APIs of Chronos and Metronome
+    Batch(Box<meros_batch::Flags>),
     #[command(flatten)]
     Ops(ops::Verb),
     /// Answer HTTP requests with a line of text: what the examples run
@@ -108,6 +110,9 @@ fn main() -> ExitCode {
         }
         Verb::Marathon(flags) => {
             role::run(*flags, Ok(None), &line.notes, || Ok(Plugins::default()), meros_marathon::run)
+        }
+        Verb::Batch(flags) => {
+            role::run(*flags, Ok(None), &line.notes, || Ok(Plugins::default()), meros_batch::run)
         }
         Verb::Ops(verb) => ops::run(verb),
         Verb::Serve(flags) => serve::run(flags),

@@ -27,6 +27,7 @@ pub(super) struct Plan {
     work_dir: PathBuf,
     master_port: u16,
     marathon_port: u16,
+    batch_port: Option<u16>,
     /// Those that the agents have beside the built-in one.
     container_runtimes: Vec<Arc<dyn RuntimeFactory>>,
     /// More words of Marathon's command line.
@@ -43,6 +44,10 @@ impl Plan {
     ) -> Result<Self, Failure> {
         let master_port = ports::choose("master", flags.master_port, 5050)?;
         let marathon_port = ports::choose("marathon", flags.marathon_port, 8080)?;
+        let requested = flags.batch_port.or(flags.master_port.filter(|port| *port == 0));
+        let batch_port = (!flags.no_batch)
+            .then(|| ports::choose("batch", requested, meros_batch::PORT))
+            .transpose()?;
         let (work_dir, temporary) = match flags.work_dir {
             Some(dir) => (dir, None),
             None => {
@@ -59,6 +64,7 @@ impl Plan {
             work_dir,
             master_port,
             marathon_port,
+            batch_port,
             container_runtimes,
             marathon_words: flags.marathon.words,
             _temporary: temporary,
@@ -70,9 +76,10 @@ impl Plan {
 pub(super) struct Cluster {
     pub(super) master: SocketAddr,
     pub(super) marathon: SocketAddr,
+    pub(super) batch: Option<SocketAddr>,
     /// The addresses of the agents, in order.
     pub(super) agents: Vec<SocketAddr>,
-    /// Marathon, then the agents, then the master.
+    /// The frameworks, then the agents, then the master.
     groups: Vec<Group>,
 }
 
@@ -83,11 +90,12 @@ struct Group {
 }
 
 impl Cluster {
-    /// Starts master, agents and Marathon; returns when all of them listen.
+    /// Starts master, agents and frameworks; returns when all of them listen.
     pub(super) async fn start(plan: &Plan) -> Result<Self, Failure> {
         let mut cluster = Self {
             master: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0),
             marathon: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0),
+            batch: None,
             agents: Vec::new(),
             groups: Vec::new(),
         };
@@ -114,6 +122,17 @@ impl Cluster {
         let begun = start_marathon(plan, self.master, &mut marathons).await;
         self.groups.insert(0, marathons);
         self.marathon = begun?;
+
+        if let Some(port) = plan.batch_port {
+            // After Marathon, which scripts expect to be the first framework.
+            let flags =
+                flags::<meros_batch::Flags>(&framework_flags(plan, self.master, "batch", port))?;
+            let config = meros_batch::Config::try_from(flags).map_err(not_started)?;
+            let bound = self.groups[0]
+                .start("batch".to_owned(), config, Plugins::default(), meros_batch::run)
+                .await?;
+            self.batch = Some(bound.address);
+        }
         Ok(())
     }
 
@@ -123,7 +142,7 @@ impl Cluster {
         futures_util::future::select_all(ends).await.0
     }
 
-    /// Stops Marathon first, so that it doesn't replace tasks; then the agents, which end their tasks; then the
+    /// Stops the frameworks first, so that they don't replace tasks; then the agents, which end their tasks; then the
     /// master.
     pub(super) async fn stop(self) -> Result<(), Failure> {
         let mut result = Ok(());
@@ -268,19 +287,28 @@ async fn start_marathon(
     master: SocketAddr,
     group: &mut Group,
 ) -> Result<SocketAddr, Failure> {
-    let own = [
-        ("--master", master.to_string()),
-        ("--ip", "127.0.0.1".to_owned()),
-        ("--hostname", "127.0.0.1".to_owned()),
-        ("--port", plan.marathon_port.to_string()),
-        ("--state", "file".to_owned()),
-        ("--work-dir", text(&plan.work_dir.join("marathon"))),
-    ];
+    let own = framework_flags(plan, master, "marathon", plan.marathon_port);
     let flags = parse::<meros_marathon::Flags>(words(&own).chain(plan.marathon_words.clone()))?;
     let config = meros_marathon::Config::try_from(flags).map_err(not_started)?;
     let bound =
         group.start("marathon".to_owned(), config, Plugins::default(), meros_marathon::run).await?;
     Ok(bound.address)
+}
+
+fn framework_flags(
+    plan: &Plan,
+    master: SocketAddr,
+    folder: &str,
+    port: u16,
+) -> [(&'static str, String); 6] {
+    [
+        ("--master", master.to_string()),
+        ("--ip", "127.0.0.1".to_owned()),
+        ("--hostname", "127.0.0.1".to_owned()),
+        ("--port", port.to_string()),
+        ("--state", "file".to_owned()),
+        ("--work-dir", text(&plan.work_dir.join(folder))),
+    ]
 }
 
 /// Parses a role's flags from a command line.

@@ -43,6 +43,12 @@ pub(crate) struct Flags {
     /// Port of Marathon [default: 8080, or the next free one]
     #[arg(long, value_name = "PORT")]
     marathon_port: Option<u16>,
+    /// Port of the batch framework [default: 4400, or the next free one; any with --master-port 0]
+    #[arg(long, value_name = "PORT")]
+    batch_port: Option<u16>,
+    /// Don't start the batch framework
+    #[arg(long, conflicts_with = "batch_port")]
+    no_batch: bool,
     #[command(flatten)]
     marathon: MarathonFlags,
 }

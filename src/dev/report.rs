@@ -13,6 +13,9 @@ pub(super) fn addresses(cluster: &Cluster) {
     for (index, agent) in cluster.agents.iter().enumerate() {
         outln!("agent {}   http://{agent}", index + 1);
     }
+    if let Some(batch) = cluster.batch {
+        outln!("batch     http://{batch}");
+    }
     outln!();
 }
 

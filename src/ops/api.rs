@@ -38,6 +38,7 @@ enum Role {
     Master,
     Agent,
     Marathon,
+    Batch,
 }
 
 impl Api {
@@ -53,6 +54,10 @@ impl Api {
         Self::at(Role::Marathon, address)
     }
 
+    pub(crate) fn batch(address: &str) -> Self {
+        Self::at(Role::Batch, address)
+    }
+
     fn at(role: Role, address: &str) -> Self {
         let credential = std::env::var(CREDENTIAL).ok().filter(|pair| !pair.is_empty());
         let authorization = credential.map(|pair| format!("Basic {}", STANDARD.encode(pair)));
@@ -60,6 +65,7 @@ impl Api {
             Role::Master => meros_runtime::host_name::MASTER_PORT,
             Role::Agent => 5051,
             Role::Marathon => 8080,
+            Role::Batch => meros_batch::PORT,
         };
         Self {
             servers: Servers::new(address, port),
@@ -204,6 +210,9 @@ impl Api {
             Role::Marathon => {
                 "start a cluster with `meros dev`, or give the address of Marathon: --marathon HOST:PORT"
             }
+            Role::Batch => {
+                "start a cluster with `meros dev`, or give the address of `meros batch`: --batch HOST:PORT"
+            }
             Role::Agent => {
                 "the agent must be reachable from here: its sandboxes are read from itself"
             }
@@ -227,6 +236,7 @@ impl fmt::Display for Role {
             Self::Master => "the master",
             Self::Agent => "the agent",
             Self::Marathon => "Marathon",
+            Self::Batch => "the batch framework",
         })
     }
 }

@@ -1,7 +1,6 @@
 //! `meros app`: long-running apps, through Marathon.
 
 mod change;
-mod constraints;
 mod definitions;
 mod draft;
 mod health;
@@ -11,7 +10,6 @@ mod rollback;
 mod run;
 mod settings;
 mod show;
-mod units;
 mod update;
 mod upgrade;
 mod why;

@@ -15,6 +15,7 @@ pub(crate) struct Failure {
     what: String,
     faults: Vec<Fault>,
     hint: Option<String>,
+    pub(super) exit_code: u8,
 }
 
 /// What a role found wrong with one field of a request.
@@ -27,7 +28,13 @@ struct Fault {
 
 impl Failure {
     pub(crate) fn new(what: impl Into<String>) -> Self {
-        Self { status: None, what: what.into(), faults: Vec::new(), hint: None }
+        Self {
+            status: None,
+            what: what.into(),
+            faults: Vec::new(),
+            hint: None,
+            exit_code: crate::EXIT_FAILED,
+        }
     }
 
     /// An error answer of a role: `message`, and what its body says beyond that.
@@ -50,6 +57,10 @@ impl Failure {
                 failure.hint(format!("wait for {}, or override with --force", locks.join(", ")))
             }
         }
+    }
+
+    pub(super) fn exit_code(self, exit_code: u8) -> Self {
+        Self { exit_code, ..self }
     }
 
     /// Adds a hint unless there is one.

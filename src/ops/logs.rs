@@ -31,7 +31,7 @@ pub(crate) struct Flags {
 }
 
 /// How often a followed file is read: the API has no notifications.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Prints the output, and what is added to it.
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
@@ -64,7 +64,9 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
 }
 
 /// What a task writes, as far as it was printed.
-struct Output {
+pub(super) struct Output {
+    /// Where it goes instead of standard output. The command goes on if that is closed.
+    copy_to: Option<Box<dyn Write>>,
     task: String,
     has_ended: bool,
     agent: Api,
@@ -77,7 +79,16 @@ struct Output {
 }
 
 impl Output {
-    fn of(task: Task, agents: &Agents, name: &str, is_named: bool) -> Result<Self, Failure> {
+    pub(super) fn copied_to(self, stream: impl Write + 'static) -> Self {
+        Self { copy_to: Some(Box::new(stream)), ..self }
+    }
+
+    pub(super) fn of(
+        task: Task,
+        agents: &Agents,
+        name: &str,
+        is_named: bool,
+    ) -> Result<Self, Failure> {
         let agent = agents.find(&task.slave_id).ok_or_else(|| {
             Failure::new(format!("the agent of {} ({}) is not registered", task.id, task.slave_id))
         })?;
@@ -86,6 +97,7 @@ impl Output {
             agent: Api::agent(agent.address()),
             path: format!("/framework/{framework}/executor/{executor}/latest/{name}"),
             offset: 0,
+            copy_to: None,
             has_ended: task.has_ended(),
             prefix: is_named.then(|| format!("{} | ", short_name(&task.id))),
             line: Vec::new(),
@@ -95,7 +107,7 @@ impl Output {
 
     /// Prints what was added since the last call. Uses READ_FILE, since `/files/read` would convert binary output to
     /// text.
-    async fn print_new(&mut self) -> Result<(), Failure> {
+    pub(super) async fn print_new(&mut self) -> Result<(), Failure> {
         loop {
             let read = json!({ "path": self.path, "offset": self.offset });
             let call = json!({ "type": "READ_FILE", "read_file": read });
@@ -113,7 +125,11 @@ impl Output {
                 return Ok(());
             }
             self.offset += data.len();
-            print(&self.with_prefix(data))?;
+            let data = self.with_prefix(data);
+            match &mut self.copy_to {
+                Some(stream) => _ = write(stream, &data)?,
+                None => print(&data)?,
+            }
         }
     }
 
@@ -140,13 +156,21 @@ impl Output {
 }
 
 fn print(data: &[u8]) -> Result<(), Failure> {
-    let mut out = std::io::stdout().lock();
-    let written = out.write_all(data).and_then(|()| out.flush());
-    if written.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe) {
+    if !write(&mut std::io::stdout(), data)? {
         // The reader has all that it wants, and printing is all that this command does.
         std::process::exit(0);
     }
-    written.map_err(|error| Failure::new(format!("write: {error}")))
+    Ok(())
+}
+
+/// Returns whether the stream still has a reader.
+fn write(stream: &mut dyn Write, data: &[u8]) -> Result<bool, Failure> {
+    match stream.write_all(data).and_then(|()| stream.flush()) {
+        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
+            Err(Failure::new(format!("write: {error}")))
+        }
+        written => Ok(written.is_ok()),
+    }
 }
 
 /// Finds a task by its id or a part of it, which must be unique unless `all` are wanted. Running tasks take precedence
@@ -238,6 +262,7 @@ mod tests {
             agent: Api::agent("127.0.0.1:9"),
             path: String::new(),
             offset: 0,
+            copy_to: None,
             prefix: Some("a | ".to_owned()),
             line: Vec::new(),
         };

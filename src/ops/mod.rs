@@ -5,11 +5,13 @@ mod api;
 pub(crate) mod app;
 mod app_state;
 mod backup;
+mod constraints;
 pub(crate) mod deployment;
 mod drain;
 mod events;
 mod failure;
 mod frameworks;
+mod job;
 mod json_text;
 mod listing;
 mod logs;
@@ -24,6 +26,7 @@ mod status;
 pub(crate) mod table;
 mod tasks;
 pub(crate) mod terminal;
+mod units;
 mod waiting;
 mod weights;
 mod why;
@@ -68,6 +71,8 @@ pub(crate) struct Format {
 pub(crate) enum Verb {
     /// Run, update, deploy, list, show, explain, scale, restart, roll back or remove apps
     App(app::Flags),
+    /// Run commands and jobs; submit, list, explain, stop or suspend jobs
+    Job(job::Flags),
     /// List tasks
     Tasks(tasks::Flags),
     /// List agents
@@ -109,6 +114,7 @@ pub(crate) fn run(verb: Verb) -> ExitCode {
     carry_out(async {
         match verb {
             Verb::App(flags) => app::run(flags).await,
+            Verb::Job(flags) => job::run(flags).await,
             Verb::Tasks(flags) => tasks::run(flags).await,
             Verb::Agents(flags) => agents::run(flags).await,
             Verb::Drain(flags) => drain::run(flags).await,
@@ -138,7 +144,7 @@ pub(crate) fn carry_out(verb: impl Future<Output = Result<(), Failure>>) -> Exit
     };
     match runtime.block_on(verb) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => crate::fail(EXIT_FAILED, failure),
+        Err(failure) => crate::fail(failure.exit_code, failure),
     }
 }
 

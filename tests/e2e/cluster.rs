@@ -31,7 +31,10 @@ impl Dev {
     /// The same in a directory that may have been used before.
     pub(crate) async fn start_in(home: Home, arguments: &[&str]) -> Self {
         let ports = ["dev", "--master-port", "0", "--marathon-port", "0"];
-        let mut process = Process::start(&home, &[&ports, arguments].concat());
+        // Most tests count frameworks and offers.
+        let batch: &[&str] =
+            if arguments.contains(&"--batch-port") { &[] } else { &["--no-batch"] };
+        let mut process = Process::start(&home, &[&ports, batch, arguments].concat());
         let master = Api::at(&process.says("master    ").await);
         let marathon = Api::at(&process.says("marathon  ").await);
         let wanted = arguments.iter().skip_while(|word| **word != "--agents").nth(1);

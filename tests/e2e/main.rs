@@ -30,6 +30,7 @@ mod drain;
 mod events;
 mod fetching;
 mod health;
+mod jobs;
 mod kill;
 mod maintenance;
 mod placement;

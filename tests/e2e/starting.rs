@@ -39,7 +39,7 @@ async fn a_port_in_use_is_reported_in_one_line() {
     for (flag, other) in
         [("--master-port", "--marathon-port"), ("--marathon-port", "--master-port")]
     {
-        let line = ["dev", flag, &port, other, "0"];
+        let line = ["dev", flag, &port, other, "0", "--batch-port", "0"];
         let said = refusal(&line, &Process::run(&home, &line).await);
         assert!(said.starts_with(&format!("error: port {port} is in use")), "{flag}: {said}");
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::draft::Draft;
-use super::units::{seconds, span};
 use crate::ops::Failure;
+use crate::ops::units::{seconds, span};
 
 /// A health check, as `docker service create` names its parts.
 #[derive(Debug, clap::Args)]

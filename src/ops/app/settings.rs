@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::constraints::{Constraint, constraint};
 use super::draft::Draft;
 use super::health::HealthFlags;
 use super::mounts::{Mount, mount, volume};
 use super::ports::{Published, published};
-use super::units::{cpus, mebibytes, seconds, span};
 use super::upgrade::UpgradeFlags;
 use crate::ops::Failure;
+use crate::ops::constraints::{Constraint, constraint};
+use crate::ops::units::{cpus, mebibytes, seconds, span};
 
 /// What an app is to be like.
 #[derive(Debug, clap::Args)]

@@ -4,12 +4,12 @@ use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use super::change::ChangeRequest;
-use super::constraints::{Constraint, constraint};
 use super::draft::Draft;
 use super::mounts::unmount;
 use super::ports::unpublish;
 use super::settings::Settings;
 use super::{Change, path};
+use crate::ops::constraints::{Constraint, constraint};
 use crate::ops::{Api, Failure, print_json};
 
 /// What changes.

@@ -1,0 +1,255 @@
+//! `meros job`: jobs and their runs, through the batch framework's native API.
+
+mod follow;
+mod report;
+mod run;
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use meros_sdk::http::Method;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+
+use super::{Api, Failure, json_text};
+
+/// Arguments of `meros job`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    #[command(subcommand)]
+    order: Order,
+    /// Addresses of the batch framework, separated by commas
+    #[arg(
+        long,
+        global = true,
+        env = "MEROS_BATCH",
+        value_name = "HOST:PORT",
+        default_value = "127.0.0.1:4400"
+    )]
+    batch: String,
+    /// Addresses of masters, to find the agents that have the logs
+    #[arg(
+        long,
+        global = true,
+        env = "MEROS_MASTER",
+        value_name = "HOST:PORT",
+        default_value = "127.0.0.1:5050"
+    )]
+    master: String,
+}
+
+#[derive(Debug, Subcommand)]
+enum Order {
+    /// Run a command or a job, print its output, and exit with its exit code
+    Run(Box<run::Flags>),
+    /// Create or replace jobs from JSON files
+    Submit {
+        /// Files with jobs; `-` reads standard input
+        #[arg(required = true, value_name = "FILE")]
+        files: Vec<PathBuf>,
+    },
+    /// List jobs
+    List(super::Format),
+    /// Print a job's definition and status as JSON
+    Show(JobName),
+    /// Explain why a run waits, or how it ended
+    Why(RunName),
+    /// List a job's runs
+    History {
+        #[command(flatten)]
+        name: JobName,
+        #[command(flatten)]
+        format: super::Format,
+    },
+    /// Print the output of a run's attempts
+    Logs {
+        #[command(flatten)]
+        name: RunName,
+        /// The element of an array
+        #[arg(long, default_value_t = 0)]
+        index: u32,
+        /// Follow the output until the run ends
+        #[arg(short, long)]
+        follow: bool,
+    },
+    /// Stop a run, or all active runs of a job
+    Stop {
+        #[command(flatten)]
+        name: JobName,
+        /// The run's number
+        run: Option<u64>,
+    },
+    /// Start a new run with the arguments of a finished one
+    Retry(RunName),
+    /// Start no more runs and tasks of a job; running tasks go on
+    Suspend(JobName),
+    /// Undo suspend
+    Resume(JobName),
+    /// Delete a job and its history
+    Remove {
+        #[command(flatten)]
+        name: JobName,
+        /// Also if it has active runs; they are stopped
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct JobName {
+    /// The job's id
+    #[arg(value_parser = job_id)]
+    job: String,
+}
+
+#[derive(Debug, clap::Args)]
+struct RunName {
+    /// The job's id
+    #[arg(value_parser = job_id)]
+    job: String,
+    /// The run's number [default: the last run]
+    run: Option<u64>,
+}
+
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
+    let (batch, master) = (&Api::batch(&flags.batch), &Api::master(&flags.master));
+    let change = async |method, job: &str, suffix: &str, done: &str| {
+        batch.call(method, &(job_path(job) + suffix), None).await.map(|_| outln!("{job} is {done}"))
+    };
+    match flags.order {
+        Order::Run(flags) => run::run(batch, master, *flags).await,
+        Order::Submit { files } => submit(batch, &files).await,
+        Order::List(format) => report::list(batch, format).await,
+        Order::Show(name) => {
+            batch.get(&job_path(&name.job)).await.map(|job| super::print_json(&job))
+        }
+        Order::Why(name) => report::why(batch, &name).await,
+        Order::History { name, format } => report::history(batch, &name.job, format).await,
+        Order::Logs { name, index, follow } => {
+            follow::logs(batch, master, name.get(batch).await?, index, follow).await
+        }
+        Order::Stop { name, run } => stop(batch, &name.job, run).await,
+        Order::Retry(name) => {
+            let path = run_path(&name.get(batch).await?["id"]) + "/retry";
+            batch.call(Method::POST, &path, None).await.map(|run| outln!("started {}", title(&run)))
+        }
+        Order::Suspend(name) => change(Method::POST, &name.job, "/suspend", "suspended").await,
+        Order::Resume(name) => change(Method::POST, &name.job, "/resume", "resumed").await,
+        Order::Remove { name, force } => {
+            change(Method::DELETE, &name.job, &format!("?force={force}"), "removed").await
+        }
+    }
+}
+
+impl RunName {
+    /// The run with its attempts.
+    async fn get(&self, batch: &Api) -> Result<Value, Failure> {
+        let job: Value = batch.get(&job_path(&self.job)).await?;
+        let id = self.run.or(job["status"]["lastRun"]["id"].as_u64());
+        let id = id.ok_or_else(|| Failure::new(format!("{} has not run yet", self.job)))?;
+        let run: Value = batch.get(&run_path(&id.into())).await?;
+        if run["job"] != self.job {
+            return Err(Failure::new(format!("run {id} belongs to {}", text(&run["job"]))));
+        }
+        Ok(run)
+    }
+}
+
+/// Reads all files first. Then the jobs are sent in order, up to the first that is refused.
+async fn submit(batch: &Api, files: &[PathBuf]) -> Result<(), Failure> {
+    let read = |file: &PathBuf| {
+        read_jobs(file).map_err(|why| Failure::new(format!("{}: {why}", file.display())))
+    };
+    for (file, jobs) in files.iter().zip(files.iter().map(read).collect::<Result<Vec<_>, _>>()?) {
+        for job in jobs {
+            let id = text(&job["id"]);
+            let locate = |path: &str| Some(format!("{}: {id}: {path}", file.display()));
+            let answer = batch.call(Method::PUT, &job_path(&id), Some(&job)).await;
+            let job = answer.map_err(|failure| failure.name_fields(locate))?;
+            outln!("submitted {id}; next run: {}", report::next_run(&job));
+        }
+    }
+    Ok(())
+}
+
+fn read_jobs(file: &Path) -> Result<Vec<Value>, Box<dyn std::error::Error>> {
+    let mut bytes = Vec::new();
+    if file == "-" {
+        std::io::stdin().read_to_end(&mut bytes)?;
+    } else {
+        bytes = std::fs::read(file)?;
+    }
+    let values = json_text::parse(&bytes).map_err(|error| error.to_string())?;
+    let jobs: Vec<Value> = values
+        .into_iter()
+        .flat_map(|value| match value {
+            Value::Array(jobs) => jobs,
+            job => vec![job],
+        })
+        .collect();
+    if jobs.is_empty() {
+        return Err("there is no job in it".into());
+    }
+    if jobs
+        .iter()
+        .any(|job| job["id"].as_str().is_none_or(|id| job_id(id).is_err()) || job["task"].is_null())
+    {
+        return Err(
+            "each job needs \"task\" and an \"id\" without /; post jobs of Chronos or Metronome to their APIs"
+                .into(),
+        );
+    }
+    Ok(jobs)
+}
+
+async fn stop(batch: &Api, job: &str, only: Option<u64>) -> Result<(), Failure> {
+    let shown: Value = batch.get(&job_path(job)).await?;
+    // The newest first, so that no queued run starts meanwhile.
+    let runs: Vec<_> = items(&shown["status"]["activeRuns"])
+        .iter()
+        .rev()
+        .filter(|run| only.is_none_or(|only| **run == only))
+        .collect();
+    if runs.is_empty() {
+        outln!("nothing to stop");
+    }
+    for run in runs {
+        batch.call(Method::POST, &(run_path(run) + "/stop"), None).await?;
+        outln!("stopping run {run} of {job}");
+    }
+    Ok(())
+}
+
+/// Refuses what would change the path of a request. The server checks the rest.
+fn job_id(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() || text.contains('/') {
+        return Err("not a job's id, such as daily-report; a command or a script comes after --");
+    }
+    Ok(text.into())
+}
+
+fn job_path(id: &str) -> String {
+    format!("/v1/batch/jobs/{}", utf8_percent_encode(id, NON_ALPHANUMERIC))
+}
+
+fn run_path(id: &Value) -> String {
+    format!("/v1/batch/runs/{id}")
+}
+
+fn title(run: &Value) -> String {
+    format!("run {} of {}", run["id"], text(&run["job"]))
+}
+
+/// A value for the terminal; `-` for none.
+fn text(value: &Value) -> String {
+    match value {
+        Value::Null => "-".into(),
+        Value::String(text) => super::terminal::escape(text).into(),
+        other => other.to_string(),
+    }
+}
+
+fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}

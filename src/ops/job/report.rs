@@ -1,0 +1,128 @@
+//! `meros job list`, `history` and `why`.
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+
+use super::{RunName, items, job_path, text, title};
+use crate::ops::table::Table;
+use crate::ops::{Api, Failure, Format, print_json};
+
+const ATTEMPTS_SHOWN: usize = 20;
+
+pub(super) async fn list(batch: &Api, format: Format) -> Result<(), Failure> {
+    let (mut jobs, mut next) = (Vec::new(), Some(String::new()));
+    while let Some(after) = next {
+        let page: Value = batch.get(&format!("/v1/batch/jobs?limit=1000&after={after}")).await?;
+        jobs.extend_from_slice(items(&page["jobs"]));
+        next =
+            page["next"].as_str().map(|id| utf8_percent_encode(id, NON_ALPHANUMERIC).to_string());
+    }
+    let row = |job: &Value| {
+        let status = &job["status"];
+        let cells = [
+            &job["id"],
+            &job["api"],
+            &status["lastRun"]["state"],
+            &status["successes"],
+            &status["failures"],
+        ];
+        cells.map(text).into_iter().chain([next_run(job)]).collect()
+    };
+    print(
+        &jobs,
+        format,
+        &["JOB", "API", "LAST RUN", "SUCCEEDED", "FAILED", "NEXT RUN"],
+        &row,
+        "no jobs",
+    );
+    Ok(())
+}
+
+pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<(), Failure> {
+    let answer: Value = batch.get(&(job_path(job) + "/runs?limit=10000")).await?;
+    let row =
+        |run: &Value| cells(run, &["id", "state", "trigger", "startedAt", "endedAt", "message"]);
+    print(
+        items(&answer["runs"]),
+        format,
+        &["RUN", "STATE", "TRIGGER", "STARTED", "ENDED", "MESSAGE"],
+        &row,
+        "no runs",
+    );
+    Ok(())
+}
+
+pub(super) async fn why(batch: &Api, name: &RunName) -> Result<(), Failure> {
+    let job: Value = batch.get(&job_path(&name.job)).await?;
+    outln!("next run: {}", next_run(&job));
+    if let Some(skipped) = job["status"].get("lastSkipped") {
+        outln!("skipped {}: {}", text(&skipped["at"]), text(&skipped["why"]));
+    }
+    if job["status"]["lastRun"].is_null() && name.run.is_none() {
+        return Ok(());
+    }
+    let run = name.get(batch).await?;
+    outln!("{} ({}): {}", title(&run), text(&run["trigger"]), text(&run["state"]));
+    let reasons = items(&run["waiting"]).iter().chain([&run["message"]]).filter(|why| *why != "");
+    reasons
+        .map(text)
+        .chain((run["completions"] != 1).then(|| progress(&run)))
+        .for_each(|line| outln!("  {line}"));
+    outln!();
+    let (failed, others): (Vec<_>, Vec<_>) =
+        items(&run["attempts"]).iter().cloned().partition(|attempt| attempt["state"] == "failed");
+    let shown: Vec<_> = failed.into_iter().chain(others).take(ATTEMPTS_SHOWN).collect();
+    let row = |attempt: &Value| {
+        cells(attempt, &["index", "attempt", "state", "host", "startedAt", "endedAt", "message"])
+    };
+    print(
+        &shown,
+        Format { json: false },
+        &["INDEX", "ATTEMPT", "STATE", "HOST", "STARTED", "ENDED", "MESSAGE"],
+        &row,
+        "no tasks",
+    );
+    if items(&run["attempts"]).len() > ATTEMPTS_SHOWN {
+        outln!("only {ATTEMPTS_SHOWN} attempts are shown, failed ones first");
+    }
+    Ok(())
+}
+
+pub(super) fn next_run(job: &Value) -> String {
+    let parents: Vec<String> = items(&job["status"]["waitsForJobs"]).iter().map(text).collect();
+    match job["status"].get("nextRunAt") {
+        _ if job["suspended"] == true => "suspended".into(),
+        Some(time) => text(time),
+        None if parents.is_empty() => "on request".into(),
+        None => format!(
+            "after {}",
+            parents.join(if job["after"]["need"] == "any" { " or " } else { " and " })
+        ),
+    }
+}
+
+pub(super) fn progress(run: &Value) -> String {
+    format!(
+        "{} of {} succeeded, {} failed, {} running",
+        run["succeeded"], run["completions"], run["failed"], run["running"]
+    )
+}
+
+fn cells(object: &Value, keys: &[&str]) -> Vec<String> {
+    keys.iter().map(|key| text(&object[key])).collect()
+}
+
+fn print(
+    objects: &[Value],
+    format: Format,
+    headings: &[&'static str],
+    row: &dyn Fn(&Value) -> Vec<String>,
+    none: &str,
+) {
+    if format.json {
+        return print_json(&objects.into());
+    }
+    let mut table = Table::new(headings);
+    objects.iter().for_each(|object| table.row(row(object)));
+    table.print(none);
+}
