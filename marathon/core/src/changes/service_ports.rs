@@ -45,10 +45,13 @@ impl Draft {
                 let (from, to) = (u32::from(*range.start()), u32::from(*range.end()) + 1);
                 let mapped = !spec.port_mappings().is_empty();
                 let path = if mapped { "/container/portMappings" } else { "/portDefinitions" };
-                return Err(ChangeError::Invalid(vec![Violation {
-                    path: path.into(),
-                    message: format!("All ports in the range [{from}-{to}) are already in use"), },
-Violation { path: path.into(), message: "raise --local-port-max, or use \"portDefinitions\": [] for apps without ports".into() }]));
+                let messages = [
+                    format!("All ports in the range [{from}-{to}) are already in use"),
+                    "raise --local-port-max, or use \"portDefinitions\": [] for apps without ports"
+                        .into(),
+                ];
+                let violation = |message| Violation { path: path.into(), message };
+                return Err(ChangeError::Invalid(messages.map(violation).into()));
             }
         }
         Ok(())
