@@ -70,7 +70,7 @@ impl Framework for MarathonFramework {
         Marathon::recover(self.config.core.clone(), seed, now, rows)
     }
 
-    fn row(record: &Record) -> (String, Option<Vec<u8>>) {
+    fn row(record: Record) -> (String, Option<Vec<u8>>) {
         let row = record.row();
         (row.key, row.value)
     }

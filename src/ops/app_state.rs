@@ -109,8 +109,8 @@ impl AppState {
 }
 
 /// The elements of a JSON list; none of anything else.
-pub(super) fn items(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
+pub(super) fn items(value: &Value) -> std::slice::Iter<'_, Value> {
+    value.as_array().map(|list| list.iter()).unwrap_or_default()
 }
 
 /// A JSON string; empty for anything else.

@@ -2,12 +2,10 @@
 
 use meros_batch_core::Refusal;
 use meros_proto::spelling::suggestion;
+use meros_service::json::natural;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_path_to_error::Segment;
-
-/// Beyond this a double no longer tells whole numbers apart.
-const WHOLE_MAX: f64 = 9e15;
 
 pub(crate) fn read<T: DeserializeOwned>(document: Value) -> Result<T, Refusal> {
     Refusal::unless(document.is_object(), "/", "must be a JSON object")?;
@@ -52,8 +50,8 @@ pub(crate) fn tidy(value: Value) -> Value {
             .collect(),
         Value::Array(items) => items.into_iter().map(tidy).collect(),
         other => match other.as_f64() {
-            Some(number) if number.fract() == 0.0 && number.abs() < WHOLE_MAX => {
-                (number as i64).into()
+            Some(number) if other.is_f64() => {
+                natural(&number, serde_json::value::Serializer).unwrap_or(other)
             }
             _ => other,
         },

@@ -60,8 +60,8 @@ impl Framework for BatchFramework {
         Batch::recover(&self.0.role, seed, now, rows)
     }
 
-    fn row(record: &Row) -> Row {
-        record.clone()
+    fn row(record: Row) -> Row {
+        record
     }
 
     /// Attempts stay: reconciliation finds their tasks unknown, and they end as lost.

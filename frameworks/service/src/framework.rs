@@ -38,7 +38,7 @@ pub trait Framework: Send + Sync + 'static {
     ) -> Result<Self::Core, Self::RecoverError>;
 
     /// The key and the value of a record's row. No value removes the row.
-    fn row(record: &Self::Record) -> (String, Option<Vec<u8>>);
+    fn row(record: Self::Record) -> (String, Option<Vec<u8>>);
 
     /// Whether a row is deleted when the master has removed the framework: at least that of its id.
     fn ends_with_framework(key: &str) -> bool;

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use meros_sdk::http::StatusCode;
 use serde_json::Value;
 
-use super::{items, report, run_path, text, title};
+use super::{report, run_path, text, title};
 use crate::EXIT_FAILED;
 use crate::ops::agents::Agents;
+use crate::ops::app_state::items;
 use crate::ops::logs::{Output, POLL_INTERVAL};
 use crate::ops::tasks::Task;
 use crate::ops::{Api, Failure};
@@ -36,7 +37,7 @@ pub(super) async fn wait(batch: &Api, master: &Api, run: &Value) -> Result<(), F
             break run;
         }
         if reported_at.elapsed() >= REPORT_INTERVAL {
-            let waiting = items(&run["waiting"]).iter().filter(|_| run["running"] == 0);
+            let waiting = items(&run["waiting"]).filter(|_| run["running"] == 0);
             let lines: Vec<_> = waiting
                 .map(|why| format!("waiting: {}", text(why)))
                 .chain(is_array.then(|| report::progress(&run)))
@@ -52,7 +53,7 @@ pub(super) async fn wait(batch: &Api, master: &Api, run: &Value) -> Result<(), F
         return Ok(());
     }
     let code = items(&run["attempts"])
-        .last()
+        .next_back()
         .and_then(|attempt| u8::try_from(attempt["exitCode"].as_u64()?).ok());
     let failure =
         Failure::new(format!("{} {}: {}", title(&run), text(&run["state"]), text(&run["message"])));

@@ -12,6 +12,7 @@ use meros_sdk::http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
+use super::app_state::items;
 use super::{Api, Failure, json_text};
 
 /// Arguments of `meros job`.
@@ -146,6 +147,11 @@ impl RunName {
     /// The run with its attempts.
     async fn get(&self, batch: &Api) -> Result<Value, Failure> {
         let job: Value = batch.get(&job_path(&self.job)).await?;
+        self.get_of(batch, &job).await
+    }
+
+    /// The same if the job was read already.
+    async fn get_of(&self, batch: &Api, job: &Value) -> Result<Value, Failure> {
         let id = self.run.or(job["status"]["lastRun"]["id"].as_u64());
         let id = id.ok_or_else(|| Failure::new(format!("{} has not run yet", self.job)))?;
         let run: Value = batch.get(&run_path(&id.into())).await?;
@@ -207,7 +213,6 @@ async fn stop(batch: &Api, job: &str, only: Option<u64>) -> Result<(), Failure> 
     let shown: Value = batch.get(&job_path(job)).await?;
     // The newest first, so that no queued run starts meanwhile.
     let runs: Vec<_> = items(&shown["status"]["activeRuns"])
-        .iter()
         .rev()
         .filter(|run| only.is_none_or(|only| **run == only))
         .collect();
@@ -248,8 +253,4 @@ fn text(value: &Value) -> String {
         Value::String(text) => super::terminal::escape(text).into(),
         other => other.to_string(),
     }
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }

@@ -3,7 +3,8 @@
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
-use super::{RunName, items, job_path, text, title};
+use super::{RunName, job_path, text, title};
+use crate::ops::app_state::items;
 use crate::ops::table::Table;
 use crate::ops::{Api, Failure, Format, print_json};
 
@@ -13,7 +14,7 @@ pub(super) async fn list(batch: &Api, format: Format) -> Result<(), Failure> {
     let (mut jobs, mut next) = (Vec::new(), Some(String::new()));
     while let Some(after) = next {
         let page: Value = batch.get(&format!("/v1/batch/jobs?limit=1000&after={after}")).await?;
-        jobs.extend_from_slice(items(&page["jobs"]));
+        jobs.extend(items(&page["jobs"]).cloned());
         next =
             page["next"].as_str().map(|id| utf8_percent_encode(id, NON_ALPHANUMERIC).to_string());
     }
@@ -43,7 +44,7 @@ pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<()
     let row =
         |run: &Value| cells(run, &["id", "state", "trigger", "startedAt", "endedAt", "message"]);
     print(
-        items(&answer["runs"]),
+        items(&answer["runs"]).as_slice(),
         format,
         &["RUN", "STATE", "TRIGGER", "STARTED", "ENDED", "MESSAGE"],
         &row,
@@ -61,16 +62,16 @@ pub(super) async fn why(batch: &Api, name: &RunName) -> Result<(), Failure> {
     if job["status"]["lastRun"].is_null() && name.run.is_none() {
         return Ok(());
     }
-    let run = name.get(batch).await?;
+    let run = name.get_of(batch, &job).await?;
     outln!("{} ({}): {}", title(&run), text(&run["trigger"]), text(&run["state"]));
-    let reasons = items(&run["waiting"]).iter().chain([&run["message"]]).filter(|why| *why != "");
+    let reasons = items(&run["waiting"]).chain([&run["message"]]).filter(|why| *why != "");
     reasons
         .map(text)
         .chain((run["completions"] != 1).then(|| progress(&run)))
         .for_each(|line| outln!("  {line}"));
     outln!();
     let (failed, others): (Vec<_>, Vec<_>) =
-        items(&run["attempts"]).iter().cloned().partition(|attempt| attempt["state"] == "failed");
+        items(&run["attempts"]).cloned().partition(|attempt| attempt["state"] == "failed");
     let shown: Vec<_> = failed.into_iter().chain(others).take(ATTEMPTS_SHOWN).collect();
     let row = |attempt: &Value| {
         cells(attempt, &["index", "attempt", "state", "host", "startedAt", "endedAt", "message"])
@@ -89,7 +90,7 @@ pub(super) async fn why(batch: &Api, name: &RunName) -> Result<(), Failure> {
 }
 
 pub(super) fn next_run(job: &Value) -> String {
-    let parents: Vec<String> = items(&job["status"]["waitsForJobs"]).iter().map(text).collect();
+    let parents: Vec<String> = items(&job["status"]["waitsForJobs"]).map(text).collect();
     match job["status"].get("nextRunAt") {
         _ if job["suspended"] == true => "suspended".into(),
         Some(time) => text(time),

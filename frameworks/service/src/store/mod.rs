@@ -121,7 +121,7 @@ impl Rows {
 /// Stores the records of a core, each as a row.
 pub struct RecordStore<R> {
     pub(crate) rows: Rows,
-    pub(crate) row_of: fn(&R) -> (String, Option<Vec<u8>>),
+    pub(crate) row_of: fn(R) -> (String, Option<Vec<u8>>),
 }
 
 impl<R: Send + 'static> Durable for RecordStore<R> {
@@ -129,7 +129,7 @@ impl<R: Send + 'static> Durable for RecordStore<R> {
 
     fn commit(&mut self, records: Vec<R>) -> io::Result<()> {
         // Of several changes of a row the last one counts.
-        self.rows.write(records.iter().map(self.row_of).collect()).map_err(io::Error::other)
+        self.rows.write(records.into_iter().map(self.row_of).collect()).map_err(io::Error::other)
     }
 }
 
