@@ -73,6 +73,8 @@ pub struct Config {
     pub executor_reregistration: Duration,
     /// How long tasks have to end when their framework or the agent goes.
     pub shutdown_grace: Duration,
+    /// From a kill to SIGTERM for tasks with ports.
+    pub kill_delay: Duration,
     /// What a task may use on top of what it asked for.
     pub overhead: Overhead,
     /// What every task's environment starts with.
@@ -207,6 +209,7 @@ impl TryFrom<Flags> for Config {
                 "executor-reregistration-timeout",
                 &flags.executor_reregistration_timeout,
             )?,
+            kill_delay: span("kill-delay", &flags.kill_delay)?,
             shutdown_grace: span(
                 "executor-shutdown-grace-period",
                 &flags.executor_shutdown_grace_period,
@@ -299,6 +302,7 @@ impl Config {
             ("default_role", self.default_role.to_string()),
             ("executor_registration_timeout", spans::text(self.executor_registration)),
             ("executor_reregistration_timeout", spans::text(self.executor_reregistration)),
+            ("kill_delay", spans::text(self.kill_delay)),
             ("executor_shutdown_grace_period", spans::text(self.shutdown_grace)),
             ("executor_environment_variables", environment_text(&self.task_environment)),
             ("hostname", self.hostname.clone()),

@@ -96,6 +96,11 @@ pub struct Flags {
     #[arg(long, env = "MEROS_EXECUTOR_SHUTDOWN_GRACE_PERIOD", default_value = "5secs")]
     pub executor_shutdown_grace_period: String,
 
+    /// Time between TASK_KILLING and SIGTERM for tasks with ports, in which load balancers withdraw them. A
+    /// task's label MEROS_KILL_DELAY overrides it.
+    #[arg(long, env = "MEROS_KILL_DELAY", default_value = "1secs")]
+    pub kill_delay: String,
+
     /// What a task may use on top of what it asked for, since tasks that were sized for Mesos had
     /// that much from their executor.
     #[arg(long, env = "MEROS_COMMAND_TASK_OVERHEAD", default_value = "cpus:0.1;mem:32")]

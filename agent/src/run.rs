@@ -99,6 +99,7 @@ async fn run_role(
 
     let core_config = meros_agent_core::Config {
         shutdown_grace: config.shutdown_grace_of_tasks(),
+        kill_delay: config.kill_delay,
         executor_grace: config.shutdown_grace,
         executor_registration: config.executor_registration,
         executor_reregistration: config.executor_reregistration,

@@ -25,10 +25,12 @@ use crate::dispatch::{Agent, Out, info, warn};
 use crate::effect::Effect;
 use crate::executors::{Executor, Stage};
 use crate::input::{ContainerEvent, Found};
+use crate::kill::DESTROY_TIMEOUT;
 use crate::record::Record;
 use crate::run::dropped_or_lost;
 use crate::status::Status;
 use crate::task::{Phase, Task, TaskKey, Why};
+use crate::timers::Timer;
 
 impl Agent {
     /// Takes up what is left of an earlier life, and reports what isn't.
@@ -111,6 +113,7 @@ impl Agent {
             let left = stop.left(now);
             *since = now.mono - stop.grace.saturating_sub(left);
             *kill_at = now.mono + left;
+            self.timers.set(*kill_at + DESTROY_TIMEOUT, Timer::Kill(key.clone()));
         } else if task.silent {
             // The framework's removal was the last that reached the disk.
             self.stop_task(now, key, Why::Killed, self.config.shutdown_grace, out);

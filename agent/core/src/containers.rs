@@ -114,6 +114,8 @@ impl Agent {
                 self.ran(now, key, out);
                 self.begin_checks(now, key);
             }
+            // Reported again during the delay before SIGTERM.
+            Phase::Stopping { since, .. } if *since > now.mono => {}
             // The kill overtook the start, or is as old as the agent's earlier life: it is said
             // again, in case it found nothing to kill.
             Phase::Stopping { pid, kill_at, .. } => {

@@ -1,8 +1,6 @@
 //! A full disk: what runs goes on and its end is recorded, nothing new is started, and the master is told, so
 //! that it doesn't offer what can't be used. And who takes up more of it than it asked for is ended.
 
-use std::time::Duration;
-
 use meros_proto::ids::ContainerId;
 use meros_proto::resources::{Name, Resources};
 use meros_proto::time::Now;
@@ -11,6 +9,7 @@ use meros_proto::v1::task_status::Reason;
 
 use crate::dispatch::{Agent, Out, info, warn};
 use crate::input::Room;
+use crate::kill::Signals;
 use crate::run::dropped_or_lost;
 use crate::status::Status;
 use crate::task::{FrameworkSpec, Why};
@@ -56,7 +55,7 @@ impl Agent {
             self.give_up_executor(&key, Reason::ContainerLimitationDisk, out);
         } else if let Some(key) = self.containers.get(container).cloned() {
             info(out, format!("task {key} {words}"));
-            self.end_container(now, &key, Why::OverDisk, Duration::ZERO, out);
+            self.end_container(now, &key, Why::OverDisk, Signals::default(), out);
         }
     }
 

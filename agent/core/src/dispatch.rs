@@ -35,6 +35,8 @@ pub(crate) type Out = Outputs<Record, Effect>;
 pub struct Config {
     /// From SIGTERM to SIGKILL for tasks that end because their framework or the agent goes.
     pub shutdown_grace: Duration,
+    /// From a kill to SIGTERM for tasks with ports.
+    pub kill_delay: Duration,
     /// How long a custom executor that names no time has to shut down (Mesos
     /// `--executor_shutdown_grace_period`).
     pub executor_grace: Duration,
@@ -58,6 +60,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             shutdown_grace: Duration::from_secs(4),
+            kill_delay: Duration::from_secs(1),
             executor_grace: Duration::from_secs(5),
             executor_registration: Duration::from_secs(60),
             executor_reregistration: Duration::from_secs(15),
@@ -253,6 +256,7 @@ impl Core for Agent {
                 Timer::Retry(key) => self.retry(now, due, &key, out),
                 Timer::RetryOperation(key) => self.retry_operation(now, due, &key, out),
                 Timer::Completion(key) => self.ran_too_long(now, &key, out),
+                Timer::Kill(key) => self.kill_due(due, &key, out),
                 Timer::Check(key, purpose) => self.check_due(now, &key, purpose, out),
                 Timer::Executor(key) => self.executor_due(now, &key, out),
                 Timer::Silence => self.check_silence(now, out),

@@ -11,6 +11,7 @@ use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
 
 use crate::dispatch::{Agent, Out, info};
+use crate::kill::Signals;
 use crate::status::Status;
 use crate::task::{Phase, Stop, Task, TaskKey, Why};
 
@@ -49,7 +50,8 @@ impl Agent {
             let own = task.spec.kill_grace;
             let grace = max_grace.map_or(own, |max| own.min(max));
             if task.has_container() {
-                self.stop_task(now, &key, why, grace, out);
+                let delay = self.kill_delay(task).min(max_grace.unwrap_or(Duration::MAX) - grace);
+                self.stop_task_after(now, &key, why, Signals { delay, grace }, out);
             } else {
                 self.kill_in_executor(now, &key, why, Some(grace), out);
             }

@@ -3,12 +3,15 @@
 //! SIGTERM to the whole tree, SIGKILL after the grace: both are the containerizer's. Here is who may
 //! ask, how long the grace is, and what is reported. Each request is on record before it is passed
 //! on, so that an agent that crashes meanwhile asks again.
+//!
+//! A task that may have clients is reported as TASK_KILLING some time before SIGTERM, so that load
+//! balancers can withdraw it first. A restart of the agent ends that delay.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use meros_proto::ids::FrameworkId;
-use meros_proto::time::Now;
+use meros_proto::time::{Mono, Now};
 use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
 
@@ -19,6 +22,19 @@ use crate::record::Record;
 use crate::run::dropped_or_lost;
 use crate::status::Status;
 use crate::task::{Phase, Stop, Task, TaskKey, TaskSpec, Why};
+use crate::timers::Timer;
+
+/// A container that exists so long after SIGKILL is reported (Mesos: `--cgroups_destroy_timeout`).
+pub(crate) const DESTROY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// When a task gets its signals.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Signals {
+    /// From now to SIGTERM.
+    pub(crate) delay: Duration,
+    /// From SIGTERM to SIGKILL.
+    pub(crate) grace: Duration,
+}
 
 impl Agent {
     /// The framework wants a task ended. `grace` takes the place of the task's own.
@@ -28,8 +44,10 @@ impl Agent {
         }
         match self.tasks.get(key) {
             Some(task) => {
+                let is_urgent = grace == Some(Duration::ZERO);
+                let delay = if is_urgent { Duration::ZERO } else { self.kill_delay(task) };
                 let grace = grace.unwrap_or(task.spec.kill_grace);
-                self.stop_task(now, key, Why::Killed, grace, out);
+                self.stop_task_after(now, key, Why::Killed, Signals { delay, grace }, out);
             }
             // Its end was heard: the kill crossed it.
             None if self.completed.iter().any(|task| task.spec.key == *key) => {}
@@ -85,26 +103,69 @@ impl Agent {
         grace: Duration,
         out: &mut Out,
     ) {
-        if self.end_container(now, key, why, grace, out) {
+        self.stop_task_after(now, key, why, Signals { delay: Duration::ZERO, grace }, out);
+    }
+
+    /// The same with a delay before SIGTERM.
+    pub(crate) fn stop_task_after(
+        &mut self,
+        now: Now,
+        key: &TaskKey,
+        why: Why,
+        signals: Signals,
+        out: &mut Out,
+    ) {
+        if self.end_container(now, key, why, signals, out) {
             self.announce_kill(now, key, out);
         }
     }
 
-    /// The same without a word to the framework. `false`: there was nothing to ask for.
+    /// The same without a status update. `false`: there was nothing to ask for.
     pub(crate) fn end_container(
         &mut self,
         now: Now,
         key: &TaskKey,
         why: Why,
-        grace: Duration,
+        signals: Signals,
         out: &mut Out,
     ) -> bool {
         let Some(task) = self.tasks.get_mut(key) else { return false };
-        let Some((stop, left)) = task.stop_within(now, why, grace) else { return false };
+        let Some((stop, term_at, kill_at)) = task.stop_within(now, why, signals) else {
+            return false;
+        };
         self.watches.remove(key);
         out.persist(Record::Stopping { task: key.clone(), stop });
-        out.effect(Effect::Kill { container: task.container.clone(), grace: left });
+        if term_at > now.mono {
+            self.timers.set(term_at, Timer::Kill(key.clone()));
+        } else {
+            out.effect(Effect::Kill {
+                container: task.container.clone(),
+                grace: kill_at.since(now.mono),
+            });
+        }
+        self.timers.set(kill_at + DESTROY_TIMEOUT, Timer::Kill(key.clone()));
         true
+    }
+
+    /// The time that a task's clients get to leave.
+    pub(crate) fn kill_delay(&self, task: &Task) -> Duration {
+        let default = task.spec.has_ports.then_some(self.config.kill_delay);
+        task.spec.kill_delay.or(default).filter(|_| task.pid().is_some()).unwrap_or_default()
+    }
+
+    /// Handles a timer that was set for `due`, unless a later kill has changed the times.
+    pub(crate) fn kill_due(&mut self, due: Mono, key: &TaskKey, out: &mut Out) {
+        let Some(task) = self.tasks.get(key) else { return };
+        let Phase::Stopping { since, kill_at, .. } = task.phase else { return };
+        if due == since {
+            out.effect(Effect::Kill {
+                container: task.container.clone(),
+                grace: kill_at.since(due),
+            });
+        } else if due == kill_at + DESTROY_TIMEOUT {
+            self.counters.destroy_errors += 1;
+            warn(out, format!("the container of task {key} still exists a minute after SIGKILL"));
+        }
     }
 
     /// Tells a framework that wants to know it that the end of a running task has begun.
@@ -149,24 +210,29 @@ impl Agent {
 }
 
 impl Task {
-    /// Moves to `Stopping`, or brings its end nearer; what is to be recorded and the grace that is
-    /// left, or `None` when there is nothing to ask for.
-    fn stop_within(&mut self, now: Now, why: Why, grace: Duration) -> Option<(Stop, Duration)> {
-        let pid = self.pid();
+    /// Moves to `Stopping`, or brings a signal forward. Returns the record and the times of SIGTERM
+    /// and SIGKILL, or `None` if nothing changes.
+    fn stop_within(&mut self, now: Now, why: Why, signals: Signals) -> Option<(Stop, Mono, Mono)> {
+        let (pid, term_at) = (self.pid(), now.mono + signals.delay);
         match &mut self.phase {
             Phase::Fetching | Phase::Launching | Phase::Running { .. } => {
-                let stop = Stop { why, since: now.wall, grace };
-                let (since, kill_at) = (now.mono, now.mono + grace);
-                self.phase = Phase::Stopping { stop, pid, since, kill_at };
-                Some((stop, grace))
+                let kill_at = term_at + signals.grace;
+                let stop = Stop {
+                    why,
+                    since: now.wall,
+                    grace: signals.delay.saturating_add(signals.grace),
+                };
+                self.phase = Phase::Stopping { stop, pid, since: term_at, kill_at };
+                Some((stop, term_at, kill_at))
             }
-            // Counted from the first kill; a longer grace than before changes nothing.
+            // Counted from the first SIGTERM; a longer grace than before changes nothing.
             Phase::Stopping { stop, since, kill_at, .. } => {
-                let sooner = *since + grace;
+                let term_at = term_at.min(*since);
+                let sooner = term_at + signals.grace.min(kill_at.since(*since));
                 (sooner < *kill_at).then(|| {
-                    *kill_at = sooner;
-                    stop.grace = grace;
-                    (*stop, sooner.since(now.mono))
+                    stop.grace = stop.grace.saturating_sub(kill_at.since(sooner));
+                    (*since, *kill_at) = (term_at, sooner);
+                    (*stop, term_at, sooner)
                 })
             }
             // The executor's to end.

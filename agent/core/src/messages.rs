@@ -12,6 +12,7 @@ use meros_proto::link;
 use meros_proto::resources::{
     Conversion, EncodedError, ReservationFormat, ResourceError, Resources,
 };
+use meros_proto::spans;
 use meros_proto::time::Timestamp;
 use meros_proto::v1;
 use meros_proto::v1::framework_info::capability::Type as Capability;
@@ -89,9 +90,18 @@ impl TaskSpec {
             (None, Err(problem)) => (Some(problem), None),
             (problem, checks) => (problem, checks.ok().flatten().map(Box::new)),
         };
+        let (kill_delay, problem) = match kill_delay(&info) {
+            Ok(delay) => (delay, problem),
+            Err(why) => (None, problem.or(Some(why))),
+        };
+        let resources = Resources::from_protos(&info.resources)?;
+        let announced = info.discovery.as_ref().and_then(|discovery| discovery.ports.as_ref());
         Ok(Self {
             key: TaskKey { framework, task },
-            resources: Resources::from_protos(&info.resources)?,
+            has_ports: !resources.ports().is_empty()
+                || announced.is_some_and(|it| !it.ports.is_empty()),
+            resources,
+            kill_delay,
             kill_grace: grace.map_or(KILL_GRACE, span),
             max_completion: info.max_completion_time.as_ref().map(span),
             checks,
@@ -109,6 +119,8 @@ impl TaskSpec {
             key,
             resources: Resources::new(),
             kill_grace: KILL_GRACE,
+            kill_delay: None,
+            has_ports: false,
             max_completion: None,
             checks: None,
             fetches: false,
@@ -291,4 +303,11 @@ fn more_of(status: &v1::TaskStatus) -> Option<Bytes> {
 /// Negative spans are refused by the master; here they count as none.
 fn span(duration: &v1::DurationInfo) -> Duration {
     Duration::from_nanos(u64::try_from(duration.nanoseconds()).unwrap_or(0))
+}
+
+fn kill_delay(info: &v1::TaskInfo) -> Result<Option<Duration>, String> {
+    const LABEL: &str = "MEROS_KILL_DELAY";
+    let label = info.labels.iter().flat_map(|all| &all.labels).find(|label| label.key() == LABEL);
+    let delay = label.map(|label| spans::parse(label.value())).transpose();
+    delay.map_err(|error| format!("the label {LABEL}: {error}"))
 }

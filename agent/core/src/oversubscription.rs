@@ -3,8 +3,6 @@
 //! How much that is, and when the host needs it, is decided by the shell. Here the master is informed, and
 //! what holds revocable resources is ended at once, as Mesos does it.
 
-use std::time::Duration;
-
 use meros_proto::resources::Resources;
 use meros_proto::time::Now;
 use meros_proto::v1::TaskState;
@@ -14,6 +12,7 @@ use crate::dispatch::{Agent, Out, info, warn};
 use crate::effect::{Effect, ToMaster};
 use crate::executors::ExecutorKey;
 use crate::input::Room;
+use crate::kill::Signals;
 use crate::status::Status;
 use crate::task::{TaskKey, Why};
 
@@ -61,7 +60,7 @@ impl Agent {
             self.give_up_executor(&key, Reason::ContainerPreempted, out);
         }
         for key in tasks {
-            let is_new = self.end_container(now, &key, Why::Preempted, Duration::ZERO, out);
+            let is_new = self.end_container(now, &key, Why::Preempted, Signals::default(), out);
             ended += u64::from(is_new);
         }
         self.counters.preempted += ended;

@@ -68,6 +68,10 @@ pub struct TaskSpec {
     pub resources: Resources,
     /// From SIGTERM to SIGKILL (Mesos: `KillPolicy.grace_period`, 3 s by default).
     pub kill_grace: Duration,
+    /// From a kill to SIGTERM, by the label `MEROS_KILL_DELAY`. `None`: the agent's default.
+    pub kill_delay: Option<Duration>,
+    /// Whether it has ports on the host or announces some, and so may have clients.
+    pub has_ports: bool,
     /// It fails when it runs for longer.
     pub max_completion: Option<Duration>,
     /// What is looked at while it runs, if anything is.
@@ -125,7 +129,7 @@ pub(crate) enum Phase {
         stop: Stop,
         /// Of its first process, once it runs.
         pid: Option<u32>,
-        /// When it was asked for, and when it will be enforced; after a replay only once the agent
+        /// The times of SIGTERM and SIGKILL; after a replay only once the agent
         /// has started, since no such clock outlives a process.
         since: Mono,
         kill_at: Mono,
@@ -141,7 +145,7 @@ pub struct Stop {
     pub why: Why,
     /// When it was first asked for.
     pub since: Timestamp,
-    /// How long it is asked before it is made to.
+    /// From then until SIGKILL, including a delay before SIGTERM.
     pub grace: Duration,
 }
 

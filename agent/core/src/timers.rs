@@ -18,6 +18,8 @@ pub(crate) enum Timer {
     RetryOperation(OperationKey),
     /// A task has run for as long as it may.
     Completion(TaskKey),
+    /// The delay before a task's SIGTERM is over, or SIGKILL should have ended it.
+    Kill(TaskKey),
     /// A running task is to be looked at.
     Check(TaskKey, Purpose),
     /// An executor was to have subscribed, or ended.

@@ -117,6 +117,8 @@ pub struct Counters {
     pub retried_updates: u64,
     /// Times that a master took the agent in.
     pub registrations: u64,
+    /// Containers of tasks that outlived SIGKILL for a minute.
+    pub destroy_errors: u64,
     /// Containers of commands and executors that could not be started.
     pub launch_failures: u64,
     /// Those that ended.

@@ -41,7 +41,6 @@ fn snapshot(host: &Host, view: &View, pace: Option<&RunnerMetrics>) -> BTreeMap<
     set("slave/uptime_secs", now.as_secs_f64() - host.started.as_secs_f64());
     set("slave/registered", f64::from(u8::from(view.master.is_some())));
     set("slave/recovery_errors", 0.0);
-    set("containerizer/mesos/container_destroy_errors", 0.0);
 
     let full = view.room == Room::Reserve;
     set("slave/log_disk_full", f64::from(u8::from(full)));
@@ -65,6 +64,7 @@ fn snapshot(host: &Host, view: &View, pace: Option<&RunnerMetrics>) -> BTreeMap<
         ("slave/retried_status_updates", counters.retried_updates),
         ("slave/registrations", counters.registrations),
         ("slave/container_launch_errors", counters.launch_failures),
+        ("containerizer/mesos/container_destroy_errors", counters.destroy_errors),
         ("slave/executors_terminated", counters.ended),
         ("slave/executors_preempted", counters.preempted),
         ("slave/valid_framework_messages", counters.messages),

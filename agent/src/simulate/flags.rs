@@ -46,6 +46,7 @@ pub struct Flags {
 
     /// How long it takes to end when it is asked to. Beyond its grace it is killed.
     #[arg(
+        id = "simulate_kill_delay",
         long = "simulate-kill-delay",
         env = "MEROS_SIMULATE_KILL_DELAY",
         value_name = "TIME",

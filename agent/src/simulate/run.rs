@@ -203,6 +203,7 @@ fn recover(
 ) -> Vec<Agent> {
     let core = meros_agent_core::Config {
         shutdown_grace: config.shutdown_grace_of_tasks(),
+        kill_delay: config.kill_delay,
         completed_max: COMPLETED_MAX,
         // Pretended containers can be of any kind.
         runtimes: [RuntimeKind::Mesos, RuntimeKind::Docker].into(),

@@ -49,6 +49,7 @@ pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config
         executor_registration: PATIENCE,
         executor_reregistration: PATIENCE,
         shutdown_grace: Duration::from_secs(2),
+        kill_delay: Duration::ZERO,
         overhead: Overhead { cpus: Scalar::ZERO, mem: Scalar::ZERO },
         task_environment: std::collections::BTreeMap::new(),
         switch_user: true,

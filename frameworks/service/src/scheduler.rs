@@ -58,6 +58,7 @@ fn framework_info(
         capability::Type::MultiRole,
         capability::Type::PartitionAware,
         capability::Type::RegionAware,
+        capability::Type::TaskKillingState,
     ];
     v1::FrameworkInfo {
         user: Some(config.mesos_user.clone()),

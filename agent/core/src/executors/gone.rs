@@ -1,13 +1,12 @@
 //! An executor's process is gone. So is the executor, once all is gone that was inside its container.
 
-use std::time::Duration;
-
 use meros_proto::time::Now;
 
 use super::{ExecutorKey, Kind, Stage};
 use crate::dispatch::{Agent, Out, info};
 use crate::effect::{Effect, ToMaster};
 use crate::exit::Exit;
+use crate::kill::Signals;
 use crate::record::Record;
 use crate::status::Status;
 use crate::task::{TaskKey, Why};
@@ -47,7 +46,7 @@ impl Agent {
         }
         for task in tasks {
             match self.tasks.get(&task).is_some_and(|task| task.has_container()) {
-                true => drop(self.end_container(now, &task, Why::Killed, Duration::ZERO, out)),
+                true => drop(self.end_container(now, &task, Why::Killed, Signals::default(), out)),
                 false => {
                     let status = status(self, &task);
                     self.end(now, &task, status, out);

@@ -13,6 +13,7 @@ mod executors;
 mod fetching;
 mod history;
 mod hosting;
+mod kill_delay;
 mod launcher;
 mod lending;
 mod model;

@@ -38,7 +38,7 @@ pub(super) const METRICS: &[Metric] = &[
     Metric::new(
         "containerizer/mesos/container_destroy_errors",
         Counter,
-        "Always 0: the launcher kills a container until it is empty.",
+        "Containers of tasks that still existed a minute after SIGKILL.",
     ),
     Metric::new(
         "slave/log_disk_full",

@@ -22,11 +22,13 @@ pub(crate) struct Kills {
     waiting: BTreeSet<TaskId>,
     /// Kills that were sent and not answered yet.
     sent: BTreeSet<TaskId>,
+    /// Kills that the agent has begun. They don't count against the limit, since they may take long.
+    begun: BTreeSet<TaskId>,
 }
 
 impl Kills {
     fn add(&mut self, task: TaskId) {
-        if !self.sent.contains(&task) {
+        if !self.sent.contains(&task) && !self.begun.contains(&task) {
             self.waiting.insert(task);
         }
     }
@@ -34,11 +36,17 @@ impl Kills {
     fn remove(&mut self, task: &TaskId) {
         self.waiting.remove(task);
         self.sent.remove(task);
+        self.begun.remove(task);
+    }
+
+    /// The task is TASK_KILLING.
+    pub(crate) fn confirm(&mut self, task: &TaskId) {
+        self.begun.extend(self.sent.take(task));
     }
 
     /// The kill of `task` was not answered in time.
     pub(crate) fn retry(&mut self, task: TaskId) {
-        if self.sent.remove(&task) {
+        if self.sent.remove(&task) || self.begun.remove(&task) {
             self.waiting.insert(task);
         }
     }

@@ -72,6 +72,9 @@ impl Marathon {
         let mut moved = Instance::clone(instance);
         let mut task = task.clone();
         task.condition = condition;
+        if condition == Condition::Killing {
+            self.kills.confirm(&task.id);
+        }
         if condition == Condition::Running {
             task.started_at = task.started_at.or(Some(now.wall));
         }
