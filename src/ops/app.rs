@@ -26,6 +26,7 @@ use serde_json::{Value, json};
 use super::app_state::{AppState, items};
 use super::listing::Listing;
 use super::table::Table;
+use super::terminal::escape;
 use super::{Api, Failure, Format, names, number, print_json};
 use change::{Change, ChangeRequest};
 
@@ -111,6 +112,8 @@ Examples:
         /// The app's id
         id: String,
         #[command(flatten)]
+        confirmation: names::Confirmation,
+        #[command(flatten)]
         change: Change,
     },
 }
@@ -141,18 +144,22 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         Verb::Why { id, listing: Listing { cluster, format } } => {
             why::run(&Api::marathon(&cluster.marathon), &id, format).await
         }
-        Verb::Rollback { id, change } => rollback::run(&id, change).await,
+        Verb::Rollback { id, change } => rollback::run(&change.app_id(&id).await?, change).await,
         Verb::Scale { id, instances, change } => {
+            let id = change.app_id(&id).await?;
             let body = json!({ "instances": instances });
             // PUT would try to create a missing app, and report missing fields.
             change.make(ChangeRequest::for_app(Method::PATCH, &id, Some(body))).await
         }
         Verb::Restart { id, change } => {
-            let mut request = ChangeRequest::for_app(Method::POST, &id, None);
+            let mut request =
+                ChangeRequest::for_app(Method::POST, &change.app_id(&id).await?, None);
             request.path.push_str("/restart");
             change.make(request).await
         }
-        Verb::Remove { id, change } => {
+        Verb::Remove { id: wanted, confirmation, change } => {
+            let id = change.app_id(&wanted).await?;
+            confirmation.check(&definitions::absolute_id("/", &wanted), &id)?;
             change.make(ChangeRequest::for_app(Method::DELETE, &id, None)).await
         }
     }
@@ -231,9 +238,8 @@ impl Listed {
     }
 }
 
-/// Reads the app whose id is `wanted`, or the only one whose id begins with it. Verbs that change an
-/// app need its whole id: a repeated `remove web` must not hit `web-shop`.
-async fn find(marathon: &Api, wanted: &str) -> Result<AppState, Failure> {
+/// Reads the app whose id is `wanted`, or the only one whose id begins with it.
+async fn read_app(marathon: &Api, wanted: &str) -> Result<Value, Failure> {
     let read = async |id| marathon.get::<Value>(&format!("{}?embed=readiness", path(id))).await;
     let found;
     let mut answer = match read(wanted).await {
@@ -241,11 +247,17 @@ async fn find(marathon: &Api, wanted: &str) -> Result<AppState, Failure> {
             let all = marathon.get::<AppList>("/v2/apps").await?.apps;
             let id = definitions::absolute_id("/", wanted);
             found = names::find(("app", "app list"), &id, all, |app| vec![&app.id])?;
+            errln!("{} means {}", escape(wanted), escape(&found.id));
             read(&found.id).await?
         }
         answer => answer?,
     };
-    let app = answer["app"].take();
+    Ok(answer["app"].take())
+}
+
+/// The same with the app's entry in the launch queue.
+async fn find(marathon: &Api, wanted: &str) -> Result<AppState, Failure> {
+    let app = read_app(marathon, wanted).await?;
     let queue: Value = marathon.get("/v2/queue?embed=lastUnusedOffers").await?;
     let queued = items(&queue["queue"]).find(|item| item["app"]["id"] == app["id"]);
     Ok(AppState { queued: queued.cloned().unwrap_or_default(), app })

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::agents::Agents;
 use super::listing::{Amounts, Listing, OrderOrList};
+use super::names::Confirmation;
 use super::table::Table;
 use super::terminal::escape;
 use super::{Api, Failure, elapsed, number, print_json};
@@ -45,9 +46,11 @@ pub(crate) enum Order {
     },
     /// Remove a framework and end all its tasks. A running Marathon starts its apps again
     Teardown {
-        /// The framework's whole id, or its whole name if that is unique
+        /// The framework's id, or its name if it is unique
         #[arg(value_name = "FRAMEWORK")]
         wanted: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
         #[command(flatten)]
         cluster: super::Cluster,
     },
@@ -57,8 +60,8 @@ pub(crate) enum Order {
 pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
     match flags.order {
         Some(Order::Show { wanted, listing }) => show(&wanted, &listing).await,
-        Some(Order::Teardown { wanted, cluster }) => {
-            teardown(&Api::master(&cluster.master), &wanted).await
+        Some(Order::Teardown { wanted, confirmation, cluster }) => {
+            teardown(&Api::master(&cluster.master), &wanted, confirmation).await
         }
         None => list(flags.listing).await,
     }
@@ -81,16 +84,16 @@ fn find<'a>(all: &'a Value, wanted: &str) -> Result<&'a Value, Failure> {
     )
 }
 
-async fn teardown(master: &Api, wanted: &str) -> Result<(), Failure> {
+async fn teardown(master: &Api, wanted: &str, confirmation: Confirmation) -> Result<(), Failure> {
     let all: Value = master.get("/frameworks").await?;
     let found = find(&all, wanted)?;
-    let (id, name) = (&found["id"], &found["name"]);
-    if id != wanted && name != wanted {
-        return Err(Failure::new(format!("give the whole id or name: {id} or {name}")));
+    let (id, name) = (&found["id"], found["name"].as_str().unwrap_or_default());
+    if id != wanted {
+        confirmation.check(wanted, name)?;
     }
     let call = serde_json::json!({"type": "TEARDOWN", "teardown": {"framework_id": {"value": id}}});
     master.call(meros_sdk::http::Method::POST, "/api/v1", Some(&call)).await?;
-    outln!("framework {} is removed, and its tasks are being ended", escape(wanted));
+    outln!("framework {} is removed, and its tasks are being ended", escape(name));
     Ok(())
 }
 

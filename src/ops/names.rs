@@ -1,8 +1,39 @@
 //! Finds what a user means by an id, a name, or a unique beginning of one.
 
+use std::io::IsTerminal as _;
+
 use meros_proto::spelling::suggestion;
 
 use super::Failure;
+use super::terminal::escape;
+
+/// Protects removals by a short name: a repeated `remove web` must not hit `web-shop`.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct Confirmation {
+    /// Don't ask if only a part of the name was given
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl Confirmation {
+    /// Succeeds if `wanted` is the whole name `found`, or the user agrees.
+    pub(super) fn check(self, wanted: &str, found: &str) -> Result<(), Failure> {
+        if self.yes || wanted == found {
+            return Ok(());
+        }
+        let (wanted, found, mut answer) = (escape(wanted), escape(found), String::new());
+        if std::io::stdin().is_terminal() && std::io::stderr().is_terminal() {
+            errln!("remove {found}? [y/N]");
+            // No answer means no.
+            let _ = std::io::stdin().read_line(&mut answer);
+        }
+        if matches!(&*answer.trim().to_lowercase(), "y" | "yes") {
+            return Ok(());
+        }
+        Err(Failure::new(format!("nothing was removed: {wanted} is short for {found}"))
+            .hint("give the whole name, or --yes"))
+    }
+}
 
 /// Finds the one of `all` that `wanted` names. `names` gives the id of each and then its other
 /// names. `kind` and `list`, the command that lists them, are for errors.

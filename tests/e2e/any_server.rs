@@ -50,9 +50,25 @@ async fn apps_are_changed_through_a_standby_marathon_that_requires_a_password() 
     check(&run("ops:wrong", &["app", "list"]).await, 1, &["rejected the principal or the secret"]);
     let start = ["app", "run", "--name", "a", "--cmd", "exec sleep 1000"];
     check(&run("ops:right", &start).await, 0, &["TASK_RUNNING", "done"]);
+    check(
+        &run("ops:right", &["app", "run", "-d", "--name", "web-shop", "--cmd", "sleep 99"]).await,
+        0,
+        &[],
+    );
+    for verb in
+        [&["scale", "web", "0"][..], &["restart", "web"], &["update", "web", "--env", "A=b"]]
+    {
+        check(
+            &run("ops:right", &[&["app"], verb, &["-d", "--force"]].concat()).await,
+            0,
+            &["web means /web-shop"],
+        );
+    }
+    check(&run("ops:right", &["app", "remove", "web"]).await, 1, &["nothing was removed"]);
+    check(&run("ops:right", &["app", "remove", "web", "--yes", "--force"]).await, 0, &["done"]);
     standby.stop().await;
     first.stop().await;
-    check(&run("", &["frameworks", "teardown", "mara"]).await, 1, &["whole id or name"]);
+    check(&run("", &["frameworks", "teardown", "mara"]).await, 1, &["short for marathon"]);
     check(&run("", &["frameworks", "teardown", "marathon"]).await, 0, &["is removed"]);
     check(&run("", &["drain", "S0"]).await, 0, &["is drained"]);
 

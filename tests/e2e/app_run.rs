@@ -93,7 +93,7 @@ async fn what_marathon_refuses_is_shown_as_it_was_typed() {
         assert!(failed(&ended).contains(says), "{words:?}: no {says:?} in {}", ended.stderr);
     }
     let missing = dev.verb(&["app", "update", "x", "--env", "A=1"]).await;
-    assert!(failed(&missing).contains("App '/x' does not exist"), "{missing:?}");
+    assert!(failed(&missing).contains("there is no app /x"), "{missing:?}");
     succeeded(&dev.verb(&[&run[..], &["x"]].concat()).await);
     let nothing = dev.verb(&["app", "update", "x"]).await;
     assert!(failed(&nothing).contains("nothing to change was named"), "{nothing:?}");

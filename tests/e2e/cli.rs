@@ -165,8 +165,8 @@ async fn what_goes_wrong_is_said_with_what_to_do_next_and_ends_with_1() {
     let unnamed = dev.home.write("unnamed.json", json!({"cmd": "true"}));
     for (verb, says) in [
         (&["app", "show", "nothing"][..], vec!["there is no app /nothing"]),
-        (&["app", "scale", "nothing", "2"], vec!["App '/nothing' does not exist"]),
-        (&["app", "remove", "nothing"], vec!["App '/nothing' does not exist"]),
+        (&["app", "scale", "nothing", "2"], vec!["there is no app /nothing"]),
+        (&["app", "remove", "nothing"], vec!["there is no app /nothing"]),
         (&["app", "deploy", "gone.json"], vec!["gone.json: No such file"]),
         (&["app", "deploy", &malformed], vec!["malformed.json: EOF while parsing"]),
         (&["app", "deploy", &unnamed], vec!["unnamed.json: app 1 has no id"]),

@@ -62,14 +62,14 @@ async fn the_example_job_goes_through_all_verbs() {
         (&["run", "report", "--", "draft"], "Z draft"),
         (&["logs", "report"], "report for 20"),
         (&["suspend", "report"], "suspended"),
-        (&["retry", "report"], "started run 2 of report"),
+        (&["retry", "rep"], "started run 2 of report"),
         (&["why", "report"], "the job is suspended"),
         (&["stop", "report"], "stopping run 2"),
         (&["resume", "report"], "resumed"),
         (&["history", "report"], "a user stopped it"),
         (&["show", "report"], "\"successes\": 1"),
         (&["list"], "report  native  stopped"),
-        (&["remove", "report"], "removed"),
+        (&["remove", "rep", "--yes"], "removed"),
         (&["list"], "no jobs"),
     ] {
         let ended = job(&dev, &batch, arguments).await;

@@ -51,6 +51,12 @@ impl ChangeRequest<'_> {
 }
 
 impl Change {
+    /// The whole id of the app that `wanted` names.
+    pub(super) async fn app_id(&self, wanted: &str) -> Result<String, Failure> {
+        let app = super::read_app(&Api::marathon(&self.cluster.marathon), wanted).await?;
+        Ok(text(&app["id"]).to_owned())
+    }
+
     pub(super) fn unforced(self) -> Self {
         Self { force: false, ..self }
     }

@@ -1,14 +1,14 @@
 //! `meros app update`: changes what was named of an app, and nothing else.
 
 use meros_sdk::http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::change::ChangeRequest;
 use super::draft::Draft;
 use super::mounts::unmount;
 use super::ports::unpublish;
 use super::settings::Settings;
-use super::{Change, path};
+use super::{Change, read_app};
 use crate::ops::constraints::{Constraint, constraint};
 use crate::ops::{Api, Failure, print_json};
 
@@ -59,8 +59,8 @@ const RESET_FIELDS: [&str; 2] = ["executorResources", "resourceLimits"];
 /// Changes the app.
 pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     let marathon = Api::marathon(&flags.change.cluster.marathon);
-    let path = path(&flags.id);
-    let app = marathon.get::<Value>(&path).await?["app"].take();
+    let app = read_app(&marathon, &flags.id).await?;
+    let id = app["id"].as_str().unwrap_or(&flags.id).to_owned();
     let mut draft = Draft::of(app);
     flags.apply(&mut draft)?;
     if !draft.is_changed() {
@@ -77,7 +77,7 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
         print_json(&changes);
         return Ok(());
     }
-    let request = ChangeRequest::for_app(Method::PATCH, &flags.id, Some(changes));
+    let request = ChangeRequest::for_app(Method::PATCH, &id, Some(changes));
     flags.change.make(ChangeRequest { name_field: &|path| draft.option(path), ..request }).await
 }
 
@@ -143,7 +143,7 @@ mod tests {
         flags: Flags,
     }
 
-    fn changes(line: &str) -> Result<Value, String> {
+    fn changes(line: &str) -> Result<serde_json::Value, String> {
         let words = ["update", "web"].into_iter().chain(line.split_whitespace());
         let line = Line::try_parse_from(words).map_err(|error| error.to_string())?;
         let mut draft = Draft::of(json!({

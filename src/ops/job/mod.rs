@@ -8,12 +8,12 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use meros_sdk::http::Method;
+use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::app_state::items;
-use super::{Api, Failure, json_text};
+use super::{Api, Failure, json_text, names};
 
 /// Arguments of `meros job`.
 #[derive(Debug, clap::Args)]
@@ -94,6 +94,8 @@ enum Order {
         /// Also if it has active runs; they are stopped
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        confirmation: names::Confirmation,
     },
 }
 
@@ -113,11 +115,16 @@ struct RunName {
     run: Option<u64>,
 }
 
-pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
     let (batch, master) = (&Api::batch(&flags.batch), &Api::master(&flags.master));
     let change = async |method, job: &str, suffix: &str, done: &str| {
         batch.call(method, &(job_path(job) + suffix), None).await.map(|_| outln!("{job} is {done}"))
     };
+    let mut typed = String::new();
+    if let Some(job) = flags.order.job_mut() {
+        let whole = whole_id(batch, job).await?;
+        typed = std::mem::replace(job, whole);
+    }
     match flags.order {
         Order::Run(flags) => run::run(batch, master, *flags).await,
         Order::Submit { files } => submit(batch, &files).await,
@@ -137,10 +144,41 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         }
         Order::Suspend(name) => change(Method::POST, &name.job, "/suspend", "suspended").await,
         Order::Resume(name) => change(Method::POST, &name.job, "/resume", "resumed").await,
-        Order::Remove { name, force } => {
+        Order::Remove { name, force, confirmation } => {
+            confirmation.check(&typed, &name.job)?;
             change(Method::DELETE, &name.job, &format!("?force={force}"), "removed").await
         }
     }
+}
+
+impl Order {
+    fn job_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Submit { .. } | Self::List(_) => None,
+            Self::Run(flags) => flags.job.as_mut(),
+            Self::Why(name) | Self::Logs { name, .. } | Self::Retry(name) => Some(&mut name.job),
+            Self::Show(name)
+            | Self::History { name, .. }
+            | Self::Stop { name, .. }
+            | Self::Suspend(name)
+            | Self::Resume(name)
+            | Self::Remove { name, .. } => Some(&mut name.job),
+        }
+    }
+}
+
+/// The id `wanted`, or the only one that begins with it.
+async fn whole_id(batch: &Api, wanted: &str) -> Result<String, Failure> {
+    match batch.get::<Value>(&job_path(wanted)).await {
+        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {}
+        answer => return answer.map(|_| wanted.to_owned()),
+    }
+    // Ids are sorted, so those with this beginning come right after it.
+    let page = report::page_after(batch, wanted).await?;
+    let ids = items(&page["jobs"]).map(|job| text(&job["id"])).collect();
+    let id = names::find(("job", "job list"), wanted, ids, |id| vec![id])?;
+    errln!("{wanted} means {id}");
+    Ok(id)
 }
 
 impl RunName {

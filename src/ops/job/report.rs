@@ -13,10 +13,9 @@ const ATTEMPTS_SHOWN: usize = 20;
 pub(super) async fn list(batch: &Api, format: Format) -> Result<(), Failure> {
     let (mut jobs, mut next) = (Vec::new(), Some(String::new()));
     while let Some(after) = next {
-        let page: Value = batch.get(&format!("/v1/batch/jobs?limit=1000&after={after}")).await?;
+        let page = page_after(batch, &after).await?;
         jobs.extend(items(&page["jobs"]).cloned());
-        next =
-            page["next"].as_str().map(|id| utf8_percent_encode(id, NON_ALPHANUMERIC).to_string());
+        next = page["next"].as_str().map(str::to_owned);
     }
     let row = |job: &Value| {
         let status = &job["status"];
@@ -37,6 +36,15 @@ pub(super) async fn list(batch: &Api, format: Format) -> Result<(), Failure> {
         "no jobs",
     );
     Ok(())
+}
+
+pub(super) async fn page_after(batch: &Api, id: &str) -> Result<Value, Failure> {
+    batch
+        .get(&format!(
+            "/v1/batch/jobs?limit=1000&after={}",
+            utf8_percent_encode(id, NON_ALPHANUMERIC)
+        ))
+        .await
 }
 
 pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<(), Failure> {

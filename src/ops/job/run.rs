@@ -22,7 +22,7 @@ const EXIT_INTERRUPTED: u8 = 130;
 pub(super) struct Flags {
     /// A submitted job
     #[arg(value_parser = super::job_id, conflicts_with = "Settings", required_unless_present_any = ["command", "image"])]
-    job: Option<String>,
+    pub(super) job: Option<String>,
     /// A program on the agents or a local script (./NAME), and its arguments. With JOB: more arguments for it
     #[arg(last = true)]
     command: Vec<String>,
