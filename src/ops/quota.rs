@@ -131,8 +131,14 @@ fn amounts(text: &str) -> Result<Amounts, String> {
     if let Some(other) = parsed.iter().find(|one| one.as_scalar().is_none()) {
         return Err(format!("'{}' is not an amount", other.name()));
     }
-    let amounts = parsed.quantities();
-    Ok(amounts.iter().map(|(name, amount)| (name.to_string(), amount.as_f64())).collect())
+    // Resources drop amounts of zero, but a limit of zero differs from none.
+    let named = text.split(';').filter_map(|part| part.split_once(':'));
+    let zeros = named.filter(|(_, amount)| amount.trim().parse() == Ok(0.0));
+    let mut amounts: Amounts = zeros.map(|(name, _)| (name.trim().to_owned(), 0.0)).collect();
+    amounts.extend(
+        parsed.quantities().iter().map(|(name, amount)| (name.to_string(), amount.as_f64())),
+    );
+    Ok(amounts)
 }
 
 #[cfg(test)]
@@ -144,6 +150,7 @@ mod tests {
         for (given, read) in [
             ("cpus:4;mem:128.5", Ok("cpus:4;mem:128.5")),
             ("", Ok("")),
+            ("gpus:0;mem:1", Ok("gpus:0;mem:1")),
             ("ports:[1-2]", Err("'ports' is not an amount")),
         ] {
             let found = amounts(given).map(|amounts| text(&amounts));
