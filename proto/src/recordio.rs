@@ -8,6 +8,12 @@
 
 use bytes::{Bytes, BytesMut};
 
+/// The `Content-Type` of several ACKNOWLEDGE calls in one request, each a record in protobuf. Only
+/// masters of Meros take it; others answer 415.
+pub const ACKNOWLEDGEMENTS_TYPE: &str = "application/vnd.meros.acknowledgements";
+/// The maximum number of calls in such a request.
+pub const ACKNOWLEDGEMENTS_MAX: usize = 256;
+
 /// Digits enough for any length that fits 64 bits.
 const LENGTH_DIGITS_MAX: usize = 20;
 

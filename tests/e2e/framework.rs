@@ -3,13 +3,16 @@
 use std::path::Path;
 use std::process::Command;
 
+use meros_proto::recordio;
+use meros_proto::wire::Encoding;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use crate::cluster::Roles;
 use crate::http::{list, text};
 use crate::leftovers::processes_of_framework;
-use crate::scheduler::{Scheduler, Stream, resubscription, user};
+use crate::raw_http::exchange;
+use crate::scheduler::{Scheduler, Stream, encoded, request, resubscription, user};
 use crate::wait::{until, within_patience};
 
 /// A minimal FrameworkInfo.
@@ -234,5 +237,37 @@ async fn the_example_framework_runs_a_command_and_ends_as_it_does() {
         assert_eq!(ended.status.success(), success, "{ended:?}");
         assert!(printed.contains(says), "{ended:?}");
     }
+    roles.stop().await;
+}
+
+#[tokio::test]
+async fn several_acknowledgements_fit_into_one_request() {
+    let roles = Roles::start(1).await;
+    let master = roles.master.api.address;
+    let mut scheduler = Scheduler::subscribe(master, info()).await;
+    let offer = scheduler.offer().await;
+    scheduler.launch(&offer, "t", "true").await;
+    let status = scheduler.event("UPDATE").await["update"]["status"].take();
+    let record = |kind: &str| {
+        let ids = json!({"agent_id": status["agent_id"], "task_id": status["task_id"], "uuid": status["uuid"]});
+        let call = json!({"type": kind, "framework_id": {"value": scheduler.framework}, "acknowledge": ids});
+        recordio::encode_record(&encoded(Encoding::Protobuf, &call)).to_vec()
+    };
+    let (one, own) = (record("ACKNOWLEDGE"), &*scheduler.stream_id);
+    for (body, stream, expected) in [
+        (record("TEARDOWN"), own, 400),
+        (one[..9].to_vec(), own, 400),
+        (one.repeat(257), own, 400),
+        (one.repeat(2), "other", 400),
+        (one.repeat(2), own, 202),
+    ] {
+        let headers = format!(
+            "Content-Type: {}\r\nMesos-Stream-Id: {stream}\r\n",
+            recordio::ACKNOWLEDGEMENTS_TYPE
+        );
+        assert_eq!(exchange(master, &request(master, &headers, &body)).await.status, expected);
+    }
+    assert_eq!(scheduler.status().await["state"], "TASK_RUNNING");
+    scheduler.status_of("TASK_FINISHED").await;
     roles.stop().await;
 }

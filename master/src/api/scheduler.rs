@@ -12,9 +12,9 @@ use meros_plugin_api::authz::{Action, Object};
 use meros_proto::bulk::Shaped;
 use meros_proto::caller::Caller;
 use meros_proto::ids::{FrameworkId, StreamId};
-use meros_proto::subscription;
 use meros_proto::v1::scheduler as v1;
 use meros_proto::wire::{Encoding, Wire};
+use meros_proto::{recordio, subscription};
 use meros_runtime::http::media::{self, ContentType};
 use meros_runtime::http::{CallError, MemoryPermit, decode_call};
 use warp::reply::{Reply, Response};
@@ -26,8 +26,15 @@ use crate::api::{Api, framework_spec, respond, scheduler_stream};
 
 /// Identifies the event stream that a call belongs to.
 const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");
+/// Enough for three ids of the greatest length.
+const ACKNOWLEDGEMENT_BYTES_MAX: usize = 4_096;
 
 pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
+    if request.method == Method::POST
+        && request.headers.get(CONTENT_TYPE).is_some_and(|it| it == recordio::ACKNOWLEDGEMENTS_TYPE)
+    {
+        return acknowledge_all(api, request).await.unwrap_or_else(Rejection::into_response);
+    }
     let (checked, _room) = match receive(api, &mut request).await {
         Ok(received) => received,
         Err(rejection) => return rejection.into_response(),
@@ -42,10 +49,41 @@ pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
         CheckedCall::UpdateFramework { framework, update } => {
             let framework_spec = framework_spec::updated(api, &request.caller, &update);
             let call = SchedulerCall::UpdateFramework { framework: framework_spec.map(Box::new) };
-            forward(api, request, &framework, call).await
+            forward(api, &request, &framework, call).await
         }
-        CheckedCall::Other { framework, call } => forward(api, request, &framework, call).await,
+        CheckedCall::Other { framework, call } => forward(api, &request, &framework, call).await,
     }
+}
+
+/// Handles several acknowledgements in order, up to the first that the core refuses.
+async fn acknowledge_all(api: &Api, mut request: Request) -> Result<Response, Rejection> {
+    let invalid = || {
+        let message = format!(
+            "Expecting up to {} valid ACKNOWLEDGE calls in RecordIO",
+            recordio::ACKNOWLEDGEMENTS_MAX
+        );
+        Rejection::new(StatusCode::BAD_REQUEST, message)
+    };
+    let (mut records, mut all) = (recordio::Decoder::new(ACKNOWLEDGEMENT_BYTES_MAX), Vec::new());
+    records.push(&request.take_body().await?);
+    while let Some(record) = records.next().map_err(|_| invalid())? {
+        let (call, _permit) = read::<v1::Call>(Encoding::Protobuf, &record)?;
+        match calls::check(call, &request.caller, &|_| false) {
+            Ok(CheckedCall::Other {
+                framework,
+                call: call @ SchedulerCall::Acknowledge { .. },
+            }) if all.len() < recordio::ACKNOWLEDGEMENTS_MAX => all.push((framework, call)),
+            _ => return Err(invalid()),
+        }
+    }
+    records.finish().map_err(|_| invalid())?;
+    for (framework, call) in all {
+        let response = forward(api, &request, &framework, call).await;
+        if !response.status().is_success() {
+            return Ok(response);
+        }
+    }
+    Ok(respond::empty(StatusCode::ACCEPTED))
 }
 
 /// Checks 5 to 10: the request and the call in it. The permit accounts for the call's memory.
@@ -158,7 +196,7 @@ fn open_stream(
 }
 
 /// Sends a call to the core and waits for the answer: checks 12 to 19.
-async fn forward(api: &Api, request: Request, framework: &str, call: SchedulerCall) -> Response {
+async fn forward(api: &Api, request: &Request, framework: &str, call: SchedulerCall) -> Response {
     let Ok(framework) = FrameworkId::parse(framework) else {
         return refusal_response(&Refusal::FrameworkNotFound);
     };
@@ -168,7 +206,7 @@ async fn forward(api: &Api, request: Request, framework: &str, call: SchedulerCa
     let answer_now = matches!(call, SchedulerCall::Acknowledge { .. })
         && subscribed().is_some_and(|stream| api.connections.has_stream(stream));
     let stream_id = stream_id.map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
-    let caller = request.caller;
+    let caller = request.caller.clone();
     let input = |reply| Input::Call(Box::new(Call { caller, reply, framework, stream_id, call }));
     if answer_now {
         // Not waiting for the core is safe: if the scheduler is replaced before the core handles

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use meros_proto::recordio::{self, ACKNOWLEDGEMENTS_MAX, ACKNOWLEDGEMENTS_TYPE};
 use meros_proto::v1::scheduler::Call;
 use meros_proto::v1::scheduler::call::Type;
 use meros_proto::wire::{self, Encoding};
@@ -32,6 +33,8 @@ pub(super) struct CallSender {
     pub(super) unanswered: Arc<AtomicUsize>,
     pub(super) inbox: mpsc::Sender<Input>,
     pub(super) rng: StdRng,
+    /// The subscription whose master takes acknowledgements only one by one.
+    pub(super) unbatched_epoch: Option<u64>,
 }
 
 impl CallSender {
@@ -47,24 +50,67 @@ impl CallSender {
                 }
             };
             let Some(queued) = queued else { return };
-            let epoch = queued.epoch;
-            let mut input = self.deliver(queued).await;
-            if let Some(Input::CallFailed { failed }) = &input
-                && let Some(call) = failed.withdrawal()
-            {
-                if let Some(failure) = input
-                    && self.inbox.send(failure).await.is_err()
-                {
+            // Other calls stay in the queue, whose limit would otherwise not hold.
+            let more = if self.may_batch(&queued) { ACKNOWLEDGEMENTS_MAX - 1 } else { 0 };
+            let mut batch = vec![queued];
+            batch.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(more));
+            if batch.len() > 1 && self.deliver_together(&batch).await {
+                self.unanswered.fetch_sub(batch.len(), Ordering::Relaxed);
+                continue;
+            }
+            for queued in batch {
+                if !self.deliver_and_report(queued).await {
                     return;
                 }
-                input = self.deliver(Queued { epoch, call }).await;
             }
-            self.unanswered.fetch_sub(1, Ordering::Relaxed);
-            if let Some(input) = input
-                && self.inbox.send(input).await.is_err()
+        }
+    }
+
+    fn may_batch(&self, queued: &Queued) -> bool {
+        queued.call.r#type() == Type::Acknowledge
+            && self.encoding == Encoding::Protobuf
+            && self.unbatched_epoch != Some(queued.epoch)
+    }
+
+    /// Tries once to send acknowledgements in one request. They may be repeated, so after any
+    /// failure the caller sends them singly.
+    async fn deliver_together(&mut self, batch: &[Queued]) -> bool {
+        let fits =
+            |link: &Link| batch.iter().all(|it| it.epoch == link.epoch && self.may_batch(it));
+        let Some(link) = self.link.borrow().clone().filter(fits) else { return false };
+        let mut body = Vec::new();
+        for queued in batch {
+            recordio::append_record(&mut body, &wire::encode(Encoding::Protobuf, &queued.call));
+        }
+        let (url, mut ended) = (link.master.url(PATH), self.link.clone());
+        let answer = tokio::select! {
+                    answer = self.post(&url, &link, ACKNOWLEDGEMENTS_TYPE, body.into()) => answer,
+                    _ = ended.wait_for(|now| now.as_ref() != Some(&link)) => return false,
+        };
+        if answer.as_ref().is_ok_and(|answer| answer.status.is_client_error()) {
+            self.unbatched_epoch = Some(link.epoch);
+        }
+        answer.is_ok_and(|answer| answer.status.is_success())
+    }
+
+    /// Returns false if the driver has ended.
+    async fn deliver_and_report(&mut self, queued: Queued) -> bool {
+        let epoch = queued.epoch;
+        let mut input = self.deliver(queued).await;
+        if let Some(Input::CallFailed { failed }) = &input
+            && let Some(call) = failed.withdrawal()
+        {
+            if let Some(failure) = input
+                && self.inbox.send(failure).await.is_err()
             {
-                return;
+                return false;
             }
+            input = self.deliver(Queued { epoch, call }).await;
+        }
+        self.unanswered.fetch_sub(1, Ordering::Relaxed);
+        match input {
+            Some(input) => self.inbox.send(input).await.is_ok(),
+            None => true,
         }
     }
 
@@ -92,7 +138,7 @@ impl CallSender {
             let mut ended = self.link.clone();
             let over = ended.wait_for(is_over);
             let answer = tokio::select! {
-                answer = self.post(&url, &link, body.clone()) => answer,
+                answer = self.post(&url, &link, self.encoding.media_type(), body.clone()) => answer,
                 _ = over => return dropped(epoch, call),
             };
             let delay = backoff.next(&mut self.rng);
@@ -123,10 +169,11 @@ impl CallSender {
         &self,
         url: &str,
         link: &Link,
+        content_type: &str,
         body: bytes::Bytes,
     ) -> Result<Response, HttpError> {
         let mut headers = vec![
-            ("content-type", self.encoding.media_type()),
+            ("content-type", content_type),
             ("accept", self.encoding.media_type()),
             ("mesos-stream-id", &link.stream_id),
         ];

@@ -92,7 +92,7 @@ pub struct Credential {
 
 impl Credential {
     /// The value of the `Authorization` header.
-    pub(crate) fn basic(&self) -> String {
+    pub fn basic(&self) -> String {
         let pair = format!("{}:{}", self.principal, self.secret);
         format!("Basic {}", STANDARD.encode(pair))
     }

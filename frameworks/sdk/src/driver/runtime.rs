@@ -78,6 +78,7 @@ impl Driver {
         for (number, queue) in (1..).zip([ordered_queue, acknowledgement_queue]) {
             let call_sender = CallSender {
                 client: HttpClient::new(),
+                unbatched_epoch: None,
                 encoding: options.encoding,
                 authorization: authorization.clone(),
                 link: link_reader.clone(),
