@@ -13,6 +13,7 @@
 //! first ([`bulk`]).
 
 pub mod ids;
+pub mod signals;
 pub mod spans;
 pub mod spelling;
 pub mod time;

@@ -5,12 +5,13 @@ use crate::mesos_flags::Takes::{File, Switch, Value};
 use crate::mesos_flags::{Flag, LOG, flag};
 
 const DEFAULT: &str = "this is the default";
-const ALWAYS_ON: &str = "the feature is always on";
+pub(super) const ALWAYS_ON: &str = "the feature is always on";
 const PRINCIPAL: &str = "--mesos_authentication_principal turns authentication on";
-const TUNING: &str = "it tunes a part that is fixed or absent here";
-const NO_ZOOKEEPER: &str = "the masters keep the state, and nothing is imported from ZooKeeper";
+pub(super) const TUNING: &str = "it tunes a part that is fixed or absent here";
+pub(super) const NO_ZOOKEEPER: &str =
+    "the masters keep the state, and nothing is imported from ZooKeeper";
 const METRICS: &str = "metrics are only served, on /metrics and /metrics/prometheus";
-const NO_TLS: &str = "the REST API has no TLS yet: put a proxy before it";
+pub(super) const NO_TLS: &str = "the REST API has no TLS yet: put a proxy before it";
 
 pub(super) const FLAGS: &[Flag] = &[
     flag("accepted_resource_roles_default_behavior", Value, Built),

@@ -1,4 +1,4 @@
-//! Command lines and environments that were written for Mesos's master and agent, or for Marathon.
+//! Command lines and environments that were written for Mesos's master and agent, Marathon or Chronos.
 //!
 //! Start at [`translate`]: it turns them into what clap parses. A flag of Mesos is one of ours of the
 //! same name, does nothing here and is noted in the log, or is refused, since leaving it out would
@@ -7,9 +7,10 @@
 //!
 //! Names may have `-` or `_`; switches may be `--x`, `--no-x`, `--x=false` and `--x=0`; a value `file://PATH`
 //! is what the file holds; `MESOS_X` is a variable for `--x`, behind the flag itself and `MEROS_X`.
-//! Marathon's variables are `MARATHON_X`, and an empty one turns a switch on.
+//! The frameworks' variables are `MARATHON_X` and `CHRONOS_X`, and an empty one turns a switch on.
 
 mod agent;
+mod chronos;
 mod marathon;
 mod master;
 #[cfg(test)]
@@ -102,6 +103,7 @@ fn table_of(verb: &str) -> Option<&'static [Flag]> {
     match verb {
         "master" => Some(master::FLAGS),
         "agent" => Some(agent::FLAGS),
+        "batch" => Some(chronos::FLAGS),
         "marathon" => Some(marathon::FLAGS),
         _ => None,
     }
@@ -160,19 +162,23 @@ impl Reading<'_> {
 
     /// Looks for the flags that the line didn't have.
     fn take_variables(&mut self, variable: impl Fn(&str) -> Option<String>) -> Result<(), String> {
-        let is_marathon = self.command.get_name() == "marathon";
-        let prefix = if is_marathon { "MARATHON" } else { "MESOS" };
+        let prefix = match self.command.get_name() {
+            "marathon" => "MARATHON",
+            "batch" => "CHRONOS",
+            _ => "MESOS",
+        };
+        let is_framework = prefix != "MESOS";
         let named = |name: &str| variable(&format!("{prefix}_{}", name.to_uppercase()));
         for flag in self.table {
             let other = OTHER_VARIABLES.iter().find(|(name, other)| {
-                *name == flag.name && other.starts_with("MESOSPHERE") == is_marathon
+                *name == flag.name && other.starts_with("MESOSPHERE") == is_framework
             });
             // Every task has LIBPROCESS_PORT=0.
             let other = || variable(other?.1).filter(|value| value != "0");
             let value = match named(flag.name).or_else(|| flag.older.and_then(named)).or_else(other)
             {
                 Some(value) if value.is_empty() => {
-                    (is_marathon && flag.takes == Takes::Switch).then(|| "true".to_owned())
+                    (is_framework && flag.takes == Takes::Switch).then(|| "true".to_owned())
                 }
                 value => value,
             };

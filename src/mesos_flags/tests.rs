@@ -78,6 +78,11 @@ fn variables_of_mesos_count_behind_flags_and_our_own() {
             &[("MARATHON_HTTP_PORT", "1"), ("MARATHON_APP_ID", "/m")],
             "marathon --http-port=1",
         ),
+        (
+            "batch --user x --zk_hosts z",
+            &[("CHRONOS_HTTP_PORT", "1")],
+            "batch --user=x --http-port=1",
+        ),
         ("marathon --port=2", &[("MARATHON_HTTP_PORT", "1")], "marathon --port=2"),
         (
             "marathon",
@@ -135,7 +140,7 @@ fn the_documentation_of_the_flags_says_what_the_binary_does() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/flags.md");
     let text = std::fs::read_to_string(path).expect("the file is part of the project");
     let mut wanted = text.clone();
-    for verb in ["master", "agent", "marathon"] {
+    for verb in ["master", "agent", "marathon", "batch"] {
         let heading = format!("## `meros {verb}`\n\n");
         let (before, after) = wanted.split_once(&heading).expect("each verb has its heading");
         let rest = after.find("\n\n").map_or("", |end| &after[end + 1..]);

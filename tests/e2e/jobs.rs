@@ -50,7 +50,10 @@ async fn a_command_runs_with_its_output_and_its_exit_code() {
         "{array:?}"
     );
     let slow = job(&dev, &batch, &["run", "--time-limit", "1s", "--", "sleep", "99"]).await;
-    assert!(slow.code == Some(1) && slow.stderr.contains("it reached its time limit"), "{slow:?}");
+    assert!(
+        slow.code == Some(137) && slow.stderr.contains("it reached its time limit"),
+        "{slow:?}"
+    );
     dev.stop().await;
 }
 
@@ -76,6 +79,41 @@ async fn the_example_job_goes_through_all_verbs() {
         assert!(ended.code == Some(0) && ended.stdout.contains(shown), "{arguments:?}: {ended:?}");
     }
     dev.stop().await;
+}
+
+#[tokio::test]
+async fn a_run_on_every_agent_names_the_quota_that_it_waits_for() {
+    let roles = Roles::start(2).await;
+    let master = roles.master.address();
+    let batch = Role::start(
+        &roles.home,
+        "batch",
+        &["--master", &master, "--work-dir", &roles.home.join("batch"), "--mesos_role", "night"],
+    )
+    .await;
+    let quota = async |limit| {
+        let ended = Process::run(
+            &roles.home,
+            &["quota", "set", "night", "--limit", limit, "--master", &master],
+        )
+        .await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+    };
+    quota("cpus:0;mem:0").await;
+    let mut run = Process::start(
+        &roles.home,
+        &["job", "--batch", &batch.address(), "run", "--every-agent", "--", "true"],
+    );
+    run.logs("2 agents are not offered: the role has reached its quota limit").await;
+    quota("cpus:999").await;
+    assert_eq!(run.ended().await.code, Some(0));
+    let attempts = &batch.api.get("/v1/batch/runs/1").await["attempts"];
+    assert!(
+        list(attempts).len() == 2 && attempts[0]["agentId"] != attempts[1]["agentId"],
+        "{attempts}"
+    );
+    batch.stop().await;
+    roles.stop().await;
 }
 
 #[tokio::test]
@@ -161,6 +199,23 @@ async fn jobs_and_runs_of_any_release_are_found_again() {
             compared += 1;
         }
         batch.process.terminated().await;
+
+        let (backup, work_dir) =
+            (release.path("batch-backup"), home.join(&format!("master-{compared}")));
+        let restored =
+            Process::run(&home, &["restore", &backup.to_string_lossy(), "--work-dir", &work_dir])
+                .await;
+        assert_eq!(restored.code, Some(0), "{restored:?}");
+        let mut master = Role::start(&home, "master", &["--work-dir", &work_dir]).await;
+        let mut batch = Role::start(
+            &home,
+            "batch",
+            &["--master", &master.address(), "--work-dir", &home.join("batch")],
+        )
+        .await;
+        assert_eq!(batch.api.get("/v1/batch/jobs").await["jobs"][0]["id"], "kept");
+        batch.process.terminated().await;
+        master.process.terminated().await;
     }
     assert!(compared > 0);
 }

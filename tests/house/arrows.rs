@@ -20,7 +20,15 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-batch-core", &["meros-placement", "meros-proto", "meros-service-core"]),
     (
         "meros-batch",
-        &["meros-batch-core", "meros-plugin-api", "meros-proto", "meros-runtime", "meros-service"],
+        &[
+            "meros-batch-core",
+            "meros-placement",
+            "meros-sdk",
+            "meros-plugin-api",
+            "meros-proto",
+            "meros-runtime",
+            "meros-service",
+        ],
     ),
     ("meros-service-core", &["meros-placement", "meros-proto"]),
     (
@@ -99,7 +107,14 @@ const ARROWS: &[(&str, &[&str])] = &[
 const TEST_ARROWS: &[(&str, &[&str])] = &[
     (
         "meros",
-        &["meros-agent-core", "meros-marathon-core", "meros-master-core", "meros-master-raft"],
+        &[
+            "meros-batch-core",
+            "meros-service-core",
+            "meros-agent-core",
+            "meros-marathon-core",
+            "meros-master-core",
+            "meros-master-raft",
+        ],
     ),
     ("meros-master", &["meros-sdk"]),
     ("meros-master-raft", &["meros-master-store"]),

@@ -3,16 +3,13 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use reqwest::{Client, Response, StatusCode, redirect};
-use rustls::crypto::ring;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
-use tracing::warn;
 
 use super::archive;
 use super::rights::{self, Rights};
@@ -92,7 +89,7 @@ impl Sources {
     fn client(&self) -> &Client {
         self.client.get_or_init(|| {
             let builder = Client::builder()
-                .tls_backend_preconfigured(tls())
+                .tls_backend_preconfigured(meros_runtime::tls::public::client_config())
                 .user_agent(concat!("meros-agent/", env!("CARGO_PKG_VERSION")))
                 .redirect(redirect::Policy::limited(REDIRECTIONS_MAX))
                 .connect_timeout(self.patience)
@@ -100,20 +97,6 @@ impl Sources {
             builder.build().expect("what it is made with is constant")
         })
     }
-}
-
-/// Trusts the host's certificate authorities.
-fn tls() -> ClientConfig {
-    let found = rustls_native_certs::load_native_certs();
-    let mut roots = RootCertStore::empty();
-    if roots.add_parsable_certificates(found.certs).0 == 0 {
-        warn!("this host has no certificates of authorities: nothing can be fetched by https");
-    }
-    ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("the provider has suites for both versions of TLS")
-        .with_root_certificates(roots)
-        .with_no_client_auth()
 }
 
 impl Content {

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use meros_service::{ConfigError, ServiceConfig, ServiceFlags};
 
+use crate::notify::NotifyFlags;
+
 /// The default port: Chronos's in DC/OS and in its packages.
 pub const PORT: u16 = 4400;
 
@@ -28,7 +30,13 @@ pub struct Flags {
     work_dir: PathBuf,
 
     /// The framework's name. Processes with the same name share their jobs and elect a leader.
-    #[arg(long, env = "MEROS_BATCH_NAME", value_name = "NAME", default_value = "batch")]
+    #[arg(
+        long,
+        alias = "mesos-framework-name",
+        env = "MEROS_BATCH_NAME",
+        value_name = "NAME",
+        default_value = "batch"
+    )]
     framework_name: String,
 
     /// Milliseconds of the leader's silence after which another process leads.
@@ -39,9 +47,38 @@ pub struct Flags {
     #[arg(long, env = "MEROS_MESOS_ROLE", value_name = "ROLE", default_value = "*")]
     mesos_role: String,
 
-    /// Milliseconds before a Chronos job is retried. Applies to jobs that are posted afterwards.
+    #[command(flatten, next_help_heading = "Notifications")]
+    notify: NotifyFlags,
+
+    #[command(flatten, next_help_heading = "Chronos jobs (a change applies when a job is posted)")]
+    chronos: ChronosFlags,
+}
+
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct ChronosFlags {
+    /// Milliseconds before a Chronos job is retried.
     #[arg(long, env = "MEROS_FAILURE_RETRY", value_name = "MS", default_value_t = 60_000)]
-    failure_retry: u32,
+    pub(crate) failure_retry: u32,
+
+    /// Failed runs in a row that disable a Chronos job; 0: never.
+    #[arg(long, env = "MEROS_DISABLE_AFTER_FAILURES", value_name = "N", default_value_t = 0)]
+    pub(crate) disable_after_failures: u32,
+
+    /// CPUs of a Chronos job that names none.
+    #[arg(long, env = "MEROS_MESOS_TASK_CPU", value_name = "CPUS", default_value_t = 0.1)]
+    pub(crate) mesos_task_cpu: f64,
+
+    /// Memory of a Chronos job that names none.
+    #[arg(long, env = "MEROS_MESOS_TASK_MEM", value_name = "MIB", default_value_t = 128.0)]
+    pub(crate) mesos_task_mem: f64,
+
+    /// Disk space of a Chronos job that names none.
+    #[arg(long, env = "MEROS_MESOS_TASK_DISK", value_name = "MIB", default_value_t = 256.0)]
+    pub(crate) mesos_task_disk: f64,
+
+    /// Tasks that job/stat shows.
+    #[arg(long, env = "MEROS_JOB_HISTORY_LIMIT", value_name = "N", default_value_t = 5)]
+    pub(crate) job_history_limit: usize,
 }
 
 /// The settings of the batch framework.
@@ -49,7 +86,8 @@ pub struct Flags {
 pub struct Config {
     pub(crate) service: ServiceConfig,
     pub(crate) role: String,
-    pub(crate) chronos_retry_delay: Duration,
+    pub(crate) notify: NotifyFlags,
+    pub(crate) chronos: ChronosFlags,
 }
 
 impl TryFrom<Flags> for Config {
@@ -57,11 +95,13 @@ impl TryFrom<Flags> for Config {
 
     fn try_from(flags: Flags) -> Result<Self, ConfigError> {
         let Flags { service, framework_name, port, work_dir, .. } = flags;
+        flags.notify.check().map_err(ConfigError::Framework)?;
         let leader_timeout = Duration::from_millis(flags.leader_timeout);
         Ok(Self {
             service: ServiceConfig::new(service, framework_name, port, work_dir, leader_timeout)?,
             role: flags.mesos_role,
-            chronos_retry_delay: Duration::from_millis(flags.failure_retry.into()),
+            notify: flags.notify,
+            chronos: flags.chronos,
         })
     }
 }

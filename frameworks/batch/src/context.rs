@@ -11,6 +11,7 @@ use meros_service::http::{ApiError, Reply, Request};
 use meros_service::{PendingReplies, Term};
 
 use crate::config::Config;
+use crate::master::MasterClient;
 
 /// The jobs that one input reads, so that a long list doesn't hold up the core.
 const PAGE: usize = 500;
@@ -54,6 +55,7 @@ pub(crate) struct Api {
     pub(crate) replies: PendingReplies<Answer>,
     pub(crate) term: Arc<Term>,
     pub(crate) config: Config,
+    pub(crate) master: Arc<MasterClient>,
 }
 
 /// One request, with access to the core.
@@ -104,6 +106,28 @@ impl Context<'_> {
             false => Err(Refusal::NoJob(id).into()),
         })
         .await
+    }
+
+    /// The same for a report of an unfinished task. `work` gets the task's id.
+    pub(crate) async fn with_task(
+        self,
+        through: Dialect,
+        task: &str,
+        work: impl FnOnce(&mut Batch, &str) -> Outcome<()> + Send + 'static,
+    ) -> Outcome<()> {
+        let (wanted, task) = (task.to_owned(), task.to_owned());
+        let job = self.ask(move |batch| Ok(batch.run_of_task(&wanted)?.spec.id.clone())).await?;
+        self.with_job(through, Action::UpdateRunSpec, &job, move |batch, _| work(batch, &task))
+            .await
+    }
+
+    /// Takes the body `{"statusCode": N}` as the result of a task's work.
+    pub(crate) async fn report_result(self, through: Dialect, task: &str) -> Outcome<()> {
+        let code =
+            self.request.json()?["statusCode"].as_i64().and_then(|code| i32::try_from(code).ok());
+        let code =
+            code.ok_or(Refusal::invalid("/statusCode", "must be a whole number; 0 is success"))?;
+        self.with_task(through, task, move |batch, task| Ok(batch.report_result(task, code)?)).await
     }
 
     /// Reads up to `limit` jobs after the id `after`, of those that the caller may see.

@@ -9,6 +9,8 @@ mod run;
 
 mod context;
 mod document;
+mod master;
+mod notify;
 mod routes;
 
 mod chronos;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use meros_batch_core::{BadRow, Batch, Effect, FRAMEWORK_ROW, Input, Row};
 use meros_plugin_api::Plugins;
 use meros_proto::ids::FrameworkId;
@@ -15,12 +15,14 @@ use meros_runtime::server::Bound;
 use meros_service::{
     CallSender, Framework, Names, PendingReplies, RecordStore, RunError, Started, Term,
 };
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 use crate::context::Api;
+use crate::master::MasterClient;
 use crate::native::views;
+use crate::notify::Notifier;
 
 /// Runs the batch framework until `shutdown`. Says where it listens on `ready`.
 ///
@@ -46,6 +48,7 @@ impl Framework for BatchFramework {
         leader_header: "x-leader",
         events_path: "/v1/batch/events",
     };
+    const USES_JOURNAL: bool = true;
     type Core = Batch;
     type Input = Input;
     type Record = Row;
@@ -76,19 +79,36 @@ impl Framework for BatchFramework {
     fn start(
         &self,
         term: Arc<Term>,
-        core: Batch,
+        mut core: Batch,
         store: RecordStore<Row>,
         mut calls: CallSender,
     ) -> io::Result<Started<Input>> {
         let (replies, responder) = PendingReplies::new();
         let event_hub = term.event_hub.clone();
+        let Config { service, notify, .. } = &self.0;
+        core.set_chronos_recipients(notify.chronos_hooks().map(|(to, ..)| to).collect());
+        let master = Arc::new(MasterClient::new(term.calls.clone(), service.credential.as_ref()));
+        let lister = Arc::clone(&master);
+        let (notices, queue) = mpsc::unbounded_channel();
         let perform = move |effect| match effect {
+            Effect::ListAgents => lister.want_agents(),
+            // Fails only at the end of the term. The notice is stored.
+            Effect::Notify(notice, job) => drop(notices.send((notice, job))),
             Effect::Call(call) => calls.perform(call),
             Effect::Reply(to, answer) => responder.answer(to, answer),
-            Effect::Publish(run) => event_hub.publish_with(move || ("run", views::run(&run))),
+            Effect::Publish(run) => {
+                event_hub.publish_with(move || ("run", serde_json::json!(views::run(&run))))
+            }
         };
         let runner = Runner::spawn("batch", core, Bounds::default(), store, perform)?;
-        let api = Api { inbox: runner.inbox(), replies, term, config: self.0.clone() };
+        let notifier = Notifier {
+            flags: notify.clone(),
+            hostname: service.hostname.clone(),
+            inbox: runner.inbox(),
+        };
+        let workers = join(notifier.serve(queue), Arc::clone(&master).serve(runner.inbox()));
+        term.tasks.spawn(term.stopping.clone().run_until_cancelled_owned(workers));
+        let api = Api { master, inbox: runner.inbox(), replies, term, config: self.0.clone() };
         Ok(Started { runner, handler: Arc::new(api) })
     }
 }

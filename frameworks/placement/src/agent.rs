@@ -21,6 +21,23 @@ pub struct Agent {
 }
 
 impl Agent {
+    /// From the fields that an offer and an `AgentInfo` both have.
+    pub fn new(
+        id: AgentId,
+        hostname: &str,
+        attributes: &[v1::Attribute],
+        domain: Option<&v1::DomainInfo>,
+    ) -> Self {
+        let domain = domain.and_then(|domain| domain.fault_domain.as_ref());
+        let attribute = |it: &v1::Attribute| Some((it.name.clone()?, text_of(it)?));
+        Self {
+            id,
+            hostname: hostname.into(),
+            region: domain.and_then(|domain| domain.region.as_ref()?.name.clone()),
+            zone: domain.and_then(|domain| domain.zone.as_ref()?.name.clone()),
+            attributes: attributes.iter().rev().filter_map(attribute).collect(),
+        }
+    }
     /// The value of an agent's field. `None`: it has no such field.
     pub fn value(&self, field: &str) -> Option<&str> {
         match field {

@@ -1,6 +1,5 @@
 //! A parsed offer.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meros_proto::attributes::{AttributeError, Attributes};
@@ -9,7 +8,7 @@ use meros_proto::resources::{ResourceError, Resources};
 use meros_proto::time::Timestamp;
 use meros_proto::v1;
 
-use crate::agent::{Agent, text_of};
+use crate::agent::Agent;
 
 /// Resources of one agent, offered to one role.
 #[derive(Debug, Clone)]
@@ -66,27 +65,18 @@ impl Offer {
     /// When its ids, attributes or resources break the rules.
     pub fn parse(offer: &v1::Offer) -> Result<Self, BadOffer> {
         // Constraints know sets, attributes don't.
-        let is_set = |attribute: &&v1::Attribute| attribute.set.is_some();
-        let (sets, others): (Vec<_>, Vec<_>) = offer.attributes.iter().partition(is_set);
-        let others: Vec<v1::Attribute> = others.into_iter().cloned().collect();
+        let others: Vec<_> =
+            offer.attributes.iter().filter(|it| it.set.is_none()).cloned().collect();
         let attributes = Attributes::from_protos(&others)?;
-        let domain = offer.domain.as_ref().and_then(|domain| domain.fault_domain.as_ref());
-        let mut of_constraints = BTreeMap::new();
-        for attribute in others.iter().chain(sets) {
-            if let (Some(name), Some(text)) = (&attribute.name, text_of(attribute)) {
-                of_constraints.entry(name.clone()).or_insert(text);
-            }
-        }
         let allocation = offer.allocation_info.as_ref().and_then(|info| info.role.clone());
         Ok(Self {
             id: OfferId::from_proto(offer.id.as_ref())?,
-            agent: Agent {
-                id: AgentId::from_proto(offer.agent_id.as_ref())?,
-                hostname: offer.hostname.clone().unwrap_or_default(),
-                region: domain.and_then(|domain| domain.region.as_ref()?.name.clone()),
-                zone: domain.and_then(|domain| domain.zone.as_ref()?.name.clone()),
-                attributes: of_constraints,
-            },
+            agent: Agent::new(
+                AgentId::from_proto(offer.agent_id.as_ref())?,
+                offer.hostname(),
+                &offer.attributes,
+                offer.domain.as_ref(),
+            ),
             attributes,
             resources: Resources::from_protos(&offer.resources)?,
             role: allocation.unwrap_or_else(|| "*".into()),

@@ -48,6 +48,9 @@ pub enum ConfigError {
     /// A name that nobody could use.
     #[error("--hostname '{0}' is not a host name")]
     Hostname(String),
+    /// A flag that only this framework has; the text names it.
+    #[error("{0}")]
+    Framework(String),
     /// The secret can't be read.
     #[error("--mesos-authentication-secret-file {}: {error}", path.display())]
     Secret {

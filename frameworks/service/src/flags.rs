@@ -51,7 +51,7 @@ pub struct ServiceFlags {
     pub state: StateIn,
 
     /// The user that tasks run as which name none. Default: the one that runs this process.
-    #[arg(long, env = "MEROS_MESOS_USER", value_name = "USER")]
+    #[arg(long, alias = "user", env = "MEROS_MESOS_USER", value_name = "USER")]
     pub mesos_user: Option<String>,
 
     /// Who this framework says it is, for masters that ask.

@@ -17,6 +17,9 @@ use crate::{CallSender, RecordStore, Term};
 pub trait Framework: Send + Sync + 'static {
     /// Its names in logs, files and headers.
     const NAMES: Names;
+    /// Whether the masters store each batch of records as one row. That is faster, but the state is
+    /// limited to 512 MiB, and a later release can't turn it off.
+    const USES_JOURNAL: bool = false;
     /// Its state machine.
     type Core: Send + 'static;
     /// What the core handles.

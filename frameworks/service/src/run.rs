@@ -233,10 +233,12 @@ async fn recover<F: Framework>(
             Some(store) => Rows::with_masters(store, &work_dir, F::NAMES.kind)?,
             None => Rows::in_file(&work_dir, F::NAMES.kind)?,
         };
+        let mut stored = rows.load(F::USES_JOURNAL)?;
         if status == FrameworkStatus::Removed {
-            rows.remove(F::ends_with_framework)?;
+            let ended = stored.extract_if(.., |(key, _)| F::ends_with_framework(key));
+            rows.write(ended.map(|(key, _)| (key, None)).collect())?;
         }
-        let stored = rows.all()?.into_iter().map(|row| (row.key, row.value.to_vec()));
+        let stored = stored.into_iter().map(|(key, value)| (key, value.to_vec()));
         let (_, seed) = uuid::Uuid::new_v4().as_u64_pair();
         let core = framework
             .recover(seed, now, stored)

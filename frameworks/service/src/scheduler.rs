@@ -113,7 +113,7 @@ impl CallSender {
     fn send(&mut self, call: Call) -> Result<(), SendError> {
         match call {
             Call::Accept { offer, launches, refuse } => {
-                let tasks = launches.iter().map(|task| v1::TaskInfo::clone(task)).collect();
+                let tasks = launches.into_iter().map(Arc::unwrap_or_clone).collect();
                 let operations = vec![launch_operation(tasks)];
                 self.calls.accept([offer], operations, refuse.unwrap_or(REFUSE))
             }

@@ -21,6 +21,7 @@ const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// Waits for the end of `run`, and fails as it does.
 pub(super) async fn wait(batch: &Api, master: &Api, run: &Value) -> Result<(), Failure> {
+    // A run on every agent begins with none.
     let is_array = run["completions"] != 1;
     let path = format!("{}?attempts={}", run_path(&run["id"]), !is_array);
     let mut logs = Logs::default();
@@ -52,12 +53,17 @@ pub(super) async fn wait(batch: &Api, master: &Api, run: &Value) -> Result<(), F
     if run["state"] == "succeeded" {
         return Ok(());
     }
-    let code = items(&run["attempts"])
-        .next_back()
-        .and_then(|attempt| u8::try_from(attempt["exitCode"].as_u64()?).ok());
+    let code = items(&run["attempts"]).next_back().and_then(exit_code);
     let failure =
         Failure::new(format!("{} {}: {}", title(&run), text(&run["state"]), text(&run["message"])));
     Err(failure.exit_code(code.filter(|code| *code != 0).unwrap_or(EXIT_FAILED)))
+}
+
+/// As a shell reports it: 128 plus the number of a signal.
+fn exit_code(attempt: &Value) -> Option<u8> {
+    let of_signal =
+        || Some(128 + i64::from(meros_proto::signals::number(attempt["signal"].as_str()?)?));
+    attempt["exitCode"].as_i64().or_else(of_signal)?.try_into().ok()
 }
 
 /// Prints the output of one index of `run`.

@@ -64,8 +64,10 @@ pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<()
 pub(super) async fn why(batch: &Api, name: &RunName) -> Result<(), Failure> {
     let job: Value = batch.get(&job_path(&name.job)).await?;
     outln!("next run: {}", next_run(&job));
-    if let Some(skipped) = job["status"].get("lastSkipped") {
-        outln!("skipped {}: {}", text(&skipped["at"]), text(&skipped["why"]));
+    for (key, what) in [("lastSkipped", "skipped"), ("lastUndelivered", "notification failed")] {
+        if let Some(incident) = job["status"].get(key) {
+            outln!("{what} {}: {}", text(&incident["at"]), text(&incident["why"]));
+        }
     }
     if job["status"]["lastRun"].is_null() && name.run.is_none() {
         return Ok(());

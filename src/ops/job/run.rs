@@ -56,6 +56,9 @@ struct Settings {
     /// Run N tasks, with JOB_COMPLETION_INDEX from 0
     #[arg(long, value_name = "N")]
     array: Option<u32>,
+    /// Run one task on each agent that meets the constraints
+    #[arg(long, conflicts_with = "array")]
+    every_agent: bool,
     /// At most N tasks at once
     #[arg(long, value_name = "N")]
     parallelism: Option<u32>,
@@ -130,6 +133,7 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
         "description": command.join(" "),
         "task": task,
         "completions": settings.array,
+        "everyAgent": settings.every_agent,
         "parallelism": settings.parallelism,
         "retry": {"limit": settings.retries},
         "deleteAfterSeconds": KEPT.as_secs(),

@@ -5,6 +5,7 @@ import logging
 import os
 import re
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -12,8 +13,10 @@ from typing import Any
 
 import chronos
 import httplib2
+import receivers
 
-ADDRESS = subprocess.check_output([os.environ["CLUSTER_CONTROL"], "start", "batch"], text=True).strip()
+START = [os.environ["CLUSTER_CONTROL"], "start", "batch"]
+ADDRESS = subprocess.check_output(START, text=True, env=os.environ | receivers.VARIABLES).strip()
 LOG = Path(os.environ["CLUSTER"]) / "jobs.txt"
 logging.disable(logging.ERROR)
 
@@ -74,9 +77,61 @@ def use_chronos(version: str | None, name: str) -> None:
 
 def chronos_refuses() -> None:
     assert call("DELETE", "/v1/scheduler/job/nothing", 400)["status"] == "Bad Request"
-    for field, value in [("name", "a b"), ("schedule", "daily"), ("parents", ["x"]), ("executor", "/bin/x")]:
+    for field, value in [("name", "a b"), ("schedule", "daily"), ("parents", ["x"])]:
         answer = call("POST", "/v1/scheduler/iso8601", 400, {"name": "a", "command": "true", field: value})
         assert answer["message"].startswith(f"{field}: "), answer
+
+
+def chronos_tasks() -> None:
+    executor = f"{sys.executable} {Path(__file__).with_name('executor.py')} {LOG}"
+    jobs: dict[str, Any] = {
+        "custom": {"executor": executor, "executorFlags": "-x"},
+        "later": {"async": True, "dataProcessingJobType": True},
+        "huge": {"cpus": 999},
+    }
+    for name, fields in jobs.items():
+        call("POST", "/scheduler/iso8601", 204, {"name": name, "command": "true", **fields})
+    wait_for(lambda: "is expected until" in str(call("GET", "/v1/batch/jobs/later/runs")))
+    call("DELETE", "/scheduler/task/all", 204)
+    task = call("GET", "/scheduler/job/stat/later")["taskStatHistory"][0]["taskId"]
+    for count, status in [(2, 204), (-1, 400), (3, 204)]:
+        call("POST", f"/scheduler/job/later/task/{task}/progress", status, {"numAdditionalElementsProcessed": count})
+    call("PUT", f"/scheduler/task/{task}", 204, {"statusCode": 0})
+    assert call("GET", "/scheduler/job/stat/later")["taskStatHistory"][0]["numElementsProcessed"] == 5
+    expected = [("success", "idle"), ("fresh", "idle"), ("success", "idle")]
+    wait_for(lambda: [(it["status"], it["state"]) for it in call("GET", "/scheduler/jobs/summary")["jobs"]] == expected)
+    assert LOG.read_text() == "-x|true"
+    for name in jobs:
+        call("DELETE", f"/scheduler/job/{name}", 204)
+
+
+def notifications() -> None:
+    posts, task = receivers.posts, {"cmd": "exit 3"}
+    injected = "a@example.test\r\nBcc: b@example.test"
+    for notify in [{"mail": [injected]}, {"webhooks": [f"http://127.0.0.1:{receivers.FORBIDDEN}/"]}]:
+        answer = call("PUT", "/v1/batch/jobs/x", 422, {"task": task, "notify": notify})
+        assert answer["details"][0]["path"].startswith("/notify/")
+    for name, server, why in [
+        ("busy", receivers.URL, "localhost answered 503"),
+        ("moved", receivers.URL, "localhost answered 307"),
+        ("forbidden", f"http://localhost:{receivers.FORBIDDEN}", "no address of localhost is in --notify-hosts"),
+        ("silent", receivers.URL, "no answer within 10s"),
+    ]:
+        job = f"/v1/batch/jobs/{name}"
+        call("PUT", job, 201, {"task": task, "notify": {"webhooks": [f"{server}/{name}"]}})
+        call("POST", f"{job}/runs", 201)
+        wait_for(lambda: why in str(call("GET", job)["status"].get("lastUndelivered")))
+    first, second = posts["/busy"]
+    assert first == second and (first["event"], first["authorization"]) == ("failed", None)
+    assert len(posts["/moved"]) == 1 and not {"/redirected", "/forbidden"} & posts.keys()
+
+    owner = f"{injected}, Ops <ops@example.test>"
+    call("POST", "/scheduler/iso8601", 204, {"name": "bad", "command": "exit 3", "retries": 0, "owner": owner})
+    subject = "[east] [Chronos] job 'bad' failed!"
+    wait_for(lambda: receivers.mails and all(subject in str(posts[path][-1]) for path in ["/chronos", "/slack"]))
+    ((recipients, mail),) = receivers.mails
+    assert (recipients, mail["Subject"]) == (["ops@example.test"], subject) and "status 3" in mail.get_content()
+    assert [posts["/chronos"][-1][key] for key in ["errorCount", "authorization"]] == ["1", "Basic YTpi"]
 
 
 def use_metronome() -> None:
@@ -124,5 +179,7 @@ def use_metronome() -> None:
 use_chronos("v1", "parent.job")
 use_chronos(None, "parent job")
 chronos_refuses()
+chronos_tasks()
 use_metronome()
-print("chronos-python and the requests of dcos job work")
+notifications()
+print("chronos-python, the requests of dcos job and notifications work")

@@ -32,7 +32,8 @@ impl Batch {
     /// Launches what fits into `offer`.
     pub(crate) fn launch_on(&mut self, offer: &Offer, clock: Now) -> Vec<Arc<TaskInfo>> {
         let (now, mut launches) = (self.now(), Vec::new());
-        let mut matching = self.queue.begin(offer, clock.wall);
+        let has_pinned = |id| self.runs[&id].ready_on(&offer.agent.id).is_some();
+        let mut matching = self.queue.begin(offer, clock.wall, has_pinned);
         while let Some((id, resources)) = self.queue.next_fit(&mut matching, &mut self.rng) {
             let framework = self.framework.as_ref().map(ToString::to_string).unwrap_or_default();
             let place = Place {
@@ -41,7 +42,8 @@ impl Batch {
                 host: offer.agent.hostname.clone(),
             };
             let run = self.run_mut(id);
-            let index = run.ready.pop_first().unwrap_or(run.info.next_index);
+            let ready = run.ready_on(&offer.agent.id).and_then(|key| run.ready.take(&key));
+            let index = ready.map_or(run.info.next_index, |(_, index)| index);
             run.info.next_index = run.info.next_index.max(index + 1);
             run.live.entry(index).or_insert_with(|| Attempt { index, ..Attempt::default() });
             if run.info.started_at.is_none() {
@@ -90,8 +92,16 @@ impl Batch {
         let run = &self.runs[&id];
         let attempt = &run.live[&index];
         if attempt.state == AttemptState::Waiting {
-            self.run_mut(id).ready.insert(index);
+            let key = attempt.ready_key();
+            if key.0.is_some() {
+                // Its agent's offer may have been declined while other indexes were waiting.
+                self.queue.want_revive();
+            }
+            self.run_mut(id).ready.insert(key);
             return self.update_queue(id);
+        }
+        if attempt.state == AttemptState::AwaitingReport {
+            return self.end_as_reported(id, index);
         }
         if run.info.state == RunState::Stopping {
             self.kill(id, index);
@@ -137,6 +147,11 @@ impl Batch {
     }
 
     fn apply_status(&mut self, id: RunId, index: u32, update: &TaskUpdate) {
+        if self.runs[&id].live[&index].state == AttemptState::AwaitingReport
+            || (update.state == TaskState::TaskFinished && self.await_report(id, index))
+        {
+            return;
+        }
         let (now, run) = (self.now(), &self.runs[&id]);
         let attempt = &run.live[&index];
         let doubted_since = self.doubted.remove(&update.task).unwrap_or(now);
@@ -174,7 +189,7 @@ impl Batch {
         self.watch_attempt(id, index);
     }
 
-    fn task_ended(&mut self, id: RunId, index: u32, update: &TaskUpdate) {
+    pub(crate) fn task_ended(&mut self, id: RunId, index: u32, update: &TaskUpdate) {
         self.change_attempt(id, index, |attempt| {
             attempt.message = update.message.chars().take(MESSAGE_CHARS_MAX).collect();
             attempt.reason = update.reason.map(|reason| reason.as_str_name().into());
@@ -200,17 +215,27 @@ impl Batch {
         if state == AttemptState::Succeeded {
             self.run_mut(id).info.succeeded += 1;
         } else if !is_stopping && !self.retry(id, &attempt, update.state) {
-            let info = &mut self.run_mut(id).info;
-            info.failed += 1;
-            info.message = match update.reason {
+            let why = match update.reason {
                 Some(Reason::MaxCompletionTimeReached) => "it reached its time limit".into(),
                 _ => attempt.message,
             };
-            if spec.max_failed_indexes.is_some_and(|most| info.failed > most) {
-                let why = format!("too many indexes failed: {}", info.message);
-                return self.end_early(id, RunResult::Failed, &why);
-            }
+            return self.fail_index(id, why);
         }
+        self.advance(id);
+    }
+
+    /// Counts an index whose last attempt has ended without success.
+    pub(crate) fn fail_index(&mut self, id: RunId, why: String) {
+        let info = &mut self.run_mut(id).info;
+        info.failed += 1;
+        if info.spec.max_failed_indexes.is_some_and(|most| info.failed > most) {
+            return self.end_early(
+                id,
+                RunResult::Failed,
+                &format!("too many indexes failed: {why}"),
+            );
+        }
+        info.message = why;
         self.advance(id);
     }
 
@@ -240,6 +265,7 @@ impl Batch {
         let next = Attempt {
             index: ended.index,
             number: ended.number + 1,
+            pinned_to: ended.pinned_to.clone(),
             failures: ended.failures + u32::from(counts),
             due_at: Some(now + delay),
             ..Attempt::default()
@@ -255,13 +281,13 @@ impl Batch {
         let (now, (task, _)) = (self.now(), self.task_of(id, index));
         self.forget_task(id, index, &task);
         let run = self.run_mut(id);
-        run.ready.remove(&index);
         let attempt = Attempt {
             state,
             ended_at: Some(now),
             due_at: None,
             ..run.live.remove(&index).unwrap_or_default()
         };
+        run.ready.remove(&attempt.ready_key());
         let ended = &mut run.ended[usize::from(state == AttemptState::Succeeded)];
         ended.push_back(attempt.clone());
         if ended.len() > ENDED_MAX
@@ -279,14 +305,19 @@ impl Batch {
         self.timers.cancel(&Timer::Attempt(id, index));
     }
 
-    fn change_attempt(&mut self, id: RunId, index: u32, change: impl FnOnce(&mut Attempt)) {
+    pub(crate) fn change_attempt(
+        &mut self,
+        id: RunId,
+        index: u32,
+        change: impl FnOnce(&mut Attempt),
+    ) {
         if let Some(attempt) = self.runs.get_mut(&id).and_then(|run| run.live.get_mut(&index)) {
             change(attempt);
             self.changes.put_attempt(id, attempt);
         }
     }
 
-    fn task_of(&self, id: RunId, index: u32) -> (TaskId, Option<AgentId>) {
+    pub(crate) fn task_of(&self, id: RunId, index: u32) -> (TaskId, Option<AgentId>) {
         let run = &self.runs[&id];
         let attempt = &run.live[&index];
         (

@@ -10,7 +10,7 @@ use crate::calendar::Calendar;
 use crate::machine::{Batch, Timer};
 use crate::rows::Key;
 use crate::run::{RunId, RunResult};
-use crate::spec::{Dialect, JobSpec, Schedule};
+use crate::spec::{Dialect, JobEvent, JobSpec, Schedule};
 use crate::{Millis, Refusal, millis, validate};
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -38,6 +38,9 @@ pub struct JobState {
     pub last_failure: Option<Millis>,
     /// The time of the last trigger that made no run, and why.
     pub last_skipped: Option<(Millis, String)>,
+    /// When the delivery of a notification last failed, and why.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_undelivered: Option<(Millis, String)>,
 }
 
 /// How far a schedule has come.
@@ -168,6 +171,7 @@ impl Batch {
             self.end_early(run, RunResult::Stopped, "its job was deleted");
         }
         let job = self.jobs.remove(id).unwrap_or_default();
+        self.notify(&job.spec, JobEvent::Deleted, None, "");
         job.active.iter().chain(&job.history).for_each(|run| self.forget_run(*run));
         for parent in &job.spec.after.jobs {
             self.edges.remove(&(parent.clone(), id.into()));

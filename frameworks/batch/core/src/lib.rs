@@ -6,7 +6,8 @@
 //!
 //! A job's way through the modules: `jobs` (put, delete) → `triggers` (schedules, dependencies,
 //! overlap) → `runs` → `queue` (offers) → `task_info` → `attempts` (statuses, retries). Start at
-//! [`Batch`].
+//! [`Batch`]. `every_agent` has runs with a task on each agent, `reports` what tasks report
+//! themselves, and [`notices`] the notifications.
 //!
 //! Invariants: a schedule's position, the finished parents and the run that they cause are stored
 //! in one transaction. An attempt is stored before it is launched, and is launched once. An index
@@ -21,8 +22,12 @@ pub mod spec;
 mod validate;
 
 mod attempts;
+mod definitions;
+mod every_agent;
 mod jobs;
+pub mod notices;
 mod queue;
+mod reports;
 mod runs;
 mod task_info;
 mod triggers;

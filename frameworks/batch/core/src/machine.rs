@@ -4,7 +4,7 @@ use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use meros_placement::Offer;
+use meros_placement::{Agent, Offer};
 use meros_proto::ids::{FrameworkId, TaskId};
 use meros_proto::machine::{Core, Outputs};
 use meros_proto::time::{Mono, Now};
@@ -13,7 +13,9 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use crate::Millis;
+use crate::definitions::Definitions;
 use crate::jobs::Job;
+use crate::notices::{Notice, NoticeId, Outbox, Undelivered};
 use crate::queue::LaunchQueue;
 use crate::rows::{Changes, Key, Row};
 use crate::run::{Run, RunId, RunInfo, RunResult};
@@ -31,6 +33,10 @@ pub enum Input {
     /// Calls public methods of [`Batch`], with no other input in between. The result is sent once
     /// the changes are durable.
     Request(ReplyTo, Box<dyn FnOnce(&mut Batch) -> Answer + Send>),
+    /// The agents that may get tasks: the answer to [`Effect::ListAgents`].
+    Agents(Vec<Agent>),
+    /// The answer to [`Effect::Notify`].
+    Notified(NoticeId, Result<(), Undelivered>),
 }
 
 impl From<MasterEvent> for Input {
@@ -45,6 +51,10 @@ pub enum Effect {
     Reply(ReplyTo, Answer),
     /// A run was created, has started or has ended.
     Publish(Box<RunInfo>),
+    /// May stay unanswered; it is repeated.
+    ListAgents,
+    /// Must be answered. Comes with the job if the recipient's format shows it.
+    Notify(Box<Notice>, Option<Box<Job>>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,6 +66,8 @@ pub(crate) enum Timer {
     Attempt(RunId, u32),
     Reconcile,
     Revive,
+    ListAgents,
+    Notice(NoticeId),
 }
 
 /// The batch framework's state.
@@ -68,6 +80,9 @@ pub struct Batch {
     pub(crate) edges: BTreeSet<(String, String)>,
     pub(crate) runs: BTreeMap<RunId, Run>,
     pub(crate) last_run: RunId,
+    pub(crate) definitions: Definitions,
+    pub(crate) needing_agents: BTreeSet<RunId>,
+    pub(crate) outbox: Outbox,
     /// Run and index of each unfinished task.
     pub(crate) tasks: BTreeMap<TaskId, (RunId, u32)>,
     /// When the master first said that it doesn't know a task.
@@ -90,6 +105,9 @@ impl Batch {
             edges: BTreeSet::new(),
             runs: BTreeMap::new(),
             last_run: 0,
+            definitions: Definitions::default(),
+            needing_agents: BTreeSet::new(),
+            outbox: Outbox::default(),
             tasks: BTreeMap::new(),
             doubted: BTreeMap::new(),
             queue: LaunchQueue::new(role),
@@ -128,6 +146,7 @@ impl Batch {
                 self.changes.mark(Key::Framework);
                 self.is_connected = true;
                 self.queue.subscribed(region);
+                self.list_agents();
                 self.reconcile();
             }
             MasterEvent::Disconnected => {
@@ -151,6 +170,8 @@ impl Batch {
             Timer::Attempt(run, index) => self.attempt_due(run, index),
             Timer::Reconcile => self.reconcile(),
             Timer::Revive => {}
+            Timer::ListAgents => self.list_agents(),
+            Timer::Notice(id) => self.send_notice(id),
         }
     }
 }
@@ -164,6 +185,8 @@ impl Core for Batch {
         self.clock = now;
         match input {
             Input::Master(event) => self.master_event(event),
+            Input::Agents(agents) => self.agents_listed(&agents),
+            Input::Notified(id, result) => self.notice_sent(id, result),
             Input::Request(to, request) => {
                 let answer = request(self);
                 self.effects.push(Effect::Reply(to, answer));

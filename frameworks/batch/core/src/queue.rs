@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_placement::{Constraint, Offer, Operator, ResourceNeeds, Rules, Shortage};
+use meros_placement::{Agent, Constraint, Offer, Operator, ResourceNeeds, Rules, Shortage};
 use meros_proto::ids::AgentId;
 use meros_proto::resources::{Name, Resources, Scalar};
 use meros_proto::time::{Mono, Timestamp};
@@ -30,6 +30,8 @@ type Rank = (Reverse<i32>, RunId);
 struct Needs {
     resources: ResourceNeeds,
     constraints: Vec<[String; 3]>,
+    /// A run on every agent has a class of its own.
+    pinned_run: Option<RunId>,
 }
 
 #[derive(Debug)]
@@ -101,9 +103,11 @@ impl LaunchQueue {
             ports: Vec::new(),
             roles: ["*".into(), self.role.clone()].into(),
         };
-        let class = self
-            .classes
-            .entry(Arc::new(Needs { resources, constraints: task.constraints.clone() }));
+        let class = self.classes.entry(Arc::new(Needs {
+            resources,
+            constraints: task.constraints.clone(),
+            pinned_run: run.spec.every_agent.then_some(run.id),
+        }));
         let rank = (Reverse(run.spec.priority), run.id);
         self.members.insert(run.id, (Arc::clone(class.key()), rank));
         let class = class.or_insert_with(|| {
@@ -126,17 +130,32 @@ impl LaunchQueue {
         }
     }
 
-    /// Finds the classes that may use the agent of `offer`.
-    pub(crate) fn begin<'a>(&mut self, offer: &'a Offer, now: Timestamp) -> Matching<'a> {
+    /// Those of `agents` that the constraints of `run` allow.
+    pub(crate) fn eligible<'a>(&self, run: &RunInfo, agents: &'a [Agent]) -> Vec<&'a AgentId> {
+        let rules = rules(&run.spec.task.constraints);
+        agents
+            .iter()
+            .filter(|agent| exclusion(&rules, agent, self.region.as_deref()).is_none())
+            .map(|agent| &agent.id)
+            .collect()
+    }
+
+    /// Finds the classes that may use the agent of `offer`. `has_pinned` says whether a run on every
+    /// agent has a task for this one.
+    pub(crate) fn begin<'a>(
+        &mut self,
+        offer: &'a Offer,
+        now: Timestamp,
+        has_pinned: impl Fn(RunId) -> bool,
+    ) -> Matching<'a> {
         let is_in_maintenance =
             offer.maintenance.is_some_and(|window| window.is_on(now, Duration::ZERO));
         let mut candidates = BTreeMap::new();
         for (needs, class) in &mut self.classes {
-            let (rules, agent) = (&class.rules, &offer.agent);
-            let rejection = rules
-                .broken(agent, &rules.neighbours(std::iter::empty()))
-                .map(Rejection::Constraint)
-                .or(rules.is_too_remote(agent, self.region.as_deref()).then_some(Rejection::Region))
+            if needs.pinned_run.is_some_and(|run| !has_pinned(run)) {
+                continue;
+            }
+            let rejection = exclusion(&class.rules, &offer.agent, self.region.as_deref())
                 .or(is_in_maintenance.then_some(Rejection::Maintenance));
             match rejection {
                 Some(rejection) => class.reject(offer, rejection),
@@ -166,7 +185,10 @@ impl LaunchQueue {
             match needs.resources.take(&matching.free, rng) {
                 Ok(taken) => {
                     matching.free -= &taken.resources;
-                    matching.candidates.insert(rank, needs);
+                    class.rejections.remove(&matching.offer.agent.id);
+                    if needs.pinned_run.is_none() {
+                        matching.candidates.insert(rank, needs);
+                    }
                     return Some((rank.1, taken.resources));
                 }
                 Err(missing) => {
@@ -206,10 +228,7 @@ impl LaunchQueue {
     pub(crate) fn explain(&self, run: RunId) -> String {
         let class = self.members.get(&run).and_then(|(needs, _)| self.classes.get_key_value(needs));
         let Some((needs, class)) = class.filter(|(_, class)| !class.rejections.is_empty()) else {
-            return format!(
-                "no offers for the role '{}': the agents are full, or a quota is reached",
-                self.role
-            );
+            return format!("no offers for the role '{}'", self.role);
         };
         let mut counts = BTreeMap::<_, usize>::new();
         class.rejections.values().for_each(|rejection| *counts.entry(rejection).or_default() += 1);
@@ -232,6 +251,13 @@ impl Class {
             self.rejections.pop_first();
         }
     }
+}
+
+fn exclusion(rules: &Rules, agent: &Agent, region: Option<&str>) -> Option<Rejection> {
+    let broken = rules.broken(agent, &rules.neighbours(std::iter::empty()));
+    broken
+        .map(Rejection::Constraint)
+        .or(rules.is_too_remote(agent, region).then_some(Rejection::Region))
 }
 
 fn rules(constraints: &[[String; 3]]) -> Rules {

@@ -9,6 +9,8 @@ pub enum Refusal {
     NoJob(String),
     #[error("there is no run {0}, or it has left the history")]
     NoRun(RunId),
+    #[error("there is no unfinished task '{0}'")]
+    NoTask(String),
     #[error("{path}: {message}")]
     Invalid { path: String, message: String },
     #[error("{0}")]

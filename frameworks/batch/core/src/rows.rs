@@ -2,9 +2,11 @@
 //!
 //! | key | body |
 //! | --- | --- |
+//! | `definition:RUN` | the definition of this run, and of later ones that share it |
 //! | `framework` | its id |
 //! | `job:ID` | the definition and its document |
 //! | `last-run` | the last run's id |
+//! | `notice:ID` | an undelivered [`Notice`](crate::notices::Notice) |
 //! | `run:ID` | a [`RunInfo`] |
 //! | `state:ID` | a [`JobState`](crate::JobState) |
 //! | `task:RUN:INDEX:NUMBER` | an [`Attempt`] |
@@ -22,9 +24,11 @@ use serde_json::value::RawValue;
 
 use crate::jobs::Job;
 use crate::machine::{Batch, Timer};
+use crate::notices::NoticeId;
 use crate::run::{Attempt, AttemptState, Run, RunId, RunInfo, RunState};
 
-const FORMAT: u32 = 1;
+/// In format 1 each run's row contained its definition.
+const FORMAT: u32 = 2;
 pub const FRAMEWORK_ROW: &str = "framework";
 
 /// A key, and its value or none to remove it.
@@ -40,8 +44,10 @@ pub struct BadRow {
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Key {
+    Definition(RunId),
     Framework,
     Job(String),
+    Notice(NoticeId),
     LastRun,
     Run(RunId),
     JobState(String),
@@ -81,6 +87,8 @@ impl Batch {
             Key::Job(id) => {
                 row(format!("job:{id}"), self.jobs.get(&id).map(|job| (&job.spec, &job.document)))
             }
+            Key::Definition(id) => row(format!("definition:{id}"), self.definitions.get(id)),
+            Key::Notice(id) => row(format!("notice:{id}"), self.outbox.get(id)),
             Key::LastRun => row("last-run", Some(self.last_run)),
             Key::Run(id) => row(format!("run:{id}"), self.runs.get(&id).map(|run| &run.info)),
             Key::JobState(id) => {
@@ -112,13 +120,15 @@ impl Batch {
 
     fn read_row(&mut self, key: &str, value: &[u8]) -> Result<(), Box<dyn Error>> {
         let (format, body): (u32, &RawValue) = serde_json::from_slice(value)?;
-        if format != FORMAT {
+        if !(1..=FORMAT).contains(&format) {
             return Err(format!("its format is {format}, and this release knows {FORMAT}").into());
         }
         let body = body.get();
         match key.split(':').collect::<Vec<_>>()[..] {
             [FRAMEWORK_ROW] => self.framework = Some(from_str::<String>(body)?.parse()?),
             ["last-run"] => self.last_run = from_str(body)?,
+            ["definition", id] => self.definitions.restore(id.parse()?, from_str(body)?),
+            ["notice", _] => self.queue_notice(from_str(body)?),
             ["job", id] => {
                 let (spec, document) = from_str(body)?;
                 let job = Job { spec, document, ..Job::default() };
@@ -131,6 +141,15 @@ impl Batch {
             }
             ["run", _] => {
                 let mut info: RunInfo = from_str(body)?;
+                if format == 1 {
+                    info.definition = info.id;
+                    self.changes.mark(Key::Definition(info.id));
+                    self.changes.mark(Key::Run(info.id));
+                } else {
+                    info.spec.clone_from(
+                        self.definitions.get(info.definition).ok_or("its definition is missing")?,
+                    );
+                }
                 let job = self.jobs.get_mut(&info.spec.id).ok_or("its job is missing")?;
                 // One copy in memory.
                 if info.spec == job.spec {
@@ -141,6 +160,7 @@ impl Batch {
                 } else {
                     job.active.insert(info.id);
                 }
+                self.definitions.acquire(&info);
                 self.runs.insert(info.id, Run::new(info));
             }
             ["task", run, _, _] => {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use meros_proto::ids::TaskId;
+use meros_proto::ids::{AgentId, TaskId};
 use serde::{Deserialize, Serialize};
 
 use crate::Millis;
@@ -17,7 +17,12 @@ pub type RunId = u64;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RunInfo {
     pub id: RunId,
+    /// Only rows of format 1 contain it.
+    #[serde(default, skip_serializing)]
     pub spec: Arc<JobSpec>,
+    /// The row that stores `spec`.
+    #[serde(default)]
+    pub definition: RunId,
     pub trigger: Trigger,
     pub parameters: Parameters,
     pub state: RunState,
@@ -71,6 +76,10 @@ pub enum RunResult {
 }
 
 impl RunInfo {
+    /// The number of indexes. For a run on every agent it is 0 until the agents are known.
+    pub fn completions(&self) -> u32 {
+        if self.spec.every_agent { self.next_index } else { self.spec.completions }
+    }
     /// The id of an attempt's task. The time keeps ids apart when a restored backup repeats run ids.
     pub fn task_id(&self, attempt: &Attempt) -> TaskId {
         let (job, due, run) = (&self.spec.id, self.scheduled_at, self.id);
@@ -107,6 +116,15 @@ pub struct Attempt {
     /// Of the last status, as Mesos names it.
     pub reason: Option<String>,
     pub message: String,
+    /// The only agent that it may run on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pinned_to: Option<String>,
+    /// The result that the task has reported itself; 0 is success.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reported_code: Option<i32>,
+    /// The progress that the task has reported, in elements.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub processed: Option<u64>,
 }
 
 /// Where a task's sandbox is.
@@ -125,6 +143,8 @@ pub enum AttemptState {
     Starting,
     Running,
     Unreachable,
+    /// Its task has ended, and its result is still to be reported.
+    AwaitingReport,
     Succeeded,
     Failed,
     Stopped,
@@ -133,11 +153,15 @@ pub enum AttemptState {
 }
 
 impl Attempt {
+    /// Its entry in [`Run::ready`].
+    pub(crate) fn ready_key(&self) -> (Option<String>, u32) {
+        (self.pinned_to.clone(), self.index)
+    }
     /// Mesos reports it only in the status's message.
     pub fn exit_code(&self) -> Option<i32> {
         let reported =
             self.message.split_once(" exited with status ").and_then(|(_, code)| code.parse().ok());
-        reported.or((self.state == AttemptState::Succeeded).then_some(0))
+        self.reported_code.or(reported).or((self.state == AttemptState::Succeeded).then_some(0))
     }
 
     /// As `strsignal` describes it.
@@ -152,8 +176,8 @@ pub struct Run {
     pub info: RunInfo,
     /// Unfinished attempts by index.
     pub(crate) live: BTreeMap<u32, Attempt>,
-    /// Indexes whose retry needs only an offer.
-    pub(crate) ready: BTreeSet<u32>,
+    /// Attempts that need only an offer: the agent that each is pinned to, and its index.
+    pub(crate) ready: BTreeSet<(Option<String>, u32)>,
     /// The last unsuccessful and the last successful attempts: successes don't displace failures.
     pub(crate) ended: [VecDeque<Attempt>; 2],
 }
@@ -176,10 +200,29 @@ impl Run {
     }
 
     /// Whether it has a task to launch. An index that waits for a retry keeps its share of the parallelism.
-    pub(crate) fn wants_offer(&self) -> bool {
+    pub fn wants_offer(&self) -> bool {
         let RunInfo { spec, state, next_index, .. } = &self.info;
-        let has_room = spec.parallelism.is_none_or(|most| self.live.len() < most as usize);
+        let has_room = |used: usize| spec.parallelism.is_none_or(|most| used < most as usize);
         *state == RunState::Active
-            && (!self.ready.is_empty() || (has_room && *next_index < spec.completions))
+            && match spec.every_agent {
+                true => !self.ready.is_empty() && has_room(self.live.len() - self.ready.len()),
+                false => {
+                    !self.ready.is_empty()
+                        || (has_room(self.live.len()) && *next_index < spec.completions)
+                }
+            }
+    }
+
+    /// The first entry of `ready` that may run on `agent`.
+    pub(crate) fn ready_on(&self, agent: &AgentId) -> Option<(Option<String>, u32)> {
+        let pin = self.info.spec.every_agent.then(|| agent.to_string());
+        self.ready.range((pin.clone(), 0)..=(pin, u32::MAX)).next().cloned()
+    }
+
+    /// Whether it has to know which agents exist.
+    pub(crate) fn needs_agents(&self) -> bool {
+        self.info.spec.every_agent
+            && self.info.state == RunState::Active
+            && (self.info.next_index == 0 || !self.ready.is_empty())
     }
 }

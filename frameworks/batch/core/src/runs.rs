@@ -5,7 +5,7 @@ use crate::calendar::iso_text;
 use crate::machine::{Batch, Effect, Timer};
 use crate::rows::Key;
 use crate::run::{AttemptState, Run, RunId, RunInfo, RunResult, RunState};
-use crate::spec::Dialect;
+use crate::spec::{Dialect, JobEvent};
 
 /// The attempts that an explanation names.
 const EXPLAINED_MAX: usize = 5;
@@ -27,16 +27,25 @@ impl Batch {
             RunState::Queued => {
                 job.active.first().map(|first| format!("run {first} has to end first"))
             }
+            _ if run.needs_agents() && run.info.next_index == 0 => {
+                Some("the master has not listed its agents yet".into())
+            }
             _ if !run.wants_offer() => None,
             _ if job.spec.suspended => Some("the job is suspended".into()),
             _ if !self.is_connected => Some("there is no connection to the master".into()),
             _ => Some(self.queue.explain(run.info.id)),
         };
-        let delayed =
-            run.live.values().filter(|it| !run.ready.contains(&it.index)).filter_map(|attempt| {
+        let delayed = run
+            .live
+            .values()
+            .filter(|it| !run.ready.contains(&it.ready_key()))
+            .filter_map(|attempt| {
                 let (index, due) = (attempt.index, iso_text(attempt.due_at?));
                 Some(match &attempt.place {
                     None => format!("index {index} is tried again at {due}"),
+                    Some(_) if attempt.state == AttemptState::AwaitingReport => {
+                        format!("the result of index {index} is expected until {due}")
+                    }
                     Some(place) => {
                         format!("{} is unreachable; index {index} waits until {due}", place.host)
                     }
@@ -57,6 +66,9 @@ impl Batch {
             self.timers.set(Timer::StartDeadline(id), at);
         }
         self.effects.push(Effect::Publish(Box::new(info.clone())));
+        if self.definitions.acquire(&info) {
+            self.changes.mark(Key::Definition(info.definition));
+        }
         self.runs.insert(id, Run::new(info));
         self.changes.mark(Key::LastRun);
         self.changes.mark(Key::Run(id));
@@ -70,6 +82,7 @@ impl Batch {
     }
 
     pub(crate) fn update_queue(&mut self, id: RunId) {
+        self.update_need_for_agents(id);
         let run = self
             .runs
             .get(&id)
@@ -90,7 +103,9 @@ impl Batch {
         let live: Vec<_> = live.values().map(|attempt| (attempt.index, attempt.state)).collect();
         for (index, state) in live {
             match state {
-                AttemptState::Waiting => drop(self.close_attempt(id, index, AttemptState::Stopped)),
+                AttemptState::Waiting | AttemptState::AwaitingReport => {
+                    self.close_attempt(id, index, AttemptState::Stopped);
+                }
                 _ => self.kill(id, index),
             }
         }
@@ -112,12 +127,19 @@ impl Batch {
         });
         (info.state, info.ended_at) = (RunState::Ended, Some(now));
         let (spec, event) = (info.spec.clone(), Effect::Publish(Box::new(info.clone())));
+        let message = info.message.clone();
         // Empty collections keep their memory, and the history has many runs.
         *live = Default::default();
         ended.iter_mut().for_each(|attempts| attempts.shrink_to_fit());
         self.effects.push(event);
         self.timers.cancel(&Timer::StartDeadline(id));
         self.move_to_history(&spec.id, id);
+        let outcome = match result {
+            RunResult::Succeeded => JobEvent::Succeeded,
+            RunResult::Failed => JobEvent::Failed,
+            RunResult::Stopped => JobEvent::Stopped,
+        };
+        self.notify(&spec, outcome, Some(id), &message);
         // Only Metronome counts a stopped run, as a failure.
         if result != RunResult::Stopped || spec.api == Dialect::Metronome {
             self.count_result(&spec.id, result == RunResult::Succeeded);
@@ -144,6 +166,9 @@ impl Batch {
         let Some(run) = self.runs.remove(&id) else { return };
         for attempt in run.live.values() {
             self.forget_task(id, attempt.index, &run.info.task_id(attempt));
+        }
+        if self.definitions.release(&run.info) {
+            self.changes.mark(Key::Definition(run.info.definition));
         }
         for attempt in run.attempts() {
             self.changes.remove_attempt(id, attempt);

@@ -21,6 +21,8 @@ pub struct JobSpec {
     pub suspended: bool,
     /// The number of indexes of a run.
     pub completions: u32,
+    /// A run has one index for each agent that meets the constraints when it starts.
+    pub every_agent: bool,
     /// `None`: as many at once as fit.
     pub parallelism: Option<u32>,
     /// A run is stopped when more indexes have failed. `None`: the others go on.
@@ -38,6 +40,9 @@ pub struct JobSpec {
     pub history_limit: u32,
     /// The job is deleted so long after its last run has ended.
     pub delete_after_seconds: Option<f64>,
+    /// So many failed runs in a row suspend the job.
+    pub suspend_after_failures: Option<u32>,
+    pub notify: Notify,
 }
 
 impl Default for JobSpec {
@@ -53,6 +58,7 @@ impl Default for JobSpec {
             overlap: Overlap::Allow,
             suspended: false,
             completions: 1,
+            every_agent: false,
             parallelism: None,
             max_failed_indexes: None,
             success_exit_codes: BTreeSet::new(),
@@ -62,6 +68,8 @@ impl Default for JobSpec {
             unreachable_seconds: 600.0,
             history_limit: 100,
             delete_after_seconds: None,
+            suspend_after_failures: None,
+            notify: Notify::default(),
         }
     }
 }
@@ -95,6 +103,10 @@ pub struct Template {
     pub docker: Option<Docker>,
     pub time_limit_seconds: Option<f64>,
     pub kill_grace_seconds: Option<f64>,
+    /// Gets the task, and `cmd` as its data.
+    pub executor: Option<String>,
+    /// A successful command has only started the work. Its result must be reported within this time.
+    pub report_within_seconds: Option<f64>,
 }
 
 impl Default for Template {
@@ -113,6 +125,8 @@ impl Default for Template {
             docker: None,
             time_limit_seconds: None,
             kill_grace_seconds: None,
+            executor: None,
+            report_within_seconds: None,
         }
     }
 }
@@ -157,9 +171,21 @@ pub struct Parameter {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Volume {
     pub container_path: String,
-    pub host_path: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host_path: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub external: Option<ExternalVolume>,
     #[serde(default)]
     pub mode: VolumeMode,
+}
+
+/// A volume of a Docker volume driver.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ExternalVolume {
+    pub name: String,
+    pub provider: String,
+    #[serde(default)]
+    pub options: Vec<Parameter>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
@@ -276,4 +302,34 @@ impl Default for Retry {
             count_lost: false,
         }
     }
+}
+
+/// Who is notified of what.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Notify {
+    pub on: BTreeSet<JobEvent>,
+    pub webhooks: Vec<String>,
+    pub mail: Vec<String>,
+}
+
+impl Default for Notify {
+    fn default() -> Self {
+        Self {
+            on: [JobEvent::Failed, JobEvent::Suspended].into(),
+            webhooks: Vec::new(),
+            mail: Vec::new(),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum JobEvent {
+    Succeeded,
+    Failed,
+    Stopped,
+    /// By `suspend_after_failures`.
+    Suspended,
+    Deleted,
 }

@@ -7,7 +7,7 @@ use meros_proto::v1::container_info::docker_info::Network;
 
 use crate::calendar::iso_text;
 use crate::run::{Attempt, RunInfo};
-use crate::spec::{Dialect, Docker, VolumeMode};
+use crate::spec::{Dialect, Docker, ExternalVolume, Parameter, VolumeMode};
 
 pub(crate) fn task_info(
     run: &RunInfo,
@@ -26,7 +26,7 @@ pub(crate) fn task_info(
         Dialect::Metronome => format!("{}.{}", run.metronome_id(), spec.id),
         Dialect::Native => spec.id.clone(),
     };
-    v1::TaskInfo {
+    let mut info = v1::TaskInfo {
         name: Some(name),
         task_id: Some(run.task_id(attempt).to_proto()),
         agent_id: Some(agent.id.to_proto()),
@@ -42,7 +42,24 @@ pub(crate) fn task_info(
             .kill_grace_seconds
             .map(|seconds| v1::KillPolicy { grace_period: Some(duration(seconds)) }),
         ..Default::default()
+    };
+    if let Some(executor) = &task.executor {
+        use_executor(&mut info, executor);
     }
+    info
+}
+
+/// Gives the task's environment to a custom executor, and its command line as the task's data. The
+/// variables differ for each task, so each needs an executor of its own.
+fn use_executor(task: &mut v1::TaskInfo, executor: &str) {
+    let mut command = task.command.take().unwrap_or_default();
+    task.data = command.value.replace(executor.into()).map(Into::into);
+    task.executor = Some(Box::new(v1::ExecutorInfo {
+        executor_id: task.task_id.as_ref().map(|id| v1::ExecutorId { value: id.value.clone() }),
+        command: Some(v1::CommandInfo { shell: Some(true), arguments: Vec::new(), ..command }),
+        container: task.container.take(),
+        ..Default::default()
+    }));
 }
 
 fn command(run: &RunInfo) -> v1::CommandInfo {
@@ -89,7 +106,7 @@ fn environment(run: &RunInfo, attempt: &Attempt, agent: &Agent) -> v1::Environme
         ("JOB_RUN_ID", run.id.to_string()),
         ("JOB_SCHEDULED_AT", iso_text(run.scheduled_at)),
         ("JOB_COMPLETION_INDEX", attempt.index.to_string()),
-        ("JOB_COMPLETIONS", spec.completions.to_string()),
+        ("JOB_COMPLETIONS", run.completions().to_string()),
         ("JOB_ATTEMPT", attempt.number.to_string()),
     ];
     // Existing jobs may use these names for something else.
@@ -130,13 +147,10 @@ fn container(docker: &Docker) -> v1::ContainerInfo {
     };
     let named = (network == Network::User)
         .then(|| v1::NetworkInfo { name: docker.network.clone(), ..Default::default() });
-    let parameters = docker
-        .parameters
-        .iter()
-        .map(|it| v1::Parameter { key: Some(it.key.clone()), value: Some(it.value.clone()) });
     let volumes = docker.volumes.iter().map(|volume| v1::Volume {
         container_path: Some(volume.container_path.clone()),
-        host_path: Some(volume.host_path.clone()),
+        host_path: volume.host_path.clone(),
+        source: volume.external.as_ref().map(external_source),
         mode: Some(match volume.mode {
             VolumeMode::Ro => v1::volume::Mode::Ro.into(),
             VolumeMode::Rw => v1::volume::Mode::Rw.into(),
@@ -150,11 +164,29 @@ fn container(docker: &Docker) -> v1::ContainerInfo {
             network: Some(network.into()),
             privileged: Some(docker.privileged),
             force_pull_image: Some(docker.force_pull_image),
-            parameters: parameters.collect(),
+            parameters: parameters(&docker.parameters),
             ..Default::default()
         }),
         volumes: volumes.collect(),
         network_infos: named.into_iter().collect(),
         ..Default::default()
     }
+}
+
+fn external_source(volume: &ExternalVolume) -> v1::volume::Source {
+    v1::volume::Source {
+        r#type: Some(v1::volume::source::Type::DockerVolume.into()),
+        docker_volume: Some(v1::volume::source::DockerVolume {
+            driver: Some(volume.provider.clone()),
+            name: Some(volume.name.clone()),
+            driver_options: Some(v1::Parameters { parameter: parameters(&volume.options) }),
+        }),
+        ..Default::default()
+    }
+}
+
+fn parameters(all: &[Parameter]) -> Vec<v1::Parameter> {
+    all.iter()
+        .map(|it| v1::Parameter { key: Some(it.key.clone()), value: Some(it.value.clone()) })
+        .collect()
 }

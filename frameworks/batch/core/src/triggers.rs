@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::calendar::Calendar;
 use crate::machine::Batch;
 use crate::run::{Parameters, RunId, RunInfo, RunResult, RunState, Trigger};
-use crate::spec::{Dialect, Missed, Need, Overlap, ParentResult};
+use crate::spec::{Dialect, JobEvent, Missed, Need, Overlap, ParentResult};
 use crate::{Millis, Refusal, millis, validate};
 
 /// A scheduled time is missed when it is older than this.
@@ -50,9 +50,8 @@ impl Batch {
                 }
             };
             let mut slots = slots(&calendar, schedule.missed, due, now);
-            slots.truncate(
-                calendar.remaining(cursor.fired).map_or(usize::MAX, |left| left as usize),
-            );
+            let left = calendar.remaining(cursor.fired).map_or(usize::MAX, |left| left as usize);
+            slots.drain(..slots.len().saturating_sub(left));
             cursor.fired += slots.len() as u64;
             cursor.next =
                 calendar.after(now).filter(|_| calendar.remaining(cursor.fired) != Some(0));
@@ -80,7 +79,19 @@ impl Batch {
             state.failures_in_a_row += 1;
             state.last_failure = Some(now);
         }
-        let passes = is_success || self.jobs[id].spec.soft_error;
+        let (failures, spec) = (state.failures_in_a_row, Arc::clone(&self.jobs[id].spec));
+        if !spec.suspended
+            && spec.suspend_after_failures.is_some_and(|most| failures >= most.into())
+            && self.suspend_job(id, true).is_ok()
+        {
+            self.notify(
+                &spec,
+                JobEvent::Suspended,
+                None,
+                &format!("failed runs in a row: {failures}"),
+            );
+        }
+        let passes = is_success || spec.soft_error;
         for child in self.children(id) {
             let spec = Arc::clone(&self.jobs[&child].spec);
             let Some(state) = self.job_state_mut(&child).filter(|_| !spec.suspended) else {
@@ -155,8 +166,12 @@ impl Batch {
         }
         let may_start = overlap == Overlap::Allow || self.jobs[id].active.is_empty();
         self.last_run += 1;
+        let job = &self.jobs[id];
+        let last = job.active.last().or(job.history.back()).map(|run| &self.runs[run].info);
+        let same = last.filter(|last| Arc::ptr_eq(&last.spec, &spec));
         self.add_run(RunInfo {
             id: self.last_run,
+            definition: same.map_or(self.last_run, |last| last.definition),
             spec,
             trigger,
             parameters,

@@ -9,8 +9,9 @@ use crate::{Millis, Refusal};
 
 /// Leaves room for the numbers in a task's id.
 const ID_BYTES_MAX: usize = 190;
-/// Each run stores its definition and its arguments.
+/// Of a definition, and of a run's arguments.
 const JSON_BYTES_MAX: usize = 256 << 10;
+const RECIPIENTS_MAX: usize = 32;
 const SCHEDULES_MAX: usize = 16;
 const SECONDS: RangeInclusive<f64> = 0.0..=3e9;
 
@@ -34,6 +35,8 @@ pub(crate) fn job(spec: &JobSpec, now: Millis) -> Result<(), Refusal> {
         ("/historyLimit", Some(spec.history_limit.into()), 1.0..=1e4),
         ("/unreachableSeconds", Some(spec.unreachable_seconds), SECONDS),
         ("/deleteAfterSeconds", spec.delete_after_seconds, SECONDS),
+        ("/suspendAfterFailures", spec.suspend_after_failures.map(f64::from), 1.0..=1e9),
+        ("/task/reportWithinSeconds", task.report_within_seconds, SECONDS),
         ("/retry/delaySeconds", Some(retry.delay_seconds), SECONDS),
         ("/retry/maxDelaySeconds", Some(retry.max_delay_seconds), SECONDS),
         ("/retry/withinSeconds", retry.within_seconds, SECONDS),
@@ -42,6 +45,17 @@ pub(crate) fn job(spec: &JobSpec, now: Millis) -> Result<(), Refusal> {
     ] {
         within(path, value, range)?;
     }
+    Refusal::unless(
+        !spec.every_agent || spec.completions == 1,
+        "/completions",
+        "can't be combined with everyAgent",
+    )?;
+    let recipients = spec.notify.webhooks.len() + spec.notify.mail.len();
+    Refusal::unless(
+        recipients <= RECIPIENTS_MAX,
+        "/notify",
+        &format!("at most {RECIPIENTS_MAX} recipients"),
+    )?;
     template(task)?;
     schedules(spec, now)
 }
@@ -49,7 +63,8 @@ pub(crate) fn job(spec: &JobSpec, now: Millis) -> Result<(), Refusal> {
 fn template(task: &Template) -> Result<(), Refusal> {
     let has_cmd = task.cmd.as_ref().is_some_and(|cmd| !cmd.trim().is_empty());
     Refusal::unless(has_cmd || task.cmd.is_none(), "/task/cmd", "must not be empty")?;
-    let has_work = has_cmd || !task.args.is_empty() || task.docker.is_some();
+    let has_work =
+        has_cmd || !task.args.is_empty() || task.docker.is_some() || task.executor.is_some();
     Refusal::unless(has_work, "/task", "needs a command, arguments or a Docker image")?;
     Refusal::unless(
         task.docker.iter().all(|docker| !docker.image.is_empty()),
@@ -60,6 +75,12 @@ fn template(task: &Template) -> Result<(), Refusal> {
         task.fetch.iter().all(|fetch| !fetch.uri.is_empty()),
         "/task/fetch",
         "each entry needs a uri",
+    )?;
+    let mut volumes = task.docker.iter().flat_map(|docker| &docker.volumes);
+    Refusal::unless(
+        volumes.all(|it| it.host_path.is_none() || it.external.is_none()),
+        "/task/docker/volumes",
+        "hostPath can't be combined with external",
     )?;
     let is_variable = |name: &String| !name.is_empty() && !name.contains(['=', '\0']);
     Refusal::unless(

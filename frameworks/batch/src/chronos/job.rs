@@ -1,12 +1,11 @@
 //! Chronos's job object, and its translation to the core's definition.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use meros_batch_core::calendar::{Calendar, iso_text};
 use meros_batch_core::spec::{
-    Dependencies, Dialect, Docker, Fetch, JobSpec, Overlap, Parameter, Retry, Schedule, Template,
-    Volume,
+    Dependencies, Dialect, Docker, Fetch, JobEvent, JobSpec, Notify, Overlap, Parameter, Retry,
+    Schedule, Template, Volume,
 };
 use meros_batch_core::{Job, JobState, Refusal};
 use meros_proto::time::Timestamp;
@@ -14,7 +13,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Version;
-use crate::document::{self, filled, refuse_unsupported};
+use crate::config::ChronosFlags;
+use crate::document::{self, filled};
+
+/// How long an `async` job without `maxCompletionTime` may take to report its result.
+const REPORT_WITHIN_SECONDS: f64 = 86_400.0;
 
 /// Numbers and booleans, which Chronos also takes in quotes.
 const SCALARS: [&str; 15] = [
@@ -114,7 +117,11 @@ struct Container {
 
 impl ChronosJob {
     /// Reads a body and fills in the defaults.
-    pub(super) fn read(mut body: Value) -> Result<Self, Refusal> {
+    pub(super) fn read(
+        mut body: Value,
+        version: Version,
+        flags: &ChronosFlags,
+    ) -> Result<Self, Refusal> {
         let paths = SCALARS.iter().chain(&["container/forcePullImage"]);
         for path in paths {
             if let Some(value) = body.pointer_mut(&format!("/{path}"))
@@ -124,13 +131,16 @@ impl ChronosJob {
             }
         }
         let mut job: Self = document::read(body)?;
-        for (amount, default) in
-            [(&mut job.cpus, 0.1), (&mut job.mem, 128.0), (&mut job.disk, 256.0)]
-        {
+        for (amount, default) in [
+            (&mut job.cpus, flags.mesos_task_cpu),
+            (&mut job.mem, flags.mesos_task_mem),
+            (&mut job.disk, flags.mesos_task_disk),
+        ] {
             if *amount == 0.0 {
                 *amount = default;
             }
         }
+        job.r#async &= version == Version::Two;
         job.shell.get_or_insert(true);
         job.retries.get_or_insert(2);
         job.epsilon.get_or_insert_with(|| "PT60S".into());
@@ -155,7 +165,7 @@ impl ChronosJob {
     pub(super) fn to_spec(
         &self,
         is_dependent: bool,
-        retry_delay: Duration,
+        flags: &ChronosFlags,
     ) -> Result<JobSpec, Refusal> {
         Refusal::unless(
             !is_dependent || !self.parents.is_empty(),
@@ -179,7 +189,7 @@ impl ChronosJob {
             suspended: self.disabled,
             retry: Retry {
                 limit: self.retries.unwrap_or_default(),
-                delay_seconds: retry_delay.as_secs_f64(),
+                delay_seconds: f64::from(flags.failure_retry) / 1e3,
                 factor: 1.0,
                 jitter: 0.0,
                 count_lost: true,
@@ -187,12 +197,23 @@ impl ChronosJob {
             },
             soft_error: self.soft_error,
             priority: self.high_priority.into(),
+            suspend_after_failures: Some(flags.disable_after_failures).filter(|count| *count > 0),
+            notify: Notify {
+                on: [JobEvent::Failed, JobEvent::Suspended, JobEvent::Deleted].into(),
+                webhooks: Vec::new(),
+                mail: self
+                    .owner
+                    .split(',')
+                    .filter(|it| it.contains('@'))
+                    .map(|it| it.trim().into())
+                    .collect(),
+            },
             ..JobSpec::default()
         })
     }
 
     fn template(&self) -> Result<Template, Refusal> {
-        refuse_unsupported(&[("/executor", !self.executor.is_empty())])?;
+        let time_limit = (self.max_completion_time > 0).then_some(self.max_completion_time.into());
         let entries = self.fetch.iter().map(|entry| Fetch {
             uri: entry.uri.clone(),
             extract: entry.extract != Some(false),
@@ -203,7 +224,13 @@ impl ChronosJob {
         let plain = |uri: &String| Fetch { uri: uri.clone(), ..Fetch::default() };
         let mut fetch: Vec<Fetch> = entries.chain(self.uris.iter().map(plain)).collect();
         let mut cmd = filled(&self.command);
-        if ["http://", "https://", "ftp://"].iter().any(|scheme| self.command.starts_with(scheme)) {
+        if !self.executor.is_empty() {
+            cmd = filled(&self.task_info_data)
+                .or_else(|| Some(format!("{}|{}", self.executor_flags, self.command)));
+        } else if ["http://", "https://", "ftp://"]
+            .iter()
+            .any(|scheme| self.command.starts_with(scheme))
+        {
             fetch.push(Fetch {
                 executable: true,
                 dest_path: Some("command".into()),
@@ -227,7 +254,7 @@ impl ChronosJob {
         };
         Ok(Template {
             cmd,
-            shell: self.shell != Some(false),
+            shell: self.shell != Some(false) && self.executor.is_empty(),
             args: self.arguments.clone(),
             cpus: self.cpus,
             mem: self.mem,
@@ -243,19 +270,13 @@ impl ChronosJob {
                 .collect::<Result<Vec<_>, _>>()?
                 .concat(),
             docker: self.container.as_ref().map(Container::to_docker).transpose()?,
-            time_limit_seconds: (self.max_completion_time > 0)
-                .then_some(self.max_completion_time.into()),
+            time_limit_seconds: time_limit,
             kill_grace_seconds: None,
+            executor: filled(&self.executor),
+            report_within_seconds: self
+                .r#async
+                .then(|| time_limit.unwrap_or(REPORT_WITHIN_SECONDS)),
         })
-    }
-
-    /// Fields that are accepted and have no effect.
-    pub(super) fn warnings(&self) -> Vec<String> {
-        let warnings = [
-            (self.owner.contains('@'), "/owner: this version sends no notifications"),
-            (self.r#async, "/async: is ignored; a run ends with its command"),
-        ];
-        warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.into()).collect()
     }
 
     /// Counters that were sent replace ours, so that jobs can move here with them.
@@ -316,7 +337,7 @@ pub(super) fn remaining_schedule(job: &Job) -> Option<Schedule> {
 }
 
 /// The stored document with the job's present state.
-pub(super) fn view(job: &Job, version: Version) -> Value {
+pub(crate) fn view(job: &Job, version: Version) -> Value {
     let Job { spec, state, .. } = job;
     let mut view: Value = serde_json::from_str(&job.document).unwrap_or_default();
     let is_over = job.active.is_empty()

@@ -14,6 +14,7 @@ use serde_json::json;
 
 use crate::context::{Context, Failure, Outcome};
 use job::ChronosJob;
+pub(crate) use job::view;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Version {
@@ -47,9 +48,9 @@ pub(crate) async fn route(
         ("DELETE", ["task", "kill", name]) => {
             cx.with_job(Chronos, UpdateRunSpec, name, kill).await?;
         }
-        (_, ["task", _] | ["job", _, "task", _, "progress"]) => {
-            return Err(ApiError::not_found("not supported by this version").into());
-        }
+        ("DELETE", ["task", "all"]) => purge(cx).await?,
+        ("PUT", ["task", task]) => cx.report_result(Chronos, task).await?,
+        ("POST", ["job", name, "task", task, "progress"]) => progress(cx, name, task).await?,
         _ => return Err(cx.unknown_route()),
     }
     Ok(Reply::empty(StatusCode::NO_CONTENT))
@@ -80,10 +81,15 @@ pub(crate) fn error(failure: Failure) -> ApiError {
 }
 
 async fn put(cx: Context<'_>, version: Version, is_dependent: bool) -> Outcome<()> {
-    let job = ChronosJob::read(cx.request.json()?)?;
-    let spec = job.to_spec(is_dependent, cx.api.config.chronos_retry_delay)?;
+    let job = ChronosJob::read(cx.request.json()?, version, &cx.api.config.chronos)?;
+    let spec = job.to_spec(is_dependent, &cx.api.config.chronos)?;
     cx.authorize_put(&spec.id)?;
-    cx.request.warnings.get_or_init(|| job.warnings());
+    // Chronos took any text as the owner.
+    let unreachable =
+        spec.notify.mail.iter().find_map(|owner| cx.api.config.notify.mailbox(owner).err());
+    cx.request
+        .warnings
+        .get_or_init(|| Vec::from_iter(unreachable.map(|why| format!("/owner: {why}"))));
     let document = json!(job).to_string();
     cx.ask(move |batch| {
         let id = spec.id.clone();
@@ -113,6 +119,48 @@ fn run_now(batch: &mut Batch, id: &str, args: Option<String>) -> Outcome<()> {
 fn kill(batch: &mut Batch, id: &str) -> Outcome<()> {
     batch.job(id)?.active.clone().into_iter().for_each(|run| batch.stop_run(run));
     Ok(())
+}
+
+/// Stops the runs that have launched nothing yet.
+async fn purge(cx: Context<'_>) -> Outcome<()> {
+    let busy = cx
+        .list(Chronos, String::new(), usize::MAX, |_, job| {
+            (!job.active.is_empty()).then(|| job.spec.id.clone())
+        })
+        .await?;
+    busy.iter().flatten().try_for_each(|id| cx.authorize(UpdateRunSpec, id))?;
+    cx.ask(move |batch| {
+        let runs = busy
+            .iter()
+            .flatten()
+            .flat_map(|id| batch.job(id))
+            .flat_map(|job| job.active.iter().copied());
+        let queued: Vec<_> = runs
+            .filter(|id| batch.run(*id).is_ok_and(|run| run.info.started_at.is_none()))
+            .collect();
+        queued.into_iter().for_each(|run| batch.stop_run(run));
+        Ok(())
+    })
+    .await
+}
+
+async fn progress(cx: Context<'_>, name: &str, task: &str) -> Outcome<()> {
+    const KEY: &str = "numAdditionalElementsProcessed";
+    let more = cx.request.json()?[KEY]
+        .as_u64()
+        .ok_or(Refusal::invalid(KEY, "must be a whole number from 0"))?;
+    let name = name.to_owned();
+    cx.with_task(Chronos, task, move |batch, task| {
+        Refusal::unless(
+            batch.run_of_task(task)?.spec.id == name,
+            "/name",
+            "the task belongs to another job",
+        )?;
+        let is_enabled = view(batch.job(&name)?, Version::Three)["dataProcessingJobType"] == true;
+        Refusal::unless(is_enabled, "/dataProcessingJobType", "must be true to report progress")?;
+        Ok(batch.report_progress(task, more)?)
+    })
+    .await
 }
 
 /// Children inherit the job's parents. Those left without one take over its schedule.

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::Version;
 use super::job::view;
 use crate::context::{Context, Outcome};
+use crate::document::tidy;
 
 const QUANTILES: [(&str, f64); 5] = [
     ("median", 0.5),
@@ -20,8 +21,6 @@ const QUANTILES: [(&str, f64); 5] = [
     ("98thPercentile", 0.98),
     ("99thPercentile", 0.99),
 ];
-/// The default of Chronos's `--job_history_limit`.
-const TASKS_SHOWN: usize = 5;
 
 pub(super) async fn route(cx: Context<'_>, version: Version, path: &[&str]) -> Outcome {
     let show: fn(&[Entry], Version) -> Reply = match path {
@@ -31,7 +30,10 @@ pub(super) async fn route(cx: Context<'_>, version: Version, path: &[&str]) -> O
         ["graph", "dot"] => |entries, _| dot(entries),
         ["jobs", "search"] => return search(cx, version).await,
         ["job", "stat", name] => {
-            return Ok(Reply::ok(&cx.with_job(Chronos, ViewRunSpec, name, job_stat).await?));
+            let limit = cx.api.config.chronos.job_history_limit;
+            let stat = cx
+                .with_job(Chronos, ViewRunSpec, name, move |batch, id| job_stat(batch, id, limit));
+            return Ok(Reply::ok(&stat.await?));
         }
         ["stats", figure] if histogram(Vec::new()).get(figure).is_some() => {
             return stats(cx, figure).await;
@@ -164,13 +166,13 @@ async fn stats(cx: Context<'_>, figure: &str) -> Outcome {
     ))
 }
 
-fn job_stat(batch: &mut Batch, id: &str) -> Outcome<Value> {
+fn job_stat(batch: &Batch, id: &str, limit: usize) -> Outcome<Value> {
     let job = batch.job(id)?;
     let runs = job.history.iter().chain(&job.active).rev().flat_map(|id| batch.run(*id));
     let tasks = runs.flat_map(|run| {
         run.attempts().into_iter().rev().filter_map(|attempt| task_stat(run, attempt))
     });
-    let tasks: Value = tasks.take(TASKS_SHOWN).collect();
+    let tasks: Value = tasks.take(limit).collect();
     Ok(json!({"histogram": histogram(run_times(batch, job)), "taskStatHistory": tasks}))
 }
 
@@ -190,11 +192,12 @@ fn task_stat(run: &Run, attempt: &Attempt) -> Option<Value> {
         _ if attempt.ended_at.is_some() => "Fail",
         _ => "Running",
     };
-    Some(json!({
+    Some(tidy(json!({
+        "numElementsProcessed": attempt.processed,
         "taskId": run.info.task_id(attempt).as_str(), "jobName": run.info.spec.id,
         "slaveId": attempt.place.as_ref()?.agent, "status": status, "duration": duration,
         "startTime": time(attempt.launched_at), "endTime": time(attempt.ended_at),
-    }))
+    })))
 }
 
 fn run_times(batch: &Batch, job: &Job) -> Vec<Millis> {

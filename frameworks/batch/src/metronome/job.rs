@@ -207,6 +207,11 @@ impl RunSpec {
             .constraints
             .into_iter()
             .filter_map(|it| Some([it.attribute, it.operator, it.value?]));
+        Refusal::unless(
+            self.volumes.iter().all(|volume| volume.host_path.is_some()),
+            "/run/volumes",
+            "each needs a hostPath",
+        )?;
         Ok(Template {
             args: self.args.filter(|_| self.cmd.is_none()).unwrap_or_default(),
             cmd: self.cmd,

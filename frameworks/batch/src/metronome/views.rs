@@ -132,7 +132,9 @@ fn tasks(run: &Run) -> impl Iterator<Item = Value> {
     run.attempts().into_iter().filter_map(|attempt| {
         let status = match attempt.state {
             AttemptState::Waiting | AttemptState::Starting => "TASK_STAGING",
-            AttemptState::Running | AttemptState::Unreachable => "TASK_RUNNING",
+            AttemptState::Running | AttemptState::Unreachable | AttemptState::AwaitingReport => {
+                "TASK_RUNNING"
+            }
             AttemptState::Succeeded => "TASK_FINISHED",
             AttemptState::Failed | AttemptState::Lost => "TASK_FAILED",
             AttemptState::Stopped => "TASK_KILLED",

@@ -48,6 +48,9 @@ pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outco
         (_, ["runs", id, rest @ ..]) => {
             route_run(cx, method, id.parse().map_err(|_| cx.unknown_route())?, rest).await
         }
+        ("PUT", ["tasks", task, "result"]) => {
+            cx.report_result(Native, task).await.map(|()| Reply::empty(StatusCode::NO_CONTENT))
+        }
         ("GET", ["events"]) => {
             cx.authorize(ViewSystem, "/v1/batch/events")?;
             let frames =
@@ -60,11 +63,17 @@ pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outco
 
 async fn route_run(cx: Context<'_>, method: &str, id: RunId, path: &[&str]) -> Outcome {
     let with_attempts = method == "GET" && cx.request.query.flag("attempts", true);
-    let view = cx.ask(move |batch| Ok(RunView::of(batch, batch.run(id)?, with_attempts))).await?;
+    let mut view =
+        cx.ask(move |batch| Ok(RunView::of(batch, batch.run(id)?, with_attempts))).await?;
     let job = &view.info.spec.id;
     cx.authorize(ViewRunSpec, job)?;
     match (method, path) {
-        ("GET", []) => Ok(render(move || Ok(Reply::ok(&view.to_json()))).await?),
+        ("GET", []) => {
+            if view.lacks_offers {
+                view.waiting.extend(cx.api.master.obstacles().await);
+            }
+            Ok(render(move || Ok(Reply::ok(&view.to_json()))).await?)
+        }
         ("POST", ["stop"]) => {
             cx.with_job(Native, UpdateRunSpec, job, move |batch, _| {
                 batch.stop_run(id);
@@ -112,6 +121,7 @@ async fn put(cx: Context<'_>, id: &str) -> Outcome {
     let spec: JobSpec = document::read(body)?;
     Refusal::unless(spec.id.is_empty() || spec.id == id, "/id", "differs from the id in the path")?;
     Refusal::unless(spec.api == Native, "/api", "change this job through that API")?;
+    cx.api.config.notify.check_job(&spec.notify)?;
     let id = id.to_owned();
     let (is_new, view) = cx
         .ask(move |batch| {
@@ -156,6 +166,6 @@ fn limit(cx: Context<'_>) -> Outcome<usize> {
     Ok(limit)
 }
 
-fn created_if(is_new: bool, body: &Value) -> Reply {
+fn created_if(is_new: bool, body: &impl serde::Serialize) -> Reply {
     Reply::json(if is_new { StatusCode::CREATED } else { StatusCode::OK }, body)
 }

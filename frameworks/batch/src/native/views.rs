@@ -1,9 +1,10 @@
 //! Jobs and runs in the native API. A view is copied on the core's thread and rendered elsewhere.
 
 use meros_batch_core::calendar::iso_text;
-use meros_batch_core::run::{Attempt, Run, RunInfo, RunState};
-use meros_batch_core::{Batch, Job};
+use meros_batch_core::run::{Attempt, Run, RunId, RunInfo, RunState, Trigger};
+use meros_batch_core::{Batch, Job, Millis};
 use meros_proto::v1::task_status::Reason;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::document::tidy;
@@ -21,15 +22,15 @@ impl JobView {
 
     pub(super) fn to_json(&self) -> Value {
         let Job { spec, state, active, .. } = &self.job;
-        let skipped =
-            state.last_skipped.as_ref().map(|(at, why)| json!({"at": iso_text(*at), "why": why}));
+        let incident = |(at, why): &(Millis, String)| json!({"at": iso_text(*at), "why": why});
         let mut job = json!(spec);
         job["status"] = json!({
             "activeRuns": active,
             "lastRun": self.last_run.as_ref().map(run),
             "nextRunAt": self.job.next_run().map(iso_text),
             "waitsForJobs": spec.after.jobs.difference(&state.parents_done).collect::<Vec<_>>(),
-            "lastSkipped": skipped,
+            "lastSkipped": state.last_skipped.as_ref().map(incident),
+            "lastUndelivered": state.last_undelivered.as_ref().map(incident),
             "successes": state.successes,
             "failures": state.failures,
         });
@@ -40,7 +41,9 @@ impl JobView {
 pub(super) struct RunView {
     pub(super) info: RunInfo,
     running: usize,
-    waiting: Vec<String>,
+    pub(super) waiting: Vec<String>,
+    /// It has waited long enough to ask the master why.
+    pub(super) lacks_offers: bool,
     attempts: Option<Vec<Attempt>>,
 }
 
@@ -50,12 +53,13 @@ impl RunView {
             info: run.info.clone(),
             running: run.running(),
             waiting: batch.why_waiting(run),
+            lacks_offers: run.wants_offer() && batch.now() - run.info.created_at > 500,
             attempts: with_attempts.then(|| run.attempts().into_iter().cloned().collect()),
         }
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let mut view = run(&self.info);
+        let mut view = json!(run(&self.info));
         view["running"] = json!(self.running);
         view["waiting"] = json!(self.waiting);
         if let Some(attempts) = &self.attempts {
@@ -65,28 +69,49 @@ impl RunView {
     }
 }
 
-pub(crate) fn run(run: &RunInfo) -> Value {
+/// A run without its attempts. A type of its own, because every start is answered with it.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RunSummary<'a> {
+    id: RunId,
+    job: &'a str,
+    state: Value,
+    message: &'a str,
+    trigger: Trigger,
+    args: &'a [String],
+    scheduled_at: String,
+    created_at: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    started_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ended_at: Option<String>,
+    completions: u32,
+    succeeded: u32,
+    failed: u32,
+}
+
+pub(crate) fn run(run: &RunInfo) -> RunSummary<'_> {
     let state = match run.state {
         RunState::Ended => json!(run.result),
         RunState::Stopping => json!("stopping"),
         _ if run.started_at.is_some() => json!("running"),
         _ => json!("waiting"),
     };
-    tidy(json!({
-        "id": run.id,
-        "job": run.spec.id,
-        "state": state,
-        "message": run.message,
-        "trigger": run.trigger,
-        "args": run.parameters.args,
-        "scheduledAt": iso_text(run.scheduled_at),
-        "createdAt": iso_text(run.created_at),
-        "startedAt": run.started_at.map(iso_text),
-        "endedAt": run.ended_at.map(iso_text),
-        "completions": run.spec.completions,
-        "succeeded": run.succeeded,
-        "failed": run.failed,
-    }))
+    RunSummary {
+        id: run.id,
+        job: &run.spec.id,
+        state,
+        message: &run.message,
+        trigger: run.trigger,
+        args: &run.parameters.args,
+        scheduled_at: iso_text(run.scheduled_at),
+        created_at: iso_text(run.created_at),
+        started_at: run.started_at.map(iso_text),
+        ended_at: run.ended_at.map(iso_text),
+        completions: run.completions(),
+        succeeded: run.succeeded,
+        failed: run.failed,
+    }
 }
 
 fn attempt(run: &RunInfo, attempt: &Attempt) -> Value {
@@ -99,7 +124,7 @@ fn attempt(run: &RunInfo, attempt: &Attempt) -> Value {
         "state": attempt.state,
         "taskId": place.map(|_| run.task_id(attempt).to_string()),
         "frameworkId": place.map(|place| &place.framework),
-        "agentId": place.map(|place| &place.agent),
+        "agentId": place.map(|place| &place.agent).or(attempt.pinned_to.as_ref()),
         "host": place.map(|place| &place.host),
         "launchedAt": attempt.launched_at.map(iso_text),
         "startedAt": attempt.started_at.map(iso_text),

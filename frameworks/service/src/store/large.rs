@@ -69,7 +69,7 @@ fn parts(changes: Vec<Change>) -> Vec<Transaction> {
     let mut parts: Vec<Transaction> = Vec::new();
     let mut bytes = 0;
     for change in changes {
-        let size = change.key().len() + value(&change).map_or(0, Bytes::len);
+        let size = size(&change);
         match parts.last_mut() {
             Some(part) if part.changes().len() < CHANGES_MAX && bytes + size <= BYTES_MAX => {
                 bytes += size;
@@ -84,6 +84,11 @@ fn parts(changes: Vec<Change>) -> Vec<Transaction> {
     parts
 }
 
+/// The bytes of key and value.
+pub(super) fn size(change: &Change) -> usize {
+    change.key().len() + value(change).map_or(0, Bytes::len)
+}
+
 fn value(change: &Change) -> Option<&Bytes> {
     match change {
         Change::Put { value, .. } => Some(value),
@@ -92,7 +97,7 @@ fn value(change: &Change) -> Option<&Bytes> {
 }
 
 /// Each change: whether there is a value, the lengths of key and value, both.
-fn encode<'a>(changes: impl Iterator<Item = &'a Change>) -> Bytes {
+pub(super) fn encode<'a>(changes: impl Iterator<Item = &'a Change>) -> Bytes {
     let mut out = Vec::new();
     for change in changes {
         let value = value(change);
@@ -106,7 +111,7 @@ fn encode<'a>(changes: impl Iterator<Item = &'a Change>) -> Bytes {
     out.into()
 }
 
-fn decode(mut from: Bytes) -> Option<Vec<Change>> {
+pub(super) fn decode(mut from: Bytes) -> Option<Vec<Change>> {
     let mut changes = Vec::new();
     while from.has_remaining() {
         let is_put = from.try_get_u8().ok()? == 1;

@@ -91,7 +91,7 @@ mod tests {
         {
             let value: Vec<u8> = (0..251).cycle().take(length).collect();
             open().write([("app".to_owned(), Some(value.clone()))].into()).unwrap();
-            assert!(open().all().unwrap()[0].value == value, "{length}");
+            assert!(open().load(false).unwrap()[0].1 == value, "{length}");
             assert_eq!(masters.list(PREFIX).unwrap().len(), pieces);
             assert_eq!(masters.get(LAYOUT).unwrap().unwrap().value, layout);
             assert!(masters.list("").unwrap().iter().all(|row| row.value.len() <= 1 << 20));

@@ -3,8 +3,10 @@
 //! Either the masters keep them, and any process of the same framework can take over, or a file does, for
 //! one that runs alone. [`schema`] says of which layout they are, and takes a file's rows along when
 //! the masters begin to keep them; [`large`] has batches apply whole that are larger than the masters
-//! take at once, and [`long_values`] splits values that are longer than they take.
+//! take at once, and [`long_values`] splits values that are longer than they take. A framework may
+//! choose a [`journal`] in place of single rows.
 
+mod journal;
 mod large;
 mod long_values;
 mod schema;
@@ -13,9 +15,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use bytes::Bytes;
 use meros_runtime::durable::Durable;
-use meros_sdk::state::{Change, Expect, File, Row, StateError, StateStore, Transaction};
+use meros_sdk::state::{Change, Expect, File, StateError, StateStore, Transaction};
 
+use journal::Journal;
 use long_values::LongValues;
 pub(crate) use schema::SchemaError;
 
@@ -29,6 +33,7 @@ pub(crate) struct Rows {
     store: Box<dyn StateStore>,
     place: Place,
     long_values: LongValues,
+    journal: Option<Journal>,
 }
 
 /// How rows are laid out.
@@ -47,7 +52,12 @@ impl Rows {
     /// When another process has them, or they are of another `kind` of framework.
     pub(crate) fn in_file(work_dir: &Path, kind: &str) -> Result<Self, StateError> {
         let file = File::open(work_dir.join(FILE), kind)?;
-        Ok(Self { store: Box::new(file), place: Place::File, long_values: LongValues::default() })
+        Ok(Self {
+            store: Box::new(file),
+            place: Place::File,
+            long_values: LongValues::default(),
+            journal: None,
+        })
     }
 
     /// Takes up the rows that the masters keep: finishes what another began, and brings their layout up
@@ -62,32 +72,27 @@ impl Rows {
     ) -> Result<Self, SchemaError> {
         large::finish(&store)?;
         let long_values = LongValues::find(&store)?;
-        let mut rows = Self { store: Box::new(store), place: Place::Masters, long_values };
+        let mut rows =
+            Self { store: Box::new(store), place: Place::Masters, long_values, journal: None };
         rows.bring_up_to_date(work_dir, kind)?;
         Ok(rows)
     }
 
-    /// All of them. Blocks.
+    /// Reads all rows. With `as_journal` the masters get a journal from now on. Blocks.
     ///
     /// # Errors
     /// When they can't be read.
-    pub(crate) fn all(&self) -> Result<Vec<Row>, StateError> {
+    pub(crate) fn load(&mut self, as_journal: bool) -> Result<Vec<(String, Bytes)>, StateError> {
         let prefix = self.prefix();
-        let mut rows = self.store.list(prefix)?;
-        for row in &mut rows {
-            self.long_values.join(&*self.store, row)?;
-            row.key.drain(..prefix.len());
+        let mut stored = self.store.list(prefix)?;
+        stored.iter_mut().try_for_each(|row| self.long_values.join(&*self.store, row))?;
+        let strip = |(mut key, value): (String, Bytes)| (key.split_off(prefix.len()), value);
+        if !as_journal || self.place == Place::File {
+            return Ok(stored.into_iter().map(|row| strip((row.key, row.value))).collect());
         }
-        Ok(rows)
-    }
-
-    /// Removes the rows whose keys match. Blocks.
-    ///
-    /// # Errors
-    /// When the rows can't be read or written.
-    pub(crate) fn remove(&mut self, is_removed: fn(&str) -> bool) -> Result<(), StateError> {
-        let keys = self.all()?.into_iter().map(|row| row.key);
-        self.write(keys.filter(|key| is_removed(key)).map(|key| (key, None)).collect())
+        let (journal, rows) = Journal::open(stored)?;
+        self.journal = Some(journal);
+        Ok(rows.into_iter().map(strip).collect())
     }
 
     fn prefix(&self) -> &'static str {
@@ -98,7 +103,10 @@ impl Rows {
     }
 
     /// Writes rows (`None`: removes them), all or none.
-    fn write(&mut self, rows: BTreeMap<String, Option<Vec<u8>>>) -> Result<(), StateError> {
+    pub(crate) fn write(
+        &mut self,
+        rows: BTreeMap<String, Option<Vec<u8>>>,
+    ) -> Result<(), StateError> {
         // Nobody else writes here: nothing is expected of the rows before.
         let change = |(key, value): (String, Option<Vec<u8>>)| {
             let (key, expect) = (format!("{}{key}", self.prefix()), Expect::Any);
@@ -111,6 +119,13 @@ impl Rows {
         match self.place {
             Place::File => self.store.commit(Transaction::from(changes)).map(drop),
             Place::Masters => {
+                if let Some(journal) = &mut self.journal {
+                    changes = journal.append(changes, |key| {
+                        let mut row = self.store.get(key)?.ok_or_else(|| journal::damaged(key))?;
+                        self.long_values.join(&*self.store, &mut row)?;
+                        Ok(row.value)
+                    })?;
+                }
                 self.long_values.split(&mut changes);
                 large::commit(&*self.store, changes)
             }

@@ -66,9 +66,9 @@ impl Rows {
         let is_there = file.exists();
         if is_there {
             let work_dir = file.parent().unwrap_or(Path::new("."));
-            let rows = Self::in_file(work_dir, kind)?.all()?;
+            let rows = Self::in_file(work_dir, kind)?.load(false)?;
             let count = rows.len();
-            self.write(rows.into_iter().map(|row| (row.key, Some(row.value.to_vec()))).collect())?;
+            self.write(rows.into_iter().map(|(key, value)| (key, Some(value.to_vec()))).collect())?;
             info!(rows = count, file = %file.display(), "the masters keep the state from now on");
         }
         // Long values in the file have set it already.
@@ -105,15 +105,15 @@ mod tests {
         let masters = Arc::new(Memory::new());
         let mut rows =
             Rows::with_masters(Arc::clone(&masters), work_dir.path(), "test").expect("it moves");
-        let all = rows.all().expect("it reads");
-        assert_eq!((all.len(), &*all[0].key, &*all[0].value), (1, "root", &b"from the file"[..]));
+        let all = rows.load(false).expect("it reads");
+        assert_eq!((all.len(), &*all[0].0, &*all[0].1), (1, "root", &b"from the file"[..]));
         assert!(!work_dir.path().join(FILE).exists());
 
         rows.write(row("newer")).expect("it writes");
         // Another host has an old file of its own.
         drop(Rows::in_file(work_dir.path(), "test").expect("a new file"));
-        let rows = Rows::with_masters(masters, work_dir.path(), "test").expect("it opens");
-        assert_eq!(&*rows.all().expect("it reads")[0].value, b"newer");
+        let mut rows = Rows::with_masters(masters, work_dir.path(), "test").expect("it opens");
+        assert_eq!(&*rows.load(false).expect("it reads")[0].1, b"newer");
     }
 
     #[test]

@@ -10,6 +10,7 @@ pub mod connect;
 pub mod enrol;
 pub mod framed;
 pub mod identity;
+pub mod public;
 pub mod token;
 
 mod party;

@@ -125,7 +125,10 @@ fn random_change(world: &mut World, rng: &mut StdRng) {
             "overlap": (["allow", "forbid", "replace", "queue"].choose(rng)),
             "after": {"jobs": ([&[][..], &[], &["a"], &["b"]].choose(rng)), "on": "either"},
             "schedules": vec![schedule; rng.random_range(0..2)],
-            "completions": rng.random_range(1..4),
+            "completions": ([1, 1, 2, 3].choose(rng)),
+            "everyAgent": rng.random_ratio(1, 3),
+            "task": {"cmd": "work", "cpus": 1, "reportWithinSeconds": ([None, None, Some(3)].choose(rng))},
+            "suspendAfterFailures": 3,
             "maxFailedIndexes": rng.random_range(0..2),
             "historyLimit": rng.random_range(1..3),
             "retry": {"limit": rng.random_range(0..2), "delaySeconds": 2},
@@ -140,7 +143,7 @@ fn random_change(world: &mut World, rng: &mut StdRng) {
         }
         (5..8, _) => drop(world.batch.start_run(job, Parameters::default())),
         (8, Some(task)) => world.report(task, TaskState::TaskUnreachable, ""),
-        (_, Some(task)) => world.exit(task, rng.random_range(0..2)),
+        (9, _) => world.listed = ["agent", "b", "c"][..rng.random_range(0..4)].to_vec(), (_, Some(task)) => world.exit(task, rng.random_range(0..2)),
         _ => {}
     }
 }
@@ -163,4 +166,21 @@ fn assert_all_is_stored(world: &World, seed: u64) {
             );
         }
     }
+}
+
+#[test]
+fn runs_of_format_1_give_up_their_copy_of_the_definition() {
+    let mut world = World::with(&[json!({})]);
+    world.start("a");
+    let before = world.rows.clone();
+    let body =
+        |key: &str| serde_json::from_slice::<serde_json::Value>(&before[key]).unwrap()[1].take();
+    let mut run = body("run:1");
+    run["spec"] = body("definition:1");
+    run.as_object_mut().unwrap().remove("definition");
+    world.rows.remove("definition:1");
+    world.rows.insert("run:1".into(), json!([1, run]).to_string().into());
+    world.restart();
+    world.pass(1);
+    assert_eq!(world.rows, before);
 }

@@ -2,6 +2,7 @@
 
 mod calendars;
 mod crashes;
+mod notices;
 mod runs;
 mod triggers;
 mod world;

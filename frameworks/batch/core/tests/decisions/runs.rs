@@ -10,7 +10,7 @@ use crate::world::World;
 fn an_array_has_rows_only_for_indexes_that_have_started() {
     let mut world = World::with(&[json!({"completions": 1_000_000, "parallelism": 3})]);
     world.start("a");
-    assert_eq!((world.running().len(), world.rows.len()), (3, 5 + 3));
+    assert_eq!((world.running().len(), world.rows.len()), (3, 6 + 3));
     world.batch.suspend_job("a", true).unwrap();
     world.exit_all(0);
     assert_eq!((world.running().len(), &*world.why(1)), (0, "the job is suspended"));
@@ -81,4 +81,49 @@ fn runs_that_fit_nowhere_say_why_and_let_others_pass_by_priority() {
     assert_eq!(world.why(2), "no agent fits: 1 excluded by rack IS r1");
     world.exit_all(0);
     assert_eq!(world.launched[4].name(), "urgent");
+}
+
+#[test]
+fn a_run_on_every_agent_retries_in_place_and_waits_for_full_agents_until_they_leave() {
+    let task = json!({"cmd": "x", "constraints": [["hostname", "UNLIKE", "excluded"]]});
+    let mut world = World::with(&[
+        json!({"everyAgent": true, "task": task, "parallelism": 1, "retry": {"limit": 1}}),
+    ]);
+    world.listed = vec!["full", "excluded", "agent"];
+    world.start("a");
+    for code in [1, 0] {
+        assert_eq!(world.running().len(), 1);
+        world.exit_all(code);
+        world.restart();
+        world.pass(20);
+    }
+    assert_eq!((world.launched.len(), world.runs("a")[0].result), (2, None));
+    world.listed = vec!["excluded"];
+    world.pass(16);
+    let run = world.runs("a")[0];
+    assert_eq!((run.completions(), run.succeeded, run.result), (2, 1, Some(Failed)));
+    world.start("a");
+    assert_eq!(world.runs("a")[1].message, "no agent meets its constraints");
+}
+
+#[test]
+fn a_reported_result_counts_before_and_after_the_task_has_ended() {
+    for (early, late, result) in [
+        (Some(0), None, Succeeded),
+        (None, Some(0), Succeeded),
+        (None, Some(4), Failed),
+        (None, None, Failed),
+    ] {
+        let mut world = World::with(&[json!({"task": {"cmd": "x", "reportWithinSeconds": 60}})]);
+        world.start("a");
+        let task = world.running().remove(0);
+        for (code, seconds) in [(early, 10), (late, 60)] {
+            code.into_iter()
+                .for_each(|code| world.batch.report_result(task.as_str(), code).unwrap());
+            world.exit_all(0);
+            world.restart();
+            world.pass(seconds);
+        }
+        assert_eq!((world.launched.len(), world.runs("a")[0].result), (1, Some(result)));
+    }
 }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use meros_batch_core::notices::Notice;
 use meros_batch_core::run::{Parameters, RunId, RunInfo};
-use meros_batch_core::{Batch, Effect, Millis, Refusal};
+use meros_batch_core::{Batch, Effect, Input, Millis, Refusal};
 use meros_placement::{Agent, Offer};
 use meros_proto::ids::TaskId;
 use meros_proto::machine::{Core, Outputs};
@@ -36,6 +37,11 @@ pub(crate) struct World {
     tasks: BTreeMap<TaskId, TaskUpdate>,
     inbox: VecDeque<MasterEvent>,
     is_suppressed: bool,
+    wants_list: bool,
+    /// The agents that the master lists. Only `agent` is ever offered.
+    pub(crate) listed: Vec<&'static str>,
+    /// Sent, and not answered.
+    pub(crate) notices: Vec<Notice>,
 }
 
 fn clock(now: Millis) -> Now {
@@ -43,7 +49,14 @@ fn clock(now: Millis) -> Now {
     Now { mono: Mono::from_nanos(now * 1_000_000), wall: Timestamp::from_millis(now) }
 }
 
+fn agent(id: &str) -> Agent {
+    Agent::new(id.parse().unwrap(), &id.replace("agent", "host"), &[], None)
+}
+
 impl World {
+    pub(crate) fn handle(&mut self, input: Input) {
+        self.batch.handle(clock(self.now), input, &mut Outputs::default());
+    }
     pub(crate) fn with(jobs: &[Value]) -> Self {
         let batch = Batch::recover("*", 0, clock(START), []).unwrap();
         let mut world = Self {
@@ -54,6 +67,9 @@ impl World {
             tasks: BTreeMap::new(),
             inbox: VecDeque::new(),
             is_suppressed: false,
+            wants_list: false,
+            listed: vec!["agent"],
+            notices: Vec::new(),
         };
         world.restart();
         jobs.iter().for_each(|job| world.put(job.clone()).unwrap());
@@ -134,6 +150,9 @@ impl World {
 
     pub(crate) fn round(&mut self, crash: Option<Crash>) {
         let mut out = Outputs::default();
+        if std::mem::take(&mut self.wants_list) {
+            self.handle(Input::Agents(self.listed.iter().copied().map(agent).collect()));
+        }
         let offer = (!self.is_suppressed).then(|| MasterEvent::Offers(vec![self.offer()]));
         for event in self.inbox.drain(..).chain(offer) {
             self.batch.handle(clock(self.now), event.into(), &mut out);
@@ -145,9 +164,14 @@ impl World {
                 None => self.rows.remove(&key),
             };
         }
-        for effect in out.effects {
-            if let (Effect::Call(call), None | Some(Crash::AfterEffects)) = (effect, crash) {
-                self.perform(call);
+        for effect in
+            out.effects.into_iter().filter(|_| matches!(crash, None | Some(Crash::AfterEffects)))
+        {
+            match effect {
+                Effect::Call(call) => self.perform(call),
+                Effect::ListAgents => self.wants_list = true,
+                Effect::Notify(notice, _) => self.notices.push(*notice),
+                Effect::Reply(..) | Effect::Publish(_) => {}
             }
         }
         if crash.is_some() {
@@ -157,16 +181,9 @@ impl World {
 
     fn offer(&self) -> Offer {
         let free = format!("cpus:{};mem:9999", 4_usize.saturating_sub(self.running().len()));
-        let agent = Agent {
-            id: "agent".parse().unwrap(),
-            hostname: "host".into(),
-            region: None,
-            zone: None,
-            attributes: BTreeMap::new(),
-        };
         Offer {
             id: "offer".parse().unwrap(),
-            agent,
+            agent: agent("agent"),
             attributes: Default::default(),
             resources: Resources::parse(&free, &Role::star()).unwrap(),
             role: "*".into(),
