@@ -342,6 +342,11 @@ impl World {
     }
 
     fn pick_framework(&mut self) -> Node {
+        if let Some(jobs) = &self.jobs
+            && self.faults.chance.random_bool(0.7)
+        {
+            return jobs.node;
+        }
         let index = self.faults.chance.random_range(0..self.batches.len());
         self.batches[index].node
     }

@@ -53,6 +53,13 @@ fn random_histories_keep_all_invariants_and_converge() {
 }
 
 #[test]
+fn random_faults_lose_and_repeat_no_run_of_a_job() {
+    let total =
+        seeds::run_all(seeds::chosen().map(|seed| seeds::WITH_JOBS + seed % seeds::WITH_JOBS));
+    assert!(total.failed.is_empty(), "seeds that failed: {:?}", total.failed);
+}
+
+#[test]
 fn seeds_that_failed_once_pass() {
     let total = seeds::run_all(seeds::kept());
     assert!(total.failed.is_empty(), "seeds that failed: {:?}", total.failed);

@@ -13,6 +13,8 @@ use crate::world::{RunOptions, World};
 
 /// Seeds that failed once. They always run.
 const KEPT: &str = include_str!("seeds.txt");
+/// From this seed on, `meros batch` runs jobs in the cluster as well.
+pub(crate) const WITH_JOBS: u64 = 1_000_000_000;
 
 /// One run of a seed.
 #[derive(Debug)]

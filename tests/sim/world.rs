@@ -13,6 +13,7 @@ use crate::master_messages::{MasterMessage, SentMessage};
 use crate::network::{Arrival, Node, Packet};
 use crate::processes::agent::AgentProcess;
 use crate::processes::batch::{BatchProcess, BatchSettings};
+use crate::processes::jobs::JobsProcess;
 use crate::processes::marathon::MarathonProcess;
 use crate::processes::master::MasterProcess;
 use crate::schedule::{Event, SimulationEvent, Timer};
@@ -48,6 +49,7 @@ pub(crate) struct World {
     pub(crate) agents: Vec<AgentProcess>,
     pub(crate) marathon: MarathonProcess,
     pub(crate) batches: Vec<BatchProcess>,
+    pub(crate) jobs: Option<JobsProcess>,
     pub(crate) faults: Faults,
     /// Random numbers for users and operators.
     pub(crate) chance: StdRng,
@@ -85,7 +87,8 @@ impl World {
         let (agents, batches) = (chance.random_range(2..=5), chance.random_range(1..=2));
         let masters = setting.masters.unwrap_or([1, 3, 3, 3, 3, 3, 5][chance.random_range(0..7)]);
         let first_agent = usize::from(masters);
-        let nodes = first_agent + agents + 1 + batches;
+        let has_jobs = setting.seed >= crate::seeds::WITH_JOBS;
+        let nodes = first_agent + agents + 1 + batches + usize::from(has_jobs);
         let mut kernel = Kernel::new(setting.seed, masters, nodes, setting.shown);
         kernel.truth.look_every = setting.look_every;
         let node = |number: usize| Node(u8::try_from(number).expect("a handful of processes"));
@@ -101,12 +104,16 @@ impl World {
         let marathon = first_agent + agents.len();
         let batches = (0..batches)
             .map(|index| {
-                BatchProcess::new(node(marathon + 1 + index), random_settings(&mut chance, index))
+                BatchProcess::new(
+                    node(marathon + 1 + index),
+                    BatchSettings::random(&mut chance, index),
+                )
             })
             .collect();
         let reregister = Duration::from_secs([60, 120, 600][chance.random_range(0..3)]);
         let master = |number| MasterProcess::new(Node(number), reregister);
         let mut world = Self {
+            jobs: has_jobs.then(|| JobsProcess::new(&kernel, node(nodes - 1))),
             kernel,
             masters: (0..masters).map(master).collect(),
             marathon: MarathonProcess::new(node(marathon)),
@@ -279,6 +286,7 @@ impl World {
             Role::Master(index) => self.masters[index].arrived(kernel, *arrival),
             Role::Agent(index) => self.agents[index].arrived(kernel, *arrival),
             Role::Marathon => self.marathon.arrived(kernel, *arrival),
+            Role::Jobs => self.jobs.as_mut().expect("it has a node").arrived(kernel, *arrival),
             Role::Batch(index) => self.batches[index].arrived(kernel, *arrival),
         }
     }
@@ -322,6 +330,7 @@ impl World {
             (Timer::Synced, Role::Marathon) => self.marathon.synced(kernel),
             (Timer::Synced, Role::Agent(index)) => self.agents[index].synced(kernel),
             (timer, Role::Agent(index)) => self.agents[index].timer(kernel, timer),
+            (timer, Role::Jobs) => self.jobs.iter_mut().for_each(|jobs| jobs.timer(kernel, timer)),
             (timer, Role::Marathon) => self.marathon.timer(kernel, timer),
             (timer, Role::Batch(index)) => self.batches[index].timer(kernel, timer),
             (timer, Role::Master(index)) => self.masters[index].timer(kernel, timer),
@@ -335,6 +344,7 @@ impl World {
             None => Role::Master(number),
             Some(number) if number < agents => Role::Agent(number),
             Some(number) if number == agents => Role::Marathon,
+            Some(number) if number > agents + self.batches.len() => Role::Jobs,
             Some(number) => Role::Batch(number - agents - 1),
         }
     }
@@ -363,6 +373,7 @@ impl World {
             Role::Master(index) => self.masters[index].start(kernel),
             Role::Agent(index) => self.agents[index].start(kernel),
             Role::Marathon => self.marathon.start(kernel),
+            Role::Jobs => self.jobs.iter_mut().for_each(|jobs| jobs.start(kernel)),
             Role::Batch(index) => self.batches[index].start(kernel),
         }
     }
@@ -384,6 +395,7 @@ impl World {
             Role::Agent(index) if power_lost => self.agents[index].power_lost(kernel),
             Role::Agent(index) => self.agents[index].crash(kernel),
             Role::Marathon => self.marathon.crash(kernel),
+            Role::Jobs => self.jobs.iter_mut().for_each(|jobs| jobs.crash(kernel)),
             Role::Batch(index) => self.batches[index].crash(),
         }
         let process = self.kernel.process_mut(node);
@@ -480,16 +492,5 @@ pub(crate) enum Role {
     Agent(usize),
     Marathon,
     Batch(usize),
-}
-
-fn random_settings(chance: &mut StdRng, index: usize) -> BatchSettings {
-    let failover = [0, 5, 30, 120, 3_600][chance.random_range(0..5)];
-    BatchSettings {
-        name: format!("batch{index}"),
-        role: ["*", "dev", "eng"][chance.random_range(0..3)].to_owned(),
-        failover_timeout: Duration::from_secs(failover),
-        partition_aware: chance.random_bool(0.7),
-        width: chance.random_range(1..=10),
-        longest: Duration::from_secs(chance.random_range(2..90)),
-    }
+    Jobs,
 }

@@ -179,6 +179,12 @@ fn marathon_differs(world: &mut World, master: &Snapshot) -> Option<String> {
 fn frameworks_differ(world: &World, master: &Snapshot) -> Option<String> {
     let mut expected = BTreeSet::new();
     expected.extend(world.marathon.framework());
+    if let Some(jobs) = world.jobs.as_ref().and_then(|jobs| jobs.core()) {
+        expected.extend(jobs.framework().cloned());
+        if let Some(difference) = super::jobs::find_difference(jobs, &world.kernel.truth.tasks) {
+            return Some(difference);
+        }
+    }
     for batch in &world.batches {
         let Some(id) = batch.framework() else {
             return Some(format!("process {} is not subscribed", batch.node.0));

@@ -69,6 +69,18 @@ impl TaskWatch {
         self.containers.insert(container.clone(), key.clone());
     }
 
+    /// For each task of a framework that ran: whether it finished, and whether the master gave it up.
+    pub(crate) fn results_of(&self, framework: &FrameworkId) -> BTreeMap<TaskId, (bool, bool)> {
+        let own = self
+            .tasks
+            .iter()
+            .filter(|(key, task)| key.framework == *framework && task.began.is_some());
+        own.map(|(key, task)| {
+            (key.task.clone(), (task.end == Some(TaskState::TaskFinished), task.given_up))
+        })
+        .collect()
+    }
+
     /// Whether the task of this container is recorded as accepted.
     pub(crate) fn is_accepted(&self, container: &ContainerId) -> bool {
         self.containers.contains_key(container)

@@ -40,6 +40,20 @@ pub(crate) struct BatchSettings {
     pub(crate) longest: Duration,
 }
 
+impl BatchSettings {
+    pub(crate) fn random(chance: &mut rand::rngs::StdRng, index: usize) -> Self {
+        let failover = [0, 5, 30, 120, 3_600][chance.random_range(0..5)];
+        Self {
+            name: format!("batch{index}"),
+            role: ["*", "dev", "eng"][chance.random_range(0..3)].to_owned(),
+            failover_timeout: Duration::from_secs(failover),
+            partition_aware: chance.random_bool(0.7),
+            width: chance.random_range(1..=10),
+            longest: Duration::from_secs(chance.random_range(2..90)),
+        }
+    }
+}
+
 /// A batch framework, running or not.
 #[derive(Debug)]
 pub(crate) struct BatchProcess {

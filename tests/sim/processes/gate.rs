@@ -170,9 +170,10 @@ impl<C: Core> Gate<C> {
         self.inbox.is_empty() && self.waiting.is_empty() && self.syncing.is_none()
     }
 
-    /// The number of records in the current sync.
-    pub(crate) fn under_sync(&self) -> usize {
-        self.syncing.as_ref().map_or(0, |batch| batch.records.len())
+    /// [`Gate::crash`] for a store that keeps all records of a sync or none.
+    pub(crate) fn crash_in_transaction(self, kernel: &mut Kernel) -> Vec<C::Record> {
+        let whole = self.syncing.as_ref().map_or(0, |batch| batch.records.len());
+        Some(self.crash(kernel)).filter(|kept| kept.len() == whole).unwrap_or_default()
     }
 
     /// The process dies. Returns the records of the current sync that happen to be on disk already.

@@ -7,40 +7,29 @@ use std::time::Duration;
 use meros_marathon_core::events::EventKind;
 use meros_marathon_core::health::{ProbeId, ProbeOutcome, ReadinessOutcome};
 use meros_marathon_core::input::{Input, KillMode, MasterEvent, ReplyTo, RootChange};
-use meros_marathon_core::instances::TaskUpdate;
-use meros_marathon_core::offers::Offer;
 use meros_marathon_core::output::{Answer, Call, Effect};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::records::Record;
 use meros_marathon_core::view::View;
 use meros_marathon_core::{Config, Marathon};
-use meros_proto::ids::{AgentId, FrameworkId, TaskId};
+use meros_proto::ids::FrameworkId;
 use meros_proto::machine::{Core, Outputs};
-use meros_proto::v1;
-use meros_proto::v1::TaskState;
-use meros_proto::v1::framework_info::{Capability, capability};
-use meros_sdk::driver::{CallFailed, CallFailure, Event};
 use rand::RngExt;
 
-use super::driver::Driver;
 use super::gate::{Gate, Released};
+use super::subscription::Subscription;
 use crate::disk::Rows;
 use crate::kernel::Kernel;
 use crate::network::{Arrival, Node};
 use crate::schedule::Timer;
-use crate::wire;
-
-/// Longer than any run.
-const FAILOVER_TIMEOUT: f64 = 604_800.0;
 
 /// Marathon, running or not.
 #[derive(Debug)]
 pub(crate) struct MarathonProcess {
     pub(crate) node: Node,
     pub(crate) gate: Option<Gate<Marathon>>,
-    driver: Option<Driver>,
+    driver: Option<Subscription>,
     rows: Rows,
-    info: v1::FrameworkInfo,
     asked: u64,
     /// Whether a probe is for a readiness check.
     probes: BTreeMap<u64, bool>,
@@ -53,23 +42,11 @@ pub(crate) struct MarathonProcess {
 
 impl MarathonProcess {
     pub(crate) fn new(node: Node) -> Self {
-        let capabilities = [capability::Type::MultiRole, capability::Type::PartitionAware];
-        let info = v1::FrameworkInfo {
-            user: Some("marathon".to_owned()),
-            name: Some("marathon".to_owned()),
-            failover_timeout: Some(FAILOVER_TIMEOUT),
-            checkpoint: Some(true),
-            capabilities: capabilities
-                .map(|kind| Capability { r#type: Some(kind.into()) })
-                .to_vec(),
-            ..v1::FrameworkInfo::default()
-        };
         Self {
             node,
             gate: None,
             driver: None,
             rows: Rows::default(),
-            info,
             asked: 0,
             probes: BTreeMap::new(),
             seen: None,
@@ -89,12 +66,11 @@ impl MarathonProcess {
                 return kernel.report_violation("what is stored can be read again", how);
             }
         };
-        self.info.id = core.framework().map(|id| id.to_proto());
-        self.info.roles = core.roles().into_iter().collect();
+        let (id, roles) = (core.framework().cloned(), core.roles().into_iter().collect());
         let mut gate = Gate::new(self.node, core, |_| false);
         gate.schedule_turn(kernel);
         self.gate = Some(gate);
-        self.driver = Some(Driver::start(kernel, self.node, self.info.clone()));
+        self.driver = Some(Subscription::start(kernel, self.node, "marathon", id.as_ref(), roles));
         self.probes.clear();
         self.seen = None;
         if let Some(view) = self.look(kernel) {
@@ -114,11 +90,7 @@ impl MarathonProcess {
     pub(crate) fn crash(&mut self, kernel: &mut Kernel) {
         self.driver = None;
         let Some(gate) = self.gate.take() else { return };
-        let whole = gate.under_sync();
-        let kept = gate.crash(kernel);
-        if kept.len() == whole && whole > 0 {
-            self.stored(&kept);
-        }
+        self.stored(&gate.crash_in_transaction(kernel));
     }
 
     /// The framework's id.
@@ -167,106 +139,8 @@ impl MarathonProcess {
         self.hear(kernel, events);
     }
 
-    fn hear(&mut self, kernel: &mut Kernel, events: Vec<Event>) {
-        for event in events {
-            match event {
-                Event::Subscribed(subscribed) => {
-                    kernel.counts.add("marathon subscribed");
-                    let (framework, master) = (subscribed.framework_id, subscribed.master);
-                    self.feed(
-                        kernel,
-                        Input::Master(MasterEvent::Registered { framework, master, region: None }),
-                    );
-                }
-                Event::Disconnected { .. } => {
-                    self.feed(kernel, Input::Master(MasterEvent::Disconnected));
-                }
-                Event::Offers(offers) => {
-                    let parsed: Result<Vec<_>, _> = offers.iter().map(Offer::parse).collect();
-                    match parsed {
-                        Ok(offers) => self.feed(kernel, Input::Master(MasterEvent::Offers(offers))),
-                        Err(error) => {
-                            kernel.report_violation("every message makes sense", error.to_string());
-                        }
-                    }
-                }
-                Event::Rescind(offer) => {
-                    self.feed(kernel, Input::Master(MasterEvent::Rescinded(offer)));
-                }
-                Event::Update(update) => self.updated(kernel, &update.status),
-                Event::CallFailed(failed) => self.call_failed(kernel, *failed),
-                // A SUBSCRIBE of an earlier life was delayed in the network and arrived after this
-                // life's. The role exits, and its supervisor restarts it.
-                Event::Error { message } if message.contains("failed over") => {
-                    kernel.superseded(self.node);
-                }
-                Event::Error { message } | Event::Removed { message } => {
-                    kernel.report_violation("marathon is never sent away", message);
-                }
-                _ => {}
-            }
-        }
-    }
-
-    fn updated(&mut self, kernel: &mut Kernel, status: &v1::TaskStatus) {
-        let update = match TaskUpdate::parse(status) {
-            Ok(update) => update,
-            Err(error) => {
-                return kernel.report_violation("every message makes sense", error.to_string());
-            }
-        };
-        let framework = self.gate.as_ref().and_then(|gate| gate.core.framework()).cloned();
-        if let Some(framework) = framework
-            && let Some((rule, how)) =
-                kernel.truth.tasks.record_received_update(&framework, &update.task, status)
-        {
-            kernel.report_violation(rule, how);
-        }
-        self.feed(kernel, Input::Master(MasterEvent::Status(update)));
-    }
-
-    fn call_failed(&mut self, kernel: &mut Kernel, failed: CallFailed) {
-        let CallFailed { call, why } = failed;
-        let operations = call.accept.into_iter().flat_map(|accept| accept.operations);
-        let launched = operations.filter_map(|one| one.launch).flat_map(|one| one.task_infos);
-        let tasks: Vec<(TaskId, Option<AgentId>)> = launched
-            .filter_map(|task| {
-                let agent = task.agent_id.as_ref().and_then(|id| AgentId::try_from(id).ok());
-                Some((TaskId::from_proto(task.task_id.as_ref()).ok()?, agent))
-            })
-            .collect();
-        if tasks.is_empty() {
-            return;
-        }
-        kernel.counts.add("a launch came to nothing");
-        match why {
-            CallFailure::Refused { .. } => {
-                self.dropped(kernel, tasks.into_iter().map(|(task, _)| task).collect());
-            }
-            CallFailure::Unanswered(_) => {
-                if let Some(driver) = &mut self.driver {
-                    driver.send(kernel, wire::marathon::reconcile(tasks));
-                }
-            }
-        }
-    }
-
-    fn dropped(&mut self, kernel: &mut Kernel, tasks: Vec<TaskId>) {
-        for task in tasks {
-            let update = TaskUpdate {
-                task,
-                state: TaskState::TaskDropped,
-                reason: None,
-                message: "The launch was dropped".to_owned(),
-                agent: None,
-                uuid: None,
-                healthy: None,
-                check: None,
-                unreachable_since: None,
-                addresses: Vec::new(),
-            };
-            self.feed(kernel, Input::Master(MasterEvent::Status(update)));
-        }
+    fn hear(&mut self, kernel: &mut Kernel, events: Vec<MasterEvent>) {
+        events.into_iter().for_each(|event| self.feed(kernel, event.into()));
     }
 
     pub(crate) fn turn(&mut self, kernel: &mut Kernel) {
@@ -370,22 +244,9 @@ impl MarathonProcess {
         if let Some(how) = self.without_record(kernel, &call) {
             kernel.report_violation("no effect leaves before its record", how);
         }
-        let launched: Vec<TaskId> = match &call {
-            Call::Accept { launches, .. } => {
-                let ids = launches.iter().map(|task| TaskId::from_proto(task.task_id.as_ref()));
-                ids.filter_map(Result::ok).collect()
-            }
-            _ => Vec::new(),
-        };
         let Some(driver) = &mut self.driver else { return };
-        if let Call::ChangeRoles { roles, suppressed } = call {
-            self.info.roles = roles;
-            return driver.update_framework(kernel, self.info.clone(), suppressed);
-        }
-        let Some(call) = wire::marathon::call(call) else { return };
-        if !driver.send(kernel, call) && !launched.is_empty() {
-            self.dropped(kernel, launched);
-        }
+        let events = driver.call(kernel, call);
+        self.hear(kernel, events);
     }
 
     /// Checks that everything on which a call depends is on disk.

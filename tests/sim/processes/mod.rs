@@ -14,6 +14,8 @@ pub(crate) mod member;
 pub(crate) mod batch;
 pub(crate) mod call_sender;
 pub(crate) mod driver;
+pub(crate) mod jobs;
 mod launch_modes;
 pub(crate) mod marathon;
 mod resource_operations;
+mod subscription;

@@ -4,8 +4,8 @@
 //! sockets.
 
 pub(crate) mod link;
-pub(crate) mod marathon;
 pub(crate) mod scheduler;
+pub(crate) mod service;
 
 use bytes::Bytes;
 use meros_proto::wire::{self, Encoding, Wire};

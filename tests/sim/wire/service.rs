@@ -1,12 +1,12 @@
-//! Converts the calls of Marathon's core to the scheduler API.
+//! Converts the calls of a built-in framework's core to the scheduler API.
 
 use std::time::Duration;
 
-use meros_marathon_core::output::Call as Wanted;
 use meros_proto::ids::{AgentId, OfferId, TaskId};
 use meros_proto::v1;
 use meros_proto::v1::scheduler::{Call, call};
 use meros_sdk::driver::launch_operation;
+use meros_service_core::Call as Wanted;
 
 /// Mesos's default, used if the core names no duration.
 const REFUSE: Duration = Duration::from_secs(5);

@@ -1,0 +1,141 @@
+//! The process of `meros batch`, with the jobs of [`crate::invariants::jobs`] already stored.
+
+use meros_batch_core::{Batch, Effect};
+use meros_proto::machine::{Core, Outputs};
+use meros_service_core::MasterEvent;
+use rand::RngExt;
+
+use super::gate::{Gate, Released};
+use super::subscription::Subscription;
+use crate::disk::Rows;
+use crate::invariants::jobs::definitions;
+use crate::kernel::Kernel;
+use crate::network::{Arrival, Node};
+use crate::schedule::Timer;
+
+pub(crate) struct JobsProcess {
+    pub(crate) node: Node,
+    running: Option<(Gate<Batch>, Subscription)>,
+    rows: Rows,
+    /// Counts the moments before each commit and before each call.
+    pub(crate) crash_points: u32,
+    pub(crate) crash_at: Option<u32>,
+}
+
+impl JobsProcess {
+    pub(crate) fn new(kernel: &Kernel, node: Node) -> Self {
+        let (now, mut out, mut rows) =
+            (kernel.read_clock(node), Outputs::default(), Rows::default());
+        let mut core = Batch::recover("*", 0, now, []).expect("there are no rows");
+        for spec in definitions(core.now()) {
+            core.put_job(spec, "".into()).expect("the job is valid");
+        }
+        core.round(now, &mut out);
+        out.records.into_iter().for_each(|(key, value)| rows.write(key, value));
+        Self { node, running: None, rows, crash_points: 0, crash_at: None }
+    }
+
+    pub(crate) fn core(&self) -> Option<&Batch> {
+        self.running.as_ref().map(|(gate, _)| &gate.core)
+    }
+
+    pub(crate) fn start(&mut self, kernel: &mut Kernel) {
+        match Batch::recover(
+            "*",
+            kernel.chance.random(),
+            kernel.read_clock(self.node),
+            self.rows.0.clone(),
+        ) {
+            Ok(core) => {
+                let subscription = Subscription::start(
+                    kernel,
+                    self.node,
+                    "jobs",
+                    core.framework(),
+                    vec!["*".into()],
+                );
+                self.running
+                    .insert((Gate::new(self.node, core, |_| false), subscription))
+                    .0
+                    .schedule_turn(kernel);
+            }
+            Err(error) => {
+                kernel.report_violation("what is stored can be read again", error.to_string());
+            }
+        }
+    }
+
+    pub(crate) fn crash(&mut self, kernel: &mut Kernel) {
+        let Some((gate, _)) = self.running.take() else { return };
+        gate.crash_in_transaction(kernel)
+            .into_iter()
+            .for_each(|(key, value)| self.rows.write(key, value));
+    }
+
+    pub(crate) fn arrived(&mut self, kernel: &mut Kernel, arrival: Arrival) {
+        self.exchange(kernel, |subscription, kernel| subscription.arrived(kernel, arrival));
+    }
+
+    pub(crate) fn timer(&mut self, kernel: &mut Kernel, timer: &Timer) {
+        let Some((gate, _)) = &mut self.running else { return };
+        let released = match timer {
+            Timer::Turn => gate.turn(kernel),
+            Timer::Wake(number) if gate.is_deadline(*number) => {
+                gate.deadline_passed();
+                gate.turn(kernel)
+            }
+            Timer::Wake(_) => None,
+            Timer::Synced if kernel.process(self.node).disk_full => {
+                return kernel.died.push(self.node);
+            }
+            Timer::Synced => {
+                let synced = gate.synced();
+                self.release(kernel, synced);
+                self.running.as_mut().and_then(|(gate, _)| gate.go_on(kernel))
+            }
+            _ => {
+                return self
+                    .exchange(kernel, |subscription, kernel| subscription.timer(kernel, timer));
+            }
+        };
+        self.release(kernel, released);
+    }
+
+    fn release(&mut self, kernel: &mut Kernel, released: Option<Released<Batch>>) {
+        let Some(Released { records, effects }) = released else { return };
+        if !records.is_empty() && !self.survives(kernel) {
+            return;
+        }
+        records.into_iter().for_each(|(key, value)| self.rows.write(key, value));
+        for effect in effects {
+            if let Effect::Call(call) = effect
+                && self.survives(kernel)
+            {
+                self.exchange(kernel, |subscription, kernel| subscription.call(kernel, call));
+            }
+        }
+    }
+
+    fn survives(&mut self, kernel: &mut Kernel) -> bool {
+        self.crash_points += 1;
+        if self.crash_at == Some(self.crash_points) {
+            kernel.died.push(self.node);
+        }
+        let survives = kernel.survives_effect(self.node);
+        // No later batch may reach the disk.
+        self.running.take_if(|_| !survives);
+        survives
+    }
+
+    fn exchange(
+        &mut self,
+        kernel: &mut Kernel,
+        step: impl FnOnce(&mut Subscription, &mut Kernel) -> Vec<MasterEvent>,
+    ) {
+        if let Some((gate, subscription)) = &mut self.running {
+            step(subscription, kernel)
+                .into_iter()
+                .for_each(|event| gate.feed(kernel, event.into()));
+        }
+    }
+}
