@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use clap::ValueEnum;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use meros_proto::time::Timestamp;
 use meros_runtime::clock::Clock;
@@ -13,6 +14,7 @@ use crate::cluster::{Cluster, Place, free_address};
 use crate::limits::exchanges;
 use crate::report::{Figure, Must, Report};
 use crate::role::Role;
+use crate::slurm;
 use crate::statistics::percentile;
 
 const CLIENTS: usize = 128;
@@ -22,11 +24,22 @@ const ACTIVE_AT_FAILOVER: usize = 10_000;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
     /// Runs that clients start, and elements of the array
-    #[arg(long, default_value_t = 30_000)]
+    #[arg(long, default_value_t = 50_000)]
     tasks: usize,
     /// Jobs that become due, spread over one minute
     #[arg(long, default_value_t = 100_000)]
     schedules: usize,
+    /// Measure only this
+    #[arg(long)]
+    only: Option<Part>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Part {
+    Throughput,
+    Processes,
+    Failover,
+    Schedules,
 }
 
 /// A cluster with one process of the framework.
@@ -37,9 +50,44 @@ struct Setup {
 }
 
 pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Result<()> {
-    throughput(&Setup::start(place).await?, flags.tasks, report).await?;
-    failover(Setup::start(place).await?, report).await?;
-    schedules(&Setup::start(place).await?, flags.schedules, report).await
+    for part in
+        Part::value_variants().iter().filter(|part| flags.only.is_none_or(|only| only == **part))
+    {
+        match part {
+            Part::Throughput => {
+                throughput(&Setup::start(place).await?, flags.tasks, report).await?;
+            }
+            Part::Processes => processes(place, report).await?,
+            Part::Failover => failover(Setup::start(place).await?, report).await?,
+            Part::Schedules => {
+                schedules(&Setup::start(place).await?, flags.schedules, report).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Separate runs of a shell command on a real agent, and the same on Slurm.
+async fn processes(place: &Place, report: &mut Report) -> anyhow::Result<()> {
+    const RUNS: usize = 5_000;
+    let mut figure = Figure::alone("real_runs_per_s", "1/s", Vec::new());
+    let dir = place.folder()?;
+    if slurm::is_available() {
+        (figure.limit, figure.must) =
+            (vec![slurm::rate(dir.path(), RUNS / 10)?], Must::RatioAtLeast(10.0));
+        report.note("limit of real runs: Slurm");
+    } else {
+        report.note("no comparison with Slurm: it needs root, slurmctld, slurmd and slurm-client");
+    }
+    let resources = format!("--resources=cpus:{};mem:65536", slurm::SLOTS);
+    let setup = Setup::on(place.with_agent(&["--no-cgroups", &resources]).await?).await?;
+    setup.put(0, json!({"task": {"cmd": "true", "cpus": 1}})).await?;
+    let began = Instant::now();
+    each(RUNS, |_| setup.start_run(0)).await?;
+    setup.until_successes(RUNS).await?;
+    figure.runs.push(RUNS as f64 * 1e3 / since(began));
+    report.add(figure);
+    Ok(())
 }
 
 /// A job whose tasks end at once.
@@ -57,24 +105,24 @@ fn since(began: Instant) -> f64 {
 
 async fn throughput(setup: &Setup, tasks: usize, report: &mut Report) -> anyhow::Result<()> {
     let limit = exchanges::rate(CLIENTS, tasks).await?;
-    let mut add_rate = |name, began| {
+    let mut successes = 0;
+    for (name, runs) in [("runs_per_s", tasks), ("array_tasks_per_s", 1)] {
+        each(100, |n| setup.put(n, job("completions", json!(tasks / runs)))).await?;
+        let mut rates = Vec::new();
+        // On one cluster, so that later rounds include the removal of old runs and rows.
+        for _ in 0..3 {
+            let began = Instant::now();
+            each(runs, |n| setup.start_run(n % 100)).await?;
+            successes += runs;
+            setup.until_successes(successes).await?;
+            rates.push(tasks as f64 * 1e3 / since(began));
+        }
         report.add(Figure {
             limit: vec![limit],
             must: Must::AtLeast(5_000.0),
-            ..Figure::alone(name, "1/s", vec![tasks as f64 * 1e3 / since(began)])
+            ..Figure::alone(name, "1/s", rates)
         });
-    };
-    each(100, |n| setup.put(n, job("completions", json!(1)))).await?;
-    let began = Instant::now();
-    each(tasks, |n| setup.start_run(n % 100)).await?;
-    setup.until_tasks("finished", tasks).await?;
-    add_rate("runs_per_s", began);
-
-    setup.put(0, job("completions", json!(tasks))).await?;
-    let began = Instant::now();
-    setup.start_run(0).await?;
-    setup.until_tasks("finished", 2 * tasks).await?;
-    add_rate("array_tasks_per_s", began);
+    }
     report.note("limit: an HTTP call and a gRPC message there and back for each task");
     Ok(())
 }
@@ -181,7 +229,10 @@ async fn start_batch(cluster: &Cluster) -> anyhow::Result<(Role, String)> {
 
 impl Setup {
     async fn start(place: &Place) -> anyhow::Result<Self> {
-        let cluster = place.with_hollow(AGENTS, "cpus:8;mem:16384").await?;
+        Self::on(place.with_hollow(AGENTS, "cpus:8;mem:16384").await?).await
+    }
+
+    async fn on(cluster: Cluster) -> anyhow::Result<Self> {
         let (batch, url) = start_batch(&cluster).await?;
         Ok(Self { batch, url, cluster })
     }
@@ -202,6 +253,19 @@ impl Setup {
             .await?;
         ensure!(answer.status.is_success(), "{path}: {}", answer.text());
         Ok(serde_json::from_slice(&answer.body)?)
+    }
+
+    /// Waits until the framework has stored so many successful runs of its first 100 jobs.
+    async fn until_successes(&self, count: usize) -> anyhow::Result<()> {
+        self.cluster
+            .until(&format!("{count} runs have succeeded"), async |_| {
+                let page =
+                    self.call(Method::GET, String::new(), Value::Null).await.unwrap_or_default();
+                let jobs = page["jobs"].as_array().into_iter().flatten();
+                jobs.filter_map(|job| job["status"]["successes"].as_u64()).sum::<u64>()
+                    == count as u64
+            })
+            .await
     }
 
     async fn until_tasks(&self, state: &str, count: usize) -> anyhow::Result<()> {

@@ -15,6 +15,7 @@ mod launch;
 mod memory;
 mod registry;
 mod rude;
+mod slurm;
 mod spawn;
 mod state;
 
