@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_marathon_core::apps::{AppSpec, KillSelection, UnreachableStrategy, UpgradeStrategy};
+use meros_marathon_core::apps::{KillSelection, RunSpec, UnreachableStrategy, UpgradeStrategy};
 use meros_marathon_core::health::{CheckPort, HealthCheck, HealthCheckKind};
 use meros_marathon_core::input::{Expect, Input, KillMode, KillTargets, PutApp, RootChange};
 use meros_marathon_core::path_id::PathId;
@@ -111,7 +111,7 @@ impl World {
         (!tasks.is_empty()).then(|| tasks[self.chance.random_range(0..tasks.len())].clone())
     }
 
-    fn random_app(&mut self, id: PathId) -> AppSpec {
+    fn random_app(&mut self, id: PathId) -> RunSpec {
         // An agent that leaves for good may stay unreachable, so no app may wait for it
         // indefinitely.
         let may_wait = !self.faults.stop_agents();
@@ -138,7 +138,7 @@ impl World {
             false => KillSelection::YoungestFirst,
         };
         let change = chance.random_range(0..4).to_string();
-        AppSpec {
+        RunSpec {
             cpus: f64::from(chance.random_range(1..=2)) / 10.0,
             instances: chance.random_range(0..6),
             env: BTreeMap::from([("CHANGE".to_owned(), change)]),
@@ -153,8 +153,8 @@ impl World {
 }
 
 /// An app that serves on one port.
-pub(crate) fn plain_app(id: &str) -> AppSpec {
-    AppSpec { cmd: Some("serve".to_owned()), cpus: 0.1, mem: 32.0, ..AppSpec::new(path(id), "*") }
+pub(crate) fn plain_app(id: &str) -> RunSpec {
+    RunSpec { cmd: Some("serve".to_owned()), cpus: 0.1, mem: 32.0, ..RunSpec::new(path(id), "*") }
 }
 
 fn path(text: &str) -> PathId {

@@ -1,6 +1,6 @@
 //! An app: what a user wants to run, parsed, normalised and valid.
 //!
-//! [`AppSpec`] is what the core decides on and what the store keeps, under the format number of
+//! [`RunSpec`] is what the core decides on and what the store keeps, under the format number of
 //! its row. It is not the JSON of the API: that is a model of its own, which the shell turns into
 //! this after it normalised and validated it. A field added here needs `#[serde(default)]`, so that
 //! rows written before are still read. A field that an older release must not ignore also needs a
@@ -27,7 +27,7 @@ pub use networking::{ContainerNetwork, Networking};
 
 /// The definition of an app.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct AppSpec {
+pub struct RunSpec {
     /// Its name, absolute.
     pub id: PathId,
     /// A shell command. Excludes `args`.
@@ -120,7 +120,7 @@ pub struct AppSpec {
     pub version_info: VersionInfo,
 }
 
-impl AppSpec {
+impl RunSpec {
     /// An app with Marathon's default for every field but its id and role.
     pub fn new(id: PathId, role: &str) -> Self {
         Self {
@@ -357,13 +357,13 @@ pub(crate) mod tests {
     use super::*;
 
     /// An app with one port, for tests to change.
-    pub(crate) fn app(id: &str, instances: u32) -> AppSpec {
-        AppSpec {
+    pub(crate) fn app(id: &str, instances: u32) -> RunSpec {
+        RunSpec {
             cmd: Some("sleep 1000".into()),
             cpus: 0.5,
             mem: 64.0,
             instances,
-            ..AppSpec::new(PathId::parse(id).unwrap(), "*")
+            ..RunSpec::new(PathId::parse(id).unwrap(), "*")
         }
     }
 
@@ -384,7 +384,7 @@ pub(crate) mod tests {
         for field in ["health_checks", "readiness_checks", "check"] {
             stored.as_object_mut().unwrap().remove(field).expect("it is stored");
         }
-        assert_eq!(serde_json::from_value::<AppSpec>(stored).unwrap(), spec);
+        assert_eq!(serde_json::from_value::<RunSpec>(stored).unwrap(), spec);
     }
 
     #[test]
@@ -393,6 +393,6 @@ pub(crate) mod tests {
         spec.limits.mem = Some(Limit::Unlimited);
         spec.accepted_resource_roles = Some(BTreeSet::from(["*".into()]));
         let text = serde_json::to_string(&spec).unwrap();
-        assert_eq!(serde_json::from_str::<AppSpec>(&text).unwrap(), spec);
+        assert_eq!(serde_json::from_str::<RunSpec>(&text).unwrap(), spec);
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::path_id::PathId;
 use crate::version::Version;
 
@@ -21,7 +21,7 @@ pub struct Root {
     /// The groups; the root group `/` is always among them.
     pub groups: BTreeMap<PathId, Group>,
     /// The apps.
-    pub apps: BTreeMap<PathId, Arc<AppSpec>>,
+    pub apps: BTreeMap<PathId, Arc<RunSpec>>,
 }
 
 /// A group, apart from what lies within it.
@@ -51,7 +51,7 @@ impl Root {
     /// Puts an app in, and the groups above it that are missing. Returns those.
     ///
     /// An app replaces a group of its name that has no apps: deleted apps leave such groups behind.
-    pub(crate) fn put_app(&mut self, spec: Arc<AppSpec>) -> BTreeSet<PathId> {
+    pub(crate) fn put_app(&mut self, spec: Arc<RunSpec>) -> BTreeSet<PathId> {
         if !spec.id.is_root() && self.apps_within(&spec.id).next().is_none() {
             self.groups.retain(|group, _| *group != spec.id && !group.is_within(&spec.id));
         }
@@ -68,7 +68,7 @@ impl Root {
     }
 
     /// The apps somewhere within a group.
-    pub fn apps_within(&self, group: &PathId) -> impl Iterator<Item = &Arc<AppSpec>> + use<'_> {
+    pub fn apps_within(&self, group: &PathId) -> impl Iterator<Item = &Arc<RunSpec>> + use<'_> {
         let group = group.clone();
         self.apps
             .range(group.first_within()..)

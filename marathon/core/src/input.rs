@@ -6,7 +6,7 @@ use meros_proto::caller::Caller;
 use meros_proto::ids::TaskId;
 pub use meros_service_core::{MasterEvent, ReplyTo};
 
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::deployment::DeploymentId;
 use crate::health::{ProbeId, ProbeOutcome, ReadinessOutcome};
 use crate::path_id::PathId;
@@ -110,7 +110,7 @@ pub enum RootChange {
 #[derive(Debug, Clone)]
 pub struct PutApp {
     /// The whole definition. Its version stamps are ignored.
-    pub spec: Arc<AppSpec>,
+    pub spec: Arc<RunSpec>,
     /// What is true of the app before, or the change is refused.
     pub expect: Expect,
 }

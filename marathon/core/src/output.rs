@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 pub use meros_service_core::Call;
 
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::deployment::DeploymentId;
 use crate::events::Event;
 use crate::health::{Probe, ReadinessProbe};
@@ -64,7 +64,7 @@ pub struct ChangeDone {
 #[derive(Debug, Clone, PartialEq)]
 pub struct PutDone {
     /// The definition as it is now.
-    pub spec: Arc<AppSpec>,
+    pub spec: Arc<RunSpec>,
     /// Whether it is new.
     pub created: bool,
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use meros_placement::HostPort;
 use meros_proto::ids::TaskId;
 
-use crate::apps::{AppSpec, Networking, PortDefinition, PortMapping, Protocol};
+use crate::apps::{Networking, PortDefinition, PortMapping, Protocol, RunSpec};
 use crate::health::CheckPort;
 use crate::instances::Task;
 
@@ -64,7 +64,7 @@ impl<'a> PortRequest<'a> {
     }
 }
 
-impl AppSpec {
+impl RunSpec {
     /// The port mappings of its container.
     pub fn port_mappings(&self) -> &[PortMapping] {
         self.container.as_ref().map_or(&[], |container| &container.port_mappings)
@@ -127,7 +127,7 @@ impl AssignedPort<'_> {
 
 /// The ports of a task of `spec` that has `host_ports`, as [`Task::ports`] keeps them.
 pub(crate) fn assigned<'a>(
-    spec: &'a AppSpec,
+    spec: &'a RunSpec,
     task: &TaskId,
     host_ports: &[u16],
 ) -> Vec<AssignedPort<'a>> {
@@ -172,7 +172,7 @@ pub(crate) enum Unreachable {
 
 /// Where other hosts reach the port of a task that a check names.
 pub(crate) fn address_of<'a>(
-    spec: &AppSpec,
+    spec: &RunSpec,
     task: &'a Task,
     port: CheckPort,
 ) -> Result<(&'a str, u16), Unreachable> {
@@ -184,7 +184,7 @@ pub(crate) fn address_of<'a>(
 
 /// Where other hosts reach the port of a task that has this place among the app's.
 pub(crate) fn address_of_nth<'a>(
-    spec: &AppSpec,
+    spec: &RunSpec,
     task: &'a Task,
     at: usize,
 ) -> Result<(&'a str, u16), Unreachable> {
@@ -197,7 +197,7 @@ pub(crate) fn address_of_nth<'a>(
 }
 
 /// The task's own address where it has one, else its agent's name.
-fn host_of<'a>(spec: &AppSpec, task: &'a Task) -> Result<&'a str, Unreachable> {
+fn host_of<'a>(spec: &RunSpec, task: &'a Task) -> Result<&'a str, Unreachable> {
     match spec.networking {
         Networking::Host | Networking::Bridge { .. } => Ok(&task.agent.hostname),
         Networking::Container(_) => {
@@ -217,7 +217,7 @@ pub(crate) mod tests {
     use crate::instances::{Condition, IpAddress};
 
     /// A Docker app on a bridge with mappings of (container port, host port).
-    pub(crate) fn bridged(mappings: &[(u16, Option<u16>)]) -> AppSpec {
+    pub(crate) fn bridged(mappings: &[(u16, Option<u16>)]) -> RunSpec {
         let mapping = |(container_port, host_port): &(u16, Option<u16>)| PortMapping {
             container_port: *container_port,
             host_port: *host_port,
@@ -229,7 +229,7 @@ pub(crate) mod tests {
             privileged: false,
             parameters: Vec::new(),
         };
-        AppSpec {
+        RunSpec {
             ports: Vec::new(),
             networking: Networking::Bridge { labels: BTreeMap::new() },
             container: Some(Container {
@@ -242,9 +242,9 @@ pub(crate) mod tests {
     }
 
     /// The same on a container network.
-    pub(crate) fn networked(mappings: &[(u16, Option<u16>)]) -> AppSpec {
+    pub(crate) fn networked(mappings: &[(u16, Option<u16>)]) -> RunSpec {
         let network = ContainerNetwork { name: "blue".into(), labels: BTreeMap::new() };
-        AppSpec { networking: Networking::Container(vec![network]), ..bridged(mappings) }
+        RunSpec { networking: Networking::Container(vec![network]), ..bridged(mappings) }
     }
 
     #[test]

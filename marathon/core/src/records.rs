@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use meros_proto::ids::FrameworkId;
 
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::deployment::{DeploymentId, Plan};
 use crate::groups::Root;
 use crate::instances::{Instance, InstanceId};
@@ -33,7 +33,7 @@ pub enum Record {
     /// There is no such app any more; versions of it stay while instances of them do.
     CurrentGone(PathId),
     /// A version of an app.
-    App(Arc<AppSpec>),
+    App(Arc<RunSpec>),
     /// A version of an app is no longer kept.
     AppGone(PathId, Version),
     /// An instance: its goal, and with a task also the intent to launch it.

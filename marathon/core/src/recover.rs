@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use meros_proto::time::Now;
 
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::config::Config;
 use crate::groups::Root;
 use crate::health::{HealthCheck, HealthRecord};
@@ -136,7 +136,7 @@ impl Marathon {
         app: &PathId,
         version: Version,
         who: &str,
-    ) -> Result<Arc<crate::apps::AppSpec>, RecoverError> {
+    ) -> Result<Arc<crate::apps::RunSpec>, RecoverError> {
         let known = self.history.get(app).and_then(|history| history.get(&version));
         known.map(Arc::clone).ok_or_else(|| RecoverError::MissingVersion {
             app: app.clone(),
@@ -148,7 +148,7 @@ impl Marathon {
 
 /// A task as it is known after a restart: how long it has run by the wall clock, and what its agent
 /// last said of its health. Marathon's own checks begin anew.
-fn task_found(now: Now, spec: &AppSpec, mut task: Task) -> Task {
+fn task_found(now: Now, spec: &RunSpec, mut task: Task) -> Task {
     task.run_time = task.started_at.map(|started| {
         let before = now.wall.as_nanos().saturating_sub(started.as_nanos());
         RunTime::counted(now.mono, Duration::from_nanos(before))

@@ -9,7 +9,7 @@ use meros_proto::time::Now;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::config::Config;
 use crate::connection::Connection;
 use crate::deployment::progress::Deployments;
@@ -143,7 +143,7 @@ impl Marathon {
     }
 
     /// Keeps a version of an app, and drops the oldest that nothing runs.
-    pub(crate) fn remember(&mut self, spec: &Arc<AppSpec>, out: &mut Out) {
+    pub(crate) fn remember(&mut self, spec: &Arc<RunSpec>, out: &mut Out) {
         out.persist(Record::App(Arc::clone(spec)));
         self.snapshot = None;
         let all = Arc::make_mut(&mut self.history);

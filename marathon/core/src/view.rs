@@ -14,7 +14,7 @@ use meros_proto::ids::{AgentId, FrameworkId, TaskId};
 use meros_proto::time::Timestamp;
 use meros_proto::v1::TaskState;
 
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::deployment::Plan;
 use crate::groups::Root;
 use crate::health::ReadinessResult;
@@ -24,7 +24,7 @@ use crate::path_id::PathId;
 use crate::version::Version;
 
 /// The versions of one app.
-pub type VersionsOfApp = Arc<BTreeMap<Version, Arc<AppSpec>>>;
+pub type VersionsOfApp = Arc<BTreeMap<Version, Arc<RunSpec>>>;
 
 /// The instances of one app.
 pub type InstancesOfApp = Arc<BTreeMap<InstanceId, Arc<Instance>>>;
@@ -69,7 +69,7 @@ impl View {
     }
 
     /// An app as it was at a version that is still kept.
-    pub fn app_version(&self, app: &PathId, version: Version) -> Option<&Arc<AppSpec>> {
+    pub fn app_version(&self, app: &PathId, version: Version) -> Option<&Arc<RunSpec>> {
         self.versions.get(app)?.get(&version)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meros_marathon_core::apps::AppSpec;
+use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
 use meros_marathon_core::view::View;
@@ -64,7 +64,7 @@ impl Filter {
         })
     }
 
-    fn takes(&self, app: &AppSpec) -> bool {
+    fn takes(&self, app: &RunSpec) -> bool {
         let holds = |text: &str, part: &String| text.to_lowercase().contains(part);
         self.cmd.as_ref().is_none_or(|cmd| app.cmd.as_deref().is_some_and(|own| holds(own, cmd)))
             && self.id.as_ref().is_none_or(|id| holds(app.id.as_str(), id))
@@ -182,7 +182,7 @@ pub(crate) fn known_app<'a>(
     view: &'a View,
     caller: &Caller,
     id: &str,
-) -> Result<&'a Arc<AppSpec>, ApiError> {
+) -> Result<&'a Arc<RunSpec>, ApiError> {
     let app = view.root.apps.get(&app_id(id)?).ok_or_else(|| no_app(id))?;
     api.term.gate.check(caller, Action::ViewRunSpec, id)?;
     Ok(app)

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use http::StatusCode;
-use meros_marathon_core::apps::AppSpec;
+use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::input::{Expect, PutApp, RootChange};
 use meros_marathon_core::output::{ChangeDone, ChangeError};
 use meros_marathon_core::path_id::PathId;
@@ -226,7 +226,7 @@ fn put_of(
     api: &Api,
     view: &View,
     wanted: &RequestedApp,
-    known: Option<&Arc<AppSpec>>,
+    known: Option<&Arc<RunSpec>>,
     mode: Mode,
 ) -> Result<PutApp, ApiError> {
     let defaults = &AppDefaults::of(&api.config);
@@ -272,7 +272,7 @@ fn rolled_back(
     id: &str,
     body: &AppBody,
     version: &str,
-) -> Result<Arc<AppSpec>, ApiError> {
+) -> Result<Arc<RunSpec>, ApiError> {
     if body.has_more_than_version {
         return Err(ApiError::invalid(
             "/",

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use meros_marathon_core::apps::{
-    AppSpec, Backoff, KillSelection, PortDefinition, ResourceLimits, UnreachableStrategy,
+    Backoff, KillSelection, PortDefinition, ResourceLimits, RunSpec, UnreachableStrategy,
     UpgradeStrategy, VolumeSource,
 };
 use meros_marathon_core::path_id::PathId;
@@ -54,14 +54,14 @@ pub(crate) fn complete(
     id: &str,
     body: AppBody,
     defaults: &AppDefaults<'_>,
-    existing: Option<&AppSpec>,
-) -> Result<AppSpec, ApiError> {
+    existing: Option<&RunSpec>,
+) -> Result<RunSpec, ApiError> {
     let body = without_deprecated(body, defaults)?;
     let mut faults = Faults::default();
     ids::check(id, "/id", &mut faults);
     let path = PathId::parse(id).unwrap_or_else(|_| PathId::root());
     let existing = existing.map(|app| app.role.as_str());
-    let mut base = AppSpec::new(path, defaults.role);
+    let mut base = RunSpec::new(path, defaults.role);
     if has_external_volumes(&body) {
         // Only one task at a time can use them.
         base.upgrade = UpgradeStrategy { minimum_health_capacity: 0.5, maximum_over_capacity: 0.0 };
@@ -74,24 +74,24 @@ pub(crate) fn complete(
 /// # Errors
 /// As [`complete`].
 pub(crate) fn changed(
-    old: &AppSpec,
+    old: &RunSpec,
     body: AppBody,
     defaults: &AppDefaults<'_>,
-) -> Result<AppSpec, ApiError> {
+) -> Result<RunSpec, ApiError> {
     let body = without_deprecated(body, defaults)?;
     // The last Marathon clears these two when a partial update doesn't name them.
-    let base = AppSpec { limits: ResourceLimits::default(), ..old.clone() };
+    let base = RunSpec { limits: ResourceLimits::default(), ..old.clone() };
     finish(base, body, defaults, Some(&old.role), Faults::default())
 }
 
 /// Puts `body` over `base`, and holds the rules against the result.
 fn finish(
-    base: AppSpec,
+    base: RunSpec,
     mut body: AppBody,
     defaults: &AppDefaults<'_>,
     existing_role: Option<&str>,
     mut faults: Faults,
-) -> Result<AppSpec, ApiError> {
+) -> Result<RunSpec, ApiError> {
     let roles = validate::Roles { framework: defaults.role, existing: existing_role };
     let surroundings = Surroundings::of(&base, &mut body, defaults, &mut faults);
     let mut spec = overlay(base, body, &mut faults);
@@ -99,7 +99,7 @@ fn finish(
     // Without its container, an app would also seem to lack a command and ports.
     if let Some(Surroundings { container, networking, ports }) = surroundings {
         spec.require_ports &= networking.is_host();
-        spec = AppSpec { container, networking, ports, ..spec };
+        spec = RunSpec { container, networking, ports, ..spec };
         validate::tasks(&spec, &mut faults);
     }
     if faults.is_empty() { Ok(spec) } else { Err(ApiError::NotValid(faults)) }
@@ -142,7 +142,7 @@ fn without_deprecated(mut body: AppBody, defaults: &AppDefaults<'_>) -> Result<A
 }
 
 /// Puts the fields of `body` over those of `base`.
-fn overlay(base: AppSpec, body: AppBody, faults: &mut Faults) -> AppSpec {
+fn overlay(base: RunSpec, body: AppBody, faults: &mut Faults) -> RunSpec {
     for unsupported in &body.unsupported {
         unsupported.note(faults);
     }
@@ -151,7 +151,7 @@ fn overlay(base: AppSpec, body: AppBody, faults: &mut Faults) -> AppSpec {
     let check = body.check.map(|given| check::complete(given, faults));
     let group = ids::parent(base.id.as_str()).to_owned();
     let dependencies = body.dependencies.map(|given| dependencies(&given, &group, faults));
-    AppSpec {
+    RunSpec {
         cmd: body.cmd.or(base.cmd),
         args: body.args.unwrap_or(base.args),
         cpus: body.cpus.unwrap_or(base.cpus),

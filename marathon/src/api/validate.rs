@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use meros_marathon_core::apps::{AppSpec, Limit, UnreachableStrategy};
+use meros_marathon_core::apps::{Limit, RunSpec, UnreachableStrategy};
 use meros_marathon_core::health::{CheckKind, CheckPort, HealthCheckKind};
 use meros_service::json::Faults;
 
@@ -29,7 +29,7 @@ pub(crate) struct Roles<'a> {
 }
 
 /// Notes every rule that `app` breaks, apart from those of [`tasks`].
-pub(crate) fn app(app: &AppSpec, roles: &Roles<'_>, faults: &mut Faults) {
+pub(crate) fn app(app: &RunSpec, roles: &Roles<'_>, faults: &mut Faults) {
     environment(app, faults);
     accepted_roles(app, faults);
     role(app, roles, faults);
@@ -45,7 +45,7 @@ pub(crate) fn app(app: &AppSpec, roles: &Roles<'_>, faults: &mut Faults) {
 }
 
 /// Notes the rules that `app` breaks on what its tasks run and where they listen.
-pub(crate) fn tasks(app: &AppSpec, faults: &mut Faults) {
+pub(crate) fn tasks(app: &RunSpec, faults: &mut Faults) {
     command(app, faults);
     container::container(app, faults);
     ports(app, faults);
@@ -54,7 +54,7 @@ pub(crate) fn tasks(app: &AppSpec, faults: &mut Faults) {
     readiness_checks(app, faults);
 }
 
-fn command(app: &AppSpec, faults: &mut Faults) {
+fn command(app: &RunSpec, faults: &mut Faults) {
     let fits = match (&app.cmd, app.args.is_empty()) {
         (Some(_), has_no_args) => has_no_args,
         // An image has a program of its own.
@@ -72,7 +72,7 @@ fn command(app: &AppSpec, faults: &mut Faults) {
     }
 }
 
-fn ports(app: &AppSpec, faults: &mut Faults) {
+fn ports(app: &RunSpec, faults: &mut Faults) {
     let mut names = BTreeSet::new();
     let mut numbers = BTreeSet::new();
     for port in &app.ports {
@@ -85,13 +85,13 @@ fn ports(app: &AppSpec, faults: &mut Faults) {
     }
 }
 
-fn environment(app: &AppSpec, faults: &mut Faults) {
+fn environment(app: &RunSpec, faults: &mut Faults) {
     if app.env.contains_key("") {
         faults.add("/env", "must not be an empty string");
     }
 }
 
-fn accepted_roles(app: &AppSpec, faults: &mut Faults) {
+fn accepted_roles(app: &RunSpec, faults: &mut Faults) {
     let Some(accepted) = &app.accepted_resource_roles else { return };
     if accepted.is_empty() {
         faults.add("/acceptedResourceRoles", "must not be empty");
@@ -104,7 +104,7 @@ fn accepted_roles(app: &AppSpec, faults: &mut Faults) {
     }
 }
 
-fn role(app: &AppSpec, roles: &Roles<'_>, faults: &mut Faults) {
+fn role(app: &RunSpec, roles: &Roles<'_>, faults: &mut Faults) {
     if let Some(why) = malformed_role(&app.role) {
         faults.add("/role", why);
     }
@@ -132,7 +132,7 @@ fn malformed_role(role: &str) -> Option<&'static str> {
     }
 }
 
-fn single_instance(app: &AppSpec, faults: &mut Faults) {
+fn single_instance(app: &RunSpec, faults: &mut Faults) {
     if app.labels.get(SINGLE_INSTANCE).map(String::as_str) != Some("true") {
         return;
     }
@@ -150,7 +150,7 @@ fn single_instance(app: &AppSpec, faults: &mut Faults) {
     }
 }
 
-fn migration_labels(app: &AppSpec, faults: &mut Faults) {
+fn migration_labels(app: &RunSpec, faults: &mut Faults) {
     let Some(version) = app.labels.get(MIGRATION_VERSION) else { return };
     if version != "v1" {
         faults.add("/labels", format!("{MIGRATION_VERSION} must be set to v1"));
@@ -163,7 +163,7 @@ fn migration_labels(app: &AppSpec, faults: &mut Faults) {
     }
 }
 
-fn unreachable(app: &AppSpec, faults: &mut Faults) {
+fn unreachable(app: &RunSpec, faults: &mut Faults) {
     if let UnreachableStrategy::After { inactive, expunge } = app.unreachable
         && inactive > expunge
     {
@@ -174,7 +174,7 @@ fn unreachable(app: &AppSpec, faults: &mut Faults) {
     }
 }
 
-fn resource_limits(app: &AppSpec, faults: &mut Faults) {
+fn resource_limits(app: &RunSpec, faults: &mut Faults) {
     for (field, limit, request) in
         [("cpus", app.limits.cpus, app.cpus), ("mem", app.limits.mem, app.mem)]
     {
@@ -192,7 +192,7 @@ fn resource_limits(app: &AppSpec, faults: &mut Faults) {
     }
 }
 
-fn health_checks(app: &AppSpec, faults: &mut Faults) {
+fn health_checks(app: &RunSpec, faults: &mut Faults) {
     for (index, check) in app.health_checks.iter().enumerate() {
         if !has_port(app, port_of(&check.kind)) {
             faults.add(
@@ -213,7 +213,7 @@ fn is_asked_by_agent(kind: &HealthCheckKind) -> bool {
 }
 
 /// Whether `port` is of its own, or one of the app's.
-fn has_port(app: &AppSpec, port: Option<CheckPort>) -> bool {
+fn has_port(app: &RunSpec, port: Option<CheckPort>) -> bool {
     match port {
         Some(CheckPort::Index(index)) => {
             usize::try_from(index).is_ok_and(|index| index < app.port_names().count())
@@ -233,7 +233,7 @@ fn port_of(kind: &HealthCheckKind) -> Option<CheckPort> {
     }
 }
 
-fn check(app: &AppSpec, faults: &mut Faults) {
+fn check(app: &RunSpec, faults: &mut Faults) {
     let port = app.check.as_ref().and_then(|check| match &check.kind {
         CheckKind::Http { port, .. } | CheckKind::Tcp { port } => Some(*port),
         CheckKind::Command(_) => None,
@@ -247,7 +247,7 @@ fn check(app: &AppSpec, faults: &mut Faults) {
     }
 }
 
-fn readiness_checks(app: &AppSpec, faults: &mut Faults) {
+fn readiness_checks(app: &RunSpec, faults: &mut Faults) {
     let count = app.readiness_checks.len();
     if count > 1 {
         faults.add("/readinessChecks", format!("got {count}, expected 1 or less"));

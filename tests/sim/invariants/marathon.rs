@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meros_marathon_core::apps::AppSpec;
+use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::deployment::ActionKind;
 use meros_marathon_core::events::EventKind;
 use meros_marathon_core::health::{self, Verdict};
@@ -134,12 +134,12 @@ fn beyond_the_goal(view: &View) -> Option<String> {
     })
 }
 
-fn least_of(target: &AppSpec) -> usize {
+fn least_of(target: &RunSpec) -> usize {
     (f64::from(target.instances) * target.upgrade.minimum_health_capacity).ceil() as usize
 }
 
 /// The largest number of instances: one more if the strategy would leave no room at all.
-fn most_of(target: &AppSpec) -> usize {
+fn most_of(target: &RunSpec) -> usize {
     let over = 1.0 + target.upgrade.maximum_over_capacity;
     let most = (f64::from(target.instances) * over).floor() as usize;
     if most == least_of(target) { most + 1 } else { most }
@@ -163,7 +163,7 @@ fn not_kept(view: &View) -> Option<String> {
 }
 
 /// The apps that are being replaced.
-fn upgrades(view: &View) -> impl Iterator<Item = &AppSpec> {
+fn upgrades(view: &View) -> impl Iterator<Item = &RunSpec> {
     view.deployments.iter().flat_map(|deployment| {
         let step = deployment.step.and_then(|step| deployment.plan.steps.get(step));
         let actions = step.into_iter().flat_map(|step| &step.actions);
@@ -175,7 +175,7 @@ fn upgrades(view: &View) -> impl Iterator<Item = &AppSpec> {
 
 /// Whether Marathon itself took an app below its minimum or above its maximum. Failures of tasks
 /// don't count.
-fn beyond_the_bounds(before: &View, after: &View, target: &AppSpec) -> Option<String> {
+fn beyond_the_bounds(before: &View, after: &View, target: &RunSpec) -> Option<String> {
     let app = &target.id;
     let (least, most) = (least_of(target), most_of(target));
     let was = |id: &InstanceId| before.instances.get(app)?.get(id).cloned();

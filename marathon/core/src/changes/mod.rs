@@ -10,7 +10,7 @@ use std::sync::Arc;
 use meros_proto::time::Now;
 use rand::Rng;
 
-use crate::apps::{AppSpec, VersionInfo};
+use crate::apps::{RunSpec, VersionInfo};
 use crate::deployment::{DeploymentId, Plan};
 use crate::events::EventKind;
 use crate::groups::Root;
@@ -54,7 +54,7 @@ impl Draft {
     }
 
     /// Puts an app in, or in the place of another.
-    pub(crate) fn put_app(&mut self, spec: Arc<AppSpec>) {
+    pub(crate) fn put_app(&mut self, spec: Arc<RunSpec>) {
         let created = !self.root.apps.contains_key(&spec.id);
         self.put.push((spec.id.clone(), created));
         self.added_groups.append(&mut self.root.put_app(spec));
@@ -86,7 +86,7 @@ impl Draft {
                 }
             }
             RootChange::ScaleApp { app, instances } => {
-                let mut spec = AppSpec::clone(self.app(app)?);
+                let mut spec = RunSpec::clone(self.app(app)?);
                 spec.instances = *instances;
                 self.put_app(Arc::new(spec));
             }
@@ -99,7 +99,7 @@ impl Draft {
         Ok(())
     }
 
-    fn app(&self, id: &PathId) -> Result<&Arc<AppSpec>, ChangeError> {
+    fn app(&self, id: &PathId) -> Result<&Arc<RunSpec>, ChangeError> {
         self.root.apps.get(id).ok_or_else(|| ChangeError::AppNotFound(id.clone()))
     }
 
@@ -130,11 +130,11 @@ impl Draft {
 
 /// Sets the version stamps of `spec`. Where nothing changed they are those of `before`.
 fn stamped(
-    spec: &Arc<AppSpec>,
-    before: Option<&Arc<AppSpec>>,
+    spec: &Arc<RunSpec>,
+    before: Option<&Arc<RunSpec>>,
     restart: bool,
     version: Version,
-) -> Arc<AppSpec> {
+) -> Arc<RunSpec> {
     let fresh = VersionInfo { last_scaling: version, last_config_change: version };
     let (version, version_info) = match before {
         None => (version, fresh),
@@ -153,7 +153,7 @@ fn stamped(
             }
         }
     };
-    Arc::new(AppSpec { version, version_info, ..AppSpec::clone(spec) })
+    Arc::new(RunSpec { version, version_info, ..RunSpec::clone(spec) })
 }
 
 impl Marathon {
@@ -287,7 +287,7 @@ mod tests {
     use crate::groups::tests::id;
     use crate::input::PutApp;
 
-    fn put(spec: AppSpec, expect: Expect) -> RootChange {
+    fn put(spec: RunSpec, expect: Expect) -> RootChange {
         RootChange::PutApps(vec![PutApp { spec: Arc::new(spec), expect }])
     }
 

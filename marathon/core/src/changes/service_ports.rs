@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::Draft;
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::groups::Root;
 use crate::output::{ChangeError, Violation};
 
@@ -19,7 +19,7 @@ impl Draft {
         old: &Root,
         range: RangeInclusive<u16>,
     ) -> Result<(), ChangeError> {
-        let lacks_one = |spec: &Arc<AppSpec>| spec.service_ports().any(|port| port == 0);
+        let lacks_one = |spec: &Arc<RunSpec>| spec.service_ports().any(|port| port == 0);
         let put = self.put.iter().map(|(id, _)| id);
         let incomplete: Vec<_> =
             put.filter(|id| self.root.apps.get(id).is_some_and(lacks_one)).cloned().collect();
@@ -62,13 +62,13 @@ impl Draft {
 struct Exhausted;
 
 fn assign(
-    spec: &mut AppSpec,
-    before: Option<&AppSpec>,
+    spec: &mut RunSpec,
+    before: Option<&RunSpec>,
     free: &mut impl Iterator<Item = u16>,
     range: &RangeInclusive<u16>,
 ) -> Result<(), Exhausted> {
     let own: BTreeSet<u16> = spec.service_ports().collect();
-    let had: Vec<u16> = before.into_iter().flat_map(AppSpec::service_ports).collect();
+    let had: Vec<u16> = before.into_iter().flat_map(RunSpec::service_ports).collect();
     // Numbers that it gives up. Each goes to the port in the same place, if that needs one.
     let mut free_again: Vec<u16> =
         had.iter().copied().filter(|port| !own.contains(port) && range.contains(port)).collect();
@@ -95,7 +95,7 @@ mod tests {
     use crate::groups::tests::id;
     use crate::ports::tests::bridged;
 
-    fn with_ports(name: &str, ports: &[u16]) -> AppSpec {
+    fn with_ports(name: &str, ports: &[u16]) -> RunSpec {
         let mut spec = app(name, 1);
         let definition = spec.ports[0].clone();
         let define = |port: &u16| PortDefinition { port: *port, ..definition.clone() };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::apps::{AppSpec, ExternalVolume, Limit, VolumeSource};
+use crate::apps::{ExternalVolume, Limit, RunSpec, VolumeSource};
 use crate::groups::Root;
 use crate::output::Violation;
 use crate::path_id::PathId;
@@ -67,7 +67,7 @@ fn external_volumes(root: &Root, violations: &mut Vec<Violation>) {
     }
 }
 
-fn volumes_of(spec: &AppSpec) -> impl Iterator<Item = &ExternalVolume> {
+fn volumes_of(spec: &RunSpec) -> impl Iterator<Item = &ExternalVolume> {
     let volumes = spec.container.iter().flat_map(|container| &container.volumes);
     volumes.filter_map(|volume| match &volume.source {
         VolumeSource::External(external) => Some(external),
@@ -76,7 +76,7 @@ fn volumes_of(spec: &AppSpec) -> impl Iterator<Item = &ExternalVolume> {
 }
 
 /// The fractional numbers of an app, with their paths.
-fn numbers(spec: &AppSpec) -> Vec<(&'static str, f64)> {
+fn numbers(spec: &RunSpec) -> Vec<(&'static str, f64)> {
     let limit = |path, limit| match limit {
         Some(Limit::Amount(amount)) => Some((path, amount)),
         Some(Limit::Unlimited) | None => None,
@@ -145,7 +145,7 @@ mod tests {
                 read_only: false,
                 source: VolumeSource::External(volume),
             });
-            AppSpec { container: Some(container), ..app(name, 1) }
+            RunSpec { container: Some(container), ..app(name, 1) }
         };
         for (shared, conflicts) in [([true, true], 0), ([true, false], 1), ([false, false], 1)] {
             let mut all = Root::default();

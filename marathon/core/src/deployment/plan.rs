@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::groups::Root;
 use crate::instances::InstanceId;
 use crate::path_id::PathId;
@@ -62,9 +62,9 @@ pub struct Plan {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Affected {
     /// Its definition before. `None`: it is new.
-    pub before: Option<Arc<AppSpec>>,
+    pub before: Option<Arc<RunSpec>>,
     /// Its definition afterwards. `None`: it goes.
-    pub after: Option<Arc<AppSpec>>,
+    pub after: Option<Arc<RunSpec>>,
 }
 
 /// Actions that are carried out side by side. The next step waits for all of them.
@@ -181,8 +181,8 @@ impl Step {
 
 /// The action that an app's change needs, if any.
 fn kind_of(
-    before: Option<&Arc<AppSpec>>,
-    after: &Arc<AppSpec>,
+    before: Option<&Arc<RunSpec>>,
+    after: &Arc<RunSpec>,
     victims: Vec<InstanceId>,
 ) -> Option<ActionKind> {
     let Some(before) = before else { return Some(ActionKind::Scale { victims }) };

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use meros_proto::time::Now;
 
 use super::{Action, ActionKind, DeploymentId, Plan};
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::events::EventKind;
 use crate::instances::Instance;
 use crate::path_id::PathId;
@@ -246,6 +246,6 @@ impl Marathon {
     }
 }
 
-fn target_of<'a>(plan: &'a Plan, app: &PathId) -> Option<&'a Arc<AppSpec>> {
+fn target_of<'a>(plan: &'a Plan, app: &PathId) -> Option<&'a Arc<RunSpec>> {
     plan.affected.get(app).and_then(|change| change.after.as_ref())
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use meros_proto::time::Now;
 
 use super::{DeploymentId, Plan};
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::changes::Draft;
 use crate::groups::Root;
 use crate::instances::{Condition, Goal, Instance};
@@ -50,8 +50,8 @@ impl Marathon {
 
     /// Gives the running instances of the configuration `before` the version that `restored` it,
     /// so that they aren't replaced by equal ones.
-    fn keep_instances(&mut self, before: &AppSpec, restored: &Arc<AppSpec>, out: &mut Out) {
-        let config = |spec: &AppSpec| spec.version_info.last_config_change;
+    fn keep_instances(&mut self, before: &RunSpec, restored: &Arc<RunSpec>, out: &mut Out) {
+        let config = |spec: &RunSpec| spec.version_info.last_config_change;
         if config(before) == config(restored) {
             return;
         }

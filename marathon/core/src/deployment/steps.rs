@@ -9,7 +9,7 @@ use meros_proto::time::Now;
 
 use super::capacity::{Bounds, Situation};
 use super::{Action, ActionKind};
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::events::EventKind;
 use crate::health::{self, Verdict};
 use crate::instances::tally::Tally;
@@ -23,7 +23,7 @@ impl Marathon {
         &mut self,
         now: Now,
         action: &Action,
-        target: Option<&Arc<AppSpec>>,
+        target: Option<&Arc<RunSpec>>,
         out: &mut Out,
     ) {
         if let Some(target) = target {
@@ -54,7 +54,7 @@ impl Marathon {
         &mut self,
         now: Now,
         action: &Action,
-        target: Option<&Arc<AppSpec>>,
+        target: Option<&Arc<RunSpec>>,
         out: &mut Out,
     ) -> bool {
         match (&action.kind, target) {
@@ -77,14 +77,14 @@ impl Marathon {
     }
 
     /// Gives an app as many instances as it wants. Done when they are all up, and no others left.
-    fn scale(&mut self, now: Now, target: &Arc<AppSpec>, out: &mut Out) -> bool {
+    fn scale(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) -> bool {
         self.keep_count(now, target, out);
         let tally = self.instances.tally(&target.id, ..);
         tally.up == count(target.instances) && tally.ending == 0
     }
 
     /// Starts instances that an app lacks, ends those that it has too many.
-    pub(super) fn keep_count(&mut self, now: Now, target: &Arc<AppSpec>, out: &mut Out) {
+    pub(super) fn keep_count(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) {
         let there = self.instances.tally(&target.id, ..).counted;
         let wanted = count(target.instances);
         if there > wanted {
@@ -98,7 +98,7 @@ impl Marathon {
 
     /// Replaces the instances of older definitions by those of `target`, within the bounds of its
     /// upgrade strategy. Done when only those are left, and all up.
-    fn replace(&mut self, now: Now, target: &Arc<AppSpec>, out: &mut Out) -> bool {
+    fn replace(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) -> bool {
         let wanted = count(target.instances);
         if self.old_tally(target).broken > 0 {
             self.drop_broken(now, target, out);
@@ -128,17 +128,17 @@ impl Marathon {
     }
 
     /// The instances that `target` replaces.
-    fn old_tally(&self, target: &AppSpec) -> Tally {
+    fn old_tally(&self, target: &RunSpec) -> Tally {
         self.instances.tally(&target.id, ..target.version)
     }
 
     /// The instances that replace them.
-    fn new_tally(&self, target: &AppSpec) -> Tally {
+    fn new_tally(&self, target: &RunSpec) -> Tally {
         self.instances.tally(&target.id, target.version..)
     }
 
     /// Ends old instances that serve nobody: their end costs no health.
-    fn drop_broken(&mut self, now: Now, target: &AppSpec, out: &mut Out) {
+    fn drop_broken(&mut self, now: Now, target: &RunSpec, out: &mut Out) {
         let broken: Vec<InstanceId> = self
             .instances
             .of(&target.id)
@@ -155,7 +155,7 @@ impl Marathon {
     }
 
     /// Ends new instances beyond the wanted number: one that was given up has come back.
-    fn drop_surplus(&mut self, now: Now, target: &AppSpec, surplus: usize, out: &mut Out) {
+    fn drop_surplus(&mut self, now: Now, target: &RunSpec, surplus: usize, out: &mut Out) {
         let new = self
             .instances
             .of(&target.id)
@@ -167,7 +167,7 @@ impl Marathon {
 
     /// The old instances that are to run so far, in the order in which they go: those whose health
     /// isn't known before the healthy ones.
-    fn old_in_order(&self, target: &AppSpec) -> Vec<InstanceId> {
+    fn old_in_order(&self, target: &RunSpec) -> Vec<InstanceId> {
         let old = self.instances.of(&target.id).filter(|instance| {
             instance.spec.version < target.version && instance.goal == Goal::Running
         });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use meros_proto::time::Now;
 
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::events::EventKind;
 use crate::path_id::PathId;
 use crate::state::{Marathon, Out};
@@ -20,7 +20,7 @@ pub(crate) struct Announced {
 
 impl Marathon {
     /// A version of an app begins to be deployed, or is found running after a restart.
-    pub(crate) fn announce_checks(&mut self, now: Now, spec: &Arc<AppSpec>, out: &mut Out) {
+    pub(crate) fn announce_checks(&mut self, now: Now, spec: &Arc<RunSpec>, out: &mut Out) {
         if self.note_checks(spec) {
             for check in &spec.health_checks {
                 let (app, version) = (spec.id.clone(), spec.version);
@@ -31,7 +31,7 @@ impl Marathon {
     }
 
     /// Takes the checks of a version for announced. Returns whether they weren't.
-    pub(crate) fn note_checks(&mut self, spec: &AppSpec) -> bool {
+    pub(crate) fn note_checks(&mut self, spec: &RunSpec) -> bool {
         if spec.health_checks.is_empty() {
             return false;
         }

@@ -12,7 +12,7 @@ use meros_proto::time::Now;
 
 use super::checks::{HealthCheck, HealthCheckKind};
 use super::probe::{Probe, ProbeId, ProbeTarget};
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::instances::{Condition, Goal, Instance, InstanceId, Task};
 use crate::output::Effect;
 use crate::ports::{self, Unreachable};
@@ -135,7 +135,7 @@ pub(super) fn nth(instance: &Instance, at: u32) -> Option<&HealthCheck> {
 }
 
 /// The address and port of a task that a check of Marathon's own asks.
-fn target(check: &HealthCheck, spec: &AppSpec, task: &Task) -> Result<ProbeTarget, Unreachable> {
+fn target(check: &HealthCheck, spec: &RunSpec, task: &Task) -> Result<ProbeTarget, Unreachable> {
     match &check.kind {
         HealthCheckKind::Http { https, path, port, ignore_1xx } => {
             let (host, port) = ports::address_of(spec, task, *port)?;
@@ -184,7 +184,7 @@ mod tests {
         let instance = with_task("/a", Condition::Running, "h1", Timestamp::default());
         let mut task = instance.task.clone().unwrap();
         task.ports = vec![31_000, 31_001];
-        let mut spec = AppSpec::clone(&instance.spec);
+        let mut spec = RunSpec::clone(&instance.spec);
         spec.ports.push(spec.ports[0].clone());
         let http = |https, path: Option<&str>, port, ignore_1xx| {
             check(HealthCheckKind::Http { https, path: path.map(str::to_owned), port, ignore_1xx })

@@ -11,7 +11,7 @@ use meros_proto::time::Now;
 use super::probe::{ProbeId, ReadinessOutcome, ReadinessProbe};
 use super::probing::{ProbeKey, ProbeKind, url};
 use super::readiness::{ReadinessCheck, ReadinessResponse, ReadinessResult};
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::instances::{Condition, Goal, Instance, InstanceId, Task};
 use crate::output::Effect;
 use crate::ports::{self, Unreachable};
@@ -148,7 +148,7 @@ fn put(instance: &mut Instance, at: u32, result: ReadinessResult) {
 /// The address and port that a readiness check asks.
 fn address_of<'a>(
     check: &ReadinessCheck,
-    spec: &AppSpec,
+    spec: &RunSpec,
     task: &'a Task,
 ) -> Result<(&'a str, u16), Unreachable> {
     let at = spec.port_names().position(|name| name == Some(&*check.port_name));

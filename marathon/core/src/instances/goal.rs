@@ -6,7 +6,7 @@ use meros_proto::time::Now;
 use rand::Rng;
 
 use super::{Goal, Instance, InstanceId};
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::events::EventKind;
 use crate::instances::Condition;
 use crate::path_id::PathId;
@@ -19,7 +19,7 @@ impl Marathon {
     pub(crate) fn add_instances(
         &mut self,
         now: Now,
-        spec: &Arc<AppSpec>,
+        spec: &Arc<RunSpec>,
         count: usize,
         out: &mut Out,
     ) {

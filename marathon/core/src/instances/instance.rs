@@ -10,7 +10,7 @@ use meros_service_core::IpAddress;
 
 use super::condition::Condition;
 use super::instance_id::InstanceId;
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::health::{self, CheckResult, HealthRecord, ReadinessResult};
 
 /// One of the instances that an app wants.
@@ -19,7 +19,7 @@ pub struct Instance {
     /// Its name.
     pub id: InstanceId,
     /// The definition that it runs. May be older than the app's current one.
-    pub spec: Arc<AppSpec>,
+    pub spec: Arc<RunSpec>,
     /// What is wanted of it.
     pub goal: Goal,
     /// How often it was launched; the number of its task, once it has one.

@@ -182,7 +182,7 @@ mod tests {
                 let running =
                     with_task("/a", Condition::Running, host, Timestamp::from_millis(at as u64));
                 let mut spread = Instance::clone(&running);
-                let mut spec = crate::apps::AppSpec::clone(&spread.spec);
+                let mut spec = crate::apps::RunSpec::clone(&spread.spec);
                 spec.constraints = vec![meros_placement::Constraint {
                     field: "hostname".into(),
                     operator: Operator::GroupBy,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use meros_proto::time::{Mono, Now, Timestamp};
 
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::path_id::PathId;
 use crate::version::Version;
 use crate::view::DelayLeft;
@@ -43,7 +43,7 @@ pub(crate) struct Times {
 impl Delays {
     /// Notes that a task failed that was `launched` then: the first pause, or a longer one.
     /// Instances that fail together count as one failure.
-    pub(crate) fn failed(&mut self, now: Now, launched: Timestamp, spec: &AppSpec) -> Times {
+    pub(crate) fn failed(&mut self, now: Now, launched: Timestamp, spec: &RunSpec) -> Times {
         let config = spec.version_info.last_config_change;
         let backoff = &spec.backoff;
         let mut grew = now.wall;
@@ -66,7 +66,7 @@ impl Delays {
     }
 
     /// Notes that a launch came a step further: a pause that there is begins anew.
-    pub(crate) fn went_on(&mut self, now: Mono, spec: &AppSpec) -> Option<Times> {
+    pub(crate) fn went_on(&mut self, now: Mono, spec: &RunSpec) -> Option<Times> {
         let config = spec.version_info.last_config_change;
         let delay = self.of.get_mut(&spec.id).filter(|delay| delay.config == config)?;
         delay.since = now;
@@ -79,25 +79,25 @@ impl Delays {
     }
 
     /// Whether launches of `spec` have to wait.
-    pub(crate) fn holds(&self, now: Mono, spec: &AppSpec) -> bool {
+    pub(crate) fn holds(&self, now: Mono, spec: &RunSpec) -> bool {
         self.find(spec).is_some_and(|delay| now < delay.since + delay.length)
     }
 
     /// The delay of `spec`, for showing.
-    pub(crate) fn left(&self, now: Now, spec: &AppSpec) -> Option<DelayLeft> {
+    pub(crate) fn left(&self, now: Now, spec: &RunSpec) -> Option<DelayLeft> {
         let delay = self.find(spec)?;
         let left = (delay.since + delay.length).since(now.mono);
         Some(DelayLeft { until: now.wall + left, length: delay.length })
     }
 
-    fn find(&self, spec: &AppSpec) -> Option<&Delay> {
+    fn find(&self, spec: &RunSpec) -> Option<&Delay> {
         let config = spec.version_info.last_config_change;
         self.of.get(&spec.id).filter(|delay| delay.config == config)
     }
 }
 
 impl Delay {
-    fn times(&self, spec: &AppSpec) -> Times {
+    fn times(&self, spec: &RunSpec) -> Times {
         // A task that lives longer than the longest pause is not one that fails to start.
         let lives = spec.backoff.max.max(self.length) + Duration::from_millis(1);
         Times { over: self.since + self.length, forgotten: self.since + lives }
@@ -115,7 +115,7 @@ mod tests {
 
     impl Delays {
         /// A task fails as soon as it is launched.
-        fn crashed(&mut self, mono: Mono, spec: &AppSpec) -> Times {
+        fn crashed(&mut self, mono: Mono, spec: &RunSpec) -> Times {
             let wall = Timestamp::from_nanos(mono.as_nanos());
             self.failed(Now { mono, wall }, wall, spec)
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use meros_placement::Rules;
 use meros_proto::time::{Mono, Now, Timestamp};
 
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::offers::explain::OfferStats;
 use crate::output::ChangeError;
 use crate::path_id::PathId;
@@ -30,7 +30,7 @@ const FREE_AGENT_WAIT: Duration = Duration::from_millis(1_500);
 #[derive(Debug, Clone)]
 pub struct QueueItem {
     /// The app's definition: the current one, or the last if it is being removed.
-    pub app: Arc<AppSpec>,
+    pub app: Arc<RunSpec>,
     /// How many instances are left to launch.
     pub count: usize,
     /// Why they aren't launched yet, if not for lack of offers.
@@ -66,7 +66,7 @@ impl LaunchQueue {
     }
 
     /// The constraints of an app. Read once for each of its versions: patterns are costly.
-    pub(crate) fn rules_of(&mut self, spec: &AppSpec) -> Arc<Rules> {
+    pub(crate) fn rules_of(&mut self, spec: &RunSpec) -> Arc<Rules> {
         match self.rules.get(&spec.id) {
             Some((version, rules)) if *version == spec.version => Arc::clone(rules),
             _ => {
@@ -138,13 +138,13 @@ impl Marathon {
     }
 
     /// A launch of an app failed, or ended too soon.
-    pub(crate) fn launch_failed(&mut self, now: Now, launched: Timestamp, spec: &AppSpec) {
+    pub(crate) fn launch_failed(&mut self, now: Now, launched: Timestamp, spec: &RunSpec) {
         let times = self.queue.delays.failed(now, launched, spec);
         self.set_delay_timers(&spec.id, times);
     }
 
     /// A launch of an app came a step further: its delay, if it has one, begins anew.
-    pub(crate) fn launch_went_on(&mut self, now: Now, spec: &AppSpec) {
+    pub(crate) fn launch_went_on(&mut self, now: Now, spec: &RunSpec) {
         if let Some(times) = self.queue.delays.went_on(now.mono, spec) {
             self.set_delay_timers(&spec.id, times);
         }

@@ -16,7 +16,7 @@ use rand::seq::SliceRandom;
 use super::explain::{NoMatch, UnusedOffer};
 use super::resources;
 use super::{Maintenance, Offer};
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::config::GpuScheduling;
 use crate::instances::{Condition, Instance, InstanceId, Task};
 use crate::output::{Call, Effect};
@@ -26,7 +26,7 @@ use crate::timers::Timer;
 
 /// The waiting instances of one version of an app.
 struct Candidate {
-    spec: Arc<AppSpec>,
+    spec: Arc<RunSpec>,
     rules: Arc<Rules>,
     /// The number of what it needs: the same for all that need the same.
     need: usize,
@@ -124,7 +124,7 @@ impl Marathon {
         let mut needs: BTreeMap<ResourceNeeds, usize> = BTreeMap::new();
         for app in launchable {
             let waiting = self.instances.waiting(&app).into_iter().flat_map(BTreeMap::values);
-            let specs: Vec<Arc<AppSpec>> = waiting
+            let specs: Vec<Arc<RunSpec>> = waiting
                 .filter_map(|instances| self.instances.get(instances.first()?))
                 .map(|instance| Arc::clone(&instance.spec))
                 .collect();
@@ -148,7 +148,7 @@ impl Marathon {
     }
 
     /// The next instance of a definition that waits for an offer.
-    fn next_waiting(&self, spec: &AppSpec) -> Option<&InstanceId> {
+    fn next_waiting(&self, spec: &RunSpec) -> Option<&InstanceId> {
         self.instances.waiting(&spec.id)?.get(&spec.version)?.first()
     }
 
@@ -295,7 +295,7 @@ impl Marathon {
 
     fn update_offer_stats(
         &mut self,
-        spec: &AppSpec,
+        spec: &RunSpec,
         update: impl FnOnce(&mut super::explain::OfferStats),
     ) {
         self.snapshot = None;
@@ -307,7 +307,7 @@ impl Marathon {
 
 /// Whether an agent with GPUs is reserved for apps that need them, or that ask for it by label
 /// (`--gpu_scheduling_behavior restricted`).
-fn is_kept_for_gpus(offer: &Offer, spec: &AppSpec) -> bool {
+fn is_kept_for_gpus(offer: &Offer, spec: &RunSpec) -> bool {
     let asks = spec.labels.get("GPU_SCHEDULING_BEHAVIOR").is_some_and(|how| how == "unrestricted");
     spec.gpus == 0 && !asks && offer.resources.gpus() > Scalar::ZERO
 }

@@ -7,11 +7,11 @@ use meros_proto::resources::{Name, Resources};
 use rand::rngs::StdRng;
 
 use super::explain::NoMatch;
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::config::AcceptedRoles;
 
 /// What an instance of `spec` needs. Launches with equal needs are compared with an offer once.
-pub(crate) fn needs(spec: &AppSpec, default: AcceptedRoles) -> ResourceNeeds {
+pub(crate) fn needs(spec: &RunSpec, default: AcceptedRoles) -> ResourceNeeds {
     ResourceNeeds {
         scalars: spec.scalars(),
         ports: spec.port_requests().map(|port| port.host_port).collect(),
@@ -22,7 +22,7 @@ pub(crate) fn needs(spec: &AppSpec, default: AcceptedRoles) -> ResourceNeeds {
 /// Takes what one instance of `spec` needs out of `free`; or says all that is missing, in order.
 pub(crate) fn take(
     free: &Resources,
-    spec: &AppSpec,
+    spec: &RunSpec,
     default: AcceptedRoles,
     rng: &mut StdRng,
 ) -> Result<TakenResources, Vec<NoMatch>> {
@@ -40,7 +40,7 @@ pub(crate) fn take(
 }
 
 /// The roles whose resources an app takes.
-fn accepted_roles(spec: &AppSpec, default: AcceptedRoles) -> BTreeSet<&str> {
+fn accepted_roles(spec: &RunSpec, default: AcceptedRoles) -> BTreeSet<&str> {
     match (&spec.accepted_resource_roles, default) {
         (Some(roles), _) => roles.iter().map(String::as_str).collect(),
         (None, AcceptedRoles::Any) => BTreeSet::from(["*", &spec.role]),
@@ -62,7 +62,7 @@ mod tests {
     }
 
     /// An app without ports that wants half a CPU and 64 MiB, in the role `web`.
-    fn spec() -> AppSpec {
+    fn spec() -> RunSpec {
         let mut spec = app("/a", 1);
         spec.ports.clear();
         spec.role = "web".into();
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(free: &str, spec: &AppSpec, expected: Result<&str, &[NoMatch]>) {
+    fn check(free: &str, spec: &RunSpec, expected: Result<&str, &[NoMatch]>) {
         let mut rng = StdRng::seed_from_u64(1);
         let taken = take(&parse(free), spec, AcceptedRoles::Any, &mut rng);
         let taken = taken.map(|taken| taken.resources);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::deployment::{Action, ActionKind, Affected, DeploymentId, Plan, Step};
 use crate::instances::InstanceId;
 use crate::path_id::PathId;
@@ -21,8 +21,8 @@ pub(super) struct PlanBody {
 
 #[derive(Serialize, Deserialize)]
 struct AffectedBody {
-    before: Option<Arc<AppSpec>>,
-    after: Option<Arc<AppSpec>>,
+    before: Option<Arc<RunSpec>>,
+    after: Option<Arc<RunSpec>>,
 }
 
 #[derive(Serialize, Deserialize)]

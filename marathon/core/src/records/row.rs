@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::plan_body::PlanBody;
 use super::{Record, Row};
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::deployment::{DeploymentId, Plan};
 use crate::groups::Group;
 use crate::instances::{Agent, Condition, Goal, Instance, InstanceId, IpAddress, Task};
@@ -67,7 +67,7 @@ pub(crate) enum Stored {
     Framework(FrameworkId),
     Root(Version, BTreeMap<PathId, Group>),
     Current(PathId, Version),
-    App(Arc<AppSpec>),
+    App(Arc<RunSpec>),
     Instance(Box<StoredInstance>),
     Deployment(Arc<Plan>),
     Failure(Arc<TaskFailure>),
@@ -114,7 +114,7 @@ pub(super) fn encode(record: &Record) -> Row {
 }
 
 /// The oldest format that can hold an app.
-fn format_of(spec: &AppSpec) -> u32 {
+fn format_of(spec: &RunSpec) -> u32 {
     match spec.container.is_some() || !spec.networking.is_host() {
         true => WITH_CONTAINERS,
         false => FIRST,

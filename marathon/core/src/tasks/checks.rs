@@ -7,7 +7,7 @@ use std::time::Duration;
 use meros_proto::v1;
 use meros_proto::v1::{check_info, health_check};
 
-use crate::apps::AppSpec;
+use crate::apps::RunSpec;
 use crate::health::{
     CheckCommand, CheckKind, CheckPort, HealthCheck, HealthCheckKind, StatusCheck,
 };
@@ -17,7 +17,7 @@ const NEVER: u32 = u32::MAX;
 
 /// The health check for the agent, which asks at `ports`, where the task listens. `None`: there is
 /// none, or the task has no such port.
-pub(super) fn health_check(spec: &AppSpec, ports: &[u16]) -> Option<v1::HealthCheck> {
+pub(super) fn health_check(spec: &RunSpec, ports: &[u16]) -> Option<v1::HealthCheck> {
     let check = spec.health_checks.iter().find(|check| !check.kind.is_run_here())?;
     let mut message = timed(check);
     match &check.kind {
@@ -70,7 +70,7 @@ fn http(
 }
 
 /// The status check for the agent. `None`: there is none, or the task has no such port.
-pub(super) fn status_check(spec: &AppSpec, ports: &[u16]) -> Option<v1::CheckInfo> {
+pub(super) fn status_check(spec: &RunSpec, ports: &[u16]) -> Option<v1::CheckInfo> {
     let StatusCheck { kind, interval, timeout, delay } = spec.check.as_ref()?;
     let mut message = v1::CheckInfo {
         delay_seconds: seconds(*delay),
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
     use crate::apps::tests::app;
 
-    fn with(kinds: Vec<HealthCheckKind>) -> AppSpec {
+    fn with(kinds: Vec<HealthCheckKind>) -> RunSpec {
         let mut spec = app("/a", 1);
         let check = |kind| HealthCheck {
             kind,
@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn a_check_that_is_only_shown_is_passed_on_too() {
         let mut spec = app("/a", 1);
-        let of = |spec: &mut AppSpec, kind| {
+        let of = |spec: &mut RunSpec, kind| {
             let second = Duration::from_secs(1);
             let check = StatusCheck { kind, interval: second, timeout: second, delay: second };
             spec.check = Some(check);

@@ -140,15 +140,15 @@ fn volume(volume: &Volume) -> v1::Volume {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::apps::{AppSpec, ContainerNetwork, ExternalVolume, Parameter, Protocol};
+    use crate::apps::{ContainerNetwork, ExternalVolume, Parameter, Protocol, RunSpec};
     use crate::ports::tests::{bridged, networked};
     use crate::tasks::tests::info_with_ports;
 
-    fn container(spec: &AppSpec, host_ports: &[u16]) -> v1::ContainerInfo {
+    fn container(spec: &RunSpec, host_ports: &[u16]) -> v1::ContainerInfo {
         *info_with_ports(spec, host_ports).container.expect("it has a container")
     }
 
-    fn docker_of(spec: &mut AppSpec) -> &mut Docker {
+    fn docker_of(spec: &mut RunSpec) -> &mut Docker {
         match &mut spec.container.as_mut().unwrap().engine {
             Engine::Docker(docker) => docker,
             Engine::Mesos => panic!("not in Docker"),
@@ -211,7 +211,7 @@ mod tests {
         let container_of_app = spec.container.as_mut().unwrap();
         container_of_app.engine = Engine::Mesos;
         container_of_app.port_mappings[0].networks = vec!["green".into()];
-        let ports = |spec: &AppSpec| -> Vec<(String, Vec<u32>)> {
+        let ports = |spec: &RunSpec| -> Vec<(String, Vec<u32>)> {
             let infos = container(spec, &[31_000, 31_001]).network_infos;
             let ports = |info: &NetworkInfo| {
                 info.port_mappings.iter().map(|port| port.container_port()).collect()

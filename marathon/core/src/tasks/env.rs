@@ -112,14 +112,14 @@ mod tests {
 
     use super::*;
     use crate::apps::tests::app;
-    use crate::apps::{AppSpec, PortDefinition, Protocol};
+    use crate::apps::{PortDefinition, Protocol, RunSpec};
     use crate::instances::tests::with_task;
     use crate::instances::{Condition, Instance};
     use crate::ports::assigned;
     use crate::ports::tests::networked;
     use crate::version::Version;
 
-    fn env(spec: &AppSpec, ports: &[u16], env_prefix: &str) -> Vec<(String, String)> {
+    fn env(spec: &RunSpec, ports: &[u16], env_prefix: &str) -> Vec<(String, String)> {
         let mut instance = Instance::clone(&with_task(
             "/shop/db",
             Condition::Provisioned,

@@ -6,7 +6,7 @@ use meros_proto::resources::{ReservationFormat, Resources};
 use meros_proto::v1;
 use meros_proto::v1::discovery_info::Visibility;
 
-use crate::apps::{AppSpec, Limit, Networking};
+use crate::apps::{Limit, Networking, RunSpec};
 use crate::instances::Task;
 use crate::ports::{self, AssignedPort};
 
@@ -21,7 +21,7 @@ const NETWORK_NAME: &str = "network-name";
 
 /// Everything that the description of a new task depends on.
 pub(crate) struct Launch<'a> {
-    pub(crate) spec: &'a AppSpec,
+    pub(crate) spec: &'a RunSpec,
     pub(crate) task: &'a Task,
     pub(crate) resources: &'a Resources,
     /// Put before `HOST` and `PORT*`.
@@ -117,7 +117,7 @@ fn executor(path: &str, launch: &Launch<'_>, command: v1::CommandInfo) -> v1::Ex
     }
 }
 
-fn discovery(spec: &AppSpec, assigned: &[AssignedPort<'_>]) -> v1::DiscoveryInfo {
+fn discovery(spec: &RunSpec, assigned: &[AssignedPort<'_>]) -> v1::DiscoveryInfo {
     let mut ports = Vec::new();
     for port in assigned {
         let scopes = scopes(spec, port);
@@ -145,7 +145,7 @@ fn discovery(spec: &AppSpec, assigned: &[AssignedPort<'_>]) -> v1::DiscoveryInfo
 
 /// The labels that say where a port is to be found, one set for each entry that it gets: at its
 /// agent's address, or at the task's own on each network that it is for.
-fn scopes(spec: &AppSpec, port: &AssignedPort<'_>) -> Vec<Vec<(String, String)>> {
+fn scopes(spec: &RunSpec, port: &AssignedPort<'_>) -> Vec<Vec<(String, String)>> {
     let scope = |name: &str| (NETWORK_SCOPE.to_owned(), name.to_owned());
     match &spec.networking {
         Networking::Host => vec![Vec::new()],
@@ -162,7 +162,7 @@ fn scopes(spec: &AppSpec, port: &AssignedPort<'_>) -> Vec<Vec<(String, String)>>
     }
 }
 
-fn limits(spec: &AppSpec) -> std::collections::BTreeMap<String, v1::value::Scalar> {
+fn limits(spec: &RunSpec) -> std::collections::BTreeMap<String, v1::value::Scalar> {
     [("cpus", spec.limits.cpus), ("mem", spec.limits.mem)]
         .into_iter()
         .filter_map(|(name, limit)| {
@@ -199,12 +199,12 @@ pub(crate) mod tests {
     use crate::instances::{Condition, Instance};
     use crate::ports::tests::{bridged, networked};
 
-    fn info(spec: AppSpec) -> v1::TaskInfo {
+    fn info(spec: RunSpec) -> v1::TaskInfo {
         info_with_ports(&spec, &vec![31001; spec.ports.len()])
     }
 
     /// Describes a task of `spec` that got `host_ports`.
-    pub(crate) fn info_with_ports(spec: &AppSpec, host_ports: &[u16]) -> v1::TaskInfo {
+    pub(crate) fn info_with_ports(spec: &RunSpec, host_ports: &[u16]) -> v1::TaskInfo {
         let mut instance = Instance::clone(&with_task(
             "/shop/db",
             Condition::Provisioned,
@@ -272,7 +272,7 @@ pub(crate) mod tests {
 
     #[test]
     fn discovery_says_at_whose_address_a_port_is() {
-        let shown = |spec: &AppSpec, host_ports: &[u16]| -> Vec<(u32, Vec<String>)> {
+        let shown = |spec: &RunSpec, host_ports: &[u16]| -> Vec<(u32, Vec<String>)> {
             let ports = info_with_ports(spec, host_ports).discovery.unwrap().ports.unwrap().ports;
             let labels = |port: &v1::Port| -> Vec<String> {
                 let labels = port.labels.iter().flat_map(|labels| &labels.labels);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use meros_marathon_core::apps::{
-    AppSpec, Container, ContainerNetwork, Docker, Engine, Networking, PortMapping, Protocol,
+    Container, ContainerNetwork, Docker, Engine, Networking, PortMapping, Protocol, RunSpec,
 };
 use meros_marathon_core::output::Call;
 
@@ -21,14 +21,14 @@ fn docker(port_mappings: Vec<PortMapping>) -> Option<Container> {
 }
 
 /// A Docker app on a bridge, with a web server and DNS for both transports.
-fn bridged(name: &str) -> AppSpec {
+fn bridged(name: &str) -> RunSpec {
     let mapping = |container_port, host_port, protocol| PortMapping {
         container_port,
         host_port: Some(host_port),
         protocol,
         ..PortMapping::unnamed()
     };
-    AppSpec {
+    RunSpec {
         cmd: None,
         ports: Vec::new(),
         networking: Networking::Bridge { labels: BTreeMap::new() },
@@ -42,7 +42,7 @@ fn bridged(name: &str) -> AppSpec {
 }
 
 /// The same app in a container that has an address of its own. The agent has a port for `http` only.
-pub(crate) fn with_address(spec: AppSpec) -> AppSpec {
+pub(crate) fn with_address(spec: RunSpec) -> RunSpec {
     let http = PortMapping {
         name: Some("http".into()),
         host_port: Some(0),
@@ -50,7 +50,7 @@ pub(crate) fn with_address(spec: AppSpec) -> AppSpec {
         ..PortMapping::unnamed()
     };
     let network = ContainerNetwork { name: "blue".into(), labels: BTreeMap::new() };
-    AppSpec {
+    RunSpec {
         ports: Vec::new(),
         networking: Networking::Container(vec![network]),
         container: docker(vec![http, PortMapping::unnamed()]),
@@ -79,7 +79,7 @@ fn a_container_gets_its_fixed_ports_once_and_others_as_they_are_offered() {
 #[test]
 fn the_fixed_port_of_a_container_keeps_a_second_instance_off_its_agent() {
     let mut world = World::new(1, 2);
-    let spec = AppSpec { instances: 2, ..bridged("/a") };
+    let spec = RunSpec { instances: 2, ..bridged("/a") };
     world.put(spec).unwrap();
     world.run_until_deployed();
     let hosts: Vec<_> =

@@ -20,13 +20,13 @@ fn cancel(world: &mut World, id: DeploymentId, force: bool) -> Result<ChangeDone
 }
 
 /// An app that no agent has room for: its deployment never ends.
-fn huge(name: &str) -> meros_marathon_core::apps::AppSpec {
+fn huge(name: &str) -> meros_marathon_core::apps::RunSpec {
     let mut spec = app(name, 1);
     spec.cpus = 1_000.0;
     spec
 }
 
-fn put_all(specs: Vec<meros_marathon_core::apps::AppSpec>) -> RootChange {
+fn put_all(specs: Vec<meros_marathon_core::apps::RunSpec>) -> RootChange {
     let put = |spec| PutApp { spec: Arc::new(spec), expect: Expect::Any };
     RootChange::PutApps(specs.into_iter().map(put).collect())
 }

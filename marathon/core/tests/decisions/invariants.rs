@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meros_marathon_core::apps::AppSpec;
+use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::deployment::ActionKind;
 use meros_marathon_core::health::{self, Verdict};
 use meros_marathon_core::instances::{Goal, Instance};
@@ -48,7 +48,7 @@ pub(crate) fn check_upgrades(world: &mut World, step: usize, before: &View) {
     }
 }
 
-fn beyond_the_bounds(before: &View, after: &View, target: &AppSpec) -> Option<String> {
+fn beyond_the_bounds(before: &View, after: &View, target: &RunSpec) -> Option<String> {
     let app = &target.id;
     let n = f64::from(target.instances);
     let least = (n * target.upgrade.minimum_health_capacity).ceil() as usize;

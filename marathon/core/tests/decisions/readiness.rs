@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meros_marathon_core::apps::AppSpec;
+use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::health::{ReadinessCheck, ReadinessResponse};
 use meros_marathon_core::input::RootChange;
 use meros_proto::ids::TaskId;
@@ -22,7 +22,7 @@ pub(crate) fn ready_check() -> ReadinessCheck {
     }
 }
 
-fn with_readiness(name: &str, instances: u32) -> AppSpec {
+fn with_readiness(name: &str, instances: u32) -> RunSpec {
     let mut spec = app(name, instances);
     spec.readiness_checks = vec![ready_check()];
     spec

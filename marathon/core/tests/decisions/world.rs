@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use meros_marathon_core::apps::AppSpec;
+use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::events::Event;
 use meros_marathon_core::input::{Expect, Input, MasterEvent, PutApp, ReplyTo, RootChange};
 use meros_marathon_core::instances::{Condition, Instance, InstanceId};
@@ -224,7 +224,7 @@ impl World {
         }
     }
 
-    pub(crate) fn put(&mut self, spec: AppSpec) -> Result<ChangeDone, ChangeError> {
+    pub(crate) fn put(&mut self, spec: RunSpec) -> Result<ChangeDone, ChangeError> {
         self.change(put(spec), false)
     }
 
@@ -295,25 +295,25 @@ pub(crate) fn id(text: &str) -> PathId {
     PathId::parse(text).unwrap()
 }
 
-pub(crate) fn put(spec: AppSpec) -> RootChange {
+pub(crate) fn put(spec: RunSpec) -> RootChange {
     RootChange::PutApps(vec![PutApp { spec: Arc::new(spec), expect: Expect::Any }])
 }
 
 /// An app with one port, `http`.
-pub(crate) fn app(name: &str, instances: u32) -> AppSpec {
-    let mut spec = AppSpec {
+pub(crate) fn app(name: &str, instances: u32) -> RunSpec {
+    let mut spec = RunSpec {
         cmd: Some("sleep 1000".into()),
         cpus: 0.1,
         mem: 32.0,
         instances,
-        ..AppSpec::new(id(name), "*")
+        ..RunSpec::new(id(name), "*")
     };
     spec.ports[0].name = Some("http".to_owned());
     spec
 }
 
 /// The same app with another configuration.
-pub(crate) fn changed(mut spec: AppSpec, nth: usize) -> AppSpec {
+pub(crate) fn changed(mut spec: RunSpec, nth: usize) -> RunSpec {
     spec.env.insert("CHANGE".into(), nth.to_string());
     spec
 }

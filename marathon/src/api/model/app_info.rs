@@ -1,6 +1,6 @@
 //! An app with what goes on around it: counts, tasks, deployments, its last failure.
 
-use meros_marathon_core::apps::AppSpec;
+use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::instances::Instance;
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
@@ -37,7 +37,7 @@ pub(crate) struct AppInfoView<'a> {
 
 impl<'a> AppInfoView<'a> {
     /// Shows `spec` as `view` has it.
-    pub(crate) fn new(view: &'a View, spec: &'a AppSpec, embed: Embed, now: Timestamp) -> Self {
+    pub(crate) fn new(view: &'a View, spec: &'a RunSpec, embed: Embed, now: Timestamp) -> Self {
         let instances = || view.instances_of(&spec.id).map(AsRef::as_ref);
         let failure = embed.last_task_failure.then(|| view.failures.get(&spec.id)).flatten();
         Self {
@@ -60,7 +60,7 @@ impl<'a> AppInfoView<'a> {
     }
 
     /// Shows `spec` as the answer to its creation: nothing runs yet.
-    pub(crate) fn created(spec: &'a AppSpec, deployment: Identified<'a>) -> Self {
+    pub(crate) fn created(spec: &'a RunSpec, deployment: Identified<'a>) -> Self {
         Self {
             app: AppView::without_version_info(spec),
             counts: Some(CountsView::new(Counts::default())),

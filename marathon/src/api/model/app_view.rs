@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_marathon_core::apps::{
-    AppSpec, KillSelection, Limit, ResourceLimits, UnreachableStrategy, UpgradeStrategy,
+    KillSelection, Limit, ResourceLimits, RunSpec, UnreachableStrategy, UpgradeStrategy,
     VersionInfo,
 };
 use meros_marathon_core::path_id::PathId;
@@ -87,7 +87,7 @@ pub(crate) struct AppView<'a> {
 
 impl<'a> AppView<'a> {
     /// Shows `spec` whole.
-    pub(crate) fn new(spec: &'a AppSpec) -> Self {
+    pub(crate) fn new(spec: &'a RunSpec) -> Self {
         Self {
             version_info: Some(VersionInfoView::new(spec.version_info)),
             ..Self::without_version_info(spec)
@@ -95,7 +95,7 @@ impl<'a> AppView<'a> {
     }
 
     /// Shows `spec` as the answer to its creation: without `versionInfo`.
-    pub(crate) fn without_version_info(spec: &'a AppSpec) -> Self {
+    pub(crate) fn without_version_info(spec: &'a RunSpec) -> Self {
         Self {
             id: &spec.id,
             accepted_resource_roles: spec.accepted_resource_roles.as_ref(),

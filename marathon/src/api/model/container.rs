@@ -1,6 +1,6 @@
 //! `container`: read and shown.
 
-use meros_marathon_core::apps::{AppSpec, Container, Docker, Parameter, PortMapping, Volume};
+use meros_marathon_core::apps::{Container, Docker, Parameter, PortMapping, RunSpec, Volume};
 use meros_service::json::{At, boolean, list, nonempty_text, one_of, text};
 use serde::Serialize;
 
@@ -129,7 +129,7 @@ struct ParameterView<'a> {
 
 impl<'a> ContainerView<'a> {
     /// Shows the container of `app`.
-    pub(crate) fn new(app: &'a AppSpec, container: &'a Container) -> Self {
+    pub(crate) fn new(app: &'a RunSpec, container: &'a Container) -> Self {
         let docker = container.docker().map(|docker| DockerView {
             image: &docker.image,
             force_pull_image: docker.force_pull,

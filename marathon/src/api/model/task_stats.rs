@@ -1,6 +1,6 @@
 //! `tasksStats`: counts and ages of an app's tasks, by how new their definition is.
 
-use meros_marathon_core::apps::AppSpec;
+use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::instances::Instance;
 use meros_proto::time::Timestamp;
 use meros_service::json::natural;
@@ -24,7 +24,7 @@ pub(crate) struct TaskStatsView {
 
 impl TaskStatsView {
     /// Sums up `instances` of `app` at the moment `now`.
-    pub(crate) fn new(app: &AppSpec, instances: &[&Instance], now: Timestamp) -> Self {
+    pub(crate) fn new(app: &RunSpec, instances: &[&Instance], now: Timestamp) -> Self {
         let latest =
             |instance: &Instance| instance.spec.version >= app.version_info.last_config_change;
         let after_scaling =

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use meros_marathon_core::apps::{
-    AppSpec, Container, ContainerNetwork, Engine, Networking, PortDefinition, PortMapping,
+    Container, ContainerNetwork, Engine, Networking, PortDefinition, PortMapping, RunSpec,
 };
 use meros_service::json::Faults;
 
@@ -107,7 +107,7 @@ pub(super) struct Surroundings {
 impl Surroundings {
     /// Those of `base` with what `body` says of them. `None`: it can't be done, which is noted.
     pub(super) fn of(
-        base: &AppSpec,
+        base: &RunSpec,
         body: &mut AppBody,
         defaults: &AppDefaults<'_>,
         faults: &mut Faults,

@@ -1,6 +1,6 @@
 //! From the bytes of a body to the app or to the refusal: one table for each kind of fault.
 
-use meros_marathon_core::apps::AppSpec;
+use meros_marathon_core::apps::RunSpec;
 use meros_service::http::ApiError;
 use serde_json::{Value, json};
 
@@ -14,14 +14,14 @@ const DEFAULTS: AppDefaults<'_> =
     AppDefaults { role: "*", network_name: None, bridge_name: "mesos-bridge" };
 
 /// What POST makes of a body.
-pub(super) fn created(body: &Value) -> Result<AppSpec, ApiError> {
+pub(super) fn created(body: &Value) -> Result<RunSpec, ApiError> {
     let body = read(body, &Default::default(), named_app)?;
     let id = ids::absolute(body.id.as_deref().unwrap_or_default(), "/");
     normalise::complete(&id, body, &DEFAULTS, None)
 }
 
 /// What PUT makes of a body.
-pub(super) fn updated(old: &AppSpec, body: &Value) -> Result<AppSpec, ApiError> {
+pub(super) fn updated(old: &RunSpec, body: &Value) -> Result<RunSpec, ApiError> {
     normalise::changed(old, read(body, &Default::default(), app)?, &DEFAULTS)
 }
 

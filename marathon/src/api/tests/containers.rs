@@ -1,6 +1,6 @@
 //! Containers, networks and port mappings: all spellings of them, and how they are shown.
 
-use meros_marathon_core::apps::AppSpec;
+use meros_marathon_core::apps::RunSpec;
 use serde_json::{Value, json};
 
 use super::bodies::{check, created, updated};
@@ -25,7 +25,7 @@ fn merge(body: &mut Value, more: Value) {
     }
 }
 
-fn view(app: &AppSpec) -> Value {
+fn view(app: &RunSpec) -> Value {
     serde_json::to_value(AppView::new(app)).expect("a view is JSON")
 }
 

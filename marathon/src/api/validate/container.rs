@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use meros_marathon_core::apps::{AppSpec, VolumeSource};
+use meros_marathon_core::apps::{RunSpec, VolumeSource};
 use meros_service::json::Faults;
 
 /// Notes every rule that the container of `app` breaks.
-pub(super) fn container(app: &AppSpec, faults: &mut Faults) {
+pub(super) fn container(app: &RunSpec, faults: &mut Faults) {
     port_mappings(app, faults);
     external_volumes(app, faults);
     if app.docker().is_some() && app.networking.containers().len() > 1 {
@@ -23,7 +23,7 @@ pub(super) fn container(app: &AppSpec, faults: &mut Faults) {
     }
 }
 
-fn port_mappings(app: &AppSpec, faults: &mut Faults) {
+fn port_mappings(app: &RunSpec, faults: &mut Faults) {
     let networks = app.networking.containers();
     let mut names = BTreeSet::new();
     for (index, mapping) in app.port_mappings().iter().enumerate() {
@@ -49,7 +49,7 @@ fn port_mappings(app: &AppSpec, faults: &mut Faults) {
 }
 
 /// A volume of a driver is used by one task at a time, so that no second one may run.
-fn external_volumes(app: &AppSpec, faults: &mut Faults) {
+fn external_volumes(app: &RunSpec, faults: &mut Faults) {
     let volumes = app.container.iter().flat_map(|container| &container.volumes);
     let mut names = BTreeSet::new();
     for volume in volumes {
