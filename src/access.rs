@@ -84,6 +84,36 @@ pub(crate) struct AgentFlags {
     jwt_secret_key: Option<String>,
 }
 
+/// The flags of Marathon or the batch framework, and who may use it.
+// The variables differ from the master's, so that an environment shared with it locks nobody out.
+#[derive(Debug, clap::Args)]
+pub(crate) struct FrameworkLine<R: clap::Args> {
+    #[command(flatten)]
+    role: R,
+
+    /// Require HTTP basic authentication by one of these principals, except for /ping. A file like the master's.
+    #[arg(long, env = "MEROS_API_CREDENTIALS", value_name = "PATH", hide_env_values = true)]
+    credentials: Option<String>,
+
+    /// Who may do what: ACLs like the master's in JSON, or a file that holds them.
+    #[arg(long, env = "MEROS_API_ACLS", value_name = "JSON|PATH")]
+    acls: Option<String>,
+}
+
+impl<R: clap::Args> FrameworkLine<R> {
+    /// The role's flags, and what reads its plugins.
+    pub(crate) fn split(self) -> (R, impl FnOnce() -> Result<Plugins, String>) {
+        let Self { role, credentials, acls } = self;
+        (role, move || {
+            plugins(
+                (acls.as_deref(), None),
+                ("credentials", credentials.as_deref()),
+                &[(true, Realm::MasterReadWrite)],
+            )
+        })
+    }
+}
+
 impl MasterFlags {
     /// The plugins that keep to them.
     ///

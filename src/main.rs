@@ -46,10 +46,10 @@ enum Verb {
     Master(Box<MasterLine>),
     /// Run an agent on this host
     Agent(Box<AgentLine>),
-    /// Run Marathon, which keeps apps up
-    Marathon(Box<meros_marathon::Flags>),
+    /// Run Marathon, which keeps apps up, or import the apps of another one
+    Marathon(Box<MarathonLine>),
     /// Run the batch framework: jobs, also through the APIs of Chronos and Metronome
-    Batch(Box<meros_batch::Flags>),
+    Batch(Box<access::FrameworkLine<meros_batch::Flags>>),
     #[command(flatten)]
     Ops(ops::Verb),
     /// Answer HTTP requests with a line of text: what the examples run
@@ -64,6 +64,16 @@ struct MasterLine {
     order: Option<ops::masters::Order>,
     #[command(flatten)]
     flags: access::Guarded<meros_master::Flags, access::MasterFlags>,
+}
+
+/// Marathon's command line: without an order it is run.
+#[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+struct MarathonLine {
+    #[command(subcommand)]
+    order: Option<ops::app::transfer::Order>,
+    #[command(flatten)]
+    flags: access::FrameworkLine<meros_marathon::Flags>,
 }
 
 /// An agent's command line.
@@ -108,11 +118,16 @@ fn main() -> ExitCode {
             };
             role::run(flags.role, log, &line.notes, plugins, role::agent)
         }
-        Verb::Marathon(flags) => {
-            role::run(*flags, Ok(None), &line.notes, || Ok(Plugins::default()), meros_marathon::run)
+        Verb::Marathon(marathon) => {
+            if let Some(order) = marathon.order {
+                return ops::carry_out(ops::app::transfer::order(order));
+            }
+            let (flags, plugins) = marathon.flags.split();
+            role::run(flags, Ok(None), &line.notes, plugins, meros_marathon::run)
         }
         Verb::Batch(flags) => {
-            role::run(*flags, Ok(None), &line.notes, || Ok(Plugins::default()), meros_batch::run)
+            let (flags, plugins) = flags.split();
+            role::run(flags, Ok(None), &line.notes, plugins, meros_batch::run)
         }
         Verb::Ops(verb) => ops::run(verb),
         Verb::Serve(flags) => serve::run(flags),

@@ -66,6 +66,9 @@ fn core(flags: &Flags) -> CoreConfig {
     let millis = Duration::from_millis;
     CoreConfig {
         role: flags.mesos_role.clone(),
+        principal: flags.service.mesos_authentication_principal.clone(),
+        reservation_timeout: millis(flags.task_reservation_timeout),
+        new_groups_enforce_role: flags.new_group_enforce_role == "top",
         accepted_roles: flags.accepted_resource_roles_default_behavior,
         env_prefix: flags.env_vars_prefix.clone(),
         bridge_name: flags.mesos_bridge_name.clone(),

@@ -48,6 +48,19 @@ pub struct Flags {
     #[arg(long, env = "MEROS_MESOS_ROLE", value_name = "ROLE", default_value = "*")]
     pub mesos_role: String,
 
+    /// With top, the apps of a new top-level group get the group's name as their role.
+    #[arg(long, env = "MEROS_NEW_GROUP_ENFORCE_ROLE", value_name = "WHICH", default_value = "off", value_parser = ["off", "top"])]
+    pub new_group_enforce_role: String,
+
+    /// Milliseconds after which a new persistent volume that no offer has shown is created elsewhere.
+    #[arg(
+        long,
+        env = "MEROS_TASK_RESERVATION_TIMEOUT",
+        value_name = "MS",
+        default_value_t = 20_000
+    )]
+    pub task_reservation_timeout: u64,
+
     /// Whose resources apps take that don't name roles: any, unreserved or reserved.
     #[arg(long, env = "MEROS_ACCEPTED_RESOURCE_ROLES_DEFAULT_BEHAVIOR", value_name = "WHICH",
           default_value = "any", value_parser = accepted_roles)]
@@ -81,7 +94,7 @@ pub struct Flags {
     pub local_port_max: u16,
 
     /// With so many deployments running, further changes are refused.
-    #[arg(long, env = "MEROS_MAX_RUNNING_DEPLOYMENTS", value_name = "N", default_value_t = 100)]
+    #[arg(long, env = "MEROS_MAX_RUNNING_DEPLOYMENTS", value_name = "N", default_value_t = 1_000)]
     pub max_running_deployments: usize,
 
     /// Requests for more instances of one app are refused as a mistake.

@@ -56,6 +56,8 @@ impl Framework for MarathonFramework {
         leader_header: "x-marathon-leader",
         events_path: "/v2/events",
     };
+    const USES_GPUS: bool = true;
+
     type Core = Marathon;
     type Input = Input;
     type Record = Record;

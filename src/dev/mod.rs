@@ -139,13 +139,15 @@ async fn deploy(marathon: &Api, apps: Definitions) -> Result<(), Failure> {
     let ids = apps.ids();
     outln!("deploying {}", ids.join(", "));
     let mut follower = Follower::start(marathon, &ids, Progress::Shown).await;
-    let answer = marathon.call(Method::PUT, "/v2/apps?force=true", Some(&apps.to_body())).await;
-    marathon.print_warnings(&|path| apps.locate(path));
-    let answer = answer.map_err(|failure| failure.name_fields(|path| apps.locate(path)))?;
-    let id = answer["deploymentId"]
-        .as_str()
-        .ok_or_else(|| Failure::new("Marathon named no deployment"))?;
-    follower.follow(marathon, id).await?;
-    follower.say_done(id);
+    for (path, apps) in apps.requests() {
+        let answer = marathon
+            .deploy(Method::PUT, &format!("{path}?force=true"), Some(&apps.to_body()))
+            .await;
+        marathon.print_warnings(&|path| apps.locate(path));
+        let (id, _) = answer.map_err(|failure| failure.name_fields(|path| apps.locate(path)))?;
+        if follower.follow(marathon, &id).await? {
+            follower.say_done(&id);
+        }
+    }
     report::instances(marathon, &ids).await
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::listing::{Amounts, Listing};
 use super::table::Table;
-use super::{Api, Failure, number, print_json};
+use super::{Api, Failure, drain, number, print_json};
 
 /// The master's answer to `/slaves`.
 #[derive(Debug, Default, Deserialize)]
@@ -118,7 +118,10 @@ impl fmt::Display for State {
 
 /// Arguments of `meros agents`.
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Flags {
+    #[command(subcommand)]
+    order: Option<Order>,
     #[command(flatten)]
     listing: Listing,
     /// Show ports, reservations, the fault domain, the version and the time of registration, too
@@ -126,11 +129,45 @@ pub(crate) struct Flags {
     wide: bool,
 }
 
+#[derive(Debug, clap::Subcommand)]
+enum Order {
+    /// Set or remove labels, which work like attributes in constraints
+    Label {
+        #[command(flatten)]
+        which: drain::Which,
+        /// NAME=VALUE sets a label, NAME- removes it
+        #[arg(required = true, value_name = "LABEL", value_parser = label_change)]
+        changes: Vec<(String, Option<String>)>,
+    },
+}
+
+fn label_change(text: &str) -> Result<(String, Option<String>), &'static str> {
+    match text.split_once(['=', ':']) {
+        Some((name, value)) => Ok((name.to_owned(), Some(value.to_owned()))),
+        None => Ok((
+            text.strip_suffix('-').ok_or("write NAME=VALUE, or NAME- to remove it")?.to_owned(),
+            None,
+        )),
+    }
+}
+
+async fn label(Order::Label { which, changes }: Order) -> Result<(), Failure> {
+    let master = Api::master(which.master());
+    let id = drain::find(&master, which.agent()).await?.id;
+    let body = serde_json::json!({"agent_id": id, "labels": BTreeMap::from_iter(changes)});
+    master.call(meros_sdk::http::Method::POST, "/agents/labels", Some(&body)).await?;
+    outln!("{id}  {}", super::terminal::escape(&attributes(&drain::find(&master, &id).await?)));
+    Ok(())
+}
+
 /// Columns that only the wide list has.
 const WIDE: [&str; 5] = ["PORTS", "RESERVED CPUS", "REGION/ZONE", "VERSION", "SINCE"];
 
 /// Prints the list.
-pub(crate) async fn run(Flags { listing, wide }: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(Flags { order, listing, wide }: Flags) -> Result<(), Failure> {
+    if let Some(order) = order {
+        return label(order).await;
+    }
     let master = Api::master(&listing.cluster.master);
     if listing.format.json {
         print_json(&master.get::<Value>("/slaves").await?["slaves"]);

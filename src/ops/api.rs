@@ -58,6 +58,31 @@ impl Api {
         Self::at(Role::Batch, address)
     }
 
+    /// Another cluster's Marathon, which must not get this cluster's credential.
+    pub(super) fn foreign_marathon(address: &str, credential: Option<&str>) -> Self {
+        Self {
+            authorization: credential.map(|pair| format!("Basic {}", STANDARD.encode(pair))),
+            ..Self::marathon(address)
+        }
+    }
+
+    /// Sends a change to Marathon. Returns the id of its deployment, and the answer.
+    pub(crate) async fn deploy(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<(String, Value), Failure> {
+        let answer = self.send(method, path, body).await?;
+        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        // Old Marathons don't send the header.
+        let id = answer
+            .header("Marathon-Deployment-Id")
+            .or(body["deploymentId"].as_str())
+            .or(body["deployments"][0]["id"].as_str());
+        Ok((id.ok_or_else(|| Failure::new("Marathon named no deployment"))?.to_owned(), body))
+    }
+
     fn at(role: Role, address: &str) -> Self {
         let credential = std::env::var(CREDENTIAL).ok().filter(|pair| !pair.is_empty());
         let authorization = credential.map(|pair| format!("Basic {}", STANDARD.encode(pair)));

@@ -2,14 +2,17 @@
 
 mod change;
 mod definitions;
+pub(super) mod deployments;
 mod draft;
 mod health;
 mod mounts;
+pub(super) mod pods;
 mod ports;
 mod rollback;
 mod run;
 mod settings;
 mod show;
+pub(crate) mod transfer;
 mod update;
 mod upgrade;
 mod why;
@@ -60,13 +63,21 @@ Examples:
   meros app update web --env LOG=debug --env-rm TRACE --publish-rm 8080
   meros app update web -- nginx-debug -g 'daemon off;'")]
     Update(Box<update::Flags>),
-    /// Create the apps of JSON files, or change them where they exist
+    /// Create the apps and pods of JSON files, or change them where they exist
     Deploy {
-        /// JSON files or folders of them: an app, or a list of apps; `-` reads standard input
+        /// JSON files or folders of them: an app, a pod, a list or a group; `-` reads standard input
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
         #[command(flatten)]
         change: Change,
+    },
+    /// Print the definitions of apps and pods, as `deploy` reads them
+    Export {
+        /// Apps, pods or groups
+        #[arg(value_name = "ID", default_value = "/")]
+        ids: Vec<String>,
+        #[command(flatten)]
+        cluster: super::Cluster,
     },
     /// List all apps
     List(Listing),
@@ -107,7 +118,14 @@ Examples:
         #[command(flatten)]
         change: Change,
     },
-    /// End all instances of an app and delete it
+    /// Spread an app's instances evenly over the agents, replacing as few as possible
+    Rebalance {
+        /// The app's id
+        id: String,
+        #[command(flatten)]
+        change: Change,
+    },
+    /// End all instances of an app and delete it, with its persistent volumes
     Remove {
         /// The app's id
         id: String,
@@ -124,16 +142,23 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         Verb::Run(flags) => run::run(*flags).await,
         Verb::Update(flags) => update::run(*flags).await,
         Verb::Deploy { files, change } => {
-            let apps = Definitions::read(&files)?;
-            change
-                .make(ChangeRequest {
-                    method: Method::PUT,
-                    path: "/v2/apps".to_owned(),
-                    body: Some(apps.to_body()),
-                    apps: apps.ids(),
-                    name_field: &|path| apps.locate(path),
-                })
-                .await
+            for (path, apps) in Definitions::read(&files)?.requests() {
+                let (body, name_field) = (Some(apps.to_body()), &|path: &str| apps.locate(path));
+                change
+                    .clone()
+                    .make(ChangeRequest {
+                        method: Method::PUT,
+                        path,
+                        body,
+                        apps: apps.ids(),
+                        name_field,
+                    })
+                    .await?;
+            }
+            Ok(())
+        }
+        Verb::Export { ids, cluster } => {
+            transfer::export(&Api::marathon(&cluster.marathon), &ids).await
         }
         Verb::List(Listing { cluster, format }) => {
             list(&Api::marathon(&cluster.marathon), format).await
@@ -151,18 +176,20 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
             // PUT would try to create a missing app, and report missing fields.
             change.make(ChangeRequest::for_app(Method::PATCH, &id, Some(body))).await
         }
-        Verb::Restart { id, change } => {
-            let mut request =
-                ChangeRequest::for_app(Method::POST, &change.app_id(&id).await?, None);
-            request.path.push_str("/restart");
-            change.make(request).await
-        }
+        Verb::Restart { id, change } => post(&id, "/restart", change).await,
+        Verb::Rebalance { id, change } => post(&id, "/rebalance", change).await,
         Verb::Remove { id: wanted, confirmation, change } => {
             let id = change.app_id(&wanted).await?;
             confirmation.check(&definitions::absolute_id("/", &wanted), &id)?;
             change.make(ChangeRequest::for_app(Method::DELETE, &id, None)).await
         }
     }
+}
+
+async fn post(id: &str, below: &str, change: Change) -> Result<(), Failure> {
+    let mut request = ChangeRequest::for_app(Method::POST, &change.app_id(id).await?, None);
+    request.path.push_str(below);
+    change.make(request).await
 }
 
 /// An app as the list shows it.
@@ -179,6 +206,7 @@ struct Listed {
     args: Vec<String>,
     container: show::Container,
     deployments: Vec<Value>,
+    labels: Value,
 }
 
 #[derive(Debug, Deserialize)]
@@ -195,7 +223,10 @@ async fn list(marathon: &Api, format: Format) -> Result<(), Failure> {
     let apps = marathon.get::<AppList>("/v2/apps").await?.apps;
     let has_trouble = apps.iter().any(|app| !matches!(app.state(), "running" | "suspended"));
     for app in apps {
-        let running = format!("{}/{}", app.tasks_running, app.instances);
+        let running = match app.labels["MEROS_GLOBAL"] == "true" {
+            true => format!("{}/global", app.tasks_running),
+            false => format!("{}/{}", app.tasks_running, app.instances),
+        };
         let (state, command) = (app.state().to_owned(), app.command());
         table.row(vec![app.id, running, state, number(app.cpus), number(app.mem), command]);
     }
@@ -265,6 +296,10 @@ async fn find(marathon: &Api, wanted: &str) -> Result<AppState, Failure> {
 
 /// The path of an app: ids may be given with or without a leading slash.
 fn path(id: &str) -> String {
+    path_in("apps", id)
+}
+
+fn path_in(collection: &str, id: &str) -> String {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.');
-    format!("/v2/apps/{}", utf8_percent_encode(id.trim_start_matches('/'), ESCAPED))
+    format!("/v2/{collection}/{}", utf8_percent_encode(id.trim_start_matches('/'), ESCAPED))
 }

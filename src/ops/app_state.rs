@@ -44,6 +44,10 @@ impl AppState {
 
     /// Whether as many tasks serve as were requested.
     pub(super) fn is_as_requested(&self) -> bool {
+        if self.app["labels"]["MEROS_GLOBAL"] == "true" {
+            return self.queued.is_null()
+                && self.serving().count() == items(&self.app["tasks"]).len();
+        }
         Some(self.serving().count() as u64) >= self.app["instances"].as_u64()
     }
 
@@ -56,7 +60,8 @@ impl AppState {
     /// Why the app isn't as requested. The lines stay the same while nothing changes.
     pub(super) fn reasons(&self) -> Vec<String> {
         let mut obstacles: BTreeMap<String, usize> = BTreeMap::new();
-        for task in items(&self.app["tasks"]) {
+        // An ended task only stands for its volumes.
+        for task in items(&self.app["tasks"]).filter(|task| task["state"] != "TASK_KILLED") {
             let obstacle = match self.is_current(task) {
                 true => self.obstacle(task),
                 false => Some("of an earlier version".to_owned()),

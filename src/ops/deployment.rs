@@ -20,6 +20,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// An app counts as crashing when this many tasks for each instance end after its deployment.
 const FAILURES_MAX: u64 = 3;
 
+pub(super) const RUNNING: &str = "/v2/deployments?embed=paused";
 const WAY_OUT: &str =
     "Marathon keeps trying; `meros app why ID` explains, `meros app rollback ID` goes back";
 
@@ -62,12 +63,18 @@ impl Follower {
     }
 
     /// Prints the deployment's steps and the states of its tasks until it has ended.
-    pub(crate) async fn follow(&mut self, marathon: &Api, id: &str) -> Result<(), Failure> {
+    /// Returns false if it waits for approval instead.
+    pub(crate) async fn follow(&mut self, marathon: &Api, id: &str) -> Result<bool, Failure> {
         let (mut step, mut next_look) = (0, Instant::now() + LOOK_INTERVAL);
         loop {
             let Some(event) = self.next_event(marathon, next_look).await? else {
-                if !is_running(marathon, id).await? {
+                let running: Value = marathon.get(RUNNING).await?;
+                let Some(deployment) = items(&running).find(|deployment| deployment["id"] == id)
+                else {
                     break;
+                };
+                if self.is_paused(deployment)? {
+                    return Ok(false);
                 }
                 self.look(marathon).await?;
                 next_look = Instant::now() + LOOK_INTERVAL;
@@ -87,7 +94,21 @@ impl Follower {
                 _ => {}
             }
         }
-        Ok(())
+        Ok(true)
+    }
+
+    /// Says so if `deployment` waits for approval, and fails if failures have paused it.
+    fn is_paused(&self, deployment: &Value) -> Result<bool, Failure> {
+        let app = deployment["paused"][0]["app"].as_str();
+        let Some(app) = app.map(escape) else { return Ok(false) };
+        let hint = format!(
+            "`meros deployments resume {app}` continues, `meros deployments rollback {app}` goes back"
+        );
+        if items(&deployment["paused"]).any(|pause| pause["failure"].is_string()) {
+            return Err(Failure::new(format!("the deployment is {}", state(deployment))).hint(hint));
+        }
+        self.say(&format!("the deployment is {}\nhint: {hint}", escape(&state(deployment))));
+        Ok(true)
     }
 
     /// Waits until the apps are as the change `version` requested, and their tasks have lasted for
@@ -197,7 +218,7 @@ impl Follower {
         let actions = event["currentStep"]["actions"].as_array().into_iter().flatten();
         let actions: Vec<String> = actions
             .map(|action| {
-                let app = text(&action["app"]);
+                let app = action["pod"].as_str().unwrap_or(text(&action["app"]));
                 format!("{} {app}", text(&action["action"]))
             })
             .collect();
@@ -245,7 +266,12 @@ fn shown(took: Duration) -> String {
     }
 }
 
-async fn is_running(marathon: &Api, id: &str) -> Result<bool, Failure> {
-    let running: Value = marathon.get("/v2/deployments").await?;
-    Ok(items(&running).any(|deployment| deployment["id"] == id))
+/// What one of [`RUNNING`] is doing.
+pub(super) fn state(deployment: &Value) -> String {
+    let pause = |pause: &Value| match pause["failure"].as_str() {
+        Some(why) => format!("{}: {why}", text(&pause["app"])),
+        None => format!("{} waits for approval", text(&pause["app"])),
+    };
+    let pauses: Vec<_> = items(&deployment["paused"]).map(pause).collect();
+    if pauses.is_empty() { "running".to_owned() } else { format!("paused: {}", pauses.join("; ")) }
 }

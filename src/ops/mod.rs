@@ -71,11 +71,15 @@ pub(crate) struct Format {
 pub(crate) enum Verb {
     /// Run, update, deploy, list, show, explain, scale, restart, roll back or remove apps
     App(app::Flags),
+    /// List pods, or remove one; `app deploy` creates them
+    Pods(OrderOrList<app::pods::Order>),
+    /// List running deployments; resume, roll back or stop one
+    Deployments(OrderOrList<app::deployments::Order>),
     /// Run commands and jobs; submit, list, explain, stop or suspend jobs
     Job(job::Flags),
     /// List tasks
     Tasks(tasks::Flags),
-    /// List agents
+    /// List agents, or label one
     Agents(agents::Flags),
     /// End all tasks of an agent, and exclude it from offers
     Drain(drain::Flags),
@@ -114,6 +118,8 @@ pub(crate) fn run(verb: Verb) -> ExitCode {
     carry_out(async {
         match verb {
             Verb::App(flags) => app::run(flags).await,
+            Verb::Pods(flags) => app::pods::run(flags).await,
+            Verb::Deployments(flags) => app::deployments::run(flags).await,
             Verb::Job(flags) => job::run(flags).await,
             Verb::Tasks(flags) => tasks::run(flags).await,
             Verb::Agents(flags) => agents::run(flags).await,

@@ -7,7 +7,7 @@ use crate::marathon::{deploy, ids, running, sleeper};
 use crate::process::Ended;
 
 /// Deploys a sleeping app with some other fields.
-async fn deploy_with(dev: &Dev, fields: Value, options: &[&str]) -> Ended {
+pub(crate) async fn deploy_with(dev: &Dev, fields: Value, options: &[&str]) -> Ended {
     let mut app = sleeper("/shop/web", 1);
     for (name, value) in fields.as_object().expect("an object") {
         app[name] = value.clone();

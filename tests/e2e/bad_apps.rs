@@ -159,8 +159,8 @@ async fn missing_objects_are_404_with_their_name() {
         (Method::GET, "/v3/apps", 404),
         (Method::DELETE, "/v2/apps", 405),
         (Method::POST, "/v2/info", 405),
-        (Method::POST, "/v2/groups", 404),
-        (Method::GET, "/v2/pods", 404),
+        (Method::POST, "/v2/groups", 409),
+        (Method::GET, "/v2/pods/gone", 404),
         (Method::GET, "/v2/apps?label=a%20in%20(", 422),
         (Method::POST, "/v2/tasks/delete", 422),
     ] {

@@ -10,7 +10,7 @@ use crate::process::{Ended, Process};
 use crate::wait::until;
 
 #[path = "../formats/samples.rs"]
-mod samples;
+pub(crate) mod samples;
 
 async fn start() -> (Dev, Api) {
     let mut dev = Dev::start(&["--agents", "1", "--batch-port", "0"]).await;

@@ -43,8 +43,11 @@ mod upgrades;
 mod versions;
 
 mod any_server;
+mod app_access;
 mod app_definitions;
 mod app_docker;
+mod app_groups;
+mod app_rollouts;
 mod app_run;
 mod app_waiting;
 mod cli;

@@ -42,7 +42,7 @@ impl Events {
                     assert_eq!(text(&event["eventType"]), self.name, "the name is in the data too");
                     assert!(text(&event["timestamp"]).ends_with('Z'), "{event}");
                     return Some(event);
-                } else {
+                } else if !line.starts_with("id: ") {
                     assert_eq!(line, "", "an event is a name and data");
                 }
             }

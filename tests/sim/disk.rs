@@ -45,8 +45,13 @@ pub(crate) struct Rows(pub(crate) BTreeMap<String, Vec<u8>>);
 impl Rows {
     /// Whether Marathon has recorded this task of an instance: `<instance>._app.<n>`.
     pub(crate) fn has_task(&self, task: &str) -> bool {
-        let Some((instance, number)) = task.rsplit_once("._app.") else { return false };
-        let Some(row) = self.0.get(&format!("instance:{instance}")) else { return false };
+        let [number, _, instance] = task.rsplitn(3, '.').collect::<Vec<_>>()[..] else {
+            return false;
+        };
+        let row = ["instance", "resident"]
+            .iter()
+            .find_map(|kind| self.0.get(&format!("{kind}:{instance}")));
+        let Some(row) = row else { return false };
         let text = String::from_utf8_lossy(row);
         text.contains(&format!("\"incarnation\":{number},")) && !text.contains("\"task\":null")
     }

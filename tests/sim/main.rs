@@ -14,6 +14,7 @@
 mod world;
 
 mod faults;
+mod group_users;
 mod leaders;
 mod users;
 
@@ -56,6 +57,14 @@ fn random_histories_keep_all_invariants_and_converge() {
 fn random_faults_lose_and_repeat_no_run_of_a_job() {
     let total =
         seeds::run_all(seeds::chosen().map(|seed| seeds::WITH_JOBS + seed % seeds::WITH_JOBS));
+    assert!(total.failed.is_empty(), "seeds that failed: {:?}", total.failed);
+}
+
+#[test]
+fn random_groups_keep_their_order_their_capacity_and_their_data() {
+    let total =
+        seeds::run_all(seeds::chosen().map(|seed| seeds::WITH_GROUPS + seed % seeds::WITH_JOBS));
+    println!("{total}");
     assert!(total.failed.is_empty(), "seeds that failed: {:?}", total.failed);
 }
 

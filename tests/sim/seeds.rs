@@ -15,6 +15,8 @@ use crate::world::{RunOptions, World};
 const KEPT: &str = include_str!("seeds.txt");
 /// From this seed on, `meros batch` runs jobs in the cluster as well.
 pub(crate) const WITH_JOBS: u64 = 1_000_000_000;
+/// From this seed on, Marathon's users have groups, pods and volumes instead.
+pub(crate) const WITH_GROUPS: u64 = 2_000_000_000;
 
 /// One run of a seed.
 #[derive(Debug)]

@@ -39,6 +39,7 @@ impl World {
                 let index = self.chance.random_range(0..self.batches.len());
                 self.batches[index].tear_down(&mut self.kernel);
             }
+            16..80 if self.has_groups => self.use_groups(),
             16..80 => self.use_marathon(),
             80..90 => self.give_random_order(),
             _ => {}
@@ -75,7 +76,7 @@ impl World {
         self.marathon.ask(&mut self.kernel, ask);
     }
 
-    fn kill_tasks(&mut self, app: PathId, force: bool) {
+    pub(crate) fn kill_tasks(&mut self, app: PathId, force: bool) {
         let mode = match self.chance.random_range(0..3) {
             0 => KillMode::Relaunch,
             1 => KillMode::Wipe,
@@ -92,7 +93,7 @@ impl World {
         self.marathon.ask(&mut self.kernel, ask);
     }
 
-    fn cancel_deployment(&mut self, force: bool) {
+    pub(crate) fn cancel_deployment(&mut self, force: bool) {
         let Some(view) = self.marathon.look(&self.kernel) else { return };
         let Some(deployment) = view.deployments.first() else { return };
         let id = deployment.plan.id.clone();
@@ -111,7 +112,7 @@ impl World {
         (!tasks.is_empty()).then(|| tasks[self.chance.random_range(0..tasks.len())].clone())
     }
 
-    fn random_app(&mut self, id: PathId) -> RunSpec {
+    pub(crate) fn random_app(&mut self, id: PathId) -> RunSpec {
         // An agent that leaves for good may stay unreachable, so no app may wait for it
         // indefinitely.
         let may_wait = !self.faults.stop_agents();
@@ -157,7 +158,7 @@ pub(crate) fn plain_app(id: &str) -> RunSpec {
     RunSpec { cmd: Some("serve".to_owned()), cpus: 0.1, mem: 32.0, ..RunSpec::new(path(id), "*") }
 }
 
-fn path(text: &str) -> PathId {
+pub(crate) fn path(text: &str) -> PathId {
     PathId::parse(text).expect("a path of these tests")
 }
 
@@ -174,6 +175,7 @@ fn random_checks(chance: &mut StdRng) -> Vec<HealthCheck> {
         interval: Duration::from_secs(chance.random_range(5..30)),
         timeout: Duration::from_secs(4),
         max_consecutive_failures: chance.random_range(0..4),
+        ipv6: false,
         delay: Duration::from_secs(chance.random_range(0..10)),
     }]
 }

@@ -17,6 +17,7 @@ use crate::processes::jobs::JobsProcess;
 use crate::processes::marathon::MarathonProcess;
 use crate::processes::master::MasterProcess;
 use crate::schedule::{Event, SimulationEvent, Timer};
+use crate::seeds::{WITH_GROUPS, WITH_JOBS};
 use crate::wire;
 
 /// How many seconds faults are injected.
@@ -50,6 +51,7 @@ pub(crate) struct World {
     pub(crate) marathon: MarathonProcess,
     pub(crate) batches: Vec<BatchProcess>,
     pub(crate) jobs: Option<JobsProcess>,
+    pub(crate) has_groups: bool,
     pub(crate) faults: Faults,
     /// Random numbers for users and operators.
     pub(crate) chance: StdRng,
@@ -87,7 +89,7 @@ impl World {
         let (agents, batches) = (chance.random_range(2..=5), chance.random_range(1..=2));
         let masters = setting.masters.unwrap_or([1, 3, 3, 3, 3, 3, 5][chance.random_range(0..7)]);
         let first_agent = usize::from(masters);
-        let has_jobs = setting.seed >= crate::seeds::WITH_JOBS;
+        let has_jobs = (WITH_JOBS..WITH_GROUPS).contains(&setting.seed);
         let nodes = first_agent + agents + 1 + batches + usize::from(has_jobs);
         let mut kernel = Kernel::new(setting.seed, masters, nodes, setting.shown);
         kernel.truth.look_every = setting.look_every;
@@ -121,6 +123,7 @@ impl World {
             batches,
             faults: Faults::new(setting.seed),
             chance,
+            has_groups: setting.seed >= WITH_GROUPS,
             peace_since: None,
             watched: None,
             master_awake: Time(0),
@@ -463,6 +466,8 @@ impl World {
             leads.check(&mut self.kernel);
         }
         self.undo_orders();
+        self.resume_deployments();
+        self.wipe_lost_volumes();
         match convergence::find_unsettled(self) {
             None => self.at_rest += 1,
             Some(unsettled) => {

@@ -149,8 +149,19 @@ impl Agent {
 
     /// The time that a task's clients get to leave.
     pub(crate) fn kill_delay(&self, task: &Task) -> Duration {
-        let default = task.spec.has_ports.then_some(self.config.kill_delay);
-        task.spec.kill_delay.or(default).filter(|_| task.pid().is_some()).unwrap_or_default()
+        let own = |task: &Task| {
+            task.spec.kill_delay.or(task.spec.has_ports.then_some(self.config.kill_delay))
+        };
+        // The end of one task of a group ends the others.
+        let group = self.group_of(&task.spec.key);
+        group
+            .iter()
+            .filter_map(|key| self.tasks.get(key))
+            .chain([task])
+            .filter_map(own)
+            .max()
+            .filter(|_| task.pid().is_some())
+            .unwrap_or_default()
     }
 
     /// Handles a timer that was set for `due`, unless a later kill has changed the times.

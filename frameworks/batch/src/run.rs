@@ -87,7 +87,7 @@ impl Framework for BatchFramework {
         let event_hub = term.event_hub.clone();
         let Config { service, notify, .. } = &self.0;
         core.set_chronos_recipients(notify.chronos_hooks().map(|(to, ..)| to).collect());
-        let master = Arc::new(MasterClient::new(term.calls.clone(), service.credential.as_ref()));
+        let master = Arc::new(MasterClient::new(Arc::clone(&term.master)));
         let lister = Arc::clone(&master);
         let (notices, queue) = mpsc::unbounded_channel();
         let perform = move |effect| match effect {
@@ -97,7 +97,7 @@ impl Framework for BatchFramework {
             Effect::Call(call) => calls.perform(call),
             Effect::Reply(to, answer) => responder.answer(to, answer),
             Effect::Publish(run) => {
-                event_hub.publish_with(move || ("run", serde_json::json!(views::run(&run))))
+                event_hub.publish_with(move || ("run", serde_json::json!(views::run(&run))));
             }
         };
         let runner = Runner::spawn("batch", core, Bounds::default(), store, perform)?;

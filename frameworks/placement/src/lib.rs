@@ -19,5 +19,5 @@ pub use condition::{Condition, ValueCounts, pattern};
 pub use constraint::{Constraint, Operator};
 pub use offer::{BadOffer, Maintenance, Offer};
 pub use ports::HostPort;
-pub use resources::{ResourceNeeds, Shortage, TakenResources};
+pub use resources::{INSTANCE_LABEL, ResourceNeeds, Shortage, TakenResources, select};
 pub use rules::{Neighbours, Rules};

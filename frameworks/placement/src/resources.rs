@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use crate::ports::{self, HostPort};
 
 /// The label that marks a reservation as made for one instance.
-const INSTANCE_LABEL: &str = "marathon_task_id";
+pub const INSTANCE_LABEL: &str = "marathon_task_id";
 
 /// The resources that a task needs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,6 +82,20 @@ impl ResourceNeeds {
         }
         Err(missing)
     }
+}
+
+/// The part of `taken` that has these amounts and ports, to divide it among tasks.
+pub fn select(taken: &Resources, scalars: &[(Name, Scalar)], ports: &[u16]) -> Resources {
+    let mut part = Resources::new();
+    scalars
+        .iter()
+        .filter_map(|(name, amount)| take_scalar(taken, name, *amount))
+        .for_each(|found| part += found);
+    let fixed: Vec<_> = ports.iter().copied().map(HostPort::Fixed).collect();
+    // Fixed ports leave nothing to chance.
+    part +=
+        ports::take(taken, &fixed, &mut rand::SeedableRng::seed_from_u64(0)).unwrap_or_default().0;
+    part
 }
 
 /// Takes `amount` of a scalar, of reserved resources first: others can't use those.

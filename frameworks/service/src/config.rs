@@ -48,7 +48,7 @@ pub enum ConfigError {
     /// A name that nobody could use.
     #[error("--hostname '{0}' is not a host name")]
     Hostname(String),
-    /// A flag that only this framework has; the text names it.
+    /// Another flag; the text names it.
     #[error("{0}")]
     Framework(String),
     /// The secret can't be read.
@@ -79,6 +79,11 @@ impl ServiceConfig {
         for master in &mut flags.master {
             *master = host_name::with_port(master, host_name::MASTER_PORT);
             Address::parse(master).map_err(ConfigError::Master)?;
+        }
+        if let Some(path) = &flags.http.audit_log {
+            crate::http::audit::open(path).map_err(|error| {
+                ConfigError::Framework(format!("--audit-log {}: {error}", path.display()))
+            })?;
         }
         let hostname = match &flags.hostname {
             Some(name) if !host_name::is_usable(name) => {

@@ -20,6 +20,8 @@ pub trait Framework: Send + Sync + 'static {
     /// Whether the masters store each batch of records as one row. That is faster, but the state is
     /// limited to 512 MiB, and a later release can't turn it off.
     const USES_JOURNAL: bool = false;
+    /// Whether it wants offers of agents with GPUs.
+    const USES_GPUS: bool = false;
     /// Its state machine.
     type Core: Send + 'static;
     /// What the core handles.

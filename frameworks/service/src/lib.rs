@@ -16,8 +16,10 @@ mod candidate;
 mod leader_state;
 mod term;
 
+mod event_history;
 pub mod event_hub;
 pub mod metrics;
+mod operator;
 mod replies;
 mod scheduler;
 mod store;
@@ -29,6 +31,7 @@ pub use config::{ConfigError, ServiceConfig};
 pub use error::RunError;
 pub use flags::{ServiceFlags, StateIn};
 pub use framework::{Framework, Handler, Names, Started};
+pub use operator::OperatorClient;
 pub use replies::{PendingReplies, Responder};
 pub use run::run;
 pub use scheduler::{CallSender, SchedulerError};

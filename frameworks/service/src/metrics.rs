@@ -1,10 +1,14 @@
 //! Metrics that all frameworks have. Their names are Marathon's, after the framework's own prefix.
 
+mod requests;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use http::StatusCode;
 use meros_proto::v1::TaskState;
 use meros_service_core::Call;
+
+pub use requests::RequestMetrics;
 
 /// A number that goes up, or up and down.
 #[derive(Debug, Default)]
@@ -67,6 +71,8 @@ pub struct Metrics {
     /// Requests being answered.
     pub requests_active: Number,
     responses: [Number; 5],
+    /// Durations, sizes and rates of requests.
+    pub http: RequestMetrics,
     /// Offers that came in.
     pub offers_incoming: Number,
     offers_used: Number,
@@ -89,9 +95,9 @@ impl Metrics {
     /// Counts a call to the master.
     pub fn called(&self, call: &Call) {
         match call {
-            Call::Accept { launches, .. } => {
+            Call::Accept { .. } | Call::Operate { .. } => {
                 self.offers_used.add(1);
-                self.tasks_launched.add(launches.len() as u64);
+                self.tasks_launched.add(call.tasks().len() as u64);
             }
             Call::Decline { offers, .. } => self.offers_declined.add(offers.len() as u64),
             Call::Revive { .. } => self.revives.add(1),

@@ -71,6 +71,7 @@ pub async fn run<F: Framework>(
         &process.config,
         Arc::clone(&process.leader_state),
         &F::NAMES,
+        plugins.authenticator,
     );
     info!(%address, "listening");
     // The receiver may be gone.

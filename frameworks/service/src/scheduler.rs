@@ -93,12 +93,7 @@ impl CallSender {
     /// dropped, all else is asked for again by the core's own timers or at the next subscription.
     pub fn perform(&mut self, call: Call) {
         self.metrics.called(&call);
-        let launched = match &call {
-            Call::Accept { launches, .. } => {
-                launches.iter().filter_map(|task| id_of(task)).collect()
-            }
-            _ => Vec::new(),
-        };
+        let launched: Vec<_> = call.tasks().into_iter().filter_map(id_of).collect();
         let Err(error) = self.send(call) else { return };
         if error == SendError::Full {
             warn!("a call was dropped: too many wait for the master");
@@ -115,6 +110,9 @@ impl CallSender {
             Call::Accept { offer, launches, refuse } => {
                 let tasks = launches.into_iter().map(Arc::unwrap_or_clone).collect();
                 let operations = vec![launch_operation(tasks)];
+                self.calls.accept([offer], operations, refuse.unwrap_or(REFUSE))
+            }
+            Call::Operate { offer, operations, refuse } => {
                 self.calls.accept([offer], operations, refuse.unwrap_or(REFUSE))
             }
             Call::Decline { offers, refuse } => {
@@ -269,13 +267,12 @@ impl<I: From<MasterEvent>> Listener<'_, I> {
     async fn call_failed(&self, failed: CallFailed) -> Result<(), Refused> {
         let CallFailed { call, why } = failed;
         warn!(call = call.r#type().as_str_name(), %why, "a call came to nothing");
-        let operations = call.accept.into_iter().flat_map(|accept| accept.operations);
+        let operations = call.accept.iter().flat_map(|accept| &accept.operations);
         let tasks: Vec<_> = operations
-            .filter_map(|operation| operation.launch)
-            .flat_map(|launch| launch.task_infos)
+            .flat_map(meros_service_core::tasks_of)
             .filter_map(|task| {
                 let agent = task.agent_id.as_ref().and_then(|id| AgentId::try_from(id).ok());
-                Some((id_of(&task)?, agent))
+                Some((id_of(task)?, agent))
             })
             .collect();
         if tasks.is_empty() {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use meros_plugin_api::authz::Authorizer;
 use meros_proto::time::{Now, Timestamp};
+use meros_proto::v1::framework_info::{Capability, capability};
 use meros_runtime::clock::Clock;
 use meros_sdk::driver::{Calls, DiscoveredMasters, Driver};
 use meros_sdk::election::Tenure;
@@ -13,6 +14,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::OperatorClient;
 use crate::config::ServiceConfig;
 use crate::error::RunError;
 use crate::event_hub::EventHub;
@@ -51,6 +53,8 @@ pub struct Term {
     pub metrics: Arc<Metrics>,
     /// The calls to the master, for what is known of the leader.
     pub calls: Calls,
+    /// The master's operator API.
+    pub master: Arc<OperatorClient>,
     /// Where it listens.
     pub address: SocketAddr,
     /// Where it is reached: `host:port`.
@@ -124,7 +128,13 @@ pub(crate) async fn lead<F: Framework>(
     tasks.spawn(event_hub_task);
 
     let (id, roles) = F::subscription(&core);
-    let options = scheduler::options(config, id, roles, &leader_state.own);
+    let mut options = scheduler::options(config, id, roles, &leader_state.own);
+    if F::USES_GPUS {
+        options
+            .framework
+            .capabilities
+            .push(Capability { r#type: Some(capability::Type::GpuResources.into()) });
+    }
     let framework = options.framework.clone();
     let (calls, events) = Driver::start_with(options, process.masters.clone())?;
     let (not_sent, not_sent_inbox) = mpsc::channel(NOT_SENT_MAX);
@@ -135,6 +145,7 @@ pub(crate) async fn lead<F: Framework>(
         gate: Gate::new(Arc::clone(&process.authorizer)),
         metrics: Arc::clone(metrics),
         calls: calls.clone(),
+        master: Arc::new(OperatorClient::new(calls.clone(), config.credential.as_ref())),
         address: process.address,
         leader: leader_state.own.clone(),
         abdicated: signals.abdicated.clone(),

@@ -1,4 +1,4 @@
-//! An app: what a user wants to run, parsed, normalised and valid.
+//! An app or a pod: what a user wants to run, parsed, normalised and valid.
 //!
 //! [`RunSpec`] is what the core decides on and what the store keeps, under the format number of
 //! its row. It is not the JSON of the API: that is a model of its own, which the shell turns into
@@ -19,13 +19,18 @@ use crate::version::Version;
 
 mod container;
 mod networking;
+mod pod;
+mod rollout;
 
 pub use container::{
-    Container, Docker, Engine, ExternalVolume, Parameter, PortMapping, Volume, VolumeSource,
+    Container, DiskType, Docker, Engine, ExternalVolume, Parameter, PersistentVolume, PortMapping,
+    Volume, VolumeSource,
 };
 pub use networking::{ContainerNetwork, Networking};
+pub use pod::{ExecutorResources, Mount, Pod, PodContainer};
+pub use rollout::{Rollout, Share};
 
-/// The definition of an app.
+/// The definition of an app or a pod. The core says "app" for both where they don't differ.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RunSpec {
     /// Its name, absolute.
@@ -112,6 +117,18 @@ pub struct RunSpec {
     /// A check whose result is only shown.
     #[serde(default)]
     pub check: Option<StatusCheck>,
+    /// Set for a pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<Pod>,
+    /// For a custom executor or that of a pod, in addition to the tasks' resources.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub executor_resources: Option<ExecutorResources>,
+    /// One instance runs on each agent that meets the constraints, unless `instances` is 0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub global: bool,
+    /// Stages and safeguards of an update to this definition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<Rollout>,
     /// When this definition was made. Stamped by the core: what a caller puts in is ignored.
     #[serde(default)]
     pub version: Version,
@@ -155,6 +172,10 @@ impl RunSpec {
             health_checks: Vec::new(),
             readiness_checks: Vec::new(),
             check: None,
+            pod: None,
+            executor_resources: None,
+            global: false,
+            rollout: None,
             version: Version::default(),
             version_info: VersionInfo::default(),
         }
@@ -174,20 +195,66 @@ impl RunSpec {
         self.container.as_ref().and_then(Container::docker)
     }
 
-    /// The scalar resources that one instance takes, by name; none that is zero.
-    pub fn scalars(&self) -> Vec<(Name, Scalar)> {
-        // An amount beyond all bounds fits no offer, as the greatest possible one doesn't.
-        let amount = |value| Scalar::from_f64(value).unwrap_or(Scalar::MAX);
-        [
-            (Name::Cpus, amount(self.cpus)),
-            (Name::Mem, amount(self.mem)),
-            (Name::Disk, amount(self.disk)),
-            (Name::Gpus, Scalar::from(self.gpus)),
-        ]
-        .into_iter()
-        .filter(|(_, amount)| *amount > Scalar::ZERO)
-        .collect()
+    /// The volumes of its container.
+    pub fn volumes(&self) -> &[Volume] {
+        self.container.as_ref().map_or(&[], |container| &container.volumes)
     }
+
+    /// The persistent volumes, each with its path in the sandbox.
+    pub fn persistent_volumes(&self) -> impl Iterator<Item = (&str, &PersistentVolume)> {
+        self.volumes().iter().filter_map(|volume| match &volume.source {
+            VolumeSource::Persistent(persistent) => Some((&*volume.container_path, persistent)),
+            _ => None,
+        })
+    }
+
+    /// Whether its instances have data on their agents.
+    pub fn is_resident(&self) -> bool {
+        self.persistent_volumes().next().is_some()
+    }
+
+    /// Whether an instance has to end before its successor can use its volumes.
+    pub fn has_exclusive_volumes(&self) -> bool {
+        self.volumes().iter().any(|volume| !matches!(volume.source, VolumeSource::Host(_)))
+    }
+
+    /// The containers of a pod; none for an app.
+    pub fn containers(&self) -> &[PodContainer] {
+        self.pod.as_ref().map_or(&[], |pod| &pod.containers)
+    }
+
+    /// The scalar resources that one instance takes besides its volumes; none that is zero.
+    pub fn scalars(&self) -> Vec<(Name, Scalar)> {
+        let executor = self
+            .executor_resources
+            .filter(|_| self.pod.is_some() || self.custom_executor().is_some());
+        let tasks = self.containers().iter().map(|container| &container.task).chain([self]);
+        let parts =
+            tasks.map(Self::task_amounts).chain(executor.map(|it| [it.cpus, it.mem, it.disk, 0.0]));
+        sum_amounts(parts)
+    }
+
+    /// CPUs, memory, disk and GPUs of its own task.
+    pub(crate) fn task_amounts(&self) -> [f64; 4] {
+        [self.cpus, self.mem, self.disk, self.gpus.into()]
+    }
+
+    /// The path of an executor that isn't the command executor.
+    pub(crate) fn custom_executor(&self) -> Option<&str> {
+        Some(&*self.executor).filter(|path| !path.is_empty() && *path != "//cmd")
+    }
+}
+
+/// Adds up [`RunSpec::task_amounts`], each rounded as Mesos does.
+pub(crate) fn sum_amounts(parts: impl IntoIterator<Item = [f64; 4]>) -> Vec<(Name, Scalar)> {
+    let mut sums = [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus].map(|name| (name, Scalar::ZERO));
+    for part in parts {
+        for ((_, sum), amount) in sums.iter_mut().zip(part) {
+            // An amount beyond all bounds fits no offer, as the greatest possible one doesn't.
+            *sum += Scalar::from_f64(amount).unwrap_or(Scalar::MAX).min(Scalar::MAX - *sum);
+        }
+    }
+    sums.into_iter().filter(|(_, sum)| !sum.is_zero()).collect()
 }
 
 /// Versions of the last scaling and the last configuration change.

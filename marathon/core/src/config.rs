@@ -8,6 +8,12 @@ use std::time::Duration;
 pub struct Config {
     /// The framework's own role (`--mesos_role`).
     pub role: String,
+    /// The framework's principal, which reservations and volumes must name.
+    pub principal: Option<String>,
+    /// How long a new reservation may take to be offered (`--task_reservation_timeout`).
+    pub reservation_timeout: Duration,
+    /// Whether new top-level groups enforce their role (`--new_group_enforce_role top`).
+    pub new_groups_enforce_role: bool,
     /// Whose resources apps take that don't say so (`--accepted_resource_roles_default_behavior`).
     pub accepted_roles: AcceptedRoles,
     /// Put before `HOST` and `PORT*` in the environment (`--env_vars_prefix`).
@@ -83,11 +89,14 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             role: "*".into(),
+            principal: None,
+            reservation_timeout: Duration::from_secs(20),
+            new_groups_enforce_role: false,
             accepted_roles: AcceptedRoles::Any,
             env_prefix: String::new(),
             bridge_name: "mesos-bridge".into(),
             service_ports: 10_000..=20_000,
-            max_running_deployments: 100,
+            max_running_deployments: 1_000,
             max_instances_per_offer: 1_000,
             launch_tokens: 10_000,
             launch_token_refresh: Duration::from_secs(30),

@@ -16,7 +16,14 @@ impl Core for Marathon {
     type Effect = Effect;
 
     fn handle(&mut self, now: Now, input: Input, out: &mut Out) {
+        if !matches!(input, Input::View { .. }) {
+            self.snapshot = None;
+        }
         match input {
+            Input::ResumeDeployment { reply, id } => {
+                let result = self.resume_deployment(&id, out);
+                out.effect(Effect::Reply { to: reply, answer: Answer::Changed(result) });
+            }
             Input::Change { reply, force, change, .. } => {
                 let result = self.change(now, &change, force, out);
                 out.effect(Effect::Reply { to: reply, answer: Answer::Changed(result) });
@@ -52,6 +59,7 @@ impl Core for Marathon {
     }
 
     fn round(&mut self, now: Now, out: &mut Out) {
+        self.snapshot = None;
         while let Some(timer) = self.timers.take_due(now.mono) {
             self.act_on(now, timer, out);
         }
@@ -83,6 +91,8 @@ impl Marathon {
             Timer::ScaleCheck => self.check_all_apps(now),
             Timer::RefillTokens => self.refill_tokens(),
             Timer::Revive(_) => {}
+            Timer::Review(app) | Timer::Vacancy(app) => self.mark(&app),
+            Timer::ReservationOverdue(instance) => self.reservation_overdue(now, &instance, out),
             Timer::ReviveAgain(role) => self.connection.demand.repeat(role),
         }
     }
@@ -91,6 +101,7 @@ impl Marathon {
     /// left to do.
     fn settle(&mut self, now: Now, out: &mut Out) {
         while let Some(app) = self.dirty.pop_first() {
+            self.expire_vacancies(now, &app);
             match self.deployments.lock_of(&app).cloned() {
                 Some(deployment) => self.advance(now, &deployment, &app, out),
                 None => self.keep(now, &app, out),

@@ -13,7 +13,9 @@ use crate::apps::RunSpec;
 use crate::path_id::PathId;
 use crate::version::Version;
 
-/// All groups and apps.
+pub mod history;
+
+/// All groups, apps and pods.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Root {
     /// The version of the last change.
@@ -37,6 +39,13 @@ pub struct Group {
     pub enforce_role: bool,
 }
 
+impl Group {
+    /// Whether they differ in their version at most.
+    pub fn has_settings_of(&self, other: &Self) -> bool {
+        self.dependencies == other.dependencies && self.enforce_role == other.enforce_role
+    }
+}
+
 impl Default for Root {
     fn default() -> Self {
         Self {
@@ -52,7 +61,10 @@ impl Root {
     ///
     /// An app replaces a group of its name that has no apps: deleted apps leave such groups behind.
     pub(crate) fn put_app(&mut self, spec: Arc<RunSpec>) -> BTreeSet<PathId> {
-        if !spec.id.is_root() && self.apps_within(&spec.id).next().is_none() {
+        if !spec.id.is_root()
+            && self.groups.contains_key(&spec.id)
+            && self.apps_within(&spec.id).next().is_none()
+        {
             self.groups.retain(|group, _| *group != spec.id && !group.is_within(&spec.id));
         }
         let above = spec.id.ancestors();
@@ -76,10 +88,21 @@ impl Root {
             .map(|(_, spec)| spec)
     }
 
+    /// The groups somewhere within a group.
+    pub fn groups_within(
+        &self,
+        group: &PathId,
+    ) -> impl Iterator<Item = (&PathId, &Group)> + use<'_> {
+        let group = group.clone();
+        self.groups
+            .range(group.first_within()..)
+            .filter(|(id, _)| !id.is_root())
+            .take_while(move |(id, _)| id.is_within(&group))
+    }
+
     /// Whether nothing lies within a group.
     pub fn is_empty_group(&self, group: &PathId) -> bool {
-        self.apps_within(group).next().is_none()
-            && !self.groups.keys().any(|other| other.is_within(group))
+        self.apps_within(group).next().is_none() && self.groups_within(group).next().is_none()
     }
 
     /// Whether what lies at `id` runs under its top-level group's name as role.
@@ -119,6 +142,13 @@ impl Root {
     /// How deep each app stands: 1 when it depends on nothing, else one more than the deepest that
     /// it depends on. `None` when apps depend on each other in a circle.
     pub fn layers(&self) -> Option<BTreeMap<&PathId, usize>> {
+        let named = self.apps.values().map(|app| &app.dependencies);
+        if named
+            .chain(self.groups.values().map(|group| &group.dependencies))
+            .all(BTreeSet::is_empty)
+        {
+            return Some(self.apps.keys().map(|id| (id, 1)).collect());
+        }
         let edges = self.dependencies();
         let mut open: BTreeMap<&PathId, usize> =
             edges.iter().map(|(id, on)| (*id, on.len())).collect();

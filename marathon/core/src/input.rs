@@ -1,5 +1,6 @@
 //! Everything that can make Marathon move.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meros_proto::caller::Caller;
@@ -8,6 +9,7 @@ pub use meros_service_core::{MasterEvent, ReplyTo};
 
 use crate::apps::RunSpec;
 use crate::deployment::DeploymentId;
+use crate::groups::{Group, Root};
 use crate::health::{ProbeId, ProbeOutcome, ReadinessOutcome};
 use crate::path_id::PathId;
 use crate::version::Version;
@@ -48,6 +50,13 @@ pub enum Input {
         id: DeploymentId,
         /// Whether it is only stopped. Otherwise what it changed is changed back.
         force: bool,
+    },
+    /// A user wants a paused deployment to continue.
+    ResumeDeployment {
+        /// Who waits for [`Answer::Changed`](crate::output::Answer::Changed).
+        reply: ReplyTo,
+        /// Which.
+        id: DeploymentId,
     },
     /// A user wants an app's instances to be launched without further delay.
     ResetDelay {
@@ -104,6 +113,51 @@ pub enum RootChange {
     },
     /// All instances of an app are replaced by like ones.
     RestartApp(PathId),
+    /// Only those instances are replaced that keep an app from being spread evenly.
+    Rebalance {
+        /// The app.
+        app: PathId,
+        /// All agents that may get tasks.
+        agents: Vec<meros_placement::Agent>,
+    },
+    /// A group is replaced with all that is within it.
+    PutGroup(PutGroup),
+}
+
+/// The new contents of a group.
+#[derive(Debug, Clone)]
+pub struct PutGroup {
+    /// The group.
+    pub id: PathId,
+    /// Its version when the contents were computed; `None`: it didn't exist. With another one the
+    /// change is refused as [`Raced`](crate::output::ChangeError).
+    pub seen: Option<Version>,
+    /// The group itself and all below it. None removes it.
+    pub groups: BTreeMap<PathId, Group>,
+    /// All apps and pods within it.
+    pub apps: BTreeMap<PathId, Arc<RunSpec>>,
+    /// The change is only planned.
+    pub dry_run: bool,
+}
+
+impl PutGroup {
+    /// The present contents of the group `id`.
+    pub fn of(root: &Root, id: PathId) -> Self {
+        let groups = root.groups_within(&id).chain(root.groups.get_key_value(&id));
+        Self {
+            seen: root.groups.get(&id).map(|group| group.version),
+            groups: groups.map(|(id, group)| (id.clone(), group.clone())).collect(),
+            apps: root.apps_within(&id).map(|app| (app.id.clone(), Arc::clone(app))).collect(),
+            id,
+            dry_run: false,
+        }
+    }
+
+    /// Removes a group with all that is within it.
+    pub fn remove(&mut self, group: &PathId) {
+        self.groups.retain(|id, _| id != group && !id.is_within(group));
+        self.apps.retain(|id, _| !id.is_within(group));
+    }
 }
 
 /// An app to be created or replaced.

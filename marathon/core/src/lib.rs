@@ -43,6 +43,7 @@ pub mod instances;
 pub mod launch_queue;
 pub mod offers;
 mod tasks;
+pub mod volumes;
 
 pub use config::Config;
 pub use recover::RecoverError;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 pub use meros_service_core::Call;
 
 use crate::apps::RunSpec;
-use crate::deployment::DeploymentId;
+use crate::deployment::{DeploymentId, Plan};
 use crate::events::Event;
 use crate::health::{Probe, ReadinessProbe};
 use crate::input::ReplyTo;
@@ -56,6 +56,8 @@ pub struct ChangeDone {
     pub version: Version,
     /// The deployment that leads there.
     pub deployment: DeploymentId,
+    /// Its steps.
+    pub plan: Arc<Plan>,
     /// The apps that were put, as they are now, in the order in which they were put.
     pub apps: Vec<PutDone>,
 }
@@ -92,6 +94,9 @@ pub enum ChangeError {
     /// There is no such deployment.
     #[error("DeploymentPlan {0} does not exist")]
     DeploymentNotFound(DeploymentId),
+    /// There is nothing to resume.
+    #[error("Deployment {0} is not paused")]
+    NotPaused(DeploymentId),
     /// Nothing of the app waits to be launched.
     #[error("Application {0} not found in tasks queue.")]
     NotQueued(PathId),
@@ -122,4 +127,16 @@ pub struct Violation {
     pub path: String,
     /// What.
     pub message: String,
+}
+
+impl ChangeDone {
+    pub(crate) fn of(version: Version, plan: Arc<Plan>) -> Self {
+        Self { version, deployment: plan.id.clone(), plan, apps: Vec::new() }
+    }
+}
+
+impl Violation {
+    pub(crate) fn new(path: &str, message: impl Into<String>) -> Self {
+        Self { path: path.into(), message: message.into() }
+    }
 }

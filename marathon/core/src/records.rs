@@ -11,11 +11,14 @@ use meros_proto::ids::FrameworkId;
 use crate::apps::RunSpec;
 use crate::deployment::{DeploymentId, Plan};
 use crate::groups::Root;
+use crate::groups::history::Undo;
 use crate::instances::{Instance, InstanceId};
 use crate::path_id::PathId;
 use crate::version::Version;
 use crate::view::TaskFailure;
+use crate::volumes::Release;
 
+pub(crate) mod instance_body;
 mod plan_body;
 pub(crate) mod row;
 
@@ -39,7 +42,13 @@ pub enum Record {
     /// An instance: its goal, and with a task also the intent to launch it.
     Instance(Arc<Instance>),
     /// An instance is no more.
-    InstanceGone(InstanceId),
+    InstanceGone(Arc<Instance>),
+    /// An instance's volumes are to be destroyed, or that is done.
+    Release(InstanceId, Option<Release>),
+    /// What a change of the root replaced.
+    Undo(Arc<Undo>),
+    /// The change to this version is no longer kept.
+    UndoGone(Version),
     /// A running deployment.
     Deployment(Arc<Plan>),
     /// A deployment has ended.
@@ -67,7 +76,8 @@ impl Record {
 }
 
 /// Whether the row `key` is void once the master has removed the framework and ended its tasks.
-/// Without these rows Marathon subscribes as a new framework and starts all apps again.
+/// Without these rows Marathon subscribes as a new framework and starts all apps again. Instances with
+/// volumes have other keys, and stay.
 pub fn ends_with_framework(key: &str) -> bool {
     key == "framework" || key.starts_with("instance:")
 }

@@ -16,7 +16,8 @@ use crate::health::{HealthCheck, HealthRecord};
 use crate::instances::{Condition, Goal, Instance, InstanceId, RunTime, Task};
 use crate::path_id::PathId;
 use crate::records::BadRow;
-use crate::records::row::{self, Stored, StoredInstance};
+use crate::records::instance_body::StoredInstance;
+use crate::records::row::{self, Stored};
 use crate::state::Marathon;
 use crate::version::Version;
 
@@ -70,6 +71,10 @@ impl Marathon {
                     let history = all.entry(spec.id.clone()).or_default();
                     Arc::make_mut(history).insert(spec.version, spec);
                 }
+                Stored::Release(id, release) => marathon.releases.add(id, release),
+                Stored::Undo(undo) => {
+                    drop(Arc::make_mut(&mut marathon.root_history).push(undo, usize::MAX));
+                }
                 Stored::Instance(instance) => instances.push(instance),
                 Stored::Deployment(plan) => {
                     marathon.dirty.extend(plan.affected.keys().cloned());
@@ -87,7 +92,9 @@ impl Marathon {
             root.apps.insert(app, spec);
         }
         if marathon.connection.framework.is_none()
-            && instances.iter().any(|instance| instance.task.is_some())
+            && instances
+                .iter()
+                .any(|instance| instance.task.is_some() && instance.reservation.is_none())
         {
             return Err(RecoverError::MissingFramework);
         }
@@ -112,7 +119,11 @@ impl Marathon {
             incarnation: stored.incarnation,
             since: stored.since,
             task,
+            reservation: stored.reservation,
         };
+        if instance.reservation.is_some() && !instance.has_data() {
+            self.watch_reservation(now, &instance.id);
+        }
         if instance.is_scheduled() {
             self.queue_begins(now, &app);
         }
@@ -125,7 +136,7 @@ impl Marathon {
         let (id, goal): (InstanceId, Goal) = (instance.id.clone(), instance.goal);
         self.watch_unreachable(now, &instance);
         self.instances.put(Arc::new(instance));
-        if goal == Goal::Decommissioned {
+        if goal != Goal::Running {
             self.kill_task_of(&id);
         }
         Ok(())

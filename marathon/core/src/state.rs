@@ -12,21 +12,24 @@ use rand::rngs::StdRng;
 use crate::apps::RunSpec;
 use crate::config::Config;
 use crate::connection::Connection;
-use crate::deployment::progress::Deployments;
+use crate::deployment::running::Deployments;
 use crate::events::{Event, EventKind};
 use crate::groups::Root;
+use crate::groups::history::RootHistory;
 use crate::health::announce::Announced;
 use crate::health::probing::Probes;
 use crate::instances::kill::Kills;
 use crate::instances::registry::Registry;
 use crate::launch_queue::LaunchQueue;
 use crate::offers::Offer;
+use crate::offers::global::Vacancies;
 use crate::output::Effect;
 use crate::path_id::PathId;
 use crate::records::Record;
 use crate::timers::Timers;
 use crate::version::{Version, Versions};
 use crate::view::{TaskFailure, VersionsOfApp, View};
+use crate::volumes::Releases;
 
 /// The records and effects of a batch.
 pub(crate) type Out = Outputs<Record, Effect>;
@@ -38,11 +41,14 @@ pub struct Marathon {
     pub(crate) generators: Generators,
     pub(crate) versions: Versions,
     pub(crate) root: Arc<Root>,
+    pub(crate) root_history: Arc<RootHistory>,
     pub(crate) history: Arc<BTreeMap<PathId, VersionsOfApp>>,
     pub(crate) failures: Arc<BTreeMap<PathId, Arc<TaskFailure>>>,
     pub(crate) deployments: Deployments,
     pub(crate) instances: Registry,
     pub(crate) kills: Kills,
+    pub(crate) releases: Releases,
+    pub(crate) vacancies: Vacancies,
     pub(crate) probes: Probes,
     pub(crate) announced: Announced,
     pub(crate) queue: LaunchQueue,
@@ -52,7 +58,7 @@ pub struct Marathon {
     pub(crate) timers: Timers,
     /// Apps that are to be compared with what is wanted of them, before the batch ends.
     pub(crate) dirty: BTreeSet<PathId>,
-    /// The last snapshot, until something changes.
+    /// Shared by consecutive reads. `dispatch` drops it before anything else happens.
     pub(crate) snapshot: Option<Arc<View>>,
 }
 
@@ -87,6 +93,9 @@ impl Marathon {
             deployments: Deployments::default(),
             instances: Registry::default(),
             kills: Kills::default(),
+            releases: Releases::default(),
+            vacancies: Vacancies::default(),
+            root_history: Arc::default(),
             probes: Probes::default(),
             announced: Announced::default(),
             offers: Vec::new(),
@@ -106,12 +115,15 @@ impl Marathon {
     pub fn roles(&self) -> BTreeSet<String> {
         let of_apps = self.root.apps.values().map(|spec| spec.role.clone());
         let of_instances = self.instances.all().map(|instance| instance.spec.role.clone());
-        of_apps.chain(of_instances).chain([self.config.role.clone()]).collect()
+        of_apps
+            .chain(of_instances)
+            .chain(self.releases.roles())
+            .chain([self.config.role.clone()])
+            .collect()
     }
 
     /// Has `app` compared with what is wanted of it before the batch ends.
     pub(crate) fn mark(&mut self, app: &PathId) {
-        self.snapshot = None;
         self.connection.demand.touch(app);
         if !self.dirty.contains(app) {
             self.dirty.insert(app.clone());
@@ -132,6 +144,7 @@ impl Marathon {
             framework: self.connection.framework.clone(),
             master: self.connection.master.as_ref().map(|master| master.host.clone()),
             root: Arc::clone(&self.root),
+            root_history: Arc::clone(&self.root_history),
             versions: Arc::clone(&self.history),
             instances: self.instances.share(),
             deployments: self.deployments.views(),
@@ -145,7 +158,6 @@ impl Marathon {
     /// Keeps a version of an app, and drops the oldest that nothing runs.
     pub(crate) fn remember(&mut self, spec: &Arc<RunSpec>, out: &mut Out) {
         out.persist(Record::App(Arc::clone(spec)));
-        self.snapshot = None;
         let all = Arc::make_mut(&mut self.history);
         let history = Arc::make_mut(all.entry(spec.id.clone()).or_default());
         history.insert(spec.version, Arc::clone(spec));
@@ -168,7 +180,6 @@ impl Marathon {
 
     /// Forgets all about an app of which nothing is left.
     pub(crate) fn forget(&mut self, app: &PathId, out: &mut Out) {
-        self.snapshot = None;
         let history = Arc::make_mut(&mut self.history).remove(app);
         for version in history.iter().flat_map(|history| history.keys()) {
             out.persist(Record::AppGone(app.clone(), *version));

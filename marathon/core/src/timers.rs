@@ -29,6 +29,12 @@ pub(crate) enum Timer {
     Readiness(InstanceId, u32),
     /// A kill was not answered.
     KillRetry(TaskId),
+    /// A delay or the deadline of an app's rollout is over.
+    Review(PathId),
+    /// A global app stops waiting for an agent.
+    Vacancy(PathId),
+    /// A new reservation should have been offered by now.
+    ReservationOverdue(InstanceId),
     /// All tasks are compared with what the master knows.
     Reconcile,
     /// All apps are compared with their goals.

@@ -17,6 +17,7 @@ use meros_proto::v1::TaskState;
 use crate::apps::RunSpec;
 use crate::deployment::Plan;
 use crate::groups::Root;
+use crate::groups::history::RootHistory;
 use crate::health::ReadinessResult;
 use crate::instances::{Instance, InstanceId};
 use crate::launch_queue::QueueItem;
@@ -38,6 +39,8 @@ pub struct View {
     pub master: Option<String>,
     /// Groups and apps.
     pub root: Arc<Root>,
+    /// Their earlier versions.
+    pub root_history: Arc<RootHistory>,
     /// The versions of each app that are kept, the oldest first, the current one included.
     pub versions: Arc<BTreeMap<PathId, VersionsOfApp>>,
     /// All instances, by app. Apps that are being removed are among them.
@@ -54,6 +57,16 @@ impl View {
     /// The instances of an app, in the order of their ids.
     pub fn instances_of(&self, app: &PathId) -> impl Iterator<Item = &Arc<Instance>> + use<'_> {
         self.instances.get(app).into_iter().flat_map(|instances| instances.values())
+    }
+
+    /// The same without those that wait for a blue-green switch, which load balancers must not use.
+    pub fn serving_instances_of(
+        &self,
+        app: &PathId,
+    ) -> impl Iterator<Item = &Arc<Instance>> + use<'_> {
+        let standby =
+            self.deployments.iter().find_map(|deployment| deployment.plan.standby_version(app));
+        self.instances_of(app).filter(move |instance| standby != Some(instance.spec.version))
     }
 
     /// The deployments that change an app.

@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use super::context::{Api, app_id, no_app};
 use super::embed::Embed;
+use super::groups::known_group;
 use super::model::app_info::AppInfoView;
 use super::model::app_view::AppView;
 use super::model::task_view::TaskView;
@@ -80,7 +81,7 @@ pub(crate) async fn list(api: Arc<Api>, request: Request) -> Result<Reply, ApiEr
     render(move || {
         let now = api.term.now();
         let apps = view.root.apps.values().filter(|app| filter.takes(app));
-        let apps = apps.filter(|app| sees(&api, &request.caller, &app.id));
+        let apps = apps.filter(|app| lists(&api, &request.caller, app));
         Ok(Reply::ok(&Apps {
             apps: apps.map(|app| AppInfoView::new(&view, app, embed, now)).collect(),
         }))
@@ -100,7 +101,7 @@ pub(crate) async fn list_group(
     render(move || {
         let now = api.term.now();
         let apps = view.root.apps_within(&group);
-        let apps = apps.filter(|app| sees(&api, &request.caller, &app.id));
+        let apps = apps.filter(|app| lists(&api, &request.caller, app));
         Ok(Reply::ok(&AppsOfGroup {
             apps: apps.map(|app| AppInfoView::new(&view, app, embed, now)).collect(),
         }))
@@ -120,7 +121,7 @@ pub(crate) async fn one(api: &Api, request: &Request, id: &str) -> Result<Reply,
 pub(crate) async fn tasks(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
     let view = api.view().await?;
     let app = known_app(api, &view, &request.caller, id)?;
-    let instances = view.instances_of(&app.id);
+    let instances = view.serving_instances_of(&app.id);
     Ok(Reply::ok(&Tasks {
         tasks: instances.filter_map(|instance| TaskView::new(instance)).collect(),
     }))
@@ -136,8 +137,8 @@ pub(crate) async fn group_tasks(
     let group = known_group(&view, &group)?;
     render(move || {
         let apps = view.root.apps_within(&group);
-        let apps = apps.filter(|app| sees(&api, &request.caller, &app.id));
-        let instances = apps.flat_map(|app| view.instances_of(&app.id));
+        let apps = apps.filter(|app| lists(&api, &request.caller, app));
+        let instances = apps.flat_map(|app| view.serving_instances_of(&app.id));
         Ok(Reply::ok(&Tasks {
             tasks: instances.filter_map(|instance| TaskView::new(instance)).collect(),
         }))
@@ -183,14 +184,20 @@ pub(crate) fn known_app<'a>(
     caller: &Caller,
     id: &str,
 ) -> Result<&'a Arc<RunSpec>, ApiError> {
-    let app = view.root.apps.get(&app_id(id)?).ok_or_else(|| no_app(id))?;
+    let app = existing_app(view, id)?;
     api.term.gate.check(caller, Action::ViewRunSpec, id)?;
     Ok(app)
 }
 
-fn known_group(view: &View, group: &str) -> Result<PathId, ApiError> {
-    let known = PathId::parse(group).ok().filter(|group| view.root.groups.contains_key(group));
-    known.ok_or_else(|| ApiError::not_found(format!("Group '{group}' does not exist")))
+/// # Errors
+/// 404, also for a pod.
+pub(crate) fn existing_app<'a>(view: &'a View, id: &str) -> Result<&'a Arc<RunSpec>, ApiError> {
+    view.root.apps.get(&app_id(id)?).filter(|spec| spec.pod.is_none()).ok_or_else(|| no_app(id))
+}
+
+/// Whether `spec` belongs into a list of apps for `caller`.
+pub(crate) fn lists(api: &Api, caller: &Caller, spec: &RunSpec) -> bool {
+    spec.pod.is_none() && sees(api, caller, &spec.id)
 }
 
 /// Whether `caller` may see the run spec `id`.

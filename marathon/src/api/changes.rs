@@ -18,7 +18,7 @@ use meros_plugin_api::authz::Action;
 use meros_service::http::{ApiError, Reply, Request};
 use meros_service::json::{At, Faults, Findings, list};
 
-use super::apps::no_version;
+use super::apps::{existing_app, no_version};
 use super::context::{Api, app_id, no_app, refused};
 use super::model::app::HARMLESS_KEYS;
 use super::model::app::{AppBody, app, named_app};
@@ -30,7 +30,8 @@ use super::normalise::AppDefaults;
 use super::{ids, normalise};
 
 /// Names the deployment that a request started.
-const DEPLOYMENT_ID: http::HeaderName = http::HeaderName::from_static("marathon-deployment-id");
+pub(crate) const DEPLOYMENT_ID: http::HeaderName =
+    http::HeaderName::from_static("marathon-deployment-id");
 
 /// How often an update is computed again after a concurrent change of the app.
 const RACES_MAX: usize = 32;
@@ -57,11 +58,15 @@ pub(crate) async fn create(api: &Api, request: &Request) -> Result<Reply, ApiErr
     let body = read(&request.json()?, &request.warnings, named_app)?;
     let id = ids::absolute(body.id.as_deref().unwrap_or_default(), "/");
     api.term.gate.check(&request.caller, Action::CreateRunSpec, &id)?;
-    check_instances(api, &body)?;
-    let defaults = AppDefaults::of(&api.config);
-    let spec = Arc::new(normalise::complete(&id, body, &defaults, None)?);
-    let change = RootChange::PutApps(vec![PutApp { spec, expect: Expect::Absent }]);
-    let done = api.change(&request.caller, force(request), change).await?.map_err(refused)?;
+    let done = from_snapshot(api, request, |view| {
+        let defaults = AppDefaults::of(&api.config).within(&view.root.groups, &id);
+        let spec = Arc::new(normalise::complete(&id, body.clone(), &defaults, None)?);
+        if view.root.apps.contains_key(&spec.id) {
+            return Err(refused(ChangeError::AppExists(spec.id.clone())));
+        }
+        Ok(RootChange::PutApps(vec![PutApp { spec, expect: Expect::Absent }]))
+    })
+    .await?;
     announce(api, request, &done);
     let created = done.apps.first().map(|put| Arc::clone(&put.spec));
     let created = created.ok_or_else(|| no_app(&id))?;
@@ -95,7 +100,7 @@ pub(crate) async fn patch_many(api: &Api, request: &Request) -> Result<Reply, Ap
 pub(crate) async fn delete(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
     api.term.gate.check(&request.caller, Action::DeleteRunSpec, id)?;
     let force = request.query.flag("force", true);
-    let change = RootChange::DeleteApp(app_id(id)?);
+    let change = RootChange::DeleteApp(existing_app(&*api.view().await?, id)?.id.clone());
     let done = api.change(&request.caller, force, change).await?.map_err(refused)?;
     Ok(deployed(StatusCode::OK, &done))
 }
@@ -104,6 +109,23 @@ pub(crate) async fn delete(api: &Api, request: &Request, id: &str) -> Result<Rep
 pub(crate) async fn restart(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
     api.term.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
     let change = RootChange::RestartApp(app_id(id)?);
+    let done = api.change(&request.caller, force(request), change).await?.map_err(refused)?;
+    Ok(deployed(StatusCode::OK, &done))
+}
+
+/// POST `/v2/apps/{id}/rebalance`: replaces as few instances as it takes to spread them evenly.
+pub(crate) async fn rebalance(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
+    api.term.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
+    let no_list = |error| {
+        ApiError::Message(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("The master did not list its agents: {error}"),
+        )
+    };
+    let change = RootChange::Rebalance {
+        app: app_id(id)?,
+        agents: api.term.master.agents().await.map_err(no_list)?,
+    };
     let done = api.change(&request.caller, force(request), change).await?.map_err(refused)?;
     Ok(deployed(StatusCode::OK, &done))
 }
@@ -122,9 +144,10 @@ pub(crate) fn read<T>(
 ) -> Result<T, ApiError> {
     let findings = RefCell::default();
     let value = read(At::root(body, &findings));
-    let Findings { faults, asked } = findings.into_inner();
+    let Findings { faults, broken, asked } = findings.into_inner();
     warnings.get_or_init(|| asked.warnings(body, HARMLESS_KEYS));
     match (value, faults) {
+        (_, faults) if faults.is_empty() && !broken.is_empty() => Err(ApiError::NotValid(broken)),
         (Some(value), faults) if faults.is_empty() => Ok(value),
         (_, faults) => Err(ApiError::WrongShape(faults)),
     }
@@ -174,23 +197,28 @@ struct RequestedApp {
     prefix: String,
 }
 
-/// Changes all of `wanted` or none. Tries again after concurrent changes.
+/// Changes all of `wanted` or none.
 async fn change_all(
     api: &Api,
     request: &Request,
     wanted: &[RequestedApp],
     mode: Mode,
 ) -> Result<ChangeDone, ApiError> {
+    let change = |view: &View| puts(api, request, view, wanted, mode).map(RootChange::PutApps);
+    from_snapshot(api, request, change).await.inspect(|done| announce(api, request, done))
+}
+
+/// Makes the change that `compute` derives from a snapshot. Tries again after concurrent changes.
+pub(crate) async fn from_snapshot(
+    api: &Api,
+    request: &Request,
+    compute: impl Fn(&View) -> Result<RootChange, ApiError>,
+) -> Result<ChangeDone, ApiError> {
     let mut races = 0;
     loop {
-        let view = api.view().await?;
-        let apps = puts(api, request, &view, wanted, mode)?;
-        let change = RootChange::PutApps(apps);
+        let change = compute(&*api.view().await?)?;
         match api.change(&request.caller, force(request), change).await? {
-            Ok(done) => {
-                announce(api, request, &done);
-                return Ok(done);
-            }
+            Ok(done) => return Ok(done),
             Err(ChangeError::Raced(_) | ChangeError::AppExists(_)) if races < RACES_MAX => {
                 races += 1;
             }
@@ -210,8 +238,7 @@ fn puts(
     let mut faults = Faults::default();
     for wanted in wanted {
         let known = PathId::parse(&wanted.id).ok().and_then(|id| view.root.apps.get(&id));
-        let action = if known.is_some() { Action::UpdateRunSpec } else { Action::CreateRunSpec };
-        api.term.gate.check(&request.caller, action, &wanted.id)?;
+        api.check_put(&request.caller, &wanted.id, known.is_some())?;
         match put_of(api, view, wanted, known, mode) {
             Ok(put) => puts.push(put),
             Err(ApiError::NotValid(found)) => faults.absorb(&wanted.prefix, found),
@@ -229,11 +256,13 @@ fn put_of(
     known: Option<&Arc<RunSpec>>,
     mode: Mode,
 ) -> Result<PutApp, ApiError> {
-    let defaults = &AppDefaults::of(&api.config);
     let RequestedApp { id, body, .. } = wanted;
-    check_instances(api, body)?;
+    let defaults = &AppDefaults::of(&api.config).within(&view.root.groups, id);
     let body = body.clone();
     match known {
+        Some(old) if old.pod.is_some() => {
+            Err(ApiError::invalid("/id", "Applications and Pods may not share the same id"))
+        }
         Some(old) if mode != Mode::Replace => {
             let expect = Expect::Version(old.version);
             let spec = match &body.version {
@@ -254,16 +283,6 @@ fn put_of(
             Ok(PutApp { spec: Arc::new(spec), expect: Expect::Absent })
         }
     }
-}
-
-/// Each instance is stored, also while it waits: a mistyped million would block Marathon for minutes.
-fn check_instances(api: &Api, body: &AppBody) -> Result<(), ApiError> {
-    let most = api.config.instances_max;
-    if body.instances > Some(most.into()) {
-        let message = format!("must be at most {most} (--max-instances-per-app)");
-        return Err(ApiError::invalid("/instances", message));
-    }
-    Ok(())
 }
 
 /// The stored version that `body` asks for.

@@ -8,6 +8,7 @@ use meros_marathon_core::input::{Input, KillMode, KillTargets, ReplyTo, RootChan
 use meros_marathon_core::output::{Answer, ChangeDone, ChangeError, KillDone};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::view::View;
+use meros_plugin_api::authz::Action;
 use meros_proto::caller::Caller;
 use meros_runtime::inbox::{Inbox, Refused};
 use meros_service::http::ApiError;
@@ -30,6 +31,22 @@ pub(crate) struct Api {
 }
 
 impl Api {
+    /// Checks that `caller` may create `id`, or update it if it `exists`.
+    ///
+    /// # Errors
+    /// 403.
+    pub(crate) fn check_put(
+        &self,
+        caller: &Caller,
+        id: &str,
+        exists: bool,
+    ) -> Result<(), ApiError> {
+        self.term.gate.check(
+            caller,
+            if exists { Action::UpdateRunSpec } else { Action::CreateRunSpec },
+            id,
+        )
+    }
     /// A snapshot of everything.
     ///
     /// # Errors
@@ -52,10 +69,11 @@ impl Api {
         change: RootChange,
     ) -> Result<Result<ChangeDone, ChangeError>, ApiError> {
         let caller = caller.clone();
+        let is_real = !matches!(&change, RootChange::PutGroup(put) if put.dry_run);
         let asked = self.ask(|reply| Input::Change { caller, reply, force, change }).await?;
         let Answer::Changed(result) = asked else { return Err(unexpected_answer()) };
         match &result {
-            Ok(_) => self.deployments.started.add(1),
+            Ok(_) => self.deployments.started.add(is_real.into()),
             Err(ChangeError::Locked(_) | ChangeError::TooManyDeployments(_)) => {
                 self.deployments.dismissed.add(1);
             }
@@ -93,6 +111,17 @@ impl Api {
     ) -> Result<ChangeDone, ApiError> {
         let caller = caller.clone();
         match self.ask(|reply| Input::CancelDeployment { caller, reply, id, force }).await? {
+            Answer::Changed(result) => result.map_err(refused),
+            _ => Err(unexpected_answer()),
+        }
+    }
+
+    /// Has a paused deployment go on.
+    ///
+    /// # Errors
+    /// As [`Self::cancel_deployment`].
+    pub(crate) async fn resume_deployment(&self, id: DeploymentId) -> Result<ChangeDone, ApiError> {
+        match self.ask(|reply| Input::ResumeDeployment { reply, id }).await? {
             Answer::Changed(result) => result.map_err(refused),
             _ => Err(unexpected_answer()),
         }
@@ -146,7 +175,7 @@ pub(crate) fn refused(error: ChangeError) -> ApiError {
         ChangeError::AppNotFound(_)
         | ChangeError::DeploymentNotFound(_)
         | ChangeError::NotQueued(_) => ApiError::not_found(message),
-        ChangeError::AppExists(_) | ChangeError::Raced(_) => {
+        ChangeError::AppExists(_) | ChangeError::Raced(_) | ChangeError::NotPaused(_) => {
             ApiError::Message(StatusCode::CONFLICT, message)
         }
         ChangeError::Locked(deployments) => {

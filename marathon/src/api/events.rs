@@ -1,10 +1,10 @@
 //! `/v2/events`: server-sent events.
 
-use std::collections::BTreeSet;
-
 use http::StatusCode;
 use meros_plugin_api::authz::Action;
+use meros_service::event_hub::Subscription;
 use meros_service::http::{ApiError, Reply, Request};
+use serde_json::Value;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::context::Api;
@@ -19,7 +19,25 @@ pub(crate) async fn stream(api: &Api, request: &Request) -> Result<Reply, ApiErr
         ));
     }
     api.term.gate.check(&request.caller, Action::ViewSystem, "/v2/events")?;
-    let types: BTreeSet<_> = request.query.all("event_type").map(str::to_owned).collect();
-    let frames = api.term.event_hub.attach(request.client_ip(), types).await;
-    Ok(Reply::frames(Box::pin(ReceiverStream::new(frames))))
+    let mut subscription = Subscription::of(request, request.query.all("event_type"));
+    let (gate, caller) = (api.term.gate.clone(), request.caller.clone());
+    if !gate.permits_all() {
+        subscription.filter = Some(Box::new(move |event| {
+            subjects(event).all(|id| gate.permits(&caller, Action::ViewRunSpec, id))
+        }));
+    }
+    Ok(Reply::frames(Box::pin(ReceiverStream::new(api.term.event_hub.attach(subscription).await))))
+}
+
+/// The apps, pods and groups that an event is about.
+fn subjects(event: &Value) -> impl Iterator<Item = &str> {
+    let named =
+        [&event["appId"], &event["runSpecId"], &event["groupId"], &event["appDefinition"]["id"]];
+    let steps = event["plan"]["steps"].as_array().into_iter().flatten();
+    let planned = steps
+        .filter_map(|step| step["actions"].as_array())
+        .flatten()
+        .flat_map(|it| [&it["app"], &it["pod"]]);
+    let pod = event["uri"].as_str().and_then(|uri| uri.strip_prefix("/v2/pods"));
+    named.into_iter().chain(planned).filter_map(Value::as_str).chain(pod)
 }

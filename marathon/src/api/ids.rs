@@ -4,6 +4,7 @@
 
 use std::sync::LazyLock;
 
+use meros_marathon_core::path_id::PathId;
 use meros_service::json::{At, Faults, text};
 use regex::Regex;
 
@@ -67,6 +68,11 @@ pub(crate) fn parent(id: &str) -> &str {
         None | Some(0) => "/",
         Some(at) => &id[..at],
     }
+}
+
+/// Whether `id` is directly in `group`.
+pub(crate) fn is_child(id: &PathId, group: &PathId) -> bool {
+    !id.is_root() && parent(id.as_str()) == group.as_str()
 }
 
 /// Notes what is wrong with the absolute id of an app, under `path`.

@@ -46,6 +46,12 @@ pub(crate) fn abdicate(api: &Api, request: &Request) -> Result<Reply, ApiError> 
     Ok(Reply::ok(&json!({"message": "Leadership abdicated"})))
 }
 
+/// GET `/config`. Marathon shows the settings of its libraries here; these are the ones in effect.
+pub(crate) fn config(api: &Api, request: &Request) -> Result<Reply, ApiError> {
+    api.term.gate.check(&request.caller, Action::ViewSystem, "/config")?;
+    Ok(Reply::ok(&json!({"marathon": marathon_config(api)})))
+}
+
 /// GET `/v2/plugins`
 pub(crate) fn plugins() -> Reply {
     Reply::ok(&json!({"plugins": []}))
@@ -102,7 +108,7 @@ fn marathon_config(api: &Api) -> Value {
         "mesos_leader_ui_url": api.term.calls.link().map(|link| link.master.url("")),
         "mesos_role": core.role,
         "mesos_user": config.service.mesos_user,
-        "new_group_enforce_role": "off",
+        "new_group_enforce_role": if core.new_groups_enforce_role { "top" } else { "off" },
         "min_revive_offers_interval": millis(core.min_revive_interval),
         "offer_matching_timeout": 3_000,
         "on_elected_prepare_timeout": 180_000,
@@ -115,9 +121,9 @@ fn marathon_config(api: &Api) -> Value {
         "task_launch_timeout": millis(core.launch_timeout),
         "task_lost_expunge_initial_delay": 300_000,
         "task_lost_expunge_interval": 30_000,
-        "task_reservation_timeout": 20_000,
+        "task_reservation_timeout": millis(core.reservation_timeout),
         "webui_url": config.service.http.webui_url,
-        "maintenance_mode": true,
+        "maintenance_mode": core.maintenance_mode,
     })
 }
 

@@ -57,10 +57,12 @@ pub(crate) async fn one(
     let unknown = || ApiError::not_found(format!("Task '{task}' does not exist"));
     let known = view
         .instances_of(&app.id)
-        .filter_map(|instance| instance.task.as_ref())
-        .find(|known| known.id.as_str() == task)
+        .map(|it| {
+            it.task.as_ref().map_or_else(|| it.id.task(it.incarnation), |task| task.id.clone())
+        })
+        .find(|known| known.as_str() == task)
         .ok_or_else(unknown)?;
-    let targets = KillTargets::Tasks(vec![known.id.clone()]);
+    let targets = KillTargets::Tasks(vec![known]);
     let done = api.kill(&request.caller, targets, mode).await?;
     if done.change.is_some() {
         return Ok(shown(&done));

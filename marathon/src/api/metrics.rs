@@ -27,6 +27,7 @@ pub(crate) async fn show(api: &Api, request: &Request) -> Result<Reply, ApiError
     }
     api.term.gate.check(&request.caller, Action::GetEndpoint, "/metrics")?;
     let view = api.view().await?;
+    let http = &api.term.metrics.http;
     let as_object = |numbers: Vec<(String, u64)>, key: &str| -> Map<String, Value> {
         numbers.into_iter().map(|(name, value)| (name, json!({key: value}))).collect()
     };
@@ -34,9 +35,9 @@ pub(crate) async fn show(api: &Api, request: &Request) -> Result<Reply, ApiError
         "version": "4.0.0",
         "gauges": as_object(gauges(api, &view), "value"),
         "counters": as_object(counters(api), "count"),
-        "histograms": {},
-        "meters": {},
-        "timers": {},
+        "histograms": Map::from_iter(http.histograms("marathon")),
+        "meters": Map::from_iter(http.meters("marathon")),
+        "timers": Map::from_iter(http.timers("marathon")),
     })))
 }
 
@@ -52,6 +53,7 @@ pub(crate) async fn prometheus(api: &Api, request: &Request) -> Result<Reply, Ap
                 .expect("writing into memory doesn't fail");
         }
     }
+    text += &api.term.metrics.http.prometheus("marathon");
     Ok(Reply::typed(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text))
 }
 
@@ -60,9 +62,10 @@ fn gauges(api: &Api, view: &View) -> Vec<(String, u64)> {
     let instances = view.instances.values().flat_map(|instances| instances.values());
     let counts = Counts::of(instances.map(AsRef::as_ref));
     let uptime = (api.term.now().as_millis().saturating_sub(api.term.started.as_millis())) / 1_000;
+    let pods = view.root.apps.values().filter(|spec| spec.pod.is_some()).count();
     let sizes = [
-        ("marathon.apps.active.gauge", view.root.apps.len()),
-        ("marathon.pods.active.gauge", 0),
+        ("marathon.apps.active.gauge", view.root.apps.len() - pods),
+        ("marathon.pods.active.gauge", pods),
         ("marathon.groups.active.gauge", view.root.groups.len()),
         ("marathon.deployments.active.gauge", view.deployments.len()),
         ("marathon.instances.running.gauge", counts.running),

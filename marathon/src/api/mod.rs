@@ -17,7 +17,9 @@ mod events;
 mod groups;
 mod info;
 mod kills;
+mod logging;
 pub(crate) mod metrics;
+mod pods;
 mod queue;
 mod tasks;
 

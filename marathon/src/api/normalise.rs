@@ -5,18 +5,19 @@
 //! against the result. Service ports are not chosen here but in the core, which sees all apps at
 //! once.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meros_marathon_core::apps::{
     Backoff, KillSelection, PortDefinition, ResourceLimits, RunSpec, UnreachableStrategy,
-    UpgradeStrategy, VolumeSource,
+    UpgradeStrategy, Volume, VolumeSource,
 };
+use meros_marathon_core::groups::Group;
 use meros_marathon_core::path_id::PathId;
 use meros_service::http::ApiError;
 use meros_service::json::{Faults, count, seconds};
 
 use super::model::app::{AppBody, KillSelectionBody, UnreachableBody};
-use super::model::{check, constraint, fetch, health_check, port};
+use super::model::{check, constraint, extensions, fetch, health_check, port};
 use super::{ids, validate};
 use crate::config::Config;
 use networking::Surroundings;
@@ -32,6 +33,10 @@ pub(crate) struct AppDefaults<'a> {
     pub(crate) network_name: Option<&'a str>,
     /// The network that `ipAddress` names for a bridge (`--mesos_bridge_name`).
     pub(crate) bridge_name: &'a str,
+    /// Whether the top-level group enforces its role; until [`Self::within`], whether a new one does.
+    pub(crate) enforces_role: bool,
+    /// Each instance is stored, also while it waits: a mistyped million would block Marathon for minutes.
+    pub(crate) instances_max: u32,
 }
 
 impl<'a> AppDefaults<'a> {
@@ -41,7 +46,21 @@ impl<'a> AppDefaults<'a> {
             role: &config.core.role,
             network_name: config.default_network_name.as_deref(),
             bridge_name: &config.core.bridge_name,
+            enforces_role: config.core.new_groups_enforce_role,
+            instances_max: config.instances_max,
         }
+    }
+
+    /// Those for the app `id`, if its top-level group is one of `groups`.
+    pub(crate) fn within(self, groups: &BTreeMap<PathId, Group>, id: &str) -> Self {
+        let top = PathId::parse(id).ok().and_then(|id| groups.get(id.ancestors().get(1)?));
+        Self { enforces_role: top.map_or(self.enforces_role, |group| group.enforce_role), ..self }
+    }
+
+    /// The roles that the app `id` may be given, the default first.
+    pub(crate) fn roles(&self, id: &'a PathId) -> [&'a str; 2] {
+        let group = id.segments().next().filter(|_| id.segments().count() > 1).unwrap_or(self.role);
+        [if self.enforces_role { group } else { self.role }, group]
     }
 }
 
@@ -58,15 +77,31 @@ pub(crate) fn complete(
 ) -> Result<RunSpec, ApiError> {
     let body = without_deprecated(body, defaults)?;
     let mut faults = Faults::default();
-    ids::check(id, "/id", &mut faults);
-    let path = PathId::parse(id).unwrap_or_else(|_| PathId::root());
-    let existing = existing.map(|app| app.role.as_str());
-    let mut base = RunSpec::new(path, defaults.role);
-    if has_external_volumes(&body) {
-        // Only one task at a time can use them.
-        base.upgrade = UpgradeStrategy { minimum_health_capacity: 0.5, maximum_over_capacity: 0.0 };
-    }
+    let volumes = body.container.as_ref().map_or(&[][..], |container| &container.volumes);
+    let base = blank(id, volumes, defaults, existing, &mut faults);
     finish(base, body, defaults, existing, faults)
+}
+
+/// The defaults of an app or a pod with `volumes`.
+pub(crate) fn blank(
+    id: &str,
+    volumes: &[Volume],
+    defaults: &AppDefaults<'_>,
+    existing: Option<&RunSpec>,
+    faults: &mut Faults,
+) -> RunSpec {
+    ids::check(id, "/id", faults);
+    let id = PathId::parse(id).unwrap_or_else(|_| PathId::root());
+    let reserved_for = existing.filter(|old| old.is_resident()).map(|old| &*old.role);
+    let mut spec = RunSpec::new(id.clone(), reserved_for.unwrap_or(defaults.roles(&id)[0]));
+    if volumes.iter().any(|volume| !matches!(volume.source, VolumeSource::Host(_))) {
+        // Only one task at a time can use them.
+        spec.upgrade = UpgradeStrategy { minimum_health_capacity: 0.5, maximum_over_capacity: 0.0 };
+    }
+    if volumes.iter().any(|volume| matches!(volume.source, VolumeSource::Persistent(_))) {
+        spec.unreachable = UnreachableStrategy::Disabled;
+    }
+    spec
 }
 
 /// `old` with the fields of `body`: a field that is there replaces the whole old value.
@@ -80,8 +115,9 @@ pub(crate) fn changed(
 ) -> Result<RunSpec, ApiError> {
     let body = without_deprecated(body, defaults)?;
     // The last Marathon clears these two when a partial update doesn't name them.
-    let base = RunSpec { limits: ResourceLimits::default(), ..old.clone() };
-    finish(base, body, defaults, Some(&old.role), Faults::default())
+    let base =
+        RunSpec { limits: ResourceLimits::default(), executor_resources: None, ..old.clone() };
+    finish(base, body, defaults, Some(old), Faults::default())
 }
 
 /// Puts `body` over `base`, and holds the rules against the result.
@@ -89,25 +125,19 @@ fn finish(
     base: RunSpec,
     mut body: AppBody,
     defaults: &AppDefaults<'_>,
-    existing_role: Option<&str>,
+    existing: Option<&RunSpec>,
     mut faults: Faults,
 ) -> Result<RunSpec, ApiError> {
-    let roles = validate::Roles { framework: defaults.role, existing: existing_role };
     let surroundings = Surroundings::of(&base, &mut body, defaults, &mut faults);
     let mut spec = overlay(base, body, &mut faults);
-    validate::app(&spec, &roles, &mut faults);
     // Without its container, an app would also seem to lack a command and ports.
     if let Some(Surroundings { container, networking, ports }) = surroundings {
         spec.require_ports &= networking.is_host();
         spec = RunSpec { container, networking, ports, ..spec };
         validate::tasks(&spec, &mut faults);
     }
+    validate::app(&spec, defaults, existing, &mut faults);
     if faults.is_empty() { Ok(spec) } else { Err(ApiError::NotValid(faults)) }
-}
-
-fn has_external_volumes(body: &AppBody) -> bool {
-    let volumes = body.container.iter().flat_map(|container| &container.volumes);
-    volumes.into_iter().any(|volume| matches!(volume.source, VolumeSource::External(_)))
 }
 
 /// Translates the deprecated forms.
@@ -142,7 +172,7 @@ fn without_deprecated(mut body: AppBody, defaults: &AppDefaults<'_>) -> Result<A
 }
 
 /// Puts the fields of `body` over those of `base`.
-fn overlay(base: RunSpec, body: AppBody, faults: &mut Faults) -> RunSpec {
+pub(crate) fn overlay(base: RunSpec, body: AppBody, faults: &mut Faults) -> RunSpec {
     for unsupported in &body.unsupported {
         unsupported.note(faults);
     }
@@ -151,7 +181,7 @@ fn overlay(base: RunSpec, body: AppBody, faults: &mut Faults) -> RunSpec {
     let check = body.check.map(|given| check::complete(given, faults));
     let group = ids::parent(base.id.as_str()).to_owned();
     let dependencies = body.dependencies.map(|given| dependencies(&given, &group, faults));
-    RunSpec {
+    let mut spec = RunSpec {
         cmd: body.cmd.or(base.cmd),
         args: body.args.unwrap_or(base.args),
         cpus: body.cpus.unwrap_or(base.cpus),
@@ -203,11 +233,15 @@ fn overlay(base: RunSpec, body: AppBody, faults: &mut Faults) -> RunSpec {
         kill_grace: body.task_kill_grace_period_seconds.map(seconds).or(base.kill_grace),
         limits: body.resource_limits.unwrap_or(base.limits),
         tty: body.tty.or(base.tty),
+        gpus: body.gpus.map_or(base.gpus, count),
+        executor_resources: body.executor_resources.or(base.executor_resources),
         ..base
-    }
+    };
+    extensions::apply(body.extensions, &mut spec, faults);
+    spec
 }
 
-fn dependencies(given: &[String], group: &str, faults: &mut Faults) -> BTreeSet<PathId> {
+pub(crate) fn dependencies(given: &[String], group: &str, faults: &mut Faults) -> BTreeSet<PathId> {
     let mut parsed = BTreeSet::new();
     for (index, id) in given.iter().enumerate() {
         let absolute = ids::absolute(id, group);

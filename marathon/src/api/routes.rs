@@ -12,7 +12,10 @@ use meros_service::Handler;
 use meros_service::http::{ApiError, Reply, Request};
 
 use super::context::Api;
-use super::{apps, changes, deployments, events, groups, ids, info, kills, metrics, queue, tasks};
+use super::{
+    apps, changes, deployments, events, groups, ids, info, kills, logging, metrics, pods, queue,
+    tasks,
+};
 
 impl Handler for Api {
     fn handle(self: Arc<Self>, request: Request) -> BoxFuture<'static, Result<Reply, ApiError>> {
@@ -38,6 +41,9 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         ["v2", "deployments", id] if method == Method::DELETE => {
             deployments::cancel(api, &request, id).await
         }
+        ["v2", "deployments", id, "resume"] if method == Method::POST => {
+            deployments::resume(api, &request, id).await
+        }
         ["v2", "queue"] if get => queue::list(api, &request).await,
         ["v2", "queue", id @ .., "delay"] if method == Method::DELETE => {
             queue::reset_delay(api, &request, &ids::from_segments(id)).await
@@ -47,8 +53,13 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         ["v2", "leader"] if method == Method::DELETE => info::abdicate(api, &request),
         ["v2", "plugins"] if get => Ok(info::plugins()),
         ["v2", "events"] if get => events::stream(api, &request).await,
-        ["v2", "pods" | "pods::status", ..] => Err(unsupported("Pods")),
-        ["ping" | "metrics"]
+        ["v2", "pods", rest @ ..] => pods::route(api, &method, request, &rest.join("/")).await,
+        ["v2", "pods::status"] => pods::route(api, &method, request, "::status").await,
+        ["config"] if get => info::config(api, &request),
+        ["logging"] if get => logging::show(api, &request),
+        ["logging"] if method == Method::POST => logging::set(api, &request),
+        ["ping" | "metrics" | "config" | "logging"]
+        | ["v2", "deployments", _, "resume"]
         | ["metrics", "prometheus"]
         | ["v2", "tasks" | "deployments" | "queue" | "info" | "leader" | "plugins" | "events"]
         | ["v2", "tasks", "delete"]
@@ -82,6 +93,9 @@ async fn route_apps(
         ("POST", [id @ .., "restart"]) if !id.is_empty() => {
             changes::restart(api, &request, &ids::from_segments(id)).await
         }
+        ("POST", [id @ .., "rebalance"]) if !id.is_empty() => {
+            changes::rebalance(api, &request, &ids::from_segments(id)).await
+        }
         ("GET", [id @ .., "tasks"]) if !id.is_empty() => {
             apps::tasks(api, &request, &ids::from_segments(id)).await
         }
@@ -108,7 +122,7 @@ async fn route_apps(
     }
 }
 
-/// `/v2/groups` and everything below: reading only.
+/// `/v2/groups` and everything below.
 async fn route_groups(
     api: &Arc<Api>,
     method: Method,
@@ -116,25 +130,43 @@ async fn route_groups(
     rest: &[&str],
 ) -> Result<Reply, ApiError> {
     match (method.as_str(), rest) {
-        ("GET", [.., "versions"] | [.., "versions", _]) => Err(unsupported("Versions of groups")),
+        ("GET", [id @ .., "versions"]) => {
+            groups::versions(api, &request, &ids::from_segments(id)).await
+        }
+        ("GET", [id @ .., "versions", version]) => {
+            groups::one(
+                Arc::clone(api),
+                request,
+                ids::from_segments(id),
+                Some((*version).to_owned()),
+            )
+            .await
+        }
         ("GET", [id @ .., "apps"]) => {
             groups::apps(Arc::clone(api), request, ids::from_segments(id)).await
         }
-        ("GET", id) => groups::one(Arc::clone(api), request, ids::from_segments(id)).await,
-        _ => Err(unsupported("Changing groups")),
+        ("GET", id) => groups::one(Arc::clone(api), request, ids::from_segments(id), None).await,
+        ("POST", id) => groups::changes::create(api, &request, &ids::from_segments(id)).await,
+        ("PUT", [id @ .., "versions", version]) => {
+            // Only marathon-python knows this form of a rollback.
+            let request = Request {
+                body: serde_json::json!({"version": version}).to_string().into(),
+                ..request
+            };
+            groups::changes::put(api, &request, &ids::from_segments(id)).await
+        }
+        ("PUT", id) => groups::changes::put(api, &request, &ids::from_segments(id)).await,
+        ("PATCH", id) => groups::changes::patch(api, &request, &ids::from_segments(id)).await,
+        ("DELETE", id) => groups::changes::delete(api, &request, &ids::from_segments(id)).await,
+        _ => Err(method_not_allowed(&method)),
     }
-}
-
-/// 404 with a message, never 5xx: clients give up on it instead of trying the next host.
-fn unsupported(what: &str) -> ApiError {
-    ApiError::not_found(format!("{what}: not supported by this version"))
 }
 
 fn unknown_path(request: &Request) -> ApiError {
     ApiError::not_found(format!("There is nothing at {}", request.uri))
 }
 
-fn method_not_allowed(method: &Method) -> ApiError {
+pub(super) fn method_not_allowed(method: &Method) -> ApiError {
     ApiError::Message(
         StatusCode::METHOD_NOT_ALLOWED,
         format!("The method {method} is not allowed here"),

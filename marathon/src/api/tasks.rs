@@ -47,8 +47,9 @@ pub(crate) async fn list(api: Arc<Api>, request: Request) -> Result<Reply, ApiEr
     let view = api.view().await?;
     render(move || {
         let seen = view.instances.iter().filter(|(app, _)| sees(&api, &request.caller, app));
-        let instances = seen.flat_map(|(_, instances)| instances.values());
-        let instances = instances.filter(|instance| wanted.takes(instance));
+        let instances = seen.flat_map(|(app, _)| view.serving_instances_of(app));
+        let instances =
+            instances.filter(|instance| instance.spec.pod.is_none() && wanted.takes(instance));
         Ok(Reply::ok(&Tasks {
             tasks: instances
                 .filter_map(|instance| TaskView::with_service_ports(instance))

@@ -9,39 +9,64 @@ use meros_marathon_core::apps::{Limit, RunSpec, UnreachableStrategy};
 use meros_marathon_core::health::{CheckKind, CheckPort, HealthCheckKind};
 use meros_service::json::Faults;
 
-use super::model::fetch;
+use super::model::{extensions, fetch};
+use super::normalise::AppDefaults;
 
 mod container;
 
 /// The label that keeps an app to one instance, also while it is upgraded.
-const SINGLE_INSTANCE: &str = "MARATHON_SINGLE_INSTANCE_APP";
+pub(crate) const SINGLE_INSTANCE: &str = "MARATHON_SINGLE_INSTANCE_APP";
 /// See [`migration_labels`].
 const MIGRATION_VERSION: &str = "DCOS_MIGRATION_API_VERSION";
 const MIGRATION_PATH: &str = "DCOS_MIGRATION_API_PATH";
 const PACKAGE_NAME: &str = "DCOS_PACKAGE_FRAMEWORK_NAME";
 
-/// Which roles an app may have.
-pub(crate) struct Roles<'a> {
-    /// The framework's own.
-    pub(crate) framework: &'a str,
-    /// The one that the app had before.
-    pub(crate) existing: Option<&'a str>,
-}
-
 /// Notes every rule that `app` breaks, apart from those of [`tasks`].
-pub(crate) fn app(app: &RunSpec, roles: &Roles<'_>, faults: &mut Faults) {
+pub(crate) fn app(
+    app: &RunSpec,
+    defaults: &AppDefaults<'_>,
+    existing: Option<&RunSpec>,
+    faults: &mut Faults,
+) {
     environment(app, faults);
     accepted_roles(app, faults);
-    role(app, roles, faults);
+    role(app, defaults, existing, faults);
     single_instance(app, faults);
     migration_labels(app, faults);
     unreachable(app, faults);
     resource_limits(app, faults);
     fetch::validate(&app.fetch, faults);
-    if app.executor.starts_with("//cmd") || app.executor.is_empty() {
+    extensions::validate(app, faults);
+    resident(app, faults);
+    let most = defaults.instances_max;
+    if app.instances > most && existing.is_none_or(|old| old.instances != app.instances) {
+        faults.add("/instances", format!("must be at most {most} (--max-instances-per-app)"));
+    }
+}
+
+/// An instance with persistent volumes can't be replaced elsewhere, or run twice.
+fn resident(app: &RunSpec, faults: &mut Faults) {
+    if !app.is_resident() {
         return;
     }
-    faults.add("/executor", "only the command executor is supported by this version");
+    if app.role == "*" {
+        faults.add("/role", "Resident apps cannot have the role *");
+        faults.explain(
+            "/role",
+            "start Marathon with --mesos-role, or name the top-level group as the role",
+        );
+    }
+    if app.accepted_resource_roles.as_ref().is_some_and(|roles| !roles.contains("*")) {
+        faults.add(
+            "/acceptedResourceRoles",
+            "must include *, because unreserved resources are reserved for the volumes",
+        );
+    }
+    if app.unreachable != UnreachableStrategy::Disabled {
+        faults
+            .add("/unreachableStrategy", "unreachableStrategy must be disabled for resident tasks");
+    }
+    container::no_over_capacity(app, faults);
 }
 
 /// Notes the rules that `app` breaks on what its tasks run and where they listen.
@@ -104,15 +129,17 @@ fn accepted_roles(app: &RunSpec, faults: &mut Faults) {
     }
 }
 
-fn role(app: &RunSpec, roles: &Roles<'_>, faults: &mut Faults) {
+fn role(
+    app: &RunSpec,
+    defaults: &AppDefaults<'_>,
+    existing: Option<&RunSpec>,
+    faults: &mut Faults,
+) {
     if let Some(why) = malformed_role(&app.role) {
         faults.add("/role", why);
     }
-    let mut allowed: BTreeSet<&str> = [roles.framework].into();
-    if app.id.segments().count() > 1 {
-        allowed.extend(app.id.segments().next());
-    }
-    allowed.extend(roles.existing);
+    let mut allowed: BTreeSet<&str> = defaults.roles(&app.id).into();
+    allowed.extend(existing.map(|old| &*old.role));
     if !allowed.contains(app.role.as_str()) {
         let allowed: Vec<_> = allowed.into_iter().collect();
         faults.add("/role", format!("got {}, expected one of: {}", app.role, allowed.join(", ")));
@@ -194,6 +221,12 @@ fn resource_limits(app: &RunSpec, faults: &mut Faults) {
 
 fn health_checks(app: &RunSpec, faults: &mut Faults) {
     for (index, check) in app.health_checks.iter().enumerate() {
+        if check.ipv6 && !is_asked_by_agent(&check.kind) {
+            faults.add(
+                &format!("/healthChecks({index})/ipProtocol"),
+                "IPv6 can only be used for Mesos http/https/tcp health checks",
+            );
+        }
         if !has_port(app, port_of(&check.kind)) {
             faults.add(
                 &format!("/healthChecks({index})"),

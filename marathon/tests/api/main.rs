@@ -37,6 +37,8 @@ transcripts! {
     mistakes_are_answered_as_the_contract_says: "mistakes.txt",
     deployments_lock_their_apps_and_can_be_cancelled: "deployments.txt",
     checks_are_completed_shown_and_refused: "health.txt",
+    groups_are_created_replaced_scaled_and_rolled_back: "groups.txt",
+    pods_are_created_replaced_shown_and_deleted: "pods.txt",
     what_surrounds_the_apps_is_shown: "system.txt",
 }
 

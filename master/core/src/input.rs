@@ -147,8 +147,10 @@ pub enum Input {
 }
 
 /// Operator calls for an agent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AgentOrder {
+    /// Sets labels, and removes those without a value.
+    Label(std::collections::BTreeMap<String, Option<String>>),
     /// DEACTIVATE_AGENT: the agent isn't offered any more; its tasks keep running.
     Deactivate,
     /// REACTIVATE_AGENT: the agent is offered again.

@@ -98,8 +98,10 @@ pub struct AgentSpec {
     pub resources: Resources,
     pub attributes: Attributes,
     pub domain: Option<FaultDomain>,
-    /// The encoded AgentInfo as received, except for its id.
+    /// The encoded AgentInfo as received, except for its id and the labels of operators.
     pub raw: Bytes,
+    /// The same without the labels, once there were any.
+    pub unlabelled: Option<Bytes>,
     /// The agent starts no tasks until its disk has free space again, so it isn't offered.
     pub disk_full: bool,
 }

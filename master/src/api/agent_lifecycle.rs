@@ -12,6 +12,8 @@ use meros_proto::v1;
 use meros_proto::v1::master::call::DrainAgent;
 use warp::reply::Response;
 
+use crate::api::request::Request;
+use crate::api::respond::Rejection;
 use crate::api::{Api, respond, scheduler};
 
 /// Parses a DRAIN_AGENT.
@@ -46,6 +48,7 @@ pub(crate) async fn send(
         AgentOrder::Drain(_) => Action::DrainAgent,
         AgentOrder::Deactivate => Action::DeactivateAgent,
         AgentOrder::Reactivate => Action::ReactivateAgent,
+        AgentOrder::Label(_) => Action::LabelAgent,
         AgentOrder::MarkGone => Action::MarkAgentGone,
     };
     if !api.authorization.authorize(caller, action, Object::Agent(&agent)) {
@@ -58,6 +61,31 @@ pub(crate) async fn send(
     let caller = caller.clone();
     let answer = api.ask(true, |reply| Input::OrderAgent { caller, reply, agent, order }).await;
     scheduler::respond_with(answer)
+}
+
+/// Handles `POST /agents/labels`. A label whose value is null is removed.
+pub(crate) async fn label(api: &Api, mut request: Request) -> Response {
+    #[derive(serde::Deserialize)]
+    struct Body {
+        agent_id: String,
+        labels: std::collections::BTreeMap<String, Option<String>>,
+    }
+    if request.method != http::Method::POST {
+        return Rejection::method("POST", &request.method).into_response();
+    }
+    match request.take_body().await.map(|body| serde_json::from_slice(&body)) {
+        Ok(Ok(Body { agent_id, labels })) => {
+            send(
+                api,
+                &request.caller,
+                Some(v1::AgentId { value: Some(agent_id) }),
+                AgentOrder::Label(labels),
+            )
+            .await
+        }
+        Ok(Err(error)) => respond::text(StatusCode::BAD_REQUEST, error.to_string()),
+        Err(rejection) => rejection.into_response(),
+    }
 }
 
 #[cfg(test)]

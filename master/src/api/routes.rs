@@ -19,8 +19,8 @@ use crate::api::legacy::{self, View, version};
 use crate::api::request::{self, Request};
 use crate::api::views::ViewRequest;
 use crate::api::{
-    Api, files, logging, maintenance, masters, operator, quota, resource_operations, respond,
-    scheduler, teardown, weights, why,
+    Api, agent_lifecycle, files, logging, maintenance, masters, operator, quota,
+    resource_operations, respond, scheduler, teardown, weights, why,
 };
 use crate::metrics::Counter;
 
@@ -42,6 +42,7 @@ async fn answer(api: Arc<Api>, mut request: Request) -> Response {
         "/api/v1" => operator::answer(&api, request).await,
         "/teardown" => teardown::answer(&api, request).await,
         "/quota" if !is_read(&request.method) => quota::answer(&api, None, request).await,
+        "/agents/labels" => agent_lifecycle::label(&api, request).await,
         "/why" => why::answer(&api, request).await,
         path @ ("/masters" | "/masters/remove" | "/masters/promote" | "/masters/transfer"
         | "/masters/tokens" | "/masters/renew-ca" | "/masters/backup") => {

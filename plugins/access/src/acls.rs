@@ -101,6 +101,14 @@ const ACTIONS: &[(&str, &str)] = &[
     ("deactivate_agents", "agents"),
     ("reactivate_agents", "agents"),
     ("mark_agents_gone", "agents"),
+    ("label_agents", "agents"),
+    // Marathon and the batch framework ask for these.
+    ("create_apps", "ids"),
+    ("update_apps", "ids"),
+    ("delete_apps", "ids"),
+    ("view_apps", "ids"),
+    ("view_system", "routes"),
+    ("update_system", "routes"),
 ];
 
 /// Objects without names. Entries for them can only have ANY or NONE.
@@ -168,13 +176,14 @@ impl Acls {
 
 impl Authorizer for Acls {
     fn authorize(&self, caller: &Caller, action: Action, object: &Object<'_>) -> Decision {
-        // Actions that Mesos doesn't have can't be restricted.
+        // Actions without a name in the file can't be restricted.
         let Some(name) = name_of(action) else { return Decision::Permit };
         let object = match object {
             Object::Framework { principal, .. } if action == Action::TeardownFramework => {
                 *principal
             }
             Object::Framework { user, .. } => Some(*user),
+            Object::Path("/metrics") if action == Action::GetEndpoint => Some("/metrics/snapshot"),
             Object::Role(text)
             | Object::User(text)
             | Object::Agent(text)
@@ -282,6 +291,7 @@ fn name_of(action: Action) -> Option<&'static str> {
         Action::ViewContainer => "view_containers",
         Action::ViewFlags => "view_flags",
         Action::MarkAgentGone => "mark_agents_gone",
+        Action::LabelAgent => "label_agents",
         Action::DrainAgent => "drain_agents",
         Action::DeactivateAgent => "deactivate_agents",
         Action::ReactivateAgent => "reactivate_agents",
@@ -303,6 +313,12 @@ fn name_of(action: Action) -> Option<&'static str> {
         Action::AccessLog => "access_mesos_logs",
         Action::AccessSandbox => "access_sandboxes",
         Action::GetEndpoint => "get_endpoints",
+        Action::CreateRunSpec => "create_apps",
+        Action::UpdateRunSpec => "update_apps",
+        Action::DeleteRunSpec => "delete_apps",
+        Action::ViewRunSpec => "view_apps",
+        Action::ViewSystem => "view_system",
+        Action::UpdateSystem => "update_system",
         _ => return None,
     })
 }

@@ -97,6 +97,8 @@ pub enum Action {
     ViewSystem,
     /// Marathon: abdicate.
     UpdateSystem,
+    /// Set or remove labels of an agent.
+    LabelAgent,
 }
 
 /// What it is asked of.

@@ -11,8 +11,8 @@ use crate::ops::deployment::{Follower, Progress};
 use crate::ops::{Api, Cluster, Failure, Format, print_json};
 
 /// Arguments of all verbs that change something.
-#[derive(Debug, clap::Args)]
-pub(super) struct Change {
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct Change {
     /// Override running deployments of the app
     #[arg(long)]
     force: bool,
@@ -71,15 +71,12 @@ impl Change {
             true => None,
             false => Some(Follower::start(&marathon, &apps, shown).await),
         };
-        let answer = marathon.call(method.clone(), &path, body.as_ref()).await;
+        let answer = marathon.deploy(method.clone(), &path, body.as_ref()).await;
         marathon.print_warnings(name_field);
-        let answer = answer.map_err(|failure| failure.name_fields(name_field))?;
+        let (ref id, answer) = answer.map_err(|failure| failure.name_fields(name_field))?;
         if self.format.json {
             print_json(&answer);
         }
-        // A new app is returned with its deployments.
-        let id = answer["deploymentId"].as_str().or(answer["deployments"][0]["id"].as_str());
-        let id = id.ok_or_else(|| Failure::new("Marathon named no deployment"))?;
         let Some(mut follower) = follower else {
             if !self.format.json {
                 outln!("deployment {id} is under way");
@@ -87,18 +84,20 @@ impl Change {
             return Ok(());
         };
         let waiting = async {
-            follower.follow(&marathon, id).await?;
-            match method == Method::DELETE && path.starts_with("/v2/apps") {
-                true => Ok(()),
-                false => follower.verify(&marathon, text(&answer["version"]), self.monitor).await,
+            if !follower.follow(&marathon, id).await? {
+                return Ok(());
             }
+            let is_removal = method == Method::DELETE && path.starts_with("/v2/apps");
+            if !is_removal && !path.starts_with("/v2/pods") {
+                follower.verify(&marathon, text(&answer["version"]), self.monitor).await?;
+            }
+            follower.say_done(id);
+            Ok(())
         };
         let limit = self.timeout.unwrap_or(Duration::MAX);
         let result = tokio::time::timeout(limit, waiting).await;
         result.map_err(|_| {
             follower.giving_up(&format!("not as requested after {}", spans::text(limit)))
-        })??;
-        follower.say_done(id);
-        Ok(())
+        })?
     }
 }

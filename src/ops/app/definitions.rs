@@ -1,6 +1,6 @@
 //! Reads app definitions from files, folders and standard input.
 //!
-//! A file has an app, a list of apps, or a group with apps in it; also as Marathon's API returns them, so that
+//! A file has an app or a pod, a list of them, or a group; also as Marathon's API returns them, so that
 //! what was read from one cluster can be deployed on another.
 
 use std::collections::BTreeMap;
@@ -8,14 +8,17 @@ use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::ops::{Failure, json_text};
 
 /// App definitions that were read, in order.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Definitions {
+    /// Also pods.
     apps: Vec<Definition>,
+    /// Without their members, outer ones first.
+    groups: Vec<Value>,
 }
 
 #[derive(Debug)]
@@ -23,6 +26,8 @@ struct Definition {
     /// The file that it comes from, as messages name it.
     source: String,
     app: Map<String, Value>,
+    /// The dependencies of the groups around it.
+    inherited: Vec<String>,
 }
 
 impl Definitions {
@@ -31,14 +36,14 @@ impl Definitions {
     /// # Errors
     /// The first file that can't be read or has no apps, or an id that is defined twice.
     pub(crate) fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
-        let mut apps = Vec::new();
+        let mut all = Self::default();
         for path in paths {
             for file in files_of(path)? {
-                read_file(&file, &mut apps)?;
+                read_file(&file, &mut all)?;
             }
         }
         let mut sources = BTreeMap::new();
-        for definition in &apps {
+        for definition in &all.apps {
             let id = definition.id();
             if let Some(other) = sources.insert(id.clone(), &definition.source) {
                 let places = match *other == definition.source {
@@ -48,7 +53,38 @@ impl Definitions {
                 return Err(Failure::new(format!("{id} is defined {places}")));
             }
         }
-        Ok(Self { apps })
+        Ok(all)
+    }
+
+    /// All that the Marathon at `source` has in its `root` group.
+    pub(super) fn of_root(source: &str, root: Value) -> Result<Self, Failure> {
+        let mut all = Self::default();
+        Reader { source, all: &mut all, count: 0 }
+            .add(root, "/", &[])
+            .map_err(|why| Failure::new(format!("{source}: {why}")))?;
+        Ok(all)
+    }
+
+    /// Groups, apps and pods with their kinds, each with only its own settings.
+    pub(super) fn with_groups(&self) -> impl Iterator<Item = (&'static str, Value)> {
+        let members = self.apps.iter().map(|it| {
+            let mut body = Value::Object(it.app.clone());
+            body["id"] = it.id().into();
+            (if it.is_pod() { "pod" } else { "app" }, body)
+        });
+        self.groups.iter().map(|group| ("group", group.clone())).chain(members)
+    }
+
+    /// What is sent together, and where to: each pod, and then all apps, which may depend on pods.
+    pub(crate) fn requests(self) -> impl Iterator<Item = (String, Self)> {
+        let (pods, apps): (Vec<_>, Vec<_>) = self.apps.into_iter().partition(Definition::is_pod);
+        let pods = pods.into_iter().map(|pod| (super::path_in("pods", &pod.id()), vec![pod]));
+        let all = pods.chain((!apps.is_empty()).then(|| ("/v2/apps".to_owned(), apps)));
+        all.map(|(path, apps)| (path, Self { apps, groups: Vec::new() }))
+    }
+
+    fn pod(&self) -> Option<&Definition> {
+        self.apps.first().filter(|first| first.is_pod())
     }
 
     /// Whether there are none.
@@ -72,13 +108,19 @@ impl Definitions {
         Some(format!("{}: {}", found.source, found.id()))
     }
 
-    /// The body of `PUT /v2/apps`: one deployment for all.
+    /// The body of one of [`Self::requests`].
     pub(crate) fn to_body(&self) -> Value {
-        self.apps.iter().map(|definition| Value::Object(definition.app.clone())).collect()
+        match self.pod() {
+            Some(pod) => Value::Object(pod.app.clone()),
+            None => self.apps.iter().map(Definition::with_inherited).collect(),
+        }
     }
 
     /// Names file and app in an error that Marathon reports for a field of [`Self::to_body`], such as `(0)/cpus`.
     pub(crate) fn locate(&self, path: &str) -> Option<String> {
+        if let Some(pod) = self.pod() {
+            return Some(format!("{}: {}: {path}", pod.source, pod.id()));
+        }
         let (index, field) = path.trim_start_matches('/').strip_prefix('(')?.split_once(')')?;
         let definition = self.apps.get(index.parse::<usize>().ok()?)?;
         let field = if field.is_empty() { "/" } else { field };
@@ -87,6 +129,21 @@ impl Definitions {
 }
 
 impl Definition {
+    fn is_pod(&self) -> bool {
+        self.app.contains_key("containers")
+    }
+
+    fn with_inherited(&self) -> Value {
+        let mut app = self.app.clone();
+        for id in &self.inherited {
+            if let Value::Array(all) = app.entry("dependencies").or_insert(json!([]))
+                && !all.iter().any(|other| other == id)
+            {
+                all.push(id.clone().into());
+            }
+        }
+        app.into()
+    }
     fn id(&self) -> String {
         absolute_id("/", self.app["id"].as_str().unwrap_or_default())
     }
@@ -125,7 +182,7 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     }
 }
 
-fn read_file(file: &Path, apps: &mut Vec<Definition>) -> Result<(), Failure> {
+fn read_file(file: &Path, all: &mut Definitions) -> Result<(), Failure> {
     let mut bytes = Vec::new();
     let (source, read) = match file.as_os_str() == "-" {
         true => ("standard input".to_owned(), std::io::stdin().read_to_end(&mut bytes)),
@@ -140,7 +197,7 @@ fn read_file(file: &Path, apps: &mut Vec<Definition>) -> Result<(), Failure> {
     for warning in json_text::repeated_keys(&bytes) {
         errln!("warning: {}", crate::ops::terminal::escape(&format!("{source}: {warning}")));
     }
-    let mut reader = Reader { source: &source, apps, count: 0 };
+    let mut reader = Reader { source: &source, all, count: 0 };
     for value in values {
         reader.add(value, "/", &[]).map_err(|why| failed(&why))?;
     }
@@ -153,7 +210,7 @@ fn read_file(file: &Path, apps: &mut Vec<Definition>) -> Result<(), Failure> {
 /// Collects the apps of one file.
 struct Reader<'a> {
     source: &'a str,
-    apps: &'a mut Vec<Definition>,
+    all: &'a mut Definitions,
     count: usize,
 }
 
@@ -165,8 +222,10 @@ impl Reader<'_> {
                 items.into_iter().try_for_each(|item| self.add(item, group, dependencies))
             }
             Value::Object(mut fields) => {
-                // `GET /v2/apps/ID` wraps the app.
-                if let Some(app @ Value::Object(_)) = fields.remove("app") {
+                // `GET /v2/apps/ID` wraps the app, and a status wraps its pod.
+                if let Some(app @ Value::Object(_)) =
+                    fields.remove("app").or_else(|| fields.remove("spec"))
+                {
                     return self.add(app, group, dependencies);
                 }
                 if fields.contains_key("apps") || fields.contains_key("groups") {
@@ -186,9 +245,15 @@ impl Reader<'_> {
     ) -> Result<(), String> {
         let id = absolute_id(parent, fields.get("id").and_then(Value::as_str).unwrap_or_default());
         let own = fields.get("dependencies").and_then(Value::as_array).into_iter().flatten();
-        let own = own.filter_map(Value::as_str).map(|other| absolute_id(parent, other));
-        let dependencies: Vec<String> = dependencies.iter().cloned().chain(own).collect();
-        for members in ["apps", "groups"] {
+        let own: Vec<_> =
+            own.filter_map(Value::as_str).map(|other| absolute_id(&id, other)).collect();
+        if id != "/" {
+            self.all.groups.push(
+                json!({"id": id, "dependencies": own, "enforceRole": fields.get("enforceRole")}),
+            );
+        }
+        let dependencies = [dependencies, &own].concat();
+        for members in ["apps", "pods", "groups"] {
             match fields.remove(members) {
                 None | Some(Value::Null) => {}
                 Some(Value::Array(members)) => {
@@ -199,10 +264,7 @@ impl Reader<'_> {
                 Some(_) => return Err(format!("{members:?} of group {id} is not a list")),
             }
         }
-        match fields.get("pods").and_then(Value::as_array).is_some_and(|pods| !pods.is_empty()) {
-            true => Err(format!("group {id} has pods, which can't be deployed with apps")),
-            false => Ok(()),
-        }
+        Ok(())
     }
 
     fn add_app(
@@ -215,9 +277,6 @@ impl Reader<'_> {
         let Some(id) = app.get("id").and_then(Value::as_str) else {
             return Err(format!("app {} has no id", self.count));
         };
-        if app.contains_key("containers") {
-            return Err(format!("{id} is a pod, not an app"));
-        }
         if group != "/" {
             let id = absolute_id(group, id);
             app.insert("id".to_owned(), id.into());
@@ -227,12 +286,10 @@ impl Reader<'_> {
             Some(other) if group != "/" => Value::from(absolute_id(group, other)),
             _ => other.clone(),
         };
-        let mut all: Vec<Value> = given.into_iter().flatten().map(resolve).collect();
-        for id in dependencies {
-            if !all.iter().any(|other| other == id) {
-                all.push(id.clone().into());
-            }
-        }
+        let all: Vec<Value> = given.into_iter().flatten().map(resolve).collect();
+        app.retain(|key, value| {
+            key != "versionInfo" && !(key == "dependencies" && value.is_null())
+        });
         if !all.is_empty() {
             app.insert("dependencies".to_owned(), all.into());
         }
@@ -240,14 +297,17 @@ impl Reader<'_> {
         if app.len() > 2 {
             app.remove("version");
         }
-        self.apps.push(Definition { source: self.source.to_owned(), app });
+        self.all.apps.push(Definition {
+            source: self.source.to_owned(),
+            app,
+            inherited: dependencies.to_vec(),
+        });
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
 
@@ -309,7 +369,6 @@ mod tests {
             ("[]", "a.json: there is no app in it"),
             ("7", "a.json: an app, or a list of apps, is expected"),
             (r#"[{"id":"a"},{"cmd":"x"}]"#, "a.json: app 2 has no id"),
-            (r#"{"id":"/p","containers":[]}"#, "a.json: /p is a pod"),
             (r#"{"id":"/g","apps":{}}"#, "a.json: \"apps\" of group /g is not a list"),
             (r#"[{"id":"a"},{"id":"/a"}]"#, "/a is defined twice in "),
         ] {

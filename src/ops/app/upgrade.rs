@@ -1,5 +1,8 @@
 //! `--parallelism` and `--update-order`: how many instances an update replaces at a time.
 
+use std::time::Duration;
+
+use meros_proto::spans;
 use serde_json::{Value, json};
 
 use super::draft::Draft;
@@ -22,11 +25,55 @@ pub(super) struct UpgradeFlags {
     /// Whether updates end old instances first or start new ones first [default with --parallelism: stop-first]
     #[arg(long, help_heading = "Updates", value_name = "ORDER")]
     update_order: Option<Order>,
+    /// How long new instances must stay up before more are replaced
+    #[arg(long, help_heading = "Updates", value_name = "TIME", value_parser = spans::parse)]
+    update_delay: Option<Duration>,
+    /// An update fails if no further instance comes up within this time
+    #[arg(long, help_heading = "Updates", value_name = "TIME", value_parser = spans::parse)]
+    update_deadline: Option<Duration>,
+    /// An update fails if more than this share of new instances fail, from 0 to 1
+    #[arg(long, help_heading = "Updates", value_name = "RATIO")]
+    update_max_failure_ratio: Option<f64>,
+    /// What happens when an update fails; by itself it allows no failed instance [default: pause]
+    #[arg(long, help_heading = "Updates", value_name = "ACTION", value_parser = ["pause", "rollback"])]
+    update_failure_action: Option<String>,
+    /// With global, one instance runs on each agent that meets the constraints
+    #[arg(long, value_name = "MODE", value_parser = ["replicated", "global"])]
+    mode: Option<String>,
 }
 
 impl UpgradeFlags {
+    fn apply_rollout(&self, draft: &mut Draft) {
+        let before = draft.get("labels")["MEROS_ROLLOUT"]
+            .as_str()
+            .and_then(|text| serde_json::from_str(text).ok());
+        let mut rollout: serde_json::Map<_, _> = before.unwrap_or_default();
+        let given = [
+            ("delay", json!(self.update_delay.map(spans::text))),
+            ("progressDeadline", json!(self.update_deadline.map(spans::text))),
+            ("maxFailureRatio", json!(self.update_max_failure_ratio)),
+            ("onFailure", json!(self.update_failure_action)),
+        ];
+        if given.iter().all(|(_, value)| value.is_null()) {
+            return;
+        }
+        rollout.extend(
+            given
+                .into_iter()
+                .filter(|(_, value)| !value.is_null())
+                .map(|(key, value)| (key.to_owned(), value)),
+        );
+        if self.update_failure_action.is_some() && !rollout.contains_key("progressDeadline") {
+            rollout.entry("maxFailureRatio").or_insert(json!(0));
+        }
+        draft.set("rollout", rollout, "--update-max-failure-ratio");
+    }
     /// Sets the upgrade strategy of an app whose number of instances is final.
     pub(super) fn apply(&self, draft: &mut Draft) {
+        self.apply_rollout(draft);
+        if let Some(mode) = &self.mode {
+            draft.set("global", json!(mode == "global"), "--mode");
+        }
         let instances = draft.get("instances").as_u64().unwrap_or(1);
         let (option, at_once, order) = match (self.parallelism, self.update_order) {
             (None, None) => return,

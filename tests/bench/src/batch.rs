@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Place, free_address};
 use crate::limits::exchanges;
-use crate::report::{Figure, Must, Report};
+use crate::report::{Figure, Must, Report, milliseconds, since};
 use crate::role::Role;
 use crate::slurm;
 use crate::statistics::percentile;
@@ -93,14 +93,6 @@ async fn processes(place: &Place, report: &mut Report) -> anyhow::Result<()> {
 /// A job whose tasks end at once.
 fn job(key: &str, value: Value) -> Value {
     json!({"task": {"cmd": "true"}, "labels": {"MEROS_SIMULATE_RUN_TIME": "1ms"}, key: value})
-}
-
-fn milliseconds(name: &'static str, runs: Vec<f64>, most: f64) -> Figure {
-    Figure { must: Must::AtMost(most), ..Figure::alone(name, "ms", runs) }
-}
-
-fn since(began: Instant) -> f64 {
-    began.elapsed().as_secs_f64() * 1e3
 }
 
 async fn throughput(setup: &Setup, tasks: usize, report: &mut Report) -> anyhow::Result<()> {

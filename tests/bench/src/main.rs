@@ -8,7 +8,9 @@
 
 mod allocate;
 mod batch;
+mod deploy;
 mod docker;
+mod event_streams;
 mod failover;
 mod latency;
 mod launch;
@@ -63,6 +65,8 @@ enum Bench {
     Allocate(allocate::Flags),
     /// Jobs of the batch framework on simulated agents
     Batch(batch::Flags),
+    /// Apps of Marathon on simulated agents: deployments, lists, events, restart
+    Deploy(deploy::Flags),
     /// Short containers through the Docker runtime, compared with the plain Docker API
     Docker(docker::Flags),
     /// Short tasks end to end on a real agent, without isolation
@@ -88,6 +92,7 @@ impl Bench {
         match self {
             Self::Allocate(_) => "allocate",
             Self::Batch(_) => "batch",
+            Self::Deploy(_) => "deploy",
             Self::Docker(_) => "docker",
             Self::Spawn(_) => "spawn",
             Self::Launch(_) => "launch",
@@ -119,6 +124,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
     let place = Place::new(binary.unwrap_or_default(), cli.work_dir.as_deref())?;
     match cli.bench {
         Bench::Allocate(flags) => allocate::run(&flags, &mut report),
+        Bench::Deploy(flags) => deploy::run(&flags, &place, &mut report).await?,
         Bench::Batch(flags) => batch::run(&flags, &place, &mut report).await?,
         Bench::Docker(flags) => docker::run(&flags, &place, &mut report).await?,
         Bench::Spawn(flags) => spawn::run(&flags, &place, &mut report).await?,

@@ -174,6 +174,15 @@ fn number(value: f64) -> String {
     if value.abs() >= 1.0 { format!("{value:.2}") } else { format!("{value:.3}") }
 }
 
+pub(crate) fn milliseconds(name: &'static str, runs: Vec<f64>, most: f64) -> Figure {
+    Figure { must: Must::AtMost(most), ..Figure::alone(name, "ms", runs) }
+}
+
+/// In milliseconds.
+pub(crate) fn since(began: std::time::Instant) -> f64 {
+    began.elapsed().as_secs_f64() * 1e3
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

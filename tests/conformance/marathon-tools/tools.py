@@ -1,4 +1,4 @@
-"""Changes an app with marathon-deploy, and reads what its instances serve through mae."""
+"""Changes an app with marathon-deploy, and reads what its instances serve through mae; uses marathon-python."""
 
 import json
 import os
@@ -9,6 +9,9 @@ from pathlib import Path
 
 import requests
 from mae.mae import MesosAppExporter
+from marathon import MarathonApp, MarathonClient
+from marathon.models.container import MarathonContainer, MarathonContainerVolume
+from marathon.models.group import MarathonGroup
 
 FOLDER = Path(os.environ["CLUSTER"])
 MARATHON = "http://" + subprocess.check_output([os.environ["CLUSTER_CONTROL"], "start", "marathon"], text=True).strip()
@@ -51,4 +54,33 @@ marathon_deploy("--appid", "/web", "--scale", "3")
 before = expect(["release 2"] * 3)
 marathon_deploy("--appid", "/web", "--restart")
 assert expect(["release 2"] * 3).isdisjoint(before)
-print("marathon-deploy and mae work")
+
+# It predates Marathon 1.9, and so can't read groups, the queue or plans: see docs/differences.md.
+client = MarathonClient(MARATHON)
+events = map(json.loads, client.event_stream(raw=True))
+next(events)
+
+
+def tasks_after(change: dict[str, str]) -> list[str]:
+    """Follows the events of a deployment. Returns the states of the group's tasks."""
+    client.list_deployments()
+    next(e for e in events if e["eventType"] == "deployment_success" and e["id"] == change["deploymentId"])
+    return sorted(task.state for task in client.list_tasks() if task.app_id.startswith("/shop/"))
+
+
+volume = MarathonContainerVolume(container_path="data", mode="RW", persistent={"size": 10})
+common = {"cmd": "exec sleep 1000", "cpus": 0.1, "mem": 32}
+store = MarathonApp(id="/shop/db", role="shop", container=MarathonContainer(type="MESOS", volumes=[volume]), **common)
+front = MarathonApp(id="/shop/web", dependencies=["db"], labels={"MEROS_ROLLOUT": '{"parallelism": 1}'}, **common)
+created = client.create_group(MarathonGroup(id="/shop", apps=[store, front]))
+assert tasks_after(created) == ["TASK_RUNNING"] * 2
+assert tasks_after(client.scale_group("/shop", 2)) == ["TASK_RUNNING"] * 4
+for app in client.list_apps(app_id="/shop"):
+    version = app.version
+    tasks_after(client.update_app(app.id, app))
+    assert client.get_app(app.id).version == version, "sending it back changes nothing"
+assert tasks_after(client.rollback_group("/shop", created["version"])) == ["TASK_KILLED"] + ["TASK_RUNNING"] * 2
+assert tasks_after(client.delete_group("/shop")) == []
+assert client.get_info().name == "marathon"
+assert client.get_metrics()["timers"]
+print("marathon-deploy, mae and marathon-python work")

@@ -58,6 +58,7 @@ fn masters_differ(world: &World) -> Option<String> {
 /// Every agent is registered, and the master lists exactly the tasks that it runs.
 fn agents_differ(world: &mut World, master: &Snapshot) -> Option<String> {
     let mut seen = BTreeSet::new();
+    let marathon = world.marathon.look(&world.kernel)?;
     for agent in &mut world.agents {
         let name = agent.host.hostname.clone();
         let Some(view) = agent.look(&world.kernel) else {
@@ -108,8 +109,10 @@ fn agents_differ(world: &mut World, master: &Snapshot) -> Option<String> {
             let (own, other) = (&view.resources, &known.spec.resources);
             return Some(format!("{name} has {own}, the master says {other}"));
         }
-        if !made.is_empty() {
-            return Some(format!("{name} still has {made}, which nobody wants"));
+        if let Some(how) =
+            super::groups::volumes_differ(&marathon, &id, &made, &world.marathon.abandoned)
+        {
+            return Some(format!("{name} {how}"));
         }
         let used = view.used().unallocated();
         if used != known.used.clone().unallocated() {
@@ -146,8 +149,13 @@ fn marathon_differs(world: &mut World, master: &Snapshot) -> Option<String> {
     if let Some(deployment) = view.deployments.first() {
         return Some(format!("deployment {} is at step {:?}", deployment.plan.id, deployment.step));
     }
-    let wanted: usize = view.root.apps.values().map(|spec| spec.instances as usize).sum();
-    let instances = || view.instances.values().flat_map(|instances| instances.values());
+    let wanted: usize = view
+        .root
+        .apps
+        .values()
+        .map(|spec| spec.instances as usize * if spec.global { master.agents.len() } else { 1 })
+        .sum();
+    let instances = || super::groups::instances(&view).filter(|it| !it.is_parked());
     if instances().count() != wanted {
         return Some(format!("{} instances are there, {wanted} are wanted", instances().count()));
     }
@@ -169,7 +177,7 @@ fn marathon_differs(world: &mut World, master: &Snapshot) -> Option<String> {
         return Some(format!("the master doesn't have marathon, {id}"));
     };
     let mine: BTreeSet<_> =
-        instances().filter_map(|one| one.task.as_ref()).map(|task| &task.id).collect();
+        instances().filter_map(|one| one.task.as_ref()).flat_map(|task| task.live_ids()).collect();
     let theirs: BTreeSet<_> = known.tasks.iter().map(|task| &task.id).collect();
     let other = mine.symmetric_difference(&theirs).next()?;
     Some(format!("{other}: marathon has it: {}", mine.contains(other)))

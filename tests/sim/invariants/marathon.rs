@@ -114,6 +114,13 @@ fn locks_overlap(view: &View) -> Option<String> {
 
 fn beyond_the_goal(view: &View) -> Option<String> {
     view.instances.iter().find_map(|(app, instances)| {
+        if instances.values().any(|it| it.spec.global) {
+            let (mut seen, staying) =
+                (BTreeSet::new(), instances.values().filter(|it| it.counts()));
+            let twice =
+                staying.filter_map(|it| it.agent()).find(|agent| !seen.insert(&agent.id))?;
+            return Some(format!("{app} is twice on {}", twice.id));
+        }
         let to_stay = instances.values().filter(|instance| instance.counts()).count();
         let bound = match view.deployments_of(app).next() {
             None => view.root.apps.get(app).map_or(0, |spec| spec.instances as usize),
@@ -127,11 +134,23 @@ fn beyond_the_goal(view: &View) -> Option<String> {
                 let old = instances.values().filter(is_old).count();
                 let wanted = target.instances as usize;
                 // Before its step in the plan, an app is unchanged.
-                most_of(target).max(old).max(wanted)
+                let later = &deployment.plan.steps[deployment.step? + 1..];
+                if later.iter().flat_map(|step| &step.actions).any(|action| action.app == *app) {
+                    return None;
+                }
+                if is_blue_green(target) {
+                    old + wanted
+                } else {
+                    most_of(target).max(old).max(wanted)
+                }
             }
         };
         (to_stay > bound).then(|| format!("{app} has {to_stay}, at most {bound}"))
     })
+}
+
+fn is_blue_green(target: &RunSpec) -> bool {
+    target.rollout.as_ref().is_some_and(|it| it.blue_green)
 }
 
 fn least_of(target: &RunSpec) -> usize {
@@ -146,11 +165,19 @@ fn most_of(target: &RunSpec) -> usize {
 }
 
 fn not_kept(view: &View) -> Option<String> {
-    let unlocked =
-        view.root.apps.values().filter(|spec| view.deployments_of(&spec.id).next().is_none());
+    let unlocked = view
+        .root
+        .apps
+        .values()
+        .filter(|spec| !spec.global && view.deployments_of(&spec.id).next().is_none());
     for spec in unlocked {
         let counted = view.instances_of(&spec.id).filter(|instance| instance.counts()).count();
-        if counted != spec.instances as usize {
+        // Volumes that are about to be free are used again.
+        let ending = view
+            .instances_of(&spec.id)
+            .filter(|it| spec.is_resident() && !it.counts() && !it.is_parked())
+            .count();
+        if !(counted..=counted + ending).contains(&(spec.instances as usize)) {
             return Some(format!("{} has {counted} of {}", spec.id, spec.instances));
         }
     }
@@ -170,6 +197,7 @@ fn upgrades(view: &View) -> impl Iterator<Item = &RunSpec> {
         actions
             .filter(|action| action.kind == ActionKind::Restart)
             .filter_map(|action| deployment.plan.affected.get(&action.app)?.after.as_deref())
+            .filter(|target| !target.global)
     })
 }
 
@@ -178,6 +206,12 @@ fn upgrades(view: &View) -> impl Iterator<Item = &RunSpec> {
 fn beyond_the_bounds(before: &View, after: &View, target: &RunSpec) -> Option<String> {
     let app = &target.id;
     let (least, most) = (least_of(target), most_of(target));
+    // An instance with volumes has to end before its successor starts.
+    let least = if target.is_resident() {
+        least.min(target.instances.saturating_sub(1) as usize)
+    } else {
+        least
+    };
     let was = |id: &InstanceId| before.instances.get(app)?.get(id).cloned();
     let is_healthy = |instance: &Instance| health::verdict(instance) == Verdict::Healthy;
     let (mut serving, mut healthy_goes, mut added, mut active) = (0, false, false, 0);
@@ -187,7 +221,7 @@ fn beyond_the_bounds(before: &View, after: &View, target: &RunSpec) -> Option<St
         serving += usize::from(instance.counts() && up);
         let earlier = was(&instance.id);
         added |= !old && earlier.is_none();
-        let sentenced = instance.goal == Goal::Decommissioned
+        let sentenced = instance.goal != Goal::Running
             && earlier.is_some_and(|earlier| earlier.goal == Goal::Running);
         healthy_goes |= old && sentenced && is_healthy(instance);
         let is_there = if old { instance.condition().is_active() } else { instance.counts() };
@@ -197,5 +231,6 @@ fn beyond_the_bounds(before: &View, after: &View, target: &RunSpec) -> Option<St
     if healthy_goes && serving < least && !surplus {
         return Some(format!("{app}: a healthy one goes, {serving} of {least} are left"));
     }
-    (added && active > most).then(|| format!("{app}: {active} are there, at most {most} may be"))
+    (added && active > most && !is_blue_green(target))
+        .then(|| format!("{app}: {active} are there, at most {most} may be"))
 }

@@ -7,6 +7,7 @@
 pub(crate) mod agent_ids;
 pub(crate) mod convergence;
 pub(crate) mod executors;
+pub(crate) mod groups;
 pub(crate) mod jobs;
 pub(crate) mod kills;
 pub(crate) mod log;

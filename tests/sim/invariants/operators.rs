@@ -28,9 +28,10 @@ impl OperatorWatch {
         &mut self,
         registry: &State,
         agent: &AgentId,
-        order: AgentOrder,
+        order: &AgentOrder,
     ) -> Option<Breach> {
         match order {
+            AgentOrder::Label(_) => {}
             AgentOrder::Reactivate => {
                 self.idle.remove(agent);
             }
@@ -38,7 +39,7 @@ impl OperatorWatch {
                 self.idle.insert(agent.clone());
             }
         }
-        let is_lost = order == AgentOrder::MarkGone && !registry.is_gone(agent);
+        let is_lost = *order == AgentOrder::MarkGone && !registry.is_gone(agent);
         is_lost.then(|| {
             let how = format!("{agent} was marked gone, which is not stored");
             ("what was answered as stored is stored", how)

@@ -107,7 +107,11 @@ impl TaskWatch {
     fn beside_another(&mut self, key: &TaskKey) -> Option<String> {
         let instance = InstanceId::of_task(key.task.as_str())?;
         let tasks = self.instances.entry(instance).or_default();
-        let other = tasks.iter().find(|other| {
+        // The tasks of a pod have the same incarnation.
+        let is_earlier = |other: &&TaskKey| {
+            other.task.as_str().rsplit('.').next() != key.task.as_str().rsplit('.').next()
+        };
+        let other = tasks.iter().filter(is_earlier).find(|other| {
             let other = self.tasks.get(*other);
             other.is_some_and(|task| {
                 let is_there = task.launched.is_some() && !task.over && task.end.is_none();

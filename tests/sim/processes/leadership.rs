@@ -233,7 +233,7 @@ impl Leadership {
     /// An operator gives an order about an agent.
     pub(crate) fn order(&mut self, kernel: &mut Kernel, agent: AgentId, order: AgentOrder) {
         let reply = ReplyTo(self.number());
-        self.orders.insert(reply, (agent.clone(), order));
+        self.orders.insert(reply, (agent.clone(), order.clone()));
         let caller = Caller::default();
         self.feed(kernel, Input::OrderAgent { caller, reply, agent, order });
     }
@@ -398,10 +398,11 @@ impl Leadership {
                     AgentOrder::Deactivate => "operator deactivated an agent",
                     AgentOrder::Reactivate => "operator reactivated an agent",
                     AgentOrder::Drain(_) => "operator drained an agent",
+                    AgentOrder::Label(_) => "operator labelled an agent",
                     AgentOrder::MarkGone => "operator marked an agent gone",
                 });
                 let truth = &mut kernel.truth;
-                if let Some((rule, how)) = truth.operators.record_order(registry, &agent, order) {
+                if let Some((rule, how)) = truth.operators.record_order(registry, &agent, &order) {
                     kernel.report_violation(rule, how);
                 }
             }

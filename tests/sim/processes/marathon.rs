@@ -7,6 +7,7 @@ use std::time::Duration;
 use meros_marathon_core::events::EventKind;
 use meros_marathon_core::health::{ProbeId, ProbeOutcome, ReadinessOutcome};
 use meros_marathon_core::input::{Input, KillMode, MasterEvent, ReplyTo, RootChange};
+use meros_marathon_core::instances::InstanceId;
 use meros_marathon_core::output::{Answer, Call, Effect};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::records::Record;
@@ -14,11 +15,13 @@ use meros_marathon_core::view::View;
 use meros_marathon_core::{Config, Marathon};
 use meros_proto::ids::FrameworkId;
 use meros_proto::machine::{Core, Outputs};
+use meros_proto::v1::TaskState;
 use rand::RngExt;
 
 use super::gate::{Gate, Released};
 use super::subscription::Subscription;
 use crate::disk::Rows;
+use crate::invariants::groups;
 use crate::kernel::Kernel;
 use crate::network::{Arrival, Node};
 use crate::schedule::Timer;
@@ -38,6 +41,10 @@ pub(crate) struct MarathonProcess {
     changing: Vec<PathId>,
     /// A request in this batch kills tasks.
     has_request: bool,
+    /// Whether one of them asks to delete data, or an operator has given up an agent.
+    wipes: bool,
+    /// Instances on agents that were marked gone. Marathon forgets them, but deletes no data.
+    pub(crate) abandoned: Vec<InstanceId>,
 }
 
 impl MarathonProcess {
@@ -52,6 +59,8 @@ impl MarathonProcess {
             seen: None,
             changing: Vec::new(),
             has_request: false,
+            wipes: false,
+            abandoned: Vec::new(),
         }
     }
 
@@ -119,6 +128,15 @@ impl MarathonProcess {
     }
 
     fn feed(&mut self, kernel: &mut Kernel, input: Input) {
+        self.wipes |= match &input {
+            Input::Master(MasterEvent::Status(update))
+                if update.state == TaskState::TaskGoneByOperator =>
+            {
+                self.abandoned.extend(InstanceId::of_task(update.task.as_str()));
+                true
+            }
+            other => matches!(other, Input::Kill { mode: KillMode::Wipe, .. }),
+        };
         if let Some(gate) = &mut self.gate {
             gate.feed(kernel, input);
         }
@@ -146,6 +164,7 @@ impl MarathonProcess {
     pub(crate) fn turn(&mut self, kernel: &mut Kernel) {
         let before = self.seen.take();
         let has_request = std::mem::take(&mut self.has_request);
+        let wipes = std::mem::take(&mut self.wipes);
         self.changing.clear();
         let Some(gate) = &mut self.gate else { return };
         let released = gate.turn(kernel);
@@ -157,6 +176,7 @@ impl MarathonProcess {
             && before.as_ref().is_none_or(|before| !Arc::ptr_eq(before, after))
         {
             let breach = kernel.truth.marathon.check_batch(before.as_deref(), after, has_request);
+            let breach = breach.or_else(|| groups::check_batch(before.as_deref()?, after, wipes));
             if let Some((rule, how)) = breach {
                 kernel.report_violation(rule, how);
             }
@@ -252,12 +272,13 @@ impl MarathonProcess {
     /// Checks that everything on which a call depends is on disk.
     fn without_record(&self, kernel: &Kernel, call: &Call) -> Option<String> {
         match call {
-            Call::Accept { launches, .. } => launches.iter().find_map(|task| {
+            Call::Accept { .. } | Call::Operate { .. } => call.tasks().iter().find_map(|task| {
                 let id = task.task_id.as_ref()?.value();
                 (!self.rows.has_task(id)).then(|| format!("{id} is launched and not on record"))
             }),
             Call::Acknowledge { task, uuid, .. } => {
-                let ended = kernel.truth.tasks.is_end(uuid);
+                // The instance of a pod outlasts the first of its tasks.
+                let ended = kernel.truth.tasks.is_end(uuid) && task.as_str().contains("._app.");
                 let id = task.as_str();
                 (ended && self.rows.has_task(id))
                     .then(|| format!("the end of {id} is acknowledged, which is on record as live"))
@@ -301,7 +322,9 @@ impl MarathonProcess {
 fn changed(change: &RootChange) -> Vec<PathId> {
     match change {
         RootChange::PutApps(puts) => puts.iter().map(|put| put.spec.id.clone()).collect(),
+        RootChange::PutGroup(put) => put.apps.keys().cloned().collect(),
         RootChange::ScaleApp { app, .. }
+        | RootChange::Rebalance { app, .. }
         | RootChange::DeleteApp(app)
         | RootChange::RestartApp(app) => vec![app.clone()],
     }

@@ -139,7 +139,7 @@ impl Subscription {
 
 fn launches(call: &v1::scheduler::Call) -> Vec<(TaskId, Option<AgentId>)> {
     let operations = call.accept.iter().flat_map(|accept| &accept.operations);
-    let tasks = operations.flat_map(|one| &one.launch).flat_map(|one| &one.task_infos);
+    let tasks = operations.flat_map(meros_service_core::tasks_of);
     tasks
         .filter_map(|task| {
             Some((

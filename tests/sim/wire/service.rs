@@ -17,9 +17,12 @@ pub(crate) fn call(wanted: Wanted) -> Option<Call> {
     Some(match wanted {
         Wanted::Accept { offer, launches, refuse } => {
             let tasks = launches.iter().map(|task| v1::TaskInfo::clone(task)).collect();
+            call(Wanted::Operate { offer, operations: vec![launch_operation(tasks)], refuse })?
+        }
+        Wanted::Operate { offer, operations, refuse } => {
             let body = call::Accept {
                 offer_ids: vec![offer.to_proto()],
-                operations: vec![launch_operation(tasks)],
+                operations,
                 filters: refused(refuse),
             };
             Call { accept: Some(body), ..of(call::Type::Accept) }

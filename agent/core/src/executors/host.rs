@@ -43,7 +43,7 @@ impl Agent {
     }
 
     /// The live tasks of a task's group, itself among them.
-    fn group_of(&self, key: &TaskKey) -> Vec<TaskKey> {
+    pub(crate) fn group_of(&self, key: &TaskKey) -> Vec<TaskKey> {
         let Some(task) = self.tasks.get(key) else { return Vec::new() };
         let executor = task.spec.executor.as_ref().and_then(|one| self.executors.get(&one.key));
         let tasks = executor.iter().flat_map(|executor| &executor.tasks);

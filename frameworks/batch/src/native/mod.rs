@@ -8,6 +8,7 @@ use meros_batch_core::run::{Parameters, RunId};
 use meros_batch_core::spec::Dialect::Native;
 use meros_batch_core::spec::JobSpec;
 use meros_plugin_api::authz::Action::{DeleteRunSpec, UpdateRunSpec, ViewRunSpec, ViewSystem};
+use meros_service::event_hub::Subscription;
 use meros_service::http::{Reply, render};
 use serde_json::{Value, json};
 use tokio_stream::wrappers::ReceiverStream;
@@ -53,8 +54,12 @@ pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outco
         }
         ("GET", ["events"]) => {
             cx.authorize(ViewSystem, "/v1/batch/events")?;
-            let frames =
-                cx.api.term.event_hub.attach(cx.request.client_ip(), ["run".into()].into()).await;
+            let mut subscription = Subscription::of(cx.request, ["run"]);
+            let (gate, caller) = (cx.api.term.gate.clone(), cx.request.caller.clone());
+            subscription.filter = Some(Box::new(move |event| {
+                gate.permits(&caller, ViewRunSpec, event["job"].as_str().unwrap_or_default())
+            }));
+            let frames = cx.api.term.event_hub.attach(subscription).await;
             Ok(Reply::frames(Box::pin(ReceiverStream::new(frames))))
         }
         _ => Err(cx.unknown_route()),

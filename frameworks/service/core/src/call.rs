@@ -19,6 +19,15 @@ pub enum Call {
         /// How long the rest isn't wanted. `None`: Mesos's default.
         refuse: Option<Duration>,
     },
+    /// The same with any operations: task groups, reservations, volumes.
+    Operate {
+        /// The offer.
+        offer: OfferId,
+        /// In order; at least one.
+        operations: Vec<v1::offer::Operation>,
+        /// How long the rest isn't wanted. `None`: Mesos's default.
+        refuse: Option<Duration>,
+    },
     /// Refuses offers.
     Decline {
         /// Which.
@@ -66,4 +75,22 @@ pub enum Call {
         /// Tasks and where they are thought to be.
         tasks: Vec<(TaskId, Option<AgentId>)>,
     },
+}
+
+impl Call {
+    /// The tasks that it launches.
+    pub fn tasks(&self) -> Vec<&v1::TaskInfo> {
+        match self {
+            Self::Accept { launches, .. } => launches.iter().map(Arc::as_ref).collect(),
+            Self::Operate { operations, .. } => operations.iter().flat_map(tasks_of).collect(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// The tasks that an operation launches, singly or as a group.
+pub fn tasks_of(operation: &v1::offer::Operation) -> impl Iterator<Item = &v1::TaskInfo> {
+    let group =
+        operation.launch_group.iter().flat_map(|it| &it.task_group).flat_map(|it| &it.tasks);
+    operation.launch.iter().flat_map(|it| &it.task_infos).chain(group)
 }

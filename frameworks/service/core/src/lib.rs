@@ -7,7 +7,7 @@ mod event;
 mod timers;
 mod update;
 
-pub use call::Call;
+pub use call::{Call, tasks_of};
 pub use event::{MasterEvent, ReplyTo};
 pub use timers::Timers;
 pub use update::{CheckResult, IpAddress, TaskUpdate};

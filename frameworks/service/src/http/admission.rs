@@ -1,9 +1,13 @@
 //! Decides whether a request is handled at all: by its credential, and by the current load.
 
+use std::path::PathBuf;
+use std::sync::Arc;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, StatusCode};
+use meros_plugin_api::authn::{Authenticated, Authenticator, Realm};
 use meros_sdk::driver::Credential;
 use subtle::ConstantTimeEq;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -16,6 +20,10 @@ pub struct HttpFlags {
     /// Require this user and password by HTTP basic authentication, except for /ping.
     #[arg(long, env = "MEROS_HTTP_CREDENTIALS", value_name = "USER:PASSWORD", hide_env_values = true, value_parser = credential)]
     pub http_credentials: Option<Credential>,
+
+    /// Append a line of JSON to this file for each change and each denied request.
+    #[arg(long, env = "MEROS_AUDIT_LOG", value_name = "FILE")]
+    pub audit_log: Option<PathBuf>,
 
     /// Origins whose web pages may use the API, separated by commas; * allows all.
     #[arg(
@@ -42,14 +50,24 @@ fn credential(text: &str) -> Result<Credential, &'static str> {
 
 pub(super) struct Admission {
     credential: Option<Credential>,
+    authenticator: Arc<dyn Authenticator>,
     in_progress: Semaphore,
 }
 
 impl Admission {
-    pub(super) fn new(flags: &HttpFlags) -> Self {
+    pub(super) fn new(flags: &HttpFlags, authenticator: Arc<dyn Authenticator>) -> Self {
         let most =
             flags.http_max_concurrent_requests.map_or(Semaphore::MAX_PERMITS, |n| n as usize);
-        Self { credential: flags.http_credentials.clone(), in_progress: Semaphore::new(most) }
+        Self {
+            credential: flags.http_credentials.clone(),
+            authenticator,
+            in_progress: Semaphore::new(most),
+        }
+    }
+
+    /// Whether requests need no credentials.
+    pub(super) fn is_open(&self) -> bool {
+        self.principal(&HeaderMap::new()).is_ok()
     }
 
     /// Returns the caller's principal, and a permit to keep until the request is answered.
@@ -61,16 +79,29 @@ impl Admission {
         path: &str,
         headers: &HeaderMap,
     ) -> Result<(Option<String>, SemaphorePermit<'_>), ApiError> {
-        let required = self.credential.as_ref().filter(|_| path != "/ping");
-        if let Some(Credential { principal, secret }) = required {
-            let given = basic(headers).unwrap_or_default();
-            if !bool::from(given.ct_eq(format!("{principal}:{secret}").as_bytes())) {
-                let message = "Missing or wrong credentials".to_owned();
-                return Err(ApiError::Message(StatusCode::UNAUTHORIZED, message));
-            }
+        let principal = if path == "/ping" { None } else { self.principal(headers)? };
+        Ok((principal, self.in_progress.try_acquire().map_err(|_| ApiError::overloaded())?))
+    }
+
+    fn principal(&self, headers: &HeaderMap) -> Result<Option<String>, ApiError> {
+        if let Some(Credential { principal, secret }) = &self.credential
+            && bool::from(
+                basic(headers)
+                    .unwrap_or_default()
+                    .ct_eq(format!("{principal}:{secret}").as_bytes()),
+            )
+        {
+            return Ok(Some(principal.clone()));
         }
-        let permit = self.in_progress.try_acquire().map_err(|_| ApiError::overloaded())?;
-        Ok((required.map(|credential| credential.principal.clone()), permit))
+        let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+        match self.authenticator.authenticate(Realm::MasterReadWrite, given) {
+            Authenticated::Principal(principal) => Ok(Some(principal)),
+            Authenticated::Anonymous if self.credential.is_none() => Ok(None),
+            _ => Err(ApiError::Message(
+                StatusCode::UNAUTHORIZED,
+                "Missing or wrong credentials".to_owned(),
+            )),
+        }
     }
 }
 
@@ -86,11 +117,14 @@ mod tests {
 
     #[test]
     fn requests_need_the_credential_and_a_free_place() {
-        let admission = Admission::new(&HttpFlags {
-            http_credentials: credential("a:b:c").ok(),
-            http_max_concurrent_requests: Some(1),
-            ..HttpFlags::default()
-        });
+        let admission = Admission::new(
+            &HttpFlags {
+                http_credentials: credential("a:b:c").ok(),
+                http_max_concurrent_requests: Some(1),
+                ..HttpFlags::default()
+            },
+            Arc::new(meros_plugin_api::authn::AdmitAll),
+        );
         let admit = |path, pair: &str| {
             let value = format!("Basic {}", STANDARD.encode(pair)).parse().unwrap();
             admission

@@ -20,6 +20,11 @@ impl Gate {
         Self { authorizer }
     }
 
+    /// Whether nothing is ever refused, so that filters can be left out.
+    pub fn permits_all(&self) -> bool {
+        self.authorizer.permits_all()
+    }
+
     /// Whether `caller` may do `action` to the app or job `id`.
     pub fn permits(&self, caller: &Caller, action: Action, id: &str) -> bool {
         self.authorizer.authorize(caller, action, &Object::Path(id)) == Decision::Permit

@@ -4,6 +4,7 @@
 //! handler and completes the [`Reply`] (`response`).
 
 mod admission;
+pub(crate) mod audit;
 mod authorize;
 mod errors;
 mod message;

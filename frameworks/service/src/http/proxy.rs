@@ -20,7 +20,7 @@ use super::errors::ApiError;
 use crate::framework::Names;
 use crate::leader_state::LeaderState;
 
-const FORWARDED_FOR: &str = "x-forwarded-for";
+pub(super) const FORWARDED_FOR: &str = "x-forwarded-for";
 /// Headers that aren't forwarded, since they concern one connection.
 const HOP_BY_HOP: [HeaderName; 7] = [
     CONNECTION,

@@ -2,12 +2,16 @@
 
 use std::fmt::Display;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::{Buf, Bytes};
 use futures_util::Stream;
 use http::{HeaderMap, Method, StatusCode};
+use meros_plugin_api::authn::Authenticator;
 use meros_proto::caller::Caller;
+use meros_runtime::clock::Clock;
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::server::{self, Connection};
 use tokio::net::TcpListener;
@@ -18,8 +22,9 @@ use warp::Filter;
 use warp::reply::{Reply as _, Response};
 
 use super::admission::Admission;
+use super::audit::Entry;
 use super::errors::ApiError;
-use super::message::{Reply, Request, read_body};
+use super::message::{Body, Reply, Request, read_body};
 use super::proxy::{self, Forwarded};
 use super::response::ResponseBuilder;
 use crate::leader_state::{LeaderState, Leadership};
@@ -38,9 +43,16 @@ impl HttpServer {
         config: &ServiceConfig,
         leader_state: Arc<LeaderState>,
         names: &'static Names,
+        authenticator: Arc<dyn Authenticator>,
     ) -> Self {
+        let admission = Admission::new(&config.http, authenticator);
+        if admission.is_open() && !address.ip().is_loopback() {
+            warn!(%address, "everybody who reaches this address can run commands on the agents: set --credentials");
+        }
         let dispatcher = Arc::new(Dispatcher {
-            admission: Admission::new(&config.http),
+            admission,
+            audit_log: config.http.audit_log.clone(),
+            clock: Clock::start(),
             response: ResponseBuilder::new(names.leader_header, &leader_state.own),
             leader_state,
             names,
@@ -55,7 +67,7 @@ impl HttpServer {
             .then(move |method, path, query, headers, connection, body| {
                 let head = RequestHead { method, path, query, headers, connection };
                 let dispatcher = Arc::clone(&dispatcher);
-                async move { dispatcher.dispatch(head, body).await.unwrap_or_else(refuse) }
+                async move { dispatcher.audited(head, body).await }
             });
         let browsers = BrowserPolicy::new(address.ip(), &config.hostname)
             .allowing(&config.http.access_control_allow_origin);
@@ -84,20 +96,70 @@ struct RequestHead {
     connection: Connection,
 }
 
+impl RequestHead {
+    fn uri(&self) -> String {
+        match self.query.as_str() {
+            "" => self.path.as_str().to_owned(),
+            query => format!("{}?{query}", self.path.as_str()),
+        }
+    }
+}
+
 struct Dispatcher {
     admission: Admission,
+    audit_log: Option<PathBuf>,
+    clock: Clock,
     response: ResponseBuilder,
     leader_state: Arc<LeaderState>,
     names: &'static Names,
 }
 
 impl Dispatcher {
-    async fn dispatch<B: Buf, E: Display>(
+    async fn audited<B: Buf, E: Display>(
         &self,
         head: RequestHead,
         body: impl Stream<Item = Result<B, E>>,
+    ) -> Response {
+        let admitted = self.admission.admit(head.path.as_str(), &head.headers);
+        let forwarded_for = head.headers.get_all(proxy::FORWARDED_FOR);
+        let mut entry = self.audit_log.as_deref().map(|file| Entry {
+            file,
+            time: self.clock.now().wall.to_string(),
+            principal: admitted.as_ref().ok().and_then(|(principal, _)| principal.clone()),
+            address: head.connection.peer.ip(),
+            forwarded_for: forwarded_for
+                .iter()
+                .filter_map(|it| Some(it.to_str().ok()?.to_owned()))
+                .collect(),
+            method: head.method.to_string(),
+            uri: head.uri(),
+            created: None,
+            status: None,
+        });
+        let response = match admitted {
+            Ok((principal, _permit)) => {
+                self.dispatch(principal, head, body).await.unwrap_or_else(refuse)
+            }
+            Err(error) => refuse(error),
+        };
+        if let Some(entry) = &mut entry {
+            let location = response
+                .headers()
+                .get(http::header::LOCATION)
+                .filter(|_| response.status() == StatusCode::CREATED);
+            entry.created = location
+                .and_then(|it| Some(http::Uri::try_from(it.as_bytes()).ok()?.path().to_owned()));
+            entry.status = Some(response.status().as_u16());
+        }
+        response
+    }
+
+    async fn dispatch<B: Buf, E: Display>(
+        &self,
+        principal: Option<String>,
+        head: RequestHead,
+        body: impl Stream<Item = Result<B, E>>,
     ) -> Result<Response, ApiError> {
-        let (principal, _permit) = self.admission.admit(head.path.as_str(), &head.headers)?;
         match self.leader_state.leadership().await {
             Leadership::Electing => Err(proxy::no_leader()),
             Leadership::Following(leader) => {
@@ -106,12 +168,13 @@ impl Dispatcher {
             }
             Leadership::Leading(term, handler) => {
                 let _active = term.metrics.requests_active.raise();
+                let started = Instant::now();
                 let RequestHead { method, path, query, headers, connection } = head;
                 let caller = Caller { principal, ..Caller::anonymous(Some(connection.peer)) };
                 let reply = match read_body(&headers, body).await {
                     Ok(body) => {
                         let request = Request::new(
-                            method,
+                            method.clone(),
                             path.as_str(),
                             &query,
                             headers.clone(),
@@ -123,6 +186,9 @@ impl Dispatcher {
                     Err(error) => logged(error),
                 };
                 term.metrics.answered(reply.status);
+                if let Body::Whole(body) = &reply.body {
+                    term.metrics.http.record(&method, reply.status, started.elapsed(), body.len());
+                }
                 Ok(self.response.build(&headers, reply).await)
             }
         }
@@ -134,11 +200,8 @@ impl Dispatcher {
         head: RequestHead,
         body: Bytes,
     ) -> Result<Response, ApiError> {
-        let RequestHead { method, path, query, headers, connection } = head;
-        let uri = match query.as_str() {
-            "" => path.as_str().to_owned(),
-            query => format!("{}?{query}", path.as_str()),
-        };
+        let uri = head.uri();
+        let RequestHead { method, headers, connection, .. } = head;
         let request = Forwarded { method, uri, headers: &headers, connection: &connection, body };
         proxy::forward(&self.leader_state, self.names, leader, request).await
     }

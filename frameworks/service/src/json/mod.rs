@@ -36,6 +36,8 @@ pub struct Faults {
 pub struct Findings {
     /// The errors.
     pub faults: Faults,
+    /// The rules that values of the right shape break.
+    pub broken: Faults,
     /// The keys that were read.
     pub asked: AskedKeys,
 }
@@ -69,6 +71,21 @@ impl Faults {
             .map(|(path, messages)| (path.as_str(), messages.iter().map(String::as_str)))
     }
 
+    /// The same with other paths: one that starts with the first of a pair starts with the second.
+    #[must_use]
+    pub fn moved(self, places: &[(&str, &str)]) -> Self {
+        let moved = |path: String| {
+            places
+                .iter()
+                .find_map(|(from, to)| Some(format!("{to}{}", path.strip_prefix(from)?)))
+                .unwrap_or(path)
+        };
+        Self {
+            messages: self.messages.into_iter().map(|(path, it)| (moved(path), it)).collect(),
+            hints: self.hints.into_iter().map(|(path, it)| (moved(path), it)).collect(),
+        }
+    }
+
     /// Takes over what was found under another root: `prefix` goes before each path.
     pub fn absorb(&mut self, prefix: &str, other: Self) {
         self.hints
@@ -98,6 +115,11 @@ impl<'a> At<'a> {
     /// The value itself, as it was sent.
     pub fn value(&self) -> &'a Value {
         self.value
+    }
+
+    /// Notes that the value here has the right shape, but breaks a rule.
+    pub fn breaks(&self, rule: &str) {
+        self.findings.borrow_mut().broken.add(&self.path, rule);
     }
 
     /// Notes `message` for this place and gives nothing.

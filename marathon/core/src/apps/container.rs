@@ -83,6 +83,34 @@ pub enum VolumeSource {
     Host(String),
     /// A volume that a Docker volume driver provides.
     External(ExternalVolume),
+    /// Disk space of the agent that outlives the tasks.
+    Persistent(PersistentVolume),
+}
+
+/// A volume on the agent of an instance.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PersistentVolume {
+    /// In MiB.
+    pub size: u32,
+    /// The kind of disk that it is on.
+    pub disk: DiskType,
+    /// The largest mount disk that it may take.
+    pub max_size: Option<u32>,
+    /// The disk's profile.
+    pub profile: Option<String>,
+    /// LIKE and UNLIKE on the disk's `path`.
+    pub constraints: Vec<meros_placement::Constraint>,
+}
+
+/// A kind of disk in Mesos.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DiskType {
+    /// That of the agent's work directory.
+    Root,
+    /// Another directory, which volumes share.
+    Path,
+    /// A file system that one volume takes as a whole.
+    Mount,
 }
 
 /// A volume that a Docker volume driver provides, wherever the container runs.

@@ -11,10 +11,12 @@ use meros_proto::time::Now;
 use rand::Rng;
 
 use crate::apps::{RunSpec, VersionInfo};
+use crate::deployment::progress::CANCELLED;
 use crate::deployment::{DeploymentId, Plan};
 use crate::events::EventKind;
-use crate::groups::Root;
-use crate::input::{Expect, RootChange};
+use crate::groups::history::{Undo, replaced};
+use crate::groups::{Group, Root};
+use crate::input::{Expect, PutGroup, RootChange};
 use crate::instances::InstanceId;
 use crate::output::{ChangeDone, ChangeError, PutDone};
 use crate::path_id::PathId;
@@ -22,6 +24,7 @@ use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::version::Version;
 
+mod rebalance;
 mod service_ports;
 mod validate;
 
@@ -37,7 +40,13 @@ pub(crate) struct Draft {
     victims: BTreeMap<PathId, Vec<InstanceId>>,
     added_groups: BTreeSet<PathId>,
     /// The deployment that this change undoes: it ends with the change, and only with it.
-    pub(crate) undoes: Option<DeploymentId>,
+    /// With the reason for its event.
+    pub(crate) undoes: Option<(DeploymentId, String)>,
+    /// Instances that get the new version without being replaced.
+    pub(crate) kept: Vec<InstanceId>,
+    /// Whether the stages of rollouts are skipped.
+    pub(crate) is_direct: bool,
+    dry_run: bool,
 }
 
 impl Draft {
@@ -50,6 +59,9 @@ impl Draft {
             victims: BTreeMap::new(),
             added_groups: BTreeSet::new(),
             undoes: None,
+            kept: Vec::new(),
+            is_direct: false,
+            dry_run: false,
         }
     }
 
@@ -90,13 +102,45 @@ impl Draft {
                 spec.instances = *instances;
                 self.put_app(Arc::new(spec));
             }
-            RootChange::RestartApp(app) => {
+            RootChange::PutGroup(put) => self.put_group(put)?,
+            RootChange::RestartApp(app) | RootChange::Rebalance { app, .. } => {
                 let spec = Arc::clone(self.app(app)?);
                 self.restart.insert(app.clone());
                 self.put_app(spec);
             }
         }
         Ok(())
+    }
+
+    fn put_group(&mut self, put: &PutGroup) -> Result<(), ChangeError> {
+        if self.root.groups.get(&put.id).map(|group| group.version) != put.seen {
+            return Err(ChangeError::Raced(put.id.clone()));
+        }
+        self.dry_run = put.dry_run;
+        self.root.apps.retain(|id, _| !id.is_within(&put.id) || put.apps.contains_key(id));
+        self.root.groups.retain(|id, _| {
+            id.is_root() || put.groups.contains_key(id) || !(*id == put.id || id.is_within(&put.id))
+        });
+        for id in put.groups.keys().flat_map(|id| id.ancestors().into_iter().chain([id.clone()])) {
+            let group = self.root.groups.entry(id.clone()).or_insert_with(|| {
+                self.added_groups.insert(id.clone());
+                Group::default()
+            });
+            if let Some(wanted) = put.groups.get(&id) {
+                *group = Group { version: group.version, ..wanted.clone() };
+            }
+        }
+        put.apps.values().for_each(|spec| self.put_app(Arc::clone(spec)));
+        Ok(())
+    }
+
+    /// Makes the top-level groups enforce their role that `change` adds without naming them.
+    fn enforce_new_roles(&mut self, change: &RootChange) {
+        for id in self.added_groups.iter().filter(|id| id.segments().count() == 1) {
+            let is_named =
+                matches!(change, RootChange::PutGroup(put) if put.groups.contains_key(id));
+            self.root.groups.entry(id.clone()).and_modify(|group| group.enforce_role |= !is_named);
+        }
     }
 
     fn app(&self, id: &PathId) -> Result<&Arc<RunSpec>, ChangeError> {
@@ -106,21 +150,18 @@ impl Draft {
     /// Stamps what changed: apps with the versions of their last changes, groups with the last
     /// change within them.
     fn stamp(&mut self, old: &Root, version: Version) {
-        for (id, spec) in &mut self.root.apps {
-            let before = old.apps.get(id);
-            if before.is_some_and(|before| Arc::ptr_eq(before, spec)) && !self.restart.contains(id)
-            {
-                continue;
+        for (id, _) in &self.put {
+            if let Some(spec) = self.root.apps.get_mut(id) {
+                *spec = stamped(spec, old.apps.get(id), self.restart.contains(id), version);
             }
-            *spec = stamped(spec, before, self.restart.contains(id), version);
         }
         self.root.version = version;
-        let changed = |id: &&PathId| match (old.apps.get(*id), self.root.apps.get(*id)) {
-            (Some(before), Some(after)) => !Arc::ptr_eq(before, after),
-            _ => true,
-        };
-        let all: BTreeSet<&PathId> = old.apps.keys().chain(self.root.apps.keys()).collect();
-        for group in all.into_iter().filter(changed).flat_map(PathId::ancestors) {
+        let apps = replaced(&old.apps, &self.root.apps, Arc::ptr_eq).into_keys();
+        let changed = apps
+            .chain(replaced(&old.groups, &self.root.groups, Group::has_settings_of).into_keys());
+        for group in
+            changed.flat_map(|id| id.ancestors().into_iter().chain([id])).chain([PathId::root()])
+        {
             if let Some(group) = self.root.groups.get_mut(&group) {
                 group.version = version;
             }
@@ -166,7 +207,16 @@ impl Marathon {
         out: &mut Out,
     ) -> Result<ChangeDone, ChangeError> {
         let mut draft = Draft::new(&self.root);
-        let result = draft.apply(change);
+        let mut result = draft.apply(change);
+        if self.config.new_groups_enforce_role {
+            draft.enforce_new_roles(change);
+        }
+        if let RootChange::Rebalance { app, agents } = change {
+            result = result.and_then(|()| self.rebalance(&mut draft, app, agents));
+        }
+        if draft.dry_run {
+            return self.adopt(now, draft, &group_of(change), force, out);
+        }
         self.carry_out(now, result.map(|()| draft), group_of(change), force, out)
     }
 
@@ -218,13 +268,25 @@ impl Marathon {
         let version = self.versions.next(now.wall);
         draft.stamp(&self.root, version);
         validate::root(&draft.root).map_err(ChangeError::Invalid)?;
+        for spec in draft.put.iter().filter_map(|(id, _)| draft.root.apps.get(id)) {
+            self.root
+                .apps
+                .get(&spec.id)
+                .map_or(Ok(()), |old| validate::update(old, spec))
+                .map_err(ChangeError::Invalid)?;
+        }
 
         let id = DeploymentId::new(
             u128::from(self.generators.deployments.next_u64()) << 64
                 | u128::from(self.generators.deployments.next_u64()),
         );
-        let Draft { root, put, victims, added_groups, undoes, .. } = draft;
+        let Draft { root, put, victims, added_groups, undoes, kept, is_direct, dry_run, .. } =
+            draft;
         let mut plan = Plan::between(&self.root, &root, id, victims, added_groups);
+        plan.control.is_direct = is_direct;
+        if dry_run {
+            return Ok(ChangeDone::of(self.root.version, Arc::new(plan)));
+        }
         let in_the_way = self.deployments.conflicting(&plan);
         if !in_the_way.is_empty() && !force {
             return Err(ChangeError::Locked(in_the_way));
@@ -232,15 +294,20 @@ impl Marathon {
         for other in in_the_way.iter().filter_map(|id| self.deployments.plan(id)) {
             plan.take_over(other);
         }
-        for deployment in undoes.into_iter().chain(in_the_way) {
-            self.stop_deployment(now, &deployment, out);
+        for (deployment, why) in
+            undoes.into_iter().chain(in_the_way.into_iter().map(|id| (id, CANCELLED.into())))
+        {
+            self.stop_deployment(now, &deployment, why, out);
         }
         self.make_root(root, out);
+        kept.iter().for_each(|instance| self.renew_version(instance, out));
+        let plan = Arc::new(plan);
         let apps = put.into_iter().filter_map(|(id, created)| {
             let spec = Arc::clone(self.root.apps.get(&id)?);
             Some(PutDone { spec, created })
         });
-        let done = ChangeDone { version, deployment: plan.id.clone(), apps: apps.collect() };
+        let done =
+            ChangeDone { apps: apps.collect(), ..ChangeDone::of(version, Arc::clone(&plan)) };
         self.announce_roles(out);
         let event = EventKind::GroupChangeSuccess { group: group.clone(), version };
         self.publish(now, event, out);
@@ -250,18 +317,24 @@ impl Marathon {
 
     /// Puts a root in the place of the present one, on record.
     fn make_root(&mut self, root: Root, out: &mut Out) {
-        self.snapshot = None;
         let old = std::mem::replace(&mut self.root, Arc::new(root));
         let new = Arc::clone(&self.root);
-        for (id, spec) in &new.apps {
-            if old.apps.get(id).is_some_and(|before| Arc::ptr_eq(before, spec)) {
-                continue;
+        let undo = Arc::new(Undo::between(&old, &new));
+        for id in undo.apps() {
+            self.connection.demand.touch(id);
+            match new.apps.get(id) {
+                Some(spec) => {
+                    self.remember(spec, out);
+                    out.persist(Record::Current(id.clone(), spec.version));
+                }
+                None => out.persist(Record::CurrentGone(id.clone())),
             }
-            self.remember(spec, out);
-            out.persist(Record::Current(id.clone(), spec.version));
         }
-        for id in old.apps.keys().filter(|id| !new.apps.contains_key(id)) {
-            out.persist(Record::CurrentGone(id.clone()));
+        out.persist(Record::Undo(Arc::clone(&undo)));
+        for version in Arc::make_mut(&mut self.root_history)
+            .push(undo, self.config.max_versions.saturating_sub(1))
+        {
+            out.persist(Record::UndoGone(version));
         }
         out.persist(Record::Root(new));
     }
@@ -275,7 +348,8 @@ fn group_of(change: &RootChange) -> PathId {
             _ => return PathId::root(),
         },
         RootChange::DeleteApp(app) | RootChange::RestartApp(app) => app,
-        RootChange::ScaleApp { app, .. } => app,
+        RootChange::ScaleApp { app, .. } | RootChange::Rebalance { app, .. } => app,
+        RootChange::PutGroup(put) => return put.id.clone(),
     };
     app.parent().unwrap_or_else(PathId::root)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::apps::{ExternalVolume, Limit, RunSpec, VolumeSource};
+use crate::apps::{DiskType, ExternalVolume, Limit, PersistentVolume, RunSpec, VolumeSource};
 use crate::groups::Root;
 use crate::output::Violation;
 use crate::path_id::PathId;
@@ -21,10 +21,13 @@ pub(super) fn root(root: &Root) -> Result<(), Vec<Violation>> {
             refuse("Path must contain at least one path element".into());
         }
         if root.groups.contains_key(id) {
-            refuse("Groups and Applications may not have the same identifier.".into());
+            let kind = if spec.pod.is_some() { "Pods" } else { "Applications" };
+            refuse(format!("Groups and {kind} may not have the same identifier."));
         }
-        if too_long(id) {
-            refuse(format!("must not be longer than {SAFE_ID_MAX} characters"));
+        let name =
+            spec.containers().iter().map(|container| container.name.len()).max().unwrap_or(0);
+        if too_long(id, name) {
+            refuse(format!("must not be longer than {} characters", SAFE_ID_MAX - name));
         }
         for (path, number) in numbers(spec) {
             // No others can be stored, and read again.
@@ -42,6 +45,47 @@ pub(super) fn root(root: &Root) -> Result<(), Vec<Violation>> {
         });
     }
     if violations.is_empty() { Ok(()) } else { Err(violations) }
+}
+
+/// Validates the step from one definition to the next. What is reserved can't change, except for
+/// the size of volumes on disks that can be divided.
+pub(super) fn update(old: &RunSpec, new: &RunSpec) -> Result<(), Vec<Violation>> {
+    let volumes = |spec: &RunSpec| -> BTreeMap<String, PersistentVolume> {
+        let fixed = |it: &PersistentVolume| PersistentVolume {
+            size: if it.disk == DiskType::Mount { it.size } else { 0 },
+            ..it.clone()
+        };
+        spec.persistent_volumes().map(|(path, volume)| (path.into(), fixed(volume))).collect()
+    };
+    let needs = |spec: &RunSpec| {
+        (spec.scalars(), spec.port_requests().map(|port| port.host_port).collect::<Vec<_>>())
+    };
+    let volumes_at = if new.pod.is_some() { "/volumes" } else { "/container/volumes" };
+    let rules = [
+        (
+            old.pod.is_some() != new.pod.is_some(),
+            "/id",
+            "Applications and Pods may not share the same id",
+        ),
+        (old.global != new.global, "/global", "can't be changed: remove the app first"),
+        (volumes(old) != volumes(new), volumes_at, "Persistent volumes can not be changed!"),
+        (
+            old.is_resident() && needs(old) != needs(new),
+            "/",
+            "Resident Tasks may not change resource requirements!",
+        ),
+        (
+            old.is_resident() && old.role != new.role,
+            "/role",
+            "can't be changed: the volumes are reserved for it",
+        ),
+    ];
+    let broken: Vec<_> = rules
+        .iter()
+        .filter(|rule| rule.0)
+        .map(|(_, path, message)| Violation::new(path, *message))
+        .collect();
+    if broken.is_empty() { Ok(()) } else { Err(broken) }
 }
 
 /// A volume of a driver is used by one app at a time, unless all that use it share it.
@@ -71,7 +115,7 @@ fn volumes_of(spec: &RunSpec) -> impl Iterator<Item = &ExternalVolume> {
     let volumes = spec.container.iter().flat_map(|container| &container.volumes);
     volumes.filter_map(|volume| match &volume.source {
         VolumeSource::External(external) => Some(external),
-        VolumeSource::Host(_) => None,
+        VolumeSource::Host(_) | VolumeSource::Persistent(_) => None,
     })
 }
 
@@ -96,9 +140,9 @@ fn numbers(spec: &RunSpec) -> Vec<(&'static str, f64)> {
     always.into_iter().chain(limits.into_iter().flatten()).collect()
 }
 
-fn too_long(id: &PathId) -> bool {
+fn too_long(id: &PathId, container_name: usize) -> bool {
     // Without its leading slash, the path is as long as its safe form.
-    id.as_str().len() > SAFE_ID_MAX + 1
+    id.as_str().len() + container_name > SAFE_ID_MAX + 1
 }
 
 #[cfg(test)]

@@ -100,7 +100,8 @@ impl Marathon {
             return;
         }
         self.refresh_demand(now);
-        let wanted: BTreeSet<String> = self.connection.demand.wanted.keys().cloned().collect();
+        let wanted: BTreeSet<String> =
+            self.connection.demand.wanted.keys().cloned().chain(self.releases.roles()).collect();
         let demand = &mut self.connection.demand;
         let fresh = std::mem::take(&mut demand.fresh);
         let repeated = std::mem::take(&mut demand.repeated);
@@ -140,12 +141,9 @@ impl Marathon {
     /// Looks again at what waits of the apps that something happened to.
     pub(crate) fn refresh_demand(&mut self, now: Now) {
         for app in std::mem::take(&mut self.connection.demand.touched) {
-            let waiting = self.instances.waiting(&app).into_iter().flat_map(BTreeMap::values);
-            let roles = waiting
-                .filter_map(|instances| self.instances.get(instances.first()?))
-                .filter(|instance| !self.queue.delays.holds(now.mono, &instance.spec))
-                .map(|instance| instance.spec.role.clone())
-                .collect();
+            let ready =
+                self.waiting_specs(&app).filter(|spec| !self.queue.delays().holds(now.mono, spec));
+            let roles = ready.map(|spec| spec.role.clone()).collect();
             self.connection.demand.note(app, roles);
         }
     }

@@ -45,6 +45,11 @@ pub(crate) struct Master {
 }
 
 impl Connection {
+    /// The master's region.
+    pub(crate) fn region(&self) -> Option<&str> {
+        self.master.as_ref()?.region.as_deref()
+    }
+
     /// Whether calls reach a master.
     pub(crate) fn is_up(&self) -> bool {
         self.master.is_some()
@@ -65,7 +70,6 @@ impl Marathon {
         master: Master,
         out: &mut Out,
     ) {
-        self.snapshot = None;
         self.connection.master = Some(master.clone());
         self.connection.up_since = Some(now.mono);
         if self.connection.framework.as_ref() != Some(&framework) {
@@ -81,6 +85,9 @@ impl Marathon {
         let roles = self.roles();
         self.connection.demand.start_over(roles);
         self.kills.retry_all();
+        for spec in self.root.clone().apps.values().filter(|spec| spec.global) {
+            self.survey_agents(now, spec);
+        }
         self.reconcile(now, out);
         self.timers.set(Timer::Reconcile, now.mono + self.config.reconcile_after);
         self.timers.set_once(Timer::ScaleCheck, now.mono + self.config.scale_check_every);
@@ -88,7 +95,6 @@ impl Marathon {
 
     /// The connection is gone, and with it all offers.
     pub(crate) fn disconnected(&mut self, now: Now, out: &mut Out) {
-        self.snapshot = None;
         self.offers.clear();
         if self.connection.master.take().is_some() {
             self.publish(now, EventKind::SchedulerDisconnected, out);
@@ -99,12 +105,14 @@ impl Marathon {
     /// master knows: those are strays, and are killed when they turn up.
     pub(crate) fn reconcile(&mut self, now: Now, out: &mut Out) {
         self.timers.set(Timer::Reconcile, now.mono + self.config.reconcile_every);
+        self.expire_releases(now, out);
         if !self.connection.is_up() {
             return;
         }
         let known = self.instances.all().filter_map(|instance| instance.task.as_ref());
-        let tasks: Vec<_> =
-            known.map(|task| (task.id.clone(), Some(task.agent.id.clone()))).collect();
+        let tasks: Vec<_> = known
+            .flat_map(|task| task.live_ids().map(|id| (id.clone(), Some(task.agent.id.clone()))))
+            .collect();
         if !tasks.is_empty() {
             out.effect(Effect::Call(Call::Reconcile { tasks }));
         }

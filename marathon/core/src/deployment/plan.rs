@@ -10,8 +10,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::Control;
 use crate::apps::RunSpec;
-use crate::groups::Root;
+use crate::groups::history::replaced;
+use crate::groups::{Group, Root};
 use crate::instances::InstanceId;
 use crate::path_id::PathId;
 use crate::version::Version;
@@ -56,6 +58,10 @@ pub struct Plan {
     pub affected: BTreeMap<PathId, Affected>,
     /// Groups that came into being with this change: a revert removes those still empty.
     pub added_groups: BTreeSet<PathId>,
+    /// Groups that it changed or removed, as they were: a revert restores them.
+    pub groups_before: BTreeMap<PathId, Group>,
+    /// The only part that changes while it runs.
+    pub control: Control,
 }
 
 /// An app that a plan changes.
@@ -151,7 +157,20 @@ impl Plan {
             steps: steps.filter(|step| !step.actions.is_empty()).collect(),
             affected,
             added_groups,
+            control: Control::default(),
+            groups_before: replaced(&current.groups, &target.groups, Group::has_settings_of)
+                .into_iter()
+                .filter_map(|(id, group)| Some((id, group?)))
+                .collect(),
         }
+    }
+
+    /// Whether `id` is one of its pods.
+    pub fn is_pod(&self, id: &PathId) -> bool {
+        self.affected
+            .get(id)
+            .and_then(|it| it.after.as_ref().or(it.before.as_ref()))
+            .is_some_and(|spec| spec.pod.is_some())
     }
 
     /// Takes the place of `other`, which didn't finish: apps that it was replacing, and that would only be

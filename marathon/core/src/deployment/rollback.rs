@@ -6,14 +6,13 @@ use std::sync::Arc;
 
 use meros_proto::time::Now;
 
+use super::progress::CANCELLED;
 use super::{DeploymentId, Plan};
-use crate::apps::RunSpec;
 use crate::changes::Draft;
 use crate::groups::Root;
-use crate::instances::{Condition, Goal, Instance};
+use crate::instances::{Condition, Goal};
 use crate::output::{ChangeDone, ChangeError};
 use crate::path_id::PathId;
-use crate::records::Record;
 use crate::state::{Marathon, Out};
 
 impl Marathon {
@@ -31,50 +30,56 @@ impl Marathon {
             .map(Arc::clone)
             .ok_or_else(|| ChangeError::DeploymentNotFound(id.clone()))?;
         if force {
-            self.stop_deployment(now, id, out);
-            let version = self.root.version;
-            return Ok(ChangeDone { version, deployment: id.clone(), apps: Vec::new() });
+            self.stop_deployment(now, id, CANCELLED.into(), out);
+            return Ok(ChangeDone::of(self.root.version, plan));
         }
-        let mut draft = revert(&self.root, &plan);
-        draft.undoes = Some(id.clone());
-        let done = self.carry_out(now, Ok(draft), PathId::root(), true, out)?;
-        for put in &done.apps {
-            if let Some(before) =
-                plan.affected.get(&put.spec.id).and_then(|app| app.before.as_ref())
-            {
-                self.keep_instances(before, &put.spec, out);
-            }
-        }
-        Ok(done)
+        self.undo(now, &plan, CANCELLED.into(), out)
     }
 
-    /// Gives the running instances of the configuration `before` the version that `restored` it,
-    /// so that they aren't replaced by equal ones.
-    fn keep_instances(&mut self, before: &RunSpec, restored: &Arc<RunSpec>, out: &mut Out) {
-        let config = |spec: &RunSpec| spec.version_info.last_config_change;
-        if config(before) == config(restored) {
-            return;
+    /// Undoes a failed update. No user has asked for it, so new apps with data stay.
+    pub(super) fn roll_back(
+        &mut self,
+        now: Now,
+        plan: &Plan,
+        why: &str,
+        out: &mut Out,
+    ) -> Result<ChangeDone, ChangeError> {
+        let mut plan = plan.clone();
+        plan.affected.retain(|_, it| {
+            it.before.is_some() || !it.after.as_ref().is_some_and(|new| new.is_resident())
+        });
+        self.undo(now, &plan, format!("The upgrade was rolled back: {why}"), out)
+    }
+
+    fn undo(
+        &mut self,
+        now: Now,
+        plan: &Plan,
+        why: String,
+        out: &mut Out,
+    ) -> Result<ChangeDone, ChangeError> {
+        let mut draft = revert(&self.root, plan);
+        (draft.undoes, draft.is_direct) = (Some((plan.id.clone(), why)), true);
+        // Instances that still run the old configuration aren't replaced by equal ones.
+        for before in plan.affected.values().filter_map(|app| app.before.as_ref()) {
+            let same = self.instances.of(&before.id).filter(|it| {
+                it.spec.version_info.last_config_change == before.version_info.last_config_change
+            });
+            let running =
+                same.filter(|it| it.goal == Goal::Running && it.condition() == Condition::Running);
+            draft.kept.extend(running.map(|it| it.id.clone()));
         }
-        let stays = |instance: &&Arc<Instance>| {
-            config(&instance.spec) == config(before)
-                && instance.goal == Goal::Running
-                && instance.condition() == Condition::Running
-        };
-        let renewed = |instance: &Arc<Instance>| {
-            Arc::new(Instance { spec: Arc::clone(restored), ..Instance::clone(instance) })
-        };
-        for instance in self.instances.of(&before.id).filter(stays).map(renewed).collect::<Vec<_>>()
-        {
-            self.mark(&before.id);
-            self.instances.put(Arc::clone(&instance));
-            out.persist(Record::Instance(instance));
-        }
+        self.carry_out(now, Ok(draft), PathId::root(), true, out)
     }
 }
 
 /// The root without what `plan` changed.
 fn revert(root: &Root, plan: &Plan) -> Draft {
     let mut draft = Draft::new(root);
+    draft.root.groups.extend(plan.groups_before.clone());
+    for above in plan.groups_before.keys().flat_map(PathId::ancestors) {
+        draft.root.groups.entry(above).or_default();
+    }
     for (app, change) in &plan.affected {
         match &change.before {
             Some(before) => draft.put_app(Arc::clone(before)),

@@ -7,13 +7,10 @@ use std::sync::Arc;
 
 use meros_proto::time::Now;
 
-use super::capacity::{Bounds, Situation};
-use super::{Action, ActionKind};
+use super::{Action, ActionKind, Plan};
 use crate::apps::RunSpec;
 use crate::events::EventKind;
-use crate::health::{self, Verdict};
-use crate::instances::tally::Tally;
-use crate::instances::{Condition, Goal, Instance, InstanceId, victims};
+use crate::instances::{Condition, Instance, victims};
 use crate::path_id::PathId;
 use crate::state::{Marathon, Out};
 
@@ -35,10 +32,13 @@ impl Marathon {
             ActionKind::Stop => self.end_all_checks(now, &action.app, out),
             ActionKind::Scale { victims } => {
                 for victim in victims {
-                    self.decommission(now, victim, out);
+                    self.retire(now, victim, out);
                 }
             }
             ActionKind::Restart => self.forget_delay(&action.app),
+        }
+        if let Some(target) = target.filter(|target| target.global) {
+            self.survey_agents(now, target);
         }
         let waits = |instance: &&Arc<Instance>| {
             instance.condition() == Condition::Running && !instance.spec.readiness_checks.is_empty()
@@ -53,6 +53,7 @@ impl Marathon {
     pub(super) fn act(
         &mut self,
         now: Now,
+        plan: &Plan,
         action: &Action,
         target: Option<&Arc<RunSpec>>,
         out: &mut Out,
@@ -61,7 +62,7 @@ impl Marathon {
             (ActionKind::Stop, _) | (_, None) => self.stop(now, &action.app, out),
             (ActionKind::Start, _) => true,
             (ActionKind::Scale { .. }, Some(target)) => self.scale(now, target, out),
-            (ActionKind::Restart, Some(target)) => self.replace(now, target, out),
+            (ActionKind::Restart, Some(target)) => self.replace(now, plan, target, out),
         }
     }
 
@@ -80,102 +81,28 @@ impl Marathon {
     fn scale(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) -> bool {
         self.keep_count(now, target, out);
         let tally = self.instances.tally(&target.id, ..);
-        tally.up == count(target.instances) && tally.ending == 0
+        let is_complete = if target.global {
+            self.covers_agents(&target.id)
+        } else {
+            tally.counted == count(target.instances)
+        };
+        is_complete && tally.up == tally.counted && tally.ending == 0
     }
 
     /// Starts instances that an app lacks, ends those that it has too many.
     pub(super) fn keep_count(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) {
+        if target.global && target.instances > 0 {
+            return;
+        }
         let there = self.instances.tally(&target.id, ..).counted;
         let wanted = count(target.instances);
         if there > wanted {
             let counted = self.instances.of(&target.id).filter(|instance| instance.counts());
             for victim in victims::choose(counted, there - wanted, target.kill_selection) {
-                self.decommission(now, &victim, out);
+                self.retire(now, &victim, out);
             }
         }
         self.add_instances(now, target, wanted.saturating_sub(there), out);
-    }
-
-    /// Replaces the instances of older definitions by those of `target`, within the bounds of its
-    /// upgrade strategy. Done when only those are left, and all up.
-    fn replace(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) -> bool {
-        let wanted = count(target.instances);
-        if self.old_tally(target).broken > 0 {
-            self.drop_broken(now, target, out);
-        }
-        let (old, new) = (self.old_tally(target), self.new_tally(target));
-        let situation = Situation {
-            wanted,
-            // An old one was ready long ago; a new one must be, before another goes for it.
-            healthy: old.healthy + new.up,
-            old: old.wanted,
-            started: new.counted,
-            resident: false,
-        };
-        let bounds = Bounds::of(&target.upgrade, situation);
-        if bounds.kill_now > 0 {
-            for victim in self.old_in_order(target).into_iter().take(bounds.kill_now) {
-                self.decommission(now, &victim, out);
-            }
-        }
-        let starts = bounds.may_start(wanted, old.active, new.counted);
-        self.add_instances(now, target, starts, out);
-        if new.counted > wanted {
-            self.drop_surplus(now, target, new.counted - wanted, out);
-        }
-        let (old, new) = (self.old_tally(target), self.new_tally(target));
-        old.all == 0 && new.all == wanted && new.up == wanted
-    }
-
-    /// The instances that `target` replaces.
-    fn old_tally(&self, target: &RunSpec) -> Tally {
-        self.instances.tally(&target.id, ..target.version)
-    }
-
-    /// The instances that replace them.
-    fn new_tally(&self, target: &RunSpec) -> Tally {
-        self.instances.tally(&target.id, target.version..)
-    }
-
-    /// Ends old instances that serve nobody: their end costs no health.
-    fn drop_broken(&mut self, now: Now, target: &RunSpec, out: &mut Out) {
-        let broken: Vec<InstanceId> = self
-            .instances
-            .of(&target.id)
-            .filter(|instance| {
-                instance.spec.version < target.version
-                    && instance.goal == Goal::Running
-                    && health::verdict(instance) == Verdict::Unhealthy
-            })
-            .map(|instance| instance.id.clone())
-            .collect();
-        for id in broken {
-            self.decommission(now, &id, out);
-        }
-    }
-
-    /// Ends new instances beyond the wanted number: one that was given up has come back.
-    fn drop_surplus(&mut self, now: Now, target: &RunSpec, surplus: usize, out: &mut Out) {
-        let new = self
-            .instances
-            .of(&target.id)
-            .filter(|instance| instance.counts() && instance.spec.version >= target.version);
-        for id in victims::choose(new, surplus, target.kill_selection) {
-            self.decommission(now, &id, out);
-        }
-    }
-
-    /// The old instances that are to run so far, in the order in which they go: those whose health
-    /// isn't known before the healthy ones.
-    fn old_in_order(&self, target: &RunSpec) -> Vec<InstanceId> {
-        let old = self.instances.of(&target.id).filter(|instance| {
-            instance.spec.version < target.version && instance.goal == Goal::Running
-        });
-        let healthy = |instance: &Instance| health::verdict(instance) == Verdict::Healthy;
-        let mut order: Vec<(bool, InstanceId)> =
-            old.map(|instance| (healthy(instance), instance.id.clone())).collect();
-        order.sort_unstable();
-        order.into_iter().map(|(_, id)| id).collect()
     }
 
     /// Looks after an app that no deployment changes: as many instances as it wants, none if there

@@ -17,6 +17,9 @@ pub struct HealthCheck {
     pub timeout: Duration,
     /// How many failures in a row end the task. 0: none does.
     pub max_consecutive_failures: u32,
+    /// Whether the agent connects by IPv6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ipv6: bool,
     /// From the start of the task to the first check (checks run by the agent).
     pub delay: Duration,
 }

@@ -175,6 +175,7 @@ mod tests {
             interval: Duration::from_secs(60),
             timeout: Duration::from_secs(20),
             max_consecutive_failures: 3,
+            ipv6: false,
             delay: Duration::from_secs(15),
         }
     }

@@ -102,7 +102,6 @@ impl Marathon {
             ready,
             last_response: check.preserve_last_response.then_some(response),
         };
-        self.snapshot = None;
         self.instances.change(&instance.id, |instance| put(instance, at, result));
         if ready {
             self.mark(instance.id.app());

@@ -156,7 +156,6 @@ impl Marathon {
         change(&mut record);
         let alive = record.is_alive();
         let before = instance.healthy();
-        self.snapshot = None;
         self.instances.change(&instance.id, |instance| {
             let checks = instance.spec.health_checks.len();
             let Some(task) = &mut instance.task else { return };

@@ -26,18 +26,89 @@ impl Marathon {
         if count > 0 {
             self.queue_begins(now, &spec.id);
         }
+        let count =
+            if spec.is_resident() { self.reuse_volumes(now, spec, count, out) } else { count };
         for _ in 0..count {
-            let bits = u128::from(self.generators.instances.next_u64()) << 64
-                | u128::from(self.generators.instances.next_u64());
-            let instance = Arc::new(Instance {
-                id: InstanceId::new(spec.id.clone(), bits),
-                spec: Arc::clone(spec),
-                goal: Goal::Running,
-                incarnation: 0,
-                since: now.wall,
-                task: None,
-            });
-            self.store(now, &instance, out);
+            let instance = self.new_instance(now, spec);
+            self.store(now, &Arc::new(instance), out);
+        }
+    }
+
+    pub(crate) fn new_instance(&mut self, now: Now, spec: &Arc<RunSpec>) -> Instance {
+        let bits = u128::from(self.generators.instances.next_u64()) << 64
+            | u128::from(self.generators.instances.next_u64());
+        Instance {
+            id: InstanceId::new(spec.id.clone(), bits),
+            spec: Arc::clone(spec),
+            goal: Goal::Running,
+            incarnation: 0,
+            since: now.wall,
+            task: None,
+            reservation: None,
+        }
+    }
+
+    /// Schedules up to `count` parked instances, those with the newest data first. Returns how many
+    /// instances need new volumes: not those whose volumes are about to be free.
+    fn reuse_volumes(
+        &mut self,
+        now: Now,
+        spec: &Arc<RunSpec>,
+        count: usize,
+        out: &mut Out,
+    ) -> usize {
+        let tally = self.instances.tally(&spec.id, ..);
+        let count =
+            count.min((spec.instances as usize).saturating_sub(tally.wanted + tally.ending));
+        if count == 0 {
+            return 0;
+        }
+        let mut parked: Vec<_> =
+            self.instances.of(&spec.id).filter(|it| it.is_parked()).cloned().collect();
+        parked.sort_by_key(|it| it.since);
+        for old in parked.iter().rev().take(count) {
+            self.store(
+                now,
+                &Arc::new(Instance {
+                    spec: Arc::clone(spec),
+                    goal: Goal::Running,
+                    since: now.wall,
+                    ..Instance::clone(old)
+                }),
+                out,
+            );
+        }
+        self.retire_checks(now, &spec.id, out);
+        count.saturating_sub(parked.len())
+    }
+
+    /// Gives an instance its app's current version, whose configuration is equal to its own.
+    pub(crate) fn renew_version(&mut self, id: &InstanceId, out: &mut Out) {
+        if let Some((instance, spec)) = self.instances.get(id).zip(self.root.apps.get(id.app()))
+            && instance.spec.version < spec.version_info.last_config_change
+        {
+            self.save(
+                Arc::new(Instance { spec: Arc::clone(spec), ..Instance::clone(instance) }),
+                out,
+            );
+        }
+    }
+
+    /// Ends an instance that its app no longer needs. Its data stays.
+    pub(crate) fn retire(&mut self, now: Now, id: &InstanceId, out: &mut Out) {
+        let Some(instance) = self.instances.get(id).filter(|it| it.has_data()) else {
+            return self.decommission(now, id, out);
+        };
+        if instance.goal == Goal::Running {
+            self.save(
+                Arc::new(Instance {
+                    goal: Goal::Stopped,
+                    since: now.wall,
+                    ..Instance::clone(instance)
+                }),
+                out,
+            );
+            self.kill_task_of(id);
         }
     }
 
@@ -46,11 +117,15 @@ impl Marathon {
         if instance.is_scheduled() {
             self.connection.demand.refresh(instance.spec.role.clone());
         }
-        // First of all the snapshot goes: what nobody looks at is changed in its place.
-        self.mark(instance.id.app());
-        self.instances.put(Arc::clone(instance));
-        out.persist(Record::Instance(Arc::clone(instance)));
+        self.save(Arc::clone(instance), out);
         self.publish_condition(now, instance, instance.condition(), out);
+    }
+
+    /// Stores an instance without an event.
+    pub(crate) fn save(&mut self, instance: Arc<Instance>, out: &mut Out) {
+        self.mark(instance.id.app());
+        self.instances.put(Arc::clone(&instance));
+        out.persist(Record::Instance(instance));
     }
 
     /// Publishes that an instance's condition changed.
@@ -72,7 +147,7 @@ impl Marathon {
         self.publish(now, event, out);
     }
 
-    /// Wants an instance to end and to be forgotten. One that has no task, or whose task nobody can
+    /// Wants an instance to end and to be forgotten with its volumes. One that has no task, or whose task nobody can
     /// reach, is forgotten at once.
     pub(crate) fn decommission(&mut self, now: Now, id: &InstanceId, out: &mut Out) {
         let Some(instance) = self.instances.get(id) else { return };
@@ -81,13 +156,11 @@ impl Marathon {
             self.expunge(now, id, out);
             return;
         }
-        if instance.goal == Goal::Running {
-            let mut changed = Instance::clone(instance);
-            changed.goal = Goal::Decommissioned;
-            let changed = Arc::new(changed);
-            self.mark(id.app());
-            self.instances.put(Arc::clone(&changed));
-            out.persist(Record::Instance(changed));
+        if instance.goal != Goal::Decommissioned {
+            self.save(
+                Arc::new(Instance { goal: Goal::Decommissioned, ..Instance::clone(instance) }),
+                out,
+            );
         }
         self.kill_task_of(id);
     }
@@ -98,7 +171,7 @@ impl Marathon {
             .instances
             .of(app)
             .filter(|instance| {
-                instance.goal == Goal::Running || instance.condition().ignores_kills()
+                instance.goal != Goal::Decommissioned || instance.condition().ignores_kills()
             })
             .map(|instance| instance.id.clone())
             .collect();
@@ -122,6 +195,7 @@ impl Marathon {
         self.stop_watching_unreachable(id);
         self.stop_watching_health(&instance);
         self.retire_checks(now, id.app(), out);
-        out.persist(Record::InstanceGone(id.clone()));
+        self.release_volumes(now, &instance, out);
+        out.persist(Record::InstanceGone(instance));
     }
 }

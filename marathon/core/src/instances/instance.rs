@@ -28,6 +28,34 @@ pub struct Instance {
     pub since: Timestamp,
     /// Its task. `None`: it is scheduled.
     pub task: Option<Task>,
+    /// Where its persistent volumes are.
+    pub reservation: Option<Reservation>,
+}
+
+/// The resources and volumes of an instance on one agent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reservation {
+    /// The agent.
+    pub agent: Agent,
+    /// A task was launched on it, so it may hold data.
+    pub is_used: bool,
+    /// Whether a task has ended that may have run on it.
+    pub was_used: bool,
+}
+
+/// The Mesos task of one of a pod's containers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ContainerTask {
+    /// Its name.
+    pub id: TaskId,
+    /// May be terminal while other containers run.
+    pub condition: Condition,
+    /// Since when.
+    pub since: Timestamp,
+    /// The result of its health check.
+    pub healthy: Option<bool>,
+    /// Of its last status.
+    pub message: String,
 }
 
 /// The intended state of an instance.
@@ -35,11 +63,14 @@ pub struct Instance {
 pub enum Goal {
     /// To run: a task that ends is replaced.
     Running,
+    /// To end, and to keep its volumes for a later launch.
+    Stopped,
     /// To end, and then to be forgotten.
     Decommissioned,
 }
 
-/// A task that was launched and has not ended, as far as is known.
+/// One launch of an instance that has not ended, as far as is known: an app's Mesos task, or the
+/// sum of a pod's.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Task {
     /// Its name.
@@ -70,6 +101,36 @@ pub struct Task {
     pub readiness: Vec<ReadinessResult>,
     /// For how long it has run, once it does. Not on record.
     pub run_time: Option<RunTime>,
+    /// A pod's tasks, in the order of its containers.
+    pub containers: Vec<ContainerTask>,
+}
+
+impl Task {
+    /// One that was launched `at` this time.
+    pub(crate) fn new(id: TaskId, agent: Agent, ports: Vec<u16>, at: Timestamp) -> Self {
+        Self {
+            id,
+            condition: Condition::Provisioned,
+            agent,
+            ports,
+            staged_at: at,
+            started_at: None,
+            unreachable_since: None,
+            agent_healthy: None,
+            addresses: Vec::new(),
+            check: None,
+            health: Vec::new(),
+            readiness: Vec::new(),
+            run_time: None,
+            containers: Vec::new(),
+        }
+    }
+
+    /// The ids of its unfinished tasks at the master.
+    pub fn live_ids(&self) -> impl Iterator<Item = &TaskId> {
+        let live = self.containers.iter().filter(|it| !it.condition.is_terminal()).map(|it| &it.id);
+        live.chain(self.containers.is_empty().then_some(&self.id))
+    }
 }
 
 /// How long a task has run, by the monotonic clock.
@@ -92,9 +153,19 @@ impl RunTime {
 }
 
 impl Instance {
-    /// The agent of its task.
-    pub(crate) fn agent(&self) -> Option<&Agent> {
-        self.task.as_ref().map(|task| &task.agent)
+    /// The agent of its task or of its volumes.
+    pub fn agent(&self) -> Option<&Agent> {
+        self.task.as_ref().map(|task| &task.agent).or(self.reservation.as_ref().map(|it| &it.agent))
+    }
+
+    /// Whether it may have data on an agent.
+    pub fn has_data(&self) -> bool {
+        self.reservation.as_ref().is_some_and(|it| it.is_used)
+    }
+
+    /// Whether it only keeps its volumes.
+    pub fn is_parked(&self) -> bool {
+        self.goal == Goal::Stopped && self.task.is_none()
     }
 
     /// What its task is doing.

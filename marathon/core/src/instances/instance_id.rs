@@ -43,8 +43,27 @@ impl InstanceId {
 
     /// The task of its `incarnation`th launch, counted from 1.
     pub fn task(&self, incarnation: u32) -> TaskId {
-        TaskId::parse(&format!("{}._app.{incarnation}", self.text))
+        self.container_task("_app", incarnation)
+    }
+
+    /// The same for a container of a pod.
+    pub(crate) fn container_task(&self, container: &str, incarnation: u32) -> TaskId {
+        TaskId::parse(&format!("{}.{container}.{incarnation}", self.text))
             .expect("an instance id holds no character that a task id may not")
+    }
+
+    /// The part that makes it unique.
+    pub fn uuid(&self) -> &str {
+        self.text
+            .rsplit('.')
+            .next()
+            .and_then(|last| last.split_once('-'))
+            .map_or("", |(_, uuid)| uuid)
+    }
+
+    /// The id of its persistent volume at `path`.
+    pub fn volume(&self, path: &str) -> String {
+        format!("{}#{path}#{}", self.app.safe(), self.uuid())
     }
 
     /// The app that it is an instance of.

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use meros_proto::ids::{AgentId, TaskId};
 use meros_proto::time::Now;
@@ -10,7 +9,7 @@ use meros_proto::time::Now;
 use super::{Goal, Instance, InstanceId};
 use crate::input::{KillMode, KillTargets, RootChange};
 use crate::instances::Condition;
-use crate::output::{Call, ChangeError, Effect, KillDone};
+use crate::output::{Call, ChangeError, Effect, KillDone, Violation};
 use crate::path_id::PathId;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
@@ -78,18 +77,24 @@ impl Marathon {
         }
         while self.kills.sent.len() < self.config.max_kills {
             let Some(task) = self.kills.waiting.pop_first() else { return };
-            let Some((agent, grace)) = self.agent_and_grace(&task) else { continue };
-            out.effect(Effect::Call(Call::Kill { task: task.clone(), agent: Some(agent), grace }));
+            let instance =
+                InstanceId::of_task(task.as_str()).and_then(|id| self.instances.get(&id));
+            let Some(known) =
+                instance.and_then(|it| it.task.as_ref()).filter(|known| known.id == task)
+            else {
+                continue;
+            };
+            let grace = instance.and_then(|it| it.kill_grace());
+            for task in known.live_ids().cloned() {
+                out.effect(Effect::Call(Call::Kill {
+                    task,
+                    agent: Some(known.agent.id.clone()),
+                    grace,
+                }));
+            }
             self.timers.set(Timer::KillRetry(task.clone()), now.mono + self.config.kill_retry);
             self.kills.sent.insert(task);
         }
-    }
-
-    /// The agent of a task that an instance has, and the grace it is to be killed with.
-    fn agent_and_grace(&self, task: &TaskId) -> Option<(AgentId, Option<Duration>)> {
-        let instance = self.instances.get(&InstanceId::of_task(task.as_str())?)?;
-        let known = instance.task.as_ref().filter(|known| known.id == *task)?;
-        Some((known.agent.id.clone(), instance.kill_grace()))
     }
 
     /// Kills a task that belongs to no instance. Told once: it will turn up again if it is missed.
@@ -113,6 +118,12 @@ impl Marathon {
                 let mut victims = victims_by_app(&instances);
                 // What is being removed goes anyway.
                 victims.retain(|app, _| self.root.apps.contains_key(app));
+                if victims.keys().any(|app| self.root.apps[app].global) {
+                    return Err(ChangeError::Invalid(vec![Violation::new(
+                        "/",
+                        "a global app can't be scaled",
+                    )]));
+                }
                 let changes = victims.iter().map(|(app, chosen)| RootChange::ScaleApp {
                     app: app.clone(),
                     instances: self.scaled_down(app, chosen),
@@ -130,6 +141,7 @@ impl Marathon {
                 for instance in &instances {
                     // A task that nobody can reach can't be killed; its instance can be replaced.
                     match instance.condition().ignores_kills() {
+                        true if instance.has_data() => {}
                         true => self.decommission(now, &instance.id, out),
                         false => self.kill_task_of(&instance.id),
                     }
@@ -140,7 +152,7 @@ impl Marathon {
         Ok(KillDone { instances, change })
     }
 
-    /// The instances with a task that a user means.
+    /// The instances with a task or with volumes that a user means.
     fn chosen(&self, targets: &KillTargets) -> Result<Vec<Arc<Instance>>, ChangeError> {
         match targets {
             KillTargets::Tasks(tasks) => {
@@ -150,8 +162,8 @@ impl Marathon {
                     .filter_map(|task| {
                         let id = InstanceId::of_task(task.as_str())?;
                         let instance = self.instances.get(&id)?;
-                        let current = instance.task.as_ref()?;
-                        (current.id == *task).then(|| Arc::clone(instance))
+                        (instance.agent().is_some() && id.task(instance.incarnation) == *task)
+                            .then(|| Arc::clone(instance))
                     })
                     .collect())
             }
@@ -160,8 +172,8 @@ impl Marathon {
                     return Err(ChangeError::AppNotFound(app.clone()));
                 }
                 let meant = self.instances.of(app).filter(|instance| {
-                    instance.task.as_ref().is_some_and(|task| {
-                        host.as_ref().is_none_or(|host| task.agent.hostname == *host)
+                    instance.agent().is_some_and(|agent| {
+                        host.as_ref().is_none_or(|host| agent.hostname == *host)
                     })
                 });
                 Ok(meant.cloned().collect())

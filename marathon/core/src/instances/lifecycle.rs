@@ -30,13 +30,13 @@ impl Marathon {
         let condition = Condition::of_status(update.state, update.reason);
         let id = InstanceId::of_task(update.task.as_str());
         let instance = id.as_ref().and_then(|id| self.instances.get(id)).map(Arc::clone);
-        let of_task = |task: &&Task| task.id == update.task;
+        let of_task = |task: &&Task| task.live_ids().any(|id| *id == update.task);
         match (&instance, instance.as_ref().and_then(|known| known.task.as_ref()).filter(of_task)) {
-            (Some(instance), Some(task)) if task.condition.may_become(condition) => {
-                self.task_moved(now, instance, task, condition, &update, out);
-            }
             (Some(instance), Some(task)) => {
-                self.refresh_running_task(now, instance, task, condition, &update, out);
+                match task.containers.iter().position(|it| it.id == update.task) {
+                    Some(at) => self.container_status(now, instance, at, &update, out),
+                    None => self.apply_status(now, instance, task, condition, &update, out),
+                }
             }
             _ if !condition.is_terminal() && condition != Condition::Unreachable => {
                 self.kill_stray(update.task.clone(), update.agent.clone(), out);
@@ -56,6 +56,22 @@ impl Marathon {
             (self.connection.is_up(), update.agent, update.uuid)
         {
             out.effect(Effect::Call(Call::Acknowledge { task: update.task, agent, uuid }));
+        }
+    }
+
+    pub(super) fn apply_status(
+        &mut self,
+        now: Now,
+        instance: &Instance,
+        task: &Task,
+        condition: Condition,
+        update: &TaskUpdate,
+        out: &mut Out,
+    ) {
+        if task.condition.may_become(condition) {
+            self.task_moved(now, instance, task, condition, update, out);
+        } else {
+            self.refresh_running_task(now, instance, task, condition, update, out);
         }
     }
 
@@ -90,7 +106,9 @@ impl Marathon {
         }
         moved.since = now.wall;
 
-        self.publish_status(now, &moved, &task, update, out);
+        if task.containers.is_empty() {
+            self.publish_status(now, &moved, &task, update, out);
+        }
         self.note_condition(now, instance, condition, update);
         match condition {
             ended if ended.is_terminal() => self.task_ended(now, moved, task, update, out),
@@ -109,11 +127,13 @@ impl Marathon {
                         // It was to end anyway, and no kill will be answered.
                         Goal::Decommissioned => self.expunge(now, &moved.id, out),
                         Goal::Running => self.watch_unreachable(now, &moved),
+                        // Its volumes are there, so it is waited for.
+                        Goal::Stopped => self.kill_answered(&moved.id.task(moved.incarnation)),
                     }
                 } else {
                     self.stop_watching_unreachable(&moved.id);
                     // A kill that was given up while the task could not be reached.
-                    if moved.goal == Goal::Decommissioned {
+                    if moved.goal != Goal::Running {
                         self.kill_task_of(&moved.id);
                     }
                 }
@@ -142,10 +162,7 @@ impl Marathon {
         if check != task.check || *addresses != task.addresses {
             let mut changed = Instance::clone(instance);
             changed.task = Some(Task { check, addresses: addresses.clone(), ..task.clone() });
-            let changed = Arc::new(changed);
-            self.snapshot = None;
-            self.instances.put(Arc::clone(&changed));
-            out.persist(Record::Instance(changed));
+            self.save(Arc::new(changed), out);
         }
         self.apply_agent_health(now, &instance.id, update, out);
     }
@@ -182,9 +199,31 @@ impl Marathon {
         let condition = task.condition;
         // Another has taken its place already.
         let was_replaced = instance.condition() == Condition::UnreachableInactive;
+        if instance.spec.global {
+            self.vacate(now, &instance.spec, &task.agent.id);
+        }
+        // The operator says that the agent won't return, so another instance starts without the data.
+        let has_lost_data = instance
+            .reservation
+            .take_if(|_| update.state == TaskState::TaskGoneByOperator)
+            .is_some();
+        if let Some(reservation) = &mut instance.reservation {
+            // A master offers volumes before their agent confirms them. They may be lost with the launch.
+            // An agent knows each task that reached it until its updates are acknowledged.
+            let has_not_arrived = condition == Condition::Dropped
+                || (condition == Condition::Gone && update.reason == Some(Reason::Reconciliation));
+            reservation.was_used |= !has_not_arrived || task.started_at.is_some();
+            reservation.is_used = reservation.was_used;
+            self.watch_reservation(now, &instance.id);
+        }
         instance.task = Some(task);
         self.publish_condition(now, &instance, condition, out);
-        if instance.goal == Goal::Decommissioned || was_replaced {
+        if instance.goal == Goal::Decommissioned
+            || (instance.goal == Goal::Stopped && !instance.has_data())
+            || was_replaced
+            || has_lost_data
+            || instance.spec.global
+        {
             let id = instance.id.clone();
             self.instances.put(Arc::new(instance));
             self.expunge(now, &id, out);
@@ -194,6 +233,9 @@ impl Marathon {
         instance.task = None;
         if health.is_some() {
             self.publish_health(now, &instance, out);
+        }
+        if instance.is_parked() {
+            return self.save(Arc::new(instance), out);
         }
         self.queue_begins(now, instance.id.app());
         self.store(now, &Arc::new(instance), out);
@@ -209,6 +251,13 @@ impl Marathon {
     ) {
         let drained = update.reason == Some(Reason::AgentDraining)
             && matches!(update.state, TaskState::TaskKilled | TaskState::TaskGoneByOperator);
+        let was_unhealthy = condition == Condition::Killed
+            && (update.healthy == Some(false) || instance.healthy() == Some(false));
+        let is_own_fault = was_unhealthy
+            || matches!(condition, Condition::Failed | Condition::Error | Condition::Finished);
+        if is_own_fault && instance.goal == Goal::Running {
+            self.deployments.note_failure(instance);
+        }
         if drained {
             self.forget_delay(instance.id.app());
         } else if condition.backs_off() {
@@ -235,7 +284,7 @@ impl Marathon {
         let app = instance.id.app().clone();
         let failure = Arc::new(TaskFailure {
             app: app.clone(),
-            task: task.id.clone(),
+            task: update.task.clone(),
             state: update.state,
             message: update.message.clone(),
             host: task.agent.hostname.clone(),
@@ -243,12 +292,11 @@ impl Marathon {
             version: instance.spec.version,
             at: now.wall,
         });
-        self.snapshot = None;
         Arc::make_mut(&mut self.failures).insert(app, Arc::clone(&failure));
         out.persist(Record::Failure(failure));
     }
 
-    fn publish_status(
+    pub(super) fn publish_status(
         &mut self,
         now: Now,
         instance: &Instance,
@@ -258,7 +306,7 @@ impl Marathon {
     ) {
         let event = EventKind::StatusUpdate {
             agent: task.agent.id.clone(),
-            task: task.id.clone(),
+            task: update.task.clone(),
             state: update.state,
             message: update.message.clone(),
             app: instance.id.app().clone(),

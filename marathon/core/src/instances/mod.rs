@@ -17,13 +17,14 @@ mod instance;
 pub mod instance_id;
 pub(crate) mod kill;
 mod lifecycle;
+mod pods;
 pub(crate) mod registry;
 pub(crate) mod tally;
 mod unreachable;
 pub(crate) mod victims;
 
 pub use condition::Condition;
-pub use instance::{Goal, Instance, RunTime, Task};
+pub use instance::{ContainerTask, Goal, Instance, Reservation, RunTime, Task};
 pub use instance_id::InstanceId;
 pub use meros_placement::Agent;
 pub use meros_service_core::{IpAddress, TaskUpdate};
@@ -52,6 +53,7 @@ pub(crate) mod tests {
             incarnation: 0,
             since: Timestamp::default(),
             task: None,
+            reservation: None,
         })
     }
 
@@ -84,6 +86,7 @@ pub(crate) mod tests {
             health: Vec::new(),
             readiness: Vec::new(),
             run_time: None,
+            containers: Vec::new(),
         });
         Arc::new(instance)
     }

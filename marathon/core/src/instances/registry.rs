@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
+use meros_proto::ids::AgentId;
+
 use super::tally::Tally;
 use super::{Instance, InstanceId};
 use crate::path_id::PathId;
@@ -23,6 +25,8 @@ pub(crate) struct Registry {
     by_app: Arc<BTreeMap<PathId, InstancesOfApp>>,
     tallies: BTreeMap<PathId, BTreeMap<Version, Tally>>,
     waiting: BTreeMap<PathId, Waiting>,
+    /// The number of instances on each agent, by app and version.
+    placed: BTreeMap<AgentId, BTreeMap<(PathId, Version), usize>>,
 }
 
 impl Registry {
@@ -79,6 +83,18 @@ impl Registry {
         &self.waiting
     }
 
+    /// The number of an app's instances on an agent, from a version on.
+    pub(crate) fn on_agent(&self, agent: &AgentId, app: &PathId, from: Version) -> usize {
+        let later =
+            self.placed.get(agent).into_iter().flat_map(|all| all.range((app.clone(), from)..));
+        later.take_while(|((other, _), _)| other == app).map(|(_, count)| count).sum()
+    }
+
+    /// The number of all instances on an agent.
+    pub(crate) fn load(&self, agent: &AgentId) -> usize {
+        self.placed.get(agent).map_or(0, |all| all.values().sum())
+    }
+
     /// Adds an instance, or replaces what is known of it.
     pub(crate) fn put(&mut self, instance: Arc<Instance>) {
         let by_app = Arc::make_mut(&mut self.by_app);
@@ -126,6 +142,14 @@ impl Registry {
         if let Some(after) = &after {
             let of_app = self.tallies.entry(app.clone()).or_default();
             *of_app.entry(after.version).or_default() += after.tally;
+            if let Some(agent) = &after.agent {
+                *self
+                    .placed
+                    .entry(agent.clone())
+                    .or_default()
+                    .entry((app.clone(), after.version))
+                    .or_default() += 1;
+            }
         }
         let place =
             |traits: Option<IndexEntry>| traits.filter(|traits| traits.waits).map(|t| t.version);
@@ -143,6 +167,15 @@ impl Registry {
     }
 
     fn uncount(&mut self, app: &PathId, traits: &IndexEntry) {
+        if let Some(agent) = &traits.agent
+            && let Some(all) = self.placed.get_mut(agent)
+        {
+            if let Some((key, count @ 2..)) = all.remove_entry(&(app.clone(), traits.version)) {
+                all.insert(key, count - 1);
+            } else if all.is_empty() {
+                self.placed.remove(agent);
+            }
+        }
         let Some(of_app) = self.tallies.get_mut(app) else { return };
         let Some(tally) = of_app.get_mut(&traits.version) else { return };
         *tally -= traits.tally;
@@ -168,8 +201,9 @@ impl Registry {
 }
 
 /// What the indexes keep of an instance.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct IndexEntry {
+    agent: Option<AgentId>,
     version: Version,
     tally: Tally,
     waits: bool,
@@ -181,6 +215,7 @@ impl IndexEntry {
             version: instance.spec.version,
             tally: Tally::of(instance),
             waits: instance.is_scheduled(),
+            agent: instance.agent().map(|agent| agent.id.clone()),
         }
     }
 }

@@ -24,6 +24,8 @@ pub(crate) struct Tally {
     pub(crate) active: usize,
     /// Those that are to end.
     pub(crate) ending: usize,
+    /// Those that only keep their volumes.
+    pub(crate) parked: usize,
 }
 
 impl Tally {
@@ -41,7 +43,8 @@ impl Tally {
             up: usize::from(healthy && health::is_ready(instance)),
             broken: usize::from(wanted && verdict == Verdict::Unhealthy),
             active: usize::from(instance.condition().is_active()),
-            ending: usize::from(instance.goal == Goal::Decommissioned),
+            ending: usize::from(!wanted && !instance.is_parked()),
+            parked: usize::from(instance.is_parked()),
         }
     }
 }
@@ -65,6 +68,7 @@ impl AddAssign for Tally {
         self.broken += other.broken;
         self.active += other.active;
         self.ending += other.ending;
+        self.parked += other.parked;
     }
 }
 
@@ -79,5 +83,6 @@ impl SubAssign for Tally {
         self.broken -= other.broken;
         self.active -= other.active;
         self.ending -= other.ending;
+        self.parked -= other.parked;
     }
 }

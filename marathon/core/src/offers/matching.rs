@@ -1,28 +1,25 @@
 //! A round of offers: each is used for what waits, or declined.
 //!
-//! Offers take turns, and within an offer apps do, in random order, one instance a turn: so the
-//! instances of one app come to several agents where several are offered, and one large app doesn't
-//! starve the others.
+//! What can run on only one agent comes first: instances with volumes, and global apps. Then the
+//! other apps take turns in random order, one instance a turn, so that a large one doesn't starve the
+//! others. Each instance goes to the agent with the fewest of its app, and then of all apps.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use meros_placement::{Neighbours, ResourceNeeds, Rules, TakenResources};
-use meros_proto::resources::{Resources, Scalar};
 use meros_proto::time::Now;
-use meros_proto::v1;
 use rand::seq::SliceRandom;
 
-use super::explain::{NoMatch, UnusedOffer};
+use super::explain::NoMatch;
+use super::launch::OpenOffer;
 use super::resources;
-use super::{Maintenance, Offer};
 use crate::apps::RunSpec;
-use crate::config::GpuScheduling;
-use crate::instances::{Condition, Instance, InstanceId, Task};
+use crate::instances::Instance;
 use crate::output::{Call, Effect};
 use crate::state::{Marathon, Out};
-use crate::tasks;
-use crate::timers::Timer;
 
 /// The waiting instances of one version of an app.
 struct Candidate {
@@ -30,284 +27,201 @@ struct Candidate {
     rules: Arc<Rules>,
     /// The number of what it needs: the same for all that need the same.
     need: usize,
-    /// Where its others are, once an offer was compared with that.
-    neighbours: Option<Neighbours>,
-    /// The same, including the instances of older configurations.
-    with_old: Option<Neighbours>,
+    /// Where its others are. Those of an older configuration go soon, and don't count.
+    neighbours: Neighbours,
+    /// The same, including those.
+    with_old: Neighbours,
+    /// The offers that it hasn't looked at, modulo their number.
+    unseen: Range<usize>,
+    /// Offers of agents that have some of its instances: their number, the offer, and whether it was used.
+    occupied: BinaryHeap<Reverse<(usize, usize, bool)>>,
 }
 
-/// An offer that is being matched.
-struct OpenOffer {
-    offer: Arc<Offer>,
-    /// What of it is left.
-    free: Resources,
-    launches: Vec<Arc<v1::TaskInfo>>,
-    /// What is missing of it, for needs that were looked at since it was last used.
-    lacks: BTreeMap<usize, Vec<NoMatch>>,
-    /// The candidates that may still fit, by their place, in the order of their turns.
-    turn: VecDeque<usize>,
-    /// Which candidates it was used for.
-    used_for: BTreeSet<usize>,
-}
-
-impl OpenOffer {
-    fn of(offer: Offer, candidates: &[Candidate]) -> Self {
-        let suits = |candidate: &Candidate| candidate.spec.role == offer.role;
-        Self {
-            free: offer.resources.clone(),
-            launches: Vec::new(),
-            lacks: BTreeMap::new(),
-            turn: (0..candidates.len()).filter(|at| suits(&candidates[*at])).collect(),
-            used_for: BTreeSet::new(),
-            offer: Arc::new(offer),
-        }
-    }
-}
+/// What offers lack, by offer and need. They only get smaller, so it stays true.
+type Shortages = BTreeMap<(usize, usize), Vec<NoMatch>>;
 
 impl Marathon {
     /// Uses or declines all offers of this batch.
     pub(crate) fn match_offers(&mut self, now: Now, out: &mut Out) {
-        if self.offers.is_empty() {
+        let mut offers: Vec<_> = self.offers.drain(..).map(OpenOffer::of).collect();
+        // Offers go with the connection.
+        if offers.is_empty() || !self.connection.is_up() {
             return;
         }
-        let offers = std::mem::take(&mut self.offers);
-        if !self.connection.is_up() {
-            return; // They went with the connection.
+        offers.sort_by_cached_key(|open| self.instances.load(&open.offer.agent.id));
+        let specs = self.connection.demand.launchable().flat_map(|app| self.waiting_specs(app));
+        let (global, mut others): (Vec<_>, Vec<_>) = specs
+            .filter(|spec| !self.queue.delays().holds(now.mono, spec))
+            .cloned()
+            .partition(|spec| spec.global);
+        for open in &mut offers {
+            self.use_reservations(now, open, out);
+            global.iter().for_each(|spec| self.cover_agent(now, open, spec, out));
         }
-        let mut candidates = self.candidates(now);
-        candidates.shuffle(&mut self.generators.matching);
-        let mut open: VecDeque<OpenOffer> =
-            offers.into_iter().map(|offer| OpenOffer::of(offer, &candidates)).collect();
-        let mut closed = Vec::new();
-        while let Some(mut offer) = open.pop_front() {
-            match self.use_offer(now, &mut offer, &mut candidates, out) {
-                true => open.push_back(offer),
-                false => closed.push(offer),
-            }
-        }
-        let refuse = self.refuse_rest(&candidates);
-        let (mut unwanted, mut for_later) = (Vec::new(), Vec::new());
-        for OpenOffer { offer, launches, used_for, .. } in closed {
-            for candidate in used_for.into_iter().map(|at| &candidates[at]) {
-                self.update_offer_stats(&candidate.spec, |stats| {
-                    stats.used(&offer.agent.id, now.wall);
-                });
-            }
-            let id = offer.id.clone();
-            if !launches.is_empty() {
-                out.effect(Effect::Call(Call::Accept { offer: id, launches, refuse }));
-            } else if refuse.is_some() {
-                unwanted.push(id);
-            } else {
-                for_later.push(id);
+        others.shuffle(&mut self.generators.matching);
+        let (mut turns, mut shortages) = (self.candidates(&others, offers.len()), Shortages::new());
+        while let Some(mut candidate) = turns.pop_front().filter(|_| self.queue.has_token()) {
+            if self.place_one(now, &mut candidate, &mut offers, &mut shortages, out) {
+                turns.push_back(candidate);
             }
         }
-        for (offers, refuse) in [(unwanted, Some(self.config.decline_offer)), (for_later, None)] {
-            if !offers.is_empty() {
-                out.effect(Effect::Call(Call::Decline { offers, refuse }));
-            }
+
+        // With more launch tokens more would be launched: Mesos's short default applies then.
+        let is_held_up = !self.queue.has_token()
+            && others.iter().any(|spec| self.instances.waiting(&spec.id).is_some());
+        let refuse = (!is_held_up).then_some(self.config.decline_offer);
+        let (unused, used): (Vec<_>, Vec<_>) =
+            offers.into_iter().partition(|open| open.uses() == 0);
+        used.into_iter().for_each(|open| out.effect(Effect::Call(open.into_call(refuse))));
+        if !unused.is_empty() {
+            out.effect(Effect::Call(Call::Decline {
+                offers: unused.iter().map(|open| open.offer.id.clone()).collect(),
+                refuse,
+            }));
         }
     }
 
-    /// How long what is left of an offer isn't wanted. `None`, Mesos's default: more would be
-    /// launched on it, if there were launch tokens.
-    fn refuse_rest(&self, candidates: &[Candidate]) -> Option<std::time::Duration> {
-        let held_up = self.queue.tokens == 0
-            && candidates.iter().any(|candidate| self.next_waiting(&candidate.spec).is_some());
-        (!held_up).then_some(self.config.decline_offer)
-    }
-
-    /// What waits and need not wait for its delay, by definition.
-    fn candidates(&mut self, now: Now) -> Vec<Candidate> {
-        let launchable: Vec<_> = self.connection.demand.launchable().cloned().collect();
-        let mut candidates = Vec::new();
+    /// Each begins at another offer.
+    fn candidates(&mut self, specs: &[Arc<RunSpec>], offers: usize) -> VecDeque<Candidate> {
         let mut needs: BTreeMap<ResourceNeeds, usize> = BTreeMap::new();
-        for app in launchable {
-            let waiting = self.instances.waiting(&app).into_iter().flat_map(BTreeMap::values);
-            let specs: Vec<Arc<RunSpec>> = waiting
-                .filter_map(|instances| self.instances.get(instances.first()?))
-                .map(|instance| Arc::clone(&instance.spec))
-                .collect();
-            for spec in specs {
-                if !self.queue.delays.holds(now.mono, &spec) {
-                    let rules = self.queue.rules_of(&spec);
-                    let numbered = needs.len();
-                    let need = resources::needs(&spec, self.config.accepted_roles);
-                    let need = *needs.entry(need).or_insert(numbered);
-                    candidates.push(Candidate {
-                        spec,
-                        rules,
-                        need,
-                        neighbours: None,
-                        with_old: None,
-                    });
-                }
+        let candidate = |(first, spec): (usize, &Arc<RunSpec>)| {
+            let (rules, numbered) = (self.queue.rules_of(spec), needs.len());
+            let all = self.instances.of(&spec.id);
+            let staying = all.clone().filter(|it| {
+                it.spec.version >= spec.version_info.last_config_change || it.reservation.is_some()
+            });
+            Candidate {
+                spec: Arc::clone(spec),
+                need: *needs
+                    .entry(resources::needs(spec, self.config.accepted_roles))
+                    .or_insert(numbered),
+                neighbours: rules.neighbours(staying.filter_map(|it| it.agent())),
+                with_old: rules.neighbours(all.filter_map(|it| it.agent())),
+                rules,
+                unseen: first..first + offers,
+                occupied: BinaryHeap::new(),
             }
-        }
-        candidates
+        };
+        specs.iter().enumerate().map(candidate).collect()
     }
 
-    /// The next instance of a definition that waits for an offer.
-    fn next_waiting(&self, spec: &RunSpec) -> Option<&InstanceId> {
-        self.instances.waiting(&spec.id)?.get(&spec.version)?.first()
-    }
-
-    /// Launches one instance on an offer. False: nothing more will fit on it.
-    fn use_offer(
+    /// Places one instance. False: none is left, or none fits.
+    fn place_one(
         &mut self,
         now: Now,
-        open: &mut OpenOffer,
-        candidates: &mut [Candidate],
+        candidate: &mut Candidate,
+        offers: &mut [OpenOffer],
+        shortages: &mut Shortages,
         out: &mut Out,
     ) -> bool {
-        while open.launches.len() < self.config.max_instances_per_offer && self.queue.tokens > 0 {
-            let Some(at) = open.turn.pop_front() else { return false };
-            let candidate = &mut candidates[at];
-            let Some(id) = self.next_waiting(&candidate.spec).cloned() else { continue };
-            match self.fits(now, open, candidate) {
-                Ok(taken) => {
-                    open.free -= &taken.resources;
-                    open.lacks.clear();
-                    open.used_for.insert(at);
-                    open.turn.push_back(at);
-                    for neighbours in candidate.neighbours.iter_mut().chain(&mut candidate.with_old)
-                    {
-                        candidate.rules.add(neighbours, &open.offer.agent);
+        let spec = Arc::clone(&candidate.spec);
+        let Some(waiting) = self.instances.waiting(&spec.id).and_then(|all| all.get(&spec.version))
+        else {
+            return false;
+        };
+        let instance = waiting
+            .iter()
+            .filter_map(|id| self.instances.get(id))
+            .find(|it| it.reservation.is_none())
+            .cloned();
+        while let Some((count, at, was_used)) = self.next_offer(candidate, offers) {
+            let open = &mut offers[at];
+            let Some(instance) = &instance else {
+                if open.uses() == 0 {
+                    self.note_unused(
+                        now,
+                        open,
+                        &spec,
+                        vec![NoMatch::NoCorrespondingReservationFound],
+                    );
+                }
+                continue;
+            };
+            if !self.may_use(open) {
+                continue;
+            }
+            let placed = self.fits(now, (at, open), candidate, shortages).and_then(|taken| {
+                if spec.is_resident() {
+                    return self.reserve(now, instance, open, &taken.resources, out);
+                }
+                self.launch(now, Instance::clone(instance), open, taken, out);
+                Ok(())
+            });
+            match placed {
+                Ok(()) => {
+                    if !was_used {
+                        self.queue
+                            .stats_mut(&spec.id, now.wall)
+                            .used(&open.offer.agent.id, now.wall);
                     }
-                    open.launches.extend(self.launch(now, &id, &open.offer, taken, out));
+                    candidate.rules.add(&mut candidate.neighbours, &open.offer.agent);
+                    candidate.rules.add(&mut candidate.with_old, &open.offer.agent);
+                    candidate.occupied.push(Reverse((count + 1, at, true)));
                     return true;
                 }
-                Err(reasons) if !open.used_for.contains(&at) => {
-                    let offer = Arc::clone(&open.offer);
-                    let unused = UnusedOffer { offer, reasons, at: now.wall };
-                    self.update_offer_stats(&candidate.spec, |stats| stats.not_used(unused));
-                }
+                Err(reasons) if !was_used => self.note_unused(now, open, &spec, reasons),
                 Err(_) => {}
             }
         }
         false
     }
 
+    /// The offer whose agent has the fewest of the candidate's instances.
+    fn next_offer(
+        &self,
+        candidate: &mut Candidate,
+        offers: &[OpenOffer],
+    ) -> Option<(usize, usize, bool)> {
+        let Candidate { spec, unseen, occupied, .. } = candidate;
+        for at in
+            unseen.map(|at| at % offers.len()).filter(|at| offers[*at].offer.role == spec.role)
+        {
+            match self.instances.on_agent(
+                &offers[at].offer.agent.id,
+                &spec.id,
+                spec.version_info.last_config_change,
+            ) {
+                0 => return Some((0, at, false)),
+                count => occupied.push(Reverse((count, at, false))),
+            }
+        }
+        occupied.pop().map(|least| least.0)
+    }
+
     /// What an instance of a candidate would take of an offer, or why it doesn't suit.
     fn fits(
         &mut self,
         now: Now,
-        open: &mut OpenOffer,
-        candidate: &mut Candidate,
+        (at, open): (usize, &OpenOffer),
+        candidate: &Candidate,
+        shortages: &mut Shortages,
     ) -> Result<TakenResources, Vec<NoMatch>> {
-        let Candidate { spec, rules, need, neighbours, with_old } = candidate;
-        let offer = &*open.offer;
-        let home = self.connection.master.as_ref().and_then(|master| master.region.as_deref());
-        // Those of an older configuration go soon: they don't count.
-        let placed = || {
-            let current = spec.version_info.last_config_change;
-            let others = self.instances.of(&spec.id);
-            rules.neighbours(
-                others
-                    .filter(|other| other.spec.version >= current)
-                    .filter_map(|other| other.agent()),
-            )
-        };
-        let mut reasons = Vec::new();
-        if rules.is_too_remote(&offer.agent, home)
-            || rules.broken(&offer.agent, neighbours.get_or_insert_with(placed)).is_some()
-        {
-            reasons.push(NoMatch::UnfulfilledConstraint);
-        }
-        let avoided = |window: Maintenance| window.is_on(now.wall, self.config.draining);
-        if self.config.maintenance_mode && offer.maintenance.is_some_and(avoided) {
-            reasons.push(NoMatch::AgentMaintenance);
-        }
-        if self.config.gpu_scheduling == GpuScheduling::Restricted && is_kept_for_gpus(offer, spec)
-        {
-            reasons.push(NoMatch::DeclinedScarceResources);
-        }
-        let (roles, generators) = (self.config.accepted_roles, &mut self.generators.ports);
-        let taken = match open.lacks.get(need) {
+        let Candidate { spec, rules, need, neighbours, with_old, .. } = candidate;
+        let mut reasons = self.objections(now, &open.offer, spec, rules, neighbours);
+        let taken = match shortages.get(&(at, *need)) {
             Some(missing) => Err(missing.clone()),
-            None => resources::take(&open.free, spec, roles, generators),
+            None => resources::take(
+                &open.free,
+                spec,
+                self.config.accepted_roles,
+                &mut self.generators.ports,
+            ),
         };
         match taken {
-            Ok(taken) if reasons.is_empty() => {
-                let all = || {
-                    rules.neighbours(self.instances.of(&spec.id).filter_map(|other| other.agent()))
-                };
-                let is_beside_old = rules.is_full(&offer.agent, with_old.get_or_insert_with(all));
-                match is_beside_old && self.avoids_old_instances(now, &spec.id) {
-                    true => Err(vec![NoMatch::UnfulfilledConstraint]),
-                    false => Ok(taken),
-                }
+            Ok(_) if !reasons.is_empty() => Err(reasons),
+            Ok(_)
+                if rules.is_full(&open.offer.agent, with_old)
+                    && self.avoids_old_instances(now, &spec.id) =>
+            {
+                Err(vec![NoMatch::UnfulfilledConstraint])
             }
-            Ok(_) => Err(reasons),
+            Ok(taken) => Ok(taken),
             Err(missing) => {
                 reasons.extend_from_slice(&missing);
-                open.lacks.insert(*need, missing);
+                shortages.insert((at, *need), missing);
                 reasons.sort_unstable();
                 Err(reasons)
             }
         }
     }
-
-    /// Gives a waiting instance its next task, on record before it is accepted.
-    fn launch(
-        &mut self,
-        now: Now,
-        id: &InstanceId,
-        offer: &Offer,
-        taken: TakenResources,
-        out: &mut Out,
-    ) -> Option<Arc<v1::TaskInfo>> {
-        let mut instance = Instance::clone(self.instances.get(id)?);
-        instance.incarnation += 1;
-        instance.since = now.wall;
-        let task = Task {
-            id: id.task(instance.incarnation),
-            condition: Condition::Provisioned,
-            agent: offer.agent.clone(),
-            ports: taken.ports,
-            staged_at: now.wall,
-            started_at: None,
-            unreachable_since: None,
-            agent_healthy: None,
-            addresses: Vec::new(),
-            check: None,
-            health: Vec::new(),
-            readiness: Vec::new(),
-            run_time: None,
-        };
-        let info = tasks::task_info(&tasks::Launch {
-            spec: &instance.spec,
-            task: &task,
-            resources: &taken.resources,
-            env_prefix: &self.config.env_prefix,
-            bridge_name: &self.config.bridge_name,
-            enforces_role: self.root.enforces_role(id.app()),
-        });
-        instance.task = Some(task);
-        let instance = Arc::new(instance);
-        self.store(now, &instance, out);
-        self.watch_launch(now, &instance);
-        self.launch_went_on(now, &instance.spec);
-        self.queue.tokens -= 1;
-        self.timers.set_once(Timer::RefillTokens, now.mono + self.config.launch_token_refresh);
-        Some(Arc::new(info))
-    }
-
-    fn update_offer_stats(
-        &mut self,
-        spec: &RunSpec,
-        update: impl FnOnce(&mut super::explain::OfferStats),
-    ) {
-        self.snapshot = None;
-        if let Some((_, stats)) = self.queue.stats.get_mut(&spec.id) {
-            update(Arc::make_mut(stats));
-        }
-    }
-}
-
-/// Whether an agent with GPUs is reserved for apps that need them, or that ask for it by label
-/// (`--gpu_scheduling_behavior restricted`).
-fn is_kept_for_gpus(offer: &Offer, spec: &RunSpec) -> bool {
-    let asks = spec.labels.get("GPU_SCHEDULING_BEHAVIOR").is_some_and(|how| how == "unrestricted");
-    spec.gpus == 0 && !asks && offer.resources.gpus() > Scalar::ZERO
 }

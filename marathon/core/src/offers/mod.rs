@@ -4,6 +4,8 @@
 //! decides, `resources` says what fits, [`explain`] remembers what didn't and why.
 
 pub mod explain;
+pub(crate) mod global;
+pub(crate) mod launch;
 pub(crate) mod matching;
 pub(crate) mod resources;
 

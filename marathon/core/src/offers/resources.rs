@@ -42,6 +42,8 @@ pub(crate) fn take(
 /// The roles whose resources an app takes.
 fn accepted_roles(spec: &RunSpec, default: AcceptedRoles) -> BTreeSet<&str> {
     match (&spec.accepted_resource_roles, default) {
+        // It reserves them itself.
+        _ if spec.is_resident() => BTreeSet::from(["*"]),
         (Some(roles), _) => roles.iter().map(String::as_str).collect(),
         (None, AcceptedRoles::Any) => BTreeSet::from(["*", &spec.role]),
         (None, AcceptedRoles::Unreserved) => BTreeSet::from(["*"]),

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::apps::RunSpec;
-use crate::deployment::{Action, ActionKind, Affected, DeploymentId, Plan, Step};
+use crate::deployment::{Action, ActionKind, Affected, Control, DeploymentId, Plan, Step};
+use crate::groups::Group;
 use crate::instances::InstanceId;
 use crate::path_id::PathId;
 use crate::version::Version;
@@ -17,6 +18,10 @@ pub(super) struct PlanBody {
     steps: Vec<Vec<(PathId, ActionBody)>>,
     affected: BTreeMap<PathId, AffectedBody>,
     added_groups: BTreeSet<PathId>,
+    #[serde(default)]
+    groups_before: BTreeMap<PathId, Group>,
+    #[serde(default)]
+    control: Control,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -56,6 +61,8 @@ impl PlanBody {
             steps: steps.collect(),
             affected: affected.collect(),
             added_groups: plan.added_groups.clone(),
+            groups_before: plan.groups_before.clone(),
+            control: plan.control.clone(),
         }
     }
 
@@ -88,6 +95,8 @@ impl PlanBody {
             steps: self.steps.into_iter().map(step).collect::<Option<_>>()?,
             affected: affected.collect(),
             added_groups: self.added_groups,
+            groups_before: self.groups_before,
+            control: self.control,
         })
     }
 }

@@ -7,6 +7,7 @@
 //! | --- | --- | --- |
 //! | 1 | all rows | |
 //! | 2 | apps, and deployments of them | `container`, `networking` |
+//! | 3 | the same | pods, persistent volumes, global apps, rollouts, executors' resources, IPv6 checks |
 //!
 //! A row is written in the oldest format that can hold it, so that older releases read what they
 //! know and refuse the rest: they would run an app without its container.
@@ -14,26 +15,30 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meros_proto::ids::{AgentId, FrameworkId, IdError, TaskId};
+use meros_proto::ids::{AgentId, FrameworkId, TaskId};
 use meros_proto::time::Timestamp;
 use meros_proto::v1::TaskState;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::instance_body::{InstanceBody, StoredInstance};
 use super::plan_body::PlanBody;
 use super::{Record, Row};
 use crate::apps::RunSpec;
 use crate::deployment::{DeploymentId, Plan};
 use crate::groups::Group;
-use crate::instances::{Agent, Condition, Goal, Instance, InstanceId, IpAddress, Task};
+use crate::groups::history::Undo;
+use crate::instances::{Instance, InstanceId};
 use crate::path_id::{PathId, PathIdError};
 use crate::version::Version;
 use crate::view::TaskFailure;
+use crate::volumes::Release;
 
 /// The format of most rows.
 const FIRST: u32 = 1;
 /// The format of apps in containers.
 const WITH_CONTAINERS: u32 = 2;
+const WITH_PODS: u32 = 3;
 
 /// Why a row can't be read.
 #[derive(Debug, thiserror::Error)]
@@ -71,35 +76,37 @@ pub(crate) enum Stored {
     Instance(Box<StoredInstance>),
     Deployment(Arc<Plan>),
     Failure(Arc<TaskFailure>),
-}
-
-/// An instance with the version of its definition.
-#[derive(Debug)]
-pub(crate) struct StoredInstance {
-    pub(crate) id: InstanceId,
-    pub(crate) version: Version,
-    pub(crate) goal: Goal,
-    pub(crate) incarnation: u32,
-    pub(crate) since: Timestamp,
-    pub(crate) task: Option<Task>,
+    Release(InstanceId, Release),
+    Undo(Arc<Undo>),
 }
 
 pub(super) fn encode(record: &Record) -> Row {
     match record {
         Record::Framework(id) => put("framework".into(), &id.as_str()),
-        Record::Root(root) => {
-            put("root".into(), &RootBody { version: root.version, groups: root.groups.clone() })
-        }
+        Record::Root(root) => put(
+            "root".into(),
+            &RootBody { version: root.version, groups: root.groups.clone(), undo: None },
+        ),
+        // The first release takes this for a root without groups, and so can still take over.
+        Record::Undo(undo) => put(
+            format!("root:{}", undo.version),
+            &RootBody {
+                version: undo.version,
+                groups: BTreeMap::new(),
+                undo: Some(Arc::clone(undo)),
+            },
+        ),
+        Record::UndoGone(version) => delete(format!("root:{version}")),
+        Record::Release(id, Some(release)) => put(format!("release:{id}"), release),
+        Record::Release(id, None) => delete(format!("release:{id}")),
         Record::Current(app, version) => put(format!("current:{app}"), version),
         Record::CurrentGone(app) => delete(format!("current:{app}")),
         Record::App(spec) => {
             put_as(format_of(spec), format!("app:{}@{}", spec.id, spec.version), &**spec)
         }
         Record::AppGone(app, version) => delete(format!("app:{app}@{version}")),
-        Record::Instance(instance) => {
-            put(format!("instance:{}", instance.id), &InstanceBody::of(instance))
-        }
-        Record::InstanceGone(id) => delete(format!("instance:{id}")),
+        Record::Instance(instance) => put(instance_key(instance), &InstanceBody::of(instance)),
+        Record::InstanceGone(instance) => delete(instance_key(instance)),
         Record::Deployment(plan) => {
             let specs = plan.affected.values().flat_map(|change| [&change.before, &change.after]);
             let format = specs.flatten().map(|spec| format_of(spec)).max().unwrap_or(FIRST);
@@ -113,9 +120,20 @@ pub(super) fn encode(record: &Record) -> Row {
     }
 }
 
+fn instance_key(instance: &Instance) -> String {
+    format!("{}:{}", if instance.spec.is_resident() { "resident" } else { "instance" }, instance.id)
+}
+
 /// The oldest format that can hold an app.
 fn format_of(spec: &RunSpec) -> u32 {
+    let has_new_fields = spec.pod.is_some()
+        || spec.is_resident()
+        || spec.global
+        || spec.rollout.is_some()
+        || spec.executor_resources.is_some()
+        || spec.health_checks.iter().any(|check| check.ipv6);
     match spec.container.is_some() || !spec.networking.is_host() {
+        _ if has_new_fields => WITH_PODS,
         true => WITH_CONTAINERS,
         false => FIRST,
     }
@@ -132,14 +150,18 @@ pub(crate) fn decode(key: &str, value: &[u8]) -> Result<Stored, BadRow> {
         }
         "root" => {
             let root: RootBody = body(key, value)?;
-            Stored::Root(root.version, root.groups)
+            root.undo.map_or(Stored::Root(root.version, root.groups), Stored::Undo)
         }
         "current" => {
             let app = PathId::parse(name).map_err(|error| malformed(error.to_string()))?;
             Stored::Current(app, body(key, value)?)
         }
         "app" => Stored::App(body(key, value)?),
-        "instance" => {
+        "release" => Stored::Release(
+            InstanceId::parse(name).ok_or_else(|| malformed("no instance id".into()))?,
+            body(key, value)?,
+        ),
+        "instance" | "resident" => {
             let id = InstanceId::parse(name).ok_or_else(|| malformed("no instance id".into()))?;
             let stored: InstanceBody = body(key, value)?;
             Stored::Instance(
@@ -195,7 +217,7 @@ fn body<B: DeserializeOwned>(key: &str, value: &[u8]) -> Result<B, BadRow> {
     // The format first: the body of another may be read wrongly.
     let Format { format } = serde_json::from_slice(value).map_err(malformed)?;
     let has_apps = key.starts_with("app:") || key.starts_with("deployment:");
-    let newest = if has_apps { WITH_CONTAINERS } else { FIRST };
+    let newest = if has_apps { WITH_PODS } else { FIRST };
     if !(FIRST..=newest).contains(&format) {
         return Err(BadRow::UnknownFormat { key: key.into(), format, newest });
     }
@@ -207,99 +229,8 @@ fn body<B: DeserializeOwned>(key: &str, value: &[u8]) -> Result<B, BadRow> {
 struct RootBody {
     version: Version,
     groups: BTreeMap<PathId, Group>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct InstanceBody {
-    version: Version,
-    goal: Goal,
-    incarnation: u32,
-    since: u64,
-    task: Option<TaskBody>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct TaskBody {
-    condition: Condition,
-    agent: String,
-    hostname: String,
-    region: Option<String>,
-    zone: Option<String>,
-    attributes: BTreeMap<String, String>,
-    ports: Vec<u16>,
-    staged_at: u64,
-    started_at: Option<u64>,
-    unreachable_since: Option<u64>,
-    healthy: Option<bool>,
-    addresses: Vec<IpAddress>,
-}
-
-impl InstanceBody {
-    fn of(instance: &Instance) -> Self {
-        Self {
-            version: instance.spec.version,
-            goal: instance.goal,
-            incarnation: instance.incarnation,
-            since: instance.since.as_nanos(),
-            task: instance.task.as_ref().map(TaskBody::of),
-        }
-    }
-
-    fn read(self, id: InstanceId) -> Result<StoredInstance, IdError> {
-        let task = self.task.map(|task| task.read(id.task(self.incarnation))).transpose()?;
-        Ok(StoredInstance {
-            id,
-            version: self.version,
-            goal: self.goal,
-            incarnation: self.incarnation,
-            since: Timestamp::from_nanos(self.since),
-            task,
-        })
-    }
-}
-
-impl TaskBody {
-    fn of(task: &Task) -> Self {
-        let agent = &task.agent;
-        Self {
-            condition: task.condition,
-            agent: agent.id.to_string(),
-            hostname: agent.hostname.clone(),
-            region: agent.region.clone(),
-            zone: agent.zone.clone(),
-            attributes: agent.attributes.clone(),
-            ports: task.ports.clone(),
-            staged_at: task.staged_at.as_nanos(),
-            started_at: task.started_at.map(Timestamp::as_nanos),
-            unreachable_since: task.unreachable_since.map(Timestamp::as_nanos),
-            healthy: task.agent_healthy,
-            addresses: task.addresses.clone(),
-        }
-    }
-
-    fn read(self, id: TaskId) -> Result<Task, IdError> {
-        Ok(Task {
-            id,
-            condition: self.condition,
-            agent: Agent {
-                id: AgentId::parse(&self.agent)?,
-                hostname: self.hostname,
-                region: self.region,
-                zone: self.zone,
-                attributes: self.attributes,
-            },
-            ports: self.ports,
-            staged_at: Timestamp::from_nanos(self.staged_at),
-            started_at: self.started_at.map(Timestamp::from_nanos),
-            unreachable_since: self.unreachable_since.map(Timestamp::from_nanos),
-            agent_healthy: self.healthy,
-            addresses: self.addresses,
-            check: None,
-            health: Vec::new(),
-            readiness: Vec::new(),
-            run_time: None,
-        })
-    }
+    #[serde(skip_serializing_if = "Option::is_none")]
+    undo: Option<Arc<Undo>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -348,6 +279,7 @@ mod tests {
     use crate::deployment::plan::tests::root;
     use crate::groups::Root;
     use crate::instances::tests::with_task;
+    use crate::instances::{Condition, IpAddress};
     use crate::ports::tests::networked;
 
     #[track_caller]
@@ -399,7 +331,7 @@ mod tests {
         for (key, value, expected) in [
             ("secret:a", r#"{"format":1,"body":1}"#, "type"),
             ("current:/a", r#"{"format":2,"body":1}"#, "format 2, this release knows up to 1"),
-            ("app:/a@1", r#"{"format":3,"body":1}"#, "format 3, this release knows up to 2"),
+            ("app:/a@1", r#"{"format":4,"body":1}"#, "format 4, this release knows up to 3"),
             ("app:/a@1", r#"{"format":0,"body":1}"#, "format 0"),
             ("current:/a", r#"{"format":1,"body":1}"#, "makes no sense"),
             ("current:a", r#"{"format":1,"body":"2014-03-01T23:12:45.123Z"}"#, "makes no sense"),

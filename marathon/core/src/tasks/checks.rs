@@ -40,6 +40,9 @@ pub(super) fn health_check(spec: &RunSpec, ports: &[u16]) -> Option<v1::HealthCh
         }
         HealthCheckKind::Http { .. } | HealthCheckKind::Tcp { .. } => return None,
     }
+    let protocol = check.ipv6.then_some(v1::network_info::Protocol::IPv6.into());
+    message.http.iter_mut().for_each(|http| http.protocol = protocol);
+    message.tcp.iter_mut().for_each(|tcp| tcp.protocol = protocol);
     Some(message)
 }
 
@@ -134,6 +137,7 @@ mod tests {
             interval: Duration::from_secs(6),
             timeout: Duration::from_millis(500),
             max_consecutive_failures: 0,
+            ipv6: false,
             delay: Duration::from_secs(2),
         };
         spec.health_checks = kinds.into_iter().map(check).collect();

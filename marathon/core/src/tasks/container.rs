@@ -23,7 +23,7 @@ pub(super) fn container_info(
     let plain = Container::plain();
     let container = spec.container.as_ref().unwrap_or(&plain);
     let mut info = v1::ContainerInfo {
-        volumes: container.volumes.iter().map(volume).collect(),
+        volumes: container.volumes.iter().filter_map(volume).collect(),
         tty_info: (spec.tty == Some(true)).then(v1::TtyInfo::default),
         ..Default::default()
     };
@@ -113,7 +113,7 @@ fn mapped<'a>(
     })
 }
 
-fn volume(volume: &Volume) -> v1::Volume {
+fn volume(volume: &Volume) -> Option<v1::Volume> {
     let mode = if volume.read_only { Mode::Ro } else { Mode::Rw };
     let mut info = v1::Volume {
         container_path: Some(volume.container_path.clone()),
@@ -121,6 +121,8 @@ fn volume(volume: &Volume) -> v1::Volume {
         ..Default::default()
     };
     match &volume.source {
+        // It comes with the task's resources.
+        VolumeSource::Persistent(_) => return None,
         VolumeSource::Host(path) => info.host_path = Some(path.clone()),
         VolumeSource::External(external) => {
             info.source = Some(Source {
@@ -134,7 +136,7 @@ fn volume(volume: &Volume) -> v1::Volume {
             });
         }
     }
-    info
+    Some(info)
 }
 
 #[cfg(test)]

@@ -34,6 +34,32 @@ impl Variables {
     }
 }
 
+/// The variables of a pod's container. Here Marathon's override the user's.
+pub(super) fn of_container(
+    pod: &Launch<'_>,
+    own: &Launch<'_>,
+    name: &str,
+    executor: &str,
+) -> Vec<(String, String)> {
+    let (mut variables, mut system) =
+        (Variables(own.spec.env.clone().into_iter().collect()), Variables::default());
+    context(own, &mut system);
+    for (key, value) in system.0 {
+        variables.set(key.replace("MARATHON_APP_RESOURCE", "MARATHON_CONTAINER_RESOURCE"), value);
+    }
+    variables.set("MARATHON_APP_VERSION", pod.spec.version.to_string());
+    variables.set("MARATHON_CONTAINER_ID", name);
+    variables.set("MESOS_EXECUTOR_ID", executor);
+    let prefix = pod.env_prefix;
+    variables.set(format!("{prefix}HOST"), &pod.task.agent.hostname);
+    for (endpoint, port) in pod.spec.port_names().flatten().zip(&pod.task.ports) {
+        for kind in ["ENDPOINT", "EP_HOST"] {
+            variables.set(format!("{prefix}{kind}_{}", escape(endpoint)), port.to_string());
+        }
+    }
+    variables.0
+}
+
 fn context(launch: &Launch<'_>, variables: &mut Variables) {
     let spec = launch.spec;
     variables.set("MESOS_TASK_ID", launch.task.id.as_str());

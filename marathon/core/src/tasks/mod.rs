@@ -1,18 +1,20 @@
 //! Builds the `TaskInfo` of a task: command, environment, container, checks and discovery.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use meros_proto::resources::{ReservationFormat, Resources};
 use meros_proto::v1;
 use meros_proto::v1::discovery_info::Visibility;
 
-use crate::apps::{Limit, Networking, RunSpec};
+use crate::apps::{Limit, Networking, RunSpec, sum_amounts};
 use crate::instances::Task;
 use crate::ports::{self, AssignedPort};
 
 mod checks;
 mod container;
 mod env;
+pub(crate) mod pod;
 
 /// The label of a port in discovery that says whose address it is at.
 const NETWORK_SCOPE: &str = "network-scope";
@@ -39,10 +41,14 @@ pub(crate) fn task_info(launch: &Launch<'_>) -> v1::TaskInfo {
     let listens: Vec<u16> = ports.iter().map(|port| port.container).collect();
     let command = command(launch, &ports);
     let container = container::container_info(launch, &ports).map(Box::new);
-    let (command, container, executor) = match custom_executor(&spec.executor) {
+    let mut resources = Cow::Borrowed(*resources);
+    let (command, container, executor) = match spec.custom_executor() {
         None => (Some(command), container, None),
         Some(path) => {
-            let executor = executor(path, launch, command);
+            let mut executor = executor(path, launch, command);
+            let own = share_of(resources.to_mut(), spec, &task.ports);
+            executor.resources =
+                std::mem::replace(resources.to_mut(), own).to_protos(ReservationFormat::Refined);
             (None, None, Some(Box::new(v1::ExecutorInfo { container, ..executor })))
         }
     };
@@ -79,12 +85,9 @@ fn command(launch: &Launch<'_>, ports: &[AssignedPort<'_>]) -> v1::CommandInfo {
         cache: Some(fetch.cache),
         output_file: fetch.dest_path.clone(),
     });
-    let variables = env::of(launch, ports).into_iter().map(|(name, value)| {
-        v1::environment::Variable { name: Some(name), value: Some(value), ..Default::default() }
-    });
     v1::CommandInfo {
         uris: uris.collect(),
-        environment: Some(v1::Environment { variables: variables.collect() }),
+        environment: Some(environment(env::of(launch, ports))),
         shell: Some(spec.cmd.is_some()),
         value,
         arguments,
@@ -92,9 +95,24 @@ fn command(launch: &Launch<'_>, ports: &[AssignedPort<'_>]) -> v1::CommandInfo {
     }
 }
 
-/// The path of an executor that isn't the command executor.
-fn custom_executor(executor: &str) -> Option<&str> {
-    (!executor.is_empty() && executor != "//cmd").then_some(executor)
+fn environment(all: Vec<(String, String)>) -> v1::Environment {
+    let variable = |(name, value)| v1::environment::Variable {
+        name: Some(name),
+        value: Some(value),
+        ..Default::default()
+    };
+    v1::Environment { variables: all.into_iter().map(variable).collect() }
+}
+
+/// Takes the resources of one task out of those of its instance.
+fn share_of(rest: &mut Resources, task: &RunSpec, ports: &[u16]) -> Resources {
+    let share = meros_placement::select(
+        &rest.filter(|it| it.disk().is_none()),
+        &sum_amounts([task.task_amounts()]),
+        ports,
+    );
+    *rest -= &share;
+    share
 }
 
 /// An executor from a path in the sandbox, which is made executable and given the command.
@@ -103,6 +121,7 @@ fn executor(path: &str, launch: &Launch<'_>, command: v1::CommandInfo) -> v1::Ex
         Some(cmd) => cmd.clone(),
         None => launch.spec.args.join(" "),
     };
+    let path = path.replace('\'', r"'\''");
     let id = v1::ExecutorId { value: Some(format!("marathon-{}", launch.task.id)) };
     v1::ExecutorInfo {
         r#type: Some(v1::executor_info::Type::Custom.into()),

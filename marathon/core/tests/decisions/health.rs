@@ -19,6 +19,7 @@ fn check(kind: HealthCheckKind) -> HealthCheck {
         interval: Duration::from_secs(10),
         timeout: Duration::from_secs(5),
         max_consecutive_failures: 3,
+        ipv6: false,
         delay: Duration::from_secs(1),
     }
 }

@@ -13,6 +13,7 @@ mod offers;
 mod placement;
 mod queue;
 mod readiness;
+mod rollouts;
 mod scenarios;
 mod services;
 mod simulation;

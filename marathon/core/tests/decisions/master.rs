@@ -201,6 +201,7 @@ impl Master {
             }
             Call::Suppress { .. } => self.suppressed = true,
             Call::ChangeRoles { .. } => {}
+            Call::Operate { .. } => panic!("tests/sim has pods and volumes, with the real master"),
             Call::Reconcile { tasks } => self.reconcile(tasks),
         }
     }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use meros_marathon_core::apps::{Fetch, Limit, PortDefinition, ResourceLimits};
+use meros_marathon_core::apps::{ExecutorResources, Fetch, Limit, PortDefinition, ResourceLimits};
 use meros_marathon_core::health::ReadinessCheck;
 use meros_service::json::{
     At, Fields, MAX_INT, boolean, integer, list, map, nonempty_text, number, one_of, text,
@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use super::check::{CheckBody, check};
 use super::container::{ContainerBody, container};
+use super::extensions::{self, Extensions};
 use super::fetch::fetch;
 use super::health_check::{HealthCheckBody, health_check};
 use super::network::{IpAddressBody, NetworkBody, ip_address, network};
@@ -60,6 +61,10 @@ pub(crate) struct AppBody {
     pub(crate) instances: Option<i64>,
     /// The executor's path; empty or `//cmd` is the command executor.
     pub(crate) executor: Option<String>,
+    /// What a custom executor needs beside the task.
+    pub(crate) executor_resources: Option<ExecutorResources>,
+    pub(crate) gpus: Option<i64>,
+    pub(crate) extensions: Extensions,
     /// The user that the task runs as.
     pub(crate) user: Option<String>,
     /// Plain variables; those from secrets are in `unsupported`.
@@ -178,6 +183,9 @@ pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
         disk: fields.optional("disk", number(0.0, f64::MAX)),
         instances: fields.optional("instances", integer(0, MAX_INT)),
         executor: fields.optional("executor", executor),
+        executor_resources: fields.optional("executorResources", executor_resources),
+        gpus: fields.optional("gpus", integer(0, MAX_INT)),
+        extensions: extensions::read(&fields),
         user: fields.optional("user", text),
         env,
         labels: fields.optional("labels", map(text)),
@@ -202,13 +210,7 @@ pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
         task_kill_grace_period_seconds: fields
             .optional("taskKillGracePeriodSeconds", integer(0, MAX_INT)),
         unreachable_strategy: fields.optional("unreachableStrategy", unreachable_strategy),
-        kill_selection: fields.optional(
-            "killSelection",
-            one_of(&[
-                ("YOUNGEST_FIRST", KillSelectionBody::YoungestFirst),
-                ("OLDEST_FIRST", KillSelectionBody::OldestFirst),
-            ]),
-        ),
+        kill_selection: fields.optional("killSelection", kill_selection),
         health_checks: fields.optional("healthChecks", list(health_check)),
         check: fields.optional("check", check),
         readiness_checks: fields.optional("readinessChecks", list(readiness_check)),
@@ -237,6 +239,7 @@ const KNOWN: &[&str] = &[
     "executor",
     "executorResources",
     "fetch",
+    "global",
     "gpus",
     "healthChecks",
     "instances",
@@ -253,6 +256,7 @@ const KNOWN: &[&str] = &[
     "residency",
     "resourceLimits",
     "role",
+    "rollout",
     "secrets",
     "taskKillGracePeriodSeconds",
     "tty",
@@ -300,7 +304,24 @@ fn constraint(at: At<'_>) -> Option<Vec<String>> {
     }
 }
 
-fn upgrade_strategy(at: At<'_>) -> Option<UpgradeStrategyBody> {
+pub(crate) fn kill_selection(at: At<'_>) -> Option<KillSelectionBody> {
+    one_of(&[
+        ("YOUNGEST_FIRST", KillSelectionBody::YoungestFirst),
+        ("OLDEST_FIRST", KillSelectionBody::OldestFirst),
+    ])(at)
+}
+
+pub(crate) fn executor_resources(at: At<'_>) -> Option<ExecutorResources> {
+    let (fields, default) = (at.fields()?, ExecutorResources::default());
+    let amount = |name, default| fields.optional(name, number(0.0, f64::MAX)).unwrap_or(default);
+    Some(ExecutorResources {
+        cpus: amount("cpus", default.cpus),
+        mem: amount("mem", default.mem),
+        disk: amount("disk", default.disk),
+    })
+}
+
+pub(crate) fn upgrade_strategy(at: At<'_>) -> Option<UpgradeStrategyBody> {
     let fields = at.fields()?;
     Some(UpgradeStrategyBody {
         minimum_health_capacity: fields.optional("minimumHealthCapacity", number(0.0, 1.0)),
@@ -324,7 +345,7 @@ fn limit(at: At<'_>) -> Option<Limit> {
     }
 }
 
-fn unreachable_strategy(at: At<'_>) -> Option<UnreachableBody> {
+pub(crate) fn unreachable_strategy(at: At<'_>) -> Option<UnreachableBody> {
     if at.value().is_string() {
         return one_of(&[("disabled", UnreachableBody::Disabled)])(at);
     }

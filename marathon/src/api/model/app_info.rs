@@ -51,7 +51,9 @@ impl<'a> AppInfoView<'a> {
             readiness_check_results: embed
                 .readiness
                 .then(|| view.readiness_of(&spec.id).map(ReadinessResultView::new).collect()),
-            tasks: embed.tasks.then(|| instances().filter_map(TaskView::new).collect()),
+            tasks: embed.tasks.then(|| {
+                view.serving_instances_of(&spec.id).filter_map(|it| TaskView::new(it)).collect()
+            }),
             last_task_failure: failure.map(|failure| TaskFailureView::new(failure)),
             tasks_stats: embed
                 .task_stats

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_marathon_core::apps::{
-    KillSelection, Limit, ResourceLimits, RunSpec, UnreachableStrategy, UpgradeStrategy,
-    VersionInfo,
+    ExecutorResources, KillSelection, Limit, ResourceLimits, RunSpec, UnreachableStrategy,
+    UpgradeStrategy, VersionInfo,
 };
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
@@ -52,6 +52,8 @@ pub(crate) struct AppView<'a> {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     env: &'a BTreeMap<String, String>,
     executor: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    executor_resources: Option<ExecutorResourcesView>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     fetch: Vec<FetchView<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -69,6 +71,9 @@ pub(crate) struct AppView<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     readiness_checks: Vec<ReadinessCheckView<'a>>,
     require_ports: bool,
+    /// Has had no effect since Marathon 1.5, but tools recognise resident apps by it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    residency: Option<serde_json::Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     resource_limits: Option<LimitsView>,
     role: &'a str,
@@ -111,6 +116,7 @@ impl<'a> AppView<'a> {
             disk: spec.disk,
             env: &spec.env,
             executor: &spec.executor,
+            executor_resources: spec.executor_resources.map(ExecutorResourcesView::new),
             fetch: spec.fetch.iter().map(FetchView::new).collect(),
             health_checks: spec.health_checks.iter().map(HealthCheckView::new).collect(),
             instances: spec.instances,
@@ -126,6 +132,7 @@ impl<'a> AppView<'a> {
                 .then(|| spec.ports.iter().map(PortDefinitionView::new).collect()),
             readiness_checks: spec.readiness_checks.iter().map(ReadinessCheckView::new).collect(),
             require_ports: spec.require_ports,
+            residency: spec.is_resident().then(residency),
             resource_limits: LimitsView::new(spec.limits),
             role: &spec.role,
             task_kill_grace_period_seconds: spec.kill_grace.map(|grace| grace.as_secs()),
@@ -168,13 +175,13 @@ impl LimitsView {
 
 #[derive(Serialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-enum KillSelectionView {
+pub(crate) enum KillSelectionView {
     YoungestFirst,
     OldestFirst,
 }
 
 impl KillSelectionView {
-    fn new(selection: KillSelection) -> Self {
+    pub(crate) fn new(selection: KillSelection) -> Self {
         match selection {
             KillSelection::YoungestFirst => Self::YoungestFirst,
             KillSelection::OldestFirst => Self::OldestFirst,
@@ -182,20 +189,20 @@ impl KillSelectionView {
     }
 }
 
-enum UnreachableView {
+pub(crate) enum UnreachableView {
     Disabled,
     After(UnreachableAfterView),
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct UnreachableAfterView {
+pub(crate) struct UnreachableAfterView {
     inactive_after_seconds: u64,
     expunge_after_seconds: u64,
 }
 
 impl UnreachableView {
-    fn new(strategy: UnreachableStrategy) -> Self {
+    pub(crate) fn new(strategy: UnreachableStrategy) -> Self {
         match strategy {
             UnreachableStrategy::Disabled => Self::Disabled,
             UnreachableStrategy::After { inactive, expunge } => Self::After(UnreachableAfterView {
@@ -217,7 +224,7 @@ impl Serialize for UnreachableView {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct UpgradeView {
+pub(crate) struct UpgradeView {
     #[serde(serialize_with = "natural")]
     maximum_over_capacity: f64,
     #[serde(serialize_with = "natural")]
@@ -225,7 +232,7 @@ struct UpgradeView {
 }
 
 impl UpgradeView {
-    fn new(strategy: UpgradeStrategy) -> Self {
+    pub(crate) fn new(strategy: UpgradeStrategy) -> Self {
         Self {
             maximum_over_capacity: strategy.maximum_over_capacity,
             minimum_health_capacity: strategy.minimum_health_capacity,
@@ -243,5 +250,25 @@ struct VersionInfoView {
 impl VersionInfoView {
     fn new(info: VersionInfo) -> Self {
         Self { last_scaling_at: info.last_scaling, last_config_change_at: info.last_config_change }
+    }
+}
+
+fn residency() -> serde_json::Value {
+    serde_json::json!({"relaunchEscalationTimeoutSeconds": 3600, "taskLostBehavior": "WAIT_FOREVER"})
+}
+
+#[derive(Serialize)]
+pub(crate) struct ExecutorResourcesView {
+    #[serde(serialize_with = "natural")]
+    cpus: f64,
+    #[serde(serialize_with = "natural")]
+    mem: f64,
+    #[serde(serialize_with = "natural")]
+    disk: f64,
+}
+
+impl ExecutorResourcesView {
+    pub(crate) fn new(ExecutorResources { cpus, mem, disk }: ExecutorResources) -> Self {
+        Self { cpus, mem, disk }
     }
 }

@@ -50,7 +50,7 @@ fn http(fields: &Fields<'_>) -> HttpBody {
 }
 
 /// `{"shell": ...}` or `{"argv": [...]}`.
-fn command(at: At<'_>) -> Option<CheckCommand> {
+pub(crate) fn command(at: At<'_>) -> Option<CheckCommand> {
     let fields = at.fields()?;
     if let Some(argv) = fields.optional("argv", list(text)) {
         return match argv.is_empty() {
@@ -65,7 +65,7 @@ fn command(at: At<'_>) -> Option<CheckCommand> {
 pub(crate) fn complete(body: CheckBody, faults: &mut Faults) -> Option<StatusCheck> {
     let kind = match (body.http, body.tcp, body.exec) {
         (Some(HttpBody { https: true, .. }), None, None) => {
-            faults.add("/check/http/scheme", "HTTPS is not supported by this version");
+            faults.add("/check/http/scheme", "HTTPS is only supported in health checks");
             return None;
         }
         (Some(HttpBody { path, port, .. }), None, None) => {

@@ -41,7 +41,7 @@ pub(crate) fn parse_all(given: &[Vec<String>], faults: &mut Faults) -> Vec<Const
     constraints
 }
 
-fn parse(parts: &[String]) -> Result<Constraint, String> {
+pub(crate) fn parse(parts: &[String]) -> Result<Constraint, String> {
     let (field, operator, value) = match parts {
         [field, operator] => (field, operator, None),
         [field, operator, value] => (field, operator, Some(value.as_str())),

@@ -1,6 +1,8 @@
 //! `container`: read and shown.
 
-use meros_marathon_core::apps::{Container, Docker, Parameter, PortMapping, RunSpec, Volume};
+use meros_marathon_core::apps::{
+    Container, Docker, Parameter, PortMapping, RunSpec, Volume, VolumeSource,
+};
 use meros_service::json::{At, boolean, list, nonempty_text, one_of, text};
 use serde::Serialize;
 
@@ -34,7 +36,6 @@ const UNSUPPORTED_IN_DOCKER: &[(&str, &str)] = &[
 /// Unsupported fields of containers of type MESOS, with the message for clients.
 const UNSUPPORTED_IN_MESOS: &[(&str, &str)] = &[
     ("/docker", "images are only supported for containers of type DOCKER by this version"),
-    ("/volumes", "volumes are only supported for containers of type DOCKER by this version"),
     ("/linuxInfo", "is not supported by this version"),
 ];
 
@@ -55,6 +56,12 @@ pub(crate) fn container(at: At<'_>) -> Option<ContainerBody> {
     for (index, body) in fields.optional("volumes", list(volume)).into_iter().flatten().enumerate()
     {
         match body {
+            VolumeBody::Volume(volume)
+                if !in_docker && !matches!(volume.source, VolumeSource::Persistent(_)) =>
+            {
+                let message = "only persistent volumes are supported for containers of type MESOS by this version";
+                unsupported.push(Unsupported::because(format!("/volumes({index})"), message));
+            }
             VolumeBody::Volume(volume) => volumes.push(volume),
             VolumeBody::Unsupported(part) => {
                 unsupported.push(part.within(&format!("/volumes({index})")));

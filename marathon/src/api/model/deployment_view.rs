@@ -1,6 +1,6 @@
 //! Deployments as they are shown, in lists and in events.
 
-use meros_marathon_core::deployment::{DeploymentId, Plan, Step};
+use meros_marathon_core::deployment::{Action, DeploymentId, Pause, Plan, Step};
 use meros_marathon_core::output::ChangeDone;
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
@@ -8,6 +8,7 @@ use meros_marathon_core::view::{DeploymentView as Deployment, View};
 use serde::Serialize;
 
 use super::readiness_check::ReadinessResultView;
+use super::task_view::TaskView;
 
 /// One of `/v2/deployments`.
 #[derive(Serialize)]
@@ -16,41 +17,74 @@ pub(crate) struct DeploymentView<'a> {
     id: &'a str,
     version: Version,
     affected_apps: Vec<&'a PathId>,
-    affected_pods: [(); 0],
+    affected_pods: Vec<&'a PathId>,
     steps: Vec<StepView<'a>>,
     current_actions: Vec<CurrentActionView<'a>>,
     current_step: usize,
     total_steps: usize,
+    /// Only with `embed=paused`: Marathon's clients fail on fields that they don't know.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    paused: Option<Vec<PauseView<'a>>>,
+}
+
+/// An update that waits for a decision.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct PauseView<'a> {
+    app: &'a PathId,
+    /// Absent if it waits for approval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<&'a str>,
+    new_tasks: Vec<TaskView<'a>>,
+}
+
+fn pauses<'a>(view: &'a View, plan: &'a Plan) -> Vec<PauseView<'a>> {
+    let shown = |(app, pause): (&'a PathId, &'a Pause)| PauseView {
+        app,
+        failure: match pause {
+            Pause::Failure(why) => Some(why),
+            Pause::Approval => None,
+        },
+        new_tasks: view
+            .instances_of(app)
+            .filter(|it| it.spec.version >= plan.version)
+            .filter_map(|it| TaskView::new(it))
+            .collect(),
+    };
+    plan.control.paused.iter().map(shown).collect()
 }
 
 impl<'a> DeploymentView<'a> {
     /// Shows a deployment that runs in `view`.
-    pub(crate) fn new(view: &'a View, deployment: &'a Deployment) -> Self {
+    pub(crate) fn new(view: &'a View, deployment: &'a Deployment, with_pauses: bool) -> Self {
         let plan = &deployment.plan;
+        let (affected_pods, affected_apps) = plan.affected.keys().partition(|id| plan.is_pod(id));
         let current = deployment.step.and_then(|step| plan.steps.get(step));
         Self {
             id: plan.id.as_str(),
             version: plan.version,
-            affected_apps: plan.affected.keys().collect(),
-            affected_pods: [],
-            steps: plan.steps.iter().map(StepView::new).collect(),
-            current_actions: current.map(|step| current_actions(view, step)).unwrap_or_default(),
+            affected_apps,
+            affected_pods,
+            paused: with_pauses.then(|| pauses(view, plan)),
+            steps: StepView::all(plan),
+            current_actions: current
+                .map(|step| current_actions(view, plan, step))
+                .unwrap_or_default(),
             current_step: deployment.step.map_or(0, |step| step + 1),
             total_steps: plan.steps.len(),
         }
     }
 }
 
-fn current_actions<'a>(view: &'a View, step: &'a Step) -> Vec<CurrentActionView<'a>> {
-    let actions = StepView::new(step).actions;
-    actions
-        .into_iter()
+fn current_actions<'a>(view: &'a View, plan: &Plan, step: &'a Step) -> Vec<CurrentActionView<'a>> {
+    step.actions
+        .iter()
         .map(|action| CurrentActionView {
             readiness_check_results: view
-                .readiness_of(action.app)
+                .readiness_of(&action.app)
                 .map(ReadinessResultView::new)
                 .collect(),
-            action,
+            action: ActionView::new(plan, action),
         })
         .collect()
 }
@@ -74,11 +108,7 @@ pub(crate) struct PlanView<'a> {
 impl<'a> PlanView<'a> {
     /// Shows a plan.
     pub(crate) fn new(plan: &'a Plan) -> Self {
-        Self {
-            id: plan.id.as_str(),
-            version: plan.version,
-            steps: plan.steps.iter().map(StepView::new).collect(),
-        }
+        Self { id: plan.id.as_str(), version: plan.version, steps: StepView::all(plan) }
     }
 }
 
@@ -89,26 +119,32 @@ pub(crate) struct StepView<'a> {
 }
 
 impl<'a> StepView<'a> {
-    /// Shows a step.
-    pub(crate) fn new(step: &'a Step) -> Self {
-        let actions = step.actions.iter();
-        Self {
-            actions: actions
-                .map(|action| ActionView { action: action.kind.as_str(), app: &action.app })
-                .collect(),
-        }
+    /// Shows the steps of a plan.
+    pub(crate) fn all(plan: &'a Plan) -> Vec<Self> {
+        (0..plan.steps.len()).map(|step| Self::of_plan(plan, step)).collect()
     }
 
     /// The step of `plan` with that number; none at all when there is no such step.
     pub(crate) fn of_plan(plan: &'a Plan, step: usize) -> Self {
-        plan.steps.get(step).map_or(Self { actions: Vec::new() }, Self::new)
+        let actions = plan.steps.get(step).into_iter().flat_map(|step| &step.actions);
+        Self { actions: actions.map(|action| ActionView::new(plan, action)).collect() }
     }
 }
 
 #[derive(Serialize)]
-struct ActionView<'a> {
-    action: &'static str,
-    app: &'a PathId,
+#[serde(untagged)]
+enum ActionView<'a> {
+    App { action: &'static str, app: &'a PathId },
+    Pod { action: String, pod: &'a PathId },
+}
+
+impl<'a> ActionView<'a> {
+    fn new(plan: &Plan, Action { app, kind }: &'a Action) -> Self {
+        match plan.is_pod(app) {
+            true => Self::Pod { action: kind.as_str().replace("Application", "Pod"), pod: app },
+            false => Self::App { action: kind.as_str(), app },
+        }
+    }
 }
 
 /// The answer to a change: which deployment carries it out, and to which version.

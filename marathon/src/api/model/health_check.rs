@@ -110,9 +110,6 @@ pub(crate) fn complete_all(given: Vec<HealthCheckBody>, faults: &mut Faults) -> 
 }
 
 fn complete(body: HealthCheckBody, path: &str, faults: &mut Faults) -> Option<HealthCheck> {
-    if body.ipv6 {
-        faults.add(&format!("{path}/ipProtocol"), "IPv6 is not supported by this version");
-    }
     if body.protocol != ProtocolBody::Command && body.command.is_some() {
         faults.add(&format!("{path}/command"), "may only be set for protocol COMMAND");
     }
@@ -143,6 +140,7 @@ fn complete(body: HealthCheckBody, path: &str, faults: &mut Faults) -> Option<He
         timeout: seconds(body.timeout_seconds),
         max_consecutive_failures: count(body.max_consecutive_failures),
         delay: seconds(body.delay_seconds),
+        ipv6: body.ipv6,
     })
 }
 
@@ -199,7 +197,7 @@ impl<'a> HealthCheckView<'a> {
             path: None,
             port: port.map(PortView::new),
             ignore_1xx: None,
-            ip_protocol: "IPv4",
+            ip_protocol: if check.ipv6 { "IPv6" } else { "IPv4" },
             grace_period_seconds: check.grace_period.as_secs(),
             interval_seconds: check.interval.as_secs(),
             timeout_seconds: check.timeout.as_secs(),

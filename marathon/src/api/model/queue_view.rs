@@ -11,12 +11,16 @@ use serde::Serialize;
 
 use super::app_view::AppView;
 use super::task_view::{optional_stamp, stamp};
+use crate::api::pods;
 
 /// The waiting launches of one app.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct QueueItemView<'a> {
-    app: AppView<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    app: Option<AppView<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pod: Option<serde_json::Value>,
     count: usize,
     role: &'a str,
     delay: DelayView,
@@ -34,7 +38,8 @@ impl<'a> QueueItemView<'a> {
         let until = item.delay.map_or(now, |delay| delay.until);
         let left_millis = until.as_millis().saturating_sub(now.as_millis());
         Self {
-            app: AppView::new(&item.app),
+            app: item.app.pod.is_none().then(|| AppView::new(&item.app)),
+            pod: item.app.pod.is_some().then(|| pods::definition::shown(&item.app)),
             count: item.count,
             role: &item.app.role,
             delay: DelayView { time_left_seconds: left_millis / 1_000, overdue: left_millis == 0 },

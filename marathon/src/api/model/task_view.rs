@@ -1,7 +1,9 @@
 //! A task as it is shown.
 
+use std::borrow::Cow;
+
 use meros_marathon_core::health::HealthRecord;
-use meros_marathon_core::instances::{Condition, Instance, IpAddress, Task};
+use meros_marathon_core::instances::{Condition, Instance, IpAddress};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
 use meros_proto::time::Timestamp;
@@ -9,19 +11,21 @@ use serde::{Serialize, Serializer};
 
 use super::check::CheckResultView;
 use super::health_check::HealthResultView;
+use super::persistent_volume::LocalVolumeView;
 
 /// A task. Lists are always there: clients index them without looking.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct TaskView<'a> {
-    id: &'a str,
+    id: Cow<'a, str>,
     app_id: &'a PathId,
     host: &'a str,
     slave_id: &'a str,
     state: &'static str,
-    version: Version,
-    #[serde(serialize_with = "stamp")]
-    staged_at: Timestamp,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<Version>,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "optional_stamp")]
+    staged_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "optional_stamp")]
     started_at: Option<Timestamp>,
     ports: &'a [u16],
@@ -31,7 +35,7 @@ pub(crate) struct TaskView<'a> {
     health_check_results: Vec<HealthResultView<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     check_result: Option<CheckResultView>,
-    local_volumes: [(); 0],
+    local_volumes: Vec<LocalVolumeView<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     region: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -40,41 +44,46 @@ pub(crate) struct TaskView<'a> {
 }
 
 impl<'a> TaskView<'a> {
-    /// The task of `instance`; an instance that waits for an offer has none.
+    /// The task of `instance`. One that waits for an offer has none, unless it has data: then its
+    /// ended task stands for the volumes, so that they can be found and wiped.
     pub(crate) fn new(instance: &'a Instance) -> Option<Self> {
-        instance.task.as_ref().map(|task| Self::of(instance, task))
+        let task = instance.task.as_ref();
+        let agent = instance.agent().filter(|_| task.is_some() || instance.has_data())?;
+        let health = task.into_iter().flat_map(|task| &task.health);
+        Some(Self {
+            id: task.map_or_else(
+                || instance.id.task(instance.incarnation).to_string().into(),
+                |task| task.id.as_str().into(),
+            ),
+            app_id: &instance.spec.id,
+            host: &agent.hostname,
+            slave_id: agent.id.as_str(),
+            state: task.map_or(Condition::Killed, |task| task.condition).task_state().as_str_name(),
+            version: task.map(|_| instance.spec.version),
+            staged_at: task.map(|task| task.staged_at),
+            started_at: task.and_then(|task| task.started_at),
+            ports: task.map_or(&[], |task| &task.ports),
+            service_ports: None,
+            ip_addresses: task
+                .into_iter()
+                .flat_map(|task| &task.addresses)
+                .map(IpAddressView::new)
+                .collect(),
+            health_check_results: health
+                .filter_map(|record| HealthResultView::new(record, instance.id.as_str()))
+                .collect(),
+            check_result: task.and_then(|task| task.check).map(CheckResultView::new),
+            local_volumes: LocalVolumeView::all(instance),
+            region: agent.region.as_deref(),
+            zone: agent.zone.as_deref(),
+            role: &instance.spec.role,
+        })
     }
 
     /// The same with the service ports of its app, as `/v2/tasks` has it.
     pub(crate) fn with_service_ports(instance: &'a Instance) -> Option<Self> {
         let service_ports = instance.spec.service_ports().collect();
         Some(Self { service_ports: Some(service_ports), ..Self::new(instance)? })
-    }
-
-    fn of(instance: &'a Instance, task: &'a Task) -> Self {
-        Self {
-            id: task.id.as_str(),
-            app_id: &instance.spec.id,
-            host: &task.agent.hostname,
-            slave_id: task.agent.id.as_str(),
-            state: task.condition.task_state().as_str_name(),
-            version: instance.spec.version,
-            staged_at: task.staged_at,
-            started_at: task.started_at,
-            ports: &task.ports,
-            service_ports: None,
-            ip_addresses: task.addresses.iter().map(IpAddressView::new).collect(),
-            health_check_results: task
-                .health
-                .iter()
-                .filter_map(|record| HealthResultView::new(record, instance.id.as_str()))
-                .collect(),
-            check_result: task.check.map(CheckResultView::new),
-            local_volumes: [],
-            region: task.agent.region.as_deref(),
-            zone: task.agent.zone.as_deref(),
-            role: &instance.spec.role,
-        }
     }
 }
 

@@ -1,17 +1,12 @@
 //! Fields of apps that this version doesn't support yet.
 //!
-//! A field that gets supported loses its row here. A field that asks for nothing (an empty list,
-//! `gpus: 0`) is let through, since clients send back what they read.
+//! A field that asks for nothing, such as an empty list, is let through, since clients send back
+//! what they read.
 
 use meros_service::json::{Faults, Fields};
 use serde_json::Value;
 
-/// Whether a value asks for something.
-type Asks = fn(&Value) -> bool;
-
-/// Fields that can't be honoured, and which of their values ask for something.
-const FIELDS: &[(&str, Asks)] =
-    &[("executorResources", always), ("gpus", unless_zero), ("secrets", unless_empty)];
+pub(crate) const NOT_SUPPORTED: &str = "is not supported by this version";
 
 /// Something that was asked for and isn't supported.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,7 +18,7 @@ pub(crate) struct Unsupported {
 impl Unsupported {
     /// What is at `path` isn't supported.
     pub(crate) fn new(path: impl Into<String>) -> Self {
-        Self::because(path, "is not supported by this version")
+        Self::because(path, NOT_SUPPORTED)
     }
 
     /// The same, with a message that says more.
@@ -44,13 +39,8 @@ impl Unsupported {
 
 /// What the `fields` of an app ask for that isn't supported.
 pub(crate) fn asked_for(fields: &Fields<'_>) -> Vec<Unsupported> {
-    let asked =
-        FIELDS.iter().filter(|(name, asks)| fields.at(name).is_some_and(|at| asks(at.value())));
-    asked.map(|(name, _)| Unsupported::new(format!("/{name}"))).collect()
-}
-
-fn always(_: &Value) -> bool {
-    true
+    let asked = fields.at("secrets").filter(|at| unless_empty(at.value()));
+    asked.map(|_| Unsupported::new("/secrets")).into_iter().collect()
 }
 
 /// Whether `value` asks for something: not if it is nothing, or empty.
@@ -61,8 +51,4 @@ pub(crate) fn unless_empty(value: &Value) -> bool {
         Value::Object(map) => !map.is_empty(),
         _ => true,
     }
-}
-
-fn unless_zero(value: &Value) -> bool {
-    value.as_f64() != Some(0.0)
 }

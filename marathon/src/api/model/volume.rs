@@ -4,6 +4,7 @@ use meros_marathon_core::apps::{ExternalVolume, Volume, VolumeSource};
 use meros_service::json::{At, boolean, nonempty_text, one_of};
 use serde::Serialize;
 
+use super::persistent_volume::{PersistentView, persistent};
 use super::unsupported::Unsupported;
 
 /// The option that names the driver of an external volume.
@@ -26,17 +27,15 @@ pub(crate) fn volume(at: At<'_>) -> Option<VolumeBody> {
         return Some(VolumeBody::Unsupported(Unsupported::new("/secret")));
     }
     let read_only = fields.required("mode", one_of(&[("RO", true), ("RW", false)]));
-    if fields.at("persistent").is_some() {
-        return Some(VolumeBody::Unsupported(Unsupported::new("/persistent")));
-    }
-    let source = match fields.at("external") {
-        Some(at) => match external(at)? {
+    let source = match (fields.at("persistent"), fields.at("external")) {
+        (Some(at), _) => VolumeSource::Persistent(persistent(at)?),
+        (None, Some(at)) => match external(at)? {
             Ok(external) => VolumeSource::External(external),
             Err(unsupported) => {
                 return Some(VolumeBody::Unsupported(unsupported.within("/external")));
             }
         },
-        None => VolumeSource::Host(fields.required("hostPath", nonempty_text)?),
+        (None, None) => VolumeSource::Host(fields.required("hostPath", nonempty_text)?),
     };
     let (container_path, read_only) = (container_path?, read_only?);
     Some(VolumeBody::Volume(Volume { container_path, read_only, source }))
@@ -78,6 +77,7 @@ pub(crate) struct VolumeView<'a> {
 #[serde(rename_all = "camelCase")]
 enum SourceView<'a> {
     HostPath(&'a str),
+    Persistent(PersistentView<'a>),
     External(ExternalView<'a>),
 }
 
@@ -103,6 +103,9 @@ impl<'a> VolumeView<'a> {
             mode: if volume.read_only { "RO" } else { "RW" },
             source: match &volume.source {
                 VolumeSource::Host(path) => SourceView::HostPath(path),
+                VolumeSource::Persistent(volume) => {
+                    SourceView::Persistent(PersistentView::new(volume))
+                }
                 VolumeSource::External(external) => SourceView::External(ExternalView {
                     name: &external.name,
                     provider: "dvdi",

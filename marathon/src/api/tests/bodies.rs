@@ -10,8 +10,13 @@ use crate::api::model::app::{app, named_app};
 use crate::api::model::app_view::AppView;
 use crate::api::normalise::{self, AppDefaults};
 
-const DEFAULTS: AppDefaults<'_> =
-    AppDefaults { role: "*", network_name: None, bridge_name: "mesos-bridge" };
+pub(super) const DEFAULTS: AppDefaults<'_> = AppDefaults {
+    role: "*",
+    network_name: None,
+    bridge_name: "mesos-bridge",
+    enforces_role: false,
+    instances_max: 100_000,
+};
 
 /// What POST makes of a body.
 pub(super) fn created(body: &Value) -> Result<RunSpec, ApiError> {
@@ -26,7 +31,7 @@ pub(super) fn updated(old: &RunSpec, body: &Value) -> Result<RunSpec, ApiError> 
 }
 
 /// `(path, message)` of every fault, in the order in which the client sees them.
-fn faults(error: &ApiError) -> Vec<(String, String)> {
+pub(super) fn faults(error: &ApiError) -> Vec<(String, String)> {
     let (ApiError::WrongShape(faults) | ApiError::NotValid(faults)) = error else {
         panic!("no faults with paths: {error:?}");
     };
@@ -239,10 +244,8 @@ fn a_single_instance_app_keeps_to_one() {
 #[test]
 fn what_is_not_built_is_refused_with_its_path_unless_it_asks_for_nothing() {
     for (field, asks, path, nothing) in [
-        ("gpus", json!(1), "/gpus", json!(0)),
         ("secrets", json!({"s": {"source": "x"}}), "/secrets", json!({})),
         ("env", json!({"A": {"secret": "s"}}), "/env/A", json!({})),
-        ("executorResources", json!({"cpus": 1}), "/executorResources", json!(null)),
     ] {
         check(
             &with(field, asks),
@@ -252,9 +255,9 @@ fn what_is_not_built_is_refused_with_its_path_unless_it_asks_for_nothing() {
         assert!(created(&with(field, nothing)).is_ok(), "{field}");
     }
     check(
-        &with("executor", json!("/opt/executor")),
+        &with("gpus", json!(1)),
         "Object is not valid",
-        &[("/executor", "only the command executor is supported by this version")],
+        &[("/gpus", "is only supported for containers of type DOCKER by this version")],
     );
 }
 

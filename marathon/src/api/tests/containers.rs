@@ -312,10 +312,8 @@ fn networks_and_ports_that_contradict_each_other_are_refused() {
 fn what_containers_can_not_do_yet_is_refused_and_nothing_else_is_said() {
     let image = "images are only supported for containers of type DOCKER by this version";
     let unsupported = "is not supported by this version";
-    let persistent = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": 1}});
     for (fields, path, message) in [
         (json!({"type": "MESOS"}), "/container/docker", image),
-        (json!({"volumes": [persistent]}), "/container/volumes(0)/persistent", unsupported),
         (
             json!({"volumes": [{"containerPath": "/key", "secret": "key"}]}),
             "/container/volumes(0)/secret",

@@ -48,6 +48,8 @@ fn plan() -> Arc<Plan> {
         version: version(),
         steps: vec![step(ActionKind::Start), step(ActionKind::Restart)],
         affected: BTreeMap::new(),
+        control: Default::default(),
+        groups_before: Default::default(),
         added_groups: BTreeSet::new(),
     })
 }

@@ -146,9 +146,9 @@ fn a_health_check_that_breaks_a_rule_is_refused_with_its_place() {
             "may only be set for protocol COMMAND",
         ),
         (
-            json!([{"protocol": "MESOS_TCP", "ipProtocol": "IPv6"}]),
+            json!([{"protocol": "TCP", "ipProtocol": "IPv6"}]),
             "/healthChecks(0)/ipProtocol",
-            "IPv6 is not supported by this version",
+            "IPv6 can only be used for Mesos http/https/tcp health checks",
         ),
         (
             json!([{"protocol": "MESOS_TCP"}, {"protocol": "MESOS_HTTP"}]),
@@ -286,7 +286,7 @@ fn a_check_is_of_one_kind_and_of_a_port_that_there_is() {
         (
             json!({"http": {"scheme": "HTTPS"}}),
             "/check/http/scheme",
-            "HTTPS is not supported by this version",
+            "HTTPS is only supported in health checks",
         ),
         (
             json!({"tcp": {"portIndex": 1}}),

@@ -4,4 +4,5 @@ mod bodies;
 mod containers;
 mod events;
 mod health;
+mod rules;
 mod views;

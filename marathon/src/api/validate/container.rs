@@ -5,18 +5,23 @@ use std::collections::BTreeSet;
 use meros_marathon_core::apps::{RunSpec, VolumeSource};
 use meros_service::json::Faults;
 
+use crate::api::model::persistent_volume;
+
 /// Notes every rule that the container of `app` breaks.
 pub(super) fn container(app: &RunSpec, faults: &mut Faults) {
     port_mappings(app, faults);
     external_volumes(app, faults);
+    persistent_volumes(app, faults);
     if app.docker().is_some() && app.networking.containers().len() > 1 {
         faults.add(
             "/networks",
             "may only specify a single container network when using the Docker container engine",
         );
     }
-    if app.docker().is_none() && app.tty == Some(true) {
-        faults.add("/tty", "is only supported for containers of type DOCKER by this version");
+    for (path, is_asked) in [("/tty", app.tty == Some(true)), ("/gpus", app.gpus > 0)] {
+        if is_asked && app.docker().is_none() {
+            faults.add(path, "is only supported for containers of type DOCKER by this version");
+        }
     }
     if app.docker().is_some() && app.check.is_some() {
         faults.add("/check", "AppDefinition must not use 'checks' if using docker");
@@ -70,6 +75,38 @@ fn external_volumes(app: &RunSpec, faults: &mut Faults) {
             ),
         );
     }
+    no_over_capacity(app, faults);
+}
+
+fn persistent_volumes(app: &RunSpec, faults: &mut Faults) {
+    let mut names = BTreeSet::new();
+    for (index, volume) in app.container.iter().flat_map(|container| &container.volumes).enumerate()
+    {
+        let VolumeSource::Persistent(persistent) = &volume.source else { continue };
+        let (name, path) = (&*volume.container_path, format!("/container/volumes({index})"));
+        let is_odd = matches!(name, "." | "..")
+            || name.contains(|it: char| it.is_control() || it.is_whitespace() || it == '\\');
+        let rules = [
+            (name.contains('/'), "containerPath", "value must not contain \"/\""),
+            (is_odd, "containerPath", "must be the name of a folder, without spaces"),
+            // Both are part of the volume's id, which names a folder on the agent.
+            (
+                name.len() + app.id.as_str().len() > 218,
+                "containerPath",
+                "must have at most 218 bytes together with the app's id",
+            ),
+            (!names.insert(name), "containerPath", "must be unique"),
+            (volume.read_only, "mode", "must be RW"),
+        ];
+        rules
+            .into_iter()
+            .filter(|rule| rule.0)
+            .for_each(|(_, field, message)| faults.add(&format!("{path}/{field}"), message));
+        persistent_volume::validate(persistent, &format!("{path}/persistent"), faults);
+    }
+}
+
+pub(super) fn no_over_capacity(app: &RunSpec, faults: &mut Faults) {
     let over = app.upgrade.maximum_over_capacity;
     if over != 0.0 {
         let message = format!("got {over:?}, expected 0.0");

@@ -4,6 +4,7 @@
 
 mod agent;
 mod drain;
+mod labels;
 mod operators;
 mod oversubscription;
 

@@ -40,6 +40,7 @@ impl Master {
             AgentOrder::Deactivate => self.deactivate_agent(now, agent, out),
             AgentOrder::Reactivate => self.reactivate_agent(now, agent, out),
             AgentOrder::Drain(config) => self.drain_agent(now, agent, config, out),
+            AgentOrder::Label(changes) => self.label_agent(now, agent, changes, out),
             AgentOrder::MarkGone => self.mark_gone(now, agent, out),
         };
         let answer = match done {

@@ -142,6 +142,7 @@ impl Master {
         link: LinkRef,
         out: &mut Out,
     ) -> Registration {
+        let spec = spec.labelled(self.registry.state().labels(&id));
         let Some(index) = self.agents.by_id.get(&id).copied() else {
             let again = self.awaits_agent(&id);
             let was_unreachable = self.registry.state().unreachable_since(&id).is_some();
@@ -173,7 +174,7 @@ impl Master {
     /// leading master doesn't write down the whole cluster again.
     fn readmit(&mut self, id: &AgentId, spec: &AgentSpec, out: &mut Out) {
         let registry = self.registry.state();
-        let (agent, info) = (id.clone(), spec.raw.clone());
+        let (agent, info) = (id.clone(), spec.own_info().clone());
         if registry.unreachable_since(id).is_some() {
             self.record(AgentReachable { agent, info }, out);
         } else if registry.admitted().get(id).is_none_or(|known| known.info != info) {

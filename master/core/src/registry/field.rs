@@ -24,7 +24,7 @@ pub(super) trait Field: Sized {
 
 /// Implements [`Field`] for a struct, with its fields in the given order.
 macro_rules! field_struct {
-    ($name:ident { $($field:ident),* $(,)? }) => {
+    ($name:ident { $($field:ident),* $(,)? } $(without $other:ident)?) => {
         impl $crate::registry::field::Field for $name {
             fn put(&self, out: &mut Vec<u8>) {
                 $($crate::registry::field::Field::put(&self.$field, out);)*
@@ -33,7 +33,10 @@ macro_rules! field_struct {
             fn take(
                 fields: &mut $crate::registry::field::Fields<'_>,
             ) -> Result<Self, meros_proto::record::BadRecord> {
-                Ok(Self { $($field: $crate::registry::field::Field::take(fields)?,)* })
+                Ok(Self {
+                    $($field: $crate::registry::field::Field::take(fields)?,)*
+                    $($other: Default::default(),)?
+                })
             }
         }
     };

@@ -7,11 +7,12 @@ use meros_proto::record::{BadRecord, Record, RecordKind};
 
 use crate::registry::field::{Field, Fields};
 use crate::registry::ops::{
-    AgentAdmitted, AgentDeactivated, AgentGone, AgentIdsTaken, AgentReachable, AgentReactivated,
-    AgentRemoved, AgentUnreachable, AuthorityRenewed, ClusterCreated, ClusterVersionRaised,
-    DrainFinished, DrainStarted, DrainStopped, FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed,
-    JoinSecretsChanged, MachinesDown, MachinesUp, MaintenanceScheduled, QuotaRemoved, QuotasSet,
-    RemovedFrameworksTrimmed, TrustEstablished, UnreachableTrimmed, WeightsSet,
+    AgentAdmitted, AgentDeactivated, AgentGone, AgentIdsTaken, AgentLabelled, AgentReachable,
+    AgentReactivated, AgentRemoved, AgentUnreachable, AuthorityRenewed, ClusterCreated,
+    ClusterVersionRaised, DrainFinished, DrainStarted, DrainStopped, FrameworkIdsTaken,
+    FrameworkRemoved, GoneTrimmed, JoinSecretsChanged, MachinesDown, MachinesUp,
+    MaintenanceScheduled, QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed, TrustEstablished,
+    UnreachableTrimmed, WeightsSet,
 };
 use crate::registry::{Rejected, State};
 
@@ -140,4 +141,5 @@ operations! {
     25 TrustEstablished,
     26 JoinSecretsChanged,
     27 AuthorityRenewed,
+    28 AgentLabelled,
 }

@@ -9,8 +9,10 @@ use crate::registry::{FormerAuthority, Rejected, State};
 
 /// The record number of snapshots in a log, which no operation has.
 const NUMBER: u16 = 1_000;
-/// The version of the current layout.
+/// The layout of a state without labels, which masters of earlier releases can read.
 const FORMAT: u16 = 2;
+/// The labels of agents, followed by [`FORMAT`].
+const WITH_LABELS: u16 = 3;
 
 field_struct!(State {
     cluster,
@@ -24,7 +26,7 @@ field_struct!(State {
     quotas,
     maintenance,
     trust,
-});
+} without labels);
 
 impl<T: Field> Field for Arc<T> {
     fn put(&self, out: &mut Vec<u8>) {
@@ -37,8 +39,16 @@ impl<T: Field> Field for Arc<T> {
 }
 
 impl State {
-    /// The record type of snapshots in a log.
+    /// The record type of snapshots without labels.
     pub const SNAPSHOT: RecordKind = RecordKind { number: NUMBER, version: FORMAT };
+
+    /// The record type of this state's snapshot in a log.
+    pub fn snapshot_kind(&self) -> RecordKind {
+        RecordKind {
+            number: NUMBER,
+            version: if self.labels.is_empty() { FORMAT } else { WITH_LABELS },
+        }
+    }
 
     /// Encodes the state. Equal states give equal bytes.
     ///
@@ -46,6 +56,9 @@ impl State {
     /// snapshots until the cluster's version allows the addition.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
+        if !self.labels.is_empty() {
+            self.labels.put(&mut bytes);
+        }
         self.put(&mut bytes);
         if let Some(former) = self.trust.as_ref().and_then(|trust| trust.former.as_ref()) {
             former.put(&mut bytes);
@@ -62,11 +75,12 @@ impl State {
         let without_trust = [bytes, &[0]].concat();
         let bytes = match (kind.number, kind.version) {
             (NUMBER, 1) => &without_trust,
-            (NUMBER, FORMAT) => bytes,
+            (NUMBER, FORMAT | WITH_LABELS) => bytes,
             _ => return Err(BadRecord::Unknown(kind)),
         };
         let mut fields = Fields::new(kind, bytes);
-        let mut state = Self::take(&mut fields)?;
+        let labels = (kind.version == WITH_LABELS).then(|| Field::take(&mut fields)).transpose()?;
+        let mut state = Self { labels: labels.unwrap_or_default(), ..Self::take(&mut fields)? };
         if let Some(trust) = state.trust.as_mut().filter(|_| !fields.is_at_end()) {
             Arc::make_mut(trust).former = Some(FormerAuthority::take(&mut fields)?);
         }

@@ -13,7 +13,7 @@ use crate::registry::{Activity, AdmittedAgent, Maintenance, Op, Quota, Rejected,
 
 /// The cluster version of this release: it increases when operations are added or change their
 /// effect.
-pub const VERSION: u32 = 3;
+pub const VERSION: u32 = 4;
 
 /// The registry's state. Only [`State::apply`] changes a running one. The same operations always lead to equal
 /// states.
@@ -33,6 +33,7 @@ pub struct State {
     pub(super) maintenance: Maintenance,
     /// Shared with the code that checks certificates.
     pub(super) trust: Option<Arc<Trust>>,
+    pub(super) labels: BTreeMap<AgentId, BTreeMap<String, String>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +55,11 @@ impl State {
         op.check(self)?;
         op.apply_checked(self);
         Ok(())
+    }
+
+    /// The labels of an agent, if it has any.
+    pub fn labels(&self, agent: &AgentId) -> Option<&BTreeMap<String, String>> {
+        self.labels.get(agent)
     }
 
     /// The state after applying these operations to an empty one.

@@ -46,22 +46,23 @@ fn end_task(cluster: &mut Cluster, scheduler: &Scheduler, agent: &TestAgent) {
 
 #[test]
 fn the_answer_to_each_call_depends_on_the_agents_activity() {
-    let gone = AgentOrder::MarkGone;
-    let (off, on) = (AgentOrder::Deactivate, AgentOrder::Reactivate);
+    let gone = &AgentOrder::MarkGone;
+    let (off, on) = (&AgentOrder::Deactivate, &AgentOrder::Reactivate);
     for (orders, statuses) in [
         (vec![on, off, off, on, on], vec![400, 200, 200, 200, 400]),
-        (vec![DRAIN, on, DRAIN, off], vec![200, 400, 200, 200]),
-        (vec![gone, gone, off, on, DRAIN], vec![200, 200, 400, 400, 400]),
-        (vec![off, DRAIN, gone], vec![200, 200, 200]),
+        (vec![&DRAIN, on, &DRAIN, off], vec![200, 400, 200, 200]),
+        (vec![gone, gone, off, on, &DRAIN], vec![200, 200, 400, 400, 400]),
+        (vec![off, &DRAIN, gone], vec![200, 200, 200]),
     ] {
         let mut cluster = Cluster::new();
         let (_, agent) = cluster.running(aware());
-        let answers = orders.iter().map(|order| status_of(&cluster.order(&agent.id, *order).0));
+        let answers =
+            orders.iter().map(|order| status_of(&cluster.order(&agent.id, (*order).clone()).0));
         assert_eq!(answers.collect::<Vec<_>>(), statuses, "{orders:?}");
     }
     let nobody = AgentId::parse("nobody").expect("a valid id");
-    for (order, status) in [(off, 400), (on, 400), (DRAIN, 400), (gone, 404)] {
-        assert_eq!(status_of(&Cluster::new().order(&nobody, order).0), status, "{order:?}");
+    for (order, status) in [(off, 400), (on, 400), (&DRAIN, 400), (gone, 404)] {
+        assert_eq!(status_of(&Cluster::new().order(&nobody, order.clone()).0), status, "{order:?}");
     }
 }
 

@@ -259,7 +259,7 @@ impl History {
             9..11 => drain,
             _ => AgentOrder::MarkGone,
         };
-        let (answer, seen) = self.cluster.order(&id, order);
+        let (answer, seen) = self.cluster.order(&id, order.clone());
         match (answer, order) {
             (Answer::Done, AgentOrder::Reactivate) => drop(self.model.idle.remove(&id)),
             (Answer::Done, AgentOrder::MarkGone) => {

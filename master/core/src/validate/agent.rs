@@ -54,6 +54,7 @@ impl AgentSpec {
                 .map_err(|error| AgentError::Attributes(error.to_string()))?,
             domain: info.domain.as_ref().and_then(FaultDomain::from_proto),
             raw: Bytes::from(wire::encode(Encoding::Protobuf, &described)),
+            unlabelled: None,
             disk_full: false,
         })
     }

@@ -77,7 +77,7 @@ impl Registry {
 
     /// Encodes the registry for [`StateMachine::restore`].
     pub(crate) fn encode(state: &State) -> Bytes {
-        let mut bytes = kind_bytes(State::SNAPSHOT).to_vec();
+        let mut bytes = kind_bytes(state.snapshot_kind()).to_vec();
         bytes.extend(state.encode());
         bytes.into()
     }

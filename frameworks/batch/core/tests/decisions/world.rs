@@ -222,7 +222,7 @@ impl World {
             }
             Call::Revive { .. } => self.is_suppressed = false,
             Call::Suppress { .. } => self.is_suppressed = true,
-            Call::Decline { .. } | Call::ChangeRoles { .. } => {}
+            Call::Decline { .. } | Call::Operate { .. } | Call::ChangeRoles { .. } => {}
         }
     }
 

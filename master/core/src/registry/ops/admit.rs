@@ -53,5 +53,6 @@ impl Operation for AgentRemoved {
 
     fn apply(&self, state: &mut State) {
         state.admitted.remove(&self.agent);
+        state.labels.remove(&self.agent);
     }
 }

@@ -30,6 +30,7 @@ impl Operation for AgentGone {
 
     fn apply(&self, state: &mut State) {
         state.admitted.remove(&self.agent);
+        state.labels.remove(&self.agent);
         state.unreachable.remove(&self.agent);
         state.gone.insert(self.agent.clone(), self.at, ());
     }

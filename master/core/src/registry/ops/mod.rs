@@ -13,6 +13,7 @@ mod unreachable;
 
 mod activity;
 mod drain;
+mod labels;
 
 mod framework;
 
@@ -31,6 +32,7 @@ pub use drain::{DrainFinished, DrainStarted, DrainStopped};
 pub use framework::FrameworkRemoved;
 pub use gone::AgentGone;
 pub use ids::{AgentIdsTaken, FrameworkIdsTaken};
+pub use labels::AgentLabelled;
 pub use maintenance::{MachinesDown, MachinesUp, MaintenanceScheduled};
 pub use quota::{QuotaRemoved, QuotasSet};
 pub use trim::{GoneTrimmed, RemovedFrameworksTrimmed, UnreachableTrimmed};

@@ -47,6 +47,9 @@ impl Operation for UnreachableTrimmed {
 
     fn apply(&self, state: &mut State) {
         state.unreachable.trim(self.before, self.keep);
+        state.labels.retain(|agent, _| {
+            state.admitted.contains_key(agent) || state.unreachable.get(agent).is_some()
+        });
     }
 }
 

@@ -12,11 +12,12 @@ use proptest::option;
 use proptest::prelude::*;
 
 use crate::registry::ops::{
-    AgentAdmitted, AgentDeactivated, AgentGone, AgentIdsTaken, AgentReachable, AgentReactivated,
-    AgentRemoved, AgentUnreachable, AuthorityRenewed, ClusterCreated, ClusterVersionRaised,
-    DrainFinished, DrainStarted, DrainStopped, FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed,
-    JoinSecretsChanged, MachinesDown, MachinesUp, MaintenanceScheduled, QuotaRemoved, QuotasSet,
-    RemovedFrameworksTrimmed, TrustEstablished, UnreachableTrimmed, WeightsSet,
+    AgentAdmitted, AgentDeactivated, AgentGone, AgentIdsTaken, AgentLabelled, AgentReachable,
+    AgentReactivated, AgentRemoved, AgentUnreachable, AuthorityRenewed, ClusterCreated,
+    ClusterVersionRaised, DrainFinished, DrainStarted, DrainStopped, FrameworkIdsTaken,
+    FrameworkRemoved, GoneTrimmed, JoinSecretsChanged, MachinesDown, MachinesUp,
+    MaintenanceScheduled, QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed, TrustEstablished,
+    UnreachableTrimmed, WeightsSet,
 };
 use crate::registry::{
     DrainConfig, JoinSecrets, MachineId, Op, Quota, Secret, Trust, Unavailability, Window,
@@ -65,6 +66,8 @@ fn activity_op() -> impl Strategy<Value = Op> {
         agent().prop_map(|agent| AgentReactivated { agent }.into()),
         (agent(), config).prop_map(|(agent, config)| DrainStarted { agent, config }.into()),
         agent().prop_map(|agent| DrainFinished { agent }.into()),
+        (agent(), proptest::collection::btree_map("[ab]", "[xy]", 0..2))
+            .prop_map(|(agent, labels)| AgentLabelled { agent, labels }.into()),
         agent().prop_map(|agent| DrainStopped { agent }.into()),
     ]
 }

@@ -58,11 +58,11 @@ fn records_of_newer_releases_are_refused() {
         let newer = RecordKind { number, version: op.kind().version + 1 };
         assert!(matches!(Op::decode(newer, &body), Err(BadRecord::Unknown(_))), "{op:?}");
     }
-    for number in [0, 28, State::SNAPSHOT.number] {
+    for number in [0, 29, State::SNAPSHOT.number] {
         let unknown = RecordKind { number, version: 1 };
         assert!(matches!(Op::decode(unknown, &[]), Err(BadRecord::Unknown(_))), "{number}");
     }
-    let newer = RecordKind { version: State::SNAPSHOT.version + 1, ..State::SNAPSHOT };
+    let newer = RecordKind { version: State::SNAPSHOT.version + 2, ..State::SNAPSHOT };
     let bytes = State::default().encode();
     assert!(matches!(State::decode(newer, &bytes), Err(BadRecord::Unknown(_))));
 }

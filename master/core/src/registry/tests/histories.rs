@@ -36,7 +36,7 @@ proptest! {
     fn a_snapshot_reads_back_and_equal_histories_give_equal_bytes(history in history()) {
         let (state, fitting) = state_of(history);
         let bytes = state.encode();
-        let read = State::decode(State::SNAPSHOT, &bytes).expect("it was written just now");
+        let read = State::decode(state.snapshot_kind(), &bytes).expect("it was written just now");
         prop_assert_eq!(&read, &state);
         let again = State::fold(&fitting).expect("they fitted before");
         prop_assert_eq!(again.encode(), bytes);
@@ -49,8 +49,9 @@ proptest! {
     ) {
         let (state, fitting) = state_of(history);
         let (before, after) = fitting.split_at(at.index(fitting.len()));
-        let snapshot = State::fold(before).expect("they fitted before").encode();
-        let mut read = State::decode(State::SNAPSHOT, &snapshot).expect("written just now");
+        let snapshot = State::fold(before).expect("they fitted before");
+        let mut read = State::decode(snapshot.snapshot_kind(), &snapshot.encode())
+            .expect("written just now");
         for op in after {
             prop_assert_eq!(read.apply(op), Ok(()));
         }

@@ -1,4 +1,7 @@
-//! Reading groups. Changing them isn't built.
+//! `/v2/groups`: reading groups and their versions. [`changes`] has the other methods.
+
+pub(super) mod changes;
+mod update;
 
 use std::sync::Arc;
 
@@ -12,10 +15,13 @@ use meros_runtime::http::Query;
 use meros_service::http::{ApiError, Reply, Request, render};
 use serde::Serialize;
 
-use super::apps::sees;
+use super::apps::{lists, sees};
 use super::context::Api;
 use super::embed::Embed;
 use super::model::app_info::AppInfoView;
+use super::{ids, pods};
+use meros_plugin_api::authz::Action;
+use serde_json::Value;
 
 /// A group and, as asked for, what is in it.
 #[derive(Serialize)]
@@ -25,7 +31,7 @@ struct GroupView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     apps: Option<Vec<AppInfoView<'a>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pods: Option<[(); 0]>,
+    pods: Option<Vec<Value>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     groups: Option<Vec<GroupView<'a>>>,
     dependencies: Vec<&'a PathId>,
@@ -59,16 +65,49 @@ impl Parts {
     }
 }
 
-/// GET `/v2/groups`, GET `/v2/groups/{id}`
-pub(crate) async fn one(api: Arc<Api>, request: Request, id: String) -> Result<Reply, ApiError> {
+fn no_group(id: &str) -> ApiError {
+    ApiError::not_found(format!("Group '{id}' does not exist"))
+}
+
+/// # Errors
+/// 404.
+pub(super) fn known_group(view: &View, id: &str) -> Result<PathId, ApiError> {
+    PathId::parse(id)
+        .ok()
+        .filter(|id| view.root.groups.contains_key(id))
+        .ok_or_else(|| no_group(id))
+}
+
+/// GET `/v2/groups/{id}/versions`, the newest first.
+pub(crate) async fn versions(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
+    api.term.gate.check(&request.caller, Action::ViewRunSpec, id)?;
+    let view = api.view().await?;
+    Ok(Reply::ok(&view.root_history.versions_of(&view.root, &known_group(&view, id)?)))
+}
+
+/// GET `/v2/groups/{id}`, GET `/v2/groups/{id}/versions/{version}`
+pub(crate) async fn one(
+    api: Arc<Api>,
+    request: Request,
+    id: String,
+    version: Option<String>,
+) -> Result<Reply, ApiError> {
     let parts = Parts::parse(&request.query);
     let view = api.view().await?;
     render(move || {
-        let unknown = || ApiError::not_found(format!("Group '{id}' does not exist"));
+        let unknown = || no_group(&id);
         let id = PathId::parse(&id).map_err(|_| unknown())?;
+        let earlier = |text: String| {
+            let root = Version::parse(&text)
+                .and_then(|version| view.root_history.at(&view.root, &id, version));
+            root.ok_or_else(|| {
+                ApiError::not_found(format!("Group '{id}' does not exist in version {text}"))
+            })
+        };
+        let earlier = version.map(earlier).transpose()?;
         let shown = Shown {
             view: &view,
-            root: &view.root,
+            root: earlier.as_ref().unwrap_or(&view.root),
             parts,
             now: api.term.now(),
             sees: &|app| sees(&api, &request.caller, app),
@@ -88,7 +127,7 @@ pub(crate) async fn apps(api: Arc<Api>, request: Request, id: String) -> Result<
         let id = id.ok_or_else(|| ApiError::not_found("Group does not exist"))?;
         let now = api.term.now();
         let caller: &Caller = &request.caller;
-        let apps = view.root.apps_within(&id).filter(|app| sees(&api, caller, &app.id));
+        let apps = view.root.apps_within(&id).filter(|app| lists(&api, caller, app));
         let apps: Vec<_> = apps.map(|app| AppInfoView::new(&view, app, embed, now)).collect();
         Ok(Reply::ok(&serde_json::json!({"apps": apps})))
     })
@@ -106,21 +145,28 @@ struct Shown<'a> {
 impl<'a> Shown<'a> {
     fn group(&self, id: &PathId) -> Option<GroupView<'a>> {
         let (id, group) = self.root.groups.get_key_value(id)?;
-        let directly_in = |other: &PathId| other.parent().as_ref() == Some(id);
+        let visible = || self.root.apps_within(id).filter(|app| (self.sees)(&app.id));
+        if !id.is_root() && !(self.sees)(id) && visible().next().is_none() {
+            return None;
+        }
+        let members = |are_pods| {
+            visible().filter(move |app| ids::is_child(&app.id, id) && app.pod.is_some() == are_pods)
+        };
         let apps = self.parts.apps.then(|| {
-            let apps = self.root.apps.values().filter(|app| directly_in(&app.id));
-            apps.filter(|app| (self.sees)(&app.id))
+            members(false)
                 .map(|app| AppInfoView::new(self.view, app, self.parts.of_apps, self.now))
                 .collect()
         });
         let groups = self.parts.groups.then(|| {
-            let groups = self.root.groups.keys().filter(|other| directly_in(other));
-            groups.filter_map(|group| self.group(group)).collect()
+            let groups = self.root.groups_within(id).filter(|(other, _)| ids::is_child(other, id));
+            groups.filter_map(|(group, _)| self.group(group)).collect()
         });
         Some(GroupView {
             id,
             apps,
-            pods: self.parts.pods.then_some([]),
+            pods: self.parts.pods.then(|| {
+                members(true).map(|pod| pods::status::of_pod(self.view, pod, self.now)).collect()
+            }),
             groups,
             dependencies: group.dependencies.iter().collect(),
             version: if id.is_root() { self.root.version } else { group.version },

@@ -1,0 +1,67 @@
+//! Asks the master what its scheduler API doesn't report.
+
+use std::error::Error;
+
+use meros_placement::Agent;
+use meros_proto::ids::AgentId;
+use meros_proto::v1::master;
+use meros_proto::wire::{self, Encoding};
+use meros_sdk::driver::{Calls, Credential};
+use meros_sdk::http::{HttpClient, Method, Response};
+
+type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// A client of the operator API of the master that the framework is subscribed to.
+pub struct OperatorClient {
+    calls: Calls,
+    http: HttpClient,
+    authorization: Option<String>,
+}
+
+impl OperatorClient {
+    pub(crate) fn new(calls: Calls, credential: Option<&Credential>) -> Self {
+        Self { calls, http: HttpClient::new(), authorization: credential.map(Credential::basic) }
+    }
+
+    /// The master's `/why` for this framework. Mesos has none.
+    pub async fn why(&self) -> Option<serde_json::Value> {
+        let path = format!("/why?framework_id={}", self.calls.link()?.framework_id);
+        serde_json::from_slice(&self.request(Method::GET, &path, "").await.ok()?.body).ok()
+    }
+
+    /// The usable agents, including those that have yet to reconnect after a failover.
+    ///
+    /// # Errors
+    /// The master is away, or refuses.
+    pub async fn agents(&self) -> Outcome<Vec<Agent>> {
+        let answer = self.request(Method::POST, "/api/v1", r#"{"type":"GET_AGENTS"}"#).await?;
+        let all = wire::decode::<master::Response>(Encoding::Protobuf, &answer.body)?
+            .get_agents
+            .ok_or("no list")?;
+        let usable = all
+            .agents
+            .iter()
+            .filter(|agent| !agent.deactivated())
+            .filter_map(|agent| agent.agent_info.as_ref());
+        usable
+            .chain(&all.recovered_agents)
+            .map(|info| {
+                Ok(Agent::new(
+                    AgentId::from_proto(info.id.as_ref())?,
+                    info.hostname(),
+                    &info.attributes,
+                    info.domain.as_ref(),
+                ))
+            })
+            .collect()
+    }
+
+    async fn request(&self, method: Method, path: &str, body: &'static str) -> Outcome<Response> {
+        let url = self.calls.link().ok_or("not connected")?.master.url(path);
+        let mut headers =
+            vec![("content-type", "application/json"), ("accept", Encoding::Protobuf.media_type())];
+        headers.extend(self.authorization.as_deref().map(|value| ("authorization", value)));
+        let answer = self.http.request(method, &url, &headers, body).await?;
+        if answer.status.is_success() { Ok(answer) } else { Err(answer.status.to_string().into()) }
+    }
+}

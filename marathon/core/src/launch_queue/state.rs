@@ -1,0 +1,100 @@
+//! What the launch queue remembers: delays, launch tokens, and what became of offers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_placement::Rules;
+use meros_proto::time::{Mono, Timestamp};
+
+use super::backoff::Delays;
+use crate::apps::RunSpec;
+use crate::offers::explain::OfferStats;
+use crate::path_id::PathId;
+use crate::version::Version;
+
+/// Longer than the master's default allocation interval, within which it offers all agents.
+pub(crate) const ALL_OFFERS_WAIT: Duration = Duration::from_millis(1_500);
+
+#[derive(Debug)]
+pub(crate) struct LaunchQueue {
+    delays: Delays,
+    /// By app, since it last had nothing waiting.
+    stats: BTreeMap<PathId, (Timestamp, Arc<OfferStats>)>,
+    rules: BTreeMap<PathId, (Version, Arc<Rules>)>,
+    avoids_old_until: BTreeMap<PathId, Mono>,
+    tokens: u64,
+    tokens_max: u64,
+}
+
+impl LaunchQueue {
+    pub(crate) fn new(tokens: u64) -> Self {
+        Self {
+            delays: Delays::default(),
+            stats: BTreeMap::new(),
+            rules: BTreeMap::new(),
+            avoids_old_until: BTreeMap::new(),
+            tokens,
+            tokens_max: tokens,
+        }
+    }
+
+    pub(crate) fn delays(&self) -> &Delays {
+        &self.delays
+    }
+
+    pub(super) fn delays_mut(&mut self) -> &mut Delays {
+        &mut self.delays
+    }
+
+    /// The constraints of an app. Read once for each of its versions: patterns are costly.
+    pub(crate) fn rules_of(&mut self, spec: &RunSpec) -> Arc<Rules> {
+        match self.rules.get(&spec.id) {
+            Some((version, rules)) if *version == spec.version => Arc::clone(rules),
+            _ => {
+                let rules = Arc::new(Rules::of(&spec.constraints));
+                self.rules.insert(spec.id.clone(), (spec.version, Arc::clone(&rules)));
+                rules
+            }
+        }
+    }
+
+    /// An app begins to wait.
+    pub(super) fn begin(&mut self, app: &PathId, now: Timestamp) {
+        self.stats.insert(app.clone(), (now, Arc::default()));
+        self.avoids_old_until.remove(app);
+    }
+
+    pub(super) fn stats(&self, app: &PathId) -> Option<(Timestamp, Arc<OfferStats>)> {
+        self.stats.get(app).cloned()
+    }
+
+    pub(crate) fn stats_mut(&mut self, app: &PathId, now: Timestamp) -> &mut OfferStats {
+        Arc::make_mut(&mut self.stats.entry(app.clone()).or_insert_with(|| (now, Arc::default())).1)
+    }
+
+    /// Until when an app waits for agents without its old instances.
+    pub(super) fn avoids_old_until(&mut self, app: &PathId, now: Mono) -> Mono {
+        *self.avoids_old_until.entry(app.clone()).or_insert(now + ALL_OFFERS_WAIT)
+    }
+
+    pub(crate) fn has_token(&self) -> bool {
+        self.tokens > 0
+    }
+
+    pub(crate) fn take_token(&mut self) {
+        self.tokens -= 1;
+    }
+
+    /// Returns whether there were none before.
+    pub(super) fn add_tokens(&mut self, count: u64) -> bool {
+        let sum = self.tokens.saturating_add(count).min(self.tokens_max);
+        std::mem::replace(&mut self.tokens, sum) == 0
+    }
+
+    pub(crate) fn forget(&mut self, app: &PathId) {
+        self.stats.remove(app);
+        self.rules.remove(app);
+        self.avoids_old_until.remove(app);
+    }
+}

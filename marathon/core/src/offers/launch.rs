@@ -1,0 +1,169 @@
+//! An offer while it is being used, and the launch of an instance on it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_placement::{Neighbours, Rules, TakenResources};
+use meros_proto::resources::{Resources, Scalar};
+use meros_proto::time::Now;
+use meros_proto::v1;
+use meros_proto::v1::offer::{Operation, operation};
+
+use super::explain::{NoMatch, UnusedOffer};
+use super::{Maintenance, Offer};
+use crate::apps::RunSpec;
+use crate::config::GpuScheduling;
+use crate::instances::{Condition, ContainerTask, Instance, Task};
+use crate::output::Call;
+use crate::state::{Marathon, Out};
+use crate::tasks;
+use crate::timers::Timer;
+
+pub(crate) struct OpenOffer {
+    pub(crate) offer: Arc<Offer>,
+    /// What of it is left.
+    pub(crate) free: Resources,
+    /// All but the launches of single tasks.
+    pub(crate) operations: Vec<Operation>,
+    launches: Vec<v1::TaskInfo>,
+}
+
+impl OpenOffer {
+    pub(super) fn of(offer: Offer) -> Self {
+        Self {
+            free: offer.resources.clone(),
+            offer: Arc::new(offer),
+            operations: Vec::new(),
+            launches: Vec::new(),
+        }
+    }
+
+    pub(super) fn uses(&self) -> usize {
+        self.launches.len() + self.operations.len()
+    }
+
+    pub(super) fn into_call(self, refuse: Option<Duration>) -> Call {
+        let (offer, Self { mut operations, launches, .. }) = (self.offer.id.clone(), self);
+        if operations.is_empty() {
+            return Call::Accept {
+                offer,
+                launches: launches.into_iter().map(Arc::new).collect(),
+                refuse,
+            };
+        }
+        if !launches.is_empty() {
+            operations.push(Operation {
+                r#type: Some(operation::Type::Launch.into()),
+                launch: Some(operation::Launch { task_infos: launches }),
+                ..Operation::default()
+            });
+        }
+        Call::Operate { offer, operations, refuse }
+    }
+}
+
+impl Marathon {
+    /// Whether the limits on launches allow another one.
+    pub(crate) fn may_use(&self, open: &OpenOffer) -> bool {
+        self.queue.has_token() && open.uses() < self.config.max_instances_per_offer
+    }
+
+    /// What speaks against the agent of an offer, whatever resources it has free.
+    pub(crate) fn objections(
+        &self,
+        now: Now,
+        offer: &Offer,
+        spec: &RunSpec,
+        rules: &Rules,
+        neighbours: &Neighbours,
+    ) -> Vec<NoMatch> {
+        let is_excluded = rules.is_too_remote(&offer.agent, self.connection.region())
+            || rules.broken(&offer.agent, neighbours).is_some();
+        let is_scarce = self.config.gpu_scheduling == GpuScheduling::Restricted
+            && is_kept_for_gpus(offer, spec);
+        let all = [
+            (is_excluded, NoMatch::UnfulfilledConstraint),
+            (self.is_in_maintenance(now, offer), NoMatch::AgentMaintenance),
+            (is_scarce, NoMatch::DeclinedScarceResources),
+        ];
+        all.into_iter().filter_map(|(applies, reason)| applies.then_some(reason)).collect()
+    }
+
+    pub(crate) fn is_in_maintenance(&self, now: Now, offer: &Offer) -> bool {
+        self.config.maintenance_mode
+            && offer
+                .maintenance
+                .is_some_and(|window: Maintenance| window.is_on(now.wall, self.config.draining))
+    }
+
+    pub(crate) fn note_unused(
+        &mut self,
+        now: Now,
+        open: &OpenOffer,
+        spec: &RunSpec,
+        reasons: Vec<NoMatch>,
+    ) {
+        self.queue.stats_mut(&spec.id, now.wall).not_used(UnusedOffer {
+            offer: Arc::clone(&open.offer),
+            reasons,
+            at: now.wall,
+        });
+    }
+
+    /// Gives an instance its next task, on record before it is accepted.
+    pub(crate) fn launch(
+        &mut self,
+        now: Now,
+        mut instance: Instance,
+        open: &mut OpenOffer,
+        taken: TakenResources,
+        out: &mut Out,
+    ) {
+        instance.incarnation += 1;
+        instance.since = now.wall;
+        let Instance { id, spec, incarnation, .. } = &instance;
+        let mut task =
+            Task::new(id.task(*incarnation), open.offer.agent.clone(), taken.ports, now.wall);
+        task.containers.extend(spec.containers().iter().map(|it| ContainerTask {
+            id: id.container_task(&it.name, *incarnation),
+            condition: Condition::Provisioned,
+            since: now.wall,
+            healthy: None,
+            message: String::new(),
+        }));
+        let launch = tasks::Launch {
+            spec,
+            task: &task,
+            resources: &taken.resources,
+            env_prefix: &self.config.env_prefix,
+            bridge_name: &self.config.bridge_name,
+            enforces_role: self.root.enforces_role(id.app()),
+        };
+        match spec.pod {
+            Some(_) => {
+                open.operations.push(tasks::pod::launch_group(
+                    &launch,
+                    &instance,
+                    self.framework(),
+                ));
+            }
+            None => open.launches.push(tasks::task_info(&launch)),
+        }
+        open.free -= &taken.resources;
+        instance.task = Some(task);
+        let instance = Arc::new(instance);
+        self.store(now, &instance, out);
+        self.watch_launch(now, &instance);
+        self.launch_went_on(now, &instance.spec);
+        self.queue.take_token();
+        self.timers.set_once(Timer::RefillTokens, now.mono + self.config.launch_token_refresh);
+    }
+}
+
+/// Whether an agent with GPUs is reserved for apps that need them, or that ask for it by label
+/// (`--gpu_scheduling_behavior restricted`).
+fn is_kept_for_gpus(offer: &Offer, spec: &RunSpec) -> bool {
+    let asks = spec.labels.get("GPU_SCHEDULING_BEHAVIOR").is_some_and(|how| how == "unrestricted");
+    let needs = spec.gpus > 0 || spec.containers().iter().any(|it| it.task.gpus > 0);
+    !needs && !asks && !spec.global && offer.resources.gpus() > Scalar::ZERO
+}

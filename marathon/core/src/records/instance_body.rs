@@ -1,0 +1,160 @@
+//! The stored form of an instance.
+
+use std::collections::BTreeMap;
+
+use meros_proto::ids::{AgentId, IdError, TaskId};
+use meros_proto::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::instances::{
+    Agent, Condition, ContainerTask, Goal, Instance, InstanceId, IpAddress, Reservation, Task,
+};
+use crate::version::Version;
+
+/// An instance with the version of its definition.
+#[derive(Debug)]
+pub(crate) struct StoredInstance {
+    pub(crate) id: InstanceId,
+    pub(crate) version: Version,
+    pub(crate) goal: Goal,
+    pub(crate) incarnation: u32,
+    pub(crate) since: Timestamp,
+    pub(crate) task: Option<Task>,
+    pub(crate) reservation: Option<Reservation>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct InstanceBody {
+    version: Version,
+    goal: Goal,
+    incarnation: u32,
+    since: u64,
+    task: Option<TaskBody>,
+    /// The agent, and whether a task has used it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reservation: Option<(AgentBody, bool, bool)>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct TaskBody {
+    condition: Condition,
+    #[serde(flatten)]
+    agent: AgentBody,
+    ports: Vec<u16>,
+    staged_at: u64,
+    started_at: Option<u64>,
+    unreachable_since: Option<u64>,
+    healthy: Option<bool>,
+    addresses: Vec<IpAddress>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    containers: Vec<ContainerBody>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct AgentBody {
+    agent: String,
+    hostname: String,
+    region: Option<String>,
+    zone: Option<String>,
+    attributes: BTreeMap<String, String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ContainerBody {
+    task: String,
+    condition: Condition,
+    since: u64,
+    healthy: Option<bool>,
+    message: String,
+}
+
+impl InstanceBody {
+    pub(super) fn of(instance: &Instance) -> Self {
+        Self {
+            version: instance.spec.version,
+            goal: instance.goal,
+            incarnation: instance.incarnation,
+            since: instance.since.as_nanos(),
+            task: instance.task.as_ref().map(TaskBody::of),
+            reservation: instance
+                .reservation
+                .as_ref()
+                .map(|it| (AgentBody::of(&it.agent), it.is_used, it.was_used)),
+        }
+    }
+
+    pub(super) fn read(self, id: InstanceId) -> Result<StoredInstance, IdError> {
+        let task = self.task.map(|task| task.read(id.task(self.incarnation))).transpose()?;
+        let reservation = self
+            .reservation
+            .map(|(agent, is_used, was_used)| {
+                agent.read().map(|agent| Reservation { agent, is_used, was_used })
+            })
+            .transpose()?;
+        Ok(StoredInstance {
+            id,
+            version: self.version,
+            goal: self.goal,
+            incarnation: self.incarnation,
+            since: Timestamp::from_nanos(self.since),
+            task,
+            reservation,
+        })
+    }
+}
+
+impl TaskBody {
+    fn of(task: &Task) -> Self {
+        let container = |it: &ContainerTask| ContainerBody {
+            task: it.id.to_string(),
+            condition: it.condition,
+            since: it.since.as_nanos(),
+            healthy: it.healthy,
+            message: it.message.clone(),
+        };
+        Self {
+            condition: task.condition,
+            agent: AgentBody::of(&task.agent),
+            ports: task.ports.clone(),
+            staged_at: task.staged_at.as_nanos(),
+            started_at: task.started_at.map(Timestamp::as_nanos),
+            unreachable_since: task.unreachable_since.map(Timestamp::as_nanos),
+            healthy: task.agent_healthy,
+            addresses: task.addresses.clone(),
+            containers: task.containers.iter().map(container).collect(),
+        }
+    }
+
+    fn read(self, id: TaskId) -> Result<Task, IdError> {
+        let container = |ContainerBody { task, condition, since, healthy, message }| {
+            TaskId::parse(&task).map(|id| ContainerTask {
+                id,
+                condition,
+                since: Timestamp::from_nanos(since),
+                healthy,
+                message,
+            })
+        };
+        Ok(Task {
+            condition: self.condition,
+            started_at: self.started_at.map(Timestamp::from_nanos),
+            unreachable_since: self.unreachable_since.map(Timestamp::from_nanos),
+            agent_healthy: self.healthy,
+            addresses: self.addresses,
+            containers: self.containers.into_iter().map(container).collect::<Result<_, _>>()?,
+            ..Task::new(id, self.agent.read()?, self.ports, Timestamp::from_nanos(self.staged_at))
+        })
+    }
+}
+
+impl AgentBody {
+    fn of(agent: &Agent) -> Self {
+        let Agent { id, hostname, region, zone, attributes } = agent.clone();
+        Self { agent: id.to_string(), hostname, region, zone, attributes }
+    }
+
+    fn read(self) -> Result<Agent, IdError> {
+        let Self { agent, hostname, region, zone, attributes } = self;
+        Ok(Agent { id: AgentId::parse(&agent)?, hostname, region, zone, attributes })
+    }
+}

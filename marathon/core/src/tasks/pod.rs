@@ -1,0 +1,85 @@
+//! Builds the task group of a pod's instance.
+
+use meros_proto::ids::FrameworkId;
+use meros_proto::resources::ReservationFormat;
+use meros_proto::v1;
+use meros_proto::v1::offer::{Operation, operation};
+use meros_proto::v1::volume::source::{self, SandboxPath, sandbox_path};
+
+use super::{Launch, env, environment, labels, share_of, task_info};
+use crate::apps::Mount;
+use crate::instances::{Instance, Task};
+
+/// The executor gets what the containers leave, which includes the persistent volumes.
+pub(crate) fn launch_group(
+    pod: &Launch<'_>,
+    instance: &Instance,
+    framework: Option<&FrameworkId>,
+) -> Operation {
+    // With the incarnation, because the last launch's executor may not have ended yet.
+    let executor =
+        format!("instance-{}.{}.{}", pod.spec.id.safe(), instance.id.uuid(), instance.incarnation);
+    let (mut rest, mut ports, mut tasks) =
+        (pod.resources.clone(), pod.task.ports.iter().copied(), Vec::new());
+    for (container, state) in pod.spec.containers().iter().zip(&pod.task.containers) {
+        let task = Task::new(
+            state.id.clone(),
+            pod.task.agent.clone(),
+            ports.by_ref().take(container.task.ports.len()).collect(),
+            state.since,
+        );
+        let own = Launch {
+            spec: &container.task,
+            task: &task,
+            resources: &share_of(&mut rest, &container.task, &task.ports),
+            ..*pod
+        };
+        let mut info = v1::TaskInfo { name: Some(container.name.clone()), ..task_info(&own) };
+        info.command.get_or_insert_default().environment =
+            Some(environment(env::of_container(pod, &own, &container.name, &executor)));
+        let volumes: Vec<_> = container.mounts.iter().map(volume).collect();
+        info.container = (!volumes.is_empty()).then(|| {
+            Box::new(v1::ContainerInfo {
+                r#type: Some(v1::container_info::Type::Mesos.into()),
+                volumes,
+                ..Default::default()
+            })
+        });
+        tasks.push(info);
+    }
+    let executor = v1::ExecutorInfo {
+        r#type: Some(v1::executor_info::Type::Default.into()),
+        executor_id: Some(v1::ExecutorId { value: Some(executor) }),
+        framework_id: framework.map(FrameworkId::to_proto),
+        resources: rest.to_protos(ReservationFormat::Refined),
+        labels: labels(&pod.spec.labels),
+        ..Default::default()
+    };
+    let group = operation::LaunchGroup {
+        executor: Some(executor),
+        task_group: Some(v1::TaskGroupInfo { tasks }),
+    };
+    Operation {
+        r#type: Some(operation::Type::LaunchGroup.into()),
+        launch_group: Some(group),
+        ..Default::default()
+    }
+}
+
+fn volume(mount: &Mount) -> v1::Volume {
+    let shared = SandboxPath {
+        r#type: Some(sandbox_path::Type::Parent.into()),
+        path: Some(mount.volume.clone()),
+    };
+    let mode = if mount.read_only { v1::volume::Mode::Ro } else { v1::volume::Mode::Rw };
+    v1::Volume {
+        container_path: Some(mount.path.clone()),
+        mode: Some(mode.into()),
+        source: Some(v1::volume::Source {
+            r#type: Some(source::Type::SandboxPath.into()),
+            sandbox_path: Some(shared),
+            ..Default::default()
+        }),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,18 @@
+//! Persistent volumes: an instance reserves its resources on one agent, and always runs there.
+//!
+//! ```text
+//! waits ─RESERVE, CREATE→ reserved ─offered, (resized,) LAUNCH→ used ⇄ parked
+//!                            └─ not offered in time ─→ released ←─ wiped, or its app deleted
+//! ```
+//! Operations are never confirmed. Each offer shows what exists, and the next step follows from that.
+//!
+//! Invariant: only volumes with a stored [`Release`] are destroyed. Those of unknown instances stay,
+//! because a restored backup may just have forgotten them.
+
+mod disks;
+mod operations;
+mod releases;
+mod reservations;
+
+pub use releases::Release;
+pub(crate) use releases::Releases;

@@ -1,0 +1,199 @@
+//! Reserves an instance's resources, resizes its volumes, and launches it on them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use meros_placement::{INSTANCE_LABEL, TakenResources};
+use meros_proto::resources::{
+    self, Disk, ReservationKind, Resource, Resources, Role, Scalar, Value,
+};
+use meros_proto::time::Now;
+use meros_proto::v1;
+
+use super::{disks, operations};
+use crate::apps::DiskType;
+use crate::instances::{Instance, InstanceId, Reservation};
+use crate::offers::explain::NoMatch;
+use crate::offers::launch::OpenOffer;
+use crate::offers::resources::take;
+use crate::state::{Marathon, Out};
+use crate::timers::Timer;
+
+impl Marathon {
+    /// Reserves `taken` for an instance, and creates its volumes.
+    pub(crate) fn reserve(
+        &mut self,
+        now: Now,
+        instance: &Instance,
+        open: &mut OpenOffer,
+        taken: &Resources,
+        out: &mut Out,
+    ) -> Result<(), Vec<NoMatch>> {
+        let mut free = open.free.clone();
+        free -= taken;
+        let spaces =
+            disks::choose(&instance.spec, &mut free).ok_or(vec![NoMatch::InsufficientDisk])?;
+        let labels = [
+            ("marathon_framework_id".into(), self.framework().map(ToString::to_string)),
+            (INSTANCE_LABEL.into(), Some(instance.id.to_string())),
+        ];
+        let principal = self.config.principal.as_deref();
+        let reservation = resources::Reservation {
+            kind: ReservationKind::Dynamic,
+            role: Role::parse(&instance.spec.role).map_err(|_| vec![NoMatch::UnfulfilledRole])?,
+            principal: principal.map(Arc::from),
+            labels: labels.into_iter().collect(),
+        };
+        let all: Resources =
+            taken.iter().chain(spaces.iter().map(|(_, space)| space)).cloned().collect();
+        let volume = |(path, space): (&str, Resource)| {
+            let volume = v1::Volume {
+                container_path: Some(path.into()),
+                mode: Some(v1::volume::Mode::Rw.into()),
+                ..Default::default()
+            };
+            let disk = Disk {
+                source: disks::source(&space).cloned(),
+                volume: Some(volume),
+                ..Disk::persistent(&instance.id.volume(path), principal)
+            };
+            space.with_reservation(reservation.clone()).with_disk(Some(disk))
+        };
+        open.free = free;
+        open.operations.extend([
+            operations::reserve(&all.with_reservation(&reservation)),
+            operations::create(&spaces.into_iter().map(volume).collect()),
+        ]);
+
+        let instance = Instance {
+            reservation: Some(Reservation {
+                agent: open.offer.agent.clone(),
+                is_used: false,
+                was_used: false,
+            }),
+            ..instance.clone()
+        };
+        self.watch_reservation(now, &instance.id);
+        self.connection.demand.refresh(instance.spec.role.clone());
+        self.save(Arc::new(instance), out);
+        Ok(())
+    }
+
+    pub(crate) fn watch_reservation(&mut self, now: Now, id: &InstanceId) {
+        self.timers
+            .set(Timer::ReservationOverdue(id.clone()), now.mono + self.config.reservation_timeout);
+    }
+
+    /// Replaces an instance whose reservation may never have been made. It has no data yet.
+    pub(crate) fn reservation_overdue(&mut self, now: Now, id: &InstanceId, out: &mut Out) {
+        let Some(instance) = self.instances.get(id).filter(|it| !it.has_data()) else { return };
+        if self.connection.is_up() && !self.queue.delays().holds(now.mono, &instance.spec) {
+            self.expunge(now, id, out);
+        } else {
+            self.watch_reservation(now, id);
+        }
+    }
+
+    /// Takes the next step for each instance that has resources in the offer.
+    pub(crate) fn use_reservations(&mut self, now: Now, open: &mut OpenOffer, out: &mut Out) {
+        let mut reserved: BTreeMap<InstanceId, Resources> = BTreeMap::new();
+        for (id, resource) in
+            open.free.iter().filter_map(|resource| Some((owner(resource)?, resource)))
+        {
+            reserved.entry(id).or_default().add(resource.clone());
+        }
+        for id in reserved.keys().filter(|id| self.instances.get(id).is_none()) {
+            self.releases.follow(id, &open.offer);
+        }
+        self.releases.apply(now.mono, open, &reserved, out);
+        for (id, own) in reserved {
+            let waiting = self.instances.get(&id).filter(|it| {
+                it.is_scheduled()
+                    && it.spec.role == open.offer.role
+                    && !self.queue.delays().holds(now.mono, &it.spec)
+            });
+            if let Some(instance) = waiting.filter(|_| self.may_use(open)).cloned()
+                && let Err(reason) = self.launch_reserved(now, &instance, &own, open, out)
+            {
+                self.note_unused(now, open, &instance.spec, vec![reason]);
+            }
+        }
+    }
+
+    /// Constraints aren't checked again: the data can't move.
+    fn launch_reserved(
+        &mut self,
+        now: Now,
+        instance: &Instance,
+        own: &Resources,
+        open: &mut OpenOffer,
+        out: &mut Out,
+    ) -> Result<(), NoMatch> {
+        const MISSING: NoMatch = NoMatch::NoCorrespondingReservationFound;
+        if self.is_in_maintenance(now, &open.offer) {
+            return Err(NoMatch::AgentMaintenance);
+        }
+        for (path, wanted) in instance.spec.persistent_volumes() {
+            let id = instance.id.volume(path);
+            let volume = own.iter().find(|it| it.persistence_id() == Some(&id)).ok_or(MISSING)?;
+            // A master doesn't let the same ACCEPT use a resized volume.
+            if wanted.disk != DiskType::Mount && resize(open, volume, wanted.size.into()) {
+                self.connection.demand.refresh(instance.spec.role.clone());
+                return Ok(());
+            }
+        }
+        let reservation = own.iter().find_map(|it| it.reservations().last()).ok_or(MISSING)?;
+        let mut spare = own.filter(|it| !it.is_persistent_volume()).without_last_reservation();
+        let taken =
+            take(&spare, &instance.spec, self.config.accepted_roles, &mut self.generators.ports)
+                .map_err(|_| MISSING)?;
+        spare -= &taken.resources;
+        // What a volume gave up when it shrank.
+        open.operations.extend(
+            (!spare.is_empty())
+                .then(|| operations::unreserve(&spare.with_reservation(reservation))),
+        );
+        let mut resources = taken.resources.with_reservation(reservation);
+        resources += own.persistent_volumes();
+        // An agent keeps its volumes when it gets a new id.
+        let used = instance.reservation.clone().map(|it| Reservation {
+            agent: open.offer.agent.clone(),
+            is_used: true,
+            ..it
+        });
+        self.launch(
+            now,
+            Instance { reservation: used, ..instance.clone() },
+            open,
+            TakenResources { resources, ..taken },
+            out,
+        );
+        Ok(())
+    }
+}
+
+/// Returns whether it has asked for another size. Without room to grow, running matters more.
+fn resize(open: &mut OpenOffer, volume: &Resource, wanted: Scalar) -> bool {
+    let Some(size) = volume.as_scalar().filter(|size| *size != wanted) else { return false };
+    if size > wanted {
+        open.operations.push(operations::shrink(volume, size - wanted));
+        return true;
+    }
+    let addition = disks::without_volume(volume).with_value(Value::Scalar(wanted - size));
+    let space = Resources::from(addition.clone().without_last_reservation());
+    let has_room = open.free.contains(&space);
+    if has_room {
+        open.free -= &space;
+        open.operations.extend([
+            operations::reserve(&addition.clone().into()),
+            operations::grow(volume, &addition),
+        ]);
+    }
+    has_room
+}
+
+fn owner(resource: &Resource) -> Option<InstanceId> {
+    let (_, id) =
+        resource.reservations().last()?.labels.iter().find(|(key, _)| *key == INSTANCE_LABEL)?;
+    InstanceId::parse(id?)
+}

@@ -1,0 +1,124 @@
+//! Changing groups: create, update, scale, roll back, delete.
+
+use http::StatusCode;
+use meros_marathon_core::input::{PutGroup, RootChange};
+use meros_marathon_core::output::ChangeDone;
+use meros_marathon_core::path_id::PathId;
+use meros_marathon_core::view::View;
+use meros_plugin_api::authz::Action;
+use meros_service::http::{ApiError, Reply, Request};
+use meros_service::json::Faults;
+use serde_json::json;
+
+use super::known_group;
+use super::update::{self, GroupBody};
+use crate::api::changes::{deployed, from_snapshot, read};
+use crate::api::context::Api;
+use crate::api::ids;
+use crate::api::model::deployment_view::StepView;
+use crate::api::normalise::AppDefaults;
+
+/// POST `/v2/groups/{id}`
+pub(crate) async fn create(api: &Api, request: &Request, base: &str) -> Result<Reply, ApiError> {
+    let (id, body) = named(request, base)?;
+    let done = change(api, request, &id, |view| {
+        let conflict = |message| Err(ApiError::Message(StatusCode::CONFLICT, message));
+        if view.root.groups.contains_key(&id) {
+            return conflict(format!(
+                "Group {id} is already created. Use PUT to change this group."
+            ));
+        }
+        if view.root.apps.contains_key(&id) {
+            return conflict(format!("An app with the path {id} already exists."));
+        }
+        update::wanted(view, &id, &body, AppDefaults::of(&api.config))
+    });
+    Ok(deployed(StatusCode::CREATED, &done.await?).with_location(request, id.as_str()))
+}
+
+/// PUT `/v2/groups/{id}`
+pub(crate) async fn put(api: &Api, request: &Request, base: &str) -> Result<Reply, ApiError> {
+    let (id, body) = named(request, base)?;
+    let dry_run = request.query.flag("dryRun", false);
+    let wanted = |view: &View| {
+        Ok(PutGroup { dry_run, ..update::wanted(view, &id, &body, AppDefaults::of(&api.config))? })
+    };
+    let done = change(api, request, &id, wanted).await?;
+    Ok(if dry_run {
+        Reply::ok(&json!({"steps": StepView::all(&done.plan)}))
+    } else {
+        deployed(StatusCode::OK, &done)
+    })
+}
+
+/// PATCH `/v2/groups/{id}`
+pub(crate) async fn patch(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
+    let body = read(&request.json()?, &request.warnings, update::settings)?;
+    let id = PathId::parse(id).ok().filter(|id| id.segments().count() == 1);
+    let id = id.ok_or_else(|| ApiError::invalid("/", "Path needs to be top-level"))?;
+    change(api, request, &id, |view| {
+        update::wanted(view, &id, &body, AppDefaults::of(&api.config))
+    })
+    .await?;
+    Ok(Reply::empty(StatusCode::OK))
+}
+
+/// DELETE `/v2/groups/{id}`
+pub(crate) async fn delete(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
+    api.term.gate.check(&request.caller, Action::DeleteRunSpec, id)?;
+    let done = from_snapshot(api, request, |view| {
+        let id = known_group(view, id)?;
+        let mut put = PutGroup::of(&view.root, id.clone());
+        put.remove(&id);
+        authorized(api, request, view, put)
+    });
+    Ok(deployed(StatusCode::OK, &done.await?))
+}
+
+/// The body, and the group that it and the path name together.
+fn named(request: &Request, base: &str) -> Result<(PathId, GroupBody), ApiError> {
+    let body = read(&request.json()?, &request.warnings, update::group)?;
+    let id = ids::absolute(body.id.as_deref().unwrap_or_default(), base);
+    let mut faults = Faults::default();
+    if id != "/" {
+        ids::check(&id, "/id", &mut faults);
+    }
+    match PathId::parse(&id) {
+        Ok(id) if faults.is_empty() => Ok((id, body)),
+        _ => Err(ApiError::NotValid(faults)),
+    }
+}
+
+async fn change(
+    api: &Api,
+    request: &Request,
+    id: &PathId,
+    wanted: impl Fn(&View) -> Result<PutGroup, ApiError>,
+) -> Result<ChangeDone, ApiError> {
+    from_snapshot(api, request, |view| {
+        api.check_put(&request.caller, id.as_str(), view.root.groups.contains_key(id))?;
+        authorized(api, request, view, wanted(view)?)
+    })
+    .await
+}
+
+/// Access to a group doesn't include its members: each that is sent or removed is checked.
+fn authorized(
+    api: &Api,
+    request: &Request,
+    view: &View,
+    put: PutGroup,
+) -> Result<RootChange, ApiError> {
+    let (old, caller) = (PutGroup::of(&view.root, put.id.clone()), &request.caller);
+    let removed = old.apps.keys().filter(|id| !put.apps.contains_key(id));
+    for id in removed.chain(old.groups.keys().filter(|id| !put.groups.contains_key(id))) {
+        api.term.gate.check(caller, Action::DeleteRunSpec, id.as_str())?;
+    }
+    for (id, _) in put.apps.iter().filter(|(id, app)| old.apps.get(id) != Some(app)) {
+        api.check_put(caller, id.as_str(), old.apps.contains_key(id))?;
+    }
+    for (id, _) in put.groups.iter().filter(|(id, group)| old.groups.get(id) != Some(group)) {
+        api.check_put(caller, id.as_str(), old.groups.contains_key(id))?;
+    }
+    Ok(RootChange::PutGroup(put))
+}

@@ -1,0 +1,149 @@
+//! `rollout` and `global`, which Marathon doesn't have.
+//!
+//! Both are kept and shown as labels. Marathon's clients fail on fields that they don't know, or
+//! drop them when they send an app back; labels pass through all of them.
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use meros_marathon_core::apps::{Rollout, RunSpec, Share};
+use meros_placement::Operator;
+use meros_proto::spans;
+use meros_service::http::ApiError;
+use meros_service::json::{
+    At, Faults, Fields, MAX_INT, boolean, count, integer, list, number, one_of,
+};
+
+use super::unsupported::unless_empty;
+use crate::api::changes;
+
+const ROLLOUT: &str = "MEROS_ROLLOUT";
+const GLOBAL: &str = "MEROS_GLOBAL";
+/// A task without health checks is up as soon as it runs, so it needs time in which it can fail.
+const WATCHED_FOR: Duration = Duration::from_secs(5);
+
+/// Labels to set, or without a value to remove.
+pub(crate) type Extensions = Vec<(&'static str, Option<String>)>;
+
+pub(crate) fn read(fields: &Fields<'_>) -> Extensions {
+    let rollout = fields.optional("rollout", |at| rollout(at.clone()).map(|_| at.value()));
+    let rollout = rollout.map(|given| (ROLLOUT, unless_empty(given).then(|| given.to_string())));
+    let global =
+        fields.optional("global", boolean).map(|given| (GLOBAL, given.then(|| given.to_string())));
+    rollout.into_iter().chain(global).collect()
+}
+
+/// Puts `given` into the labels of `spec`, and sets its fields from its labels.
+pub(crate) fn apply(given: Extensions, spec: &mut RunSpec, faults: &mut Faults) {
+    for (label, value) in given {
+        spec.labels.remove(label);
+        spec.labels.extend(value.map(|value| (label.to_owned(), value)));
+    }
+    spec.rollout = of_label(spec, ROLLOUT, rollout, faults);
+    spec.global = of_label(spec, GLOBAL, boolean, faults).unwrap_or(false);
+}
+
+fn of_label<T>(
+    spec: &RunSpec,
+    label: &str,
+    read: fn(At<'_>) -> Option<T>,
+    faults: &mut Faults,
+) -> Option<T> {
+    let (text, path) = (spec.labels.get(label)?, format!("/labels/{label}"));
+    let value = serde_json::from_str(text)
+        .map_err(|error| faults.add(&path, format!("must be JSON: {error}")))
+        .ok()?;
+    match changes::read(&value, &OnceLock::new(), read) {
+        Ok(value) => return Some(value),
+        Err(ApiError::WrongShape(found)) => faults.absorb(&path, found),
+        Err(other) => faults.add(&path, other.to_string()),
+    }
+    None
+}
+
+fn rollout(at: At<'_>) -> Option<Rollout> {
+    let fields = at.fields()?;
+    let progress_deadline =
+        fields.optional("progressDeadline", span).filter(|span| !span.is_zero());
+    let max_failure_ratio = fields.optional("maxFailureRatio", number(0.0, 1.0));
+    let is_watched = progress_deadline.is_some() || max_failure_ratio.is_some();
+    Some(Rollout {
+        progress_deadline,
+        max_failure_ratio,
+        rolls_back: fields
+            .optional("onFailure", one_of(&[("pause", false), ("rollback", true)]))
+            .unwrap_or(false),
+        parallelism: fields.optional("parallelism", integer(1, MAX_INT)).map(count),
+        delay: fields
+            .optional("delay", span)
+            .or(is_watched.then_some(WATCHED_FOR))
+            .unwrap_or_default(),
+        steps: fields.optional("steps", list(share)).unwrap_or_default(),
+        blue_green: fields.optional("blueGreen", boolean).unwrap_or(false),
+    })
+}
+
+fn span(at: At<'_>) -> Option<Duration> {
+    let span = match at.value().as_str() {
+        Some(text) => spans::parse(text).ok(),
+        None => at.value().as_f64().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()),
+    };
+    let span = span.filter(|span| span.as_secs() <= MAX_INT.unsigned_abs());
+    span.or_else(|| at.explained("error.pattern", "seconds, or a text such as \"5m\""))
+}
+
+fn share(at: At<'_>) -> Option<Share> {
+    let Some(text) = at.value().as_str() else {
+        return integer(1, MAX_INT)(at).map(count).map(Share::Count);
+    };
+    let percent = text
+        .strip_suffix('%')
+        .and_then(|number| number.trim().parse().ok())
+        .filter(|it| (1..=100).contains(it));
+    percent.map(Share::Percent).or_else(|| {
+        at.explained("error.pattern", "a number of instances, or a text such as \"25%\"")
+    })
+}
+
+pub(crate) fn validate(spec: &RunSpec, faults: &mut Faults) {
+    let compares = spec.constraints.iter().any(|it| match it.operator {
+        Operator::Like | Operator::Unlike | Operator::Is => false,
+        Operator::Cluster => it.value.as_ref().is_none_or(String::is_empty),
+        Operator::Unique | Operator::GroupBy | Operator::MaxPer => true,
+    });
+    let blue_green = spec.rollout.as_ref().filter(|it| it.blue_green);
+    let is_single =
+        spec.labels.get(crate::api::validate::SINGLE_INSTANCE).is_some_and(|it| it == "true");
+    let runs_alone = spec.has_exclusive_volumes() || is_single;
+    let rules = [
+        (
+            spec.global && spec.instances > 1,
+            "/instances",
+            "must be 1 for a global app, or 0 to suspend it",
+        ),
+        (
+            spec.global && compares,
+            "/constraints",
+            "a global app can only select agents, with IS, LIKE, UNLIKE or CLUSTER",
+        ),
+        (
+            spec.global && runs_alone,
+            "/global",
+            "not allowed with persistent or external volumes, or a single instance",
+        ),
+        (
+            blue_green.is_some_and(|it| !it.steps.is_empty()),
+            "/rollout/steps",
+            "not allowed with blueGreen",
+        ),
+        (
+            blue_green.is_some() && (spec.global || runs_alone),
+            "/rollout/blueGreen",
+            "two versions of this app can't run side by side",
+        ),
+    ];
+    rules
+        .into_iter()
+        .filter(|rule| rule.0)
+        .for_each(|(_, path, message)| faults.add(path, message));
+}

@@ -1,0 +1,282 @@
+//! A container of a pod: read into the task that runs it, and into the JSON that shows it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use meros_marathon_core::apps::{Mount, PodContainer, PortDefinition, Protocol, RunSpec};
+use meros_marathon_core::health::{
+    CheckCommand, CheckKind, CheckPort, HealthCheck, HealthCheckKind, StatusCheck,
+};
+use meros_marathon_core::path_id::PathId;
+use meros_service::json::{
+    At, Fields, MAX_INT, boolean, count, integer, list, map, nonempty_text, number, one_of,
+    seconds, text,
+};
+use serde_json::{Value, json};
+
+use super::pruned;
+use crate::api::model::check::command;
+use crate::api::model::fetch::{FetchView, fetch};
+use crate::api::model::port;
+use crate::api::model::unsupported::{NOT_SUPPORTED, unless_empty};
+
+/// Reads one of `containers`. Its task lacks what it inherits from the pod.
+pub(super) fn container(at: At<'_>) -> Option<(PodContainer, Value)> {
+    let fields = at.fields()?;
+    refuse(&fields, &["image", "tty", "linuxInfo", "resourceLimits"]);
+    let name = fields.required("name", name);
+    let mounts = fields.optional("volumeMounts", list(mount)).unwrap_or_default();
+    let grace = |at: At<'_>| at.fields()?.optional("killGracePeriodSeconds", span);
+    let mut task = RunSpec {
+        ports: fields.optional("endpoints", list(endpoint)).unwrap_or_default(),
+        require_ports: true,
+        env: fields.optional("environment", environment).unwrap_or_default(),
+        labels: fields.optional("labels", map(text)).unwrap_or_default(),
+        user: fields.optional("user", nonempty_text),
+        fetch: fields.optional("artifacts", list(fetch)).unwrap_or_default(),
+        kill_grace: fields.optional("lifecycle", grace),
+        ..RunSpec::new(PathId::root(), "*")
+    };
+    if let Some(given) = fields.required("resources", |at| at.fields()) {
+        refuse(&given, &["gpus"]);
+        task.cpus = given.optional("cpus", number(0.001, f64::MAX)).unwrap_or(task.cpus);
+        task.mem = given.optional("mem", number(0.001, f64::MAX)).unwrap_or(task.mem);
+        task.disk = given.optional("disk", number(0.0, f64::MAX)).unwrap_or(task.disk);
+    }
+    let program = fields.optional("exec", exec);
+    match &program {
+        Some(CheckCommand::Shell(line)) => task.cmd = Some(line.clone()),
+        Some(CheckCommand::Argv(argv)) => task.args.clone_from(argv),
+        None if fields.at("image").is_none() => at.breaks("must have 'exec'"),
+        None => {}
+    }
+    let (health, health_shown) =
+        fields.optional("healthCheck", |at| health_check(&at, &task.ports)).unzip();
+    let (check, check_shown) =
+        fields.optional("check", |at| status_check(&at, &task.ports)).unzip();
+    (task.health_checks, task.check) = (health.into_iter().collect(), check);
+    let endpoint = |it: &PortDefinition| {
+        pruned(
+            json!({"name": it.name, "hostPort": it.port, "protocol": Vec::from_iter(it.protocol.as_str().split(',')), "labels": it.labels}),
+        )
+    };
+    let mount =
+        |it: &Mount| json!({"name": it.volume, "mountPath": it.path, "readOnly": it.read_only});
+    let shown = pruned(json!({
+        "name": name,
+        "exec": program.as_ref().map(exec_shown),
+        "resources": resources([task.cpus, task.mem, task.disk]),
+        "endpoints": Vec::from_iter(task.ports.iter().map(endpoint)),
+        "environment": task.env,
+        "user": task.user,
+        "labels": task.labels,
+        "healthCheck": health_shown,
+        "check": check_shown,
+        "volumeMounts": Vec::from_iter(mounts.iter().map(mount)),
+        "artifacts": Vec::from_iter(task.fetch.iter().map(FetchView::new)),
+        "lifecycle": pruned(json!({"killGracePeriodSeconds": task.kill_grace.map(|it| it.as_secs_f64())})),
+    }));
+    Some((PodContainer { name: name?, task, mounts }, shown))
+}
+
+pub(super) fn resources([cpus, mem, disk]: [f64; 3]) -> Value {
+    pruned(json!({"cpus": cpus, "mem": mem, "disk": disk, "gpus": 0}))
+}
+
+/// Refuses those of the fields `names` that ask for something.
+pub(super) fn refuse(fields: &Fields<'_>, names: &[&'static str]) {
+    let asks =
+        |value: &Value| unless_empty(value) && *value != false && value.as_f64() != Some(0.0);
+    names
+        .iter()
+        .filter_map(|name| fields.at(name))
+        .filter(|at| asks(at.value()))
+        .for_each(|at| at.breaks(NOT_SUPPORTED));
+}
+
+/// The name of a container, an endpoint or a volume.
+pub(super) fn name(at: At<'_>) -> Option<String> {
+    let name = text(at.clone())?;
+    let is_plain = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    match is_plain && (1..=63).contains(&name.len()) && name.trim_matches('-') == name {
+        true => Some(name),
+        false => at.explained("error.pattern", "up to 63 of a-z and 0-9, with - between them"),
+    }
+}
+
+/// Seconds, which may have a fraction.
+pub(super) fn span(at: At<'_>) -> Option<Duration> {
+    number(0.0, MAX_INT as f64)(at).map(Duration::from_secs_f64)
+}
+
+pub(super) fn environment(at: At<'_>) -> Option<BTreeMap<String, String>> {
+    let mut plain = BTreeMap::new();
+    for (name, at) in at.fields()?.entries() {
+        let is_word = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        if !is_word
+            || name.len() > 254
+            || name.bytes().next().is_none_or(|first| first.is_ascii_digit())
+        {
+            at.breaks("must fully match regular expression '^[a-zA-Z_][a-zA-Z0-9_]{0,253}$'");
+        }
+        match at.value().is_object() {
+            true => at.breaks(NOT_SUPPORTED),
+            false => plain.extend(text(at).map(|value| (name.to_owned(), value))),
+        }
+    }
+    Some(plain)
+}
+
+fn exec(at: At<'_>) -> Option<CheckCommand> {
+    let fields = at.fields()?;
+    // Without an image there is no entrypoint to override.
+    fields.optional("overrideEntrypoint", boolean);
+    fields.required("command", command)
+}
+
+fn exec_shown(command: &CheckCommand) -> Value {
+    match command {
+        CheckCommand::Shell(line) => json!({"command": {"shell": line}}),
+        CheckCommand::Argv(argv) => json!({"command": {"argv": argv}}),
+    }
+}
+
+fn endpoint(at: At<'_>) -> Option<PortDefinition> {
+    let fields = at.fields()?;
+    for at in ["containerPort", "networkNames"].into_iter().filter_map(|name| fields.at(name)) {
+        if unless_empty(at.value()) {
+            at.breaks("is not allowed with host networking");
+        }
+    }
+    let given = fields
+        .optional("protocol", list(one_of(&[("tcp", Protocol::Tcp), ("udp", Protocol::Udp)])));
+    let protocol = match given.unwrap_or_default()[..] {
+        [] => Protocol::Tcp,
+        [one] => one,
+        [one, other] if one != other => Protocol::UdpTcp,
+        _ => fields
+            .at("protocol")?
+            .fault("Duplicate protocols within the same endpoint are not allowed")?,
+    };
+    Some(PortDefinition {
+        protocol,
+        name: fields.required("name", name),
+        port: fields.optional("hostPort", port::number).unwrap_or(0),
+        labels: fields.optional("labels", map(text)).unwrap_or_default(),
+    })
+}
+
+fn mount(at: At<'_>) -> Option<Mount> {
+    let fields = at.fields()?;
+    let (volume, path) =
+        (fields.required("name", name), fields.required("mountPath", nonempty_text)?);
+    if path.starts_with('/') || path.split('/').any(|part| part == "..") {
+        fields
+            .at("mountPath")?
+            .breaks("must be a path within the sandbox, because the container has no image");
+    }
+    Some(Mount {
+        volume: volume?,
+        path,
+        read_only: fields.optional("readOnly", boolean).unwrap_or(false),
+    })
+}
+
+/// What `check` and `healthCheck` have in common.
+fn any_check(at: &At<'_>, ports: &[PortDefinition]) -> Option<(StatusCheck, Value)> {
+    let fields = at.fields()?;
+    let endpoint = |at: At<'_>| {
+        let name = text(at.clone())?;
+        let found = (0..).zip(ports).find(|(_, port)| port.name.as_ref() == Some(&name));
+        if found.is_none() {
+            at.breaks("must name an endpoint of the container");
+        }
+        Some((CheckPort::Index(found?.0), name))
+    };
+    let (kind, mut shown) = match (fields.at("http"), fields.at("tcp"), fields.at("exec")) {
+        (Some(http), None, None) => {
+            let http = http.fields()?;
+            let scheme = http.optional("scheme", one_of(&[("HTTP", "HTTP"), ("HTTPS", "HTTPS")]));
+            let (path, (port, name)) =
+                (http.optional("path", nonempty_text), http.required("endpoint", endpoint)?);
+            let shown = pruned(json!({"endpoint": name, "path": path, "scheme": scheme}));
+            (CheckKind::Http { path, port }, json!({"http": shown}))
+        }
+        (None, Some(tcp), None) => {
+            let (port, name) = tcp.fields()?.required("endpoint", endpoint)?;
+            (CheckKind::Tcp { port }, json!({"tcp": {"endpoint": name}}))
+        }
+        (None, None, Some(at)) => {
+            exec(at).map(|it| (CheckKind::Command(it.clone()), json!({"exec": exec_shown(&it)})))?
+        }
+        _ => {
+            at.breaks("must have exactly one of http, tcp and exec");
+            return None;
+        }
+    };
+    let defaults = [("intervalSeconds", 60), ("timeoutSeconds", 20), ("delaySeconds", 15)];
+    let [interval, timeout, delay] = numbers(&fields, defaults, &mut shown).map(seconds);
+    Some((StatusCheck { kind, interval, timeout, delay }, shown))
+}
+
+/// Reads fields that have defaults, and adds them to `shown`.
+fn numbers<const N: usize>(
+    fields: &Fields<'_>,
+    defaults: [(&'static str, i64); N],
+    shown: &mut Value,
+) -> [i64; N] {
+    defaults.map(|(name, default)| {
+        let number = fields.optional(name, integer(0, MAX_INT)).unwrap_or(default);
+        shown[name] = number.into();
+        number
+    })
+}
+
+fn is_https(check: &At<'_>) -> bool {
+    check.value()["http"]["scheme"] == "HTTPS"
+}
+
+fn status_check(at: &At<'_>, ports: &[PortDefinition]) -> Option<(StatusCheck, Value)> {
+    if is_https(at) {
+        at.breaks("HTTPS is only supported in health checks");
+    }
+    any_check(at, ports)
+}
+
+fn health_check(at: &At<'_>, ports: &[PortDefinition]) -> Option<(HealthCheck, Value)> {
+    let (StatusCheck { kind, interval, timeout, delay }, mut shown) = any_check(at, ports)?;
+    let [grace, failures] = numbers(
+        &at.fields()?,
+        [("gracePeriodSeconds", 300), ("maxConsecutiveFailures", 3)],
+        &mut shown,
+    );
+    if timeout >= interval {
+        at.breaks("timeoutSeconds must be less than intervalSeconds");
+    }
+    let kind = match kind {
+        CheckKind::Http { path, port } if is_https(at) => {
+            HealthCheckKind::AgentHttps { path, port }
+        }
+        CheckKind::Http { path, port } => HealthCheckKind::AgentHttp { path, port },
+        CheckKind::Tcp { port } => HealthCheckKind::AgentTcp { port },
+        CheckKind::Command(CheckCommand::Shell(command)) => HealthCheckKind::Command { command },
+        CheckKind::Command(CheckCommand::Argv(argv)) => {
+            let quoted: Vec<_> =
+                argv.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
+            HealthCheckKind::Command { command: quoted.join(" ") }
+        }
+    };
+    let (grace_period, max_consecutive_failures) = (seconds(grace), count(failures));
+    Some((
+        HealthCheck {
+            kind,
+            grace_period,
+            interval,
+            timeout,
+            max_consecutive_failures,
+            delay,
+            ipv6: false,
+        },
+        shown,
+    ))
+}

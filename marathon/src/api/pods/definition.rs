@@ -1,0 +1,279 @@
+//! The definition of a pod: read, completed, checked and shown.
+
+use std::collections::BTreeSet;
+
+use meros_marathon_core::apps::{
+    Backoff, Container, PersistentVolume, Pod, PodContainer, RunSpec, Volume, VolumeSource,
+};
+use meros_service::http::ApiError;
+use meros_service::json::{
+    At, Faults, Fields, MAX_INT, boolean, integer, list, map, nonempty_text, number, one_of, text,
+};
+use serde_json::{Value, json};
+
+use super::container::{container, environment, name, refuse, span};
+use super::pruned;
+use crate::api::model::app::{self, AppBody};
+use crate::api::model::app_view::{
+    ExecutorResourcesView, KillSelectionView, UnreachableView, UpgradeView,
+};
+use crate::api::model::network::{NetworkMode, network};
+use crate::api::model::persistent_volume::{self, PersistentView, persistent};
+use crate::api::model::{extensions, fetch};
+use crate::api::normalise::{self, AppDefaults};
+use crate::api::{ids, validate};
+
+/// Where a pod has the fields of an app.
+const PLACES: &[(&str, &str)] = &[
+    ("/instances", "/scaling/instances"),
+    ("/constraints", "/scheduling/placement/constraints"),
+    ("/acceptedResourceRoles", "/scheduling/placement/acceptedResourceRoles"),
+    ("/upgradeStrategy", "/scheduling/upgrade"),
+    ("/unreachableStrategy", "/scheduling/unreachableStrategy"),
+];
+
+/// A pod as a client sends it.
+pub(crate) struct PodBody {
+    /// Absolute.
+    pub(super) id: String,
+    /// What pods and apps have in common.
+    common: AppBody,
+    backoff: Backoff,
+    containers: Vec<(PodContainer, Value)>,
+    /// Those that aren't persistent end with the instance.
+    volumes: Vec<(String, Option<PersistentVolume>)>,
+    shares_cgroups: Option<bool>,
+}
+
+pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
+    let fields = at.fields()?;
+    refuse(&fields, &["secrets", "linuxInfo"]);
+    fields.optional("version", text);
+    if fields
+        .optional("networks", list(network))
+        .iter()
+        .flatten()
+        .any(|it| it.mode != NetworkMode::Host)
+    {
+        fields
+            .at("networks")?
+            .breaks("only the host's network is supported for pods by this version");
+    }
+    let mut common = AppBody {
+        labels: fields.optional("labels", map(text)),
+        env: fields.optional("environment", environment),
+        user: fields.optional("user", nonempty_text),
+        role: fields.optional("role", nonempty_text),
+        instances: fields.optional("scaling", scaling),
+        executor_resources: Some(
+            fields.optional("executorResources", app::executor_resources).unwrap_or_default(),
+        ),
+        extensions: extensions::read(&fields),
+        ..AppBody::default()
+    };
+    let backoff = fields
+        .optional("scheduling", |at| scheduling(&at.fields()?, &mut common))
+        .unwrap_or_default();
+    let (id, containers) =
+        (fields.required("id", ids::in_json), fields.required("containers", list(container)));
+    if containers.as_ref().is_some_and(Vec::is_empty) {
+        fields.at("containers")?.fault::<()>("error.minLength");
+    }
+    Some(PodBody {
+        common,
+        backoff,
+        volumes: fields.optional("volumes", list(volume)).unwrap_or_default(),
+        shares_cgroups: fields.optional("legacySharedCgroups", boolean),
+        id: ids::absolute(&id?, "/"),
+        containers: containers?,
+    })
+}
+
+fn scaling(at: At<'_>) -> Option<i64> {
+    let fields = at.fields()?;
+    fields.optional("kind", one_of(&[("fixed", ())]));
+    fields.optional("instances", integer(0, MAX_INT))
+}
+
+/// Reads `scheduling` into `common`. Returns its back-off, which has fractions that an app's lacks.
+fn scheduling(fields: &Fields<'_>, common: &mut AppBody) -> Option<Backoff> {
+    common.upgrade_strategy = fields.optional("upgrade", app::upgrade_strategy);
+    common.kill_selection = fields.optional("killSelection", app::kill_selection);
+    common.unreachable_strategy = fields.optional("unreachableStrategy", app::unreachable_strategy);
+    if let Some(placement) = fields.optional("placement", |at| at.fields()) {
+        common.constraints = placement.optional("constraints", list(constraint));
+        common.accepted_resource_roles = placement
+            .optional("acceptedResourceRoles", list(text))
+            .filter(|roles| !roles.is_empty());
+    }
+    let (given, default) = (fields.at("backoff")?.fields()?, Backoff::default());
+    Some(Backoff {
+        initial: given.optional("backoff", span).unwrap_or(default.initial),
+        factor: given.optional("backoffFactor", number(1.0, f64::MAX)).unwrap_or(default.factor),
+        max: given.optional("maxLaunchDelay", span).unwrap_or(default.max),
+    })
+}
+
+fn constraint(at: At<'_>) -> Option<Vec<String>> {
+    let fields = at.fields()?;
+    let parts = [
+        fields.required("fieldName", text),
+        fields.required("operator", text),
+        fields.optional("value", text),
+    ];
+    Some(parts.into_iter().flatten().collect())
+}
+
+fn volume(at: At<'_>) -> Option<(String, Option<PersistentVolume>)> {
+    let fields = at.fields()?;
+    refuse(&fields, &["host", "secret", "external"]);
+    let persistent = fields.optional("persistent", persistent);
+    Some((fields.required("name", name)?, persistent))
+}
+
+impl PodBody {
+    /// The pod with its defaults. `existing` is the one that it replaces.
+    ///
+    /// # Errors
+    /// 422 with every rule that it breaks.
+    pub(crate) fn complete(
+        &self,
+        defaults: &AppDefaults<'_>,
+        existing: Option<&RunSpec>,
+    ) -> Result<RunSpec, ApiError> {
+        let persistent = |(name, volume): &(String, Option<PersistentVolume>)| {
+            Some(Volume {
+                container_path: name.clone(),
+                read_only: false,
+                source: VolumeSource::Persistent(volume.clone()?),
+            })
+        };
+        let volumes: Vec<_> = self.volumes.iter().filter_map(persistent).collect();
+        let mut found = Faults::default();
+        let mut base = normalise::blank(&self.id, &volumes, defaults, existing, &mut found);
+        base.container = (!volumes.is_empty()).then(|| Container { volumes, ..Container::plain() });
+        let mut spec = normalise::overlay(base, self.common.clone(), &mut found);
+        let (mut containers, shown): (Vec<_>, Vec<_>) = self.containers.iter().cloned().unzip();
+        containers.iter_mut().for_each(|container| inherit(&mut container.task, &spec));
+        let tasks = || containers.iter().map(|container| &container.task);
+        (spec.cpus, spec.mem, spec.require_ports, spec.backoff) = (0.0, 0.0, true, self.backoff);
+        spec.ports = tasks().flat_map(|task| task.ports.clone()).collect();
+        // Stands for the checks of all containers, whose results the core combines.
+        spec.health_checks = tasks().flat_map(|task| task.health_checks.clone()).take(1).collect();
+        spec.kill_grace = tasks().filter_map(|task| task.kill_grace).max();
+        let volumes = self.volumes.iter().map(|(name, it)| {
+            pruned(json!({"name": name, "persistent": it.as_ref().map(PersistentView::new)}))
+        });
+        let document = json!({"containers": shown, "volumes": Vec::from_iter(volumes), "legacySharedCgroups": self.shares_cgroups});
+        spec.pod = Some(Pod { containers, document });
+        validate::app(&spec, defaults, existing, &mut found);
+        let mut faults = found.moved(PLACES);
+        self.validate(&spec, &mut faults);
+        if faults.is_empty() { Ok(spec) } else { Err(ApiError::NotValid(faults)) }
+    }
+
+    fn validate(&self, spec: &RunSpec, faults: &mut Faults) {
+        let containers = spec.containers();
+        let rules = [
+            (
+                has_duplicates(containers.iter().map(|it| &it.name)),
+                "/containers",
+                "container names must be unique",
+            ),
+            (
+                has_duplicates(self.volumes.iter().map(|it| &it.0)),
+                "/volumes",
+                "volume names must be unique",
+            ),
+            (
+                has_duplicates(spec.port_names()),
+                "/",
+                "endpoint names must be unique across all containers",
+            ),
+            (
+                has_duplicates(spec.service_ports().filter(|port| *port != 0)),
+                "/",
+                "host ports must be unique across all containers",
+            ),
+        ];
+        rules
+            .into_iter()
+            .filter(|rule| rule.0)
+            .for_each(|(_, path, message)| faults.add(path, message));
+        let mounted: BTreeSet<_> =
+            containers.iter().flat_map(|it| &it.mounts).map(|it| &it.volume).collect();
+        for (index, (name, persistent)) in self.volumes.iter().enumerate() {
+            if !mounted.contains(name) {
+                faults.add(
+                    &format!("/volumes({index})"),
+                    "volume must be referenced by at least one container",
+                );
+            }
+            persistent.iter().for_each(|it| {
+                persistent_volume::validate(it, &format!("/volumes({index})/persistent"), faults);
+            });
+        }
+        let declared: BTreeSet<_> = self.volumes.iter().map(|it| &it.0).collect();
+        for (index, PodContainer { task, mounts, .. }) in containers.iter().enumerate() {
+            let mut found = Faults::default();
+
+            fetch::validate(&task.fetch, &mut found);
+
+            for (index, _) in
+                mounts.iter().enumerate().filter(|(_, it)| !declared.contains(&it.volume))
+            {
+                found.add(&format!("/volumeMounts({index})/name"), "must name a volume of the pod");
+            }
+            faults
+                .absorb(&format!("/containers({index})"), found.moved(&[("/fetch", "/artifacts")]));
+        }
+    }
+}
+
+fn inherit(task: &mut RunSpec, pod: &RunSpec) {
+    task.id = pod.id.clone();
+    task.user = task.user.take().or(pod.user.clone());
+    task.env = pod.env.clone().into_iter().chain(task.env.clone()).collect();
+    task.labels = pod.labels.clone().into_iter().chain(task.labels.clone()).collect();
+}
+
+fn has_duplicates<T: Ord>(mut all: impl Iterator<Item = T>) -> bool {
+    let mut seen = BTreeSet::new();
+    all.any(|one| !seen.insert(one))
+}
+
+/// The definition of the pod `spec`.
+pub(crate) fn shown(spec: &RunSpec) -> Value {
+    let document = |key: &str| spec.pod.as_ref().map(|pod| &pod.document[key]);
+    let constraints = spec.constraints.iter().map(|it| {
+        pruned(json!({"fieldName": it.field, "operator": it.operator.as_str(), "value": it.value}))
+    });
+    pruned(json!({
+        "id": spec.id,
+        "version": spec.version,
+        "labels": spec.labels,
+        "environment": spec.env,
+        "user": spec.user,
+        "role": spec.role,
+        "containers": document("containers"),
+        "volumes": document("volumes"),
+        "legacySharedCgroups": document("legacySharedCgroups"),
+        "networks": [{"mode": "host"}],
+        "executorResources": spec.executor_resources.map(ExecutorResourcesView::new),
+        "scaling": {"kind": "fixed", "instances": spec.instances},
+        "scheduling": {
+            "backoff": pruned(json!({
+                "backoff": spec.backoff.initial.as_secs_f64(),
+                "backoffFactor": spec.backoff.factor,
+                "maxLaunchDelay": spec.backoff.max.as_secs_f64(),
+            })),
+            "upgrade": UpgradeView::new(spec.upgrade),
+            "placement": pruned(json!({
+                "constraints": Vec::from_iter(constraints),
+                "acceptedResourceRoles": spec.accepted_resource_roles,
+            })),
+            "killSelection": KillSelectionView::new(spec.kill_selection),
+            "unreachableStrategy": UnreachableView::new(spec.unreachable),
+        },
+    }))
+}

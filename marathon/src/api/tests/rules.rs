@@ -1,0 +1,147 @@
+//! The rules on pods, persistent volumes and rollouts: each row breaks one in a valid definition.
+
+use meros_marathon_core::apps::RunSpec;
+use meros_service::http::ApiError;
+use serde_json::{Value, json};
+
+use super::bodies::{DEFAULTS, created, faults, updated};
+use crate::api::changes::read;
+use crate::api::model::app_view::AppView;
+use crate::api::pods::definition;
+
+type Read = fn(&Value) -> Result<RunSpec, ApiError>;
+
+fn read_pod(body: &Value) -> Result<RunSpec, ApiError> {
+    read(body, &Default::default(), definition::pod)?.complete(&DEFAULTS, None)
+}
+
+fn pod() -> Value {
+    json!({
+        "id": "g/p", "role": "g", "user": "www", "environment": {"A": "pod", "B": "pod"},
+        "volumes": [{"name": "data", "persistent": {"size": 5}}],
+        "scheduling": {
+            "backoff": {"backoff": 0.5},
+            "placement": {"constraints": [{"fieldName": "hostname", "operator": "UNIQUE"}]},
+        },
+        "containers": [{
+            "name": "a", "exec": {"command": {"argv": ["x"]}}, "resources": {},
+            "environment": {"A": "own"},
+            "endpoints": [{"name": "x", "hostPort": 80, "protocol": ["tcp", "udp"]}],
+            "healthCheck": {"http": {"endpoint": "x", "path": "/", "scheme": "HTTPS"}},
+            "volumeMounts": [{"name": "data", "mountPath": "d"}],
+            "artifacts": [{"uri": "/a.zip"}], "lifecycle": {"killGracePeriodSeconds": 2.5},
+        }, {
+            "name": "b", "exec": {"command": {"shell": "y"}}, "resources": {},
+            "endpoints": [{"name": "y"}], "check": {"tcp": {"endpoint": "y"}},
+        }],
+    })
+}
+
+fn resident() -> Value {
+    let volume = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": 5}});
+    json!({"id": "g/a", "cmd": "run", "role": "g", "container": {"type": "MESOS", "volumes": [volume]}})
+}
+
+/// A row is `PATH | JSON | part of the message`, and then the fault's path if that is another.
+fn check_rows(read: Read, valid: &Value, rows: &str) {
+    read(valid).expect("valid");
+    for row in rows.trim().lines() {
+        let cells: Vec<_> = row.split('|').map(str::trim).collect();
+        let (mut body, pointer) = (valid.clone(), cells[0].replace('(', "/").replace(')', ""));
+        let (parent, key) = pointer.rsplit_once('/').expect(row);
+        body.pointer_mut(parent).expect(row)[key] = serde_json::from_str(cells[1]).expect(row);
+        let (found, at) = (faults(&read(&body).expect_err(row)), cells.get(3).unwrap_or(&cells[0]));
+        assert!(
+            found.iter().any(|(path, text)| path == at && text.contains(cells[2])),
+            "{row}: {found:?}"
+        );
+    }
+}
+
+#[test]
+fn a_pod_is_refused_with_the_path_of_its_fault() {
+    let rows = r#"
+        /containers | [] | error.minLength
+        /networks | [{"mode": "container/bridge"}] | only the host's
+        /secrets | {"a": {"source": "b"}} | not supported
+        /environment/1A | "x" | must fully match
+        /scaling | {"instances": 100001} | at most | /scaling/instances
+        /scheduling/unreachableStrategy | {} | must be disabled
+        /scheduling/placement/constraints(0)/value | "x" | does not accept | /scheduling/placement/constraints(0)
+        /volumes | [{"name": "data"}, {"name": "data"}] | unique
+        /volumes(0)/name | "other" | must be referenced | /volumes(0)
+        /volumes(0)/host | "/srv" | not supported
+        /containers(1)/image | {"kind": "DOCKER", "id": "x"} | not supported
+        /containers(1)/name | "_app" | error.pattern
+        /containers(1)/name | "a" | unique | /containers
+        /containers(1)/resources | null | error.path.missing
+        /containers(1)/exec | null | must have 'exec' | /containers(1)
+        /containers(1)/endpoints | [{"name": "x"}, {"name": "y"}] | endpoint names | /
+        /containers(1)/endpoints(0)/hostPort | 80 | host ports | /
+        /containers(1)/endpoints(0)/containerPort | 80 | host networking
+        /containers(1)/endpoints(0)/protocol | ["tcp", "tcp"] | Duplicate
+        /containers(1)/check/tcp/endpoint | "x" | must name an endpoint
+        /containers(0)/healthCheck | {} | exactly one
+        /containers(0)/healthCheck/timeoutSeconds | 60 | less than | /containers(0)/healthCheck
+        /containers(0)/resourceLimits | {"cpus": 2} | not supported
+        /containers(0)/artifacts(0)/uri | "a b" | invalid syntax
+        /containers(0)/volumeMounts(0)/name | "other" | must name a volume
+        /containers(0)/volumeMounts(0)/mountPath | "../d" | within the sandbox"#;
+    check_rows(read_pod, &pod(), rows);
+}
+
+#[test]
+fn a_persistent_volume_is_refused_with_the_path_of_its_fault() {
+    let rows = r#"
+        /role | "*" | cannot have the role *
+        /acceptedResourceRoles | ["g"] | must include *
+        /unreachableStrategy | {} | must be disabled
+        /upgradeStrategy | {"maximumOverCapacity": 1} | expected 0.0 | /upgradeStrategy/maximumOverCapacity
+        /global | true | not allowed
+        /rollout | {"blueGreen": true} | side by side | /rollout/blueGreen
+        /container/volumes(0)/containerPath | "/data" | must not contain
+        /container/volumes(0)/containerPath | ".." | name of a folder
+        /container/volumes(0)/mode | "RO" | RW
+        /container/volumes(0)/persistent/size | 0 | error.min
+        /container/volumes(0)/persistent | {"size": 5, "maxSize": 9} | Only mount
+        /container/volumes(0)/persistent | {"size": 5, "maxSize": 5, "type": "mount"} | larger
+        /container/volumes(0)/persistent | {"size": 5, "constraints": [["path", "LIKE", "a"]]} | on root
+        /container/volumes(0)/persistent | {"size": 5, "constraints": [["rack", "LIKE", "a"]]} | 'path'
+        /container/volumes(0)/persistent | {"size": 5, "constraints": [["path", "UNIQUE"]]} | LIKE, UNLIKE"#;
+    check_rows(created, &resident(), rows);
+}
+
+#[test]
+fn rollouts_and_global_apps_are_refused_with_the_path_of_their_fault() {
+    let rows = r#"
+        /instances | 2 | must be 1
+        /constraints | [["hostname", "UNIQUE"]] | only select
+        /labels/MEROS_ROLLOUT | "soon" | must be JSON
+        /rollout | {"delay": 1e300} | error.pattern | /rollout/delay
+        /rollout | {"steps": ["0%"]} | error.pattern | /rollout/steps(0)
+        /rollout | {"maxFailureRatio": 2} | error.max | /rollout/maxFailureRatio
+        /rollout | {"steps": [1], "blueGreen": true} | not allowed | /rollout/steps"#;
+    check_rows(created, &json!({"id": "a", "cmd": "run", "global": true, "labels": {}}), rows);
+}
+
+#[test]
+fn what_is_shown_can_be_sent_back_and_has_the_defaults_of_resident_instances() {
+    let pod = read_pod(&pod()).expect("valid");
+    assert_eq!(read_pod(&definition::shown(&pod)).as_ref(), Ok(&pod));
+    assert_eq!(json!(pod.containers()[0].task.env), json!({"A": "own", "B": "pod"}));
+
+    let more = json!({"rollout": {"progressDeadline": "5m"}, "executor": "/bin/x", "executorResources": {}});
+    let app = updated(&created(&resident()).expect("valid"), &more).expect("valid");
+    let shown = json!(AppView::new(&app));
+    assert_eq!(created(&shown).as_ref(), Ok(&app));
+    assert_eq!(
+        shown["upgradeStrategy"],
+        json!({"minimumHealthCapacity": 0.5, "maximumOverCapacity": 0})
+    );
+    assert_eq!(shown["unreachableStrategy"], "disabled");
+    assert_eq!(shown["residency"]["taskLostBehavior"], "WAIT_FOREVER");
+    assert!(
+        app.rollout.is_some()
+            && updated(&app, &json!({"rollout": {}})).expect("valid").rollout.is_none()
+    );
+}

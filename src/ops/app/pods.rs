@@ -1,0 +1,51 @@
+//! `meros pods`: lists and removes pods.
+
+use meros_sdk::http::Method;
+use serde_json::Value;
+
+use super::change::{Change, ChangeRequest};
+use crate::ops::app_state::{items, text};
+use crate::ops::listing::OrderOrList;
+use crate::ops::table::Table;
+use crate::ops::{Api, Failure, print_json};
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Order {
+    /// End all instances of a pod and delete it, with its volumes
+    Remove {
+        /// The pod's id
+        id: String,
+        #[command(flatten)]
+        change: Change,
+    },
+}
+
+pub(crate) async fn run(OrderOrList { order, listing }: OrderOrList<Order>) -> Result<(), Failure> {
+    if let Some(Order::Remove { id, change }) = order {
+        return change
+            .make(ChangeRequest {
+                path: super::path_in("pods", &id),
+                ..ChangeRequest::for_app(Method::DELETE, &id, None)
+            })
+            .await;
+    }
+    let pods: Value = Api::marathon(&listing.cluster.marathon).get("/v2/pods/::status").await?;
+    if listing.format.json {
+        print_json(&pods);
+        return Ok(());
+    }
+    let mut table = Table::new(&["ID", "STABLE", "STATE", "CONTAINERS"]);
+    for pod in items(&pods) {
+        let stable = items(&pod["instances"]).filter(|it| it["status"] == "STABLE").count();
+        let names: Vec<_> = items(&pod["spec"]["containers"]).map(|it| text(&it["name"])).collect();
+        let counts = format!("{stable}/{}", pod["spec"]["scaling"]["instances"]);
+        table.row(vec![
+            text(&pod["id"]).into(),
+            counts,
+            text(&pod["status"]).to_lowercase(),
+            names.join(","),
+        ]);
+    }
+    table.print("no pods; create one with `meros app deploy FILE`");
+    Ok(())
+}

@@ -1,0 +1,156 @@
+//! Simulated users of a group that has a pod, persistent volumes, rollouts and a global app.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_marathon_core::apps::{
+    Container, DiskType, ExecutorResources, PersistentVolume, Pod, PodContainer, Rollout, RunSpec,
+    Share, UnreachableStrategy, Volume, VolumeSource,
+};
+use meros_marathon_core::groups::Group;
+use meros_marathon_core::input::{Input, KillMode, KillTargets, PutGroup, RootChange};
+use meros_proto::caller::Caller;
+use rand::RngExt;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+
+use crate::invariants::groups::instances;
+use crate::users::{path, plain_app};
+use crate::world::World;
+
+/// The words in an id say what it is.
+const MEMBERS: [&str; 5] = ["/t/data/app", "/t/data/pod", "/t/web/app", "/t/web/pod", "/t/global"];
+
+impl World {
+    pub(crate) fn use_groups(&mut self) {
+        let Some(view) = self.marathon.look(&self.kernel) else { return };
+        let (top, force) = (path("/t"), self.chance.random_bool(0.4));
+        let mut put = PutGroup::of(&view.root, top.clone());
+        match self.chance.random_range(0..20) {
+            0..9 => {
+                let dependencies =
+                    self.chance.random_bool(0.7).then(|| path("/t/data")).into_iter().collect();
+                put.groups.insert(path("/t/web"), Group { dependencies, ..Group::default() });
+                for id in MEMBERS {
+                    if self.chance.random_bool(0.5) {
+                        put.apps.insert(path(id), Arc::new(self.random_member(id)));
+                    }
+                }
+            }
+            9 => put.remove(&path(["/t", "/t/data", "/t/web"][self.chance.random_range(0..3)])),
+            10..12 => {
+                let version = view
+                    .root_history
+                    .versions_of(&view.root, &top)
+                    .choose(&mut self.chance)
+                    .copied();
+                let Some(old) = version.and_then(|it| view.root_history.at(&view.root, &top, it))
+                else {
+                    return;
+                };
+                put = PutGroup { seen: put.seen, ..PutGroup::of(&old, top) };
+            }
+            12..14 => return self.cancel_deployment(force),
+            14..16 => return self.kill_tasks(path(MEMBERS[0]), force),
+            _ => return self.resume_deployments(),
+        }
+        let now = self.kernel.now();
+        self.kernel.trace.note(now, 9, &[], || format!("user: force={force} {put:?}"));
+        let (caller, change) = (Caller::default(), RootChange::PutGroup(put));
+        self.marathon.ask(&mut self.kernel, |reply| Input::Change { caller, reply, force, change });
+    }
+
+    pub(crate) fn resume_deployments(&mut self) {
+        let Some(view) = self.marathon.look(&self.kernel) else { return };
+        for paused in view.deployments.iter().filter(|it| !it.plan.control.paused.is_empty()) {
+            self.kernel.counts.add("a deployment was resumed");
+            self.marathon.ask(&mut self.kernel, |reply| Input::ResumeDeployment {
+                reply,
+                id: paused.plan.id.clone(),
+            });
+        }
+    }
+
+    /// Gives up the data on agents that came back with another id.
+    pub(crate) fn wipe_lost_volumes(&mut self) {
+        let Some(view) = self.marathon.look(&self.kernel) else { return };
+        let agents: Option<Vec<_>> =
+            self.agents.iter_mut().map(|it| it.look(&self.kernel)?.agent).collect();
+        let Some(agents) = agents else { return };
+        for lost in instances(&view)
+            .filter(|it| it.reservation.as_ref().is_some_and(|it| !agents.contains(&it.agent.id)))
+        {
+            let (caller, targets) =
+                (Caller::default(), KillTargets::Tasks(vec![lost.id.task(lost.incarnation)]));
+            self.marathon.ask(&mut self.kernel, |reply| Input::Kill {
+                caller,
+                reply,
+                targets,
+                mode: KillMode::Wipe,
+            });
+        }
+    }
+
+    fn random_member(&mut self, id: &str) -> RunSpec {
+        let mut spec = RunSpec {
+            cpus: 0.1,
+            role: "t".into(),
+            global: id.contains("global"),
+            ..self.random_app(path(id))
+        };
+        spec.instances = spec.instances.min(if spec.global { 1 } else { 3 });
+        spec.rollout = self
+            .chance
+            .random_bool(0.5)
+            .then(|| random_rollout(&mut self.chance, id.contains("web")));
+        if id.contains("data") {
+            let volume = PersistentVolume {
+                size: self.chance.random_range(1..4) * 10,
+                disk: DiskType::Root,
+                max_size: None,
+                profile: None,
+                constraints: Vec::new(),
+            };
+            let volume = Volume {
+                container_path: "data".into(),
+                read_only: false,
+                source: VolumeSource::Persistent(volume),
+            };
+            spec.container = Some(Container { volumes: vec![volume], ..Container::plain() });
+            (spec.unreachable, spec.upgrade.maximum_over_capacity) =
+                (UnreachableStrategy::Disabled, 0.0);
+        }
+        if id.contains("pod") {
+            spec.health_checks.retain(|check| !check.kind.is_run_here());
+            let container =
+                |name: &str, task| PodContainer { name: name.into(), task, mounts: Vec::new() };
+            let containers = vec![
+                container(
+                    "main",
+                    RunSpec { health_checks: spec.health_checks.clone(), ..plain_app(id) },
+                ),
+                container("side", RunSpec { ports: Vec::new(), ..plain_app(id) }),
+            ];
+            spec.pod = Some(Pod { containers, document: serde_json::Value::Null });
+            (spec.cpus, spec.mem, spec.require_ports, spec.executor_resources) =
+                (0.0, 0.0, true, Some(ExecutorResources::default()));
+        }
+        spec
+    }
+}
+
+fn random_rollout(chance: &mut StdRng, may_run_twice: bool) -> Rollout {
+    let blue_green = may_run_twice && chance.random_bool(0.3);
+    Rollout {
+        progress_deadline: chance.random_bool(0.5).then_some(Duration::from_secs(45)),
+        max_failure_ratio: chance.random_bool(0.5).then_some(0.3),
+        rolls_back: chance.random(),
+        parallelism: chance.random_bool(0.5).then_some(1),
+        delay: Duration::from_secs(chance.random_range(0..3) * 4),
+        steps: [Share::Count(1), Share::Percent(60)]
+            .into_iter()
+            .filter(|_| !blue_green && chance.random_bool(0.3))
+            .collect(),
+        blue_green,
+    }
+}
