@@ -25,15 +25,25 @@ async fn dev_refuses_an_app_that_needs_docker_on_a_host_without_it() {
     home.assert_nothing_left(Vec::new());
 }
 
-#[tokio::test]
-async fn an_image_is_run_published_and_replaced_from_the_command_line() {
+async fn with_docker() -> Option<Dev> {
     let socket = std::env::var("MEROS_TEST_DOCKER").unwrap_or_default();
     if socket.is_empty() {
         eprintln!("skipped: MEROS_TEST_DOCKER names no daemon's socket");
-        return;
+        return None;
     }
     let home = Home::new();
-    let line = ["dev", "--agents", "1", "--master-port", "0", "--marathon-port", "0"];
+    let line = [
+        "dev",
+        "--agents",
+        "1",
+        "--master-port",
+        "0",
+        "--marathon-port",
+        "0",
+        "--no-batch",
+        "--mesos-role",
+        "shop",
+    ];
     let docker = format!("unix://{socket}");
     let mut process = Process::start_with(&home, &line, &[("DOCKER_HOST", &docker)]);
     let master = Api::at(&process.says("master    ").await);
@@ -41,6 +51,31 @@ async fn an_image_is_run_published_and_replaced_from_the_command_line() {
     let agents = vec![Api::at(&process.says("agent 1   ").await)];
     let dev = Dev { process, master, marathon, agents, home };
     dev.is_whole().await;
+    Some(dev)
+}
+
+#[tokio::test]
+async fn persistent_and_external_volumes_keep_what_a_container_wrote() {
+    let Some(dev) = with_docker().await else { return };
+    let name = format!("meros-{}-{}", std::process::id(), dev.master.address.port());
+    let volumes = json!([
+        {"containerPath": "data", "mode": "RW", "persistent": {"size": 5}},
+        {"containerPath": "/a", "mode": "RW", "hostPath": "data"},
+        {"containerPath": "/b", "mode": "RW", "external": {"name": name, "options": {"dvdi/driver": "local"}}},
+    ]);
+    let cmd = "printf a >> /a/f; printf b >> /b/f; cat /a/f /b/f > /tmp/index.html; exec httpd -f -p $PORT -h /tmp";
+    let container = json!({"docker": {"image": "busybox"}, "volumes": volumes});
+    let app = json!({"id": "web", "cmd": cmd, "cpus": 0.1, "container": container, "networks": [{"mode": "container/bridge"}]});
+    crate::marathon::deploy(&dev.marathon, &app).await;
+    assert_eq!(served(&dev).await, "ab");
+    assert_eq!(dev.verb(&["app", "restart", "web"]).await.code, Some(0));
+    assert_eq!(served(&dev).await, "aabb");
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn an_image_is_run_published_and_replaced_from_the_command_line() {
+    let Some(dev) = with_docker().await else { return };
 
     let (master, marathon) = (dev.master.address.to_string(), dev.marathon.address.to_string());
     let run = [

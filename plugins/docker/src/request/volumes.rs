@@ -1,6 +1,6 @@
 //! The sandbox, persistent volumes, and the volumes that a task names.
 
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 
 use bollard::models::{
     Mount, MountBindOptions, MountBindOptionsPropagationEnum as Propagation, MountType,
@@ -55,7 +55,7 @@ fn mount_volume(
         let path = if path.starts_with('/') || has_driver {
             path.to_owned()
         } else {
-            inside(&launch.sandbox.to_string_lossy(), path)?
+            on_host(launch, path)?
         };
         Ok::<_, String>(Bind {
             source: path,
@@ -85,7 +85,7 @@ fn mount_volume(
             if r#type == Some(SandboxPathType::Parent as i32) {
                 return unsupported("Volumes in the sandbox of a parent");
             }
-            let path = inside(&launch.sandbox.to_string_lossy(), &path.unwrap_or_default())?;
+            let path = on_host(launch, &path.unwrap_or_default())?;
             Bind { source: path, target, read_only, propagation: None }.add_to(draft);
         }
         SourceType::DockerVolume => {
@@ -166,6 +166,25 @@ fn propagation_of(propagation: Option<&v1::MountPropagation>) -> Option<Propagat
         PropagationMode::HostToContainer => Some(Propagation::RSLAVE),
         PropagationMode::Bidirectional => Some(Propagation::RSHARED),
     }
+}
+
+/// Where a path of the sandbox is on the host. Persistent volumes are in the sandbox only for the container.
+fn on_host(launch: &ContainerLaunch, path: &str) -> Result<String, String> {
+    let in_sandbox = inside(&launch.sandbox.to_string_lossy(), path)?;
+    for volume in &launch.volumes {
+        let Ok(rest) =
+            Path::new(&in_sandbox).strip_prefix(launch.sandbox.join(&volume.container_path))
+        else {
+            continue;
+        };
+        let found: PathBuf = volume.directory.components().chain(rest.components()).collect();
+        // An earlier task may have left a link, which the daemon would follow on the host.
+        if found.ancestors().take(rest.components().count()).any(Path::is_symlink) {
+            return Err(format!("The path '{path}' of a volume has a symbolic link"));
+        }
+        return Ok(found.to_string_lossy().into_owned());
+    }
+    Ok(in_sandbox)
 }
 
 /// An absolute path as it is, a relative one inside `directory`.
