@@ -275,6 +275,14 @@ async fn read_app(marathon: &Api, wanted: &str) -> Result<Value, Failure> {
     let found;
     let mut answer = match read(wanted).await {
         Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
+            if marathon
+                .get::<Value>(&path_in("pods", wanted))
+                .await
+                .is_ok_and(|pod| pod.is_object())
+            {
+                let hint = "`meros pods` shows it, `meros app deploy` changes it, `meros deployments rollback` undoes a change";
+                return Err(Failure::new(format!("{} is a pod", escape(wanted))).hint(hint));
+            }
             let all = marathon.get::<AppList>("/v2/apps").await?.apps;
             let id = definitions::absolute_id("/", wanted);
             found = names::find(("app", "app list"), &id, all, |app| vec![&app.id])?;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Api, Failure, waiting};
 
@@ -14,7 +14,7 @@ pub(super) struct AppState {
 }
 
 impl AppState {
-    /// Reads those of the apps `ids` that exist.
+    /// Reads those of the apps and pods `ids` that exist.
     pub(super) async fn read(marathon: &Api, ids: &BTreeSet<String>) -> Result<Vec<Self>, Failure> {
         let only = ids.first().filter(|_| ids.len() == 1).map(|id| format!("&id={id}"));
         let path = format!(
@@ -23,13 +23,21 @@ impl AppState {
         );
         let (apps, queue): (Value, Value) =
             (marathon.get(&path).await?, marathon.get("/v2/queue").await?);
-        let queue: BTreeMap<&str, &Value> =
-            items(&queue["queue"]).map(|item| (text(&item["app"]["id"]), item)).collect();
+        let queue: BTreeMap<&str, &Value> = items(&queue["queue"])
+            .map(|item| (item["pod"]["id"].as_str().unwrap_or(text(&item["app"]["id"])), item))
+            .collect();
         let state = |app: &Value| Self {
             app: app.clone(),
             queued: queue.get(text(&app["id"])).copied().cloned().unwrap_or_default(),
         };
-        Ok(items(&apps["apps"]).filter(|app| ids.contains(text(&app["id"]))).map(state).collect())
+        let is_wanted = |it: &&Value| ids.contains(text(&it["id"]));
+        let mut states: Vec<_> = items(&apps["apps"]).filter(is_wanted).map(state).collect();
+        if states.len() < ids.len() {
+            // Older releases have no pods.
+            let pods: Value = marathon.get("/v2/pods/::status").await.unwrap_or_default();
+            states.extend(items(&pods).filter(is_wanted).map(|pod| state(&as_app(pod))));
+        }
+        Ok(states)
     }
 
     pub(super) fn id(&self) -> &str {
@@ -111,6 +119,26 @@ impl AppState {
         let unready = items(&self.app["readinessCheckResults"]).find(is_unready)?;
         Some(format!("not ready by the check {}", unready["name"]))
     }
+}
+
+/// The status of a pod as an app that has a task for each instance.
+fn as_app(pod: &Value) -> Value {
+    let spec = &pod["spec"];
+    let task = |instance: &Value| {
+        let state = match text(&instance["status"]) {
+            "STABLE" => "TASK_RUNNING",
+            "TERMINAL" => "TASK_KILLED",
+            other => other,
+        };
+        json!({"id": instance["containers"][0]["containerId"], "state": state, "version": spec["version"]})
+    };
+    json!({
+        "id": spec["id"],
+        "version": spec["version"],
+        "labels": spec["labels"],
+        "instances": spec["scaling"]["instances"],
+        "tasks": Value::from_iter(items(&pod["instances"]).map(task)),
+    })
 }
 
 /// The elements of a JSON list; none of anything else.

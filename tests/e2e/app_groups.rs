@@ -1,10 +1,12 @@
 //! Groups, pods and persistent volumes with real tasks, and their way to another cluster.
 
+use meros_proto::wire::Encoding;
 use meros_sdk::http::HttpClient;
 use serde_json::{Value, json};
 
 use crate::app_waiting::check;
 use crate::cluster::{Dev, Role};
+use crate::executor::Caller;
 use crate::home::Home;
 use crate::http::{list, text};
 use crate::jobs::samples::Samples;
@@ -63,6 +65,11 @@ async fn the_containers_of_a_pod_share_a_volume_which_outlasts_them_if_it_is_per
     check(&dev.verb(&["pods"]).await, 0, &["1/1", "writer,server"]);
     let mut pod = dev.marathon.get("/v2/pods/clock").await;
     check(&dev.verb(&["pods", "remove", "clock"]).await, 0, &["done"]);
+
+    let crashing = json!({"name": "a", "resources": {"cpus": 0.1}, "exec": {"command": {"shell": "sleep 0.3; exit 3"}}});
+    let file = dev.home.write("pod.json", json!({"id": "crashing", "containers": [crashing]}));
+    check(&dev.verb(&["app", "deploy", &file]).await, 1, &["keep ending", "status 3"]);
+    check(&dev.verb(&["pods", "remove", "crashing"]).await, 0, &["done"]);
 
     pod["volumes"][0]["persistent"] = json!({"size": 7});
     pod["scheduling"] = Value::Null;
@@ -203,4 +210,35 @@ async fn a_pod_that_any_release_has_stored_is_found_with_its_volumes() {
         marathon.process.terminated().await;
         master.process.terminated().await;
     }
+}
+
+#[tokio::test]
+async fn a_custom_executor_gets_the_task_of_its_app() {
+    let dev = Dev::start(&["--agents", "1"]).await;
+    let program = dev.home.write(
+        "my executor",
+        "#!/bin/sh\necho $MESOS_FRAMEWORK_ID $MESOS_EXECUTOR_ID $1 > \"$0.ids\"\nexec sleep 1000\n",
+    );
+    let app = json!({"id": "a", "cmd": "word", "cpus": 0.25, "executor": program, "executorResources": {"cpus": 0.5}});
+    dev.marathon.post("/v2/apps", &app).await.expect(201);
+    let line = until("the executor", async || {
+        std::fs::read_to_string(format!("{program}.ids"))
+            .ok()
+            .filter(|it| it.ends_with(" word\n"))
+            .ok_or("no ids")
+    })
+    .await;
+    let words: Vec<_> = line.split(' ').collect();
+    let caller = Caller {
+        agent: dev.agents[0].address,
+        encoding: Encoding::Json,
+        framework: words[0].into(),
+        id: words[1].into(),
+    };
+    let mut executor = caller.subscribe(&[], &[]).await;
+    executor.event("LAUNCH").await;
+    executor.update(words[1].trim_start_matches("marathon-"), "TASK_RUNNING").await;
+    running(&dev.marathon, "a", 1).await;
+    assert_eq!(dev.master.get("/slaves").await["slaves"][0]["used_resources"]["cpus"], 0.75);
+    dev.stop().await;
 }

@@ -177,29 +177,6 @@ impl World {
         Ok(())
     }
 
-    /// Prints what the processes believe, to analyse a failure.
-    pub(crate) fn show(&mut self) {
-        if let Some(view) = self.marathon.look(&self.kernel) {
-            println!("marathon: {:#?}\n{:#?}", view.deployments, view.queue);
-            for instance in view.instances.values().flat_map(|instances| instances.values()) {
-                println!(
-                    "{} version {} {:?} {:?} healthy: {:?} since {} task {:?}",
-                    instance.id,
-                    instance.spec.version,
-                    instance.goal,
-                    instance.condition(),
-                    instance.healthy(),
-                    instance.since,
-                    instance.task.as_ref().map(|task| (&task.id, &task.agent.id)),
-                );
-            }
-        }
-        for agent in &self.agents {
-            let running: Vec<_> = agent.launcher.running().collect();
-            println!("{} runs {running:#?}", agent.host.hostname);
-        }
-    }
-
     fn step(&mut self, event: Event) {
         match event {
             Event::Packet { conn, side } => {

@@ -15,6 +15,8 @@ const ALLOWED: &str = "a-z and 0-9, with - . or / between them, such as /shop/we
 
 /// What the last segment of an id may not be: the paths below an app's own are named so.
 const RESERVED: [&str; 5] = ["restart", "tasks", "versions", ".", ".."];
+/// Without the first slash. The ids of tasks contain it, and name folders.
+const LENGTH_MAX: usize = 190;
 
 static SEGMENT_FULL: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(
@@ -81,6 +83,10 @@ pub(crate) fn check(id: &str, path: &str, faults: &mut Faults) {
         faults.add(path, "Path must contain at least one path element");
         faults.add(path, "must not be root");
         return;
+    }
+    // Also limits how deep groups nest.
+    if id.len() > LENGTH_MAX + 1 {
+        faults.add(path, format!("must not be longer than {LENGTH_MAX} characters"));
     }
     let segments: Vec<_> = id.split('/').skip(1).collect();
     if segments.iter().any(|segment| !SEGMENT_FULL.is_match(segment)) {

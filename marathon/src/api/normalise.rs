@@ -53,7 +53,7 @@ impl<'a> AppDefaults<'a> {
 
     /// Those for the app `id`, if its top-level group is one of `groups`.
     pub(crate) fn within(self, groups: &BTreeMap<PathId, Group>, id: &str) -> Self {
-        let top = PathId::parse(id).ok().and_then(|id| groups.get(id.ancestors().get(1)?));
+        let top = id.split('/').nth(1).and_then(|name| groups.get(&PathId::from_safe(name).ok()?));
         Self { enforces_role: top.map_or(self.enforces_role, |group| group.enforce_role), ..self }
     }
 

@@ -87,8 +87,8 @@ impl Change {
             if !follower.follow(&marathon, id).await? {
                 return Ok(());
             }
-            let is_removal = method == Method::DELETE && path.starts_with("/v2/apps");
-            if !is_removal && !path.starts_with("/v2/pods") {
+            let is_removal = method == Method::DELETE && !path.starts_with("/v2/deployments");
+            if !is_removal {
                 follower.verify(&marathon, text(&answer["version"]), self.monitor).await?;
             }
             follower.say_done(id);

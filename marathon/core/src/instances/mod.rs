@@ -67,26 +67,19 @@ pub(crate) mod tests {
         let mut instance = Instance::clone(&instance(id));
         instance.incarnation = 1;
         instance.task = Some(Task {
-            id: instance.id.task(1),
             condition,
-            agent: Agent {
-                id: AgentId::parse(host).unwrap(),
-                hostname: host.into(),
-                region: None,
-                zone: None,
-                attributes: BTreeMap::new(),
-            },
-            ports: Vec::new(),
-            staged_at: at,
-            started_at: None,
-            unreachable_since: None,
-            agent_healthy: None,
-            addresses: Vec::new(),
-            check: None,
-            health: Vec::new(),
-            readiness: Vec::new(),
-            run_time: None,
-            containers: Vec::new(),
+            ..Task::new(
+                instance.id.task(1),
+                Agent {
+                    id: AgentId::parse(host).unwrap(),
+                    hostname: host.into(),
+                    region: None,
+                    zone: None,
+                    attributes: BTreeMap::new(),
+                },
+                Vec::new(),
+                at,
+            )
         });
         Arc::new(instance)
     }

@@ -454,7 +454,7 @@ fn a_change_based_on_an_older_version_is_refused() {
 
 #[test]
 fn too_many_deployments_are_refused() {
-    let mut world = World::new(1, 0);
+    let mut world = World::with(1, 0, |config| config.max_running_deployments = 100);
     for nth in 0..world.config.max_running_deployments {
         world.put(app(&format!("/a{nth}"), 1)).unwrap();
     }

@@ -54,7 +54,7 @@ pub(crate) async fn put(api: &Api, request: &Request, base: &str) -> Result<Repl
 /// PATCH `/v2/groups/{id}`
 pub(crate) async fn patch(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
     let body = read(&request.json()?, &request.warnings, update::settings)?;
-    let id = PathId::parse(id).ok().filter(|id| id.segments().count() == 1);
+    let id = Some(checked(id)?).filter(|id| id.segments().count() == 1);
     let id = id.ok_or_else(|| ApiError::invalid("/", "Path needs to be top-level"))?;
     change(api, request, &id, |view| {
         update::wanted(view, &id, &body, AppDefaults::of(&api.config))
@@ -79,12 +79,16 @@ pub(crate) async fn delete(api: &Api, request: &Request, id: &str) -> Result<Rep
 fn named(request: &Request, base: &str) -> Result<(PathId, GroupBody), ApiError> {
     let body = read(&request.json()?, &request.warnings, update::group)?;
     let id = ids::absolute(body.id.as_deref().unwrap_or_default(), base);
+    Ok((checked(&id)?, body))
+}
+
+fn checked(id: &str) -> Result<PathId, ApiError> {
     let mut faults = Faults::default();
     if id != "/" {
-        ids::check(&id, "/id", &mut faults);
+        ids::check(id, "/id", &mut faults);
     }
-    match PathId::parse(&id) {
-        Ok(id) if faults.is_empty() => Ok((id, body)),
+    match PathId::parse(id) {
+        Ok(id) if faults.is_empty() => Ok(id),
         _ => Err(ApiError::NotValid(faults)),
     }
 }

@@ -23,6 +23,8 @@ use crate::api::model::{extensions, fetch};
 use crate::api::normalise::{self, AppDefaults};
 use crate::api::{ids, validate};
 
+/// Each has a copy of the pod's environment and labels.
+const CONTAINERS_MAX: usize = 64;
 /// Where a pod has the fields of an app.
 const PLACES: &[(&str, &str)] = &[
     ("/instances", "/scaling/instances"),
@@ -76,8 +78,12 @@ pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
         .unwrap_or_default();
     let (id, containers) =
         (fields.required("id", ids::in_json), fields.required("containers", list(container)));
-    if containers.as_ref().is_some_and(Vec::is_empty) {
-        fields.at("containers")?.fault::<()>("error.minLength");
+    match containers.as_ref().map_or(1, Vec::len) {
+        0 => fields.at("containers")?.fault("error.minLength")?,
+        1..=CONTAINERS_MAX => {}
+        _ => fields
+            .at("containers")?
+            .explained("error.maxLength", &format!("at most {CONTAINERS_MAX}"))?,
     }
     Some(PodBody {
         common,
