@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meros_agent_core::task::TaskKey;
 use meros_agent_core::view::View;
 use meros_marathon_core::instances::Condition;
+use meros_marathon_core::offers::explain::NoMatch;
 use meros_master_core::Snapshot;
 use meros_proto::ids::AgentId;
 use meros_proto::task_state::is_terminal;
@@ -155,6 +156,16 @@ fn marathon_differs(world: &mut World, master: &Snapshot) -> Option<String> {
         .values()
         .map(|spec| spec.instances as usize * if spec.global { master.agents.len() } else { 1 })
         .sum();
+    // A global app can't go elsewhere when an agent is full.
+    let unused =
+        view.queue.iter().filter(|it| it.app.global).flat_map(|it| it.stats.last_unused.values());
+    let is_there = |id| master.agents.iter().any(|agent| agent.id == id);
+    let wanted = wanted
+        - unused
+            .filter(|it| {
+                it.reasons == [NoMatch::InsufficientCpus] && is_there(it.offer.agent.id.clone())
+            })
+            .count();
     let instances = || super::groups::instances(&view).filter(|it| !it.is_parked());
     if instances().count() != wanted {
         return Some(format!("{} instances are there, {wanted} are wanted", instances().count()));
