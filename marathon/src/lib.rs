@@ -7,6 +7,7 @@ mod api;
 mod config;
 mod flags;
 mod probes;
+mod recent_events;
 mod run;
 
 pub use config::{Config, ConfigError};

@@ -26,6 +26,7 @@ use crate::api::metrics::DeploymentCounts;
 use crate::api::model::event_view;
 use crate::config::Config;
 use crate::probes::prober::{self, Limits, Prober, Question};
+use crate::recent_events::RecentEvents;
 
 /// Runs a Marathon until `shutdown`, or until it can't go on. Says where it listens on `ready`.
 ///
@@ -55,6 +56,7 @@ impl Framework for MarathonFramework {
         via_header: "x-marathon-via",
         leader_header: "x-marathon-leader",
         events_path: "/v2/events",
+        preview_path: "/v2/preview/",
     };
     const USES_GPUS: bool = true;
 
@@ -94,12 +96,21 @@ impl Framework for MarathonFramework {
     ) -> io::Result<Started<Input>> {
         let (replies, responder) = PendingReplies::new();
         let (prober, asked) = Prober::new();
-        let event_hub = term.event_hub.clone();
+        let (event_hub, changes) = (term.event_hub.clone(), term.changes.clone());
+        let recent_events = Arc::new(RecentEvents::default());
+        let recorder = Arc::clone(&recent_events);
         // It only queues, and never waits.
         let perform = move |effect| match effect {
-            Effect::Call(call) => calls.perform(call),
+            Effect::Call(call) => {
+                changes.notify();
+                calls.perform(call);
+            }
             Effect::Reply { to, answer } => responder.answer(to, answer),
-            Effect::Publish(event) => event_hub.publish_with(move || event_view::of_core(&event)),
+            Effect::Publish(event) => {
+                recorder.add(&event);
+                changes.notify();
+                event_hub.publish_with(move || event_view::of_core(&event));
+            }
             Effect::Probe(probe) => prober.ask(Question::Health(probe)),
             Effect::ReadinessProbe(probe) => prober.ask(Question::Readiness(probe)),
         };
@@ -110,6 +121,7 @@ impl Framework for MarathonFramework {
             inbox: runner.inbox(),
             replies,
             term,
+            recent_events,
             deployments: Arc::clone(&self.deployments),
             config: Arc::clone(&self.config),
         };

@@ -16,6 +16,7 @@ use meros_master_core::{
     WatcherRef,
 };
 use meros_runtime::byte_limit::ByteLimit;
+use meros_web::Changes;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -48,6 +49,9 @@ pub(crate) struct Connections {
     message_limits: Mutex<HashMap<StreamRef, ByteLimit>>,
     calls: Mutex<HashMap<ReplyTo, oneshot::Sender<Answer>>>,
     pub(crate) watchers: Watchers,
+    pub(crate) changes: Changes,
+    /// Cancelled by [`Self::close_all`].
+    pub(crate) closed: CancellationToken,
     /// Set to the reason when the core wants the role to stop.
     stop_reason: watch::Sender<Option<String>>,
     counters: Arc<Counters>,
@@ -62,6 +66,8 @@ impl Connections {
             message_limits: Mutex::default(),
             calls: Mutex::default(),
             watchers: Watchers::default(),
+            changes: Changes::default(),
+            closed: CancellationToken::new(),
             stop_reason: watch::Sender::default(),
             counters,
         }
@@ -147,10 +153,14 @@ impl Connections {
         }
         lock(&self.calls).clear();
         self.watchers.close_all();
+        self.closed.cancel();
     }
 
     /// Delivers an effect. Never blocks.
     pub(crate) fn perform(&self, effect: Effect) {
+        if follows_a_change(&effect) {
+            self.changes.notify();
+        }
         match effect {
             Effect::Reply { to, answer } => {
                 if let Some(call) = lock(&self.calls).remove(&to) {
@@ -280,6 +290,16 @@ impl<K: Eq + Hash, T> QueueMap<K, T> {
 /// The maps stay valid after a panic: each change is one insert or remove.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Whether an effect may stem from something that pages show. Reading a page must not count.
+fn follows_a_change(effect: &Effect) -> bool {
+    match effect {
+        Effect::Reply { answer, .. } => matches!(answer, Answer::Accepted | Answer::Done),
+        Effect::Event { event: SchedulerEvent::Heartbeat, .. }
+        | Effect::ToAgent { message: AgentMessage::Ping { .. }, .. } => false,
+        _ => true,
+    }
 }
 
 #[cfg(test)]

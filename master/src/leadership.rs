@@ -127,8 +127,10 @@ impl Leadership {
             tasks.spawn(async move { stopped.run_until_cancelled(whitelist.watch()).await });
         }
         let (inbox, stopped) = (runner.inbox(), stopping.clone());
+        let changes = connections.changes.clone();
         let following_membership = async move {
             while membership.changed().await.is_ok() {
+                changes.notify();
                 let version = membership.borrow_and_update().registry_version;
                 // Fails only if the core has ended, which `ended` reports.
                 let _ = inbox.send(Input::MastersSupport { version }).await;

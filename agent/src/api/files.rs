@@ -10,8 +10,8 @@ use http::StatusCode;
 use meros_agent_core::view::View;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::ids::FrameworkId;
-use meros_runtime::files::requests::{FileQuery, listing, piece};
-use meros_runtime::files::{Files, FilesError, normal, owner};
+use meros_runtime::files::requests::{FileQuery, followed_piece, listing, piece};
+use meros_runtime::files::{Files, FilesError, growth, normal, owner};
 use meros_runtime::logging;
 use serde_json::{Value, json};
 
@@ -33,7 +33,17 @@ impl Api {
         listed.map_or_else(|refusal| refusal, |entries| Answer::json(&listing(&entries), jsonp))
     }
 
+    ///
+    /// With `follow=true` a request at the end of the file waits for more.
     pub(super) async fn read(&self, request: &Request) -> Answer {
+        let follows = request.query.flag("follow", false);
+        let open = |files: &Files, asked: &FileQuery| {
+            Ok((files.download(&asked.path)?.file, asked.offset))
+        };
+        if follows && let Ok((file, Some(offset @ 0..))) = self.with_path(request, open).await {
+            growth::wait(&file, offset.unsigned_abs()).await;
+        }
+        let piece = if follows { followed_piece } else { piece };
         let read =
             |files: &Files, asked: &FileQuery| files.read(&asked.path, asked.offset, asked.length);
         let read = self.with_path(request, read).await;

@@ -16,6 +16,7 @@ mod routes;
 mod chronos;
 mod metronome;
 mod native;
+mod pages;
 
 pub use config::{Config, Flags, PORT};
 pub use run::run;

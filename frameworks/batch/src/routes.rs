@@ -11,7 +11,7 @@ use meros_service::http::{ApiError, Reply, Request};
 use serde_json::{Value, json};
 
 use crate::context::{Api, Context};
-use crate::{chronos, metronome, native};
+use crate::{chronos, metronome, native, pages};
 
 impl Handler for Api {
     fn handle(self: Arc<Self>, request: Request) -> BoxFuture<'static, Result<Reply, ApiError>> {
@@ -30,6 +30,7 @@ async fn route(cx: Context<'_>) -> Result<Reply, ApiError> {
     let about =
         |body: Value| cx.authorize(Action::ViewSystem, &cx.request.uri).map(|()| Reply::ok(&body));
     match (method, path) {
+        _ if meros_service::pages::is_page(cx.request) => pages::answer(cx).await,
         ("GET", ["ping"]) => Ok(Reply::typed(StatusCode::OK, "text/plain", "pong")),
         ("GET", ["leader"] | ["scheduler", "leader"] | ["v1", "scheduler", "leader"]) => {
             about(json!({"leader": cx.api.term.leader}))

@@ -47,6 +47,7 @@ impl Framework for BatchFramework {
         via_header: "x-via",
         leader_header: "x-leader",
         events_path: "/v1/batch/events",
+        preview_path: "/v1/batch/preview",
     };
     const USES_JOURNAL: bool = true;
     type Core = Batch;
@@ -84,7 +85,7 @@ impl Framework for BatchFramework {
         mut calls: CallSender,
     ) -> io::Result<Started<Input>> {
         let (replies, responder) = PendingReplies::new();
-        let event_hub = term.event_hub.clone();
+        let (event_hub, changes) = (term.event_hub.clone(), term.changes.clone());
         let Config { service, notify, .. } = &self.0;
         core.set_chronos_recipients(notify.chronos_hooks().map(|(to, ..)| to).collect());
         let master = Arc::new(MasterClient::new(Arc::clone(&term.master)));
@@ -94,9 +95,13 @@ impl Framework for BatchFramework {
             Effect::ListAgents => lister.want_agents(),
             // Fails only at the end of the term. The notice is stored.
             Effect::Notify(notice, job) => drop(notices.send((notice, job))),
-            Effect::Call(call) => calls.perform(call),
+            Effect::Call(call) => {
+                changes.notify();
+                calls.perform(call);
+            }
             Effect::Reply(to, answer) => responder.answer(to, answer),
             Effect::Publish(run) => {
+                changes.notify();
                 event_hub.publish_with(move || ("run", serde_json::json!(views::run(&run))));
             }
         };

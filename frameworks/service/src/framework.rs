@@ -91,4 +91,6 @@ pub struct Names {
     pub leader_header: &'static str,
     /// The path of the event stream, which is redirected to the leader instead of forwarded.
     pub events_path: &'static str,
+    /// Begins the paths at which POST changes nothing, and therefore isn't audited.
+    pub preview_path: &'static str,
 }

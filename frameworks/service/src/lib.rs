@@ -26,6 +26,7 @@ mod store;
 
 pub mod http;
 pub mod json;
+pub mod pages;
 
 pub use config::{ConfigError, ServiceConfig};
 pub use error::RunError;

@@ -10,6 +10,7 @@ use meros_proto::v1::framework_info::{Capability, capability};
 use meros_runtime::clock::Clock;
 use meros_sdk::driver::{Calls, DiscoveredMasters, Driver};
 use meros_sdk::election::Tenure;
+use meros_web::Changes;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -47,6 +48,8 @@ pub(crate) struct Process<F> {
 pub struct Term {
     /// Publishes events.
     pub event_hub: EventHub,
+    /// Updates open pages. The framework reports its core's changes, the shell those of requests.
+    pub changes: Changes,
     /// Authorisation.
     pub gate: Gate,
     /// Metrics.
@@ -142,6 +145,7 @@ pub(crate) async fn lead<F: Framework>(
         CallSender { metrics: Arc::clone(metrics), calls: calls.clone(), framework, not_sent };
     let term = Arc::new(Term {
         event_hub,
+        changes: Changes::default(),
         gate: Gate::new(Arc::clone(&process.authorizer)),
         metrics: Arc::clone(metrics),
         calls: calls.clone(),

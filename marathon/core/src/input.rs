@@ -102,6 +102,8 @@ impl From<MasterEvent> for Input {
 pub enum RootChange {
     /// Apps are created or replaced, all of them or none.
     PutApps(Vec<PutApp>),
+    /// Only checks and plans the same.
+    PreviewApps(Vec<PutApp>),
     /// An app goes.
     DeleteApp(PathId),
     /// An app gets another number of instances.

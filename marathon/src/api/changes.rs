@@ -171,7 +171,26 @@ async fn change_one(api: &Api, request: &Request, id: &str, mode: Mode) -> Resul
 }
 
 async fn change_many(api: &Api, request: &Request, mode: Mode) -> Result<Reply, ApiError> {
-    let bodies = read(&request.json()?, &request.warnings, list(named_app))?;
+    let wanted = requested(read(&request.json()?, &request.warnings, list(named_app))?)?;
+    Ok(deployed(StatusCode::OK, &change_all(api, request, &wanted, mode).await?))
+}
+
+/// Plans to create or replace one app or a list of them.
+pub(super) async fn preview(api: &Api, request: &Request) -> Result<ChangeDone, ApiError> {
+    let json = request.json()?;
+    let wanted = if json.is_array() {
+        requested(read(&json, &request.warnings, list(named_app))?)?
+    } else {
+        let mut one = requested(vec![read(&json, &request.warnings, named_app)?])?;
+        one[0].prefix.clear();
+        one
+    };
+    let change =
+        |view: &View| puts(api, request, view, &wanted, Mode::Replace).map(RootChange::PreviewApps);
+    from_snapshot(api, request, change).await
+}
+
+fn requested(bodies: Vec<AppBody>) -> Result<Vec<RequestedApp>, ApiError> {
     let wanted: Vec<_> = bodies
         .into_iter()
         .enumerate()
@@ -185,8 +204,7 @@ async fn change_many(api: &Api, request: &Request, mode: Mode) -> Result<Reply, 
     if let Some(twice) = wanted.iter().find(|wanted| !seen.insert(&wanted.id)) {
         return Err(ApiError::invalid(&format!("{}/id", twice.prefix), "must be unique"));
     }
-    let done = change_all(api, request, &wanted, mode).await?;
-    Ok(deployed(StatusCode::OK, &done))
+    Ok(wanted)
 }
 
 /// An app in the body of a request.

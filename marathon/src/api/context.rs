@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use meros_marathon_core::deployment::DeploymentId;
-use meros_marathon_core::input::{Input, KillMode, KillTargets, ReplyTo, RootChange};
+use meros_marathon_core::input::{Input, KillMode, KillTargets, PutGroup, ReplyTo, RootChange};
 use meros_marathon_core::output::{Answer, ChangeDone, ChangeError, KillDone};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::view::View;
@@ -18,6 +18,7 @@ use serde_json::json;
 
 use super::metrics::DeploymentCounts;
 use crate::config::Config;
+use crate::recent_events::RecentEvents;
 
 /// Shared by all handlers.
 pub(crate) struct Api {
@@ -25,6 +26,7 @@ pub(crate) struct Api {
     pub(crate) inbox: Inbox<Input>,
     pub(crate) replies: PendingReplies<Answer>,
     pub(crate) term: Arc<Term>,
+    pub(crate) recent_events: Arc<RecentEvents>,
     pub(crate) deployments: Arc<DeploymentCounts>,
     /// How this Marathon was started.
     pub(crate) config: Arc<Config>,
@@ -69,7 +71,10 @@ impl Api {
         change: RootChange,
     ) -> Result<Result<ChangeDone, ChangeError>, ApiError> {
         let caller = caller.clone();
-        let is_real = !matches!(&change, RootChange::PutGroup(put) if put.dry_run);
+        let is_real = !matches!(
+            &change,
+            RootChange::PutGroup(PutGroup { dry_run: true, .. }) | RootChange::PreviewApps(_)
+        );
         let asked = self.ask(|reply| Input::Change { caller, reply, force, change }).await?;
         let Answer::Changed(result) = asked else { return Err(unexpected_answer()) };
         match &result {

@@ -19,7 +19,9 @@ mod info;
 mod kills;
 mod logging;
 pub(crate) mod metrics;
+mod pages;
 mod pods;
+mod preview;
 mod queue;
 mod tasks;
 

@@ -13,8 +13,8 @@ use meros_service::http::{ApiError, Reply, Request};
 
 use super::context::Api;
 use super::{
-    apps, changes, deployments, events, groups, ids, info, kills, logging, metrics, pods, queue,
-    tasks,
+    apps, changes, deployments, events, groups, ids, info, kills, logging, metrics, pages, pods,
+    preview, queue, tasks,
 };
 
 impl Handler for Api {
@@ -30,6 +30,10 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
     let get = method == Method::GET;
     match segments.as_slice() {
+        _ if meros_service::pages::is_page(&request) => pages::answer(api, &request).await,
+        ["v2", "preview", kind] if method == Method::POST => {
+            preview::answer(api, &request, kind).await
+        }
         ["ping"] if get => Ok(info::ping(&request)),
         ["metrics"] if get => metrics::show(api, &request).await,
         ["metrics", "prometheus"] if get => metrics::prometheus(api, &request).await,

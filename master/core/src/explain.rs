@@ -1,12 +1,14 @@
 //! Explains to users why a framework gets offers or doesn't.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meros_proto::ids::FrameworkId;
+use meros_proto::ids::{AgentId, FrameworkId};
 use meros_proto::time::Now;
 
 use crate::Master;
 use crate::allocator::RoleExplanation;
+use crate::arena::AgentIx;
 use crate::output::{Answer, Refusal};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -16,6 +18,8 @@ pub struct Explanation {
     /// Offers without an answer yet.
     pub offers: usize,
     pub roles: Vec<RoleExplanation>,
+    /// Ids and host names of the roles' examples.
+    pub agents: BTreeMap<AgentIx, (AgentId, Arc<str>)>,
     /// The time of the explanation, for comparison with `Obstacle::Refused`.
     pub at: Now,
 }
@@ -25,11 +29,17 @@ impl Master {
         let Some((index, framework)) = self.frameworks.find(id) else {
             return Answer::Refused(Refusal::NoSuchFramework);
         };
+        let roles = self.allocator.explain(now, index);
+        let named = roles.iter().flat_map(|role| &role.examples).filter_map(|(_, index)| {
+            let agent = self.agents.get(*index)?;
+            Some((*index, (agent.id.clone(), Arc::clone(&agent.spec.hostname))))
+        });
         Answer::Explanation(Arc::new(Explanation {
             framework: id.clone(),
             name: Arc::clone(&framework.spec.name),
             offers: framework.offers.len(),
-            roles: self.allocator.explain(now, index),
+            agents: named.collect(),
+            roles,
             at: now,
         }))
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use http::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
 use http::{Method, StatusCode};
 use meros_plugin_api::authn::{Authenticated, Authenticator, Realm};
+use meros_proto::caller::Caller;
 use warp::reply::Response;
 
 use crate::api::request::Request;
@@ -24,6 +25,19 @@ impl Authentication {
     pub(crate) fn new(authenticator: Arc<dyn Authenticator>, disabled: &[String]) -> Self {
         let disabled = disabled.iter().map(|path| canonical(path).to_owned()).collect();
         Self { authenticator, disabled: Arc::new(disabled) }
+    }
+
+    /// The caller that the request's credential would be for a change; `None` if it would be refused.
+    pub(crate) fn operator(&self, request: &Request) -> Option<Caller> {
+        let authorization =
+            request.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+        let principal = match self.authenticator.authenticate(Realm::MasterReadWrite, authorization)
+        {
+            Authenticated::Anonymous => None,
+            Authenticated::Principal(principal) => Some(principal),
+            _ => return None,
+        };
+        Some(Caller { principal, ..request.caller.clone() })
     }
 
     /// Authenticates the caller and stores its principal in the request.
@@ -66,6 +80,7 @@ fn realm_of(path: &str, method: &Method) -> Option<Realm> {
         | "/maintenance/status"
         | "/quota"
         | "/weights"
+        | "/sign-in"
         | "/logging/toggle" => Realm::MasterReadWrite,
         _ if is_read(method) => Realm::MasterReadOnly,
         _ => Realm::MasterReadWrite,

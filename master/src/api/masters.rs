@@ -21,21 +21,21 @@ use crate::log::raft::{Members, Membership};
 use crate::{backup, trust};
 
 #[derive(Serialize)]
-struct Masters {
-    term: u64,
-    masters: Vec<Master>,
+pub(super) struct Masters {
+    pub(super) term: u64,
+    pub(super) masters: Vec<Master>,
 }
 
 #[derive(Serialize)]
-struct Master {
+pub(super) struct Master {
     /// A string, because many JSON parsers lose digits of 64-bit numbers.
-    id: String,
-    address: String,
-    role: &'static str,
+    pub(super) id: String,
+    pub(super) address: String,
+    pub(super) role: &'static str,
     /// Whether it was heard from recently.
-    active: bool,
+    pub(super) active: bool,
     /// Entries of the registry's log that it isn't known to have.
-    lag: u64,
+    pub(super) lag: u64,
 }
 
 #[derive(Deserialize)]
@@ -179,7 +179,7 @@ async fn change(api: &Api, kind: Kind, master: Progress) -> Response {
 
 /// A master that votes on the registry but not yet in the state store's group can't replace
 /// another, so it is shown as an observer.
-fn view(members: Members, store_members: &Membership) -> Masters {
+pub(super) fn view(members: Members, store_members: &Membership) -> Masters {
     let Members { leader, term, last, all, .. } = members;
     let votes_in_store = |id| store_members.votes.get(&id) == Some(&true);
     let master = |it: Progress| Master {

@@ -1,8 +1,8 @@
 //! The master's HTTP API.
 //!
 //! [`routes`] matches all paths. [`scheduler`] is the API of frameworks, [`operator`] that of
-//! operators, [`legacy`] the endpoints from before the v1 API. Responses that show the whole
-//! cluster are rendered in [`views`], from one snapshot of the core.
+//! operators, [`legacy`] the endpoints from before the v1 API, [`pages`] the web UI. Responses that
+//! show the whole cluster are rendered in [`views`], from one snapshot of the core.
 
 mod authenticate;
 mod routes;
@@ -34,6 +34,7 @@ mod weights;
 mod why;
 
 pub(crate) mod legacy;
+mod pages;
 pub(crate) mod views;
 
 mod authorize;

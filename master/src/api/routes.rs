@@ -19,7 +19,7 @@ use crate::api::legacy::{self, View, version};
 use crate::api::request::{self, Request};
 use crate::api::views::ViewRequest;
 use crate::api::{
-    Api, agent_lifecycle, files, logging, maintenance, masters, operator, quota,
+    Api, agent_lifecycle, files, logging, maintenance, masters, operator, pages, quota,
     resource_operations, respond, scheduler, teardown, weights, why,
 };
 use crate::metrics::Counter;
@@ -40,6 +40,7 @@ async fn answer(api: Arc<Api>, mut request: Request) -> Response {
     match canonical(&path) {
         "/api/v1/scheduler" => scheduler::answer(&api, request).await,
         "/api/v1" => operator::answer(&api, request).await,
+        "/ui" | "/sign-in" => pages::answer(api, request).await,
         "/teardown" => teardown::answer(&api, request).await,
         "/quota" if !is_read(&request.method) => quota::answer(&api, None, request).await,
         "/agents/labels" => agent_lifecycle::label(&api, request).await,
@@ -101,6 +102,7 @@ const ENDPOINTS: &[&str] = &[
     "/system/stats",
     "/tasks",
     "/teardown",
+    "/ui",
     "/unreserve",
     "/version",
     "/weights",
@@ -112,6 +114,7 @@ pub(crate) fn canonical(path: &str) -> &str {
     let path = path.trim_end_matches('/');
     let path = match path.strip_prefix("/master") {
         Some(rest) if rest.starts_with('/') => rest,
+        _ if path.is_empty() => "/ui",
         _ => path,
     };
     endpoint_of(path, ENDPOINTS).or(path.strip_suffix(".json")).unwrap_or(path)

@@ -83,7 +83,7 @@ fn render_role(why: &RoleExplanation, now: Now) -> Value {
 }
 
 /// A machine-readable name and an explanation.
-fn reason(obstacle: Obstacle) -> (&'static str, &'static str) {
+pub(super) fn reason(obstacle: Obstacle) -> (&'static str, &'static str) {
     match obstacle {
         Obstacle::Unwanted => {
             ("UNWANTED", "free, but the framework isn't connected or wants no offers for this role")
@@ -132,6 +132,7 @@ mod tests {
         let at = Now { mono: Mono::default(), wall: Timestamp::from_millis(0) };
         let until = at.mono + Duration::from_secs(5);
         let role = |name: &str, state, obstacle, offerable| RoleExplanation {
+            examples: Vec::new(),
             role: Role::parse(name).expect("a role of a test"),
             state,
             share: 0.25,
@@ -140,6 +141,7 @@ mod tests {
             offerable,
         };
         let why = Explanation {
+            agents: Default::default(),
             framework: FrameworkId::parse("f").expect("a valid id"),
             name: "test".into(),
             offers: 1,

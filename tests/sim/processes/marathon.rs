@@ -321,7 +321,9 @@ impl MarathonProcess {
 /// The apps that a change affects.
 fn changed(change: &RootChange) -> Vec<PathId> {
     match change {
-        RootChange::PutApps(puts) => puts.iter().map(|put| put.spec.id.clone()).collect(),
+        RootChange::PutApps(puts) | RootChange::PreviewApps(puts) => {
+            puts.iter().map(|put| put.spec.id.clone()).collect()
+        }
         RootChange::PutGroup(put) => put.apps.keys().cloned().collect(),
         RootChange::ScaleApp { app, .. }
         | RootChange::Rebalance { app, .. }

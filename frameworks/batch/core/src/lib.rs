@@ -37,6 +37,7 @@ mod rows;
 
 pub use jobs::{Cursor, Job, JobState};
 pub use machine::{Answer, Batch, Effect, Input};
+pub use queue::RejectedAgent;
 pub use refusal::Refusal;
 pub use rows::{BadRow, FRAMEWORK_ROW, Row};
 

@@ -40,7 +40,7 @@ struct Class {
     /// Never empty.
     runs: BTreeSet<Rank>,
     /// Why the last offer of an agent didn't fit.
-    rejections: BTreeMap<AgentId, Rejection>,
+    rejections: BTreeMap<AgentId, (String, Rejection)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -231,22 +231,46 @@ impl LaunchQueue {
             return format!("no offers for the role '{}'", self.role);
         };
         let mut counts = BTreeMap::<_, usize>::new();
-        class.rejections.values().for_each(|rejection| *counts.entry(rejection).or_default() += 1);
-        let reasons = counts.into_iter().map(|(rejection, count)| match rejection {
-            Rejection::Resource(name) => format!("{count} without enough free {name}"),
-            Rejection::Constraint(at) => {
-                format!("{count} excluded by {}", needs.constraints[*at].join(" "))
-            }
-            Rejection::Maintenance => format!("{count} in maintenance"),
-            Rejection::Region => format!("{count} in another region"),
-        });
+        class.rejections.values().for_each(|(_, why)| *counts.entry(why).or_default() += 1);
+        let reasons =
+            counts.into_iter().map(|(why, count)| format!("{count} {}", why.in_words(needs)));
         format!("no agent fits: {}", reasons.collect::<Vec<_>>().join(", "))
+    }
+
+    /// The same for each agent.
+    pub(crate) fn rejections(&self, run: RunId) -> Vec<RejectedAgent> {
+        let Some((needs, _)) = self.members.get(&run) else { return Vec::new() };
+        let all = self.classes.get(needs).into_iter().flat_map(|class| &class.rejections);
+        all.map(|(id, (host, why))| RejectedAgent {
+            id: id.clone(),
+            host: host.clone(),
+            reason: why.in_words(needs),
+        })
+        .collect()
+    }
+}
+
+/// An agent whose last offer didn't fit a run.
+pub struct RejectedAgent {
+    pub id: AgentId,
+    pub host: String,
+    pub reason: String,
+}
+
+impl Rejection {
+    fn in_words(&self, needs: &Needs) -> String {
+        match self {
+            Self::Resource(name) => format!("without enough free {name}"),
+            Self::Constraint(at) => format!("excluded by {}", needs.constraints[*at].join(" ")),
+            Self::Maintenance => "in maintenance".into(),
+            Self::Region => "in another region".into(),
+        }
     }
 }
 
 impl Class {
     fn reject(&mut self, offer: &Offer, why: Rejection) {
-        self.rejections.insert(offer.agent.id.clone(), why);
+        self.rejections.insert(offer.agent.id.clone(), (offer.agent.hostname.to_string(), why));
         if self.rejections.len() > REJECTIONS_MAX {
             self.rejections.pop_first();
         }

@@ -11,6 +11,15 @@ use crate::spec::{Dialect, JobEvent};
 const EXPLAINED_MAX: usize = 5;
 
 impl Batch {
+    /// The runs of all jobs that were created before `id`, the newest first.
+    pub fn runs_before(&self, id: RunId) -> impl Iterator<Item = &Run> {
+        self.runs.range(..id).rev().map(|(_, run)| run)
+    }
+
+    pub fn rejected_agents(&self, run: RunId) -> Vec<crate::RejectedAgent> {
+        self.queue.rejections(run)
+    }
+
     pub fn run(&self, id: RunId) -> Result<&Run, Refusal> {
         self.runs.get(&id).ok_or(Refusal::NoRun(id))
     }

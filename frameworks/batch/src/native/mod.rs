@@ -24,6 +24,7 @@ pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outco
     match (method, path) {
         ("GET", ["jobs"]) => list(cx).await,
         ("GET", ["jobs", id]) => show(cx, id).await,
+        ("POST", ["preview"]) => preview(cx).await,
         ("PUT", ["jobs", id]) => put(cx, id).await,
         ("DELETE", ["jobs", id]) => {
             let force = cx.request.query.flag("force", false);
@@ -116,17 +117,38 @@ async fn show(cx: Context<'_>, id: &str) -> Outcome {
     Ok(Reply::ok(&view.to_json()))
 }
 
-async fn put(cx: Context<'_>, id: &str) -> Outcome {
-    cx.authorize_put(id)?;
+/// The job in the request's body.
+fn definition(cx: Context<'_>) -> Outcome<JobSpec> {
     let mut body = cx.request.json()?;
     // What GET has returned may be sent back.
     if let Some(fields) = body.as_object_mut() {
         fields.remove("status");
     }
     let spec: JobSpec = document::read(body)?;
-    Refusal::unless(spec.id.is_empty() || spec.id == id, "/id", "differs from the id in the path")?;
     Refusal::unless(spec.api == Native, "/api", "change this job through that API")?;
     cx.api.config.notify.check_job(&spec.notify)?;
+    Ok(spec)
+}
+
+/// Checks a job, and shows what PUT would change.
+async fn preview(cx: Context<'_>) -> Outcome {
+    let spec = definition(cx)?;
+    cx.authorize_put(&spec.id).and(cx.authorize(ViewRunSpec, &spec.id))?;
+    let (id, after) = (spec.id.clone(), Some(document::tidy(json!(spec))));
+    let old = cx.ask(move |batch| {
+        batch.check_job(&spec)?;
+        Ok(batch.job(&spec.id).ok().map(|job| job.spec.clone()))
+    });
+    let before = old.await?.map(|old| document::tidy(json!(old)));
+    let change =
+        (before != after).then(|| meros_web::diff::change(&id, before.as_ref(), after.as_ref()));
+    Ok(Reply::ok(&json!({"changes": change.as_slice()})))
+}
+
+async fn put(cx: Context<'_>, id: &str) -> Outcome {
+    cx.authorize_put(id)?;
+    let spec = definition(cx)?;
+    Refusal::unless(spec.id.is_empty() || spec.id == id, "/id", "differs from the id in the path")?;
     let id = id.to_owned();
     let (is_new, view) = cx
         .ask(move |batch| {

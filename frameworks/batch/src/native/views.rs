@@ -1,7 +1,7 @@
 //! Jobs and runs in the native API. A view is copied on the core's thread and rendered elsewhere.
 
 use meros_batch_core::calendar::iso_text;
-use meros_batch_core::run::{Attempt, Run, RunId, RunInfo, RunState, Trigger};
+use meros_batch_core::run::{Attempt, Run, RunId, RunInfo, RunResult, RunState, Trigger};
 use meros_batch_core::{Batch, Job, Millis};
 use meros_proto::v1::task_status::Reason;
 use serde::Serialize;
@@ -75,7 +75,7 @@ impl RunView {
 pub(crate) struct RunSummary<'a> {
     id: RunId,
     job: &'a str,
-    state: Value,
+    state: &'static str,
     message: &'a str,
     trigger: Trigger,
     args: &'a [String],
@@ -91,16 +91,10 @@ pub(crate) struct RunSummary<'a> {
 }
 
 pub(crate) fn run(run: &RunInfo) -> RunSummary<'_> {
-    let state = match run.state {
-        RunState::Ended => json!(run.result),
-        RunState::Stopping => json!("stopping"),
-        _ if run.started_at.is_some() => json!("running"),
-        _ => json!("waiting"),
-    };
     RunSummary {
         id: run.id,
         job: &run.spec.id,
-        state,
+        state: state(run),
         message: &run.message,
         trigger: run.trigger,
         args: &run.parameters.args,
@@ -111,6 +105,17 @@ pub(crate) fn run(run: &RunInfo) -> RunSummary<'_> {
         completions: run.completions(),
         succeeded: run.succeeded,
         failed: run.failed,
+    }
+}
+
+pub(crate) fn state(run: &RunInfo) -> &'static str {
+    match (run.state, run.result) {
+        (RunState::Ended, Some(RunResult::Succeeded)) => "succeeded",
+        (RunState::Ended, Some(RunResult::Failed)) => "failed",
+        (RunState::Ended, _) => "stopped",
+        (RunState::Stopping, _) => "stopping",
+        _ if run.started_at.is_some() => "running",
+        _ => "waiting",
     }
 }
 

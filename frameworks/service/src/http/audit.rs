@@ -17,6 +17,8 @@ use tracing::error;
 pub(super) struct Entry<'a> {
     #[serde(skip)]
     pub(super) file: &'a Path,
+    #[serde(skip)]
+    pub(super) is_read: bool,
     pub(super) time: String,
     pub(super) principal: Option<String>,
     pub(super) address: IpAddr,
@@ -34,9 +36,7 @@ pub(super) struct Entry<'a> {
 
 impl Drop for Entry<'_> {
     fn drop(&mut self) {
-        if matches!(&*self.method, "GET" | "HEAD" | "OPTIONS")
-            && !matches!(self.status, Some(401 | 403))
-        {
+        if self.is_read && !matches!(self.status, Some(401 | 403)) {
             return;
         }
         let line = serde_json::to_string(self).unwrap_or_default() + "\n";

@@ -18,7 +18,7 @@ use super::errors::ApiError;
 const BODY_BYTES_MAX: usize = 16 << 20;
 
 /// A request with its body.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Request {
     /// The method; HEAD is told apart only when the answer is sent.
     pub method: Method,

@@ -115,6 +115,10 @@ struct Dispatcher {
 }
 
 impl Dispatcher {
+    fn is_read(&self, method: &Method, path: &str) -> bool {
+        method.is_safe() || path.starts_with(self.names.preview_path)
+    }
+
     async fn audited<B: Buf, E: Display>(
         &self,
         head: RequestHead,
@@ -124,6 +128,7 @@ impl Dispatcher {
         let forwarded_for = head.headers.get_all(proxy::FORWARDED_FOR);
         let mut entry = self.audit_log.as_deref().map(|file| Entry {
             file,
+            is_read: self.is_read(&head.method, head.path.as_str()),
             time: self.clock.now().wall.to_string(),
             principal: admitted.as_ref().ok().and_then(|(principal, _)| principal.clone()),
             address: head.connection.peer.ip(),
@@ -208,7 +213,11 @@ impl Dispatcher {
 
     async fn answer(&self, term: &Term, handler: Arc<dyn Handler>, request: Request) -> Reply {
         let warnings = Arc::clone(&request.warnings);
+        let is_read = self.is_read(&request.method, &request.uri);
         let mut reply = handler.handle(request).await;
+        if !is_read && reply.is_ok() {
+            term.changes.notify();
+        }
         if !term.still_leads().await {
             // It is unknown whether a change was stored, and what was read may be outdated.
             let message = format!("This {} has lost its leadership: ask again.", self.names.title);

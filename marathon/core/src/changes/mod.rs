@@ -92,6 +92,10 @@ impl Draft {
                     }
                 }
             }
+            RootChange::PreviewApps(apps) => {
+                self.dry_run = true;
+                apps.iter().for_each(|put| self.put_app(Arc::clone(&put.spec)));
+            }
             RootChange::DeleteApp(id) => {
                 if self.root.apps.remove(id).is_none() {
                     return Err(ChangeError::AppNotFound(id.clone()));
@@ -343,7 +347,7 @@ impl Marathon {
 /// The group that events name for a change.
 fn group_of(change: &RootChange) -> PathId {
     let app = match change {
-        RootChange::PutApps(apps) => match &apps[..] {
+        RootChange::PutApps(apps) | RootChange::PreviewApps(apps) => match &apps[..] {
             [put] => &put.spec.id,
             _ => return PathId::root(),
         },

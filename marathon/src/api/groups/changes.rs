@@ -38,17 +38,26 @@ pub(crate) async fn create(api: &Api, request: &Request, base: &str) -> Result<R
 
 /// PUT `/v2/groups/{id}`
 pub(crate) async fn put(api: &Api, request: &Request, base: &str) -> Result<Reply, ApiError> {
-    let (id, body) = named(request, base)?;
     let dry_run = request.query.flag("dryRun", false);
-    let wanted = |view: &View| {
-        Ok(PutGroup { dry_run, ..update::wanted(view, &id, &body, AppDefaults::of(&api.config))? })
-    };
-    let done = change(api, request, &id, wanted).await?;
+    let done = replace(api, request, base, dry_run).await?;
     Ok(if dry_run {
         Reply::ok(&json!({"steps": StepView::all(&done.plan)}))
     } else {
         deployed(StatusCode::OK, &done)
     })
+}
+
+pub(crate) async fn replace(
+    api: &Api,
+    request: &Request,
+    base: &str,
+    dry_run: bool,
+) -> Result<ChangeDone, ApiError> {
+    let (id, body) = named(request, base)?;
+    let wanted = |view: &View| {
+        Ok(PutGroup { dry_run, ..update::wanted(view, &id, &body, AppDefaults::of(&api.config))? })
+    };
+    change(api, request, &id, wanted).await
 }
 
 /// PATCH `/v2/groups/{id}`

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use meros_marathon_core::apps::RunSpec;
-use meros_marathon_core::input::{Expect, KillMode, KillTargets, PutApp, PutGroup, RootChange};
+use meros_marathon_core::input::{Expect, KillMode, KillTargets, PutApp, RootChange};
 use meros_marathon_core::instances::InstanceId;
 use meros_marathon_core::output::ChangeDone;
 use meros_marathon_core::path_id::PathId;
@@ -124,23 +124,18 @@ async fn put(api: &Api, request: &Request, in_path: Option<&str>) -> Result<Repl
     }
     let dry_run = request.query.flag("dryRun", false);
     let done = from_snapshot(api, request, |view| {
-        let old = PathId::parse(id).ok().and_then(|id| view.root.apps.get(&id));
-        api.check_put(&request.caller, id, old.is_some())?;
+        let put = requested(api, request, view, &body)?;
         if in_path.is_none() && known(view, id).is_ok() {
             return Err(ApiError::Message(
                 StatusCode::CONFLICT,
                 format!("A pod with id [{id}] already exists."),
             ));
         }
-        let defaults = AppDefaults::of(&api.config).within(&view.root.groups, id);
-        let spec = Arc::new(body.complete(&defaults, old.map(AsRef::as_ref))?);
-        if dry_run {
-            let mut put = PutGroup::of(&view.root, spec.id.parent().unwrap_or_else(PathId::root));
-            put.apps.insert(spec.id.clone(), spec);
-            return Ok(RootChange::PutGroup(PutGroup { dry_run, ..put }));
-        }
-        let expect = old.map_or(Expect::Absent, |old| Expect::Version(old.version));
-        Ok(RootChange::PutApps(vec![PutApp { spec, expect }]))
+        Ok(if dry_run {
+            RootChange::PreviewApps(vec![put])
+        } else {
+            RootChange::PutApps(vec![put])
+        })
     })
     .await?;
     let shown = done.apps.first().map(|put| definition::shown(&put.spec));
@@ -155,6 +150,28 @@ async fn put(api: &Api, request: &Request, in_path: Option<&str>) -> Result<Repl
             Reply::json(StatusCode::CREATED, &shown).with_location(request, id),
         ),
     })
+}
+
+/// Plans to create or replace a pod.
+pub(super) async fn preview(api: &Api, request: &Request) -> Result<ChangeDone, ApiError> {
+    let body = read(&request.json()?, &request.warnings, definition::pod)?;
+    from_snapshot(api, request, |view| {
+        Ok(RootChange::PreviewApps(vec![requested(api, request, view, &body)?]))
+    })
+    .await
+}
+
+fn requested(
+    api: &Api,
+    request: &Request,
+    view: &View,
+    body: &definition::PodBody,
+) -> Result<PutApp, ApiError> {
+    let old = PathId::parse(&body.id).ok().and_then(|id| view.root.apps.get(&id));
+    api.check_put(&request.caller, &body.id, old.is_some())?;
+    let defaults = AppDefaults::of(&api.config).within(&view.root.groups, &body.id);
+    let spec = Arc::new(body.complete(&defaults, old.map(AsRef::as_ref))?);
+    Ok(PutApp { spec, expect: old.map_or(Expect::Absent, |old| Expect::Version(old.version)) })
 }
 
 async fn delete(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {

@@ -6,7 +6,7 @@ use meros_proto::resources::Role;
 use meros_proto::time::{Mono, Now};
 
 use crate::allocator::{Allocator, Obstacle};
-use crate::arena::FrameworkIx;
+use crate::arena::{AgentIx, FrameworkIx};
 
 /// A framework's offers under one role, and what prevents more.
 #[derive(Debug, Clone, PartialEq)]
@@ -23,6 +23,8 @@ pub struct RoleExplanation {
     pub obstacles: BTreeMap<Obstacle, usize>,
     /// The number of agents that may be offered next; 0 unless the framework wants offers.
     pub offerable: usize,
+    /// The first agents of each obstacle.
+    pub examples: Vec<(Obstacle, AgentIx)>,
 }
 
 /// Whether a framework wants offers for a role.
@@ -35,6 +37,8 @@ pub enum SubscriptionState {
     Left,
     Disconnected,
 }
+
+const EXAMPLES_MAX: usize = 20;
 
 impl Allocator {
     /// Explains each role that the framework has or still has resources under. Checks every agent,
@@ -50,6 +54,7 @@ impl Allocator {
                 _ => SubscriptionState::Wants,
             };
             let (mut obstacles, mut offerable) = (BTreeMap::new(), 0);
+            let mut examples = Vec::new();
             let mut first_again: Option<(Mono, usize)> = None;
             for (agent, _) in self.agents.iter() {
                 match self.obstacle(*at, agent) {
@@ -63,7 +68,11 @@ impl Allocator {
                         first_again = Some((first.min(until), count + 1));
                     }
                     Some(Obstacle::Refused { .. }) | None => offerable += 1,
-                    Some(obstacle) => *obstacles.entry(obstacle).or_default() += 1,
+                    Some(obstacle) => {
+                        let count = obstacles.entry(obstacle).or_default();
+                        *count += 1;
+                        examples.extend((*count <= EXAMPLES_MAX).then_some((obstacle, agent)));
+                    }
                 }
             }
             let refused = first_again.map(|(until, count)| (Obstacle::Refused { until }, count));
@@ -76,6 +85,7 @@ impl Allocator {
                 role_share,
                 obstacles,
                 offerable,
+                examples,
             })
         };
         known.clients.iter().filter_map(why).collect()

@@ -35,8 +35,17 @@ impl<'a> Viewer<'a> {
 
     /// Whether the viewer sees a task of a framework that it sees.
     pub(crate) fn sees_task(&self, framework: &FrameworkSpec, task: &Task) -> bool {
+        self.may_on_task(Action::ViewTask, framework, task)
+    }
+
+    pub(crate) fn may_on_task(
+        &self,
+        action: Action,
+        framework: &FrameworkSpec,
+        task: &Task,
+    ) -> bool {
         self.sees_everything()
-            || self.sees(Action::ViewTask, &task.framework, framework, tasks::user_of(task))
+            || self.sees(action, &task.framework, framework, tasks::user_of(task))
     }
 
     /// Whether the viewer sees the executor that a task specifies.

@@ -5,6 +5,7 @@
 
 mod beneath;
 mod browse;
+pub mod growth;
 pub mod owner;
 pub mod requests;
 

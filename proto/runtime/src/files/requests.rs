@@ -71,6 +71,13 @@ pub fn piece(chunk: &Chunk) -> Value {
     json!({ "data": data, "offset": chunk.offset })
 }
 
+/// The same with the `next` offset, which the text doesn't tell if it had invalid bytes.
+pub fn followed_piece(chunk: &Chunk) -> Value {
+    let mut piece = piece(chunk);
+    piece["next"] = json!(chunk.offset + whole_characters(&chunk.data).len() as u64);
+    piece
+}
+
 /// Cuts off an incomplete UTF-8 character at the end. It comes with the next chunk, because clients
 /// continue after the bytes that they received.
 fn whole_characters(bytes: &[u8]) -> &[u8] {

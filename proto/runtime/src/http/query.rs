@@ -24,6 +24,10 @@ impl Query {
         self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
+    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
     /// Whether `name` is `true` in any case, since languages print it differently. `default` if it
     /// is missing.
     pub fn flag(&self, name: &str, default: bool) -> bool {

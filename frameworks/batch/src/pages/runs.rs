@@ -1,0 +1,182 @@
+//! Lists of runs, and the page of one.
+
+use maud::{Markup, html};
+use meros_batch_core::run::{Attempt, AttemptState, Run, RunId, RunInfo};
+use meros_batch_core::{Batch, Millis};
+use meros_plugin_api::authz::Action::{UpdateRunSpec, ViewRunSpec};
+use meros_proto::time::Timestamp;
+use meros_service::pages::{master_link, missing_offers_link};
+use meros_web::{Button, Link, Page, Search, Table, cells, facts, show};
+use serde_json::json;
+
+use crate::context::{Context, Outcome};
+use crate::native::views::state;
+
+/// Runs that one input reads, so that a long list doesn't hold up the core.
+const READ_AT_ONCE: usize = 2_000;
+/// The list of all runs ends here. A search reaches older ones.
+const LISTED_MAX: usize = 10_000;
+
+pub(super) async fn list(cx: Context<'_>) -> Outcome<Page> {
+    let (search, mut before, mut found) = (Search::of(&cx.request.query), RunId::MAX, Vec::new());
+    while found.len() < LISTED_MAX {
+        let brief = |Run { info, .. }: &Run| (info.id, state(info), info.spec.clone());
+        let runs: Vec<_> = cx
+            .ask(move |batch| Ok(batch.runs_before(before).take(READ_AT_ONCE).map(brief).collect()))
+            .await?;
+        let Some((oldest, ..)) = runs.last() else { break };
+        before = *oldest;
+        let shown = runs.iter().filter(|(_, state, job)| {
+            search.matches(state, &[&job.id]) && cx.authorize(ViewRunSpec, &job.id).is_ok()
+        });
+        found.extend(shown.map(|(id, ..)| *id));
+    }
+    let table = table(cx).without_heading().searchable(&[
+        "running",
+        "waiting",
+        "failed",
+        "succeeded",
+        "stopped",
+    ]);
+    Ok(Page::section("Runs").with(rows(cx, table, found).await?))
+}
+
+pub(super) fn table(cx: Context<'_>) -> Table<'_> {
+    Table::new(
+        &cx.request.query,
+        "Runs",
+        &["Run", "State", "Tasks", "Created", "Took", "Trigger", "Message"],
+    )
+    .or("No runs yet.")
+}
+
+pub(super) async fn rows(cx: Context<'_>, table: Table<'_>, ids: Vec<RunId>) -> Outcome<Markup> {
+    let visible = ids[table.visible(ids.len())].to_vec();
+    let read = move |batch: &mut Batch| {
+        let runs = visible.into_iter().filter_map(|id| batch.run(id).ok());
+        Ok(Vec::from_iter(runs.map(|run| (run.info.clone(), batch.why_waiting(run)))))
+    };
+    let row = |(run, waiting): (RunInfo, Vec<String>)| {
+        cells![
+            Link::to(format!("{} #{}", run.spec.id, run.id), "/ui/run", &run.id.to_string()),
+            show::state(state(&run)),
+            progress(&run),
+            time(Some(run.created_at)),
+            took(run.started_at, run.ended_at),
+            word(run.trigger),
+            waiting.first().unwrap_or(&run.message),
+        ]
+    };
+    Ok(table.visible_rows(ids.len(), cx.ask(read).await?.into_iter().map(row).collect()))
+}
+
+pub(super) async fn show(cx: Context<'_>, id: RunId) -> Outcome<Page> {
+    let read = move |batch: &mut Batch| {
+        let run = batch.run(id)?;
+        let attempts: Vec<Attempt> = run.attempts().into_iter().cloned().collect();
+        Ok((
+            run.info.clone(),
+            attempts,
+            batch.why_waiting(run),
+            run.wants_offer(),
+            batch.rejected_agents(id),
+        ))
+    };
+    let (run, attempts, waiting, wants_offer, rejected) = cx.ask(read).await?;
+    let (job, query, term) = (&run.spec.id, &cx.request.query, &cx.api.term);
+    cx.authorize(ViewRunSpec, job)?;
+    let post = |label, verb| Button::new(label, "POST", format!("/v1/batch/runs/{id}/{verb}"));
+    let button = match run.ended_at {
+        Some(_) => post("Run again", "retry").then("/ui/run?id={id}"),
+        None => post("Stop", "stop").warn(format!("Stop run {id} of {job} and kill its tasks?")),
+    };
+    let rejected = Table::new(query, "Offers that don't fit", &["Agent", "Reason"])
+        .rows(rejected, |agent| {
+            cells![master_link(term, &agent.host, "agent", agent.id.as_str()), agent.reason]
+        });
+    let attempts = Table::new(
+        query,
+        "Attempts",
+        &["Task and output", "State", "Agent", "Started", "Took", "Message"],
+    )
+    .sorted_rows(
+        attempts,
+        |it| it.state == AttemptState::Succeeded,
+        |it| attempt(cx, &run, it),
+    );
+    Ok(Page::within("Jobs", format!("{job} #{id}"))
+        .below([job_link(job)])
+        .state(state(&run))
+        .button(cx.authorize(UpdateRunSpec, job).is_ok(), button)
+        .with(facts![
+            ("Tasks", progress(&run)),
+            ("Trigger", word(run.trigger)),
+            ("Created", time(Some(run.created_at))),
+            ("Took", took(run.started_at, run.ended_at)),
+            ("Each task", show::size(run.spec.task.cpus, run.spec.task.mem)),
+            ("Arguments", show::code(&run.parameters.args.join(" "))),
+            ("Result", run.message),
+        ])
+        .with(html! {
+            @if !waiting.is_empty() {
+                p.notice.warn {
+                    b { "Waiting: " } (waiting.join("; ")) ". "
+                    @if wants_offer { (show::list(missing_offers_link(term))) }
+                }
+            }
+        })
+        .with(rejected)
+        .with(attempts))
+}
+
+fn attempt(cx: Context<'_>, run: &RunInfo, attempt: &Attempt) -> Vec<Markup> {
+    let (name, term) =
+        (format!("Index {}, attempt {}", attempt.index, attempt.number), &cx.api.term);
+    let state = show::state(&word(attempt.state));
+    let Some(place) = &attempt.place else { return cells![name, state] };
+    cells![
+        master_link(term, &name, "task", run.task_id(attempt).as_str()),
+        state,
+        master_link(term, &place.host, "agent", &place.agent),
+        time(attempt.started_at),
+        took(attempt.started_at, attempt.ended_at),
+        attempt.message,
+    ]
+}
+
+fn progress(run: &RunInfo) -> Markup {
+    let [succeeded, failed, all] = [run.succeeded, run.failed, run.completions()].map(f64::from);
+    show::bar(
+        &format!("{} of {} done", show::number(succeeded), show::number(all)),
+        &[("good", succeeded), ("bad", failed)],
+        all,
+    )
+}
+
+fn took(start: Option<Millis>, end: Option<Millis>) -> String {
+    let Some(seconds) = start.zip(end).map(|(start, end)| (end - start).max(0) as f64 / 1e3) else {
+        return String::new();
+    };
+    let (unit, size) = [("h", 3_600.0), ("min", 60.0)]
+        .into_iter()
+        .find(|(_, size)| seconds >= *size)
+        .unwrap_or(("s", 1.0));
+    format!("{:.1}\u{a0}{unit}", seconds / size)
+}
+
+/// A variant's name in the API.
+fn word(variant: impl serde::Serialize) -> String {
+    json!(variant).as_str().unwrap_or_default().to_owned()
+}
+
+pub(super) fn time(at: Option<Millis>) -> Markup {
+    show::list(at.map(|at| show::time(Timestamp::from_millis(at.unsigned_abs()))))
+}
+
+pub(super) fn link(id: RunId) -> Link {
+    Link::to(format!("#{id}"), "/ui/run", &id.to_string())
+}
+
+pub(super) fn job_link(id: &str) -> Link {
+    Link::to(id, "/ui/job", id)
+}

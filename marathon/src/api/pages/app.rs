@@ -1,0 +1,139 @@
+//! The page of an app or pod.
+
+use maud::{Markup, html};
+use meros_marathon_core::apps::RunSpec;
+use meros_marathon_core::instances::{Condition, Instance};
+use meros_plugin_api::authz::Action;
+use meros_web::{Button, Field, Link, Page, cells, facts, show};
+use serde_json::json;
+
+use super::context::{Context, app_link, groups_above, kind};
+use super::status::{self, Statuses};
+use super::{apps, deployments, waiting};
+use crate::api::preview::definition;
+
+pub(super) fn show(cx: &Context) -> Option<Page> {
+    let app = cx.app()?;
+    let status = Statuses::new(&cx.view).of(app);
+    let dependencies = app.dependencies.iter().map(|id| {
+        if cx.view.root.apps.contains_key(id) {
+            app_link(id)
+        } else {
+            Link::to(id, "/ui", id.as_str())
+        }
+    });
+    let page = Page::within("Apps", &app.id)
+        .below(groups_above(&app.id))
+        .state(status.state)
+        .with(facts![
+            ("Instances", status.bar()),
+            ("Each", show::size(app.cpus, app.mem)),
+            ("Role", app.role),
+            ("Changed", show::time(app.version.timestamp())),
+            ("Runs", show::code(&apps::program(app))),
+            ("Depends on", show::list(dependencies)),
+            ("Labels", show::labels(&app.labels)),
+        ])
+        .with(html! {
+            (waiting::last_failure(cx, app))
+            (waiting::summary(cx, &app.id))
+            @for it in cx.view.deployments_of(&app.id) { (deployments::panel(cx, it)) }
+        })
+        .with(waiting::by_agent(cx, &app.id))
+        .with(instances(cx, app))
+        .with(show::definition(&definition(app)));
+    Some(with_buttons(cx, app, page))
+}
+
+fn with_buttons(cx: &Context, app: &RunSpec, page: Page) -> Page {
+    let (id, may_update) = (&app.id, cx.may(Action::UpdateRunSpec, &app.id));
+    let url = format!("/v2/{}{id}", kind(app));
+    let scale_to = |label, count: u32| match app.pod {
+        None => Button::new(label, "PATCH", &url).body(json!({"instances": count})),
+        Some(_) => {
+            let mut pod = definition(app);
+            pod["scaling"] = json!({"kind": "fixed", "instances": count});
+            Button::new(label, "PUT", &url).body(pod)
+        }
+    };
+    let versions = cx.view.versions.get(id).into_iter().flat_map(|kept| kept.values().rev());
+    let usual = versions.map(|it| it.instances).find(|count| *count > 0).unwrap_or(1);
+    let is_up = app.instances > 0;
+    let scale = scale_to(if is_up { "Scale" } else { "Resume" }, usual)
+        .ask(format!("How many instances of {id} should run?"))
+        .field(Field::number(
+            "Instances",
+            if app.pod.is_some() { "/scaling/instances" } else { "/instances" },
+        ));
+    let restart = Button::new("Restart", "POST", format!("/v2/apps{id}/restart"))
+        .ask(format!("Replace all instances of {id}, as an update does?"));
+    let suspend = scale_to("Suspend", 0)
+        .warn(format!("Stop all instances of {id}? Its definition and volumes stay."));
+    let delete = Button::new("Delete", "DELETE", &url)
+        .warn(format!("Delete {id} with its versions and persistent volumes?"))
+        .then("/ui");
+    page.button(may_update && !(app.global && is_up), scale)
+        .button(may_update, Link::to("Edit", "/ui/edit", id.as_str()).as_button())
+        .button(true, Link::to("Versions", "/ui/versions", id.as_str()).as_button())
+        .button(may_update && is_up, restart)
+        .button(may_update && is_up, suspend)
+        .button(cx.may(Action::DeleteRunSpec, id), delete)
+}
+
+fn instances(cx: &Context, app: &RunSpec) -> Markup {
+    let found = cx.view.instances_of(&app.id).filter(|it| {
+        it.agent().is_some_and(|agent| {
+            cx.search.is_empty()
+                || cx.search.matches(&state(it), &[it.id.as_str(), &agent.hostname])
+        })
+    });
+    let is_fine =
+        |it: &Instance| it.condition() == Condition::Running && it.healthy() != Some(false);
+    cx.table(
+        "Instances",
+        &["Task and output", "State", "Health", "Agent", "Ports", "Started", "Actions"],
+    )
+    .searchable(&[])
+    .or("No instance runs.")
+    .sorted_rows(found, |it| (is_fine(it), it.active_since()), |it| row(cx, app, it))
+}
+
+fn state(instance: &Instance) -> String {
+    match &instance.task {
+        Some(task) => show::task_state(task.condition.task_state()),
+        None if instance.is_parked() => "stopped".to_owned(),
+        None => "waiting".to_owned(),
+    }
+}
+
+fn row(cx: &Context, app: &RunSpec, instance: &Instance) -> Vec<Markup> {
+    let (state, agent) =
+        (show::state(&state(instance)), show::list(instance.agent().map(|it| cx.agent_link(it))));
+    let Some(task) = &instance.task else { return cells!["Keeps its volumes", state, "", agent] };
+    let host = &task.agent.hostname;
+    let is_outdated = instance.spec.version < app.version_info.last_config_change;
+    let cause = task
+        .health
+        .iter()
+        .filter(|it| !it.is_alive())
+        .find_map(|it| it.last_failure_cause.as_deref());
+    let ports = task.ports.iter().map(|port| Link::new(port, format!("http://{host}:{port}/")));
+    let kill = Button::new("Kill", "POST", "/v2/tasks/delete")
+        .body(json!({"ids": [task.id.as_str()]}))
+        .warn(format!("Kill this instance of {} on {host}? Another one replaces it.", app.id));
+    cells![
+        show::described(
+            show::list(task.live_ids().map(|id| cx.task_link(id))),
+            if is_outdated { "earlier version" } else { "" }
+        ),
+        state,
+        show::list(
+            status::health(instance)
+                .map(|it| show::described(show::state(it), cause.unwrap_or_default()))
+        ),
+        agent,
+        show::list(ports),
+        show::list(task.started_at.map(show::time)),
+        show::list(cx.may(Action::UpdateRunSpec, &app.id).then_some(&kill)),
+    ]
+}

@@ -1,0 +1,60 @@
+//! Marathon's web pages, below `/ui`. Each is a function of one snapshot and its viewer.
+
+mod context;
+mod status;
+
+mod app;
+mod apps;
+mod deployments;
+mod editor;
+mod events;
+mod versions;
+mod waiting;
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use meros_service::http::{ApiError, Reply, Request};
+use meros_web::{Page, Search};
+
+use super::context::Api;
+use context::Context;
+
+const SECTIONS: &[(&str, &str)] =
+    &[("Apps", "/ui"), ("Deployments", "/ui/deployments"), ("Events", "/ui/events")];
+
+pub(super) async fn answer(api: &Arc<Api>, request: &Request) -> Result<Reply, ApiError> {
+    let page: fn(&Context) -> Option<Page> = match request.uri.trim_end_matches('/') {
+        "/ui" => apps::list,
+        "/ui/app" => app::show,
+        "/ui/deployments" => |cx| Some(deployments::list(cx)),
+        "/ui/events" => |cx| Some(events::list(cx)),
+        "/ui/new" => |cx| Some(editor::create(cx)),
+        "/ui/edit" => editor::edit,
+        "/ui/versions" => versions::list,
+        _ => |_| Some(Page::missing("page")),
+    };
+    let rendered = async {
+        let cx = Context {
+            api: Arc::clone(api),
+            view: api.view().await?,
+            search: Search::of(&request.query),
+            request: request.clone(),
+        };
+        let page = tokio::task::spawn_blocking(move || {
+            page(&cx).unwrap_or_else(|| Page::missing("app or group"))
+        })
+        .await;
+        page.map_err(|error| {
+            ApiError::Message(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+        })
+    };
+    meros_service::pages::answer(
+        &api.term,
+        request,
+        &api.config.service.framework_name,
+        SECTIONS,
+        rendered,
+    )
+    .await
+}

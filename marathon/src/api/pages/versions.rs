@@ -1,0 +1,40 @@
+//! The versions of an app, each with its difference from the one before.
+
+use maud::html;
+use meros_plugin_api::authz::Action;
+use meros_web::{Button, Page, cells, diff, show};
+use serde_json::json;
+
+use super::context::{Context, app_link, replacing_url};
+use crate::api::preview::definition;
+
+pub(super) fn list(cx: &Context) -> Option<Page> {
+    let app = cx.app()?;
+    let versions = cx.view.versions.get(&app.id)?;
+    let table = cx.table("Versions", &["Change", "Version", "Actions"]).without_heading().rows(
+        versions.values().rev(),
+        |spec| {
+            let own = definition(spec);
+            let change =
+                match versions.range(..spec.version).next_back().map(|(_, it)| definition(it)) {
+                    None => show::definition(&own),
+                    Some(before) if before == own => html! { "Restarted" },
+                    Some(before) => diff::show(&diff::unified(Some(&before), Some(&own))),
+                };
+            let restore = match spec.pod {
+                Some(_) => Button::new("Restore", "PUT", replacing_url(spec)).body(own),
+                None => Button::new("Restore", "PUT", format!("/v2/apps{}", app.id))
+                    .body(json!({"version": spec.version})),
+            };
+            let restore = restore
+                .ask(format!("Deploy {} as it was at {}?", app.id, spec.version))
+                .then(format!("/ui/app?id={}", app.id));
+            let action = match spec.version == app.version {
+                true => show::state("current"),
+                false => show::list(cx.may(Action::UpdateRunSpec, &app.id).then_some(restore)),
+            };
+            cells![change, show::time(spec.version.timestamp()), action]
+        },
+    );
+    Some(Page::within("Apps", "Versions").below([app_link(&app.id)]).with(table))
+}

@@ -1,0 +1,46 @@
+//! POST `/v2/preview/{apps,pods,groups}`: checks a definition and shows what it would change.
+//!
+//! A path of its own, because older servers would ignore a parameter and deploy the definition.
+
+use meros_marathon_core::apps::RunSpec;
+use meros_plugin_api::authz::Action;
+use meros_service::http::{ApiError, Reply, Request, render};
+use meros_web::diff;
+use serde_json::{Value, json};
+
+use super::context::Api;
+use super::model::app_view::AppView;
+use super::{changes, groups, pods};
+
+pub(super) async fn answer(api: &Api, request: &Request, kind: &str) -> Result<Reply, ApiError> {
+    let done = match kind {
+        "apps" => changes::preview(api, request).await?,
+        "pods" => pods::preview(api, request).await?,
+        "groups" => groups::changes::replace(api, request, "/", true).await?,
+        _ => return Err(ApiError::not_found("There are previews of apps, pods and groups")),
+    };
+    for id in done.plan.affected.keys() {
+        api.term.gate.check(&request.caller, Action::ViewRunSpec, id.as_str())?;
+    }
+    render(move || {
+        let changes = done.plan.affected.iter().map(|(id, it)| {
+            let [before, after] =
+                [&it.before, &it.after].map(|spec| spec.as_deref().map(definition));
+            diff::change(id.as_str(), before.as_ref(), after.as_ref())
+        });
+        Ok(Reply::ok(&json!({"changes": Value::from_iter(changes)})))
+    })
+    .await
+}
+
+/// An app or pod as users edit it: without its version.
+pub(super) fn definition(spec: &RunSpec) -> Value {
+    let mut shown = match spec.pod {
+        Some(_) => pods::definition::shown(spec),
+        None => json!(AppView::without_version_info(spec)),
+    };
+    if let Some(fields) = shown.as_object_mut() {
+        fields.remove("version");
+    }
+    shown
+}

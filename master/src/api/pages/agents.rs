@@ -1,0 +1,168 @@
+//! The list of agents, and the page of one.
+
+use maud::{Markup, html};
+use meros_master_core::AgentView;
+use meros_master_core::registry::Activity;
+use meros_plugin_api::authz::{Action, Object};
+use meros_proto::ids::AgentId;
+use meros_proto::resources::Resources;
+use meros_web::{Page, cells, facts, show};
+use serde_json::json;
+
+use super::context::{Context, framework_link, operator_call, short_id, size};
+use super::tasks;
+
+const STATES: &[&str] = &[
+    "active",
+    "draining",
+    "drained",
+    "deactivated",
+    "disk full",
+    "disconnected",
+    "reconnecting",
+    "unreachable",
+];
+
+pub(super) struct KnownAgent<'a> {
+    id: &'a AgentId,
+    pub(super) state: &'static str,
+    registered: Option<&'a AgentView>,
+}
+
+pub(super) fn all(cx: &Context) -> impl Iterator<Item = KnownAgent<'_>> {
+    let absent = |id, state| KnownAgent { id, state, registered: None };
+    let registered = cx.snapshot.agents.iter().map(|agent| KnownAgent {
+        id: &agent.id,
+        state: state(agent),
+        registered: Some(agent),
+    });
+    registered
+        .chain(cx.snapshot.recovered_agents.iter().map(move |it| absent(&it.id, "reconnecting")))
+        .chain(cx.snapshot.unreachable_agents.iter().map(move |(id, _)| absent(id, "unreachable")))
+}
+
+fn state(agent: &AgentView) -> &'static str {
+    match agent.activity {
+        _ if !agent.connected => "disconnected",
+        Activity::Active if agent.spec.disk_full => "disk full",
+        Activity::Active => "active",
+        Activity::Deactivated => "deactivated",
+        Activity::Draining(_) => "draining",
+        Activity::Drained(_) => "drained",
+    }
+}
+
+pub(super) fn how_to_add(cx: &Context) -> Markup {
+    html! {
+        "No agent has registered, so nothing can run. On each host, start "
+        code { "meros agent --master " (cx.api.identity.for_clients) }
+        ", or the command that " code { "meros master tokens" } " prints."
+    }
+}
+
+pub(super) fn list(cx: &Context) -> Page {
+    let found = all(cx).filter(|agent| {
+        cx.search.is_empty() || {
+            let texts =
+                agent.registered.map(|it| format!("{} {}", it.spec.hostname, it.spec.attributes));
+            cx.search.matches(agent.state, &[agent.id.as_str(), &texts.unwrap_or_default()])
+        }
+    });
+    let row = |agent: &KnownAgent<'_>| {
+        let mut cells = cells![
+            show::described(cx.agent_link(agent.id), short_id(agent.id)),
+            show::state(agent.state)
+        ];
+        if let Some(agent) = agent.registered {
+            cells.extend(allocation(agent));
+            cells.extend(cells![attributes(agent), size(&agent.offered)]);
+        }
+        cells
+    };
+    let columns = ["Host", "State", "CPUs", "Memory", "Disk", "Attributes", "On offer"];
+    let table =
+        cx.table("Agents", &columns).without_heading().searchable(STATES).or(how_to_add(cx));
+    Page::section("Agents").with(table.sorted_rows(
+        found,
+        |it| (it.state == "active", it.registered.map(|it| &*it.spec.hostname)),
+        row,
+    ))
+}
+
+pub(super) fn show(cx: &Context) -> Page {
+    let Some(KnownAgent { id, state, registered }) = all(cx).find(|it| it.id.as_str() == cx.id())
+    else {
+        return Page::missing("agent");
+    };
+    let name = registered.map_or(id.as_str(), |it| &it.spec.hostname);
+    let may = |action| cx.may(action, Object::Agent(id.as_str()));
+    let call =
+        |label, name| operator_call(label, name, &json!({"agent_id": {"value": id.as_str()}}));
+    let drain = format!("End all tasks on {name} and start no new ones there?");
+    let gone = format!("Declare that {name} never returns? Its tasks count as gone.");
+    Page::within("Agents", name)
+        .state(state)
+        .button(
+            state == "active" && may(Action::DeactivateAgent),
+            call("Deactivate", "deactivate_agent"),
+        )
+        .button(
+            matches!(state, "drained" | "deactivated") && may(Action::ReactivateAgent),
+            call("Reactivate", "reactivate_agent"),
+        )
+        .button(
+            matches!(state, "active" | "deactivated" | "disk full") && may(Action::DrainAgent),
+            call("Drain", "drain_agent").warn(drain),
+        )
+        .button(
+            registered.is_none_or(|it| !it.connected) && may(Action::MarkAgentGone),
+            call("Mark as gone", "mark_agent_gone").warn(gone),
+        )
+        .with(show::list(registered.map(|agent| summary(cx, agent))))
+        .with(tasks::rows(
+            cx,
+            tasks::table(cx),
+            &mut cx.tasks().filter(|(_, task)| task.agent == *id),
+        ))
+        .with(offers(cx, id))
+}
+
+fn summary(cx: &Context, agent: &AgentView) -> Markup {
+    let [cpus, mem, disk] = allocation(agent);
+    let resources = cx.viewer().seen_of(&agent.spec.resources);
+    facts![
+        ("CPUs allocated", cpus),
+        ("Memory allocated", mem),
+        ("Disk allocated", disk),
+        ("Address", agent.spec.pid.rsplit('@').next().unwrap_or_default()),
+        ("Registered", show::time(agent.registered)),
+        ("Drain began", show::list(agent.draining_since.map(show::time))),
+        (
+            "Region and zone",
+            show::list(agent.spec.domain.iter().flat_map(|it| [&*it.region, &*it.zone]))
+        ),
+        ("Attributes", attributes(agent)),
+        ("Id", show::code(agent.id.as_str())),
+        ("Resources and reservations", show::code(&resources.to_string())),
+    ]
+}
+
+fn offers(cx: &Context, agent: &AgentId) -> Markup {
+    let all = cx.frameworks().flat_map(|to| to.offers.iter().map(move |offer| (to, offer)));
+    cx.table("Offers", &["Framework", "Role", "Resources", "Offered"])
+        .or("No offer waits for an answer.")
+        .rows(all.filter(|(_, offer)| offer.agent == *agent), |(to, offer)| {
+            cells![framework_link(to), offer.role, size(&offer.resources), show::time(offer.made)]
+        })
+}
+
+fn allocation(agent: &AgentView) -> [Markup; 3] {
+    let amounts = |of: &Resources| [of.cpus(), of.mem(), of.disk()].map(|it| it.as_f64());
+    let (used, total) = (amounts(&agent.used), amounts(&agent.spec.resources));
+    let units = [show::number, show::mebibytes, show::mebibytes];
+    std::array::from_fn(|at| show::usage(used[at], total[at], units[at]))
+}
+
+fn attributes(agent: &AgentView) -> Markup {
+    show::list(agent.spec.attributes.iter().map(|it| show::code(&it.to_string())))
+}

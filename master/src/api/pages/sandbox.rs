@@ -1,0 +1,172 @@
+//! A task's output and resource use, fetched from its agent, which browsers often can't reach.
+//!
+//! Both the master's and the agent's ACLs apply. Only the agent's registered address is contacted.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use http::header::AUTHORIZATION;
+use http::{HeaderValue, StatusCode};
+use maud::html;
+use meros_plugin_api::authz::Action;
+use meros_proto::task_state;
+use meros_runtime::client::get::get_from_role;
+use meros_runtime::files::growth;
+use meros_web::{show, url};
+use serde_json::{Value, json};
+use warp::reply::Response;
+
+use super::context::Context;
+use crate::api::convert::task_status;
+use crate::api::respond::{self, Rejection};
+
+/// How much of the end of a file is shown at first. A reader that falls further behind skips ahead.
+const TAIL_BYTES: u64 = 256 << 10;
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+const TIMEOUT: Duration = growth::WAIT_MAX.saturating_add(Duration::from_secs(5));
+const CPU_SAMPLE: Duration = Duration::from_secs(1);
+
+/// GET `/ui/task/output`: the `text` from `offset` on, and the next `offset`.
+pub(super) async fn output(cx: Context) -> Result<Response, Rejection> {
+    let query = &cx.request.query;
+    let file = if query.get("file") == Some("stderr") { "stderr" } else { "stdout" };
+    let wanted: u64 = query.get("offset").and_then(|it| it.parse().ok()).unwrap_or(0);
+    let sandbox = Sandbox::of(cx, Action::AccessSandbox)?;
+    let read = url("/files/read", &[("path", &format!("{}/{file}", sandbox.directory))]);
+    let size = sandbox.get(&read).await?["offset"].as_u64().unwrap_or(0);
+    // The file may have been truncated.
+    let offset = if wanted > size { 0 } else { wanted }.max(size.saturating_sub(TAIL_BYTES));
+    let body = if sandbox.has_ended && offset == size {
+        json!({"ended": true})
+    } else {
+        let piece = sandbox.get(&format!("{read}&offset={offset}&follow=true")).await?;
+        let text = piece["data"].as_str().unwrap_or_default();
+        // Agents of the first release don't say where to continue.
+        let next = piece["next"].as_u64().unwrap_or(offset.saturating_add(text.len() as u64));
+        let gap = if offset > wanted {
+            format!("\n[{} bytes left out]\n", offset - wanted)
+        } else {
+            String::new()
+        };
+        json!({"text": gap + text, "offset": next})
+    };
+    Ok(respond::body("application/json", body.to_string().into()))
+}
+
+/// GET `/ui/task/usage`: a part of the task's page.
+pub(super) async fn usage(cx: Context) -> Result<Response, Rejection> {
+    let sandbox = Sandbox::of(cx, Action::ViewContainer)?;
+    let before = sandbox.statistics().await?;
+    tokio::time::sleep(CPU_SAMPLE).await;
+    let after = sandbox.statistics().await?;
+    let increase = |name: &str| Some(after[name].as_f64()? - before[name].as_f64()?);
+    let cpus = || {
+        Some(
+            (increase("cpus_user_time_secs")? + increase("cpus_system_time_secs")?).max(0.0)
+                / increase("timestamp")?,
+        )
+    };
+    let mebibytes = |name: &str| Some(after[name].as_f64()? / f64::from(1 << 20));
+    let card = |title, used: Option<f64>, limit: Option<f64>, unit: fn(f64) -> String| {
+        show::list(used.map(|used| {
+            show::card(
+                title,
+                &unit(used),
+                show::list(limit.map(|limit| show::usage(used, limit, unit))),
+            )
+        }))
+    };
+    let memory = mebibytes("mem_rss_bytes").or(mebibytes("mem_total_bytes"));
+    let cards = [
+        card("CPUs used", cpus(), after["cpus_limit"].as_f64(), show::number),
+        card("Memory used", memory, mebibytes("mem_limit_bytes"), show::mebibytes),
+        card(
+            "Disk used",
+            mebibytes("disk_used_bytes"),
+            mebibytes("disk_limit_bytes"),
+            show::mebibytes,
+        ),
+    ];
+    Ok(respond::body("text/html; charset=utf-8", html! { @for card in cards { (card) } }.0.into()))
+}
+
+struct Sandbox {
+    agent: SocketAddr,
+    authorization: Option<HeaderValue>,
+    framework: String,
+    executor: String,
+    directory: String,
+    has_ended: bool,
+}
+
+impl Sandbox {
+    /// Takes `cx`, so that its snapshot isn't held while the agent is asked.
+    fn of(cx: Context, action: Action) -> Result<Self, Rejection> {
+        let missing = |text| Rejection::new(StatusCode::NOT_FOUND, text);
+        let (framework, task) =
+            cx.task().ok_or_else(|| missing("The master doesn't know this task."))?;
+        if !cx.viewer().may_on_task(action, &framework.spec, task) {
+            return Err(Rejection::new(StatusCode::FORBIDDEN, "You may not see this."));
+        }
+        let agent =
+            cx.agent(&task.agent).and_then(|it| it.spec.pid.rsplit('@').next()?.parse().ok());
+        let executor = task.executor.as_ref().map_or(task.id.as_str(), |id| id.as_str()).to_owned();
+        let container =
+            task.statuses.iter().find_map(|it| task_status(it).container_status?.container_id);
+        let nested = container.filter(|id| id.parent.is_some()).and_then(|id| id.value);
+        // An executor writes the status, and must not point to other sandboxes.
+        let nested = nested
+            .filter(|id| !id.contains(['/', '.']))
+            .map(|id| format!("/containers/{id}"))
+            .unwrap_or_default();
+        Ok(Self {
+            agent: agent.ok_or_else(|| missing("The task's agent isn't registered."))?,
+            authorization: cx.request.headers.get(AUTHORIZATION).cloned(),
+            directory: format!("/framework/{}/executor/{executor}/latest{nested}", framework.id),
+            framework: framework.id.to_string(),
+            executor,
+            has_ended: task_state::is_terminal(task.state),
+        })
+    }
+
+    async fn statistics(&self) -> Result<Value, Rejection> {
+        let all = self
+            .get(&url(
+                "/containers",
+                &[("framework_id", &self.framework), ("executor_id", &self.executor)],
+            ))
+            .await?;
+        let mut all = all.as_array().into_iter().flatten();
+        let own = all
+            .find(|it| it["executor_id"] == self.executor && it["framework_id"] == self.framework);
+        Ok(own.map(|it| it["statistics"].clone()).unwrap_or_default())
+    }
+
+    /// Passes the user's credential on only if the agent asks for one.
+    async fn get(&self, path: &str) -> Result<Value, Rejection> {
+        let failed = |why: &dyn std::fmt::Display| {
+            Rejection::new(
+                StatusCode::BAD_GATEWAY,
+                format!("The agent at {} can't show this: {why}", self.agent),
+            )
+        };
+        let send = |authorization| get_from_role(self.agent, path, authorization, ANSWER_BYTES_MAX);
+        let exchange = tokio::time::timeout(TIMEOUT, async {
+            match send(None).await? {
+                first if first.status == StatusCode::UNAUTHORIZED => {
+                    send(self.authorization.clone()).await
+                }
+                first => Ok(first),
+            }
+        });
+        let answer =
+            exchange.await.map_err(|_| failed(&"no answer"))?.map_err(|error| failed(&error))?;
+        match answer.status {
+            StatusCode::OK => serde_json::from_slice(&answer.body).map_err(|_| failed(&"not JSON")),
+            StatusCode::NOT_FOUND => {
+                Err(failed(&"the task hasn't started, or its files are deleted"))
+            }
+            other => Err(failed(&other)),
+        }
+    }
+}

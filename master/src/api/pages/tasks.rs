@@ -1,0 +1,161 @@
+//! Lists of tasks, and the page of one.
+
+use std::cmp::Reverse;
+
+use maud::{Markup, html};
+use meros_master_core::{Status, Task};
+use meros_plugin_api::authz::Action;
+use meros_proto::task_state;
+use meros_proto::time::Timestamp;
+use meros_proto::v1::{self, TaskState};
+use meros_web::{Link, Page, Table, cells, facts, show, url};
+
+use super::context::{Context, FrameworkTask, framework_link, size};
+use crate::api::convert::{kept, task_status};
+
+const STATES: &[&str] = &[
+    "staging",
+    "starting",
+    "running",
+    "killing",
+    "finished",
+    "killed",
+    "failed",
+    "lost",
+    "gone",
+    "unreachable",
+];
+
+pub(super) fn list(cx: &Context) -> Page {
+    Page::section("Tasks").with(rows(cx, table(cx).without_heading(), &mut cx.tasks()))
+}
+
+pub(super) fn table(cx: &Context) -> Table<'_> {
+    cx.table("Tasks", &["Task", "State", "Since", "Framework", "Agent", "Resources"])
+        .searchable(STATES)
+        .or("No tasks.")
+}
+
+/// Live tasks first, then by their last change.
+pub(super) fn rows<'a>(
+    cx: &Context,
+    table: Table<'_>,
+    tasks: &mut dyn Iterator<Item = FrameworkTask<'a>>,
+) -> Markup {
+    let found = tasks.filter(|(framework, task)| {
+        cx.search.is_empty()
+            || cx.search.matches(
+                &show::task_state(task.state),
+                &[&task.name, task.id.as_str(), &framework.spec.name],
+            )
+    });
+    table.sorted_rows(
+        found,
+        |(_, task)| (task_state::is_terminal(task.state), changed_at(task).map(Reverse)),
+        |(framework, task)| {
+            cells![
+                show::described(link(task), task.id.as_str()),
+                show::state(&show::task_state(task.state)),
+                show::list(changed_at(task).map(show::time)),
+                framework_link(framework),
+                cx.agent_link(&task.agent),
+                size(&task.resources),
+            ]
+        },
+    )
+}
+
+pub(super) fn show(cx: &Context) -> Page {
+    let Some((framework, task)) = cx.task() else {
+        return Page::missing("task").with("The master remembers only the latest ended tasks.");
+    };
+    let may = |action| cx.viewer().may_on_task(action, &framework.spec, task);
+    let info: v1::TaskInfo = kept(&task.raw);
+    let labels = info
+        .labels
+        .iter()
+        .flat_map(|it| &it.labels)
+        .map(|it| show::code(&format!("{}={}", it.key(), it.value())));
+    let is_running = task.state == TaskState::TaskRunning;
+    let healthy =
+        task.statuses.last().and_then(|it| task_status(it).healthy).filter(|_| is_running);
+    let history = cx.table("History", &["State", "Time", "Message"]).rows(
+        task.statuses.iter().rev(),
+        |status| {
+            cells![
+                show::state(&show::task_state(status.state())),
+                show::time(status.timestamp()),
+                message(status)
+            ]
+        },
+    );
+    Page::within("Tasks", name(task))
+        .state(&show::task_state(task.state))
+        .script("task.js")
+        .with(facts![
+            ("Framework", framework_link(framework)),
+            ("Agent", cx.agent_link(&task.agent)),
+            ("Role", task.role),
+            ("Resources", size(&task.resources)),
+            (
+                "Health",
+                show::list(healthy.map(|is| show::state(if is { "healthy" } else { "unhealthy" })))
+            ),
+            (
+                "Image",
+                show::list(
+                    info.container.as_ref().and_then(|it| it.docker.as_ref()?.image.as_ref())
+                )
+            ),
+            ("Id", show::code(task.id.as_str())),
+            ("Labels", show::list(labels)),
+        ])
+        .with(html! {
+            @if is_running && may(Action::ViewContainer) {
+                div.cards #usage data-keep { (show::card("Resource use", "…", "measuring")) }
+            }
+        })
+        .with(history)
+        .with(html! { @if may(Action::AccessSandbox) { (output()) } })
+}
+
+/// Filled by `task.js`.
+fn output() -> Markup {
+    html! {
+        div #output data-keep {
+            div.toolbar {
+                h2 { "Output" }
+                div.buttons {
+                    button data-file="stdout" aria-pressed="true" { "stdout" }
+                    button data-file="stderr" aria-pressed="false" { "stderr" }
+                }
+            }
+            p.notice.warn #log-problem hidden {}
+            pre #log role="log" aria-live="off" aria-label="Output" tabindex="0" {}
+        }
+    }
+}
+
+fn name(task: &Task) -> &str {
+    if task.name.trim().is_empty() { task.id.as_str() } else { &task.name }
+}
+
+pub(super) fn link(task: &Task) -> Link {
+    Link::new(
+        name(task),
+        url("/ui/task", &[("id", task.id.as_str()), ("framework", task.framework.as_str())]),
+    )
+}
+
+pub(super) fn changed_at(task: &Task) -> Option<Timestamp> {
+    task.statuses.last().map(Status::timestamp)
+}
+
+/// The status's message, or else its reason.
+pub(super) fn message(status: &Status) -> String {
+    let status = task_status(status);
+    let reason = status
+        .reason
+        .map(|_| show::constant(status.reason().as_str_name().trim_start_matches("REASON_")));
+    status.message.filter(|text| !text.is_empty()).or(reason).unwrap_or_default()
+}

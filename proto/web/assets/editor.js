@@ -1,0 +1,90 @@
+// Keeps the inputs and the JSON of a definition equal, and has the server check it. See src/editor.rs.
+
+import { byId, call, details, element, forced, inputFor, notice, refusal, withId } from "./api.js";
+
+/**
+ * @type {{existing: string | null, fields: import("./api.js").Field[], preview: string,
+ *   method: string, url: string, next: string}}
+ */
+const editor = JSON.parse(byId("editor").dataset.editor ?? "");
+const json = /** @type {HTMLTextAreaElement} */ (byId("json"));
+const fields = editor.fields.map(inputFor);
+let [typing, isSaving, savedText] = [0, false, json.value];
+
+/** @param {Node[]} notices */
+const report = (...notices) => byId("verdict").replaceChildren(...notices);
+
+/** @returns {Record<string, unknown> | undefined} The definition, unless the text isn't a JSON object. */
+function parse() {
+  try {
+    const parsed = JSON.parse(json.value.trim());
+    if (!(parsed instanceof Object) || Array.isArray(parsed)) throw new Error("A definition is a JSON object.");
+    json.ariaInvalid = "false";
+    return parsed;
+  } catch (error) {
+    json.ariaInvalid = "true";
+    report(notice("bad", /** @type {Error} */ (error).message));
+    return undefined;
+  }
+}
+
+/** @param {string} unified */
+function showDifference(unified) {
+  const lines = unified.trimEnd().split("\n").slice(1).map((line) =>
+    element(line[0] === "+" ? "ins" : line[0] === "-" ? "del" : "span", {}, line[0] === "@" ? "…" : line));
+  byId("difference").replaceChildren(...lines);
+}
+
+/** Returns the definition's full id if it can be saved. */
+async function check() {
+  const [text, definition] = [json.value, parse()];
+  if (!definition) return undefined;
+  const answer = await call("POST", editor.preview, definition);
+  if (text !== json.value) return undefined;
+  const wrong = details(answer).map(({ path }) => path.replace(/\((\d+)\)/g, "/$1"));
+  for (const { input } of fields) input.ariaInvalid = String(wrong.includes(input.name));
+  showDifference("");
+  if (!answer.ok) return report(refusal(answer));
+
+  /** @type {{id: string, action: string, diff: string} | undefined} */
+  const change = answer.body.changes[0];
+  if (!editor.existing && change?.action !== "create") return report(notice("bad", "This id is in use."));
+  if (editor.existing && definition.id !== editor.existing) return report(notice("bad", "The id can't be changed."));
+  const warnings = answer.warning ? [notice("warn", answer.warning)] : [];
+  report(notice("good", change ? "The definition is valid." : "Nothing is changed."), ...warnings);
+  if (editor.existing && change) showDifference(change.diff);
+  return editor.existing ?? change?.id;
+}
+
+/** @param {string} url */
+async function save(url) {
+  if (isSaving) return;
+  isSaving = true;
+  clearTimeout(typing);
+  const id = await check();
+  const answer = id && (await call(editor.method, withId(url, id), parse()));
+  isSaving = false;
+  if (!answer) return;
+  if (!answer.ok) return report(refusal(answer, () => save(forced(editor.url))));
+  savedText = json.value;
+  location.assign(withId(editor.next, id));
+}
+
+byId("fields").append(...fields.map((field) => field.label));
+for (const field of fields) field.show(parse());
+
+byId("editor").oninput = ({ target }) => {
+  const definition = parse();
+  const typedIn = fields.find((field) => field.input === target);
+  if (definition && typedIn) json.value = JSON.stringify(typedIn.applyTo(definition), null, 2);
+  else if (definition) fields.forEach((field) => field.show(definition));
+  clearTimeout(typing);
+  typing = window.setTimeout(check, 300);
+};
+byId("editor").onsubmit = (event) => {
+  event.preventDefault();
+  save(editor.url);
+};
+window.onbeforeunload = (event) => {
+  if (json.value !== savedText) event.preventDefault();
+};

@@ -1,0 +1,126 @@
+// Keeps the page current: when the role reports a change, fetches it again and applies the difference.
+
+import { absolute, byId, sleep } from "./api.js";
+
+/** The pause after an update, in multiples of its time on the server: 1 % of a core. */
+const PAUSE_FACTOR = 100;
+const [PAUSE_MIN, PAUSE_MAX, RETRY] = [500, 10_000, 2_000];
+/** @type {[Intl.RelativeTimeFormatUnit, number][]} */
+const UNITS = [["day", 86_400], ["hour", 3_600], ["minute", 60], ["second", 1]];
+const relative = new Intl.RelativeTimeFormat("en", { style: "short" });
+
+/** @type {EventSource | undefined} */
+let changes;
+let [isStale, isUpdating, latestRequest] = [false, false, 0];
+
+/** @param {Document} page */
+function showTimes(page) {
+  for (const time of page.querySelectorAll("time")) {
+    const at = new Date(time.dateTime);
+    const seconds = (at.getTime() - Date.now()) / 1000;
+    const [unit, size] = UNITS.find(([, size]) => Math.abs(seconds) >= 2 * size) ?? [];
+    time.textContent = unit && size ? relative.format(Math.round(seconds / size), unit) : "now";
+    time.title = at.toLocaleString();
+  }
+}
+
+/**
+ * Makes `shown` equal to `wanted` and keeps what it can, so that focus and selections stay.
+ * Elements with `data-keep` belong to the user or to another script.
+ * @type {(shown: ChildNode, wanted: ChildNode) => void}
+ */
+function patch(shown, wanted) {
+  if (shown.isEqualNode(wanted)) return;
+  const areAlike = shown instanceof Element && wanted instanceof Element
+    && shown.tagName === wanted.tagName && shown.id === wanted.id
+    // A focused button must not turn into another one.
+    && shown.getAttribute("data-call") === wanted.getAttribute("data-call");
+  if (!areAlike) return shown.replaceWith(wanted);
+  if (shown.hasAttribute("data-keep")) return;
+  for (const name of shown.getAttributeNames()) {
+    if (name !== "open" && !wanted.hasAttribute(name)) shown.removeAttribute(name);
+  }
+  for (const { name, value } of wanted.attributes) shown.setAttribute(name, value);
+  const [before, after] = [[...shown.childNodes], [...wanted.childNodes]];
+  after.forEach((child, at) => (before[at] ? patch(before[at], child) : shown.append(child)));
+  before.slice(after.length).forEach((child) => child.remove());
+}
+
+/** @type {(text: string, tone: string) => void} */
+function showConnection(text, tone) {
+  const shown = byId("connection");
+  if (shown.textContent !== text) Object.assign(shown, { textContent: text, className: tone });
+}
+
+/** Updates the page. Returns the milliseconds to wait before the next time. */
+export async function refresh() {
+  const request = ++latestRequest;
+  try {
+    const response = await fetch(absolute(location.pathname + location.search), { redirect: "manual" });
+    // Another master leads.
+    if (response.type === "opaqueredirect") location.reload();
+    const cost = response.headers.get("Server-Timing")?.match(/render;dur=([\d.]+)/);
+    if (!cost || response.status >= 500) throw new Error("not a page");
+    const page = new DOMParser().parseFromString(await response.text(), "text/html");
+    if (request !== latestRequest) return PAUSE_MIN;
+    // An error page has become the real one, which needs its script.
+    if (page.querySelectorAll("[type=module]").length > document.querySelectorAll("[type=module]").length) {
+      location.reload();
+    }
+    showTimes(page);
+    for (const part of page.querySelectorAll("#main, #sections")) patch(byId(part.id), part);
+    if (changes?.readyState === EventSource.OPEN) showConnection("Live", "good");
+    return Math.min(Math.max(Number(cost[1]) * PAUSE_FACTOR, PAUSE_MIN), PAUSE_MAX);
+  } catch {
+    showConnection("Not live", "bad");
+    isStale = true;
+    return RETRY;
+  }
+}
+
+async function update() {
+  isStale = true;
+  if (isUpdating) return;
+  isUpdating = true;
+  while (isStale && !document.hidden) {
+    isStale = false;
+    await sleep(await refresh());
+  }
+  isUpdating = false;
+}
+
+/** Hidden tabs don't listen: a browser has only six connections to a server. */
+function listen() {
+  changes?.close();
+  if (document.hidden) return;
+  const source = (changes = new EventSource(absolute("/ui/changes")));
+  source.onmessage = update;
+  source.onerror = async () => {
+    source.close();
+    showConnection("Not live", "bad");
+    await sleep(RETRY);
+    const probe = await fetch(source.url, { method: "HEAD", redirect: "manual" }).catch(() => null);
+    if (probe?.type === "opaqueredirect") location.reload();
+    else if (changes === source && ![401, 403].includes(probe?.status ?? 0)) listen();
+  };
+}
+
+let typing = 0;
+document.addEventListener("input", ({ target }) => {
+  const form = target instanceof Element && target.closest("#search");
+  if (!(form instanceof HTMLFormElement)) return;
+  const filled = [...new FormData(form)].filter(([, value]) => value).map((pair) => pair.map(String));
+  clearTimeout(typing);
+  typing = window.setTimeout(() => {
+    history.replaceState(null, "", `?${new URLSearchParams(filled)}`);
+    refresh();
+  }, 200);
+});
+
+showTimes(document);
+setInterval(() => showTimes(document), 5_000);
+// An editor is never replaced, not even when its app is deleted.
+if (!document.getElementById("editor")) {
+  document.addEventListener("visibilitychange", listen);
+  listen();
+}

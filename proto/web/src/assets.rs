@@ -1,0 +1,23 @@
+//! The style sheet and scripts, which are part of the binary.
+
+use bytes::Bytes;
+use http::Response;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+
+/// The file `/ui/assets/NAME`.
+pub fn asset(name: &str) -> Option<Response<Bytes>> {
+    const SCRIPT: &str = "text/javascript; charset=utf-8";
+    let (media_type, text) = match name {
+        "style.css" => ("text/css; charset=utf-8", include_str!("../assets/style.css")),
+        "icon.svg" => ("image/svg+xml", include_str!("../assets/icon.svg")),
+        "api.js" => (SCRIPT, include_str!("../assets/api.js")),
+        "buttons.js" => (SCRIPT, include_str!("../assets/buttons.js")),
+        "editor.js" => (SCRIPT, include_str!("../assets/editor.js")),
+        "live.js" => (SCRIPT, include_str!("../assets/live.js")),
+        "task.js" => (SCRIPT, include_str!("../assets/task.js")),
+        _ => return None,
+    };
+    let head =
+        Response::builder().header(CONTENT_TYPE, media_type).header(CACHE_CONTROL, "max-age=60");
+    head.body(text.into()).ok()
+}

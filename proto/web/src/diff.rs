@@ -1,0 +1,42 @@
+//! Differences between two versions of a definition.
+
+use std::time::Duration;
+
+use maud::{Markup, html};
+use serde_json::{Value, json};
+use similar::TextDiff;
+
+/// After this time the result is still correct, but longer than necessary.
+const TIMEOUT: Duration = Duration::from_millis(100);
+
+/// A unified diff of the indented JSON. `None` is a definition that doesn't exist.
+pub fn unified(before: Option<&Value>, after: Option<&Value>) -> String {
+    let [before, after] =
+        [before, after].map(|it| it.map(|it| format!("{it:#}\n")).unwrap_or_default());
+    TextDiff::configure().timeout(TIMEOUT).diff_lines(&before, &after).unified_diff().to_string()
+}
+
+/// One entry of `changes` in the response to a preview.
+pub fn change(id: &str, before: Option<&Value>, after: Option<&Value>) -> Value {
+    let action = match (before, after) {
+        (None, _) => "create",
+        (_, None) => "remove",
+        _ => "update",
+    };
+    json!({"id": id, "action": action, "diff": unified(before, after)})
+}
+
+pub fn show(unified: &str) -> Markup {
+    html! {
+        pre.diff {
+            @for line in unified.lines().skip(1) {
+                @match line.bytes().next() {
+                    Some(b'+') => { ins { (line) } }
+                    Some(b'-') => { del { (line) } }
+                    Some(b'@') => { span { "…" } }
+                    _ => { span { (line) } }
+                }
+            }
+        }
+    }
+}

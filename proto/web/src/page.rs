@@ -1,0 +1,198 @@
+//! A page, and the layout and headers around it.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{self, HeaderValue};
+use http::{Response, StatusCode};
+use maud::{DOCTYPE, Markup, Render, html};
+use meros_proto::versions::MEROS_VERSION;
+
+use crate::link::Link;
+use crate::show;
+
+/// No inline scripts or styles, nothing from other hosts, no frames.
+const POLICY: &str = "default-src 'self'; object-src 'none'; base-uri 'none'; form-action 'self'; \
+                      frame-ancestors 'none'";
+
+#[derive(Default)]
+#[must_use]
+pub struct Page {
+    status: StatusCode,
+    title: String,
+    /// The entry of the navigation that it belongs to.
+    section: &'static str,
+    /// Pages between the section and this one.
+    parents: Vec<Link>,
+    state: Markup,
+    buttons: Vec<Markup>,
+    parts: Vec<Markup>,
+    script: Option<&'static str>,
+}
+
+impl Page {
+    /// The page that an entry of the navigation leads to.
+    pub fn section(name: &'static str) -> Self {
+        Self::within(name, name)
+    }
+
+    pub fn within(section: &'static str, title: impl Display) -> Self {
+        Self { section, title: title.to_string(), ..Self::default() }
+    }
+
+    pub fn error(status: StatusCode, message: impl Display) -> Self {
+        let page = Self::within("", status.canonical_reason().unwrap_or("Error"));
+        Self { status, ..page.with(html! { p.empty { (message.to_string()) } }) }
+    }
+
+    /// The same for what doesn't exist and what the user may not see.
+    pub fn missing(kind: &str) -> Self {
+        Self::error(
+            StatusCode::NOT_FOUND,
+            format!("This {kind} doesn't exist, or you may not see it."),
+        )
+    }
+
+    pub fn below(mut self, parents: impl IntoIterator<Item = Link>) -> Self {
+        self.parents.extend(parents);
+        self
+    }
+
+    pub fn state(self, state: &str) -> Self {
+        Self { state: show::state(state), ..self }
+    }
+
+    /// Adds a control next to the title, if it applies and the user may use it.
+    pub fn button(mut self, is_shown: bool, button: impl Render) -> Self {
+        self.buttons.extend(is_shown.then(|| button.render()));
+        self
+    }
+
+    /// Appends content, which may be empty.
+    pub fn with(mut self, part: impl Render) -> Self {
+        self.parts.push(part.render());
+        self
+    }
+
+    pub fn script(self, asset: &'static str) -> Self {
+        Self { script: Some(asset), ..self }
+    }
+}
+
+pub enum User {
+    /// The role doesn't authenticate.
+    Anonymous,
+    /// May read, but has to sign in for changes.
+    SignedOut,
+    SignedIn(String),
+}
+
+/// The pages of one role, for one user.
+pub struct Site {
+    pub name: String,
+    /// Names and paths.
+    pub sections: &'static [(&'static str, &'static str)],
+    /// The sites of other roles.
+    pub neighbours: Vec<Link>,
+    pub user: User,
+    /// Shown above every page.
+    pub warning: Option<&'static str>,
+}
+
+impl Site {
+    /// `cost` is the time that the page took. The browser updates expensive pages less often.
+    pub fn respond(&self, page: &Page, cost: Duration) -> Response<Bytes> {
+        Response::builder()
+            .status(page.status)
+            .header(header::CONTENT_TYPE, "text/html; charset=utf-8")
+            .header(header::CONTENT_SECURITY_POLICY, POLICY)
+            .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
+            .header(header::REFERRER_POLICY, "same-origin")
+            .header(header::CACHE_CONTROL, "no-store")
+            .header("server-timing", format!("render;dur={:.1}", cost.as_secs_f64() * 1e3))
+            .body(self.document(page).0.into())
+            .expect("the headers are constants and a number")
+    }
+
+    fn document(&self, page: &Page) -> Markup {
+        html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    title { (page.title) " · " (self.name) " · Meros" }
+                    link rel="icon" href="/ui/assets/icon.svg";
+                    link rel="stylesheet" href="/ui/assets/style.css";
+                    @for script in ["live.js", "buttons.js"].into_iter().chain(page.script) {
+                        script type="module" src={ "/ui/assets/" (script) } {}
+                    }
+                }
+                body {
+                    (self.sidebar(page))
+                    main #main tabindex="-1" {
+                        (self.heading(page))
+                        div { @if let Some(text) = self.warning { p.notice.bad { (text) } } }
+                        // Empty parts keep their place, so that updates find the others.
+                        @for part in &page.parts { div { (part) } }
+                    }
+                    p #toast role="status" {}
+                }
+            }
+        }
+    }
+
+    fn sidebar(&self, page: &Page) -> Markup {
+        html! {
+            header {
+                a.skip href="#main" { "Skip to content" }
+                a.brand href="/ui" {
+                    img src="/ui/assets/icon.svg" alt="" width="28" height="28";
+                    span { b { "Meros" } small { (self.name) } }
+                }
+                nav #sections aria-label="Main" {
+                    @for (name, path) in self.sections {
+                        @let current = (*name == page.section).then_some("page");
+                        a href=(path) aria-current=[current] { (name) }
+                    }
+                    div.neighbours { @for link in &self.neighbours { (link) } }
+                }
+                div.session {
+                    span #connection role="status" {}
+                    @match &self.user {
+                        User::Anonymous => {}
+                        User::SignedOut => { a href="/sign-in" { "Sign in" } }
+                        User::SignedIn(name) => { span { "Signed in as " (name) } }
+                    }
+                    small { "Version " (MEROS_VERSION) }
+                }
+            }
+        }
+    }
+
+    fn heading(&self, page: &Page) -> Markup {
+        let section =
+            self.sections.iter().find(|(name, _)| *name == page.section && *name != page.title);
+        html! {
+            div.heading {
+                @if let Some((name, path)) = section {
+                    nav aria-label="Breadcrumb" {
+                        a href=(path) { (name) }
+                        @for parent in &page.parents { " › " (parent) }
+                    }
+                }
+                h1 { (page.title) }
+                (page.state)
+                div.buttons { @for button in &page.buttons { (button) } }
+            }
+        }
+    }
+}
+
+pub fn redirect(path: &'static str) -> Response<Bytes> {
+    let mut response = Response::default();
+    *response.status_mut() = StatusCode::FOUND;
+    response.headers_mut().insert(header::LOCATION, HeaderValue::from_static(path));
+    response
+}

@@ -1,0 +1,146 @@
+//! Small parts of pages: states, times, amounts, summaries.
+
+use maud::{Markup, Render, html};
+use meros_proto::time::Timestamp;
+use meros_proto::v1::TaskState;
+use serde_json::Value;
+
+/// A list of names and values: `facts![("Host", host)]`. Empty values are left out.
+#[macro_export]
+macro_rules! facts {
+    ($(($name:expr, $value:expr $(,)?)),* $(,)?) => {
+        $crate::show::facts(&[$(($name, ::maud::html! { ($value) })),*])
+    };
+}
+
+pub fn facts(facts: &[(&str, Markup)]) -> Markup {
+    html! {
+        dl.facts {
+            @for (name, value) in facts.iter().filter(|(_, value)| !value.0.is_empty()) {
+                div { dt { (name) } dd { (value) } }
+            }
+        }
+    }
+}
+
+/// A state in lower case, coloured by whether it needs attention.
+pub fn state(name: &str) -> Markup {
+    let tone = match name {
+        "active" | "running" | "healthy" | "leader" | "succeeded" | "connected" | "done" => "good",
+        "staging" | "starting" | "deploying" | "scheduled" | "in progress" => "busy",
+        "waiting" | "draining" | "killing" | "stopping" | "paused" | "reconnecting" => "warn",
+        "failed" | "failing" | "error" | "lost" | "dropped" | "gone" | "down" => "bad",
+        "unhealthy" | "unreachable" | "disconnected" | "disk full" => "bad",
+        _ => "",
+    };
+    html! { span class={ "state " (tone) } { (name) } }
+}
+
+/// `running` for TASK_RUNNING.
+pub fn task_state(state: TaskState) -> String {
+    constant(state.as_str_name().trim_start_matches("TASK_"))
+}
+
+/// The name of an API's constant as words.
+pub fn constant(name: &str) -> String {
+    name.to_ascii_lowercase().replace('_', " ")
+}
+
+/// The browser shows it relative to the present.
+pub fn time(at: Timestamp) -> Markup {
+    html! { time datetime=(at) { (at) } }
+}
+
+/// With at most two decimals, and commas between thousands.
+pub fn number(value: f64) -> String {
+    let mut text = format!("{value:.2}");
+    let whole = text.find('.').unwrap_or(0);
+    for at in (1..whole.saturating_sub(2)).rev().step_by(3) {
+        text.insert(at, ',');
+    }
+    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+pub fn count(count: usize) -> String {
+    number(count as f64)
+}
+
+/// `1 agent`, `2 agents`.
+pub fn counted(amount: usize, noun: &str) -> String {
+    format!("{} {noun}{}", count(amount), if amount == 1 { "" } else { "s" })
+}
+
+pub fn mebibytes(value: f64) -> String {
+    let units = [("PiB", 1 << 30), ("TiB", 1 << 20), ("GiB", 1 << 10)];
+    let (unit, size) =
+        units.into_iter().find(|(_, size)| value >= f64::from(*size)).unwrap_or(("MiB", 1));
+    format!("{}\u{a0}{unit}", number((value / f64::from(size) * 10.0).round() / 10.0))
+}
+
+/// The resources of a task.
+pub fn size(cpus: f64, mem: f64) -> String {
+    format!("{}\u{a0}CPUs, {}", number(cpus), mebibytes(mem))
+}
+
+/// `text` above a bar that illustrates it. Each part is a tone and its share of `total`.
+pub fn bar(text: &str, parts: &[(&str, f64)], total: f64) -> Markup {
+    let total = total.max(parts.iter().map(|part| part.1).sum()).max(f64::MIN_POSITIVE);
+    let percent = |value: f64| format!("{:.1}%", value / total * 100.0);
+    html! {
+        div.bar {
+            (text)
+            svg aria-hidden="true" {
+                @for (index, (tone, value)) in parts.iter().enumerate() {
+                    @let before = parts[..index].iter().map(|part| part.1).sum::<f64>().abs();
+                    rect class=(tone) x=(percent(before)) width=(percent(*value)) height="100%" {}
+                }
+            }
+        }
+    }
+}
+
+pub fn usage(used: f64, total: f64, unit: fn(f64) -> String) -> Markup {
+    let tone = if used > total * 0.9 { "warn" } else { "busy" };
+    bar(&format!("{} of {}", unit(used), unit(total)), &[(tone, used)], total)
+}
+
+/// A large figure, for a `div.cards`.
+pub fn card(title: impl Render, figure: &str, detail: impl Render) -> Markup {
+    html! { div.card { div { (title) } strong { (figure) } div.dim { (detail) } } }
+}
+
+/// A name with a smaller second line.
+pub fn described(name: impl Render, detail: &str) -> Markup {
+    html! { (name) small.clipped title=(detail) { (detail) } }
+}
+
+/// Any number of items, separated by commas. Also for an `Option`.
+pub fn list<T: Render>(items: impl IntoIterator<Item = T>) -> Markup {
+    html! { @for (index, item) in items.into_iter().enumerate() { @if index > 0 { ", " } (item) } }
+}
+
+pub fn code(text: &str) -> Markup {
+    html! { @if !text.is_empty() { code { (text) } } }
+}
+
+pub fn labels<'a>(labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> Markup {
+    list(labels.into_iter().map(|(key, value)| code(&format!("{key}={value}"))))
+}
+
+/// Folded at first.
+pub fn definition(json: &Value) -> Markup {
+    html! { details { summary { "Definition" } pre { (format!("{json:#}")) } } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn amounts_are_short() {
+        let numbers = [0.0, 0.126, 100.0, 1000.0, 123_456.5, 1e6].map(number);
+        assert_eq!(numbers, ["0", "0.13", "100", "1,000", "123,456.5", "1,000,000"]);
+        assert_eq!([0.0, 1536.0].map(mebibytes), ["0\u{a0}MiB", "1.5\u{a0}GiB"]);
+        assert!(bar("", &[("good", 0.0)], 0.0).0.contains(r#"x="0.0%" width="0.0%""#));
+    }
+}
