@@ -81,6 +81,8 @@ pub struct Config {
     pub task_environment: BTreeMap<String, String>,
     /// Whether tasks run as the users that they name.
     pub switch_user: bool,
+    /// Whether callers without a principal may run commands in containers.
+    pub anonymous_exec: bool,
     /// The container runtimes that the agent has; `None`: the built-in one and all that were injected.
     pub containerizers: Option<BTreeSet<RuntimeKind>>,
     /// Where a container with a file system of its own has its sandbox.
@@ -217,6 +219,7 @@ impl TryFrom<Flags> for Config {
             overhead: overhead(&flags.command_task_overhead)?,
             task_environment: task_environment(flags.executor_environment_variables)?,
             switch_user: flags.switch_user,
+            anonymous_exec: flags.anonymous_exec,
             containerizers: flags.containerizers.map(|named| named.into_iter().collect()),
             sandbox_directory: sandbox_directory(flags.sandbox_directory)?,
             executor_socket: flags.socket.into(),

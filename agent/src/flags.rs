@@ -117,6 +117,10 @@ pub struct Flags {
           action = clap::ArgAction::Set)]
     pub switch_user: bool,
 
+    /// Allow `meros exec` without authentication: everybody who reaches the agent can run commands in its containers.
+    #[arg(long, env = "MEROS_ANONYMOUS_EXEC")]
+    pub anonymous_exec: bool,
+
     /// Which container runtimes the agent has: `mesos`, `docker` or both. Without it there is the built-in one, and
     /// Docker if its daemon's socket exists when the agent starts.
     #[arg(long, env = "MEROS_CONTAINERIZERS", value_name = "NAME[,NAME...]", value_delimiter = ',',

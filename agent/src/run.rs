@@ -221,6 +221,7 @@ async fn run_role(
         .hearing_over(streams.clone())
         .measuring(containerizer.isolators(), runner.metrics())
         .asking(runtimes.clone())
+        .allowing_anonymous_exec(config.anonymous_exec)
         .reporting(gc_metrics, recovery_began.elapsed())
         .fetching(fetches);
     let api = Arc::new(api);

@@ -16,6 +16,8 @@ mod model;
 mod operator;
 mod reads;
 mod serve;
+mod session_input;
+mod sessions;
 mod viewer;
 
 use std::sync::Arc;
@@ -65,6 +67,8 @@ pub(crate) struct Api {
     fetches: Option<Fetches>,
     gc: Arc<GcMetrics>,
     recovery_time: Duration,
+    sessions: sessions::Sessions,
+    anonymous_exec: bool,
 }
 
 /// A request, whole.
@@ -75,6 +79,8 @@ pub(crate) struct Request {
     pub(crate) query: Query,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
+    /// Instead of `body`, if that is a stream of records.
+    pub(crate) records: Option<session_input::Records>,
     pub(crate) caller: Caller,
 }
 
@@ -92,6 +98,8 @@ impl Api {
             fetches: None,
             gc: Arc::default(),
             recovery_time: Duration::ZERO,
+            sessions: sessions::Sessions::default(),
+            anonymous_exec: false,
         }
     }
 
@@ -108,6 +116,10 @@ impl Api {
     /// The same for an agent that has these runtimes beside the built-in one.
     pub(crate) fn asking(self, runtimes: Runtimes) -> Self {
         Self { runtimes, ..self }
+    }
+
+    pub(crate) fn allowing_anonymous_exec(self, anonymous_exec: bool) -> Self {
+        Self { anonymous_exec, ..self }
     }
 
     /// The same for an agent that deletes old sandboxes, and took this long to recover.

@@ -71,9 +71,9 @@ impl Api {
     async fn try_operator(&self, request: &Request) -> Result<Answer, Answer> {
         // The only call that is sent as a stream.
         if request.method == Method::POST
-            && request.header("content-type") == Some("application/recordio")
+            && let Some(records) = &request.records
         {
-            return Err(not_implemented(call::Type::AttachContainerInput));
+            return self.attach_input(request, records).await;
         }
         let encoding = call_encoding(request)?;
         let (call, _room) = read::<Call>(encoding, &request.body)?;
@@ -81,16 +81,46 @@ impl Api {
             return Err(missing("type"));
         }
         // Their clients accept only RecordIO, and would take a 406 for their own mistake.
-        if let asked @ (call::Type::LaunchNestedContainerSession
-        | call::Type::AttachContainerOutput) = call.r#type()
-        {
-            return Err(not_implemented(asked));
+        match call.r#type() {
+            call::Type::LaunchNestedContainerSession => {
+                let launch = call
+                    .launch_nested_container_session
+                    .ok_or_else(|| missing("launch_nested_container_session"))?;
+                return self.launch_session(request, &launch).await;
+            }
+            asked @ call::Type::AttachContainerOutput => return Err(not_implemented(asked)),
+            _ => {}
         }
         let answer = answer_encoding(request)?;
         let response = match call.r#type() {
             call::Type::SetLoggingLevel => {
                 let set = call.set_logging_level.ok_or_else(|| missing("set_logging_level"))?;
                 return self.set_logging_level(request, &set);
+            }
+            call::Type::WaitContainer => {
+                let id = call.wait_container.ok_or_else(|| missing("wait_container"))?.container_id;
+                let exit_status = self.wait_for_session(request, id.as_ref()).await?;
+                Response {
+                    wait_container: Some(response::WaitContainer {
+                        exit_status,
+                        ..Default::default()
+                    }),
+                    ..of(response::Type::WaitContainer)
+                }
+            }
+            call::Type::WaitNestedContainer => {
+                let id = call
+                    .wait_nested_container
+                    .ok_or_else(|| missing("wait_nested_container"))?
+                    .container_id;
+                let exit_status = self.wait_for_session(request, id.as_ref()).await?;
+                Response {
+                    wait_nested_container: Some(response::WaitNestedContainer {
+                        exit_status,
+                        ..Default::default()
+                    }),
+                    ..of(response::Type::WaitNestedContainer)
+                }
             }
             call::Type::ListFiles => {
                 let list = call.list_files.ok_or_else(|| missing("list_files"))?;

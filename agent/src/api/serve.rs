@@ -15,6 +15,8 @@ use warp::path::FullPath;
 use warp::reply::Response;
 
 use super::answer::Answer;
+use super::session_input::Records;
+use super::sessions::RECORDIO;
 use super::{Api, Request, plain};
 
 /// What answers requests: one agent, or the herd that it belongs to.
@@ -79,17 +81,21 @@ async fn respond(
     query: String,
     headers: HeaderMap,
     connection: Connection,
-    body: impl Stream<Item = Result<impl Buf, warp::Error>>,
+    body: impl Stream<Item = Result<impl Buf, warp::Error>> + Send + 'static,
 ) -> Response {
     let takes_gzip = accepts_gzip(&headers);
-    let body = match read_body(&headers, body, BODY_BYTES_MAX).await {
-        Ok(body) => body,
-        Err(error) => return refusal(&error).into_response(takes_gzip),
+    let (body, records) = if headers.get("content-type").is_some_and(|it| it == RECORDIO) {
+        (bytes::Bytes::new(), Some(Records::new(body)))
+    } else {
+        match read_body(&headers, body, BODY_BYTES_MAX).await {
+            Ok(body) => (body, None),
+            Err(error) => return refusal(&error).into_response(takes_gzip),
+        }
     };
     let (path, query) = (path.as_str().to_owned(), Query::parse(&query));
     let peer = Some(connection.peer).filter(|peer| !peer.ip().is_unspecified());
     let caller = Caller::anonymous(peer);
-    let request = Request { method, path, query, headers, body, caller };
+    let request = Request { method, path, query, headers, body, records, caller };
     api.answer(&request).await.into_response(takes_gzip)
 }
 

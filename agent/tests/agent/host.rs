@@ -53,6 +53,7 @@ pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config
         overhead: Overhead { cpus: Scalar::ZERO, mem: Scalar::ZERO },
         task_environment: std::collections::BTreeMap::new(),
         switch_user: true,
+        anonymous_exec: false,
         executor_socket: Default::default(),
         containerizers: None,
         sandbox_directory: "/mnt/mesos/sandbox".to_owned(),

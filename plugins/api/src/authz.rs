@@ -99,6 +99,14 @@ pub enum Action {
     UpdateSystem,
     /// Set or remove labels of an agent.
     LabelAgent,
+    /// `launch_nested_container_sessions_under_parent_with_user`: run a command in a task's container.
+    ExecInContainer,
+    /// `launch_nested_container_sessions_as_user`: the user of that command.
+    ExecAsUser,
+    /// `attach_containers_input`.
+    AttachInput,
+    /// `wait_nested_containers`.
+    WaitForContainer,
 }
 
 /// What it is asked of.

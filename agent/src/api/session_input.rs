@@ -1,0 +1,114 @@
+//! ATTACH_CONTAINER_INPUT: the only call whose request is a stream.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt, TryStreamExt};
+use http::StatusCode;
+use meros_plugin_api::authz::Action;
+use meros_proto::recordio::Decoder;
+use meros_proto::v1::agent::call::AttachContainerInput;
+use meros_proto::v1::agent::{Call, ProcessIo};
+use meros_proto::wire::Encoding;
+use tokio::sync::Mutex;
+
+use super::sessions::{Input, invalid, terminal_size};
+use super::{Answer, Api, Request, operator};
+
+const RECORD_BYTES_MAX: usize = 1 << 20;
+
+type Chunks = BoxStream<'static, Result<Bytes, warp::Error>>;
+
+/// An unread body in RecordIO.
+#[derive(Clone)]
+pub(crate) struct Records(Arc<Mutex<(Chunks, Decoder)>>);
+
+impl Records {
+    pub(super) fn new(
+        body: impl Stream<Item = Result<impl Buf, warp::Error>> + Send + 'static,
+    ) -> Self {
+        let chunks = body.map_ok(|mut chunk| chunk.copy_to_bytes(chunk.remaining())).boxed();
+        Self(Arc::new(Mutex::new((chunks, Decoder::new(RECORD_BYTES_MAX)))))
+    }
+
+    async fn next(&self, encoding: Encoding) -> Result<Option<AttachContainerInput>, Answer> {
+        let (chunks, decoder) = &mut *self.0.lock().await;
+        loop {
+            if let Some(record) = decoder.next().map_err(invalid)? {
+                let input = operator::read::<Call>(encoding, &record)?.0.attach_container_input;
+                return input
+                    .map(Some)
+                    .ok_or_else(|| invalid("Expecting 'attach_container_input' to be present"));
+            }
+            match chunks.try_next().await.map_err(invalid)? {
+                Some(chunk) => decoder.push(&chunk),
+                None => return Ok(None),
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Records {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Records")
+    }
+}
+
+impl Api {
+    /// Answers at the end of the request or of the session. Another request may continue the input.
+    pub(super) async fn attach_input(
+        &self,
+        request: &Request,
+        records: &Records,
+    ) -> Result<Answer, Answer> {
+        let encoding = request
+            .header("message-content-type")
+            .and_then(Encoding::from_media_type)
+            .ok_or_else(|| {
+            let refusal =
+                "Expecting 'Message-Content-Type' of application/json or application/x-protobuf";
+            Answer::text(StatusCode::UNSUPPORTED_MEDIA_TYPE, refusal)
+        })?;
+        let id = records.next(encoding).await?.and_then(|first| first.container_id);
+        let session = self.session(request, Action::AttachInput, id.as_ref())?;
+        let copy = async {
+            let mut input = session.input.try_lock().map_err(|_| {
+                Answer::text(StatusCode::CONFLICT, "Multiple input connections are not allowed")
+            })?;
+            while let Some(record) = records.next(encoding).await? {
+                write(
+                    &mut input,
+                    record.process_io.ok_or_else(|| invalid("Expecting 'process_io'"))?,
+                )
+                .await;
+            }
+            Ok::<_, Answer>(())
+        };
+        // A short request is read to its end even then: unread data would reset the connection.
+        let ended = async {
+            session.exit.wait().await;
+            tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        };
+        tokio::select! {
+            () = ended => {}
+            copied = copy => if !session.exit.initialized() { copied?; },
+        }
+        Ok(Answer::empty(StatusCode::OK))
+    }
+}
+
+/// A command that has closed its input, or has ended, ignores the rest.
+async fn write(input: &mut Input, message: ProcessIo) {
+    if let Some((resize, terminal)) =
+        input.resize.as_ref().zip(message.control.and_then(|it| it.tty_info))
+    {
+        let _ = resize.send(terminal_size(&terminal));
+    }
+    match (message.data.map(|it| it.data.unwrap_or_default()), &input.stdin) {
+        (Some(data), _) if data.is_empty() && input.resize.is_none() => input.stdin = None,
+        (Some(data), Some(stdin)) => drop(stdin.send(data).await),
+        _ => {}
+    }
+}
