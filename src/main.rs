@@ -22,7 +22,7 @@ mod telemetry;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use meros_plugin_api::Plugins;
 use meros_proto::versions::MEROS_VERSION;
 
@@ -36,6 +36,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 struct Cli {
     #[command(subcommand)]
     verb: Verb,
+    /// The cluster that the command goes to; see `meros context`. Roles ignore it
+    #[arg(long, global = true, env = "MEROS_CONTEXT", value_name = "NAME", display_order = 900)]
+    context: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -52,6 +55,15 @@ enum Verb {
     Batch(Box<access::FrameworkLine<meros_batch::Flags>>),
     #[command(flatten)]
     Ops(ops::Verb),
+    /// List, save or choose the clusters that commands go to
+    Context(ops::context::Flags),
+    /// Print the script with which a shell completes commands and names
+    Completions(ops::completion::Flags),
+    /// Write the manual pages of all commands
+    Man {
+        /// Where to write them, such as /usr/local/share/man/man1
+        folder: std::path::PathBuf,
+    },
     /// Answer HTTP requests with a line of text: what the examples run
     Serve(serve::Flags),
 }
@@ -91,6 +103,7 @@ fn main() -> ExitCode {
     if arguments.next().is_some_and(|verb| verb == "launcher") {
         return meros_agent::launcher::main(arguments);
     }
+    ops::completion::answer_shell(Cli::command);
     let mut words = std::env::args_os();
     let program = words.next();
     let variable = |name: &str| std::env::var(name).ok();
@@ -98,7 +111,16 @@ fn main() -> ExitCode {
         Ok(line) => line,
         Err(refusal) => return fail(EXIT_USAGE, refusal),
     };
-    match Cli::parse_from(program.into_iter().chain(line.arguments)).verb {
+    let parse =
+        |command: clap::Command| command.get_matches_from(program.iter().chain(&line.arguments));
+    let mut matches = parse(Cli::command());
+    if is_client(&matches) {
+        matches = match ops::context::apply(Cli::command(), matches, parse) {
+            Ok(matches) => matches,
+            Err(failure) => return fail(EXIT_USAGE, failure),
+        };
+    }
+    match Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).verb {
         Verb::Dev(flags) => dev::run(flags),
         Verb::Master(master) => match *master {
             MasterLine { order: Some(order), .. } => ops::carry_out(ops::masters::order(order)),
@@ -129,9 +151,25 @@ fn main() -> ExitCode {
             let (flags, plugins) = flags.split();
             role::run(flags, Ok(None), &line.notes, plugins, meros_batch::run)
         }
-        Verb::Ops(verb) => ops::run(verb),
+        Verb::Ops(_) => ops::run(&matches),
+        Verb::Context(flags) => ops::carry_out(async { ops::context::run(flags) }),
+        Verb::Completions(flags) => ops::carry_out(async { ops::completion::print_script(&flags) }),
+        Verb::Man { folder } => match std::fs::create_dir_all(&folder)
+            .and_then(|()| clap_mangen::generate_to(Cli::command(), &folder))
+        {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => fail(EXIT_FAILED, format!("{}: {error}", folder.display())),
+        },
         Verb::Serve(flags) => serve::run(flags),
     }
+}
+
+/// Whether the command talks to a running cluster.
+fn is_client(line: &clap::ArgMatches) -> bool {
+    line.subcommand().is_some_and(|(verb, inner)| match verb {
+        "master" | "marathon" => inner.subcommand().is_some(),
+        other => ops::Verb::has_subcommand(other),
+    })
 }
 
 /// The role stopped in order, or failed while it ran.

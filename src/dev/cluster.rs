@@ -251,6 +251,8 @@ async fn start_agents(
         config.reconfiguration = meros_agent::config::ReconfigurationPolicy::Any;
         // Tasks must not outlive the cluster.
         config.on_shutdown = meros_agent::config::OnShutdown::Leave;
+        // On loopback, where Marathon runs any command without authentication too.
+        config.anonymous_exec = true;
         let container_runtimes = plan.container_runtimes.clone();
         let plugins = Plugins { container_runtimes, ..Plugins::default() };
         let bound = group.start(format!("agent {number}"), config, plugins, agent).await?;

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::listing::{Amounts, Listing};
 use super::table::Table;
-use super::{Api, Failure, drain, number, print_json};
+use super::{Api, Failure, drain, number};
 
 /// The master's answer to `/slaves`.
 #[derive(Debug, Default, Deserialize)]
@@ -169,10 +169,11 @@ pub(crate) async fn run(Flags { order, listing, wide }: Flags) -> Result<(), Fai
         return label(order).await;
     }
     let master = Api::master(&listing.cluster.master);
-    if listing.format.json {
-        print_json(&master.get::<Value>("/slaves").await?["slaves"]);
+    if listing.format.is_data() {
+        listing.format.print(&master.get::<Value>("/slaves").await?["slaves"]);
         return Ok(());
     }
+    let wide = wide || listing.format.is_wide();
     let mut headings =
         vec!["AGENT", "HOST", "ADDRESS", "STATE", "CPUS USED", "MEM(MB) USED", "DISK(MB) USED"];
     headings.extend(WIDE.iter().filter(|_| wide));

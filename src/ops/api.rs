@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::fmt;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -28,7 +29,9 @@ pub(crate) struct Api {
 
 /// The credential for roles that authenticate, as `principal:secret`. A variable and not a flag, since all users of
 /// a host can read command lines.
-const CREDENTIAL: &str = "MEROS_CREDENTIAL";
+pub(super) const CREDENTIAL: &str = "MEROS_CREDENTIAL";
+/// Replaces the variable. Set at most once, before the verb runs.
+pub(super) static CONTEXT_CREDENTIAL: OnceLock<String> = OnceLock::new();
 
 /// For a body, after its headers. A backup may have gigabytes.
 const BODY_TIMEOUT: Duration = Duration::from_secs(600);
@@ -84,7 +87,11 @@ impl Api {
     }
 
     fn at(role: Role, address: &str) -> Self {
-        let credential = std::env::var(CREDENTIAL).ok().filter(|pair| !pair.is_empty());
+        let credential = CONTEXT_CREDENTIAL
+            .get()
+            .cloned()
+            .or_else(|| std::env::var(CREDENTIAL).ok())
+            .filter(|pair| !pair.is_empty());
         let authorization = credential.map(|pair| format!("Basic {}", STANDARD.encode(pair)));
         let port = match role {
             Role::Master => meros_runtime::host_name::MASTER_PORT,
@@ -170,11 +177,37 @@ impl Api {
         let json = [("Content-Type", "application/json"), ("Accept", "application/json")];
         let (headers, body) =
             (&self.headers(&json), body.map(Value::to_string).unwrap_or_default());
-        let answer = match self.servers.send(&Request { method, path, headers, body }).await {
-            Ok(answer) => tokio::time::timeout(BODY_TIMEOUT, answer.whole(usize::MAX))
+        let exchange = async {
+            let answer = self.open(&Request { method, path, headers, body }).await?;
+            tokio::time::timeout(BODY_TIMEOUT, answer.whole(usize::MAX))
                 .await
                 .map_err(|_| Failure::new(format!("{} did not finish its answer", self.role)))?
-                .map_err(|error| self.unreachable(error))?,
+                .map_err(|error| self.unreachable(error))
+        };
+        crate::output::with_progress(format!("waiting for {}", self.role), Box::pin(exchange)).await
+    }
+
+    pub(super) fn without_timeout(self) -> Self {
+        Self { servers: self.servers.without_timeout(), ..self }
+    }
+
+    /// Sends a request with other than the usual headers, and returns before the body is read.
+    pub(super) async fn stream(
+        &self,
+        method: Method,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: String,
+    ) -> Result<Streaming, Failure> {
+        self.open(&Request { method, path, headers: &self.headers(headers), body }).await
+    }
+
+    async fn open(&self, request: &Request<'_>) -> Result<Streaming, Failure> {
+        let answer = match self.servers.send(request).await {
+            Ok(answer) => {
+                self.keep_warnings(&answer.headers);
+                return Ok(answer);
+            }
             Err(SendError::Refused(answer)) => *answer,
             Err(SendError::Unreachable(error)) => return Err(self.unreachable(error)),
             Err(SendError::LeaderUnreachable(error)) => {
@@ -185,7 +218,6 @@ impl Api {
         };
         self.keep_warnings(&answer.headers);
         match answer.status {
-            status if status.is_success() => Ok(answer),
             StatusCode::UNAUTHORIZED if self.authorization.is_some() => Err(Failure::from_answer(
                 answer.status,
                 format!("{} rejected the principal or the secret", self.role),

@@ -1,5 +1,6 @@
 //! `meros app`: long-running apps, through Marathon.
 
+pub(super) mod apply;
 mod change;
 mod definitions;
 pub(super) mod deployments;
@@ -30,7 +31,7 @@ use super::app_state::{AppState, items};
 use super::listing::Listing;
 use super::table::Table;
 use super::terminal::escape;
-use super::{Api, Failure, Format, names, number, print_json};
+use super::{Api, Failure, Format, names, number};
 use change::{Change, ChangeRequest};
 
 pub(crate) use definitions::Definitions;
@@ -160,13 +161,13 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         Verb::Export { ids, cluster } => {
             transfer::export(&Api::marathon(&cluster.marathon), &ids).await
         }
-        Verb::List(Listing { cluster, format }) => {
+        Verb::List(Listing { cluster, format, .. }) => {
             list(&Api::marathon(&cluster.marathon), format).await
         }
-        Verb::Show { id, listing: Listing { cluster, format } } => {
+        Verb::Show { id, listing: Listing { cluster, format, .. } } => {
             show::run(&Api::marathon(&cluster.marathon), &id, format).await
         }
-        Verb::Why { id, listing: Listing { cluster, format } } => {
+        Verb::Why { id, listing: Listing { cluster, format, .. } } => {
             why::run(&Api::marathon(&cluster.marathon), &id, format).await
         }
         Verb::Rollback { id, change } => rollback::run(&change.app_id(&id).await?, change).await,
@@ -207,6 +208,8 @@ struct Listed {
     container: show::Container,
     deployments: Vec<Value>,
     labels: Value,
+    role: String,
+    version: String,
 }
 
 #[derive(Debug, Deserialize)]
@@ -215,11 +218,12 @@ struct AppList {
 }
 
 async fn list(marathon: &Api, format: Format) -> Result<(), Failure> {
-    if format.json {
-        print_json(&marathon.get::<Value>("/v2/apps").await?["apps"]);
+    if format.is_data() {
+        format.print(&marathon.get::<Value>("/v2/apps").await?["apps"]);
         return Ok(());
     }
-    let mut table = Table::new(&["ID", "RUNNING", "STATE", "CPUS", "MEM(MB)", "COMMAND"]);
+    let mut table = Table::new(&["ID", "RUNNING", "STATE", "CPUS", "MEM(MB)", "COMMAND"])
+        .wide(format, &["ROLE", "VERSION", "LABELS"]);
     let apps = marathon.get::<AppList>("/v2/apps").await?.apps;
     let has_trouble = apps.iter().any(|app| !matches!(app.state(), "running" | "suspended"));
     for app in apps {
@@ -228,7 +232,17 @@ async fn list(marathon: &Api, format: Format) -> Result<(), Failure> {
             false => format!("{}/{}", app.tasks_running, app.instances),
         };
         let (state, command) = (app.state().to_owned(), app.command());
-        table.row(vec![app.id, running, state, number(app.cpus), number(app.mem), command]);
+        table.row(vec![
+            app.id,
+            running,
+            state,
+            number(app.cpus),
+            number(app.mem),
+            command,
+            app.role,
+            app.version,
+            app.labels.to_string(),
+        ]);
     }
     table.print("no apps; create one with `meros app run IMAGE` or `meros app deploy FILE`");
     if has_trouble && std::io::stderr().is_terminal() {

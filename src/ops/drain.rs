@@ -50,7 +50,11 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     }
     order(&master, &json!({ "type": "DRAIN_AGENT", "drain_agent": drain })).await?;
     outln!("draining agent {} on {}", agent.id, escape(&agent.hostname));
-    if flags.no_wait { Ok(()) } else { follow(&master, &agent.id, flags.gone).await }
+    if flags.no_wait {
+        Ok(())
+    } else {
+        crate::output::with_progress("draining", follow(&master, &agent.id, flags.gone)).await
+    }
 }
 
 /// Reactivates the agent.

@@ -1,6 +1,8 @@
-//! Marathon's event stream, read event by event (server-sent events, WHATWG HTML 9.2).
+//! Reads streams: server-sent events of frameworks (WHATWG HTML 9.2), and RecordIO of the v1 APIs.
 
-use meros_sdk::http::Streaming;
+use meros_proto::recordio::Decoder;
+use meros_proto::wire::{self, Encoding, Wire};
+use meros_sdk::http::{Method, Streaming};
 use serde_json::Value;
 
 use super::{Api, Failure};
@@ -17,8 +19,11 @@ pub(crate) struct Events {
 impl Events {
     /// Opens the stream. Later events are not missed.
     pub(crate) async fn open(marathon: &Api) -> Option<Self> {
-        let stream = marathon.events("/v2/events?plan-format=light").await?;
-        Some(Self { stream, unread: Vec::new() })
+        marathon.events("/v2/events?plan-format=light").await.map(Self::new)
+    }
+
+    pub(super) fn new(stream: Streaming) -> Self {
+        Self { stream, unread: Vec::new() }
     }
 
     /// The next event's data. `None`: the stream has ended.
@@ -47,5 +52,36 @@ impl Events {
         let end = self.unread.iter().position(|byte| *byte == b'\n')?;
         let line: Vec<u8> = self.unread.drain(..=end).collect();
         Some(String::from_utf8_lossy(&line).trim_end().to_owned())
+    }
+}
+
+/// The streamed response to a v1 call, in protobuf.
+pub(super) struct Records {
+    stream: Streaming,
+    decoder: Decoder,
+}
+
+impl Records {
+    pub(super) async fn open(api: &Api, call: &Value) -> Result<Self, Failure> {
+        let headers = [("Content-Type", "application/json"), ("Accept", "application/x-protobuf")];
+        let stream = api.stream(Method::POST, "/api/v1", &headers, call.to_string()).await?;
+        // The first record of SUBSCRIBE is the whole cluster.
+        Ok(Self { stream, decoder: Decoder::new(1 << 30) })
+    }
+
+    pub(super) async fn next<T: Wire>(&mut self) -> Result<Option<T>, Failure> {
+        let broken =
+            |why: &dyn std::fmt::Display| Failure::new(format!("the stream broke off: {why}"));
+        loop {
+            if let Some(record) = self.decoder.next().map_err(|error| broken(&error))? {
+                return wire::decode(Encoding::Protobuf, &record)
+                    .map(Some)
+                    .map_err(|error| broken(&error));
+            }
+            match self.stream.chunk().await.map_err(|error| broken(&error))? {
+                Some(chunk) => self.decoder.push(&chunk),
+                None => return Ok(None),
+            }
+        }
     }
 }

@@ -11,7 +11,7 @@ use super::listing::{Amounts, Listing, OrderOrList};
 use super::names::Confirmation;
 use super::table::Table;
 use super::terminal::escape;
-use super::{Api, Failure, elapsed, number, print_json};
+use super::{Api, Failure, elapsed, number};
 
 /// The master's answer to `/frameworks`.
 #[derive(Debug, Default, Deserialize)]
@@ -107,8 +107,8 @@ async fn show(wanted: &str, listing: &Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
     let all: Value = master.get("/frameworks").await?;
     let found = find(&all, wanted)?;
-    if listing.format.json {
-        print_json(found);
+    if listing.format.is_data() {
+        listing.format.print(found);
         return Ok(());
     }
     let framework = Framework::deserialize(found)
@@ -148,12 +148,13 @@ async fn show(wanted: &str, listing: &Listing) -> Result<(), Failure> {
 
 async fn list(listing: Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
-    if listing.format.json {
-        print_json(&master.get::<Value>("/frameworks").await?["frameworks"]);
+    if listing.format.is_data() {
+        listing.format.print(&master.get::<Value>("/frameworks").await?["frameworks"]);
         return Ok(());
     }
     let mut table =
-        Table::new(&["FRAMEWORK", "NAME", "STATE", "ROLES", "TASKS", "CPUS", "MEM(MB)"]);
+        Table::new(&["FRAMEWORK", "NAME", "STATE", "ROLES", "TASKS", "CPUS", "MEM(MB)"])
+            .wide(listing.format, &["DISK(MB)"]);
     for framework in master.get::<Frameworks>("/frameworks").await?.frameworks {
         let state = framework.state().to_owned();
         let roles = framework.roles();
@@ -166,6 +167,7 @@ async fn list(listing: Listing) -> Result<(), Failure> {
             framework.tasks.len().to_string(),
             number(used.cpus),
             number(used.mem),
+            number(used.disk),
         ]);
     }
     table.print("no frameworks; start one, such as `meros marathon --master HOST:PORT`");

@@ -12,6 +12,8 @@ pub(crate) struct Listing {
     pub(super) cluster: Cluster,
     #[command(flatten)]
     pub(super) format: Format,
+    #[command(flatten)]
+    watch: super::Watch,
 }
 
 /// A verb with subcommands that lists something when none is given.

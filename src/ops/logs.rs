@@ -93,9 +93,14 @@ impl Output {
             Failure::new(format!("the agent of {} ({}) is not registered", task.id, task.slave_id))
         })?;
         let (framework, executor) = (&task.framework_id, task.executor());
+        let nested = task
+            .container()
+            .filter(|id| id["parent"].is_object())
+            .and_then(|id| id["value"].as_str());
+        let nested = nested.map(|id| format!("/containers/{id}")).unwrap_or_default();
         Ok(Self {
             agent: Api::agent(agent.address()),
-            path: format!("/framework/{framework}/executor/{executor}/latest/{name}"),
+            path: format!("/framework/{framework}/executor/{executor}/latest{nested}/{name}"),
             offset: 0,
             copy_to: None,
             has_ended: task.has_ended(),
@@ -155,7 +160,7 @@ impl Output {
     }
 }
 
-fn print(data: &[u8]) -> Result<(), Failure> {
+pub(super) fn print(data: &[u8]) -> Result<(), Failure> {
     if !write(&mut std::io::stdout(), data)? {
         // The reader has all that it wants, and printing is all that this command does.
         std::process::exit(0);
@@ -164,7 +169,7 @@ fn print(data: &[u8]) -> Result<(), Failure> {
 }
 
 /// Returns whether the stream still has a reader.
-fn write(stream: &mut dyn Write, data: &[u8]) -> Result<bool, Failure> {
+pub(super) fn write(stream: &mut dyn Write, data: &[u8]) -> Result<bool, Failure> {
     match stream.write_all(data).and_then(|()| stream.flush()) {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
             Err(Failure::new(format!("write: {error}")))
@@ -175,7 +180,7 @@ fn write(stream: &mut dyn Write, data: &[u8]) -> Result<bool, Failure> {
 
 /// Finds a task by its id or a part of it, which must be unique unless `all` are wanted. Running tasks take precedence
 /// over ended ones.
-fn find(tasks: Vec<Task>, wanted: &str, all: bool) -> Result<Vec<Task>, Failure> {
+pub(super) fn find(tasks: Vec<Task>, wanted: &str, all: bool) -> Result<Vec<Task>, Failure> {
     let app = format!("{}.instance-", in_task_id(wanted));
     let is_app = tasks.iter().any(|task| task.id.starts_with(&app));
     let (live, ended): (Vec<Task>, Vec<Task>) = tasks
@@ -207,7 +212,7 @@ fn find(tasks: Vec<Task>, wanted: &str, all: bool) -> Result<Vec<Task>, Failure>
 }
 
 /// Distinguishes the instances of an app: `web.instance-1c4b19db-431f-...` is `web.1c4b19db`.
-fn short_name(id: &str) -> String {
+pub(super) fn short_name(id: &str) -> String {
     match id.split_once(".instance-") {
         Some((app, instance)) => {
             format!("{app}.{}", instance.split('-').next().unwrap_or_default())

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::agents::Agents;
 use super::listing::{Listing, OrderOrList};
 use super::table::Table;
-use super::{Api, Cluster, Failure, elapsed, print_json};
+use super::{Api, Cluster, Failure, elapsed};
 
 /// Subcommands of `meros maintenance`.
 #[derive(Debug, Subcommand)]
@@ -164,10 +164,10 @@ impl Machines {
 
 async fn list(listing: &Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
-    if listing.format.json {
+    if listing.format.is_data() {
         let schedule: Value = master.get("/maintenance/schedule").await?;
         let status: Value = master.get("/maintenance/status").await?;
-        print_json(&json!({ "schedule": schedule, "status": status }));
+        listing.format.print(&json!({ "schedule": schedule, "status": status }));
         return Ok(());
     }
     let schedule: Schedule = master.get("/maintenance/schedule").await?;

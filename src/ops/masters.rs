@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::backup::{Stopped, recover};
 use super::listing::Listing;
 use super::table::Table;
-use super::{Api, Cluster, Failure, Format, print_json};
+use super::{Api, Cluster, Failure, Format};
 
 /// Subcommands of `meros master` for a running cluster.
 #[derive(Debug, Subcommand)]
@@ -109,8 +109,8 @@ async fn renew_authority(cluster: &Cluster) -> Result<(), Failure> {
 async fn tokens(change: bool, cluster: &Cluster, format: Format) -> Result<(), Failure> {
     let (api, body) = (Api::master(&cluster.master), json!({ "change": change }));
     let answer = api.call(Method::POST, "/masters/tokens", Some(&body)).await?;
-    if format.json {
-        print_json(&answer);
+    if format.is_data() {
+        format.print(&answer);
         return Ok(());
     }
     let Invitations { master, agent } =
@@ -124,8 +124,8 @@ async fn tokens(change: bool, cluster: &Cluster, format: Format) -> Result<(), F
 /// Prints the list.
 pub(crate) async fn list(listing: Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
-    if listing.format.json {
-        print_json(&master.get::<Value>("/masters").await?);
+    if listing.format.is_data() {
+        listing.format.print(&master.get::<Value>("/masters").await?);
         return Ok(());
     }
     let mut table = Table::new(&["MASTER", "ROLE", "STATE", "BEHIND", "ID", "VERSION"]);

@@ -5,11 +5,17 @@ mod api;
 pub(crate) mod app;
 mod app_state;
 mod backup;
+pub(crate) mod completion;
 mod constraints;
+pub(crate) mod context;
+mod debug;
 pub(crate) mod deployment;
 mod drain;
+mod event_feed;
 mod events;
+mod exec;
 mod failure;
+mod format;
 mod frameworks;
 mod job;
 mod json_text;
@@ -26,19 +32,23 @@ mod status;
 pub(crate) mod table;
 mod tasks;
 pub(crate) mod terminal;
+mod top;
 mod units;
 mod waiting;
+mod watch;
 mod weights;
 mod why;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::Subcommand;
+use clap::{ArgMatches, FromArgMatches, Subcommand};
 
 pub(crate) use api::Api;
 pub(crate) use failure::Failure;
+pub(crate) use format::Format;
 use listing::{Listing, OrderOrList};
+use watch::Watch;
 
 use crate::EXIT_FAILED;
 
@@ -58,12 +68,23 @@ pub(crate) struct Cluster {
     pub(crate) marathon: String,
 }
 
-/// The output format.
-#[derive(Debug, Clone, Copy, clap::Args)]
-pub(crate) struct Format {
-    /// Print JSON, for scripts
-    #[arg(long)]
-    pub(crate) json: bool,
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct BatchAddress {
+    /// Addresses of one or more processes of `meros batch`, separated by commas
+    #[arg(
+        long,
+        global = true,
+        env = "MEROS_BATCH",
+        value_name = "HOST:PORT",
+        default_value = "127.0.0.1:4400"
+    )]
+    batch: String,
+}
+
+impl BatchAddress {
+    fn api(&self) -> Api {
+        Api::batch(&self.batch)
+    }
 }
 
 /// The verbs for a running cluster.
@@ -71,6 +92,8 @@ pub(crate) struct Format {
 pub(crate) enum Verb {
     /// Run, update, deploy, list, show, explain, scale, restart, roll back or remove apps
     App(app::Flags),
+    /// Make apps, pods and jobs equal to their files, and show the differences
+    Apply(app::apply::Flags),
     /// List pods, or remove one; `app deploy` creates them
     Pods(OrderOrList<app::pods::Order>),
     /// List running deployments; resume, roll back or stop one
@@ -111,35 +134,82 @@ pub(crate) enum Verb {
     Status(Listing),
     /// Print the output of a task
     Logs(logs::Flags),
+    /// Run a command in a task's Docker container
+    Exec(exec::Flags),
+    /// Show how much CPU and memory tasks use
+    Top(top::Flags),
+    /// Print what happens to tasks, agents, frameworks, deployments and runs
+    Events(event_feed::Flags),
+    /// Collect what a bug report needs
+    #[command(subcommand)]
+    Debug(debug::Order),
 }
 
-/// Runs a verb.
-pub(crate) fn run(verb: Verb) -> ExitCode {
-    carry_out(async {
-        match verb {
-            Verb::App(flags) => app::run(flags).await,
-            Verb::Pods(flags) => app::pods::run(flags).await,
-            Verb::Deployments(flags) => app::deployments::run(flags).await,
-            Verb::Job(flags) => job::run(flags).await,
-            Verb::Tasks(flags) => tasks::run(flags).await,
-            Verb::Agents(flags) => agents::run(flags).await,
-            Verb::Drain(flags) => drain::run(flags).await,
-            Verb::Reactivate(which) => drain::reactivate(which).await,
-            Verb::Reserve(flags) => reserve::reserve(flags).await,
-            Verb::Unreserve(flags) => reserve::unreserve(flags).await,
-            Verb::Maintenance(flags) => maintenance::run(flags).await,
-            Verb::Why(flags) => why::run(flags).await,
-            Verb::Roles(flags) => roles::run(flags).await,
-            Verb::Quota(flags) => quota::run(flags).await,
-            Verb::Weights(flags) => weights::run(flags).await,
-            Verb::Frameworks(flags) => frameworks::run(flags).await,
-            Verb::Masters(flags) => masters::list(flags).await,
-            Verb::Backup(flags) => backup::backup(flags).await,
-            Verb::Restore(flags) => backup::restore(&flags),
-            Verb::Status(flags) => status::run(flags).await,
-            Verb::Logs(flags) => logs::run(flags).await,
-        }
+/// Runs the verb of a command line, once or with `--watch`.
+pub(crate) fn run(line: &ArgMatches) -> ExitCode {
+    let once = async || {
+        Box::pin(dispatch(Verb::from_arg_matches(line).expect("the line was parsed as a verb")))
+            .await
+    };
+    if argument(line, "watch") != Some(&true) {
+        return carry_out(once());
+    }
+    let source = match line.subcommand_name() {
+        Some("top") => None,
+        Some("app" | "pods" | "deployments") => api_in(line, "marathon"),
+        Some("job") => api_in(line, "batch"),
+        _ => api_in(line, "master"),
+    };
+    carry_out(watch::repeat(source, once))
+}
+
+/// An argument of the innermost subcommand, if that has it.
+fn argument<'a, T: Clone + Send + Sync + 'static>(line: &'a ArgMatches, id: &str) -> Option<&'a T> {
+    match line.subcommand() {
+        Some((_, inner)) => argument(inner, id),
+        None => line.try_get_one(id).ok()?,
+    }
+}
+
+/// The API at the address in the flag `role`.
+fn api_in(line: &ArgMatches, role: &str) -> Option<Api> {
+    let address: &String = argument(line, role)?;
+    Some(match role {
+        "marathon" => Api::marathon(address),
+        "batch" => Api::batch(address),
+        _ => Api::master(address),
     })
+}
+
+async fn dispatch(verb: Verb) -> Result<(), Failure> {
+    match verb {
+        Verb::Apply(flags) => app::apply::run(flags).await,
+        Verb::App(flags) => app::run(flags).await,
+        Verb::Pods(flags) => app::pods::run(flags).await,
+        Verb::Deployments(flags) => app::deployments::run(flags).await,
+        Verb::Job(flags) => job::run(flags).await,
+        Verb::Tasks(flags) => tasks::run(flags).await,
+        Verb::Agents(flags) => agents::run(flags).await,
+        Verb::Drain(flags) => drain::run(flags).await,
+        Verb::Reactivate(which) => drain::reactivate(which).await,
+        Verb::Reserve(flags) => reserve::reserve(flags).await,
+        Verb::Unreserve(flags) => reserve::unreserve(flags).await,
+        Verb::Maintenance(flags) => maintenance::run(flags).await,
+        Verb::Why(flags) => why::run(flags).await,
+        Verb::Roles(flags) => roles::run(flags).await,
+        Verb::Quota(flags) => quota::run(flags).await,
+        Verb::Weights(flags) => weights::run(flags).await,
+        Verb::Frameworks(flags) => frameworks::run(flags).await,
+        Verb::Masters(flags) => masters::list(flags).await,
+        Verb::Backup(flags) => backup::backup(flags).await,
+        Verb::Restore(flags) => backup::restore(&flags),
+        Verb::Status(flags) => status::run(flags).await,
+        Verb::Logs(flags) => logs::run(flags).await,
+        Verb::Exec(flags) => exec::run(flags).await,
+        Verb::Top(flags) => top::run(flags).await,
+        Verb::Events(flags) => event_feed::run(flags).await,
+        Verb::Debug(order) => debug::run(order).await,
+    }
 }
 
 /// Runs a verb to its end; returns the exit code.

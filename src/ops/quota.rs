@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::listing::{Listing, OrderOrList};
 use super::table::Table;
-use super::{Api, Cluster, Failure, number, print_json};
+use super::{Api, Cluster, Failure, number};
 
 /// Subcommands of `meros quota`.
 #[derive(Debug, Subcommand)]
@@ -105,8 +105,8 @@ async fn update(
 
 async fn list(listing: &Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
-    if listing.format.json {
-        print_json(&master.get::<Value>("/quota").await?);
+    if listing.format.is_data() {
+        listing.format.print(&master.get::<Value>("/quota").await?);
         return Ok(());
     }
     let mut table = Table::new(&["ROLE", "GUARANTEE", "LIMIT", "CONSUMED"]);

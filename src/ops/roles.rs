@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::listing::{Amounts, Listing};
 use super::table::Table;
-use super::{Api, Failure, number, print_json};
+use super::{Api, Failure, number};
 
 /// The master's answer to `/roles`.
 #[derive(Debug, Default, Deserialize)]
@@ -28,8 +28,8 @@ struct Role {
 /// Prints the list.
 pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
-    if listing.format.json {
-        print_json(&master.get::<Value>("/roles").await?["roles"]);
+    if listing.format.is_data() {
+        listing.format.print(&master.get::<Value>("/roles").await?["roles"]);
         return Ok(());
     }
     let headings =

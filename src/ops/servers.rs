@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 use meros_runtime::host_name;
-use meros_sdk::http::{HttpClient, HttpError, Method, Response, StatusCode, Streaming};
+use meros_sdk::http::{HttpClient, HttpError, Limits, Method, Response, StatusCode, Streaming};
 
 /// Longer than Marathon's default `--leader-timeout`.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
@@ -52,6 +52,12 @@ impl Servers {
         };
         let bases = addresses.trim_matches([',', ' ']).split(',').map(base).collect();
         Self { http: HttpClient::new(), bases: RefCell::new(bases) }
+    }
+
+    /// Waits for answers for as long as the connection lasts.
+    pub(super) fn without_timeout(self) -> Self {
+        let limits = Limits { answer: Duration::MAX, ..Limits::default() };
+        Self { http: HttpClient::with_limits(limits), ..self }
     }
 
     /// The URL of the server that answered last.

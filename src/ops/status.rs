@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::listing::Listing;
 use super::table::{colours, painted};
-use super::{Api, Failure, elapsed, number, print_json};
+use super::{Api, Failure, elapsed, number};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -28,8 +28,8 @@ pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
     // Marathon is optional: a cluster may run other frameworks only.
     let marathon_api = Api::marathon(&listing.cluster.marathon);
     let marathon = marathon_api.get::<Value>("/v2/info").await;
-    if listing.format.json {
-        print_json(&json!({ "master": metrics, "marathon": marathon.ok() }));
+    if listing.format.is_data() {
+        listing.format.print(&json!({ "master": metrics, "marathon": marathon.ok() }));
         return Ok(());
     }
     let metric = |name: &str| metrics.get(&format!("master/{name}")).copied().unwrap_or_default();

@@ -8,17 +8,30 @@ use super::terminal::escape;
 pub(crate) struct Table {
     headings: Vec<&'static str>,
     rows: Vec<Vec<String>>,
+    /// Cells at the end of each row that aren't shown.
+    hidden: usize,
 }
 
 impl Table {
     pub(crate) fn new(headings: &[&'static str]) -> Self {
-        Self { headings: headings.to_vec(), rows: Vec::new() }
+        Self { headings: headings.to_vec(), rows: Vec::new(), hidden: 0 }
+    }
+
+    /// Adds columns that only `--output wide` shows.
+    pub(crate) fn wide(mut self, format: super::Format, headings: &[&'static str]) -> Self {
+        match format.is_wide() {
+            true => self.headings.extend(headings),
+            false => self.hidden = headings.len(),
+        }
+        self
     }
 
     /// Adds a row: a cell for each heading. Control characters are escaped.
     pub(crate) fn row(&mut self, cells: Vec<String>) {
-        debug_assert_eq!(cells.len(), self.headings.len());
-        self.rows.push(cells.iter().map(|cell| escape(cell).into_owned()).collect());
+        debug_assert_eq!(cells.len(), self.headings.len() + self.hidden);
+        self.rows.push(
+            cells.iter().take(self.headings.len()).map(|cell| escape(cell).into_owned()).collect(),
+        );
     }
 
     /// Prints the table, or `none` if it is empty.

@@ -7,7 +7,7 @@ use super::agents::Agents;
 use super::frameworks::Frameworks;
 use super::listing::{Amounts, Listing};
 use super::table::Table;
-use super::{Api, Failure, number, print_json};
+use super::{Api, Failure, number};
 
 /// Arguments of `meros tasks`.
 #[derive(Debug, clap::Args)]
@@ -38,6 +38,18 @@ pub(crate) struct Task {
     pub(crate) slave_id: String,
     pub(crate) state: String,
     pub(super) resources: Amounts,
+    pub(super) statuses: Vec<Status>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Status {
+    container_status: ContainerStatus,
+}
+
+#[derive(Debug, Default, Deserialize)]
+struct ContainerStatus {
+    container_id: Option<Value>,
 }
 
 const ALL: &str = "/tasks?limit=-1";
@@ -57,34 +69,50 @@ impl Task {
     pub(crate) fn has_ended(&self) -> bool {
         has_ended(&self.state)
     }
+
+    /// Its `ContainerID`, once it has started.
+    pub(super) fn container(&self) -> Option<&Value> {
+        self.statuses.iter().find_map(|status| status.container_status.container_id.as_ref())
+    }
 }
 
 /// Prints the list.
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.listing.cluster.master);
-    if flags.listing.format.json {
+    if flags.listing.format.is_data() {
         let mut answer: Value = master.get(ALL).await?;
         if let Some(tasks) = answer["tasks"].as_array_mut() {
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
             tasks.retain(|task| flags.shows(&text(&task["id"]), &text(&task["state"])));
         }
-        print_json(&answer["tasks"]);
+        flags.listing.format.print(&answer["tasks"]);
         return Ok(());
     }
     let tasks = Tasks::of(&master).await?.tasks;
     let agents = Agents::of(&master).await?;
     let frameworks = master.get::<Frameworks>("/frameworks").await?.frameworks;
     let mut table =
-        Table::new(&["TASK", "STATE", "FRAMEWORK", "AGENT", "PORTS", "CPUS", "MEM(MB)"]);
+        Table::new(&["TASK", "STATE", "FRAMEWORK", "AGENT", "PORTS", "CPUS", "MEM(MB)"])
+            .wide(flags.listing.format, &["DISK(MB)", "AGENT ID"]);
     for task in tasks.into_iter().filter(|task| flags.shows(&task.id, &task.state)) {
         let framework = frameworks.iter().find(|framework| framework.id == task.framework_id);
         let framework = framework.map_or(task.framework_id, |framework| framework.name.clone());
         let agent =
-            agents.find(&task.slave_id).map_or(task.slave_id, |agent| agent.hostname.clone());
+            agents.find(&task.slave_id).map_or(&task.slave_id, |agent| &agent.hostname).clone();
         let ports = task.resources.ports.unwrap_or_default();
         let ports = shown(&ports);
         let (cpus, mem) = (number(task.resources.cpus), number(task.resources.mem));
-        table.row(vec![task.id, task.state, framework, agent, ports, cpus, mem]);
+        table.row(vec![
+            task.id,
+            task.state,
+            framework,
+            agent,
+            ports,
+            cpus,
+            mem,
+            number(task.resources.disk),
+            task.slave_id,
+        ]);
     }
     table.print(if flags.all { "no tasks" } else { "no running tasks; --all shows ended ones" });
     Ok(())

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::listing::{Listing, OrderOrList};
 use super::table::Table;
-use super::{Api, Cluster, Failure, number, print_json};
+use super::{Api, Cluster, Failure, number};
 
 /// Subcommands of `meros weights`.
 #[derive(Debug, Subcommand)]
@@ -44,8 +44,8 @@ pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
 
 async fn list(listing: &Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
-    if listing.format.json {
-        print_json(&master.get::<Value>("/weights").await?);
+    if listing.format.is_data() {
+        listing.format.print(&master.get::<Value>("/weights").await?);
         return Ok(());
     }
     let mut table = Table::new(&["ROLE", "WEIGHT"]);

@@ -7,7 +7,7 @@ use super::frameworks::id_of;
 use super::listing::Listing;
 use super::table::Table;
 use super::terminal::escape;
-use super::{Api, Failure, number, print_json};
+use super::{Api, Failure, number};
 
 /// Arguments of `meros why`.
 #[derive(Debug, clap::Args)]
@@ -59,8 +59,8 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
             return Err(Failure::new(message).hint("`meros frameworks` lists its roles"));
         }
     }
-    if flags.listing.format.json {
-        print_json(&answer);
+    if flags.listing.format.is_data() {
+        flags.listing.format.print(&answer);
         return Ok(());
     }
     let explanation = Explanation::deserialize(answer)

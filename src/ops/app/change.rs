@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::ops::app_state::text;
 use crate::ops::deployment::{Follower, Progress};
-use crate::ops::{Api, Cluster, Failure, Format, print_json};
+use crate::ops::{Api, Cluster, Failure, Format};
 
 /// Arguments of all verbs that change something.
 #[derive(Debug, Clone, clap::Args)]
@@ -28,7 +28,7 @@ pub(crate) struct Change {
     #[command(flatten)]
     pub(super) cluster: Cluster,
     #[command(flatten)]
-    format: Format,
+    pub(super) format: Format,
 }
 
 /// A request that starts a deployment.
@@ -65,8 +65,9 @@ impl Change {
         let ChangeRequest { method, path, body, apps, name_field } = request;
         let marathon = Api::marathon(&self.cluster.marathon);
         // Always sent, since DELETE defaults to true.
-        let path = format!("{path}?force={}", self.force);
-        let shown = if self.format.json { Progress::Silent } else { Progress::Shown };
+        let path =
+            format!("{path}{}force={}", if path.contains('?') { '&' } else { '?' }, self.force);
+        let shown = if self.format.is_data() { Progress::Silent } else { Progress::Shown };
         let follower = match self.no_wait {
             true => None,
             false => Some(Follower::start(&marathon, &apps, shown).await),
@@ -74,11 +75,11 @@ impl Change {
         let answer = marathon.deploy(method.clone(), &path, body.as_ref()).await;
         marathon.print_warnings(name_field);
         let (ref id, answer) = answer.map_err(|failure| failure.name_fields(name_field))?;
-        if self.format.json {
-            print_json(&answer);
+        if self.format.is_data() {
+            self.format.print(&answer);
         }
         let Some(mut follower) = follower else {
-            if !self.format.json {
+            if !self.format.is_data() {
                 outln!("deployment {id} is under way");
             }
             return Ok(());
@@ -95,7 +96,8 @@ impl Change {
             Ok(())
         };
         let limit = self.timeout.unwrap_or(Duration::MAX);
-        let result = tokio::time::timeout(limit, waiting).await;
+        let result =
+            tokio::time::timeout(limit, crate::output::with_progress("deploying", waiting)).await;
         result.map_err(|_| {
             follower.giving_up(&format!("not as requested after {}", spans::text(limit)))
         })?

@@ -45,7 +45,9 @@ impl Definitions {
         let mut sources = BTreeMap::new();
         for definition in &all.apps {
             let id = definition.id();
-            if let Some(other) = sources.insert(id.clone(), &definition.source) {
+            if let Some(other) =
+                sources.insert((id.clone(), definition.is_job()), &definition.source)
+            {
                 let places = match *other == definition.source {
                     true => format!("twice in {other}"),
                     false => format!("in {other} and in {}", definition.source),
@@ -92,6 +94,11 @@ impl Definitions {
         self.apps.is_empty()
     }
 
+    /// Removes the jobs, and returns each with its file.
+    pub(super) fn take_jobs(&mut self) -> Vec<(String, Value)> {
+        self.apps.extract_if(.., |it| it.is_job()).map(|job| (job.source, job.app.into())).collect()
+    }
+
     /// The apps' absolute ids.
     pub(crate) fn ids(&self) -> Vec<String> {
         self.apps.iter().map(Definition::id).collect()
@@ -129,6 +136,10 @@ impl Definitions {
 }
 
 impl Definition {
+    fn is_job(&self) -> bool {
+        self.app.get("task").is_some_and(Value::is_object)
+    }
+
     fn is_pod(&self) -> bool {
         self.app.contains_key("containers")
     }

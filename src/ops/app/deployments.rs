@@ -8,7 +8,7 @@ use crate::ops::app_state::{items, text};
 use crate::ops::deployment::{RUNNING, state};
 use crate::ops::listing::{Listing, OrderOrList};
 use crate::ops::table::Table;
-use crate::ops::{Api, Cluster, Failure, names, print_json};
+use crate::ops::{Api, Cluster, Failure, names};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Order {
@@ -83,17 +83,17 @@ fn affected(deployment: &Value) -> impl Iterator<Item = &str> {
     items(&deployment["affectedApps"]).chain(items(&deployment["affectedPods"])).map(text)
 }
 
-async fn list(Listing { cluster, format }: Listing) -> Result<(), Failure> {
+async fn list(Listing { cluster, format, .. }: Listing) -> Result<(), Failure> {
     const NAMED_MAX: usize = 3;
     let running: Value = Api::marathon(&cluster.marathon).get(RUNNING).await?;
-    if format.json {
-        print_json(&running);
+    if format.is_data() {
+        format.print(&running);
         return Ok(());
     }
     let mut table = Table::new(&["ID", "SINCE", "STEP", "APPS", "STATE"]);
     for one in items(&running) {
         let apps = match &affected(one).collect::<Vec<_>>()[..] {
-            [first, rest @ ..] if rest.len() >= NAMED_MAX => {
+            [first, rest @ ..] if rest.len() >= NAMED_MAX && !format.is_wide() => {
                 format!("{first} and {} more", rest.len())
             }
             few => few.join(","),

@@ -7,7 +7,7 @@ use super::change::{Change, ChangeRequest};
 use crate::ops::app_state::{items, text};
 use crate::ops::listing::OrderOrList;
 use crate::ops::table::Table;
-use crate::ops::{Api, Failure, print_json};
+use crate::ops::{Api, Failure};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Order {
@@ -30,11 +30,12 @@ pub(crate) async fn run(OrderOrList { order, listing }: OrderOrList<Order>) -> R
             .await;
     }
     let pods: Value = Api::marathon(&listing.cluster.marathon).get("/v2/pods/::status").await?;
-    if listing.format.json {
-        print_json(&pods);
+    if listing.format.is_data() {
+        listing.format.print(&pods);
         return Ok(());
     }
-    let mut table = Table::new(&["ID", "STABLE", "STATE", "CONTAINERS"]);
+    let mut table = Table::new(&["ID", "STABLE", "STATE", "CONTAINERS"])
+        .wide(listing.format, &["ROLE", "VERSION"]);
     for pod in items(&pods) {
         let stable = items(&pod["instances"]).filter(|it| it["status"] == "STABLE").count();
         let names: Vec<_> = items(&pod["spec"]["containers"]).map(|it| text(&it["name"])).collect();
@@ -44,6 +45,8 @@ pub(crate) async fn run(OrderOrList { order, listing }: OrderOrList<Order>) -> R
             counts,
             text(&pod["status"]).to_lowercase(),
             names.join(","),
+            text(&pod["spec"]["role"]).into(),
+            text(&pod["spec"]["version"]).into(),
         ]);
     }
     table.print("no pods; create one with `meros app deploy FILE`");

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::ops::table::Table;
 use crate::ops::terminal::{escape, escape_lines};
-use crate::ops::{Api, Failure, Format, number, print_json};
+use crate::ops::{Api, Failure, Format, number};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -72,8 +72,8 @@ struct Task {
 pub(super) async fn run(marathon: &Api, id: &str, format: Format) -> Result<(), Failure> {
     let state = super::find(marathon, id).await?;
     let (reasons, value) = (state.reasons(), state.app);
-    if format.json {
-        print_json(&value);
+    if format.is_data() {
+        format.print(&value);
         return Ok(());
     }
     let app: App =

@@ -105,8 +105,8 @@ pub(crate) async fn order(Order::Import(flags): Order) -> Result<(), Failure> {
         _ if flags.dry_run => Ok(()),
         _ => import(&target, &mut items).await,
     };
-    if flags.format.json {
-        print_json(&json!(items));
+    if flags.format.is_data() {
+        flags.format.print(&json!(items));
         return result;
     }
     let mut table = Table::new(&["ID", "KIND", "RESULT", "REASON"]);

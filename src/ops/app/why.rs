@@ -5,13 +5,13 @@ use serde_json::{Value, json};
 use crate::ops::app_state::{AppState, items, text};
 use crate::ops::table::Table;
 use crate::ops::terminal::escape;
-use crate::ops::{Api, Failure, Format, number, print_json, waiting};
+use crate::ops::{Api, Failure, Format, number, waiting};
 
 pub(super) async fn run(marathon: &Api, id: &str, format: Format) -> Result<(), Failure> {
     let state = super::find(marathon, id).await?;
     let AppState { app, queued } = &state;
-    if format.json {
-        print_json(&json!({
+    if format.is_data() {
+        format.print(&json!({
             "id": state.id(),
             "asRequested": state.is_as_requested(),
             "reasons": state.reasons(),

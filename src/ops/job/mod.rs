@@ -20,15 +20,8 @@ use super::{Api, Failure, json_text, names};
 pub(crate) struct Flags {
     #[command(subcommand)]
     order: Order,
-    /// Addresses of the batch framework, separated by commas
-    #[arg(
-        long,
-        global = true,
-        env = "MEROS_BATCH",
-        value_name = "HOST:PORT",
-        default_value = "127.0.0.1:4400"
-    )]
-    batch: String,
+    #[command(flatten)]
+    batch: super::BatchAddress,
     /// Addresses of masters, to find the agents that have the logs
     #[arg(
         long,
@@ -51,7 +44,12 @@ enum Order {
         files: Vec<PathBuf>,
     },
     /// List jobs
-    List(super::Format),
+    List {
+        #[command(flatten)]
+        format: super::Format,
+        #[command(flatten)]
+        watch: super::Watch,
+    },
     /// Print a job's definition and status as JSON
     Show(JobName),
     /// Explain why a run waits, or how it ended
@@ -62,6 +60,8 @@ enum Order {
         name: JobName,
         #[command(flatten)]
         format: super::Format,
+        #[command(flatten)]
+        watch: super::Watch,
     },
     /// Print the output of a run's attempts
     Logs {
@@ -116,7 +116,7 @@ struct RunName {
 }
 
 pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
-    let (batch, master) = (&Api::batch(&flags.batch), &Api::master(&flags.master));
+    let (batch, master) = (&flags.batch.api(), &Api::master(&flags.master));
     let change = async |method, job: &str, suffix: &str, done: &str| {
         batch.call(method, &(job_path(job) + suffix), None).await.map(|_| outln!("{job} is {done}"))
     };
@@ -128,12 +128,12 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
     match flags.order {
         Order::Run(flags) => run::run(batch, master, *flags).await,
         Order::Submit { files } => submit(batch, &files).await,
-        Order::List(format) => report::list(batch, format).await,
+        Order::List { format, .. } => report::list(batch, format).await,
         Order::Show(name) => {
             batch.get(&job_path(&name.job)).await.map(|job| super::print_json(&job))
         }
         Order::Why(name) => report::why(batch, &name).await,
-        Order::History { name, format } => report::history(batch, &name.job, format).await,
+        Order::History { name, format, .. } => report::history(batch, &name.job, format).await,
         Order::Logs { name, index, follow } => {
             follow::logs(batch, master, name.get(batch).await?, index, follow).await
         }
@@ -154,7 +154,7 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
 impl Order {
     fn job_mut(&mut self) -> Option<&mut String> {
         match self {
-            Self::Submit { .. } | Self::List(_) => None,
+            Self::Submit { .. } | Self::List { .. } => None,
             Self::Run(flags) => flags.job.as_mut(),
             Self::Why(name) | Self::Logs { name, .. } | Self::Retry(name) => Some(&mut name.job),
             Self::Show(name)
@@ -272,7 +272,7 @@ fn job_id(text: &str) -> Result<String, &'static str> {
     Ok(text.into())
 }
 
-fn job_path(id: &str) -> String {
+pub(super) fn job_path(id: &str) -> String {
     format!("/v1/batch/jobs/{}", utf8_percent_encode(id, NON_ALPHANUMERIC))
 }
 

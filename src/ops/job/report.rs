@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{RunName, job_path, text, title};
 use crate::ops::app_state::items;
 use crate::ops::table::Table;
-use crate::ops::{Api, Failure, Format, print_json};
+use crate::ops::{Api, Failure, Format};
 
 const ATTEMPTS_SHOWN: usize = 20;
 
@@ -26,12 +26,18 @@ pub(super) async fn list(batch: &Api, format: Format) -> Result<(), Failure> {
             &status["successes"],
             &status["failures"],
         ];
-        cells.map(text).into_iter().chain([next_run(job)]).collect()
+        cells
+            .map(text)
+            .into_iter()
+            .chain([next_run(job)])
+            .chain(self::cells(&job["task"], &["cpus", "mem", "cmd"]))
+            .collect()
     };
     print(
         &jobs,
         format,
-        &["JOB", "API", "LAST RUN", "SUCCEEDED", "FAILED", "NEXT RUN"],
+        Table::new(&["JOB", "API", "LAST RUN", "SUCCEEDED", "FAILED", "NEXT RUN"])
+            .wide(format, &["CPUS", "MEM(MB)", "COMMAND"]),
         &row,
         "no jobs",
     );
@@ -49,12 +55,17 @@ pub(super) async fn page_after(batch: &Api, id: &str) -> Result<Value, Failure> 
 
 pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<(), Failure> {
     let answer: Value = batch.get(&(job_path(job) + "/runs?limit=10000")).await?;
-    let row =
-        |run: &Value| cells(run, &["id", "state", "trigger", "startedAt", "endedAt", "message"]);
+    let row = |run: &Value| {
+        cells(
+            run,
+            &["id", "state", "trigger", "startedAt", "endedAt", "message", "succeeded", "failed"],
+        )
+    };
     print(
         items(&answer["runs"]).as_slice(),
         format,
-        &["RUN", "STATE", "TRIGGER", "STARTED", "ENDED", "MESSAGE"],
+        Table::new(&["RUN", "STATE", "TRIGGER", "STARTED", "ENDED", "MESSAGE"])
+            .wide(format, &["SUCCEEDED", "FAILED"]),
         &row,
         "no runs",
     );
@@ -88,8 +99,8 @@ pub(super) async fn why(batch: &Api, name: &RunName) -> Result<(), Failure> {
     };
     print(
         &shown,
-        Format { json: false },
-        &["INDEX", "ATTEMPT", "STATE", "HOST", "STARTED", "ENDED", "MESSAGE"],
+        Format::default(),
+        Table::new(&["INDEX", "ATTEMPT", "STATE", "HOST", "STARTED", "ENDED", "MESSAGE"]),
         &row,
         "no tasks",
     );
@@ -126,14 +137,13 @@ fn cells(object: &Value, keys: &[&str]) -> Vec<String> {
 fn print(
     objects: &[Value],
     format: Format,
-    headings: &[&'static str],
+    mut table: Table,
     row: &dyn Fn(&Value) -> Vec<String>,
     none: &str,
 ) {
-    if format.json {
-        return print_json(&objects.into());
+    if format.is_data() {
+        return format.print(&objects.into());
     }
-    let mut table = Table::new(headings);
     objects.iter().for_each(|object| table.row(row(object)));
     table.print(none);
 }

@@ -130,11 +130,14 @@ fn definition(cx: Context<'_>) -> Outcome<JobSpec> {
     Ok(spec)
 }
 
-/// Checks a job, and shows what PUT would change.
+/// Checks a job, and shows what PUT would change. `planned` names parents that will exist by then.
 async fn preview(cx: Context<'_>) -> Outcome {
-    let spec = definition(cx)?;
+    let mut spec = definition(cx)?;
     cx.authorize_put(&spec.id).and(cx.authorize(ViewRunSpec, &spec.id))?;
     let (id, after) = (spec.id.clone(), Some(document::tidy(json!(spec))));
+    spec.after
+        .jobs
+        .retain(|parent| cx.request.query.all("planned").all(|planned| planned != parent));
     let old = cx.ask(move |batch| {
         batch.check_job(&spec)?;
         Ok(batch.job(&spec.id).ok().map(|job| job.spec.clone()))

@@ -1,0 +1,161 @@
+//! `meros exec`: runs a command in a task's container, through the agent's v1 API.
+
+use std::convert::Infallible;
+use std::io::{self, Read};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use meros_proto::v1::agent::{ProcessIo, process_io};
+use meros_sdk::http::Method;
+use rustix::termios::{self, OptionalActions, Termios};
+use serde_json::{Value, json};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
+
+use super::agents::Agents;
+use super::events::Records;
+use super::tasks::Tasks;
+use super::{Api, Cluster, Failure, logs};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    /// The task's id or a part of it; an app's id means one of its instances
+    task: String,
+    /// The program and its arguments
+    #[arg(required = true, trailing_var_arg = true)]
+    command: Vec<String>,
+    /// Send standard input to the command
+    #[arg(short, long)]
+    interactive: bool,
+    /// Give the command a terminal
+    #[arg(short, long)]
+    tty: bool,
+    /// Run as this user instead of the container's
+    #[arg(short, long)]
+    user: Option<String>,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
+    let (agent, parent) = locate(&flags).await?;
+    let id = json!({"value": uuid::Uuid::new_v4().to_string(), "parent": parent});
+    let command = json!({"shell": false, "value": flags.command[0], "arguments": flags.command, "user": flags.user});
+    let mut launch = json!({"container_id": id, "command": command});
+    if flags.tty {
+        launch["container"] = json!({"type": "MESOS", "tty_info": terminal()});
+    }
+    let raw_mode = (flags.tty && flags.interactive).then(RawMode::enter).transpose()?;
+    let call = json!({"type": "LAUNCH_NESTED_CONTAINER_SESSION", "launch_nested_container_session": launch});
+    let output = Records::open(&agent, &call).await?;
+    tokio::select! {
+        printed = print_output(output) => printed?,
+        Err(failure) = send_input(&agent, &id, flags.interactive) => return Err(failure),
+    }
+    drop(raw_mode);
+
+    let wait = json!({"type": "WAIT_CONTAINER", "wait_container": {"container_id": id}});
+    let status =
+        agent.call(Method::POST, "/api/v1", Some(&wait)).await?["wait_container"]["exit_status"]
+            .as_i64();
+    let status = status.ok_or_else(|| Failure::new("the command's exit code is unknown"))? as i32;
+    std::process::exit(match status & 0x7f {
+        0 => status >> 8,
+        signal => 128 + signal,
+    })
+}
+
+/// The task's agent and container.
+async fn locate(flags: &Flags) -> Result<(Api, Value), Failure> {
+    let master = Api::master(&flags.cluster.master);
+    let tasks = logs::find(Tasks::of(&master).await?.tasks, &flags.task, false)
+        .map_err(|failure| failure.hint("`meros tasks` lists them"))?;
+    let agents = Agents::of(&master).await?;
+    let mut running = tasks.iter().filter(|task| task.state == "TASK_RUNNING");
+    let found = running.find_map(|task| Some((agents.find(&task.slave_id)?, task.container()?)));
+    let (agent, container) =
+        found.ok_or_else(|| Failure::new(format!("{} isn't running", flags.task)))?;
+    Ok((Api::agent(agent.address()).without_timeout(), container.clone()))
+}
+
+async fn print_output(mut output: Records) -> Result<(), Failure> {
+    while let Some(message) = output.next::<ProcessIo>().await? {
+        match message.data {
+            Some(data) if data.r#type() == process_io::data::Type::Stderr => {
+                _ = logs::write(&mut io::stderr(), data.data())?;
+            }
+            Some(data) => logs::print(data.data())?,
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+/// Sends each piece in a request of its own, so a command that reads slowly slows the reading here.
+async fn send_input(agent: &Api, id: &Value, is_interactive: bool) -> Result<Infallible, Failure> {
+    let listen = |kind| signal(kind).map_err(|error| Failure::new(error.to_string()));
+    let mut resized = listen(SignalKind::window_change())?;
+    let mut input = read_input(is_interactive);
+    let headers =
+        [("Content-Type", "application/recordio"), ("Message-Content-Type", "application/json")];
+    let record = |input: Value| {
+        let call =
+            json!({"type": "ATTACH_CONTAINER_INPUT", "attach_container_input": input}).to_string();
+        format!("{}\n{call}", call.len())
+    };
+    loop {
+        let message = tokio::select! {
+            Some(piece) = input.recv() => {
+                json!({"type": "DATA", "data": {"type": "STDIN", "data": STANDARD.encode(piece)}})
+            }
+            _ = resized.recv() => {
+                json!({"type": "CONTROL", "control": {"type": "TTY_INFO", "tty_info": terminal()}})
+            }
+        };
+        let body = record(json!({"type": "CONTAINER_ID", "container_id": id}))
+            + &record(json!({"type": "PROCESS_IO", "process_io": message}));
+        agent.stream(Method::POST, "/api/v1", &headers, body).await?;
+    }
+}
+
+/// The last piece is empty. On a thread of its own, because reading can't be cancelled.
+fn read_input(is_interactive: bool) -> mpsc::Receiver<Vec<u8>> {
+    let (pieces, input) = mpsc::channel(1);
+    std::thread::spawn(move || {
+        let mut buffer = vec![0; 64 << 10];
+        loop {
+            let length =
+                if is_interactive { io::stdin().read(&mut buffer).unwrap_or(0) } else { 0 };
+            if pieces.blocking_send(buffer[..length].to_vec()).is_err() || length == 0 {
+                return;
+            }
+        }
+    });
+    input
+}
+
+fn terminal() -> Value {
+    let size = termios::tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_row > 0);
+    json!({"window_size": size.map(|size| json!({"rows": size.ws_row, "columns": size.ws_col}))})
+}
+
+/// Passes all keys on, including Ctrl-C, until it is dropped.
+struct RawMode(Termios);
+
+impl RawMode {
+    fn enter() -> Result<Self, Failure> {
+        let failed = |_| Failure::new("standard input is not a terminal").hint("leave out -t");
+        let before = termios::tcgetattr(io::stdin()).map_err(failed)?;
+        let mut raw = before.clone();
+        raw.make_raw();
+        termios::tcsetattr(io::stdin(), OptionalActions::Now, &raw).map_err(failed)?;
+        Ok(Self(before))
+    }
+}
+
+impl Drop for RawMode {
+    fn drop(&mut self) {
+        // Fails only if the terminal is gone.
+        let _ = termios::tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
+    }
+}
