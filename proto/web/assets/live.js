@@ -24,6 +24,12 @@ function showTimes(page) {
   }
 }
 
+/** What a button does, apart from the values that its dialog suggests. @param {Element} element */
+function purpose(element) {
+  const call = JSON.parse(element.getAttribute("data-call") ?? "null");
+  return JSON.stringify(call?.fields.length ? call.question : call);
+}
+
 /**
  * Makes `shown` equal to `wanted` and keeps what it can, so that focus and selections stay.
  * Elements with `data-keep` belong to the user or to another script.
@@ -32,9 +38,9 @@ function showTimes(page) {
 function patch(shown, wanted) {
   if (shown.isEqualNode(wanted)) return;
   const areAlike = shown instanceof Element && wanted instanceof Element
-    && shown.tagName === wanted.tagName && shown.id === wanted.id
+    && shown.tagName === wanted.tagName && shown.getAttribute("id") === wanted.getAttribute("id")
     // A focused button must not turn into another one.
-    && shown.getAttribute("data-call") === wanted.getAttribute("data-call");
+    && purpose(shown) === purpose(wanted);
   if (!areAlike) return shown.replaceWith(wanted);
   if (shown.hasAttribute("data-keep")) return;
   for (const name of shown.getAttributeNames()) {

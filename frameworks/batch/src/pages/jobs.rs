@@ -54,7 +54,7 @@ pub(super) async fn list(cx: Context<'_>) -> Outcome<Page> {
             .searchable(STATES)
             .or(none);
     let table = table.rows(jobs, |job| {
-        let last = job.last_run.map(|(id, at)| html! { (runs::link(id)) " " (time(Some(at))) });
+        let last = job.last_run.map(|(id, at)| html! { (runs::link(id)) ", " (time(Some(at))) });
         cells![
             show::described(job_link(&job.spec.id), description(&job.spec)),
             show::state(job.state),

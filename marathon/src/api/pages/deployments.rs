@@ -21,7 +21,7 @@ pub(super) fn list(cx: &Context) -> Page {
             && it.plan.affected.keys().any(|app| cx.search.matches("", &[app.as_str()]))
     });
     let table = cx
-        .table("Deployments", &["Steps", "Apps", "Instances", "Began", "Actions"])
+        .table("Deployments", &["Steps", "State", "Instances", "Began", "Actions"])
         .without_heading()
         .searchable(&[])
         .or("No deployment is running.");

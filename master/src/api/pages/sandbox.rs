@@ -79,7 +79,7 @@ pub(super) async fn usage(cx: Context) -> Result<Response, Rejection> {
     let memory = mebibytes("mem_rss_bytes").or(mebibytes("mem_total_bytes"));
     let cards = [
         card("CPUs used", cpus(), after["cpus_limit"].as_f64(), show::number),
-        card("Memory used", memory, mebibytes("mem_limit_bytes"), show::mebibytes),
+        card("Memory used", memory, mebibytes("mem_soft_limit_bytes"), show::mebibytes),
         card(
             "Disk used",
             mebibytes("disk_used_bytes"),
