@@ -1,6 +1,5 @@
 //! `--watch`: runs a listing verb again whenever its role reports a change.
 
-use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, timeout};
@@ -77,10 +76,17 @@ async fn next_change(stream: &mut meros_sdk::http::Streaming) -> bool {
 }
 
 fn show(text: &str) -> Result<(), Failure> {
-    let text = if std::io::stdout().is_terminal() {
-        format!("\x1b[H\x1b[2J{text}")
-    } else {
-        format!("{text}\n")
+    let text = match rustix::termios::tcgetwinsize(std::io::stdout()) {
+        Ok(size) if size.ws_row > 2 => {
+            // Only what fits, so that the headings stay visible.
+            let mut lines = text.split_inclusive('\n');
+            let screen: String = lines.by_ref().take(usize::from(size.ws_row) - 2).collect();
+            let rest = Some(lines.count())
+                .filter(|count| *count > 0)
+                .map(|count| format!("{count} more lines\n"));
+            format!("\x1b[H\x1b[2J{screen}{}", rest.unwrap_or_default())
+        }
+        _ => format!("{text}\n"),
     };
     super::logs::print(text.as_bytes())
 }

@@ -120,3 +120,29 @@ async fn served(dev: &Dev) -> String {
     });
     String::from_utf8_lossy(&answer.await.body).into_owned()
 }
+
+#[tokio::test]
+async fn exec_passes_input_output_and_the_exit_code() {
+    let Some(dev) = with_docker().await else { return };
+    let app = json!({"id": "box", "cpus": 0.1, "container": {"docker": {"image": "busybox"}}, "taskKillGracePeriodSeconds": 0});
+    crate::marathon::deploy(&dev.marathon, &app).await;
+    crate::marathon::deploy(&dev.marathon, &crate::marathon::sleeper("/plain", 1)).await;
+    for (script, code, output) in [
+        ("$E -u guest box -- sh -c 'id -un >&2; exit 7' 2>&1 >/dev/null", 7, "guest\n"),
+        ("head -c 1000000 /dev/urandom | $E -i box cat | wc -c", 0, "1000000\n"),
+        ("yes | $E -i box head -n 1", 0, "y\n"),
+        ("$E -t box tty", 0, "/dev/pts/"),
+        ("timeout 2 $E box sleep 77; while $E box ps | grep -q 'sleep 77'; do :; done", 0, ""),
+        ("$E plain true 2>&1", 1, "Only Docker containers"),
+    ] {
+        let script = format!(
+            "E='{} exec --master {}'; {script}",
+            env!("CARGO_BIN_EXE_meros"),
+            dev.master.address
+        );
+        let ended =
+            Process::start_program(&dev.home, "/bin/sh".as_ref(), &["-c", &script]).ended().await;
+        assert!(ended.code == Some(code) && ended.stdout.contains(output), "{script}: {ended:?}");
+    }
+    dev.stop().await;
+}

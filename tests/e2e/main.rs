@@ -52,6 +52,7 @@ mod app_run;
 mod app_waiting;
 mod cli;
 mod client_habits;
+mod daily_commands;
 mod logs;
 mod operators;
 mod roles;

@@ -61,6 +61,7 @@ impl Process {
         command
             .args(arguments)
             .env("TMPDIR", home.temporary())
+            .env("XDG_CONFIG_HOME", home.path())
             .envs(variables.iter().copied())
             .current_dir(home.path())
             .stdin(Stdio::null())

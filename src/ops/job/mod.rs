@@ -51,7 +51,12 @@ enum Order {
         watch: super::Watch,
     },
     /// Print a job's definition and status as JSON
-    Show(JobName),
+    Show {
+        #[command(flatten)]
+        name: JobName,
+        #[command(flatten)]
+        format: super::Format,
+    },
     /// Explain why a run waits, or how it ended
     Why(RunName),
     /// List a job's runs
@@ -129,8 +134,8 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
         Order::Run(flags) => run::run(batch, master, *flags).await,
         Order::Submit { files } => submit(batch, &files).await,
         Order::List { format, .. } => report::list(batch, format).await,
-        Order::Show(name) => {
-            batch.get(&job_path(&name.job)).await.map(|job| super::print_json(&job))
+        Order::Show { name, format } => {
+            batch.get(&job_path(&name.job)).await.map(|job| format.print(&job))
         }
         Order::Why(name) => report::why(batch, &name).await,
         Order::History { name, format, .. } => report::history(batch, &name.job, format).await,
@@ -157,7 +162,7 @@ impl Order {
             Self::Submit { .. } | Self::List { .. } => None,
             Self::Run(flags) => flags.job.as_mut(),
             Self::Why(name) | Self::Logs { name, .. } | Self::Retry(name) => Some(&mut name.job),
-            Self::Show(name)
+            Self::Show { name, .. }
             | Self::History { name, .. }
             | Self::Stop { name, .. }
             | Self::Suspend(name)
