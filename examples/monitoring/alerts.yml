@@ -1,0 +1,48 @@
+groups:
+- name: meros
+  rules:
+  - alert: MerosNoLeader
+    expr: absent(meros_master_elected == 1)
+    for: 1m
+    labels: {severity: critical}
+    annotations: {summary: 'No master leads. Tasks keep running, but none starts.'}
+  - alert: MerosProcessDown
+    expr: up{job=~"meros-.*"} == 0
+    for: 5m
+    labels: {severity: warning}
+    annotations: {summary: '{{ $labels.job }} at {{ $labels.instance }} does not answer.'}
+  - alert: MerosAgentsUnreachable
+    expr: meros_master_slaves_unreachable > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations: {summary: 'Repair the unreachable agents, or mark them as gone.'}
+  - alert: MerosFrameworkDisconnected
+    expr: meros_master_frameworks_disconnected > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations: {summary: A framework is away. Its tasks end after its failover timeout.}
+  - alert: MerosAgentDiskFull
+    expr: meros_agent_log_disk_full == 1
+    for: 1m
+    labels: {severity: critical}
+    annotations: {summary: '{{ $labels.instance }} starts no tasks until its disk has room.'}
+  - alert: MerosClusterFull
+    expr: meros_master_cpus_percent > 0.9 or meros_master_mem_percent > 0.9
+    for: 30m
+    labels: {severity: warning}
+    annotations: {summary: More than 90 % of the CPUs or the memory is allocated.}
+  - alert: MerosTasksFailing
+    expr: increase(meros_master_tasks_failed[15m]) > 10
+    for: 15m
+    labels: {severity: warning}
+    annotations: {summary: Tasks keep failing. See the master's overview page.}
+  - alert: MerosMasterOverloaded
+    expr: rate(meros_master_http_requests_turned_away[5m]) > 0
+    for: 10m
+    labels: {severity: warning}
+    annotations: {summary: The master answers 503.}
+  - alert: MerosDeploymentStuck
+    expr: max(marathon_deployments_active_gauge) > 0
+    for: 1h
+    labels: {severity: warning}
+    annotations: {summary: Deployments have run for an hour. See `meros deployments`.}
