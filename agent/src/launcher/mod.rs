@@ -22,6 +22,11 @@
 //! Invariants: the event thread never blocks and never starts a process; it alone reaps children;
 //! between vfork and exec only the kernel is called; the result of a task is kept until the agent
 //! confirms it.
+//!
+//! Launch latency: between ACCEPT and TASK_RUNNING a task passes some twenty threads. Processes
+//! start directly in their v2 cgroup (moving them sometimes waits for an RCU grace period). Masters
+//! and agents ask the kernel's scheduler for short time slices, so that a task that just started
+//! doesn't delay the message about it.
 
 pub(crate) mod attach;
 pub(crate) mod client;

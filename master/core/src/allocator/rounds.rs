@@ -1,4 +1,8 @@
 //! The allocation round: offers agents to clients in the order of their shares.
+//!
+//! Memory layout: a large round waits for memory more than it computes. What it reads of an agent
+//! and of a role or framework fits into two cache lines each, and every role caches which of its
+//! descendants is next.
 
 use std::cell::Cell;
 

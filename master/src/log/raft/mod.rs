@@ -9,6 +9,11 @@
 //! Start at [`node`]. A group is a name, a folder ([`storage`]) and a state machine
 //! ([`state_machine`]). There are two, so that neither waits for the other: the [`registry`] and the
 //! state store for frameworks ([`crate::store`]).
+//!
+//! Commit latency is mostly the time for threads to wake up. A thread that has a message therefore
+//! writes it to the other masters' connections itself, and a thread that reads one handles it at
+//! once (`proto/runtime/src/tls`). A single master is a group of one: it commits on the core's own
+//! thread with one write to the disk.
 
 mod driver;
 pub(crate) mod entry;

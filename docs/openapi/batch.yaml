@@ -1,0 +1,382 @@
+openapi: 3.1.0
+info: {title: The native API of the batch framework, version: 0.2.0, description: ../jobs.md explains the fields.}
+servers:
+- {url: 'http://127.0.0.1:4400'}
+security:
+- {}
+- {basic: []}
+paths:
+  /v1/batch/jobs:
+    get:
+      operationId: listJobs
+      summary: List jobs
+      parameters:
+      - {$ref: '#/components/parameters/limit'}
+      - {$ref: '#/components/parameters/after'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [jobs]
+                properties:
+                  jobs: {type: array, items: {$ref: '#/components/schemas/Job'}}
+                  next: {anyOf: [{type: string}, {type: 'null'}]}
+        default: {$ref: '#/components/responses/Error'}
+  /v1/batch/jobs/{job}:
+    parameters:
+    - {$ref: '#/components/parameters/job'}
+    get:
+      operationId: getJob
+      summary: Show a job
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Job'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    put:
+      operationId: putJob
+      summary: Create or replace a job
+      requestBody:
+        content: {application/json: {schema: {$ref: '#/components/schemas/Job'}}}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Job'}}}}
+        '201': {description: Created, content: {application/json: {schema: {$ref: '#/components/schemas/Job'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      operationId: deleteJob
+      summary: Delete a job
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      responses:
+        '204': {description: Done}
+        default: {$ref: '#/components/responses/Error'}
+  /v1/batch/preview:
+    post:
+      operationId: preview
+      summary: Check a job and show what it would change
+      parameters:
+      - {$ref: '#/components/parameters/planned'}
+      requestBody:
+        content: {application/json: {schema: {$ref: '#/components/schemas/Job'}}}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Preview'}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v1/batch/jobs/{job}/suspend:
+    parameters:
+    - {$ref: '#/components/parameters/job'}
+    post:
+      operationId: suspendJob
+      summary: Start no further tasks
+      responses:
+        '204': {description: Done}
+        default: {$ref: '#/components/responses/Error'}
+  /v1/batch/jobs/{job}/resume:
+    parameters:
+    - {$ref: '#/components/parameters/job'}
+    post:
+      operationId: resumeJob
+      summary: End a suspension
+      responses:
+        '204': {description: Done}
+        default: {$ref: '#/components/responses/Error'}
+  /v1/batch/jobs/{job}/runs:
+    parameters:
+    - {$ref: '#/components/parameters/job'}
+    get:
+      operationId: listRuns
+      summary: List active runs, then the history
+      parameters:
+      - {$ref: '#/components/parameters/limit'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [runs]
+                properties:
+                  runs: {type: array, items: {$ref: '#/components/schemas/Run'}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      operationId: startRun
+      summary: Start a run, unless one has this token
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                args: {type: array, items: {type: string}}
+                token: {type: string}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Run'}}}}
+        '201': {description: Created, content: {application/json: {schema: {$ref: '#/components/schemas/Run'}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v1/batch/runs/{run}:
+    parameters:
+    - {$ref: '#/components/parameters/run'}
+    get:
+      operationId: getRun
+      summary: Show a run
+      parameters:
+      - {$ref: '#/components/parameters/attempts'}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Run'}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v1/batch/runs/{run}/stop:
+    parameters:
+    - {$ref: '#/components/parameters/run'}
+    post:
+      operationId: stopRun
+      summary: Stop a run
+      responses:
+        '202': {description: Accepted}
+        default: {$ref: '#/components/responses/Error'}
+  /v1/batch/runs/{run}/retry:
+    parameters:
+    - {$ref: '#/components/parameters/run'}
+    post:
+      operationId: retryRun
+      summary: Start a new run with the same arguments
+      responses:
+        '201': {description: Created, content: {application/json: {schema: {$ref: '#/components/schemas/Run'}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v1/batch/tasks/{task}/result:
+    parameters:
+    - {$ref: '#/components/parameters/task'}
+    put:
+      operationId: reportResult
+      summary: Report the result of a task's work
+      requestBody:
+        content:
+          application/json:
+            schema: {type: object, required: [statusCode], properties: {statusCode: {type: integer}}}
+      responses:
+        '204': {description: Done}
+        default: {$ref: '#/components/responses/Error'}
+  /v1/batch/events:
+    get:
+      operationId: followEvents
+      summary: An event when a run is created, starts and ends
+      parameters:
+      - {$ref: '#/components/parameters/Last-Event-ID'}
+      responses:
+        '200': {description: OK, content: {text/event-stream: {}}}
+        default: {$ref: '#/components/responses/Error'}
+  /ui/changes:
+    get:
+      operationId: followChanges
+      summary: An empty event whenever something may have changed
+      responses:
+        '200': {description: OK, content: {text/event-stream: {}}}
+        default: {$ref: '#/components/responses/Error'}
+components:
+  securitySchemes:
+    basic: {type: http, scheme: basic}
+  parameters:
+    job: {name: job, in: path, required: true, schema: {type: string}, description: A job's id}
+    run: {name: run, in: path, required: true, schema: {type: integer}, description: A run's number}
+    task: {name: task, in: path, required: true, schema: {type: string}, description: The task's MESOS_TASK_ID}
+    limit: {name: limit, in: query, schema: {type: integer}, description: 'From 1 to 10000, by default 100'}
+    after: {name: after, in: query, schema: {type: string}, description: The previous page's next}
+    force: {name: force, in: query, schema: {type: boolean}, description: Also stop active runs}
+    attempts: {name: attempts, in: query, schema: {type: boolean}, description: 'Unless false, list the attempts'}
+    planned: {name: planned, in: query, schema: {type: array, items: {type: string}}, description: Parents that don't exist yet}
+    Last-Event-ID: {name: Last-Event-ID, in: header, schema: {type: string}, description: First send the events after this one}
+  responses:
+    Error:
+      description: The request was refused or failed
+      content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
+  schemas:
+    Job:
+      type: object
+      required: [task]
+      properties:
+        id: {type: string}
+        task: {$ref: '#/components/schemas/Task'}
+        api: {enum: [native, chronos, metronome]}
+        description: {type: string}
+        labels: {type: object, additionalProperties: {type: string}}
+        schedules: {type: array, items: {$ref: '#/components/schemas/Schedule'}}
+        after:
+          type: object
+          properties:
+            jobs: {type: array, items: {type: string}}
+            need: {enum: [all, any]}
+            'on': {enum: [success, failure, either]}
+        overlap: {enum: [allow, forbid, replace, queue]}
+        suspended: {type: boolean}
+        completions: {type: integer}
+        everyAgent: {type: boolean}
+        parallelism: {type: integer}
+        maxFailedIndexes: {type: integer}
+        successExitCodes: {type: array, items: {type: integer}}
+        retry: {$ref: '#/components/schemas/Retry'}
+        softError: {type: boolean}
+        priority: {type: integer}
+        unreachableSeconds: {type: number}
+        historyLimit: {type: integer}
+        deleteAfterSeconds: {type: number}
+        suspendAfterFailures: {type: integer}
+        notify:
+          type: object
+          properties:
+            'on': {type: array, items: {enum: [succeeded, failed, stopped, suspended, deleted]}}
+            webhooks: {type: array, items: {type: string}}
+            mail: {type: array, items: {type: string}}
+        status:
+          type: object
+          properties:
+            activeRuns: {type: array, items: {type: integer}}
+            lastRun: {$ref: '#/components/schemas/Run'}
+            nextRunAt: {type: string}
+            waitsForJobs: {type: array, items: {type: string}}
+            lastSkipped: {type: object, properties: {at: {type: string}, why: {type: string}}}
+            lastUndelivered: {type: object, properties: {at: {type: string}, why: {type: string}}}
+            successes: {type: integer}
+            failures: {type: integer}
+    Task:
+      type: object
+      properties:
+        cmd: {type: string}
+        shell: {type: boolean}
+        args: {type: array, items: {type: string}}
+        cpus: {type: number}
+        mem: {type: number}
+        disk: {type: number}
+        user: {type: string}
+        env: {type: object, additionalProperties: {type: string}}
+        fetch: {type: array, items: {$ref: '#/components/schemas/Fetch'}}
+        constraints: {type: array, items: {type: array, items: {type: string}}}
+        docker: {$ref: '#/components/schemas/Docker'}
+        timeLimitSeconds: {type: number}
+        killGraceSeconds: {type: number}
+        executor: {type: string}
+        reportWithinSeconds: {type: number}
+    Docker:
+      type: object
+      required: [image]
+      properties:
+        image: {type: string}
+        forcePullImage: {type: boolean}
+        privileged: {type: boolean}
+        network: {type: string}
+        parameters:
+          type: array
+          items: {type: object, properties: {key: {type: string}, value: {type: string}}}
+        volumes:
+          type: array
+          items:
+            type: object
+            required: [containerPath]
+            properties:
+              containerPath: {type: string}
+              hostPath: {type: string}
+              mode: {enum: [RO, RW]}
+              external:
+                type: object
+                properties:
+                  name: {type: string}
+                  provider: {type: string}
+                  options:
+                    type: array
+                    items: {type: object, properties: {key: {type: string}, value: {type: string}}}
+    Schedule:
+      type: object
+      properties:
+        id: {type: string}
+        cron: {type: string}
+        repeat: {type: string}
+        timeZone: {type: string}
+        missed: {enum: [skip, once, all]}
+        startWithinSeconds: {type: number}
+        enabled: {type: boolean}
+    Retry:
+      type: object
+      properties:
+        limit: {type: integer}
+        delaySeconds: {type: number}
+        factor: {type: number}
+        maxDelaySeconds: {type: number}
+        jitter: {type: number}
+        withinSeconds: {type: number}
+        notOnExitCodes: {type: array, items: {type: integer}}
+        countLost: {type: boolean}
+    Run:
+      type: object
+      required: [id, job, state]
+      properties:
+        id: {type: integer}
+        job: {type: string}
+        state: {enum: [waiting, running, stopping, succeeded, failed, stopped]}
+        message: {type: string}
+        trigger: {enum: [manual, schedule, catch-up, dependency]}
+        args: {type: array, items: {type: string}}
+        scheduledAt: {type: string}
+        createdAt: {type: string}
+        startedAt: {type: string}
+        endedAt: {type: string}
+        completions: {type: integer}
+        succeeded: {type: integer}
+        failed: {type: integer}
+        running: {type: integer}
+        waiting: {type: array, items: {type: string}}
+        attempts: {type: array, items: {$ref: '#/components/schemas/Attempt'}}
+    Attempt:
+      type: object
+      required: [index, attempt, state]
+      properties:
+        index: {type: integer}
+        attempt: {type: integer}
+        state: {type: string}
+        taskId: {type: string}
+        frameworkId: {type: string}
+        agentId: {type: string}
+        host: {type: string}
+        launchedAt: {type: string}
+        startedAt: {type: string}
+        endedAt: {type: string}
+        exitCode: {type: integer}
+        signal: {type: string}
+        outOfMemory: {type: boolean}
+        reason: {type: string}
+        message: {type: string}
+    Error:
+      type: object
+      required: [message]
+      properties:
+        message: {type: string}
+        details:
+          anyOf:
+          - {type: string}
+          - type: array
+            items:
+              type: object
+              properties:
+                path: {type: string}
+                errors: {type: array, items: {type: string}}
+                hint: {type: string}
+    Preview:
+      type: object
+      required: [changes]
+      properties:
+        changes:
+          type: array
+          items:
+            type: object
+            required: [id, action, diff]
+            properties:
+              id: {type: string}
+              action: {enum: [create, update, remove]}
+              diff: {type: string}
+    Fetch:
+      type: object
+      required: [uri]
+      properties:
+        uri: {type: string}
+        extract: {type: boolean}
+        executable: {type: boolean}
+        cache: {type: boolean}
+        destPath: {type: string}

@@ -1,0 +1,459 @@
+# Schemas of marathon.yaml. ../apps.md and ../groups-and-pods.md explain the fields.
+App:
+  type: object
+  properties:
+    id: {type: string}
+    cmd: {type: string}
+    args: {type: array, items: {type: string}}
+    cpus: {type: number}
+    mem: {type: number}
+    disk: {type: number}
+    gpus: {type: integer}
+    instances: {type: integer}
+    user: {type: string}
+    role: {type: string}
+    executor: {type: string}
+    executorResources: {$ref: '#/Resources'}
+    resourceLimits: {type: object, additionalProperties: {anyOf: [{type: number}, {enum: [unlimited]}]}}
+    env: {type: object, additionalProperties: {type: string}}
+    labels: {type: object, additionalProperties: {type: string}}
+    constraints: {type: array, items: {type: array, items: {type: string}}}
+    acceptedResourceRoles: {type: array, items: {type: string}}
+    dependencies: {type: array, items: {type: string}}
+    fetch: {type: array, items: {$ref: '#/Fetch'}}
+    uris: {type: array, items: {type: string}}
+    backoffSeconds: {type: number}
+    backoffFactor: {type: number}
+    maxLaunchDelaySeconds: {type: number}
+    upgradeStrategy: {$ref: '#/UpgradeStrategy'}
+    rollout: {$ref: '#/Rollout'}
+    global: {type: boolean}
+    portDefinitions:
+      type: array
+      items:
+        type: object
+        properties:
+          port: {type: integer}
+          name: {type: string}
+          protocol: {type: string}
+          labels: {type: object, additionalProperties: {type: string}}
+    ports: {type: array, items: {type: integer}}
+    requirePorts: {type: boolean}
+    networks: {type: array, items: {$ref: '#/Network'}}
+    ipAddress: {type: object}
+    container: {$ref: '#/Container'}
+    healthChecks: {type: array, items: {$ref: '#/HealthCheck'}}
+    readinessChecks: {type: array, items: {$ref: '#/ReadinessCheck'}}
+    check: {$ref: '#/Check'}
+    residency: {type: object}
+    taskKillGracePeriodSeconds: {type: integer}
+    unreachableStrategy: {$ref: '#/UnreachableStrategy'}
+    killSelection: {$ref: '#/KillSelection'}
+    tty: {type: boolean}
+    version: {type: string}
+    versionInfo: {type: object, properties: {lastScalingAt: {type: string}, lastConfigChangeAt: {type: string}}}
+Container:
+  type: object
+  properties:
+    type: {enum: [DOCKER, MESOS]}
+    docker:
+      type: object
+      required: [image]
+      properties:
+        image: {type: string}
+        forcePullImage: {type: boolean}
+        privileged: {type: boolean}
+        parameters:
+          type: array
+          items: {type: object, properties: {key: {type: string}, value: {type: string}}}
+        network: {enum: [HOST, BRIDGE, USER]}
+        portMappings: {type: array, items: {$ref: '#/PortMapping'}}
+    portMappings: {type: array, items: {$ref: '#/PortMapping'}}
+    volumes: {type: array, items: {$ref: '#/Volume'}}
+PortMapping:
+  type: object
+  properties:
+    containerPort: {type: integer}
+    hostPort: {type: integer}
+    servicePort: {type: integer}
+    name: {type: string}
+    protocol: {type: string}
+    labels: {type: object, additionalProperties: {type: string}}
+    networkNames: {type: array, items: {type: string}}
+Network:
+  type: object
+  properties:
+    mode: {enum: [host, container, container/bridge]}
+    name: {type: string}
+    labels: {type: object, additionalProperties: {type: string}}
+Volume:
+  type: object
+  required: [containerPath]
+  properties:
+    containerPath: {type: string}
+    mode: {enum: [RO, RW]}
+    hostPath: {type: string}
+    persistent: {$ref: '#/PersistentVolume'}
+    external:
+      type: object
+      properties:
+        name: {type: string}
+        provider: {type: string}
+        options: {type: object, additionalProperties: {type: string}}
+PersistentVolume:
+  type: object
+  required: [size]
+  properties:
+    size: {type: integer}
+    maxSize: {type: integer}
+    type: {enum: [root, path, mount]}
+    constraints: {type: array, items: {type: array, items: {type: string}}}
+HealthCheck:
+  type: object
+  properties:
+    protocol: {enum: [HTTP, HTTPS, TCP, MESOS_HTTP, MESOS_HTTPS, MESOS_TCP, COMMAND]}
+    path: {type: string}
+    port: {type: integer}
+    portIndex: {type: integer}
+    command: {type: object, properties: {value: {type: string}}}
+    ipProtocol: {enum: [IPv4, IPv6]}
+    delaySeconds: {type: integer}
+    gracePeriodSeconds: {type: integer}
+    intervalSeconds: {type: integer}
+    timeoutSeconds: {type: integer}
+    maxConsecutiveFailures: {type: integer}
+    ignoreHttp1xx: {type: boolean}
+ReadinessCheck:
+  type: object
+  properties:
+    name: {type: string}
+    protocol: {enum: [HTTP, HTTPS]}
+    path: {type: string}
+    portName: {type: string}
+    intervalSeconds: {type: integer}
+    timeoutSeconds: {type: integer}
+    httpStatusCodesForReady: {type: array, items: {type: integer}}
+    preserveLastResponse: {type: boolean}
+Check:
+  type: object
+  properties:
+    http:
+      type: object
+      properties:
+        port: {type: integer}
+        portIndex: {type: integer}
+        endpoint: {type: string}
+        path: {type: string}
+    tcp:
+      type: object
+      properties:
+        port: {type: integer}
+        portIndex: {type: integer}
+        endpoint: {type: string}
+    exec: {$ref: '#/Exec'}
+    delaySeconds: {type: integer}
+    intervalSeconds: {type: integer}
+    timeoutSeconds: {type: integer}
+Exec:
+  type: object
+  properties:
+    command:
+      type: object
+      properties:
+        shell: {type: string}
+        argv: {type: array, items: {type: string}}
+Fetch:
+  type: object
+  required: [uri]
+  properties:
+    uri: {type: string}
+    extract: {type: boolean}
+    executable: {type: boolean}
+    cache: {type: boolean}
+    destPath: {type: string}
+Resources:
+  type: object
+  properties:
+    cpus: {type: number}
+    mem: {type: number}
+    disk: {type: number}
+    gpus: {type: integer}
+UpgradeStrategy:
+  type: object
+  properties:
+    minimumHealthCapacity: {type: number}
+    maximumOverCapacity: {type: number}
+Rollout:
+  type: object
+  properties:
+    progressDeadline: {anyOf: [{type: number}, {type: string}]}
+    maxFailureRatio: {type: number}
+    onFailure: {enum: [pause, rollback]}
+    delay: {anyOf: [{type: number}, {type: string}]}
+    parallelism: {type: integer}
+    steps: {type: array, items: {anyOf: [{type: number}, {type: string}]}}
+    blueGreen: {type: boolean}
+UnreachableStrategy:
+  anyOf:
+  - enum: [disabled]
+  - type: object
+    properties:
+      inactiveAfterSeconds: {type: integer}
+      expungeAfterSeconds: {type: integer}
+KillSelection: {enum: [YOUNGEST_FIRST, OLDEST_FIRST]}
+Group:
+  type: object
+  properties:
+    id: {type: string}
+    apps: {type: array, items: {$ref: '#/AppStatus'}}
+    pods: {type: array, items: {anyOf: [{$ref: '#/Pod'}, {$ref: '#/PodStatus'}]}}
+    groups: {type: array, items: {$ref: '#/Group'}}
+    dependencies: {type: array, items: {type: string}}
+    enforceRole: {type: boolean}
+    scaleBy: {type: number}
+    version: {type: string}
+Pod:
+  type: object
+  required: [id, containers]
+  properties:
+    id: {type: string}
+    containers: {type: array, items: {$ref: '#/PodContainer'}}
+    user: {type: string}
+    role: {type: string}
+    labels: {type: object, additionalProperties: {type: string}}
+    environment: {type: object, additionalProperties: {type: string}}
+    networks: {type: array, items: {$ref: '#/Network'}}
+    volumes:
+      type: array
+      items: {type: object, properties: {name: {type: string}, persistent: {$ref: '#/PersistentVolume'}}}
+    scaling: {type: object, properties: {kind: {enum: [fixed]}, instances: {type: integer}}}
+    scheduling:
+      type: object
+      properties:
+        backoff:
+          type: object
+          properties:
+            backoff: {type: number}
+            backoffFactor: {type: number}
+            maxLaunchDelay: {type: number}
+        upgrade: {$ref: '#/UpgradeStrategy'}
+        placement:
+          type: object
+          properties:
+            constraints:
+              type: array
+              items:
+                type: object
+                properties:
+                  fieldName: {type: string}
+                  operator: {type: string}
+                  value: {type: string}
+            acceptedResourceRoles: {type: array, items: {type: string}}
+        killSelection: {$ref: '#/KillSelection'}
+        unreachableStrategy: {$ref: '#/UnreachableStrategy'}
+    executorResources: {$ref: '#/Resources'}
+    version: {type: string}
+PodContainer:
+  type: object
+  required: [name, resources]
+  properties:
+    name: {type: string}
+    resources: {$ref: '#/Resources'}
+    exec: {$ref: '#/Exec'}
+    user: {type: string}
+    labels: {type: object, additionalProperties: {type: string}}
+    environment: {type: object, additionalProperties: {type: string}}
+    endpoints:
+      type: array
+      items:
+        type: object
+        properties:
+          name: {type: string}
+          hostPort: {type: integer}
+          protocol: {type: array, items: {type: string}}
+          labels: {type: object, additionalProperties: {type: string}}
+    healthCheck:
+      allOf:
+      - {$ref: '#/Check'}
+      - type: object
+        properties:
+          gracePeriodSeconds: {type: integer}
+          maxConsecutiveFailures: {type: integer}
+    check: {$ref: '#/Check'}
+    volumeMounts:
+      type: array
+      items:
+        type: object
+        properties:
+          name: {type: string}
+          mountPath: {type: string}
+          readOnly: {type: boolean}
+    artifacts: {type: array, items: {$ref: '#/Fetch'}}
+    lifecycle: {type: object, properties: {killGracePeriodSeconds: {type: number}}}
+AppStatus:
+  allOf:
+  - {$ref: '#/App'}
+  - type: object
+    properties:
+      tasksStaged: {type: integer}
+      tasksRunning: {type: integer}
+      tasksHealthy: {type: integer}
+      tasksUnhealthy: {type: integer}
+      deployments: {type: array, items: {type: object, properties: {id: {type: string}}}}
+      tasks: {type: array, items: {$ref: '#/Task'}}
+      lastTaskFailure:
+        type: object
+        properties:
+          taskId: {type: string}
+          host: {type: string}
+          state: {type: string}
+          message: {type: string}
+          timestamp: {type: string}
+          version: {type: string}
+      tasksStats: {type: object}
+      readinessCheckResults: {type: array, items: {type: object}}
+Task:
+  type: object
+  required: [id, appId]
+  properties:
+    id: {type: string}
+    appId: {type: string}
+    host: {type: string}
+    slaveId: {type: string}
+    state: {type: string}
+    role: {type: string}
+    ports: {type: array, items: {type: integer}}
+    servicePorts: {type: array, items: {type: integer}}
+    ipAddresses:
+      type: array
+      items: {type: object, properties: {ipAddress: {type: string}, protocol: {type: string}}}
+    stagedAt: {type: string}
+    startedAt: {type: string}
+    version: {type: string}
+    healthCheckResults:
+      type: array
+      items: {type: object, properties: {alive: {type: boolean}, consecutiveFailures: {type: integer}}}
+Tasks: {type: object, required: [tasks], properties: {tasks: {type: array, items: {$ref: '#/Task'}}}}
+PodStatus:
+  type: object
+  required: [id]
+  properties:
+    id: {type: string}
+    spec: {$ref: '#/Pod'}
+    status: {type: string}
+    statusSince: {type: string}
+    instances: {type: array, items: {$ref: '#/PodInstance'}}
+PodInstance:
+  type: object
+  required: [id]
+  properties:
+    id: {type: string}
+    status: {type: string}
+    agentHostname: {type: string}
+    agentId: {type: string}
+    containers:
+      type: array
+      items:
+        type: object
+        properties:
+          name: {type: string}
+          status: {type: string}
+          containerId: {type: string}
+KilledInstance:
+  type: object
+  required: [instanceId]
+  properties:
+    instanceId: {type: string}
+    agentInfo: {type: object, properties: {agentId: {type: string}, host: {type: string}}}
+Started:
+  type: object
+  required: [deploymentId, version]
+  properties:
+    deploymentId: {type: string}
+    version: {type: string}
+Step:
+  type: object
+  properties:
+    actions:
+      type: array
+      items:
+        type: object
+        properties:
+          action: {type: string}
+          app: {type: string}
+          pod: {type: string}
+Deployment:
+  type: object
+  required: [id]
+  properties:
+    id: {type: string}
+    version: {type: string}
+    affectedApps: {type: array, items: {type: string}}
+    affectedPods: {type: array, items: {type: string}}
+    steps: {type: array, items: {$ref: '#/Step'}}
+    currentActions:
+      type: array
+      items:
+        type: object
+        properties:
+          action: {type: string}
+          app: {type: string}
+          pod: {type: string}
+    currentStep: {type: integer}
+    totalSteps: {type: integer}
+    paused:
+      type: array
+      items:
+        type: object
+        properties:
+          app: {type: string}
+          failure: {type: string}
+          newTasks: {type: array, items: {$ref: '#/Task'}}
+QueueItem:
+  type: object
+  required: [count]
+  properties:
+    app: {$ref: '#/App'}
+    pod: {$ref: '#/Pod'}
+    count: {type: integer}
+    role: {type: string}
+    since: {type: string}
+    delay: {type: object, properties: {timeLeftSeconds: {type: integer}, overdue: {type: boolean}}}
+    processedOffersSummary: {type: object}
+    lastUnusedOffers:
+      type: array
+      items:
+        type: object
+        properties:
+          offer: {type: object}
+          reason: {type: array, items: {type: string}}
+          timestamp: {type: string}
+Error:
+  type: object
+  required: [message]
+  properties:
+    message: {type: string}
+    details:
+      anyOf:
+      - {type: string}
+      - type: array
+        items:
+          type: object
+          properties:
+            path: {type: string}
+            errors: {type: array, items: {type: string}}
+            hint: {type: string}
+    deployments: {type: array, items: {type: object, properties: {id: {type: string}}}}
+Preview:
+  type: object
+  required: [changes]
+  properties:
+    changes:
+      type: array
+      items:
+        type: object
+        required: [id, action, diff]
+        properties:
+          id: {type: string}
+          action: {enum: [create, update, remove]}
+          diff: {type: string}

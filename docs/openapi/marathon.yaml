@@ -1,0 +1,640 @@
+openapi: 3.1.0
+info: {title: Marathon's API in Meros, version: 0.2.0, description: 'Apps, groups, pods and their deployments. Ids in paths may contain slashes.'}
+servers:
+- {url: 'http://127.0.0.1:8080'}
+security:
+- {}
+- {basic: []}
+paths:
+  /v2/apps:
+    get:
+      operationId: listApps
+      summary: List apps
+      parameters:
+      - {$ref: '#/components/parameters/embed'}
+      - {$ref: '#/components/parameters/cmd'}
+      - {$ref: '#/components/parameters/id'}
+      - {$ref: '#/components/parameters/label'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [apps]
+                properties:
+                  apps: {type: array, items: {$ref: marathon-definitions.yaml#/AppStatus}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      operationId: createApp
+      summary: Create an app
+      requestBody:
+        content: {application/json: {schema: {$ref: marathon-definitions.yaml#/App}}}
+      responses:
+        '201': {description: Created, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/AppStatus}}}}
+        default: {$ref: '#/components/responses/Error'}
+    put:
+      operationId: putApps
+      summary: Create or change several apps
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      - {$ref: '#/components/parameters/partialUpdate'}
+      requestBody:
+        content: {application/json: {schema: {type: array, items: {$ref: marathon-definitions.yaml#/App}}}}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      operationId: patchApps
+      summary: Change several apps
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      requestBody:
+        content: {application/json: {schema: {type: array, items: {$ref: marathon-definitions.yaml#/App}}}}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/apps/{app}:
+    parameters:
+    - {$ref: '#/components/parameters/app'}
+    get:
+      operationId: getApp
+      summary: Show an app
+      parameters:
+      - {$ref: '#/components/parameters/embed'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, required: [app], properties: {app: {$ref: marathon-definitions.yaml#/AppStatus}}}
+        default: {$ref: '#/components/responses/Error'}
+    put:
+      operationId: putApp
+      summary: Create or change an app, or return to a version
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      - {$ref: '#/components/parameters/partialUpdate'}
+      requestBody:
+        content: {application/json: {schema: {$ref: marathon-definitions.yaml#/App}}}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        '201': {description: Created, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      operationId: patchApp
+      summary: Change an app
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      requestBody:
+        content: {application/json: {schema: {$ref: marathon-definitions.yaml#/App}}}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      operationId: deleteApp
+      summary: Delete an app and its persistent volumes
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/apps/{app}/restart:
+    parameters:
+    - {$ref: '#/components/parameters/app'}
+    post:
+      operationId: restartApp
+      summary: Replace all instances
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/apps/{app}/rebalance:
+    parameters:
+    - {$ref: '#/components/parameters/app'}
+    post:
+      operationId: rebalanceApp
+      summary: Spread the instances over the agents (only in Meros)
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/apps/{app}/tasks:
+    parameters:
+    - {$ref: '#/components/parameters/app'}
+    get:
+      operationId: listAppTasks
+      summary: List an app's tasks
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Tasks}}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      operationId: killAppTasks
+      summary: Kill an app's tasks
+      parameters:
+      - {$ref: '#/components/parameters/host'}
+      - {$ref: '#/components/parameters/scale'}
+      - {$ref: '#/components/parameters/wipe'}
+      - {$ref: '#/components/parameters/force'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {anyOf: [{$ref: marathon-definitions.yaml#/Tasks}, {$ref: marathon-definitions.yaml#/Started}]}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/apps/{app}/tasks/{task}:
+    parameters:
+    - {$ref: '#/components/parameters/app'}
+    - {$ref: '#/components/parameters/task'}
+    delete:
+      operationId: killTask
+      summary: Kill a task
+      parameters:
+      - {$ref: '#/components/parameters/scale'}
+      - {$ref: '#/components/parameters/wipe'}
+      - {$ref: '#/components/parameters/force'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                anyOf:
+                - type: object
+                  required: [task]
+                  properties:
+                    task: {$ref: marathon-definitions.yaml#/Task}
+                - {$ref: marathon-definitions.yaml#/Started}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/apps/{app}/versions:
+    parameters:
+    - {$ref: '#/components/parameters/app'}
+    get:
+      operationId: listAppVersions
+      summary: List an app's versions
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [versions]
+                properties:
+                  versions: {type: array, items: {type: string}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/apps/{app}/versions/{version}:
+    parameters:
+    - {$ref: '#/components/parameters/app'}
+    - {$ref: '#/components/parameters/version'}
+    get:
+      operationId: getAppVersion
+      summary: Show a version of an app
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/App}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/groups:
+    get:
+      operationId: getRootGroup
+      summary: Show all groups
+      parameters:
+      - {$ref: '#/components/parameters/embed'}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Group}}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      operationId: createGroup
+      summary: Create a group
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      requestBody:
+        content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Group}}}
+      responses:
+        '201': {description: Created, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/groups/{group}:
+    parameters:
+    - {$ref: '#/components/parameters/group'}
+    get:
+      operationId: getGroup
+      summary: Show a group
+      parameters:
+      - {$ref: '#/components/parameters/embed'}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Group}}}}
+        default: {$ref: '#/components/responses/Error'}
+    put:
+      operationId: putGroup
+      summary: Replace or scale a group, or return to a version
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      - {$ref: '#/components/parameters/dryRun'}
+      requestBody:
+        content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Group}}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                anyOf:
+                - {$ref: marathon-definitions.yaml#/Started}
+                - type: object
+                  required: [steps]
+                  properties:
+                    steps: {type: array, items: {$ref: marathon-definitions.yaml#/Step}}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      operationId: patchGroup
+      summary: Change a top-level group's setting
+      requestBody:
+        content: {application/json: {schema: {type: object, properties: {enforceRole: {type: boolean}}}}}
+      responses:
+        '200': {description: OK}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      operationId: deleteGroup
+      summary: Delete a group and all in it
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/groups/{group}/versions:
+    parameters:
+    - {$ref: '#/components/parameters/group'}
+    get:
+      operationId: listGroupVersions
+      summary: List a group's versions
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: array, items: {type: string}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/groups/{group}/versions/{version}:
+    parameters:
+    - {$ref: '#/components/parameters/group'}
+    - {$ref: '#/components/parameters/version'}
+    get:
+      operationId: getGroupVersion
+      summary: Show a version of a group
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Group}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/pods:
+    get:
+      operationId: listPods
+      summary: List pods
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: array, items: {$ref: marathon-definitions.yaml#/Pod}}}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      operationId: createPod
+      summary: Create a pod
+      requestBody:
+        content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Pod}}}
+      responses:
+        '201': {description: Created, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Pod}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/pods/::status:
+    get:
+      operationId: listPodStatuses
+      summary: List pods with their instances
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: array, items: {$ref: marathon-definitions.yaml#/PodStatus}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/pods/{pod}:
+    parameters:
+    - {$ref: '#/components/parameters/pod'}
+    get:
+      operationId: getPod
+      summary: Show a pod
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Pod}}}}
+        default: {$ref: '#/components/responses/Error'}
+    put:
+      operationId: putPod
+      summary: Create or replace a pod
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      requestBody:
+        content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Pod}}}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Pod}}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      operationId: deletePod
+      summary: Delete a pod
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      responses:
+        '202': {description: Accepted}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/pods/{pod}::status:
+    parameters:
+    - {$ref: '#/components/parameters/pod'}
+    get:
+      operationId: getPodStatus
+      summary: Show a pod with its instances
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/PodStatus}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/pods/{pod}::versions:
+    parameters:
+    - {$ref: '#/components/parameters/pod'}
+    get:
+      operationId: listPodVersions
+      summary: List a pod's versions
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: array, items: {type: string}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/pods/{pod}::versions/{version}:
+    parameters:
+    - {$ref: '#/components/parameters/pod'}
+    - {$ref: '#/components/parameters/version'}
+    get:
+      operationId: getPodVersion
+      summary: Show a version of a pod
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Pod}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/pods/{pod}::instances:
+    parameters:
+    - {$ref: '#/components/parameters/pod'}
+    delete:
+      operationId: killPodInstances
+      summary: Kill instances by their ids
+      parameters:
+      - {$ref: '#/components/parameters/wipe'}
+      requestBody:
+        content: {application/json: {schema: {type: array, items: {type: string}}}}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: array, items: {$ref: marathon-definitions.yaml#/KilledInstance}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/pods/{pod}::instances/{instance}:
+    parameters:
+    - {$ref: '#/components/parameters/pod'}
+    - {$ref: '#/components/parameters/instance'}
+    delete:
+      operationId: killPodInstance
+      summary: Kill an instance
+      parameters:
+      - {$ref: '#/components/parameters/wipe'}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/KilledInstance}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/preview/{kind}:
+    parameters:
+    - {$ref: '#/components/parameters/kind'}
+    post:
+      operationId: preview
+      summary: Check a whole definition and show what it would change (only in Meros)
+      requestBody:
+        content:
+          application/json:
+            schema:
+              anyOf:
+              - {$ref: marathon-definitions.yaml#/App}
+              - anyOf:
+                - type: array
+                  items: {$ref: marathon-definitions.yaml#/App}
+                - {anyOf: [{$ref: marathon-definitions.yaml#/Pod}, {$ref: marathon-definitions.yaml#/Group}]}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Preview}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/tasks:
+    get:
+      operationId: listTasks
+      summary: List the tasks of all apps
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Tasks}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/tasks/delete:
+    post:
+      operationId: killTasks
+      summary: Kill tasks
+      parameters:
+      - {$ref: '#/components/parameters/scale'}
+      - {$ref: '#/components/parameters/wipe'}
+      - {$ref: '#/components/parameters/force'}
+      requestBody:
+        content:
+          application/json:
+            schema: {type: object, required: [ids], properties: {ids: {type: array, items: {type: string}}}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {anyOf: [{$ref: marathon-definitions.yaml#/Tasks}, {$ref: marathon-definitions.yaml#/Started}]}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/deployments:
+    get:
+      operationId: listDeployments
+      summary: List running deployments
+      parameters:
+      - {$ref: '#/components/parameters/embed'}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: array, items: {$ref: marathon-definitions.yaml#/Deployment}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/deployments/{deployment}:
+    parameters:
+    - {$ref: '#/components/parameters/deployment'}
+    delete:
+      operationId: cancelDeployment
+      summary: Roll a deployment back. With force, only stop it and answer 202 without a body
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/deployments/{deployment}/resume:
+    parameters:
+    - {$ref: '#/components/parameters/deployment'}
+    post:
+      operationId: resumeDeployment
+      summary: Continue a paused deployment (only in Meros)
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/queue:
+    get:
+      operationId: listQueue
+      summary: List what waits to start
+      parameters:
+      - {$ref: '#/components/parameters/embed'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [queue]
+                properties:
+                  queue: {type: array, items: {$ref: marathon-definitions.yaml#/QueueItem}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/queue/{app}/delay:
+    parameters:
+    - {$ref: '#/components/parameters/app'}
+    delete:
+      operationId: resetDelay
+      summary: End an app's back-off
+      responses:
+        '204': {description: Done}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/events:
+    get:
+      operationId: followEvents
+      summary: Server-sent events
+      parameters:
+      - {$ref: '#/components/parameters/event_type'}
+      - {$ref: '#/components/parameters/Last-Event-ID'}
+      responses:
+        '200': {description: OK, content: {text/event-stream: {}}}
+        default: {$ref: '#/components/responses/Error'}
+  /ui/changes:
+    get:
+      operationId: followChanges
+      summary: An empty event whenever something may have changed
+      responses:
+        '200': {description: OK, content: {text/event-stream: {}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/info:
+    get:
+      operationId: getInfo
+      summary: Version, leader and settings
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [version]
+                properties:
+                  name: {type: string}
+                  version: {type: string}
+                  leader: {type: string}
+                  frameworkId: {type: string}
+                  elected: {type: boolean}
+                  marathon_config: {type: object}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/leader:
+    get:
+      operationId: getLeader
+      summary: The leader's address
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: object, required: [leader], properties: {leader: {type: string}}}}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      operationId: abdicate
+      summary: Have a new leader elected
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: object, properties: {message: {type: string}}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/plugins:
+    get:
+      operationId: listPlugins
+      summary: Always empty
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [plugins]
+                properties:
+                  plugins: {type: array, items: {type: object}}
+        default: {$ref: '#/components/responses/Error'}
+  /config:
+    get:
+      operationId: getConfig
+      summary: Settings
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: object}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /logging:
+    get:
+      operationId: getLogLevel
+      summary: The log's level
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: object, additionalProperties: {type: string}}}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      operationId: setLogLevel
+      summary: Change the log's level
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [logger, level]
+              properties:
+                logger: {type: string}
+                level: {enum: [trace, debug, info, warn, error]}
+                durationSeconds: {type: integer}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: object}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /metrics:
+    get:
+      operationId: getMetrics
+      summary: Metrics in Dropwizard's format
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [gauges, counters]
+                properties:
+                  gauges: {type: object}
+                  counters: {type: object}
+        default: {$ref: '#/components/responses/Error'}
+  /metrics/prometheus:
+    get:
+      operationId: getPrometheusMetrics
+      summary: Metrics for Prometheus
+      responses:
+        '200': {description: OK, content: {text/plain: {}}}
+        default: {$ref: '#/components/responses/Error'}
+  /ping:
+    get:
+      operationId: ping
+      summary: Answers without authentication
+      responses:
+        '200': {description: OK, content: {text/plain: {}}}
+        default: {$ref: '#/components/responses/Error'}
+components:
+  securitySchemes:
+    basic: {type: http, scheme: basic}
+  parameters:
+    app: {name: app, in: path, required: true, schema: {type: string}, description: An app's id}
+    group: {name: group, in: path, required: true, schema: {type: string}, description: 'A group''s id, or nothing for the root'}
+    pod: {name: pod, in: path, required: true, schema: {type: string}, description: A pod's id}
+    task: {name: task, in: path, required: true, schema: {type: string}, description: A task's id}
+    instance: {name: instance, in: path, required: true, schema: {type: string}, description: An instance's id}
+    deployment: {name: deployment, in: path, required: true, schema: {type: string}, description: A deployment's id}
+    version: {name: version, in: path, required: true, schema: {type: string}, description: A time from the list of versions}
+    kind: {name: kind, in: path, required: true, schema: {enum: [apps, pods, groups]}, description: What the body is}
+    force: {name: force, in: query, schema: {type: boolean}, description: Replace deployments that are in the way}
+    partialUpdate: {name: partialUpdate, in: query, schema: {type: boolean}, description: 'Unless false, missing fields keep their values'}
+    dryRun: {name: dryRun, in: query, schema: {type: boolean}, description: Only return the steps}
+    embed: {name: embed, in: query, schema: {type: array, items: {type: string}}, description: 'Further details, such as apps.tasks'}
+    cmd: {name: cmd, in: query, schema: {type: string}, description: A part of the command}
+    id: {name: id, in: query, schema: {type: string}, description: A part of the id}
+    label: {name: label, in: query, schema: {type: string}, description: 'A selector, such as team==shop'}
+    host: {name: host, in: query, schema: {type: string}, description: Only tasks on this host}
+    scale: {name: scale, in: query, schema: {type: boolean}, description: Don't replace the tasks}
+    wipe: {name: wipe, in: query, schema: {type: boolean}, description: Also delete persistent volumes}
+    event_type: {name: event_type, in: query, schema: {type: array, items: {type: string}}, description: Only these types}
+    Last-Event-ID: {name: Last-Event-ID, in: header, schema: {type: string}, description: First send the events after this one}
+  responses:
+    Error:
+      description: The request was refused or failed
+      content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Error}}}

@@ -1,0 +1,178 @@
+openapi: 3.1.0
+info: {title: The master's routes that Mesos doesn't have, version: 0.2.0, description: The Mesos v1 APIs are described by proto/proto/mesos.
+    A standby answers 307 with the leader's address.}
+servers:
+- {url: 'http://127.0.0.1:5050'}
+security:
+- {}
+- {basic: []}
+paths:
+  /masters:
+    get:
+      operationId: listMasters
+      summary: List the masters
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [term, masters]
+                properties:
+                  term: {type: integer}
+                  masters: {type: array, items: {$ref: '#/components/schemas/Master'}}
+        default: {$ref: '#/components/responses/Error'}
+  /masters/remove:
+    post:
+      operationId: removeMaster
+      summary: Remove a master
+      requestBody:
+        content: {application/json: {schema: {$ref: '#/components/schemas/Order'}}}
+      responses:
+        '202': {description: Accepted}
+        default: {$ref: '#/components/responses/Error'}
+  /masters/promote:
+    post:
+      operationId: promoteMaster
+      summary: Give an observer a vote
+      requestBody:
+        content: {application/json: {schema: {$ref: '#/components/schemas/Order'}}}
+      responses:
+        '202': {description: Accepted}
+        default: {$ref: '#/components/responses/Error'}
+  /masters/transfer:
+    post:
+      operationId: transferLeadership
+      summary: Make a master the leader
+      requestBody:
+        content: {application/json: {schema: {$ref: '#/components/schemas/Order'}}}
+      responses:
+        '202': {description: Accepted}
+        default: {$ref: '#/components/responses/Error'}
+  /masters/tokens:
+    post:
+      operationId: getTokens
+      summary: Show or change the tokens for joining
+      requestBody:
+        content: {application/json: {schema: {type: object, properties: {change: {type: boolean}}}}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [master, agent]
+                properties:
+                  master: {type: string}
+                  agent: {type: string}
+        default: {$ref: '#/components/responses/Error'}
+  /masters/renew-ca:
+    post:
+      operationId: renewAuthority
+      summary: Renew the certificate authority
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, properties: {former_until: {anyOf: [{type: string}, {type: 'null'}]}}}
+        default: {$ref: '#/components/responses/Error'}
+  /masters/backup:
+    post:
+      operationId: backUp
+      summary: Download a backup
+      parameters:
+      - {$ref: '#/components/parameters/format'}
+      responses:
+        '200': {description: OK, content: {application/octet-stream: {}}}
+        default: {$ref: '#/components/responses/Error'}
+  /agents/labels:
+    post:
+      operationId: labelAgent
+      summary: Set labels of an agent, or remove them with null
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [agent_id, labels]
+              properties:
+                agent_id: {type: string}
+                labels: {type: object, additionalProperties: {anyOf: [{type: string}, {type: 'null'}]}}
+      responses:
+        '200': {description: OK}
+        default: {$ref: '#/components/responses/Error'}
+  /why:
+    get:
+      operationId: explainOffers
+      summary: Why a framework isn't offered more
+      parameters:
+      - {$ref: '#/components/parameters/framework_id'}
+      - {$ref: '#/components/parameters/role'}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Explanation'}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /metrics:
+    get:
+      operationId: getMetrics
+      summary: Metrics for Prometheus
+      responses:
+        '200': {description: OK, content: {text/plain: {}}}
+        default: {$ref: '#/components/responses/Error'}
+  /ui/changes:
+    get:
+      operationId: followChanges
+      summary: An empty event whenever something may have changed
+      responses:
+        '200': {description: OK, content: {text/event-stream: {}}}
+        default: {$ref: '#/components/responses/Error'}
+components:
+  securitySchemes:
+    basic: {type: http, scheme: basic}
+  parameters:
+    format: {name: format, in: query, schema: {type: integer}, description: 2 includes the state of frameworks}
+    framework_id: {name: framework_id, in: query, required: true, schema: {type: string}, description: A framework's id}
+    role: {name: role, in: query, schema: {type: string}, description: Only this role}
+  responses:
+    Error:
+      description: The request was refused or failed
+      content: {text/plain: {}}
+  schemas:
+    Master:
+      type: object
+      required: [id, address, role, active, lag]
+      properties:
+        id: {type: string}
+        address: {type: string}
+        role: {enum: [leader, standby, observer]}
+        active: {type: boolean}
+        lag: {type: integer}
+    Order: {type: object, required: [master], properties: {master: {type: string}}}
+    Explanation:
+      type: object
+      required: [framework_id, roles]
+      properties:
+        framework_id: {type: string}
+        name: {type: string}
+        offers: {type: integer}
+        roles:
+          type: array
+          items:
+            type: object
+            properties:
+              role: {type: string}
+              wants: {enum: [OFFERS, SUPPRESSED, LEFT, DISCONNECTED]}
+              share: {type: number}
+              role_share: {type: number}
+              agents_coming: {type: integer}
+              obstacles:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    agents: {type: integer}
+                    reason: {type: string}
+                    message: {type: string}
+                    first_again_in_secs: {type: number}

@@ -1,0 +1,185 @@
+"""What the manual says, against the files and a running cluster."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+import unittest
+from pathlib import Path
+from typing import Any
+from urllib.error import HTTPError
+from urllib.parse import quote
+from urllib.request import Request, urlopen
+
+import yaml
+from jsonschema import Draft202012Validator
+from openapi_spec_validator import validate
+from referencing import Registry
+from referencing.jsonschema import DRAFT202012
+
+ROOT = Path(__file__).resolve().parents[2]
+SPECS = {file.name: yaml.safe_load(file.read_text()) for file in ROOT.glob("docs/openapi/*")}
+REGISTRY: Registry[Any] = Registry().with_resources((name, DRAFT202012.create_resource(it)) for name, it in SPECS.items())
+
+
+def run(*words: object) -> str:
+    return subprocess.check_output([str(word) for word in words], text=True, timeout=60).strip()
+
+
+ADDRESSES = {role: run(os.environ["CLUSTER_CONTROL"], "start", role) for role in ("marathon", "batch")}
+ADDRESSES["master"] = os.environ["MASTER"]
+
+
+def meros(*words: str) -> str:
+    return run("env", *(f"MEROS_{role.upper()}={address}" for role, address in ADDRESSES.items()), os.environ["MEROS"], *words)
+
+
+def check(value: object, file: str, *keys: str) -> None:
+    """Validates a value with the schema at `keys` in an OpenAPI file."""
+    pointer = "/".join(quote(key.replace("/", "~1")) for key in keys)
+    Draft202012Validator({"$ref": f"{file}#/{pointer}"}, registry=REGISTRY).validate(value)
+
+
+def blocks(page: str, language: str) -> list[str]:
+    return re.findall(rf"```{language}\n(.*?)```", (ROOT / "docs" / page).read_text(), re.DOTALL)
+
+
+class Client:
+    """Calls operations as their description says, and checks both bodies against it."""
+
+    def __init__(self, role: str, **names: str) -> None:
+        self.address, self.file, self.names = ADDRESSES[role], f"{role}.yaml", names
+        validate(SPECS[self.file], base_uri=(ROOT / "docs/openapi" / self.file).as_uri())
+        self.operations = {
+            operation["operationId"]: (path, method, operation["responses"])
+            for path, item in SPECS[self.file]["paths"].items()
+            for method, operation in item.items()
+            if method != "parameters"
+        }
+        self.unused = set(self.operations)
+
+    def __call__(self, name: str, body: object = None, query: str = "force=true", refused: int = 0) -> Any:
+        path, method, responses = self.operations[name]
+        self.unused.discard(name)
+        place, schema = (self.file, "paths", path, method), ("content", "application/json", "schema")
+        accepted = next(iter(responses.get("200", {}).get("content", ["application/json"])))
+        url = f"http://{self.address}{path.format(**self.names)}?{query}"
+        request = Request(url, method=method.upper(), headers={"Accept": accepted, "Content-Type": "application/json"})
+        if body is not None:
+            check(body, *place, "requestBody", *schema)
+            request.data = json.dumps(body).encode()
+        try:
+            response = urlopen(request, timeout=30)
+        except HTTPError as error:
+            assert error.code == refused, f"{name}: {error.code} {error.read()!r}"
+            return None
+        with response:
+            assert not refused and str(response.status) in responses, f"{name}: {response.status}"
+            content = responses[str(response.status)].get("content", {})
+            assert not content or response.headers.get_content_type() in content, name
+            if "application/json" not in content:
+                return None
+            answer = json.load(response)
+        check(answer, *place, "responses", str(response.status), *schema)
+        return answer
+
+    def each(self, names: str, body: object = None) -> None:
+        for name in names.split():
+            self(name, body)
+
+    def remaining_reads(self) -> None:
+        self.each(" ".join(name for name in self.unused if self.operations[name][1] == "get"))
+
+
+class Manual(unittest.TestCase):
+    def test_links_lead_somewhere(self) -> None:
+        for page in [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md")]:
+            for file, anchor in re.findall(r"\]\((?!http)([^)#]*)#?([^)]*)\)", page.read_text()):
+                target = page.parent / file if file else page
+                self.assertTrue(target.exists(), f"{page.name}: {file}")
+                if anchor:
+                    headings = re.findall(r"(?m)^#+ (.*)", target.read_text().lower())
+                    self.assertIn(anchor, [re.sub(r"[^\w -]", "", it).replace(" ", "-") for it in headings], page.name)
+
+    def test_every_field_of_an_app_is_described(self) -> None:
+        table = (ROOT / "docs/status.md").read_text().split("| app field")[1].split("\n\n")[0]
+        fields = set(re.findall(r"(?m)^\| `(\w+)\S* \| (?:done|partial)", table))
+        self.assertEqual(fields, set(SPECS["marathon-definitions.yaml"]["App"]["properties"]))
+        self.assertEqual(fields - set(re.findall(r"`(\w+)`", (ROOT / "docs/apps.md").read_text())), set())
+        for block in blocks("apps.md", "json") + blocks("updates.md", "json"):
+            check(json.loads(block), "marathon-definitions.yaml", "App")
+
+    def test_the_tutorial_quotes_frameworks_that_work(self) -> None:
+        python, rust = (ROOT / "frameworks/examples" / file for file in ("squares.py", "src/bin/squares.rs"))
+        programs = {"python": [sys.executable, str(python)], "rust": [str(Path(os.environ["MEROS"]).with_name("squares"))]}
+        for language, source in (("python", python), ("rust", rust)):
+            self.assertEqual(len(blocks("frameworks.md", language)), 3)
+            for block in blocks("frameworks.md", language):
+                self.assertIn(" ".join(block.split()), " ".join(source.read_text().split()))
+            output = run(*programs[language], ADDRESSES["master"])
+            self.assertEqual(set(re.findall(r"square-(\d) TASK_FINISHED", output)), set("123"))
+        self.assertIn("9", meros("logs", "square-3").split())
+
+    def test_alerts_and_dashboard_use_existing_metrics(self) -> None:
+        agent = json.loads(meros("agents", "--json"))[0]["pid"].split("@")[1]
+        urls = [f"{agent}/metrics", f"{ADDRESSES['master']}/metrics", f"{ADDRESSES['marathon']}/metrics/prometheus"]
+        meros("job", "run", "--", "true")
+        served = "".join(urlopen(f"http://{url}").read().decode() for url in urls)
+        for file in ("alerts.yml", "dashboard.json"):
+            used = set(re.findall(r"(?:meros|marathon)_\w+", (ROOT / "examples/monitoring" / file).read_text()))
+            self.assertEqual(used - set(re.findall(r"(?m)^\w+", served)), set())
+
+    def test_marathon_is_as_described(self) -> None:
+        api = Client("marathon", app="g/app", group="g", pod="pod", kind="apps")
+        app = {"id": "/g/app", "cmd": "sleep 600", "cpus": 0.1}
+        container = {"name": "a", "resources": {"cpus": 0.1, "mem": 32}, "exec": {"command": {"shell": "sleep 600"}}}
+        api.each("createGroup putGroup", {"id": "/g"})
+        api("patchGroup", {"enforceRole": False})
+        api.each("createPod putPod", {"id": "/pod", "containers": [container]})
+        api.each("preview createApp putApp patchApp", app)
+        api.each("putApps patchApps", [app])
+        meros("app", "restart", "g/app", "--force")
+        api.names["deployment"] = api("createApp", {**app, "id": "/big", "cpus": 99})["deployments"][0]["id"]
+        for kind in ("App", "Group", "Pod"):
+            versions = api(f"list{kind}Versions")
+            api.names["version"] = (versions["versions"] if kind == "App" else versions)[0]
+            api(f"get{kind}Version")
+        api.remaining_reads()
+        api.names.update(task=api("listAppTasks")["tasks"][0]["id"], instance=api("getPodStatus")["instances"][0]["id"])
+        api.each("killTask killPodInstance killAppTasks restartApp rebalanceApp")
+        api("killTasks", {"ids": []})
+        api("killPodInstances", [])
+        api.each("deleteApp deletePod deleteGroup")
+        api.names["app"] = "big"
+        api("resetDelay")
+        api("resumeDeployment", refused=409)
+        api("cancelDeployment", query="")
+        api("setLogLevel", {"logger": "ROOT", "level": "info"})
+        self.assertEqual(api.unused, {"abdicate"})
+
+    def test_the_batch_framework_is_as_described(self) -> None:
+        api = Client("batch", job="report", task="unknown")
+        api.each("preview putJob", json.loads((ROOT / "examples/job.json").read_text()) | {"overlap": "allow"})
+        meros("job", "run", "report")
+        api.names["run"] = api("listRuns")["runs"][0]["id"]
+        api.remaining_reads()
+        api("reportResult", {"statusCode": 0}, refused=404)
+        api.each("retryRun stopRun suspendJob resumeJob")
+        api("startRun", {"token": "a"})
+        api("deleteJob")
+        self.assertEqual(api.unused, set())
+
+    def test_the_master_is_as_described(self) -> None:
+        api = Client("master")
+        framework, agent = (json.loads(meros(kind, "--json"))[0]["id"] for kind in ("frameworks", "agents"))
+        api("explainOffers", query=f"framework_id={framework}")
+        api("labelAgent", {"agent_id": agent, "labels": {"a": "b", "c": None}})
+        api("backUp", query="format=2")
+        # It is the only master, and has no certificate authority.
+        for name, status in (("removeMaster", 409), ("promoteMaster", 409), ("transferLeadership", 0)):
+            api(name, {"master": api("listMasters")["masters"][0]["id"]}, refused=status)
+        api("getTokens", {}, refused=409)
+        api("renewAuthority", refused=409)
+        api.remaining_reads()
+        self.assertEqual(api.unused, set())
