@@ -186,6 +186,13 @@ async fn run_role(
     let others = expected.values().flatten().map(|container| (container.clone(), Found::Unknown));
     let found = found.into_iter().map(effects::found_of).chain(others).collect();
     let _ = inbox.send(Input::Start { boot_id: host.boot_id.clone(), found }).await;
+    let capabilities = crate::containerizer::namespaces::capabilities();
+    let _ = inbox
+        .send(Input::Capabilities {
+            runtime: meros_proto::containers::RuntimeKind::Mesos,
+            capabilities,
+        })
+        .await;
 
     let expected = Arc::new(expected);
     for driver in drivers {

@@ -70,6 +70,11 @@ Container:
         portMappings: {type: array, items: {$ref: '#/PortMapping'}}
     portMappings: {type: array, items: {$ref: '#/PortMapping'}}
     volumes: {type: array, items: {$ref: '#/Volume'}}
+    linuxInfo:
+      type: object
+      properties:
+        ipcInfo: {type: object, properties: {mode: {enum: [PRIVATE, SHARE_PARENT]}, shmSize: {type: integer}}}
+        seccomp: {type: object, properties: {unconfined: {type: boolean}}}
 PortMapping:
   type: object
   properties:
@@ -225,7 +230,12 @@ Pod:
     networks: {type: array, items: {$ref: '#/Network'}}
     volumes:
       type: array
-      items: {type: object, properties: {name: {type: string}, persistent: {$ref: '#/PersistentVolume'}}}
+      items:
+        type: object
+        properties:
+          name: {type: string}
+          host: {type: string}
+          persistent: {$ref: '#/PersistentVolume'}
     scaling: {type: object, properties: {kind: {enum: [fixed]}, instances: {type: integer}}}
     scheduling:
       type: object

@@ -58,6 +58,8 @@ pub enum Feature {
     Tty,
     /// Graphics processors.
     Gpus,
+    /// An IPC namespace and a `/dev/shm` of its own.
+    PrivateIpc,
 }
 
 impl fmt::Display for Feature {
@@ -74,6 +76,7 @@ impl fmt::Display for Feature {
             Self::Rlimits => "resource limits (rlimits)",
             Self::Tty => "terminals",
             Self::Gpus => "GPUs",
+            Self::PrivateIpc => "IPC namespaces",
         })
     }
 }

@@ -47,6 +47,7 @@ mod app_access;
 mod app_definitions;
 mod app_docker;
 mod app_groups;
+mod app_mounts;
 mod app_rollouts;
 mod app_run;
 mod app_waiting;

@@ -105,10 +105,15 @@ impl Needs {
                 volumes.push(feature_of(volume, self.runtime)?);
             }
         }
+        let linux = container.linux_info.as_ref();
         let others = [
             (has_network, Feature::Networks),
             (container.hostname.is_some(), Feature::Hostname),
-            (container.linux_info.as_ref().is_some_and(asks_more), Feature::LinuxOptions),
+            (linux.is_some_and(|it| asks_more(it, self.runtime)), Feature::LinuxOptions),
+            (
+                linux.is_some_and(|it| it.ipc_mode() == v1::linux_info::IpcMode::Private),
+                Feature::PrivateIpc,
+            ),
             (container.rlimit_info.is_some(), Feature::Rlimits),
             (container.tty_info.is_some(), Feature::Tty),
         ];
@@ -130,6 +135,22 @@ fn of_executor(executor: &v1::ExecutorInfo) -> Result<Needs, String> {
             return Err(unsupported("task groups in Docker containers"));
         }
         needs.add_container(container, false)?;
+        // Tasks and checks would have to enter its namespaces.
+        let is_for_tasks = |it: &&Feature| {
+            matches!(
+                it,
+                Feature::HostVolumes
+                    | Feature::SandboxVolumes
+                    | Feature::Hostname
+                    | Feature::Rlimits
+                    | Feature::PrivateIpc
+            )
+        };
+        if needs.runtime == RuntimeKind::Mesos
+            && let Some(feature) = needs.features.iter().find(is_for_tasks)
+        {
+            return Err(unsupported(&format!("{feature} for executors without Docker")));
+        }
     }
     Ok(needs)
 }
@@ -173,8 +194,12 @@ fn is_link(volume: &v1::Volume) -> bool {
 }
 
 /// To share the limits of the executor is what tasks do anyway.
-fn asks_more(linux: &v1::LinuxInfo) -> bool {
-    let usual = v1::LinuxInfo { share_cgroups: linux.share_cgroups, ..v1::LinuxInfo::default() };
+fn asks_more(linux: &v1::LinuxInfo, runtime: RuntimeKind) -> bool {
+    let mut usual =
+        v1::LinuxInfo { share_cgroups: linux.share_cgroups, ..v1::LinuxInfo::default() };
+    if runtime == RuntimeKind::Mesos {
+        (usual.ipc_mode, usual.shm_size) = (linux.ipc_mode, linux.shm_size);
+    }
     linux.share_cgroups == Some(false) || *linux != usual
 }
 

@@ -53,7 +53,7 @@ impl Actor {
         let deadline = self.base.config.start_deadline;
         // The disk is the agent's own: who can't write to it has other worries. For one sandbox that is
         // quicker than to wake a thread.
-        let is_quick = matches!(batch.as_slice(), [lone] if !prepare::asks_for_user(lone));
+        let is_quick = matches!(batch.as_slice(), [lone] if !prepare::asks_for_user(lone) && lone.mounts.is_empty());
         let prepare = move || prepare::all(batch, &isolators, &mark, deadline);
         if is_quick {
             self.prepared(prepare());

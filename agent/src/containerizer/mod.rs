@@ -45,6 +45,7 @@ mod isolators;
 pub use config::{ContainerizerConfig, StartError};
 pub use event::{ContainerEvent, Found, WaitStatus};
 pub use handle::Containerizer;
-pub(crate) use isolators::Isolators;
+pub use isolators::mounts::Mount;
+pub(crate) use isolators::{Isolators, namespaces};
 pub(crate) use prepare::lay_out;
 pub use spec::LaunchSpec;

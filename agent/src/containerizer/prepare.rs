@@ -8,7 +8,7 @@ use meros_proto::ids::ContainerId;
 
 use super::{
     config::{ContainerizerConfig, StartError},
-    isolators::{Isolation, Isolators},
+    isolators::{Isolation, Isolators, namespaces, rlimits},
     program,
     spec::LaunchSpec,
     user::{self, User},
@@ -105,6 +105,12 @@ fn one(
     let mark = format!("{mark}{}", spec.container);
     let program = program::program(&spec.command, &spec.env, &mark).map_err(|e| e.to_string())?;
     let user = users.lay_out(spec)?;
+    let mut setup = Vec::new();
+    if let Some(info) = &spec.info {
+        let owner = user.as_ref().map(|user| (user.uid, user.gid));
+        setup = namespaces::steps(info, &spec.mounts, &spec.sandbox, owner)?;
+        setup.extend(rlimits::steps(info, owner.is_some())?);
+    }
     let Isolation { groups, reports, oom_watch } =
         isolators.isolate(spec.container.as_str(), &spec.limits);
     Ok(Start {
@@ -119,6 +125,7 @@ fn one(
         oom_watch,
         deadline_ms: u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX),
         marker: program.marker,
+        setup,
     })
 }
 

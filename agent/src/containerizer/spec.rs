@@ -19,6 +19,10 @@ pub struct LaunchSpec {
     pub sandbox: PathBuf,
     /// What is linked into the sandbox before it starts.
     pub volumes: Vec<VolumeLink>,
+    /// What is mounted for it alone.
+    pub mounts: Vec<super::Mount>,
+    /// Its host name, IPC mode and rlimits.
+    pub info: Option<Box<v1::ContainerInfo>>,
     /// What it may use.
     pub limits: Limits,
     /// The user to run as, when the agent is root. `None`: the agent's own.

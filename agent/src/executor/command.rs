@@ -9,9 +9,9 @@ use meros_proto::resources::{Resources, Scalar};
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
+use super::container_volumes;
 use super::environment::{self, LaunchContext};
 use super::id::executor_of;
-use super::shared;
 use crate::config::{LaunchSettings, Overhead};
 use crate::containerizer::LaunchSpec;
 use crate::host::Host;
@@ -49,14 +49,14 @@ pub(crate) fn launch_spec(
         resources: &launch.task.resources,
         shutdown_grace: settings.shutdown_grace,
     };
-    let volumes = match launch.task.needs.runtime {
+    let (volumes, mounts) = match launch.task.needs.runtime {
         RuntimeKind::Mesos => {
-            let mut links = volumes::links(&host.work_dir, &launch.task.resources);
-            links.extend(shared::links(task.container.as_deref(), &sandbox, &outer)?);
-            links
+            let (links, mounts) =
+                container_volumes::of(task.container.as_deref(), &sandbox, &outer)?;
+            ([volumes::links(&host.work_dir, &launch.task.resources), links].concat(), mounts)
         }
         // Others mount them.
-        RuntimeKind::Docker => Vec::new(),
+        RuntimeKind::Docker => Default::default(),
     };
     let overhead = match launch.task.needs.runtime {
         RuntimeKind::Mesos => settings.overhead,
@@ -73,6 +73,8 @@ pub(crate) fn launch_spec(
         limits: limits(&launch.task.resources, &task, overhead, settings.cfs_quota),
         command,
         sandbox,
+        mounts,
+        info: task.container,
     })
 }
 

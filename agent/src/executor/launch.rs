@@ -68,6 +68,8 @@ pub(crate) fn launch_spec(
         limits: limits(resources, settings.cfs_quota),
         command,
         sandbox,
+        mounts: Vec::new(),
+        info: None,
         volumes: match executor.runtime {
             RuntimeKind::Mesos => volumes::links(&host.work_dir, resources),
             // Others mount them.

@@ -4,14 +4,14 @@
 //! built-in one starts. Others are started by [`launch`]; a custom one
 //! then calls the agent (`api/executor.rs`) and hears [`events`] over one of the [`streams`],
 //! at the agent's port or a unix [`socket`]. The tasks of
-//! the default one are commands in a container inside its own, which may share directories: [`shared`].
+//! the default one are commands in a container inside its own, which may share directories: [`container_volumes`].
 
 pub(crate) mod id;
 
 pub(crate) mod command;
 pub(crate) mod container;
+mod container_volumes;
 pub(crate) mod environment;
-mod shared;
 
 pub(crate) mod launch;
 

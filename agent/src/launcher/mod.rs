@@ -50,6 +50,7 @@ mod main;
 mod options;
 mod peers;
 mod reap;
+pub(crate) mod setup;
 mod start;
 mod state_file;
 mod sys;

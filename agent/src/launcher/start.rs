@@ -12,7 +12,7 @@ use std::{
     os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd},
     path::Path,
     ptr,
-    sync::atomic::{AtomicI32, Ordering},
+    sync::atomic::{AtomicI32, AtomicUsize, Ordering},
     time::Duration,
 };
 
@@ -20,6 +20,7 @@ use rustix::fs::{Mode, OFlags};
 
 use super::{
     cgroups, clone, pidfd,
+    setup::SetupStep,
     wire::{Credentials, Start},
 };
 
@@ -113,6 +114,8 @@ fn join_and_run(
         descriptors: [common.null.as_raw_fd(), files.stdout.as_raw_fd(), files.stderr.as_raw_fd()],
         oom_score: common.oom_score.as_deref(),
         user: order.user.as_ref(),
+        setup: &order.setup,
+        setup_done: AtomicUsize::new(0),
         launcher: std::process::id(),
         candidates: &candidates,
         argv: &argv,
@@ -131,7 +134,7 @@ fn join_and_run(
     match Step::from_code(plan.failed.load(Ordering::Relaxed)) {
         None => Ok(Started { pid: number, identity: identity(number), oom_events }),
         Some(step) => Err(Failure {
-            step: step.describe(order, program),
+            step: step.describe(order, program, plan.setup_done.load(Ordering::Relaxed)),
             errno: plan.errno.load(Ordering::Relaxed),
         }),
     }
@@ -263,6 +266,8 @@ struct Plan<'a> {
     descriptors: [RawFd; 3],
     oom_score: Option<&'a [u8]>,
     user: Option<&'a Credentials>,
+    setup: &'a [SetupStep],
+    setup_done: AtomicUsize,
     /// The child's parent. Without it the child must not continue.
     launcher: u32,
     /// NULL-terminated, as the next two.
@@ -282,6 +287,7 @@ enum Step {
     Sandbox,
     Output,
     OomScore,
+    Setup,
     User,
     Exec,
 }
@@ -294,6 +300,7 @@ impl Step {
             Self::Sandbox,
             Self::Output,
             Self::OomScore,
+            Self::Setup,
             Self::User,
             Self::Exec,
         ]
@@ -301,7 +308,7 @@ impl Step {
         .find(|step| *step as i32 == code)
     }
 
-    fn describe(self, order: &Start, program: &Program) -> String {
+    fn describe(self, order: &Start, program: &Program, setup_done: usize) -> String {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         match self {
             Self::Session => "begin a session".to_owned(),
@@ -309,6 +316,7 @@ impl Step {
             Self::Sandbox => format!("enter {}", text(&order.sandbox)),
             Self::Output => "redirect its output".to_owned(),
             Self::OomScore => "set its oom_score_adj".to_owned(),
+            Self::Setup => order.setup.get(setup_done).map(ToString::to_string).unwrap_or_default(),
             Self::User => {
                 format!("become user {}", order.user.as_ref().map_or(0, |user| user.uid))
             }
@@ -382,10 +390,24 @@ fn become_task(plan: &Plan<'_>) -> Step {
             let groups = (user.groups.len(), user.groups.as_ptr());
             if libc::syscall(libc::SYS_setgroups, groups.0, groups.1) != 0
                 || libc::syscall(libc::SYS_setresgid, user.gid, user.gid, user.gid) != 0
-                || libc::syscall(libc::SYS_setresuid, user.uid, user.uid, user.uid) != 0
             {
                 return Step::User;
             }
+            // Gives up root's file permissions, but not yet the right to mount.
+            if !plan.setup.is_empty() {
+                libc::syscall(libc::SYS_setfsuid, user.uid);
+            }
+        }
+        for step in plan.setup {
+            if !step.execute() {
+                return Step::Setup;
+            }
+            plan.setup_done.fetch_add(1, Ordering::Relaxed);
+        }
+        if let Some(user) = plan.user
+            && libc::syscall(libc::SYS_setresuid, user.uid, user.uid, user.uid) != 0
+        {
+            return Step::User;
         }
         // If the launcher ended before it reported this start, the agent doesn't know of it: a
         // program must not be executed after the agent has searched for processes that were left.

@@ -22,6 +22,8 @@ pub(super) mod samples;
 
 use meros_proto::versions;
 
+use super::setup::SetupStep;
+
 /// The lowest version of this protocol that this build supports. Version 1 has no list: an agent
 /// could not know what such a launcher runs.
 pub(crate) const PROTOCOL_MIN: u32 = 2;
@@ -114,6 +116,8 @@ pub(crate) struct Start {
     pub(crate) deadline_ms: u64,
     /// `NAME=value` that only the `env` of this task has, by which its orphans are recognised.
     pub(crate) marker: Vec<u8>,
+    /// Appended within version 2. A launcher that can't read it fails the start.
+    pub(crate) setup: Vec<SetupStep>,
 }
 
 /// The user and groups that a task runs as.

@@ -304,6 +304,7 @@ impl Shared {
     }
 }
 
+#[expect(clippy::large_enum_variant, reason = "only returned, never stored")]
 enum Job {
     Start(Start),
     Clean(Clean),

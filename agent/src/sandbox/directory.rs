@@ -18,14 +18,14 @@ const LINKS_MAX: u32 = 40;
 
 /// An open directory.
 #[derive(Debug)]
-pub(super) struct Directory(OwnedFd);
+pub(crate) struct Directory(OwnedFd);
 
 impl Directory {
     /// The directory at an absolute path.
     ///
     /// # Errors
     /// What the system said, or that a link leads there which the agent didn't make.
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
         Self::root()?.walk(path, &mut LINKS_MAX.clone(), None)
     }
 
@@ -34,15 +34,23 @@ impl Directory {
     ///
     /// # Errors
     /// See [`Directory::open`].
-    pub(super) fn make(self, path: &Path, owner: Option<(u32, u32)>) -> io::Result<Self> {
+    pub(crate) fn make(self, path: &Path, owner: Option<(u32, u32)>) -> io::Result<Self> {
         self.walk(path, &mut LINKS_MAX.clone(), Some(owner))
+    }
+
+    /// Creates an empty file, unless the name is taken.
+    pub(crate) fn make_file(&self, name: &OsStr) -> io::Result<()> {
+        match rustix::fs::mknodat(&self.0, name, FileType::RegularFile, Mode::from(0o644), 0) {
+            Err(Errno::EXIST) => Ok(()),
+            made => Ok(made?),
+        }
     }
 
     /// Makes a link to `target`. One that is there already is as good.
     ///
     /// # Errors
     /// What the system said, or that something else is there.
-    pub(super) fn link(&self, name: &OsStr, target: &Path) -> io::Result<()> {
+    pub(crate) fn link(&self, name: &OsStr, target: &Path) -> io::Result<()> {
         match rustix::fs::symlinkat(target, &self.0, name) {
             Err(Errno::EXIST) if self.target_of(name).is_ok_and(|there| there == target) => Ok(()),
             done => Ok(done?),
@@ -53,7 +61,7 @@ impl Directory {
     ///
     /// # Errors
     /// What the system said.
-    pub(super) fn unlink(&self, name: &OsStr, target: &Path) -> io::Result<()> {
+    pub(crate) fn unlink(&self, name: &OsStr, target: &Path) -> io::Result<()> {
         match self.target_of(name) {
             Ok(there) if there == target => {
                 Ok(rustix::fs::unlinkat(&self.0, name, AtFlags::empty())?)

@@ -12,5 +12,5 @@ pub mod quota;
 pub(crate) mod sizes;
 pub mod volumes;
 
-mod directory;
+pub(crate) mod directory;
 mod look;

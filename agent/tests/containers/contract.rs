@@ -113,7 +113,17 @@ impl ContainerRuntime for Builtin {
         let ContainerLaunch { container, command, env, sandbox, limits, user, .. } = launch;
         let sandbox: PathBuf = sandbox;
         let volumes = Vec::new();
-        let spec = LaunchSpec { container, command, env, sandbox, volumes, limits, user };
+        let spec = LaunchSpec {
+            container,
+            command,
+            env,
+            sandbox,
+            volumes,
+            limits,
+            user,
+            mounts: Vec::new(),
+            info: None,
+        };
         self.containerizer.launch(spec);
     }
 

@@ -139,6 +139,8 @@ impl Host {
 
     pub(crate) fn spec(&self, name: &str, command: v1::CommandInfo) -> LaunchSpec {
         LaunchSpec {
+            mounts: Vec::new(),
+            info: None,
             volumes: Vec::new(),
             container: container(name),
             command,

@@ -203,3 +203,27 @@ async fn a_container_that_runs_is_not_launched_again() {
     assert_eq!(end, ("a".to_owned(), WaitStatus::Signaled(9), false));
     host.stop().await;
 }
+
+#[tokio::test]
+async fn a_task_gets_its_own_rlimits_and_host_name() {
+    let mut host = Host::start().await;
+    let before = fs::read_to_string("/proc/sys/kernel/hostname").expect("Linux");
+    for (name, soft) in [("valid", 64), ("invalid", 200)] {
+        let limit = serde_json::json!({"type": "RLMT_NOFILE", "soft": soft, "hard": 128});
+        let info = serde_json::json!({"type": "MESOS", "hostname": is_root().then_some("own"), "rlimit_info": {"rlimits": [limit]}});
+        let mut spec = host.spec(name, shell("ulimit -Sn; ulimit -Hn; uname -n"));
+        spec.info = Some(serde_json::from_str(&info.to_string()).expect("a ContainerInfo"));
+        host.containers.launch(spec);
+        if name == "valid" {
+            Host::started(host.event().await);
+            Host::exited(host.event().await);
+        }
+    }
+    assert!(Host::failed(host.event().await).1.contains("RLMT_NOFILE needs a soft limit"));
+    assert_eq!(
+        host.output("valid"),
+        format!("64\n128\n{}", if is_root() { "own\n" } else { &before })
+    );
+    assert_eq!(fs::read_to_string("/proc/sys/kernel/hostname").expect("Linux"), before);
+    host.stop().await;
+}

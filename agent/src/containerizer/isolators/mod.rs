@@ -4,6 +4,8 @@
 //! gets and what is written there, and reads off afterwards what happened. The launcher does what was said, since it
 //! lives longer than the agent.
 //!
+//! [`namespaces`], [`mounts`] and [`rlimits`] apply only where a `ContainerInfo` asks for them. They leave nothing to clean up.
+//!
 //! `hierarchy` finds out which controllers can be used, per controller: a host may have some in v1
 //! hierarchies, some in the v2 tree, and some not at all.
 
@@ -15,6 +17,10 @@ mod processes;
 mod cpu;
 mod memory;
 mod network;
+
+pub(crate) mod mounts;
+pub(crate) mod namespaces;
+pub(crate) mod rlimits;
 
 mod hierarchy;
 mod statistics;

@@ -2,6 +2,10 @@
 
 use super::{Credentials, End, Group, Hello, Notice, Order, Start};
 use crate::launcher::codec::{Reader, WireError, Writer, frame};
+use crate::launcher::setup::SetupStep;
+
+/// Stands in the program's place if a start has setup steps, so that no launcher runs the task without them.
+const NO_PROGRAM: &[u8] = b"/dev/null/the launcher is too old for this container";
 
 impl Order {
     /// Appends the message as a frame.
@@ -147,7 +151,7 @@ impl Writer<'_> {
 
     fn start(&mut self, start: &Start) {
         self.bytes(start.container.as_bytes());
-        self.bytes(&start.program);
+        self.bytes(if start.setup.is_empty() { &start.program } else { NO_PROGRAM });
         self.list(&start.argv, |w, argument| w.bytes(argument));
         self.list(&start.env, |w, variable| w.bytes(variable));
         self.bytes(&start.sandbox);
@@ -167,6 +171,10 @@ impl Writer<'_> {
         self.option(start.oom_watch.as_ref(), |w, dir| w.bytes(dir));
         self.u64(start.deadline_ms);
         self.bytes(&start.marker);
+        if !start.setup.is_empty() {
+            self.bytes(&start.program);
+            self.list(&start.setup, |w, step| step.encode(w));
+        }
     }
 }
 
@@ -201,7 +209,7 @@ impl Reader<'_> {
     }
 
     fn start(&mut self) -> Result<Start, WireError> {
-        Ok(Start {
+        let start = Start {
             container: self.text()?,
             program: self.bytes()?,
             argv: self.list(Self::bytes)?,
@@ -217,7 +225,15 @@ impl Reader<'_> {
             oom_watch: self.option(Self::bytes)?,
             deadline_ms: self.u64()?,
             marker: self.bytes()?,
-        })
+            setup: Vec::new(),
+        };
+        if start.program == NO_PROGRAM
+            && let Ok(program) = self.bytes()
+            && let Ok(setup) = self.list(SetupStep::decode)
+        {
+            return Ok(Start { program, setup, ..start });
+        }
+        Ok(start)
     }
 }
 

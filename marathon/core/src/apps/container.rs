@@ -17,12 +17,36 @@ pub struct Container {
     /// Its ports, in the order of `PORT0`, `PORT1` ... Empty on the agent's own network.
     #[serde(default)]
     pub port_mappings: Vec<PortMapping>,
+    /// Only without Docker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipc: Option<Ipc>,
+}
+
+/// `linuxInfo.ipcInfo`, stored as the API shows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Ipc {
+    /// Whose IPC namespace and `/dev/shm` it has.
+    pub mode: IpcMode,
+    /// MiB of a private `/dev/shm`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shm_size: Option<u32>,
+}
+
+/// See [`Ipc::mode`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum IpcMode {
+    /// Its own.
+    Private,
+    /// The agent's.
+    ShareParent,
 }
 
 impl Container {
     /// A container of the agent's own runtime that changes nothing.
     pub fn plain() -> Self {
-        Self { engine: Engine::Mesos, volumes: Vec::new(), port_mappings: Vec::new() }
+        Self { engine: Engine::Mesos, volumes: Vec::new(), port_mappings: Vec::new(), ipc: None }
     }
 
     /// The image and its options, for a container of the Docker engine.

@@ -33,7 +33,10 @@ pub struct PodContainer {
 pub struct Mount {
     /// The volume's name, which is its path in the executor's sandbox.
     pub volume: String,
-    /// Relative to the container's sandbox.
+    /// The volume's path on the agent, if it isn't in that sandbox.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// Absolute, or relative to the container's sandbox.
     pub path: String,
     /// Whether the container asks not to write.
     pub read_only: bool,

@@ -8,7 +8,7 @@ use meros_proto::v1::volume::{Mode, Source};
 use meros_proto::v1::{NetworkInfo, network_info};
 
 use super::{Launch, labels};
-use crate::apps::{Container, Docker, Engine, Networking, Volume, VolumeSource};
+use crate::apps::{Container, Docker, Engine, IpcMode, Networking, Volume, VolumeSource};
 use crate::ports::AssignedPort;
 
 /// Describes the container of a task that has `ports`. `None`: it is a process of the agent's host.
@@ -39,6 +39,17 @@ pub(super) fn container_info(
         Engine::Mesos => {
             info.r#type = Some(Type::Mesos.into());
             info.mesos = Some(MesosInfo::default());
+            info.linux_info = container.ipc.map(|ipc| {
+                let mode = match ipc.mode {
+                    IpcMode::Private => v1::linux_info::IpcMode::Private,
+                    IpcMode::ShareParent => v1::linux_info::IpcMode::ShareParent,
+                };
+                v1::LinuxInfo {
+                    ipc_mode: Some(mode.into()),
+                    shm_size: ipc.shm_size,
+                    ..Default::default()
+                }
+            });
             info.network_infos = network_infos(launch, ports);
         }
     }

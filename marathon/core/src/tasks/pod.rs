@@ -75,7 +75,8 @@ fn volume(mount: &Mount) -> v1::Volume {
     v1::Volume {
         container_path: Some(mount.path.clone()),
         mode: Some(mode.into()),
-        source: Some(v1::volume::Source {
+        host_path: mount.host.clone(),
+        source: mount.host.is_none().then(|| v1::volume::Source {
             r#type: Some(source::Type::SandboxPath.into()),
             sandbox_path: Some(shared),
             ..Default::default()

@@ -1,9 +1,9 @@
 //! `container`: read and shown.
 
 use meros_marathon_core::apps::{
-    Container, Docker, Parameter, PortMapping, RunSpec, Volume, VolumeSource,
+    Container, Docker, Ipc, IpcMode, Parameter, PortMapping, RunSpec, Volume, VolumeSource,
 };
-use meros_service::json::{At, boolean, list, nonempty_text, one_of, text};
+use meros_service::json::{At, boolean, integer, list, nonempty_text, one_of, text};
 use serde::Serialize;
 
 use super::network::{DockerNetwork, docker_network};
@@ -18,6 +18,7 @@ pub(crate) struct ContainerBody {
     pub(crate) docker: Option<Docker>,
     /// Directories from outside.
     pub(crate) volumes: Vec<Volume>,
+    pub(crate) ipc: Option<Ipc>,
     /// `None`: not given.
     pub(crate) port_mappings: Option<Vec<PortMapping>>,
     /// The older place of `port_mappings`.
@@ -36,7 +37,7 @@ const UNSUPPORTED_IN_DOCKER: &[(&str, &str)] = &[
 /// Unsupported fields of containers of type MESOS, with the message for clients.
 const UNSUPPORTED_IN_MESOS: &[(&str, &str)] = &[
     ("/docker", "images are only supported for containers of type DOCKER by this version"),
-    ("/linuxInfo", "is not supported by this version"),
+    ("/linuxInfo/seccomp/profileName", "is not supported by this version"),
 ];
 
 /// Reads a container.
@@ -57,9 +58,9 @@ pub(crate) fn container(at: At<'_>) -> Option<ContainerBody> {
     {
         match body {
             VolumeBody::Volume(volume)
-                if !in_docker && !matches!(volume.source, VolumeSource::Persistent(_)) =>
+                if !in_docker && matches!(volume.source, VolumeSource::External(_)) =>
             {
-                let message = "only persistent volumes are supported for containers of type MESOS by this version";
+                let message = "external volumes are only supported for containers of type DOCKER by this version";
                 unsupported.push(Unsupported::because(format!("/volumes({index})"), message));
             }
             VolumeBody::Volume(volume) => volumes.push(volume),
@@ -79,6 +80,7 @@ pub(crate) fn container(at: At<'_>) -> Option<ContainerBody> {
     }
     Some(ContainerBody {
         docker,
+        ipc: if in_docker { None } else { fields.optional("linuxInfo", linux_info) },
         volumes,
         port_mappings: fields.optional("portMappings", list(port_mapping)),
         docker_port_mappings: older
@@ -101,6 +103,28 @@ fn docker(at: At<'_>) -> Option<Docker> {
     })
 }
 
+/// The built-in runtime has no seccomp filter, so `unconfined` asks for nothing.
+fn linux_info(at: At<'_>) -> Option<Ipc> {
+    let fields = at.fields()?;
+    if let Some(seccomp) = fields.optional("seccomp", |at| at.fields())
+        && seccomp.optional("profileName", nonempty_text).is_some()
+            == seccomp.optional("unconfined", boolean).unwrap_or(false)
+    {
+        fields.at("seccomp")?.breaks("needs either a profileName or unconfined");
+    }
+    let ipc = fields.at("ipcInfo")?.fields()?;
+    let shm_size =
+        ipc.optional("shmSize", integer(1, i32::MAX.into())).and_then(|it| it.try_into().ok());
+    let mode = ipc.required(
+        "mode",
+        one_of(&[("PRIVATE", IpcMode::Private), ("SHARE_PARENT", IpcMode::ShareParent)]),
+    )?;
+    if shm_size.is_some() && mode != IpcMode::Private {
+        ipc.at("shmSize")?.breaks("needs the mode PRIVATE");
+    }
+    Some(Ipc { mode, shm_size })
+}
+
 fn parameter(at: At<'_>) -> Option<Parameter> {
     let fields = at.fields()?;
     let (key, value) = (fields.required("key", nonempty_text), fields.required("value", text));
@@ -115,6 +139,8 @@ pub(crate) struct ContainerView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     docker: Option<DockerView<'a>>,
     volumes: Vec<VolumeView<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    linux_info: Option<serde_json::Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     port_mappings: Option<Vec<PortMappingView<'a>>>,
 }
@@ -152,6 +178,7 @@ impl<'a> ContainerView<'a> {
             r#type: if docker.is_some() { "DOCKER" } else { "MESOS" },
             docker,
             volumes: container.volumes.iter().map(VolumeView::new).collect(),
+            linux_info: container.ipc.map(|ipc| serde_json::json!({"ipcInfo": ipc})),
             port_mappings: (!app.networking.is_host()).then(mappings),
         }
     }

@@ -230,6 +230,7 @@ impl From<ContainerBody> for Container {
         Self {
             engine: body.docker.map_or(Engine::Mesos, Engine::Docker),
             volumes: body.volumes,
+            ipc: body.ipc,
             port_mappings: body.port_mappings.unwrap_or_default(),
         }
     }

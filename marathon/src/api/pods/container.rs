@@ -170,13 +170,12 @@ fn mount(at: At<'_>) -> Option<Mount> {
     let fields = at.fields()?;
     let (volume, path) =
         (fields.required("name", name), fields.required("mountPath", nonempty_text)?);
-    if path.starts_with('/') || path.split('/').any(|part| part == "..") {
-        fields
-            .at("mountPath")?
-            .breaks("must be a path within the sandbox, because the container has no image");
+    if path.split('/').any(|part| part == "..") {
+        fields.at("mountPath")?.breaks("must not contain '..'");
     }
     Some(Mount {
         volume: volume?,
+        host: None,
         path,
         read_only: fields.optional("readOnly", boolean).unwrap_or(false),
     })

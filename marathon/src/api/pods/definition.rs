@@ -1,6 +1,6 @@
 //! The definition of a pod: read, completed, checked and shown.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meros_marathon_core::apps::{
     Backoff, Container, PersistentVolume, Pod, PodContainer, RunSpec, Volume, VolumeSource,
@@ -43,8 +43,15 @@ pub(crate) struct PodBody {
     backoff: Backoff,
     containers: Vec<(PodContainer, Value)>,
     /// Those that aren't persistent end with the instance.
-    volumes: Vec<(String, Option<PersistentVolume>)>,
+    volumes: Vec<PodVolume>,
     shares_cgroups: Option<bool>,
+}
+
+/// Without `persistent` and `host` it ends with its instance.
+struct PodVolume {
+    name: String,
+    persistent: Option<PersistentVolume>,
+    host: Option<String>,
 }
 
 pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
@@ -130,11 +137,15 @@ fn constraint(at: At<'_>) -> Option<Vec<String>> {
     Some(parts.into_iter().flatten().collect())
 }
 
-fn volume(at: At<'_>) -> Option<(String, Option<PersistentVolume>)> {
+fn volume(at: At<'_>) -> Option<PodVolume> {
     let fields = at.fields()?;
-    refuse(&fields, &["host", "secret", "external"]);
-    let persistent = fields.optional("persistent", persistent);
-    Some((fields.required("name", name)?, persistent))
+    refuse(&fields, &["secret", "external"]);
+    let (persistent, host) =
+        (fields.optional("persistent", persistent), fields.optional("host", nonempty_text));
+    if host.as_ref().is_some_and(|path| persistent.is_some() || !path.starts_with('/')) {
+        fields.at("host")?.breaks("must be an absolute path, in a volume that isn't persistent");
+    }
+    Some(PodVolume { name: fields.required("name", name)?, persistent, host })
 }
 
 impl PodBody {
@@ -147,7 +158,7 @@ impl PodBody {
         defaults: &AppDefaults<'_>,
         existing: Option<&RunSpec>,
     ) -> Result<RunSpec, ApiError> {
-        let persistent = |(name, volume): &(String, Option<PersistentVolume>)| {
+        let persistent = |PodVolume { name, persistent: volume, .. }: &PodVolume| {
             Some(Volume {
                 container_path: name.clone(),
                 read_only: false,
@@ -161,14 +172,20 @@ impl PodBody {
         let mut spec = normalise::overlay(base, self.common.clone(), &mut found);
         let (mut containers, shown): (Vec<_>, Vec<_>) = self.containers.iter().cloned().unzip();
         containers.iter_mut().for_each(|container| inherit(&mut container.task, &spec));
+        let hosts: BTreeMap<_, _> =
+            self.volumes.iter().filter_map(|it| Some((&it.name, it.host.as_deref()?))).collect();
+        for mount in containers.iter_mut().flat_map(|container| &mut container.mounts) {
+            mount.host = hosts.get(&mount.volume).map(|path| (*path).to_owned());
+        }
         let tasks = || containers.iter().map(|container| &container.task);
         (spec.cpus, spec.mem, spec.require_ports, spec.backoff) = (0.0, 0.0, true, self.backoff);
         spec.ports = tasks().flat_map(|task| task.ports.clone()).collect();
         // Stands for the checks of all containers, whose results the core combines.
         spec.health_checks = tasks().flat_map(|task| task.health_checks.clone()).take(1).collect();
         spec.kill_grace = tasks().filter_map(|task| task.kill_grace).max();
-        let volumes = self.volumes.iter().map(|(name, it)| {
-            pruned(json!({"name": name, "persistent": it.as_ref().map(PersistentView::new)}))
+        let volumes = self.volumes.iter().map(|it| {
+            let persistent = it.persistent.as_ref().map(PersistentView::new);
+            pruned(json!({"name": it.name, "host": it.host, "persistent": persistent}))
         });
         let document = json!({"containers": shown, "volumes": Vec::from_iter(volumes), "legacySharedCgroups": self.shares_cgroups});
         spec.pod = Some(Pod { containers, document });
@@ -187,7 +204,7 @@ impl PodBody {
                 "container names must be unique",
             ),
             (
-                has_duplicates(self.volumes.iter().map(|it| &it.0)),
+                has_duplicates(self.volumes.iter().map(|it| &it.name)),
                 "/volumes",
                 "volume names must be unique",
             ),
@@ -208,7 +225,7 @@ impl PodBody {
             .for_each(|(_, path, message)| faults.add(path, message));
         let mounted: BTreeSet<_> =
             containers.iter().flat_map(|it| &it.mounts).map(|it| &it.volume).collect();
-        for (index, (name, persistent)) in self.volumes.iter().enumerate() {
+        for (index, PodVolume { name, persistent, .. }) in self.volumes.iter().enumerate() {
             if !mounted.contains(name) {
                 faults.add(
                     &format!("/volumes({index})"),
@@ -219,7 +236,7 @@ impl PodBody {
                 persistent_volume::validate(it, &format!("/volumes({index})/persistent"), faults);
             });
         }
-        let declared: BTreeSet<_> = self.volumes.iter().map(|it| &it.0).collect();
+        let declared: BTreeSet<_> = self.volumes.iter().map(|it| &it.name).collect();
         for (index, PodContainer { task, mounts, .. }) in containers.iter().enumerate() {
             let mut found = Faults::default();
 

@@ -70,7 +70,7 @@ fn a_pod_is_refused_with_the_path_of_its_fault() {
         /scheduling/placement/constraints(0)/value | "x" | does not accept | /scheduling/placement/constraints(0)
         /volumes | [{"name": "data"}, {"name": "data"}] | unique
         /volumes(0)/name | "other" | must be referenced | /volumes(0)
-        /volumes(0)/host | "/srv" | not supported
+        /volumes(0)/host | "srv" | absolute path
         /containers(1)/image | {"kind": "DOCKER", "id": "x"} | not supported
         /containers(1)/name | "_app" | error.pattern
         /containers(1)/name | "a" | unique | /containers
@@ -86,7 +86,7 @@ fn a_pod_is_refused_with_the_path_of_its_fault() {
         /containers(0)/resourceLimits | {"cpus": 2} | not supported
         /containers(0)/artifacts(0)/uri | "a b" | invalid syntax
         /containers(0)/volumeMounts(0)/name | "other" | must name a volume
-        /containers(0)/volumeMounts(0)/mountPath | "../d" | within the sandbox"#;
+        /containers(0)/volumeMounts(0)/mountPath | "../a" | must not contain"#;
     check_rows(read_pod, &pod(), rows);
 }
 
@@ -102,6 +102,9 @@ fn a_persistent_volume_is_refused_with_the_path_of_its_fault() {
         /container/volumes(0)/containerPath | "/data" | must not contain
         /container/volumes(0)/containerPath | ".." | name of a folder
         /container/volumes(0)/mode | "RO" | RW
+        /container/linuxInfo | {"seccomp": {"profileName": "a"}} | not supported | /container/linuxInfo/seccomp/profileName
+        /container/linuxInfo | {"seccomp": {}} | either | /container/linuxInfo/seccomp
+        /container/linuxInfo | {"ipcInfo": {"mode": "SHARE_PARENT", "shmSize": 1}} | PRIVATE | /container/linuxInfo/ipcInfo/shmSize
         /container/volumes(0)/persistent/size | 0 | error.min
         /container/volumes(0)/persistent | {"size": 5, "maxSize": 9} | Only mount
         /container/volumes(0)/persistent | {"size": 5, "maxSize": 5, "type": "mount"} | larger

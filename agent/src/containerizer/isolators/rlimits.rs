@@ -1,0 +1,53 @@
+//! POSIX resource limits of a container's processes.
+
+use meros_proto::v1;
+use meros_proto::v1::r_limit_info::r_limit::Type;
+use rustix::process::{Resource, getrlimit};
+
+use crate::launcher::setup::SetupStep;
+
+/// # Errors
+/// For the user. Only a task of root may exceed the agent's hard limits.
+pub(crate) fn steps(
+    info: &v1::ContainerInfo,
+    is_other_user: bool,
+) -> Result<Vec<SetupStep>, String> {
+    let step = |limit: &v1::r_limit_info::RLimit| {
+        let name = limit.r#type().as_str_name();
+        let resource = resource(limit.r#type()).ok_or("an rlimit has an unknown type")?;
+        let (soft, hard) = match (limit.soft, limit.hard) {
+            (None, None) => (u64::MAX, u64::MAX),
+            (Some(soft), Some(hard)) if soft <= hard => (soft, hard),
+            _ => return Err(format!("{name} needs a soft limit up to its hard limit, or neither")),
+        };
+        match getrlimit(resource).maximum {
+            Some(most) if is_other_user && hard > most => {
+                Err(format!("{name} exceeds the agent's limit of {most}"))
+            }
+            _ => Ok(SetupStep::Rlimit { resource: resource as u32, soft, hard }),
+        }
+    };
+    info.rlimit_info.iter().flat_map(|all| &all.rlimits).map(step).collect()
+}
+
+fn resource(kind: Type) -> Option<Resource> {
+    Some(match kind {
+        Type::Unknown => return None,
+        Type::RlmtAs => Resource::As,
+        Type::RlmtCore => Resource::Core,
+        Type::RlmtCpu => Resource::Cpu,
+        Type::RlmtData => Resource::Data,
+        Type::RlmtFsize => Resource::Fsize,
+        Type::RlmtLocks => Resource::Locks,
+        Type::RlmtMemlock => Resource::Memlock,
+        Type::RlmtMsgqueue => Resource::Msgqueue,
+        Type::RlmtNice => Resource::Nice,
+        Type::RlmtNofile => Resource::Nofile,
+        Type::RlmtNproc => Resource::Nproc,
+        Type::RlmtRss => Resource::Rss,
+        Type::RlmtRtprio => Resource::Rtprio,
+        Type::RlmtRttime => Resource::Rttime,
+        Type::RlmtSigpending => Resource::Sigpending,
+        Type::RlmtStack => Resource::Stack,
+    })
+}
