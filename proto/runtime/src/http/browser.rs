@@ -11,7 +11,7 @@ use http::header::{self, HOST, ORIGIN, USER_AGENT};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 
-use super::percent_decoded;
+use super::{Query, percent_decoded};
 
 pub const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
@@ -70,6 +70,13 @@ impl BrowserPolicy {
                 Method::OPTIONS => Verdict::Preflight(permissions),
                 _ => Verdict::Handle(permissions),
             };
+        }
+        // A browser adds the credential of the web UI to any page's <script>, which JSONP lets read the response.
+        let is_jsonp =
+            || Query::parse(request.uri().query().unwrap_or_default()).filled("jsonp").is_some();
+        if headers.contains_key(header::AUTHORIZATION) && site != Some("same-origin") && is_jsonp()
+        {
+            return Verdict::Refuse("Pages of other origins may not use your credential");
         }
         let is_own = match (site, origin) {
             (Some(site), _) => matches!(site, "same-origin" | "none"),
@@ -163,5 +170,20 @@ mod tests {
         assert_eq!(headers[header::ACCESS_CONTROL_ALLOW_ORIGIN], "https://ui.example");
         let verdict = check(&policy, "POST /", "any", "Origin: http://ui.example");
         assert!(matches!(verdict, Verdict::Refuse(_)));
+    }
+
+    #[test]
+    fn jsonp_is_refused_with_a_credential_that_a_browser_added() {
+        for (agent, path, is_refused) in [
+            ("Mozilla/5.0", "/state?%6asonp=f", true),
+            ("Mozilla/5.0", "/state", false),
+            ("curl/8", "/state?jsonp=f", false),
+        ] {
+            let request = Request::get(path)
+                .header(USER_AGENT, agent)
+                .header(header::AUTHORIZATION, "Basic YTpi");
+            let verdict = BrowserPolicy::default().check(&request.body(()).expect("a request"));
+            assert_eq!(matches!(verdict, Verdict::Refuse(_)), is_refused, "{agent} {path}");
+        }
     }
 }
