@@ -94,12 +94,16 @@ async fn follow(
                 continue;
             };
             let (time, what) = (Clock::start().now().wall.to_string(), what.to_lowercase());
-            let line = match flags.format.is_data() {
-                true => flags.format.compact(&json!({"time": time, "kind": kind, "subject": subject, "event": what, "message": message, "original": event})),
-                false => {
-                    let subject = if flags.format.is_wide() { subject } else { logs::short_name(&subject) };
-                    format!("{}\n", escape(format!("{time}  {kind:10}  {what:10}  {subject}  {message}").trim_end()))
-                }
+            let line = if flags.format.is_data() {
+                flags.format.compact(&json!({
+                    "time": time, "kind": kind, "subject": subject, "event": what,
+                    "message": message, "original": event,
+                }))
+            } else {
+                let subject =
+                    if flags.format.is_wide() { subject } else { logs::short_name(&subject) };
+                let line = format!("{time}  {kind:10}  {what:10}  {subject}  {message}");
+                format!("{}\n", escape(line.trim_end()))
             };
             logs::print(line.as_bytes())?;
         }

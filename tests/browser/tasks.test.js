@@ -71,6 +71,7 @@ for (const [id, definition] of Object.entries({
       await hasState(page, "running");
     }
     if (id === "pod") {
+      await sees(page, "0.2 CPUs, 64 MiB");
       await follow(page, / main$/);
       await sees(page, "from-pod");
       await page.goBack();

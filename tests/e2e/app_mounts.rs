@@ -67,7 +67,12 @@ async fn mounts_exist_only_for_the_task_and_its_checks() {
 #[tokio::test]
 async fn containers_of_a_pod_mount_volumes_in_their_own_modes() {
     let Some((dev, data)) = start().await else { return };
-    let container = |name, shell, mounts| json!({"name": name, "resources": {"cpus": 0.1, "mem": 32}, "exec": {"command": {"shell": shell}}, "volumeMounts": mounts});
+    let container = |name, shell, mounts| {
+        json!({
+            "name": name, "resources": {"cpus": 0.1, "mem": 32},
+            "exec": {"command": {"shell": shell}}, "volumeMounts": mounts,
+        })
+    };
     let containers = [
         container(
             "writer",

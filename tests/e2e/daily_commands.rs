@@ -93,7 +93,9 @@ async fn lists_have_all_formats_and_follow_changes() {
 
     let top: Value = serde_json::from_str(&run(&dev.home, "top spin --json").await).expect("JSON");
     assert!(top[0]["cpus"].as_f64().is_some_and(|cpus| cpus > 0.0 && cpus < 1.5), "{top}");
-    for list in "app list,pods,deployments,job list,job history once,tasks,agents,frameworks,roles,quota,weights,masters,maintenance".split(',') {
+    let lists = "app list,pods,deployments,job list,job history once,tasks,agents,frameworks,\
+                 roles,quota,weights,masters,maintenance";
+    for list in lists.split(',') {
         let output = async |format| run(&dev.home, &format!("{list} -o {format}")).await;
         assert!(output("wide").await.len() >= output("table").await.len(), "{list}");
         assert!(serde_json::from_str::<Value>(&output("json").await).is_ok(), "{list}");

@@ -15,6 +15,7 @@ use crate::api::preview::definition;
 pub(super) fn show(cx: &Context) -> Option<Page> {
     let app = cx.app()?;
     let status = Statuses::new(&cx.view).of(app);
+    let (cpus, mem) = status::size(app);
     let dependencies = app.dependencies.iter().map(|id| {
         if cx.view.root.apps.contains_key(id) {
             app_link(id)
@@ -27,7 +28,7 @@ pub(super) fn show(cx: &Context) -> Option<Page> {
         .state(status.state)
         .with(facts![
             ("Instances", status.bar()),
-            ("Each", show::size(app.cpus, app.mem)),
+            ("Each", show::size(cpus, mem)),
             ("Role", app.role),
             ("Changed", show::time(app.version.timestamp())),
             ("Runs", show::code(&apps::program(app))),

@@ -85,8 +85,9 @@ impl<'a> Statuses<'a> {
                 (Condition::Unreachable, _) => status.unhealthy += 1,
                 _ => status.starting += usize::from(instance.counts()),
             }
-            status.cpus += instance.spec.cpus;
-            status.mem += instance.spec.mem;
+            let (cpus, mem) = size(&instance.spec);
+            status.cpus += cpus;
+            status.mem += mem;
         }
         status.wanted = if app.global {
             self.view.instances_of(&app.id).filter(|it| it.counts()).count()
@@ -101,6 +102,13 @@ impl<'a> Statuses<'a> {
         };
         Status { state: more_urgent(own, self.pending.get(&app.id).unwrap_or(&own)), ..status }
     }
+}
+
+/// The CPUs and memory of one instance, with a pod's containers and executor.
+pub(super) fn size(spec: &RunSpec) -> (f64, f64) {
+    let containers = spec.containers().iter().map(|it| (it.task.cpus, it.task.mem));
+    let parts = containers.chain(spec.executor_resources.map(|it| (it.cpus, it.mem)));
+    parts.fold((spec.cpus, spec.mem), |sum, part| (sum.0 + part.0, sum.1 + part.1))
 }
 
 /// `None` without health checks.
