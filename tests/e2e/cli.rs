@@ -223,7 +223,7 @@ async fn a_cluster_that_is_not_there_is_said_so_and_how_to_start_one() {
 async fn bad_usage_ends_with_2_and_says_what_is_there() {
     let home = Home::new();
     for (line, says) in [
-        (&[][..], "Usage: meros <COMMAND>"),
+        (&[][..], "Usage: meros [OPTIONS] <COMMAND>"),
         (&["nonsense"], "unrecognized subcommand 'nonsense'"),
         (&["app", "scale", "x", "many"], "invalid value 'many'"),
         (&["agent"], "--master"),
