@@ -252,7 +252,8 @@ mod tests {
         for (path, canonical_path) in [
             ("/master", "/master"),
             ("/masterpiece/state", "/masterpiece/state"),
-            ("/", ""),
+            ("/", "/ui"),
+            ("/ui/tasks", "/ui"),
             ("/master/api/v1/scheduler", "/api/v1/scheduler"),
             ("/metrics/snapshot", "/metrics/snapshot"),
         ] {

@@ -92,7 +92,7 @@ async fn unknown_paths_and_methods_have_different_errors() {
         ("GET", "/redirect", 307),
         ("GET", "/master/redirect", 307),
         ("GET", "/nothing", 404),
-        ("GET", "/", 404),
+        ("GET", "/ui/nothing", 404),
         ("GET", "/master", 404),
         ("POST", "/state", 405),
         ("DELETE", "/health", 405),
