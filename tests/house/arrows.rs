@@ -12,7 +12,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-web", &["meros-proto", "meros-runtime"]),
     ("meros-plugin-api", &["meros-proto"]),
     ("meros-access", &["meros-plugin-api", "meros-proto"]),
-    ("meros-docker", &["meros-plugin-api", "meros-proto"]),
+    ("meros-images", &["meros-runtime"]),
+    ("meros-docker", &["meros-images", "meros-plugin-api", "meros-proto"]),
     ("meros-master-core", &["meros-proto"]),
     ("meros-master-store", &["meros-proto"]),
     ("meros-master-raft", &["meros-proto"]),
@@ -58,7 +59,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-runtime",
         ],
     ),
-    ("meros-agent", &["meros-agent-core", "meros-plugin-api", "meros-proto", "meros-runtime"]),
+    (
+        "meros-agent",
+        &["meros-agent-core", "meros-images", "meros-plugin-api", "meros-proto", "meros-runtime"],
+    ),
     ("meros-sdk", &["meros-placement", "meros-proto"]),
     ("meros-examples", &["meros-proto", "meros-sdk"]),
     (

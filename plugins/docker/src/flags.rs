@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_images::Credentials;
 use meros_plugin_api::container_runtime::RuntimeFactory;
 use meros_proto::spans;
 
-use crate::credentials::Credentials;
 use crate::runtime::Factory;
 use crate::settings::Settings;
 

@@ -7,11 +7,9 @@
 mod capabilities;
 mod container;
 mod context;
-mod credentials;
 mod daemon;
 mod flags;
 mod gpus;
-mod image_name;
 mod labels;
 mod options;
 mod orphans;
@@ -23,7 +21,6 @@ mod resize;
 mod runtime;
 mod session;
 mod settings;
-mod small_file;
 mod usage;
 
 pub use flags::{Flags, Forbidden, socket_exists};

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, WeakShared};
+use meros_images::ImageName;
+use meros_images::RegistryAuth;
 
-use crate::credentials::RegistryAuth;
 use crate::daemon::{Daemon, Failure};
-use crate::image_name::ImageName;
 
 type Key = (ImageName, String, Option<RegistryAuth>);
 type Pull = BoxFuture<'static, Result<(), Failure>>;

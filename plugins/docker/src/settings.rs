@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::credentials::Credentials;
+use meros_images::Credentials;
+
 use crate::flags::Forbidden;
 
 /// What holds for all containers of an agent.

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use meros_images::{Credentials, RegistryAuth};
 use meros_plugin_api::container_runtime::ContainerLaunch;
 use tokio::sync::SemaphorePermit;
 use tracing::warn;
 
 use super::{Container, Observed};
-use crate::credentials::{Credentials, RegistryAuth};
 use crate::daemon::{Conversation, Failure, Refusal, is_out_of_service};
 use crate::labels;
 use crate::removals::remove;

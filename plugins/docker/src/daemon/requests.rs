@@ -17,12 +17,12 @@ use bollard::query_parameters::{
 };
 use futures_util::stream::{BoxStream, StreamExt};
 use futures_util::{Stream, TryStreamExt};
+use meros_images::ImageName;
+use meros_images::RegistryAuth;
 use meros_plugin_api::container_runtime::{Output, TerminalSize};
 
 use super::streams::check_name;
 use super::{Conversation, Daemon, Failure, Frames};
-use crate::credentials::RegistryAuth;
-use crate::image_name::ImageName;
 use crate::labels;
 use crate::request::Request;
 

@@ -5,11 +5,11 @@ use std::path::Path;
 use bollard::models::{
     DeviceMapping, DeviceRequest, HostConfigCgroupnsModeEnum as CgroupNamespace,
 };
+use meros_images::small_file;
 
 use super::values::{boolean, fields, key_and_value};
 use super::{Applied, push};
 use crate::request::Draft;
-use crate::small_file;
 
 pub(super) fn apply(draft: &mut Draft, key: &str, value: &str) -> Applied {
     let host = &mut draft.host;

@@ -13,6 +13,7 @@ mod volumes;
 use bollard::models::{
     ContainerCreateBody, EndpointSettings, RestartPolicy, RestartPolicyNameEnum,
 };
+use meros_images::ImageName;
 use meros_plugin_api::container_runtime::ContainerLaunch;
 use meros_proto::v1;
 
@@ -21,7 +22,6 @@ pub(crate) use limits::{cpu_ceiling, cpu_shares, memory};
 pub(crate) use versions::ApiVersion;
 
 use crate::flags::Forbidden;
-use crate::image_name::ImageName;
 use crate::labels;
 use crate::options;
 

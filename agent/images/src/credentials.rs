@@ -10,28 +10,36 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use serde_json::{Map, Value, json};
 
-use crate::image_name::{DEFAULT_REGISTRY, ImageName};
+use crate::name::{DEFAULT_REGISTRY, ImageName};
 use crate::small_file;
 
 /// What one file or flag says.
 #[derive(Clone, Default)]
-pub(crate) struct Credentials {
+pub struct Credentials {
     /// Entries by registry.
     auths: Map<String, Value>,
     /// Programs that know more, by registry.
     helpers: Map<String, Value>,
 }
 
-/// The value of the header `X-Registry-Auth`.
+/// The credentials for one registry. Unset fields are empty.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) struct RegistryAuth(String);
+pub struct RegistryAuth {
+    registry: String,
+    pub(crate) user: String,
+    pub(crate) password: String,
+    /// An OAuth refresh token.
+    pub(crate) identity_token: String,
+    /// A bearer token.
+    pub(crate) registry_token: String,
+}
 
 impl Credentials {
     /// Reads the value of `--docker_config`: JSON, a path, or a `file://` URL.
     ///
     /// # Errors
     /// The file can't be read or isn't a configuration. The text has nothing of its contents.
-    pub(crate) fn from_flag(value: &str) -> Result<Self, String> {
+    pub fn from_flag(value: &str) -> Result<Self, String> {
         if value.trim_start().starts_with('{') {
             return Self::parse(value);
         }
@@ -45,7 +53,7 @@ impl Credentials {
     ///
     /// # Errors
     /// There is a file, and it isn't a configuration.
-    pub(crate) fn from_sandbox(sandbox: &Path) -> Result<Option<Self>, String> {
+    pub fn from_sandbox(sandbox: &Path) -> Result<Option<Self>, String> {
         let (directory, old) = (sandbox.join(".docker"), sandbox.join(".dockercfg"));
         let is_directory = directory.symlink_metadata().is_ok_and(|it| it.is_dir());
         let new = is_directory.then(|| directory.join("config.json"));
@@ -58,7 +66,18 @@ impl Credentials {
             .map_err(|error| format!("{shown}: {error}"))
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
+    /// A user and password for the registry of one image.
+    pub fn of_user(image: &ImageName, user: &str, password: &str) -> Self {
+        let entry = json!({"username": user, "password": password});
+        Self { auths: Map::from_iter([(image.registry().to_owned(), entry)]), helpers: Map::new() }
+    }
+
+    /// Reads the text of a `config.json`.
+    ///
+    /// # Errors
+    /// It isn't a configuration.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim_start_matches('\u{feff}');
         // An error of serde_json may quote the text.
         let value: Value =
             serde_json::from_str(text).map_err(|_| "it is not valid JSON".to_owned())?;
@@ -80,8 +99,11 @@ impl Credentials {
     ///
     /// # Errors
     /// There is an entry that can't be used.
-    pub(crate) fn for_image(&self, image: &ImageName) -> Result<Option<RegistryAuth>, String> {
-        let registry = image.registry();
+    pub fn for_image(&self, image: &ImageName) -> Result<Option<RegistryAuth>, String> {
+        self.for_registry(image.registry())
+    }
+
+    pub(crate) fn for_registry(&self, registry: &str) -> Result<Option<RegistryAuth>, String> {
         let entry = self.auths.iter().find(|(key, _)| is_for(key, registry));
         if let Some((_, entry)) =
             entry.filter(|(_, entry)| entry.as_object().is_some_and(|it| !it.is_empty()))
@@ -112,18 +134,25 @@ impl RegistryAuth {
             let (name, secret) = decoded.split_once(':').ok_or_else(invalid)?;
             (user, password) = (name.to_owned(), secret.trim_end_matches('\0').to_owned());
         }
-        let header = json!({
-            "username": user,
-            "password": password,
-            "identitytoken": field("identitytoken").unwrap_or_default(),
-            "registrytoken": field("registrytoken").unwrap_or_default(),
-            "serveraddress": registry,
-        });
-        Ok(Self(URL_SAFE.encode(header.to_string())))
+        Ok(Self {
+            registry: registry.to_owned(),
+            user,
+            password,
+            identity_token: field("identitytoken").unwrap_or_default().to_owned(),
+            registry_token: field("registrytoken").unwrap_or_default().to_owned(),
+        })
     }
 
-    pub(crate) fn as_header(&self) -> &str {
-        &self.0
+    /// The value of the Docker API's header `X-Registry-Auth`.
+    pub fn as_header(&self) -> String {
+        let header = json!({
+            "username": self.user,
+            "password": self.password,
+            "identitytoken": self.identity_token,
+            "registrytoken": self.registry_token,
+            "serveraddress": self.registry,
+        });
+        URL_SAFE.encode(header.to_string())
     }
 }
 

@@ -11,7 +11,7 @@ const TAG_BYTES_MAX: usize = 128;
 
 /// A valid name, split. The tag is `latest` if neither it nor a digest was given.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct ImageName {
+pub struct ImageName {
     /// Host and path, as they were given.
     name: String,
     tag: Option<String>,
@@ -21,7 +21,7 @@ pub(crate) struct ImageName {
 impl ImageName {
     /// # Errors
     /// The text isn't a valid name. Such a text must not get into a URL either.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let invalid = || format!("'{text}' is not a valid image name");
         let (rest, digest) = match text.split_once('@') {
             Some((rest, digest)) if is_digest(digest) => (rest, Some(digest.to_owned())),
@@ -47,12 +47,34 @@ impl ImageName {
     }
 
     /// The host of its registry, with the port.
-    pub(crate) fn registry(&self) -> &str {
+    pub fn registry(&self) -> &str {
         split_host(&self.name).0.unwrap_or(DEFAULT_REGISTRY)
     }
 
+    /// Whether it names no registry, or Docker Hub.
+    pub(crate) fn is_of_default_registry(&self) -> bool {
+        matches!(self.registry(), DEFAULT_REGISTRY | "index.docker.io")
+    }
+
+    /// Its path in the registry.
+    pub(crate) fn repository(&self) -> String {
+        let path = split_host(&self.name).1;
+        let is_official = self.is_of_default_registry() && !path.contains('/');
+        if is_official { format!("library/{path}") } else { path.to_owned() }
+    }
+
+    pub(crate) fn digest(&self) -> Option<&str> {
+        self.digest.as_deref()
+    }
+
+    /// The same text for `nginx` and `docker.io/library/nginx:latest`.
+    pub(crate) fn canonical(&self) -> String {
+        let separator = if self.digest.is_some() { '@' } else { ':' };
+        format!("{}/{}{separator}{}", self.registry(), self.repository(), self.to_pull().1)
+    }
+
     /// What to pull: the name, and the digest or else the tag.
-    pub(crate) fn to_pull(&self) -> (&str, &str) {
+    pub fn to_pull(&self) -> (&str, &str) {
         let reference = self.digest.as_deref().or(self.tag.as_deref());
         (&self.name, reference.unwrap_or("latest"))
     }

@@ -6,7 +6,7 @@ const BYTES_MAX: u64 = 1 << 20;
 
 /// # Errors
 /// It can't be read, is no file, or has more than 1 MB. The text has nothing of its contents.
-pub(crate) fn read(path: &Path) -> Result<String, String> {
+pub fn read(path: &Path) -> Result<String, String> {
     let fail = |reason: &dyn std::fmt::Display| format!("read {}: {reason}", path.display());
     let metadata = std::fs::metadata(path).map_err(|error| fail(&error))?;
     if !metadata.is_file() {

@@ -1,0 +1,82 @@
+//! SHA-256 digests, which name and verify everything in an image.
+
+use std::fmt;
+use std::io::{self, Read};
+
+use ring::digest::{Context, SHA256};
+use serde::{Deserialize, Serialize};
+
+const PREFIX: &str = "sha256:";
+
+/// `sha256:` and 64 hexadecimal digits, so it is safe in paths and URLs.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Digest(String);
+
+impl Digest {
+    /// Hashes `bytes`.
+    pub fn of(bytes: &[u8]) -> Self {
+        Self::from_hash(ring::digest::digest(&SHA256, bytes))
+    }
+
+    fn from_hash(hash: ring::digest::Digest) -> Self {
+        let digits: String = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        Self(format!("{PREFIX}{digits}"))
+    }
+
+    /// The digits.
+    pub fn hex(&self) -> &str {
+        &self.0[PREFIX.len()..]
+    }
+
+    pub(crate) fn verify(&self, actual: &Self) -> io::Result<()> {
+        if self == actual {
+            return Ok(());
+        }
+        Err(io::Error::other(format!("its digest is {actual} instead of {self}")))
+    }
+}
+
+impl TryFrom<String> for Digest {
+    type Error = io::Error;
+
+    fn try_from(text: String) -> io::Result<Self> {
+        let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        match text.strip_prefix(PREFIX) {
+            Some(hex) if hex.len() == 64 && hex.bytes().all(is_digit) => Ok(Self(text)),
+            _ => Err(io::Error::other(format!(
+                "{:?} is not a SHA-256 digest",
+                format!("{text:.80}")
+            ))),
+        }
+    }
+}
+
+impl fmt::Display for Digest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Hashes what is read through it.
+pub(crate) struct HashingReader<R>(R, Context);
+
+impl<R: Read> HashingReader<R> {
+    pub(crate) fn new(reader: R) -> Self {
+        Self(reader, Context::new(&SHA256))
+    }
+
+    /// Reads the rest, and compares.
+    pub(crate) fn verify(mut self, expected: &Digest) -> io::Result<()> {
+        io::copy(&mut self, &mut io::sink())?;
+        expected.verify(&Digest::from_hash(self.1.finish()))
+    }
+}
+
+impl<R: Read> Read for HashingReader<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.0.read(buffer)?;
+        self.1.update(&buffer[..length]);
+        Ok(length)
+    }
+}

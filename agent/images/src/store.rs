@@ -1,0 +1,258 @@
+//! The content-addressed store of images.
+//!
+//! `configs/` has each image's configuration under its digest, and `names.json` maps names to these
+//! digests. All of it is a cache: an image that is incomplete or unreadable is pulled again.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::fs;
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, WeakShared};
+use meros_runtime::whole_file;
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
+use tokio::task::spawn_blocking;
+use tracing::info;
+
+use crate::credentials::{Credentials, RegistryAuth};
+use crate::digest::Digest;
+use crate::image::Image;
+use crate::manifest::ImageConfig;
+use crate::name::ImageName;
+use crate::pull::{DOWNLOADS, LAYERS, Puller, STAGING};
+use crate::settings::{Settings, Source};
+use crate::tree;
+use crate::unpack::LayerFormat;
+
+const CONFIGS: &str = "configs";
+const NAMES: &str = "names.json";
+
+/// The images of one agent.
+#[derive(Debug)]
+pub struct Store {
+    puller: Arc<Puller>,
+    index: Mutex<Index>,
+    /// Held while `names.json` is written, so that lookups don't wait for the disk.
+    saving: Mutex<()>,
+    /// Shared by pulls, whose layers belong to no image yet.
+    pruning: Arc<RwLock<()>>,
+}
+
+/// An image that a container needs.
+#[derive(Debug, Clone)]
+pub struct PullRequest {
+    /// The image.
+    pub name: ImageName,
+    /// Preferred to the agent's.
+    pub credentials: Option<Credentials>,
+    /// Ask the source what the name means now, even if the store knows it.
+    pub force: bool,
+}
+
+type RunningPull = WeakShared<BoxFuture<'static, Result<Arc<Image>, String>>>;
+
+#[derive(Debug, Default)]
+struct Index {
+    names: BTreeMap<String, Digest>,
+    images: HashMap<Digest, Arc<Image>>,
+    pulls: HashMap<(String, Option<RegistryAuth>), RunningPull>,
+}
+
+impl Store {
+    /// Opens or creates the store for a format below `directory`. Blocks.
+    ///
+    /// # Errors
+    /// The directory can't be used.
+    pub fn open(
+        directory: &Path,
+        settings: Settings,
+        format: LayerFormat,
+    ) -> io::Result<Arc<Self>> {
+        let backend = if format.overlay { "overlay" } else { "copy" };
+        let owner = format.id_offset.map_or("rootless".to_owned(), |id| id.to_string());
+        let directory = directory.join(format!("v1-{backend}-{owner}"));
+        tree::remove(&directory.join(STAGING))?;
+        for name in [CONFIGS, LAYERS, DOWNLOADS, STAGING] {
+            // Users of the host must not reach the setuid programs of images.
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(directory.join(name))?;
+        }
+        let load = |entry: fs::DirEntry| {
+            let bytes = fs::read(entry.path()).ok()?;
+            let image = Image::new(
+                Digest::of(&bytes),
+                ImageConfig::parse(&bytes).ok()?,
+                &directory.join(LAYERS),
+            );
+            image
+                .layers
+                .iter()
+                .all(|layer| layer.exists())
+                .then(|| (image.id.clone(), Arc::new(image)))
+        };
+        let index = Index {
+            images: fs::read_dir(directory.join(CONFIGS))?.flatten().filter_map(load).collect(),
+            names: serde_json::from_slice(&fs::read(directory.join(NAMES)).unwrap_or_default())
+                .unwrap_or_default(),
+            pulls: HashMap::new(),
+        };
+        let puller = Arc::new(Puller::new(directory, settings, format));
+        Ok(Arc::new(Self {
+            puller,
+            index: Mutex::new(index),
+            saving: Mutex::default(),
+            pruning: Arc::default(),
+        }))
+    }
+
+    /// How its layers are stored.
+    pub fn format(&self) -> LayerFormat {
+        self.puller.format
+    }
+
+    /// The parent of all layers.
+    pub fn layers_directory(&self) -> PathBuf {
+        self.puller.directory.join(LAYERS)
+    }
+
+    /// The image that an earlier agent started a container from.
+    pub fn by_id(&self, id: &Digest) -> Option<Arc<Image>> {
+        self.index().images.get(id).cloned()
+    }
+
+    /// The image, if the request needs no pull.
+    pub fn cached(&self, request: &PullRequest) -> Option<Arc<Image>> {
+        let index = self.index();
+        let id = index.names.get(&request.name.canonical()).filter(|_| !request.force)?;
+        index.images.get(id).cloned()
+    }
+
+    /// Returns the image. Concurrent calls share one pull, which ends when all of them are dropped.
+    ///
+    /// # Errors
+    /// The reason, for users.
+    pub async fn get(self: &Arc<Self>, request: &PullRequest) -> Result<Arc<Image>, String> {
+        if let Some(image) = self.cached(request) {
+            return Ok(image);
+        }
+        let failed = |error| format!("pull the image {}: {error}", request.name);
+        let auth = self.auth_for(request).map_err(failed)?;
+        let pull = {
+            let key = (request.name.canonical(), auth.clone());
+            let pulls = &mut self.index().pulls;
+            pulls.retain(|_, pull| pull.upgrade().is_some_and(|it| it.peek().is_none()));
+            pulls.get(&key).and_then(WeakShared::upgrade).unwrap_or_else(|| {
+                let pull = Arc::clone(self).pull(request.name.clone(), auth);
+                let pull =
+                    pull.map(|result| result.map_err(|error| error.to_string())).boxed().shared();
+                pulls.extend(pull.downgrade().map(|weak| (key, weak)));
+                pull
+            })
+        };
+        pull.await.map_err(failed)
+    }
+
+    /// A mirror gets its own credentials, never those for Docker Hub.
+    fn auth_for(&self, request: &PullRequest) -> Result<Option<RegistryAuth>, String> {
+        let settings = &self.puller.settings;
+        let registry = match settings
+            .default_source
+            .as_ref()
+            .filter(|_| request.name.is_of_default_registry())
+        {
+            Some(Source::Registry(mirror)) => mirror.authority(),
+            Some(Source::Directory(_)) => return Ok(None),
+            None => request.name.registry(),
+        };
+        let mut all = request.credentials.iter().chain([&settings.credentials]);
+        all.find_map(|credentials| credentials.for_registry(registry).transpose()).transpose()
+    }
+
+    async fn pull(
+        self: Arc<Self>,
+        name: ImageName,
+        auth: Option<RegistryAuth>,
+    ) -> io::Result<Arc<Image>> {
+        let disk = rustix::fs::statvfs(&self.puller.directory)?;
+        let usable = disk.f_blocks.saturating_sub(disk.f_bfree) + disk.f_bavail;
+        if (disk.f_bavail as f64) < usable as f64 * self.puller.settings.disk_headroom {
+            self.prune_unless_pulling(&name).await?;
+        }
+        let pulling = Arc::clone(&self.pruning).read_owned().await;
+        let (image, config) = match Arc::clone(&self.puller).pull(name.clone(), auth).await {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                // The next attempt may fit.
+                drop(pulling);
+                return self.prune_unless_pulling(&name).await.and(Err(error));
+            }
+            pulled => pulled?,
+        };
+        spawn_blocking(move || {
+            let _pulling = pulling;
+            self.add(&name, image, &config)
+        })
+        .await?
+    }
+
+    fn add(&self, name: &ImageName, image: Image, config: &[u8]) -> io::Result<Arc<Image>> {
+        info!(image = %name, id = %image.id, "image pulled");
+        let _saving = self.saving.lock();
+        whole_file::replace(&self.config_file(&image), config, 0o600)?;
+        let mut index = self.index();
+        index.names.insert(name.canonical(), image.id.clone());
+        let image = Arc::clone(index.images.entry(image.id.clone()).or_insert(Arc::new(image)));
+        let names = serde_json::to_vec(&index.names)?;
+        drop(index);
+        whole_file::replace(&self.puller.directory.join(NAMES), &names, 0o600).map(|()| image)
+    }
+
+    /// Removes the images that no container uses, after the pulls in progress.
+    ///
+    /// # Errors
+    /// Some files are left.
+    pub async fn prune(self: &Arc<Self>, kept: Vec<ImageName>) -> io::Result<()> {
+        let (store, lock) = (Arc::clone(self), Arc::clone(&self.pruning).write_owned().await);
+        spawn_blocking(move || store.sweep(&kept, &lock)).await?
+    }
+
+    async fn prune_unless_pulling(self: &Arc<Self>, kept: &ImageName) -> io::Result<()> {
+        let is_idle = self.pruning.try_write().is_ok();
+        if is_idle { self.prune(vec![kept.clone()]).await } else { Ok(()) }
+    }
+
+    fn sweep(&self, kept: &[ImageName], _: &OwnedRwLockWriteGuard<()>) -> io::Result<()> {
+        let used: HashSet<PathBuf> = {
+            let Index { names, images, .. } = &mut *self.index();
+            let kept = kept.iter().chain(&self.puller.settings.kept);
+            let kept: HashSet<_> = kept.filter_map(|name| names.get(&name.canonical())).collect();
+            images.retain(|id, image| Arc::strong_count(image) > 1 || kept.contains(id));
+            names.retain(|_, id| images.contains_key(id));
+            images
+                .values()
+                .flat_map(|it| it.layers.iter().cloned().chain([self.config_file(it)]))
+                .collect()
+        };
+        // A crash must not leave half a layer under its name.
+        let doomed = self.puller.directory.join(STAGING).join("pruned");
+        tree::remove(&doomed)?;
+        for name in [DOWNLOADS, CONFIGS, LAYERS] {
+            let paths =
+                fs::read_dir(self.puller.directory.join(name))?.flatten().map(|it| it.path());
+            for path in paths.filter(|path| !used.contains(path)) {
+                fs::rename(path, &doomed)?;
+                tree::remove(&doomed)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn config_file(&self, image: &Image) -> PathBuf {
+        self.puller.directory.join(CONFIGS).join(image.id.hex())
+    }
+
+    fn index(&self) -> MutexGuard<'_, Index> {
+        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
