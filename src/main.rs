@@ -131,10 +131,13 @@ fn main() -> ExitCode {
             }
         },
         Verb::Agent(agent) => {
-            let AgentLine { flags, docker } = *agent;
+            let AgentLine { mut flags, docker } = *agent;
+            let credentials =
+                flags.role.containers.read_credentials(docker.docker_config.as_deref());
             let log = flags.log.open("agent");
             let named = flags.role.containerizers.clone();
             let plugins = || {
+                credentials?;
                 let container_runtimes = containerizers::factories(named.as_deref(), &docker)?;
                 Ok(Plugins { container_runtimes, ..flags.access.plugins()? })
             };

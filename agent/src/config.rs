@@ -95,6 +95,10 @@ pub struct Config {
     pub gc: GcSettings,
     /// Whether the disk is a limit.
     pub quota: QuotaSettings,
+    /// Images and isolation in the built-in runtime.
+    pub containers: crate::containerizer::Flags,
+    /// Rotation of tasks' output.
+    pub task_logs: crate::sandbox::logs::Flags,
     /// What is lent a second time.
     pub oversubscription: OversubscriptionSettings,
     /// Whether tasks are put into cgroups where possible.
@@ -226,6 +230,8 @@ impl TryFrom<Flags> for Config {
             fetcher: flags.fetcher.try_into()?,
             gc: flags.gc.try_into()?,
             quota: flags.quota.try_into()?,
+            containers: flags.containers,
+            task_logs: flags.task_logs,
             oversubscription: flags.oversubscription.try_into()?,
             cgroups: !flags.no_cgroups,
             cfs_quota: flags.cgroups_enable_cfs,
@@ -310,6 +316,7 @@ impl Config {
             ("executor_environment_variables", environment_text(&self.task_environment)),
             ("hostname", self.hostname.clone()),
             ("ip", self.ip.to_string()),
+            ("isolation", self.containers.isolation.join(",")),
             ("master", self.masters.join(",")),
             ("no_cgroups", (!self.cgroups).to_string()),
             ("port", self.port.to_string()),

@@ -9,7 +9,6 @@ use meros_agent_core::executors::Kind;
 use meros_agent_core::exit::Exit;
 use meros_agent_core::input::{ContainerEvent, Found, Overrun, Room};
 use meros_plugin_api::authn::SecretGenerator;
-use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 use meros_proto::resources::Resource;
 use meros_runtime::inbox::Inbox;
@@ -21,7 +20,7 @@ use crate::config::LaunchSettings;
 use crate::containerizer::{self, Containerizer, LaunchSpec, WaitStatus};
 use crate::executor::launch;
 use crate::executor::streams::Streams;
-use crate::executor::{command, environment};
+use crate::executor::{command, environment, limits};
 use crate::fetcher::Fetches;
 use crate::health::CheckerHandle;
 use crate::host::Host;
@@ -65,7 +64,7 @@ impl Performer {
                 self.prepared_executor(&order, |spec| self.fetches.fetch(spec));
             }
             Effect::LaunchExecutor(order) => match order.executor.runtime {
-                RuntimeKind::Mesos => {
+                kind if !self.placed.has(kind) => {
                     self.prepared_executor(&order, |spec| self.containerizer.launch(spec));
                 }
                 _ => {
@@ -141,8 +140,12 @@ impl Performer {
     }
 
     fn update_executor(&self, update: UpdateExecutor) {
-        let limits = launch::limits(&update.resources, self.settings.cfs_quota);
-        if self.placed.update(&update.container, limits) {
+        let limits = limits::of_executor(&update.resources, &update.tasks, self.settings.cfs_quota);
+        let live = self.containerizer.get(&update.container);
+        if !self.placed.update(&update.container, limits) {
+            self.containerizer.resize(update.container.clone(), limits);
+        }
+        if live.is_none_or(|it| it.has_image()) {
             // Mounts are made when a container starts.
             if !update.before.contains(&update.resources.persistent_volumes()) {
                 let message = "its container can't be given volumes while it runs".to_owned();
@@ -153,9 +156,8 @@ impl Performer {
         // Here, not behind a queue: the tasks that follow count on their volumes. It is just linking.
         if let Err(error) = launch::link_volumes(&self.host.work_dir, &update) {
             let event = ContainerEvent::UpdateFailed { message: error.to_string() };
-            self.tell(update.container.clone(), event);
+            self.tell(update.container, event);
         }
-        self.containerizer.resize(update.container, limits);
     }
 
     fn tell(&self, container: ContainerId, event: ContainerEvent) {
@@ -177,6 +179,7 @@ fn changed(what: &str, volume: &Resource, outcome: io::Result<()>) {
 pub(crate) async fn observe(
     mut events: mpsc::Receiver<containerizer::ContainerEvent>,
     mut told: mpsc::UnboundedReceiver<Input>,
+    containerizer: Containerizer,
     checker: CheckerHandle,
     inbox: Inbox<Input>,
 ) {
@@ -191,10 +194,22 @@ pub(crate) async fn observe(
             },
             Some(input) = told.recv() => input,
         };
-        if inbox.send(input).await.is_err() {
-            return;
+        let address = match &input {
+            Input::Container(id, ContainerEvent::Started { .. }) => connected(&containerizer, id),
+            _ => None,
+        };
+        for input in address.into_iter().chain([input]) {
+            if inbox.send(input).await.is_err() {
+                return;
+            }
         }
     }
+}
+
+/// Reports the address of a container that has one.
+pub(crate) fn connected(containerizer: &Containerizer, id: &ContainerId) -> Option<Input> {
+    let addresses = vec![containerizer.get(id)?.address()?];
+    Some(Input::Container(id.clone(), ContainerEvent::Connected { addresses }))
 }
 
 /// Tells the core how much room the log has, until there is no log any more.

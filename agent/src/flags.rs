@@ -117,7 +117,8 @@ pub struct Flags {
           action = clap::ArgAction::Set)]
     pub switch_user: bool,
 
-    /// Allow `meros exec` without authentication: everybody who reaches the agent can run commands in its containers.
+    /// Allow exec, attach and the launch of containers without authentication: everybody who reaches the agent can run
+    /// commands on its host.
     #[arg(long, env = "MEROS_ANONYMOUS_EXEC")]
     pub anonymous_exec: bool,
 
@@ -163,6 +164,14 @@ pub struct Flags {
     /// Oversubscription.
     #[command(flatten)]
     pub oversubscription: crate::oversubscription::settings::Flags,
+
+    /// Images and isolation.
+    #[command(flatten)]
+    pub containers: crate::containerizer::Flags,
+
+    /// Rotation of tasks' output.
+    #[command(flatten)]
+    pub task_logs: crate::sandbox::logs::Flags,
 
     /// Hollow agents.
     #[command(flatten)]

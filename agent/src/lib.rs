@@ -25,6 +25,7 @@ mod random;
 mod reconfigure;
 mod work_dir;
 
+mod api_containers;
 pub mod containerizer;
 pub mod launcher;
 mod runtimes;
@@ -51,3 +52,4 @@ pub use host::Host;
 pub use link::{Backoff, Masters, translate};
 pub use meros_runtime::server::Bound;
 pub use run::run;
+pub use run::runs_images;

@@ -1,6 +1,6 @@
 //! The agent from start to end: what is opened, in which order, and closed in the opposite one.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use meros_agent_core::input::Found;
 use meros_agent_core::{Agent, Input};
 use meros_plugin_api::Plugins;
 use meros_plugin_api::container_runtime::{AtShutdown, RuntimeHost};
+use meros_proto::containers::RuntimeKind;
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
@@ -20,10 +21,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::api::{self, Api, ForExecutors};
+use crate::api::{self, Api, ContainerAccess, ForExecutors};
+use crate::api_containers::ApiContainers;
 use crate::background;
 use crate::config::{Config, OnShutdown, Recover};
-use crate::containerizer::{Containerizer, ContainerizerConfig};
+use crate::containerizer::{Containerizer, ContainerizerConfig, Privileges};
 use crate::describe;
 use crate::effects::{self, Performer};
 use crate::error::RunError;
@@ -39,7 +41,7 @@ use crate::oversubscription;
 use crate::random;
 use crate::reconfigure;
 use crate::runtimes::{Placed, Runtimes};
-use crate::sandbox::{gc, quota, volumes};
+use crate::sandbox::{gc, logs, quota, volumes};
 use crate::simulate;
 use crate::work_dir;
 
@@ -58,6 +60,11 @@ pub fn run(
 ) -> BoxFuture<'static, Result<(), RunError>> {
     // Boxed, so that the role is compiled in this crate and not in each one that runs it.
     Box::pin(run_role(config, plugins, shutdown, ready))
+}
+
+/// Whether an agent in this process can run images without Docker.
+pub fn runs_images() -> bool {
+    Privileges::get() != Privileges::NoNamespaces
 }
 
 async fn run_role(
@@ -97,6 +104,11 @@ async fn run_role(
     let Some(membership) = shutdown.run_until_cancelled(joining).await else { return Ok(()) };
     let membership = membership?;
 
+    let mut kinds = config.runtimes(plugins.container_runtimes.iter().map(|one| one.kind()));
+    let mut built_in_kinds = vec![RuntimeKind::Mesos];
+    if runs_images() && kinds.insert(RuntimeKind::Docker) {
+        built_in_kinds.push(RuntimeKind::Docker);
+    }
     let core_config = meros_agent_core::Config {
         shutdown_grace: config.shutdown_grace_of_tasks(),
         kill_delay: config.kill_delay,
@@ -104,7 +116,7 @@ async fn run_role(
         executor_registration: config.executor_registration,
         executor_reregistration: config.executor_reregistration,
         resources: host.resources.clone(),
-        runtimes: config.runtimes(plugins.container_runtimes.iter().map(|one| one.kind())),
+        runtimes: kinds,
         ..meros_agent_core::Config::default()
     };
     let core = Agent::recover(core_config, random::seed(), records);
@@ -114,7 +126,7 @@ async fn run_role(
     volumes::settle(work_dir.path(), &core.volumes(), core.destroyed_volumes())
         .map_err(RunError::Volumes)?;
 
-    let (containerizer, found, events) =
+    let (containerizer, mut found, events) =
         Containerizer::start(containers(&config, &work_dir, bound.address)).await?;
     for notice in containerizer.isolation_notices() {
         warn!("{notice}");
@@ -148,12 +160,23 @@ async fn run_role(
             return Err(error);
         }
     };
-    let (placed, expected) = Placed::new(runtimes.clone(), &core);
+    let (placed, expected) = Placed::new(runtimes.clone(), &core, &containerizer);
     let streams = Streams::default();
     let places = (containerizer.clone(), runtimes.clone());
     let (checker, checker_handle) =
         Checker::new(Arc::clone(&host), Arc::clone(&settings), places, tell.clone());
     let (fetcher, fetches) = Fetcher::new(config.fetcher.clone(), work_dir.path(), tell.clone());
+    let access = ContainerAccess {
+        launched: ApiContainers::recover(
+            work_dir.path(),
+            containerizer.clone(),
+            fetches.clone(),
+            &mut found,
+        ),
+        containerizer: containerizer.clone(),
+        settings: Arc::clone(&settings),
+        is_anonymous_allowed: config.anonymous_exec,
+    };
     let mut performer = Performer {
         host: Arc::clone(&host),
         settings,
@@ -182,18 +205,23 @@ async fn run_role(
     tokio::spawn(effects::follow_room(room, inbox.clone()));
     // The inbox is open: it was made a moment ago.
     let found = health::end_old_commands(&containerizer, found);
+    let addresses: Vec<_> =
+        found.iter().filter_map(|it| effects::connected(&containerizer, it.container())).collect();
     // Containers of other runtimes are reported once their daemon answers, which isn't waited for.
     let others = expected.values().flatten().map(|container| (container.clone(), Found::Unknown));
     let found = found.into_iter().map(effects::found_of).chain(others).collect();
-    let _ = inbox.send(Input::Start { boot_id: host.boot_id.clone(), found }).await;
-    let capabilities = crate::containerizer::namespaces::capabilities();
-    let _ = inbox
-        .send(Input::Capabilities {
-            runtime: meros_proto::containers::RuntimeKind::Mesos,
-            capabilities,
-        })
-        .await;
-
+    let capabilities = built_in_kinds.into_iter().map(|runtime| Input::Capabilities {
+        runtime,
+        capabilities: Privileges::get().capabilities(),
+    });
+    // Addresses first: the start reports tasks that began meanwhile.
+    for input in addresses
+        .into_iter()
+        .chain([Input::Start { boot_id: host.boot_id.clone(), found }])
+        .chain(capabilities)
+    {
+        let _ = inbox.send(input).await;
+    }
     let expected = Arc::new(expected);
     for driver in drivers {
         tokio::spawn(driver.run(Arc::clone(&expected)));
@@ -205,7 +233,13 @@ async fn run_role(
         let _ = inbox.send(Input::CleanUp).await;
     }
     let background_done = CancellationToken::new();
-    let observer = tokio::spawn(effects::observe(events, told, checker_handle, inbox.clone()));
+    let observer = tokio::spawn(effects::observe(
+        events,
+        told,
+        containerizer.clone(),
+        checker_handle,
+        inbox.clone(),
+    ));
     let checker = tokio::spawn(checker.run(background_done.clone()));
     let fetcher = tokio::spawn(fetcher.run(background_done.clone()));
     let (sandboxes, mailbox) = (work_dir.path().to_owned(), Mailbox::from(inbox.clone()));
@@ -218,6 +252,13 @@ async fn run_role(
         background_done.clone(),
     );
     let gc = tokio::spawn(gc);
+    let rotation = logs::run(
+        config.task_logs.clone(),
+        config.quota.interval,
+        sandboxes.clone(),
+        mailbox.clone(),
+    );
+    tokio::spawn(background_done.clone().run_until_cancelled_owned(rotation));
     let quota = quota::run(config.quota.clone(), sandboxes, mailbox, background_done.clone());
     let quota = tokio::spawn(quota);
     let lender = config.oversubscription.clone();
@@ -226,9 +267,9 @@ async fn run_role(
     let link = tokio::spawn(link.run(inbox.clone(), link_done.clone()));
     let api = Api::new(Arc::clone(&host), inbox.clone(), plugins)
         .hearing_over(streams.clone())
-        .measuring(containerizer.isolators(), runner.metrics())
+        .measuring(containerizer.cgroups(), runner.metrics())
         .asking(runtimes.clone())
-        .allowing_anonymous_exec(config.anonymous_exec)
+        .accessing(access)
         .reporting(gc_metrics, recovery_began.elapsed())
         .fetching(fetches);
     let api = Arc::new(api);
@@ -353,6 +394,14 @@ fn containers(config: &Config, work_dir: &WorkDir, bound: SocketAddr) -> Contain
         recovery_timeout: config.recovery_timeout,
         cgroups: config.cgroups,
         cfs_quota: config.cfs_quota,
+        flags: config.containers.clone(),
+        sandbox_directory: config.sandbox_directory.clone().into(),
+        enforce_disk_quota: config.quota.enforced,
+        // An agent on loopback is for trying things out, and publishes nothing to other hosts.
+        publish_address: match bound.ip() {
+            IpAddr::V4(own) if own.is_loopback() => own,
+            _ => Ipv4Addr::UNSPECIFIED,
+        },
         ..ContainerizerConfig::new(
             work_dir.path().to_owned(),
             config.launcher.exe.clone(),

@@ -260,6 +260,7 @@ components:
       required: [image]
       properties:
         image: {type: string}
+        builtIn: {type: boolean}
         forcePullImage: {type: boolean}
         privileged: {type: boolean}
         network: {type: string}

@@ -70,11 +70,12 @@ Container:
         portMappings: {type: array, items: {$ref: '#/PortMapping'}}
     portMappings: {type: array, items: {$ref: '#/PortMapping'}}
     volumes: {type: array, items: {$ref: '#/Volume'}}
-    linuxInfo:
-      type: object
-      properties:
-        ipcInfo: {type: object, properties: {mode: {enum: [PRIVATE, SHARE_PARENT]}, shmSize: {type: integer}}}
-        seccomp: {type: object, properties: {unconfined: {type: boolean}}}
+    linuxInfo: {$ref: '#/LinuxInfo'}
+LinuxInfo:
+  type: object
+  properties:
+    ipcInfo: {type: object, properties: {mode: {enum: [PRIVATE, SHARE_PARENT]}, shmSize: {type: integer}}}
+    seccomp: {type: object, properties: {profileName: {type: string}, unconfined: {type: boolean}}}
 PortMapping:
   type: object
   properties:
@@ -162,6 +163,7 @@ Check:
 Exec:
   type: object
   properties:
+    overrideEntrypoint: {type: boolean}
     command:
       type: object
       properties:
@@ -263,10 +265,16 @@ Pod:
         unreachableStrategy: {$ref: '#/UnreachableStrategy'}
     executorResources: {$ref: '#/Resources'}
     version: {type: string}
+    linuxInfo: {$ref: '#/LinuxInfo'}
+    legacySharedCgroups: {type: boolean}
 PodContainer:
   type: object
   required: [name, resources]
   properties:
+    image: {type: object, properties: {kind: {enum: [DOCKER]}, id: {type: string}, forcePull: {type: boolean}}}
+    resourceLimits: {type: object, additionalProperties: {anyOf: [{type: number}, {enum: [unlimited]}]}}
+    linuxInfo: {$ref: '#/LinuxInfo'}
+    tty: {type: boolean}
     name: {type: string}
     resources: {$ref: '#/Resources'}
     exec: {$ref: '#/Exec'}
@@ -280,6 +288,8 @@ PodContainer:
         properties:
           name: {type: string}
           hostPort: {type: integer}
+          containerPort: {type: integer}
+          networkNames: {type: array, items: {type: string}}
           protocol: {type: array, items: {type: string}}
           labels: {type: object, additionalProperties: {type: string}}
     healthCheck:

@@ -103,6 +103,10 @@ pub struct Limits {
     pub cpus_are_revocable: bool,
     /// Memory in bytes, page cache included.
     pub mem_bytes: Option<u64>,
+    /// The memory that it asked for, if it may use more: the rest is reclaimed first.
+    pub mem_soft_bytes: Option<u64>,
+    /// Disk space beside its persistent volumes.
+    pub disk_bytes: Option<u64>,
 }
 
 /// How a container's first process ended.
@@ -177,4 +181,26 @@ pub enum Recovered {
     },
     /// The runtime can't tell yet, since its daemon doesn't answer. Events follow once it does.
     Unknown,
+}
+
+impl crate::v1::capability_info::Capability {
+    /// Its bit in the kernel's capability sets; none for `UNKNOWN`.
+    pub fn bit(self) -> u64 {
+        (self as u32).checked_sub(Self::Chown as u32).map_or(0, |number| 1 << number)
+    }
+}
+
+impl crate::v1::Image {
+    /// An image in Docker's or OCI's format.
+    pub fn of_docker(name: &str, force_pull: bool) -> Self {
+        Self {
+            r#type: Some(crate::v1::image::Type::Docker.into()),
+            docker: Some(crate::v1::image::Docker {
+                name: Some(name.to_owned()),
+                ..Default::default()
+            }),
+            cached: Some(!force_pull),
+            appc: None,
+        }
+    }
 }

@@ -168,6 +168,11 @@ impl ContainerId {
         self.0.split_once('.').map_or_else(|| self.clone(), |(root, _)| Self(root.into()))
     }
 
+    /// Its sandbox within the outermost container's: `/containers/NAME` for each level of nesting.
+    pub fn nested_path(&self) -> String {
+        self.0.split('.').skip(1).flat_map(|name| ["/containers/", name]).collect()
+    }
+
     /// The container called `name` inside this one.
     ///
     /// # Errors

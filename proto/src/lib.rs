@@ -36,6 +36,7 @@ pub mod wire;
 
 pub mod attributes;
 pub mod containers;
+pub mod docker_values;
 mod operation_uuid;
 pub use operation_uuid::operation_uuid;
 pub mod resources;

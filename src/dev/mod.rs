@@ -103,10 +103,10 @@ fn container_runtimes(apps: &Definitions) -> Result<Vec<Arc<dyn RuntimeFactory>>
     let runtimes = containerizers::factories(None, &docker).map_err(Failure::new)?;
     let has_docker = runtimes.iter().any(|runtime| runtime.kind() == RuntimeKind::Docker);
     match apps.docker_app() {
-        Some(app) if !has_docker => Err(Failure::new(format!(
-            "{app} needs Docker, and no Docker daemon runs on this host"
+        Some(app) if !has_docker && !meros_agent::runs_images() => Err(Failure::new(format!(
+            "{app} has an image, and this user has neither namespaces nor a Docker daemon"
         ))
-        .hint("start it, or set DOCKER_HOST=unix://PATH if its socket isn't /var/run/docker.sock")),
+        .hint("run it as root, or start Docker; DOCKER_HOST=unix://PATH names another socket")),
         _ => Ok(runtimes),
     }
 }

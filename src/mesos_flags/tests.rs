@@ -27,7 +27,7 @@ fn a_command_line_of_mesos_becomes_one_of_ours() {
             "agent --master=a:1 --no-cgroups --simulate 5",
             "agent --master=a:1 --no-cgroups --simulate 5",
         ),
-        ("agent --no-switch_user --isolation cgroups/cpu -h", "agent --switch-user=false -h"),
+        ("agent --no-switch_user --launcher linux -h", "agent --switch-user=false -h"),
         (
             "agent --authenticate_http_readonly=0 --cgroups_enable_cfs=1",
             "agent --cgroups-enable-cfs",
@@ -50,7 +50,7 @@ fn what_does_nothing_is_noted_and_what_cannot_be_left_out_is_refused() {
         "master --authenticate_frameworks",
         "master --modules=/m",
         "master --zk=zk://a:2181/mesos",
-        "agent --master=a:1 --bounding_capabilities={}",
+        "agent --master=a:1 --secret_resolver=x",
         "master --cluster",
         "master --cluster=file:///nonexistent/x",
     ] {

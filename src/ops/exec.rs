@@ -1,10 +1,11 @@
-//! `meros exec`: runs a command in a task's container, through the agent's v1 API.
+//! `meros exec` and `meros attach`: talk to a process in a task's container, through the agent's v1 API.
 
 use std::convert::Infallible;
 use std::io::{self, Read};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::{StreamExt, stream};
 use meros_proto::v1::agent::{ProcessIo, process_io};
 use meros_sdk::http::Method;
 use rustix::termios::{self, OptionalActions, Termios};
@@ -37,23 +38,104 @@ pub(crate) struct Flags {
     cluster: Cluster,
 }
 
+#[derive(Debug, clap::Args)]
+pub(crate) struct AttachFlags {
+    /// The task's id or a part of it; an app's id means one of its instances
+    task: String,
+    /// Send standard input to the task
+    #[arg(short, long)]
+    interactive: bool,
+    /// Pass every key to the task's terminal; Ctrl-P Ctrl-Q detaches
+    #[arg(short, long, requires = "interactive")]
+    tty: bool,
+    /// Pass SIGINT, SIGTERM, SIGHUP and SIGQUIT to the task instead of detaching
+    #[arg(long)]
+    sig_proxy: bool,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+/// A process on an agent, and what is sent to it.
+struct Remote {
+    agent: Api,
+    id: Value,
+    input: mpsc::Receiver<Vec<u8>>,
+    is_raw: bool,
+    takes_signals: bool,
+    can_detach: bool,
+}
+
+const DETACH_KEYS: [u8; 2] = [0x10, 0x11];
+
+pub(crate) async fn attach(flags: AttachFlags) -> Result<(), Failure> {
+    let (agent, id) = locate(&flags.cluster, &flags.task).await?;
+    let call =
+        json!({"type": "ATTACH_CONTAINER_OUTPUT", "attach_container_output": {"container_id": id}});
+    let input = if flags.interactive { read_input(true) } else { mpsc::channel(1).1 };
+    Remote {
+        agent,
+        id,
+        input,
+        is_raw: flags.tty,
+        takes_signals: flags.sig_proxy,
+        can_detach: flags.tty,
+    }
+    .talk(&call)
+    .await
+}
+
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
-    let (agent, parent) = locate(&flags).await?;
+    let (agent, parent) = locate(&flags.cluster, &flags.task).await?;
     let id = json!({"value": uuid::Uuid::new_v4().to_string(), "parent": parent});
     let command = json!({"shell": false, "value": flags.command[0], "arguments": flags.command, "user": flags.user});
     let mut launch = json!({"container_id": id, "command": command});
     if flags.tty {
         launch["container"] = json!({"type": "MESOS", "tty_info": terminal()});
     }
-    let raw_mode = (flags.tty && flags.interactive).then(RawMode::enter).transpose()?;
     let call = json!({"type": "LAUNCH_NESTED_CONTAINER_SESSION", "launch_nested_container_session": launch});
-    let output = Records::open(&agent, &call).await?;
-    tokio::select! {
-        printed = print_output(output) => printed?,
-        Err(failure) = send_input(&agent, &id, flags.interactive) => return Err(failure),
-    }
-    drop(raw_mode);
+    let (input, is_raw) = (read_input(flags.interactive), flags.tty && flags.interactive);
+    Remote { agent, id, input, is_raw, takes_signals: true, can_detach: false }.talk(&call).await
+}
 
+impl Remote {
+    /// Exits with the process's code, unless the user detaches.
+    async fn talk(mut self, call: &Value) -> Result<(), Failure> {
+        let raw_mode = self.is_raw.then(RawMode::enter).transpose()?;
+        let output = Records::open(&self.agent, call).await?;
+        let (agent, id) = (&self.agent, &self.id);
+        tokio::select! {
+            printed = print_output(output) => printed?,
+            detached = send_input(agent, id, &mut self.input, self.is_raw, self.can_detach) => return detached,
+            Err(failure) = send_signals(agent, id), if self.takes_signals => return Err(failure),
+        }
+        drop(raw_mode);
+        exit_with_status(agent, id).await
+    }
+}
+
+async fn send_signals(agent: &Api, id: &Value) -> Result<Infallible, Failure> {
+    let mut signals = stream::SelectAll::new();
+    for kind in
+        [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()]
+    {
+        let mut received = signal(kind).map_err(|error| Failure::new(error.to_string()))?;
+        signals.push(stream::poll_fn(move |context| {
+            received.poll_recv(context).map(|_| Some(kind.as_raw_value()))
+        }));
+    }
+    loop {
+        let kill = json!({"container_id": id, "signal": signals.next().await});
+        agent
+            .call(
+                Method::POST,
+                "/api/v1",
+                Some(&json!({"type": "KILL_CONTAINER", "kill_container": kill})),
+            )
+            .await?;
+    }
+}
+
+async fn exit_with_status(agent: &Api, id: &Value) -> Result<(), Failure> {
     let wait = json!({"type": "WAIT_CONTAINER", "wait_container": {"container_id": id}});
     let status =
         agent.call(Method::POST, "/api/v1", Some(&wait)).await?["wait_container"]["exit_status"]
@@ -66,15 +148,14 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
 }
 
 /// The task's agent and container.
-async fn locate(flags: &Flags) -> Result<(Api, Value), Failure> {
-    let master = Api::master(&flags.cluster.master);
-    let tasks = logs::find(Tasks::of(&master).await?.tasks, &flags.task, false)
+async fn locate(cluster: &Cluster, name: &str) -> Result<(Api, Value), Failure> {
+    let master = Api::master(&cluster.master);
+    let tasks = logs::find(Tasks::of(&master).await?.tasks, name, false)
         .map_err(|failure| failure.hint("`meros tasks` lists them"))?;
     let agents = Agents::of(&master).await?;
     let mut running = tasks.iter().filter(|task| task.state == "TASK_RUNNING");
     let found = running.find_map(|task| Some((agents.find(&task.slave_id)?, task.container()?)));
-    let (agent, container) =
-        found.ok_or_else(|| Failure::new(format!("{} isn't running", flags.task)))?;
+    let (agent, container) = found.ok_or_else(|| Failure::new(format!("{name} isn't running")))?;
     Ok((Api::agent(agent.address()).without_timeout(), container.clone()))
 }
 
@@ -92,10 +173,17 @@ async fn print_output(mut output: Records) -> Result<(), Failure> {
 }
 
 /// Sends each piece in a request of its own, so a command that reads slowly slows the reading here.
-async fn send_input(agent: &Api, id: &Value, is_interactive: bool) -> Result<Infallible, Failure> {
-    let listen = |kind| signal(kind).map_err(|error| Failure::new(error.to_string()));
-    let mut resized = listen(SignalKind::window_change())?;
-    let mut input = read_input(is_interactive);
+async fn send_input(
+    agent: &Api,
+    id: &Value,
+    input: &mut mpsc::Receiver<Vec<u8>>,
+    is_raw: bool,
+    can_detach: bool,
+) -> Result<(), Failure> {
+    let mut resized =
+        signal(SignalKind::window_change()).map_err(|error| Failure::new(error.to_string()))?;
+    // A task's terminal doesn't have this one's size yet.
+    let (mut is_size_new, mut held) = (is_raw && can_detach, Vec::new());
     let headers =
         [("Content-Type", "application/recordio"), ("Message-Content-Type", "application/json")];
     let record = |input: Value| {
@@ -104,13 +192,21 @@ async fn send_input(agent: &Api, id: &Value, is_interactive: bool) -> Result<Inf
         format!("{}\n{call}", call.len())
     };
     loop {
-        let message = tokio::select! {
-            Some(piece) = input.recv() => {
-                json!({"type": "DATA", "data": {"type": "STDIN", "data": STANDARD.encode(piece)}})
+        let message = if std::mem::take(&mut is_size_new) {
+            json!({"type": "CONTROL", "control": {"type": "TTY_INFO", "tty_info": terminal()}})
+        } else {
+            tokio::select! {
+                Some(piece) = input.recv() => held.extend(piece),
+                _ = resized.recv(), if is_raw => is_size_new = true,
+                else => std::future::pending().await,
             }
-            _ = resized.recv() => {
-                json!({"type": "CONTROL", "control": {"type": "TTY_INFO", "tty_info": terminal()}})
+            match &held[..] {
+                keys if can_detach && keys == DETACH_KEYS => return Ok(()),
+                keys if is_size_new || (can_detach && keys == &DETACH_KEYS[..1]) => continue,
+                _ => {}
             }
+            let data = STANDARD.encode(std::mem::take(&mut held));
+            json!({"type": "DATA", "data": {"type": "STDIN", "data": data}})
         };
         let body = record(json!({"type": "CONTAINER_ID", "container_id": id}))
             + &record(json!({"type": "PROCESS_IO", "process_io": message}));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use meros_proto::ids::ContainerId;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::json;
 
@@ -93,11 +94,10 @@ impl Output {
             Failure::new(format!("the agent of {} ({}) is not registered", task.id, task.slave_id))
         })?;
         let (framework, executor) = (&task.framework_id, task.executor());
-        let nested = task
-            .container()
-            .filter(|id| id["parent"].is_object())
-            .and_then(|id| id["value"].as_str());
-        let nested = nested.map(|id| format!("/containers/{id}")).unwrap_or_default();
+        let container = task.container().and_then(|id| serde_json::from_str(&id.to_string()).ok());
+        let nested = ContainerId::from_proto(container.as_ref())
+            .map(|id| id.nested_path())
+            .unwrap_or_default();
         Ok(Self {
             agent: Api::agent(agent.address()),
             path: format!("/framework/{framework}/executor/{executor}/latest{nested}/{name}"),
@@ -123,6 +123,11 @@ impl Output {
                 }
                 answer => answer?,
             };
+            // The file was rotated.
+            if answer["read_file"]["size"].as_u64().is_some_and(|size| size < self.offset as u64) {
+                self.offset = 0;
+                continue;
+            }
             let data = answer["read_file"]["data"].as_str().unwrap_or_default();
             let data = STANDARD.decode(data);
             let data = data.map_err(|error| Failure::new(format!("decode the output: {error}")))?;

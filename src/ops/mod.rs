@@ -134,8 +134,10 @@ pub(crate) enum Verb {
     Status(Listing),
     /// Print the output of a task
     Logs(logs::Flags),
-    /// Run a command in a task's Docker container
+    /// Run a command in a task's container
     Exec(exec::Flags),
+    /// Connect to the output and input of a task
+    Attach(exec::AttachFlags),
     /// Show how much CPU and memory tasks use
     Top(top::Flags),
     /// Print what happens to tasks, agents, frameworks, deployments and runs
@@ -205,6 +207,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Restore(flags) => backup::restore(&flags),
         Verb::Status(flags) => status::run(flags).await,
         Verb::Logs(flags) => logs::run(flags).await,
+        Verb::Attach(flags) => exec::attach(flags).await,
         Verb::Exec(flags) => exec::run(flags).await,
         Verb::Top(flags) => top::run(flags).await,
         Verb::Events(flags) => event_feed::run(flags).await,

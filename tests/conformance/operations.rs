@@ -198,3 +198,39 @@ async fn an_operation_that_nobody_knows_is_unknown() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_shared_volume_is_offered_while_it_is_used_and_destroyed_only_afterwards() {
+    rule(1, async |client| {
+        let known = capabilities(&["RESERVATION_REFINEMENT", "SHARED_RESOURCES"]);
+        let mut scheduler = client.subscribe(json!({"role": "db", "capabilities": known})).await;
+        let shared = with(volume("data", 8.0, "db"), json!({"shared": {}}));
+        let resources = json!({"resources": [scalar("cpus", 0.1), scalar("mem", 32.0), shared]});
+        let launch = |id, offer: &Value, command| {
+            let task = crate::rule::task(id, offer, command, resources.clone());
+            json!({"type": "LAUNCH", "launch": {"task_infos": [task]}})
+        };
+        let destroy =
+            |id| json!({"type": "DESTROY", "id": {"value": id}, "destroy": {"volumes": [shared]}});
+
+        let offer = scheduler.offer().await;
+        let create = json!({"type": "CREATE", "create": {"volumes": [shared]}});
+        let [a, b] =
+            ["a", "b"].map(|id| launch(id, &offer, "until [ -e v/go ]; do sleep 0.1; done"));
+        let reserve =
+            json!({"type": "RESERVE", "reserve": {"resources": [reserved("disk", 8.0, "db")]}});
+        accept(&scheduler, &offer, &[reserve, create, a, b, destroy("early")]).await;
+        assert_eq!(next_operation_status(&mut scheduler).await["state"], "OPERATION_ERROR");
+
+        let offer = offer_with_reservation(&mut scheduler, true).await;
+        accept(&scheduler, &offer, &[launch("c", &offer, "touch v/go")]).await;
+        for _ in 0..3 {
+            scheduler.status_of("TASK_FINISHED").await;
+        }
+        let offer = offer_with_reservation(&mut scheduler, true).await;
+        accept(&scheduler, &offer, &[destroy("late"), unreserve("u", reserved("disk", 8.0, "db"))])
+            .await;
+        assert_eq!(next_operation_status(&mut scheduler).await["state"], "OPERATION_FINISHED");
+    })
+    .await;
+}

@@ -98,7 +98,7 @@ async fn a_volume_that_cannot_be_mounted_fails_the_task_with_the_reason() {
     let missing = dev.home.join("missing");
     for (id, host, at, reason) in [
         ("private", &*format!("{data}/file"), "in", "Permission denied"),
-        ("no-source", &missing, "in", "No such file"),
+        ("no-source", &missing, "in", "does not exist"),
         ("no-target", &data, &missing, "must exist on the host"),
         ("source-above", "../..", "in", "does not stay in the sandbox"),
         ("target-above", &data, "a/../../b", "does not stay in the sandbox"),

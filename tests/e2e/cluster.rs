@@ -11,7 +11,8 @@ use crate::wait::until;
 
 /// Warnings that depend on the host and that a healthy cluster may log: limits that can't be
 /// enforced here.
-const ALLOWED: &[&str] = &["tasks are not limited in "];
+const ALLOWED: &[&str] =
+    &["tasks are not limited in ", "not running as root", "can't create namespaces"];
 
 /// A cluster in one process.
 pub(crate) struct Dev {

@@ -62,6 +62,8 @@ impl Process {
             .args(arguments)
             .env("TMPDIR", home.temporary())
             .env("XDG_CONFIG_HOME", home.path())
+            // No test asks Docker Hub.
+            .env("MEROS_DOCKER_REGISTRY", home.path())
             .envs(variables.iter().copied())
             .current_dir(home.path())
             .stdin(Stdio::null())

@@ -117,6 +117,7 @@ const TEST_ARROWS: &[(&str, &[&str])] = &[
     (
         "meros",
         &[
+            "meros-images",
             "meros-batch-core",
             "meros-service-core",
             "meros-agent-core",

@@ -131,7 +131,11 @@ impl World {
                 ),
                 container("side", RunSpec { ports: Vec::new(), ..plain_app(id) }),
             ];
-            spec.pod = Some(Pod { containers, document: serde_json::Value::Null });
+            spec.pod = Some(Pod {
+                limits_containers: false,
+                containers,
+                document: serde_json::Value::Null,
+            });
             (spec.cpus, spec.mem, spec.require_ports, spec.executor_resources) =
                 (0.0, 0.0, true, Some(ExecutorResources::default()));
         }

@@ -48,8 +48,7 @@ impl Agent {
             .filter(|(_, task)| task.has_container())
             .map(|(key, task)| (key.clone(), task.container.clone()))
             .collect();
-        for (key, container) in &live {
-            self.containers.insert(container.clone(), key.clone());
+        for (key, _) in &live {
             self.go_on_stopping(now, key, out);
         }
         let mut seen = BTreeSet::new();

@@ -208,6 +208,8 @@ pub struct Launch {
 /// default one open.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LaunchExecutor {
+    /// Its tasks, whose limits add up to its own.
+    pub tasks: Vec<Arc<TaskSpec>>,
     /// The id of its container, never used before.
     pub container: ContainerId,
     /// The agent, whose id is part of the sandbox's path.
@@ -223,6 +225,8 @@ pub struct LaunchExecutor {
 /// An executor's container holds more or less than before.
 #[derive(Debug, Clone, PartialEq)]
 pub struct UpdateExecutor {
+    /// Its tasks, whose limits add up to its own.
+    pub tasks: Vec<Arc<TaskSpec>>,
     /// Which.
     pub container: ContainerId,
     /// The agent, whose id is part of the sandbox's path.

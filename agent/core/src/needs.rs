@@ -135,22 +135,6 @@ fn of_executor(executor: &v1::ExecutorInfo) -> Result<Needs, String> {
             return Err(unsupported("task groups in Docker containers"));
         }
         needs.add_container(container, false)?;
-        // Tasks and checks would have to enter its namespaces.
-        let is_for_tasks = |it: &&Feature| {
-            matches!(
-                it,
-                Feature::HostVolumes
-                    | Feature::SandboxVolumes
-                    | Feature::Hostname
-                    | Feature::Rlimits
-                    | Feature::PrivateIpc
-            )
-        };
-        if needs.runtime == RuntimeKind::Mesos
-            && let Some(feature) = needs.features.iter().find(is_for_tasks)
-        {
-            return Err(unsupported(&format!("{feature} for executors without Docker")));
-        }
     }
     Ok(needs)
 }
@@ -169,6 +153,9 @@ fn feature_of(volume: &v1::Volume, runtime: RuntimeKind) -> Result<Feature, Stri
         true => Feature::HostVolumes,
         false => Feature::SandboxVolumes,
     };
+    if volume.image.is_some() && runtime == RuntimeKind::Mesos {
+        return Ok(Feature::Images);
+    }
     let Some(source) = &volume.source else {
         return Ok(match (&volume.host_path, runtime) {
             (Some(path), _) => of_path(path),

@@ -26,7 +26,10 @@ impl Network {
     pub(crate) fn new(task: &TaskSpec, addresses: Vec<IpAddr>) -> Self {
         let info: v1::TaskInfo =
             wire::decode(Encoding::Protobuf, &task.encoded).unwrap_or_default();
-        let asked = info.container.and_then(|container| container.network_infos.into_iter().next());
+        // The tasks of a group are in their executor's network.
+        let containers =
+            info.container.into_iter().chain(info.executor.and_then(|it| it.container));
+        let asked = containers.flat_map(|container| container.network_infos).next();
         let address = |address: &IpAddr| v1::network_info::IpAddress {
             ip_address: Some(address.to_string()),
             ..Default::default()

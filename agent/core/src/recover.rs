@@ -22,6 +22,8 @@ impl Agent {
                 agent.holdings.follow(&before);
             }
         }
+        let live = agent.tasks.iter().filter(|(_, task)| task.has_container());
+        agent.containers.extend(live.map(|(key, task)| (task.container.clone(), key.clone())));
         agent
     }
 

@@ -154,7 +154,7 @@ async fn retry<T, F: Future<Output = io::Result<T>>>(attempt: impl Fn() -> F) ->
     for retry in 0..RETRIES {
         match attempt().await {
             Err(error) if error.kind() == TRANSIENT => {
-                tokio::time::sleep(PAUSE * (1 << retry)).await
+                tokio::time::sleep(PAUSE * (1 << retry)).await;
             }
             result => return result,
         }

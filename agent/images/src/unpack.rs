@@ -98,10 +98,10 @@ impl Unpacker<'_> {
             EntryType::Fifo => rustix::fs::mkfifoat(CWD, path, Mode::RUSR)?,
             // Its holes aren't in the stream that is counted already.
             EntryType::GNUSparse => {
-                drop(io::copy(&mut self.budget.reader(&mut *entry), &mut File::create_new(path)?)?)
+                io::copy(&mut self.budget.reader(&mut *entry), &mut File::create_new(path)?)?;
             }
             EntryType::Regular | EntryType::Continuous => {
-                drop(io::copy(entry, &mut File::create_new(path)?)?)
+                io::copy(entry, &mut File::create_new(path)?)?;
             }
             _ => return Err(io::Error::other("its type is unknown")),
         }

@@ -111,3 +111,7 @@ impl Answer {
 pub(super) fn forbidden(what: &str) -> Answer {
     Answer::text(StatusCode::FORBIDDEN, format!("Not authorized to {what}"))
 }
+
+pub(super) fn invalid(why: impl ToString) -> Answer {
+    Answer::text(StatusCode::BAD_REQUEST, why.to_string())
+}

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use super::model::executor_name;
 use super::viewer::user_of_task;
 use super::{Api, Request};
-use crate::containerizer::Isolators;
+use crate::containerizer::Cgroups;
 use crate::executor::id::executor_of;
 use crate::host::Host;
 use crate::link::translate::{place_of, status as full_status};
@@ -75,10 +75,14 @@ impl Api {
                 && is("framework_id", one.framework.as_str())
                 && is("executor_id", &one.executor)
         };
-        let running: Vec<_> = running.into_iter().filter(seen).filter(is_wanted).collect();
+        let mut running: Vec<_> = running.into_iter().filter(seen).filter(is_wanted).collect();
+        let is_built_in = |one: &&mut Running| {
+            self.access.iter().any(|it| it.containerizer.get(&one.container).is_some())
+        };
+        running.iter_mut().filter(is_built_in).for_each(|one| one.runtime = RuntimeKind::Mesos);
         let reported = reported(&self.runtimes, &running).await;
-        let (isolators, sizes) = (self.isolators.clone(), self.sizes.clone());
-        let measured = move || measured(isolators.as_deref(), &sizes, running, reported);
+        let (cgroups, sizes) = (self.cgroups.clone(), self.sizes.clone());
+        let measured = move || measured(cgroups.as_deref(), &sizes, running, reported);
         let measured = tokio::task::spawn_blocking(measured).await;
         // An error would be a panic, and reading doesn't panic.
         measured.unwrap_or_default()
@@ -181,20 +185,20 @@ fn info(task: &TaskView) -> v1::TaskInfo {
 
 /// Blocks.
 fn measured(
-    isolators: Option<&Isolators>,
+    cgroups: Option<&Cgroups>,
     sizes: &Sizes,
     running: Vec<Running>,
     mut reported: HashMap<ContainerId, v1::ResourceStatistics>,
 ) -> Vec<(Running, v1::ResourceStatistics)> {
     // Where nothing really runs there is nothing on the disk either.
-    let sandboxes = running.iter().filter(|_| isolators.is_some());
+    let sandboxes = running.iter().filter(|_| cgroups.is_some());
     let sandboxes: Vec<&Path> = sandboxes.filter_map(|one| one.directory.as_deref()).collect();
     let sized: HashMap<PathBuf, Option<u64>> =
         sandboxes.iter().map(|one| one.to_path_buf()).zip(sizes.of(&sandboxes)).collect();
     let megabytes = |amount: Scalar| (amount.as_f64() * f64::from(1 << 20)) as u64;
     let measure = |one: Running| {
         let usage = match one.runtime {
-            RuntimeKind::Mesos => isolators.map(|host| host.usage(one.container.as_str(), one.pid)),
+            RuntimeKind::Mesos => cgroups.map(|host| host.usage(one.container.as_str(), one.pid)),
             _ => reported.remove(&one.container),
         };
         let mut usage = usage.unwrap_or_default();

@@ -7,6 +7,7 @@
 //! Start at [`Api::answer`].
 
 mod answer;
+mod container_calls;
 mod containers;
 mod executor;
 mod files;
@@ -18,6 +19,7 @@ mod reads;
 mod serve;
 mod session_input;
 mod sessions;
+mod target;
 mod viewer;
 
 use std::sync::Arc;
@@ -36,7 +38,7 @@ use meros_runtime::http::{Query, endpoint_of, media, percent_decoded};
 use meros_runtime::runner::RunnerMetrics;
 use tokio::sync::oneshot;
 
-use crate::containerizer::Isolators;
+use crate::containerizer::Cgroups;
 use crate::executor::streams::Streams;
 use crate::fetcher::Fetches;
 use crate::host::Host;
@@ -47,6 +49,7 @@ use crate::sandbox::sizes::Sizes;
 
 pub(crate) use answer::Answer;
 pub(crate) use serve::{Answers, ForExecutors, serve};
+pub(crate) use target::ContainerAccess;
 
 use viewer::Viewer;
 
@@ -58,7 +61,7 @@ pub(crate) struct Api {
     streams: Streams,
     sizes: Sizes,
     /// `None` for simulated agents.
-    isolators: Option<Arc<Isolators>>,
+    cgroups: Option<Arc<Cgroups>>,
     /// The container runtimes beside the built-in one.
     runtimes: Runtimes,
     /// How the core gets on, where it has a thread of its own.
@@ -68,7 +71,7 @@ pub(crate) struct Api {
     gc: Arc<GcMetrics>,
     recovery_time: Duration,
     sessions: sessions::Sessions,
-    anonymous_exec: bool,
+    access: Option<ContainerAccess>,
 }
 
 /// A request, whole.
@@ -92,14 +95,14 @@ impl Api {
             plugins,
             streams: Streams::default(),
             sizes: Sizes::default(),
-            isolators: None,
+            cgroups: None,
             runtimes: Runtimes::default(),
             pace: None,
             fetches: None,
             gc: Arc::default(),
             recovery_time: Duration::ZERO,
             sessions: sessions::Sessions::default(),
-            anonymous_exec: false,
+            access: None,
         }
     }
 
@@ -109,8 +112,8 @@ impl Api {
     }
 
     /// The same for an agent whose containers these isolate, and whose core has this pace.
-    pub(crate) fn measuring(self, isolators: Arc<Isolators>, pace: Arc<RunnerMetrics>) -> Self {
-        Self { isolators: Some(isolators), pace: Some(pace), ..self }
+    pub(crate) fn measuring(self, cgroups: Arc<Cgroups>, pace: Arc<RunnerMetrics>) -> Self {
+        Self { cgroups: Some(cgroups), pace: Some(pace), ..self }
     }
 
     /// The same for an agent that has these runtimes beside the built-in one.
@@ -118,8 +121,8 @@ impl Api {
         Self { runtimes, ..self }
     }
 
-    pub(crate) fn allowing_anonymous_exec(self, anonymous_exec: bool) -> Self {
-        Self { anonymous_exec, ..self }
+    pub(crate) fn accessing(self, access: ContainerAccess) -> Self {
+        Self { access: Some(access), ..self }
     }
 
     /// The same for an agent that deletes old sandboxes, and took this long to recover.

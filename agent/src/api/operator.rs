@@ -76,51 +76,18 @@ impl Api {
             return self.attach_input(request, records).await;
         }
         let encoding = call_encoding(request)?;
-        let (call, _room) = read::<Call>(encoding, &request.body)?;
+        let (mut call, _room) = read::<Call>(encoding, &request.body)?;
         if call.r#type.is_none() {
             return Err(missing("type"));
         }
-        // Their clients accept only RecordIO, and would take a 406 for their own mistake.
-        match call.r#type() {
-            call::Type::LaunchNestedContainerSession => {
-                let launch = call
-                    .launch_nested_container_session
-                    .ok_or_else(|| missing("launch_nested_container_session"))?;
-                return self.launch_session(request, &launch).await;
-            }
-            asked @ call::Type::AttachContainerOutput => return Err(not_implemented(asked)),
-            _ => {}
+        if let Some(answer) = Box::pin(self.container_call(request, &mut call)).await? {
+            return Ok(answer);
         }
         let answer = answer_encoding(request)?;
         let response = match call.r#type() {
             call::Type::SetLoggingLevel => {
                 let set = call.set_logging_level.ok_or_else(|| missing("set_logging_level"))?;
                 return self.set_logging_level(request, &set);
-            }
-            call::Type::WaitContainer => {
-                let id = call.wait_container.ok_or_else(|| missing("wait_container"))?.container_id;
-                let exit_status = self.wait_for_session(request, id.as_ref()).await?;
-                Response {
-                    wait_container: Some(response::WaitContainer {
-                        exit_status,
-                        ..Default::default()
-                    }),
-                    ..of(response::Type::WaitContainer)
-                }
-            }
-            call::Type::WaitNestedContainer => {
-                let id = call
-                    .wait_nested_container
-                    .ok_or_else(|| missing("wait_nested_container"))?
-                    .container_id;
-                let exit_status = self.wait_for_session(request, id.as_ref()).await?;
-                Response {
-                    wait_nested_container: Some(response::WaitNestedContainer {
-                        exit_status,
-                        ..Default::default()
-                    }),
-                    ..of(response::Type::WaitNestedContainer)
-                }
             }
             call::Type::ListFiles => {
                 let list = call.list_files.ok_or_else(|| missing("list_files"))?;
@@ -221,10 +188,12 @@ impl Api {
                 Response { get_state: Some(reader.state()), ..of(Type::GetState) }
             }
             call::Type::GetContainers => {
-                let nested = call.get_containers.as_ref().is_some_and(|get| get.show_nested());
-                let all = self.containers(request, &view, nested).await;
-                let get_containers = Some(containers::message(all));
-                Response { get_containers, ..of(Type::GetContainers) }
+                let wanted = call.get_containers.unwrap_or_default();
+                let mut all = containers::message(
+                    self.containers(request, &view, wanted.show_nested()).await,
+                );
+                all.containers.extend(self.launched_containers(request, wanted).await);
+                Response { get_containers: Some(all), ..of(Type::GetContainers) }
             }
             call::Type::GetFrameworks => {
                 Response { get_frameworks: Some(reader.frameworks()), ..of(Type::GetFrameworks) }
@@ -293,7 +262,7 @@ impl Api {
     }
 }
 
-fn of(kind: response::Type) -> Response {
+pub(super) fn of(kind: response::Type) -> Response {
     Response { r#type: Some(kind.into()), ..Response::default() }
 }
 
@@ -302,7 +271,7 @@ fn not_implemented(call: call::Type) -> Answer {
     Answer::text(StatusCode::NOT_IMPLEMENTED, refusal)
 }
 
-fn missing(field: &str) -> Answer {
+pub(super) fn missing(field: &str) -> Answer {
     let refusal = format!("Failed to validate agent::Call: Expecting '{field}' to be present");
     Answer::text(StatusCode::BAD_REQUEST, refusal)
 }

@@ -12,9 +12,10 @@ use meros_proto::recordio::Decoder;
 use meros_proto::v1::agent::call::AttachContainerInput;
 use meros_proto::v1::agent::{Call, ProcessIo};
 use meros_proto::wire::Encoding;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, mpsc};
 
-use super::sessions::{Input, invalid, terminal_size};
+use super::answer::invalid;
+use super::sessions::Input;
 use super::{Answer, Api, Request, operator};
 
 const RECORD_BYTES_MAX: usize = 1 << 20;
@@ -72,11 +73,23 @@ impl Api {
             Answer::text(StatusCode::UNSUPPORTED_MEDIA_TYPE, refusal)
         })?;
         let id = records.next(encoding).await?.and_then(|first| first.container_id);
-        let session = self.session(request, Action::AttachInput, id.as_ref())?;
+        let (session, mut output) = match self.session(
+            request,
+            Action::AttachInput,
+            &self.access(request, id.as_ref())?.1,
+        )? {
+            Some(session) => (session, mpsc::channel(1).1),
+            None => self.attach(request, Action::AttachInput, id.as_ref(), encoding).await?,
+        };
         let copy = async {
             let mut input = session.input.try_lock().map_err(|_| {
                 Answer::text(StatusCode::CONFLICT, "Multiple input connections are not allowed")
             })?;
+            if input.stdin.is_none() && !session.is_exec() {
+                return Err(invalid(
+                    "The container has no input: it needs a terminal or the option interactive",
+                ));
+            }
             while let Some(record) = records.next(encoding).await? {
                 write(
                     &mut input,
@@ -88,6 +101,7 @@ impl Api {
         };
         // A short request is read to its end even then: unread data would reset the connection.
         let ended = async {
+            while output.recv().await.is_some() {}
             session.exit.wait().await;
             tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         };
@@ -104,7 +118,7 @@ async fn write(input: &mut Input, message: ProcessIo) {
     if let Some((resize, terminal)) =
         input.resize.as_ref().zip(message.control.and_then(|it| it.tty_info))
     {
-        let _ = resize.send(terminal_size(&terminal));
+        let _ = resize.send((&terminal).into());
     }
     match (message.data.map(|it| it.data.unwrap_or_default()), &input.stdin) {
         (Some(data), _) if data.is_empty() && input.resize.is_none() => input.stdin = None,

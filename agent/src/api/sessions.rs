@@ -1,28 +1,31 @@
-//! Commands that users run in a task's container: LAUNCH_NESTED_CONTAINER_SESSION and WAIT_CONTAINER.
+//! LAUNCH_NESTED_CONTAINER_SESSION, which runs a command in a container, and ATTACH_CONTAINER_OUTPUT.
 //!
-//! A session isn't recorded. It ends with the connection that launched it, and belongs to that principal.
+//! A session isn't recorded, and ends with the connection that opened it. A command's session belongs to
+//! that principal.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use meros_plugin_api::authz::{Action, Object};
+use meros_plugin_api::authz::Action;
 use meros_plugin_api::container_runtime::{ExecCommand, Output, Session, TerminalSize};
-use meros_proto::containers::{ExitStatus, RuntimeKind};
+use meros_proto::containers::ExitStatus;
 use meros_proto::ids::ContainerId;
 use meros_proto::v1::agent::call::LaunchNestedContainerSession;
 use meros_proto::v1::agent::{ProcessIo, process_io};
 use meros_proto::wire::{self, Encoding};
 use meros_proto::{recordio, v1};
+use rustix::process::Signal;
 use tokio::sync::{SetOnce, mpsc};
+use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use super::answer::forbidden;
+use super::answer::{forbidden, invalid};
 use super::operator::answer_encoding;
-use super::viewer::user_of_task;
+use super::target::{ContainerAccess, Target};
 use super::{Answer, Api, Request};
+use crate::containerizer::live::{LiveContainer, lock};
 
 pub(super) const RECORDIO: &str = "application/recordio";
 const SESSIONS_MAX: usize = 1_000;
@@ -31,11 +34,15 @@ const KEPT: Duration = Duration::from_secs(30);
 const HEARTBEAT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
-pub(super) struct Sessions(Mutex<HashMap<ContainerId, Weak<OpenSession>>>);
+pub(super) struct Sessions(Mutex<Vec<(ContainerId, Weak<OpenSession>)>>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct OpenSession {
-    principal: Option<String>,
+    /// The principal that started the command; `None` if it is attached to the main process.
+    owner: Option<Option<String>>,
+    /// The command, if the built-in runtime runs it.
+    process: OnceLock<Arc<LiveContainer>>,
+    closed: CancellationToken,
     /// The task's user, for ACLs.
     user: String,
     /// Locked by the connection that writes to it.
@@ -51,10 +58,11 @@ pub(super) struct Input {
 }
 
 impl Sessions {
+    /// Of several clients that attach to one container, the first one's session takes the input.
     fn add(&self, id: ContainerId, session: &Arc<OpenSession>) -> Result<(), Answer> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|_, session| session.strong_count() > 0);
-        if all.contains_key(&id) {
+        let mut all = lock(&self.0);
+        all.retain(|(_, session)| session.strong_count() > 0);
+        if session.is_exec() && all.iter().any(|(known, _)| *known == id) {
             return Err(Answer::text(StatusCode::CONFLICT, "A session with this id exists"));
         }
         if all.len() >= SESSIONS_MAX {
@@ -63,8 +71,59 @@ impl Sessions {
                 "There are too many sessions",
             ));
         }
-        all.insert(id, Arc::downgrade(session));
+        all.push((id, Arc::downgrade(session)));
         Ok(())
+    }
+}
+
+impl OpenSession {
+    pub(super) fn is_exec(&self) -> bool {
+        self.owner.is_some()
+    }
+
+    /// Docker can't signal a command, so any signal ends it.
+    pub(super) fn signal(&self, signal: Signal) {
+        if self.process.get().map(|it| it.signal(signal)).is_none() {
+            self.closed.cancel();
+        }
+    }
+
+    /// Returns the records of the output. The session ends when they are dropped.
+    async fn serve(
+        self: Arc<Self>,
+        mut session: Session,
+        has_terminal: bool,
+        encoding: Encoding,
+    ) -> mpsc::Receiver<Bytes> {
+        *self.input.lock().await = Input {
+            stdin: session.input.take(),
+            resize: has_terminal.then(|| session.resize.clone()),
+        };
+        let (client, records) = mpsc::channel(4);
+        tokio::spawn(async move {
+            let status = self.closed.run_until_cancelled(forward(session, &client, encoding)).await;
+            let status = status.unwrap_or(Some(ExitStatus::Signal(libc::SIGKILL)));
+            // Only this task sets it, and before the client sees the end of the output.
+            let _ = self.exit.set(status.unwrap_or(ExitStatus::Unknown));
+            drop(client);
+            *self.input.lock().await = Input::default();
+            if status.is_some() || self.is_exec() {
+                tokio::time::sleep(KEPT).await;
+            }
+        });
+        records
+    }
+}
+
+impl ContainerAccess {
+    pub(super) async fn attach(
+        &self,
+        Target { spec, runtime, .. }: &Target,
+    ) -> Result<Session, Answer> {
+        match runtime {
+            Some(runtime) => runtime.attach(spec.container.clone()).await.map_err(invalid),
+            None => self.containerizer.attach(&spec.container, &spec.sandbox).map_err(invalid),
+        }
     }
 }
 
@@ -74,120 +133,92 @@ impl Api {
         request: &Request,
         launch: &LaunchNestedContainerSession,
     ) -> Result<Answer, Answer> {
-        let principal = request.caller.principal.clone();
-        if principal.is_none() && !(self.anonymous_exec && request.caller.claims.is_empty()) {
-            return Err(forbidden(
-                "run commands in containers: the agent needs --authenticate_http_readwrite or --anonymous-exec",
-            ));
-        }
+        let (access, id) = self.access(request, launch.container_id.as_ref())?;
         let (media_type, encoding) = output_encoding(request)?;
-        let id = ContainerId::from_proto(launch.container_id.as_ref()).map_err(invalid)?;
         let parent = id.parent().ok_or_else(|| invalid("'container_id' needs a 'parent'"))?;
         let command = command(launch)?;
-        let (runtime, user) = self.task_in(request, &parent).await?;
-        let may = |action, user| self.may(request, action, &Object::User(user));
-        if !may(Action::ExecInContainer, &user)
-            || !may(Action::ExecAsUser, command.user.as_ref().unwrap_or(&user))
-        {
-            return Err(forbidden("run commands in this container"));
+        let target = self.target(request, access, &parent).await?;
+        self.permit(request, Action::ExecInContainer, &target.user)?;
+        self.permit_user(request, Action::ExecAsUser, &target, command.user.as_deref())?;
+        if access.containerizer.get(&id).is_some() {
+            return Err(Answer::text(StatusCode::CONFLICT, "A container with this id exists"));
         }
-        let runtime = self.runtimes.get(runtime).ok_or_else(|| {
-            Answer::text(
-                StatusCode::NOT_IMPLEMENTED,
-                "Only Docker containers can run further commands",
-            )
-        })?;
+        let principal = &request.caller.principal;
         let open = Arc::new(OpenSession {
-            principal,
-            user,
-            input: Default::default(),
-            exit: SetOnce::new(),
+            owner: Some(principal.clone()),
+            user: target.user,
+            ..Default::default()
         });
         self.sessions.add(id, &open)?;
-        info!(container = %parent, principal = ?open.principal, program = ?command.argv[0], "exec");
+        info!(container = %parent, ?principal, program = ?command.argv[0], "exec");
         let has_terminal = command.terminal.is_some();
-        let mut session = runtime.exec(parent, command).await.map_err(invalid)?;
-        *open.input.lock().await = Input {
-            stdin: session.input.take(),
-            resize: has_terminal.then(|| session.resize.clone()),
+        let session = match target.runtime {
+            Some(runtime) => runtime.exec(parent, command).await.map_err(invalid)?,
+            None => {
+                let (session, process) =
+                    access.containerizer.exec(target.spec, command).await.map_err(invalid)?;
+                open.process.get_or_init(|| process);
+                session
+            }
         };
-        let (client, records) = mpsc::channel(4);
-        tokio::spawn(async move {
-            // Only this task sets it.
-            let _ = open
-                .exit
-                .set(forward(session, client, encoding).await.unwrap_or(ExitStatus::Unknown));
-            *open.input.lock().await = Input::default();
-            tokio::time::sleep(KEPT).await;
-        });
+        let records = open.serve(session, has_terminal, encoding).await;
         Ok(Answer::events(media_type, records).with("message-content-type", encoding.media_type()))
     }
 
-    /// Returns a status as `wait(2)` does.
-    pub(super) async fn wait_for_session(
+    pub(super) async fn attach_output(
         &self,
         request: &Request,
+        id: Option<v1::ContainerId>,
+    ) -> Result<Answer, Answer> {
+        let (media_type, encoding) = output_encoding(request)?;
+        let (_, records) =
+            self.attach(request, Action::AttachOutput, id.as_ref(), encoding).await?;
+        Ok(Answer::events(media_type, records).with("message-content-type", encoding.media_type()))
+    }
+
+    pub(super) async fn attach(
+        &self,
+        request: &Request,
+        action: Action,
         id: Option<&v1::ContainerId>,
-    ) -> Result<Option<i32>, Answer> {
-        Ok(match self.session(request, Action::WaitForContainer, id)?.exit.wait().await {
-            ExitStatus::Code(code) => Some(code << 8),
-            ExitStatus::Signal(signal) => Some(*signal),
-            ExitStatus::Unknown => None,
-        })
+        encoding: Encoding,
+    ) -> Result<(Arc<OpenSession>, mpsc::Receiver<Bytes>), Answer> {
+        let (access, id) = self.access(request, id)?;
+        let target = self.target(request, access, &id).await?;
+        self.permit(request, action, &target.user)?;
+        let session = access.attach(&target).await?;
+        info!(container = %id, principal = ?request.caller.principal, "attach");
+        let open = Arc::new(OpenSession { user: target.user, ..Default::default() });
+        // As with a terminal, the end of one client's input doesn't close the task's.
+        let records = Arc::clone(&open).serve(session, true, encoding).await;
+        self.sessions.add(id, &open).map(|()| (open, records))
     }
 
     pub(super) fn session(
         &self,
         request: &Request,
         action: Action,
-        id: Option<&v1::ContainerId>,
-    ) -> Result<Arc<OpenSession>, Answer> {
-        let id = ContainerId::from_proto(id).map_err(invalid)?;
-        let found = self
-            .sessions
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&id)
-            .and_then(Weak::upgrade);
-        let found = found.ok_or_else(|| {
-            Answer::text(StatusCode::NOT_FOUND, format!("Container {id} is not a session"))
-        })?;
-        let is_permitted = found.principal == request.caller.principal
-            && self.may(request, action, &Object::User(&found.user));
-        is_permitted.then_some(found).ok_or_else(|| forbidden("use this session"))
-    }
-
-    /// The runtime and the user of the task that runs in `container`.
-    async fn task_in(
-        &self,
-        request: &Request,
-        container: &ContainerId,
-    ) -> Result<(RuntimeKind, String), Answer> {
-        let view = self.view(request).await?;
-        let task = view.tasks.iter().find(|task| task.container == *container);
-        let task = &task
-            .ok_or_else(|| {
-                Answer::text(
-                    StatusCode::NOT_FOUND,
-                    format!("Container {container} cannot be found"),
-                )
-            })?
-            .spec;
-        let of_framework = || {
-            let framework = view.frameworks.iter().find(|it| it.id == task.key.framework)?;
-            wire::decode::<v1::FrameworkInfo>(Encoding::Protobuf, &framework.encoded).ok()?.user
-        };
-        let runtime =
-            task.executor.as_ref().map_or(task.needs.runtime, |executor| executor.runtime);
-        Ok((runtime, user_of_task(task).or_else(of_framework).unwrap_or_default()))
+        id: &ContainerId,
+    ) -> Result<Option<Arc<OpenSession>>, Answer> {
+        let is_detached =
+            |it: &OpenSession| !it.is_exec() && it.exit.get() == Some(&ExitStatus::Unknown);
+        let found = lock(&self.sessions.0)
+            .iter()
+            .filter(|(known, _)| known == id)
+            .filter_map(|(_, it)| it.upgrade())
+            .find(|it| !is_detached(it));
+        let Some(found) = found else { return Ok(None) };
+        if found.owner.as_ref().is_some_and(|owner| *owner != request.caller.principal) {
+            return Err(forbidden("use this session"));
+        }
+        self.permit(request, action, &found.user).map(|()| Some(found))
     }
 }
 
 /// Sends the output until the command ends. If the client goes away, dropping `session` ends the command.
 async fn forward(
     mut session: Session,
-    client: mpsc::Sender<Bytes>,
+    client: &mpsc::Sender<Bytes>,
     encoding: Encoding,
 ) -> Option<ExitStatus> {
     let copy = async {
@@ -240,27 +271,7 @@ fn command(launch: &LaunchNestedContainerSession) -> Result<ExecCommand, Answer>
         .as_ref()
         .filter(|it| !it.value().is_empty())
         .ok_or_else(|| invalid("Expecting a 'command' with a 'value'"))?;
-    let argv = match command.shell() {
-        true => ["/bin/sh", "-c", command.value()].map(str::to_owned).into(),
-        false => command.value.iter().chain(command.arguments.iter().skip(1)).cloned().collect(),
-    };
-    let variables = command.environment.iter().flat_map(|it| &it.variables);
-    Ok(ExecCommand {
-        argv,
-        env: variables.map(|it| (it.name().to_owned(), it.value().to_owned())).collect(),
-        user: command.user.clone(),
-        terminal: launch.container.as_ref().and_then(|it| it.tty_info.as_ref()).map(terminal_size),
-    })
-}
-
-pub(super) fn terminal_size(terminal: &v1::TtyInfo) -> TerminalSize {
-    let (rows, columns) = terminal.window_size.map_or((24, 80), |it| (it.rows(), it.columns()));
-    TerminalSize {
-        rows: rows.try_into().unwrap_or(u16::MAX),
-        columns: columns.try_into().unwrap_or(u16::MAX),
-    }
-}
-
-pub(super) fn invalid(why: impl ToString) -> Answer {
-    Answer::text(StatusCode::BAD_REQUEST, why.to_string())
+    let terminal =
+        launch.container.as_ref().and_then(|it| it.tty_info.as_ref()).map(TerminalSize::from);
+    Ok(ExecCommand { terminal, ..command.into() })
 }

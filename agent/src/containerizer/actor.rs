@@ -14,19 +14,22 @@ use std::{
 use meros_proto::{containers::Limits, ids::ContainerId};
 use tokio::{
     sync::{mpsc, oneshot},
-    task::JoinHandle,
+    task::{JoinHandle, JoinSet},
 };
 use tracing::{debug, error, warn};
 
 use super::{
     adopt::{Base, ConnectedLauncher},
+    cleaner::Cleaner,
     config::{ContainerizerConfig, StartError},
     container::{self, Stage},
     event::{ContainerEvent, Found},
-    isolators::Isolators,
+    launching::Prepared,
+    live::LiveContainer,
     orphans::Orphans,
-    prepare::Prepared,
+    provisioner::Launch,
     spec::LaunchSpec,
+    state::State,
 };
 use crate::launcher::{
     client::Launcher,
@@ -45,7 +48,7 @@ const READER_PATIENCE: Duration = Duration::from_secs(1);
 /// What a [`Containerizer`](super::Containerizer) is asked.
 #[derive(Debug)]
 pub(super) enum Request {
-    Launch(Box<LaunchSpec>),
+    Launch(Box<LaunchSpec>, Arc<LiveContainer>),
     Resize { container: ContainerId, limits: Limits },
     Kill { container: ContainerId, grace: Duration },
     Forget { container: ContainerId },
@@ -64,7 +67,11 @@ pub(super) struct Actor {
     /// Those that ended, by the launcher's word, and are to be forgotten when that is on record.
     pub(super) unconfirmed: HashSet<ContainerId>,
     pub(super) orphans: Orphans,
-    pub(super) waiting: VecDeque<LaunchSpec>,
+    pub(super) waiting: VecDeque<Launch>,
+    pub(super) provisioning: JoinSet<Prepared>,
+    pub(super) cleaner: Cleaner,
+    /// The launcher hasn't answered an upgrade yet.
+    pub(super) is_upgrading: bool,
     pub(super) preparing: Option<JoinHandle<Vec<Prepared>>>,
     pub(super) ready: VecDeque<(ContainerId, Start)>,
     /// How many are `Sent`.
@@ -99,7 +106,7 @@ impl Actor {
     ) -> Result<(Self, Vec<Found>), StartError> {
         let blocking = move || {
             let base = Base::of(config)?;
-            let connected = base.connect_launcher().inspect_err(|_| base.isolators.withdraw())?;
+            let connected = base.connect_launcher().inspect_err(|_| base.cgroups.withdraw())?;
             let known = connected.told.keys().cloned().collect();
             let survivors = base.survivors(&known);
             Ok((base, connected, survivors))
@@ -109,9 +116,14 @@ impl Actor {
         let (base, connected, survivors) = started.map_err(|error| unanswered(&error))??;
         let ConnectedLauncher { attached, told, orders } = connected;
         let launcher = Launcher::new(attached).map_err(|error| unanswered(&error))?;
-        let orphans = Orphans::new(base.isolators.clone(), base.mark.clone());
+        let orphans = Orphans::new(base.cgroups.clone(), base.mark.clone());
+        let cleaner =
+            Cleaner::start(Arc::clone(&base.provisioner)).map_err(|error| unanswered(&error))?;
         let mut actor = Self {
             base,
+            cleaner,
+            provisioning: JoinSet::new(),
+            is_upgrading: false,
             launcher: Some(launcher),
             requests,
             events,
@@ -135,15 +147,18 @@ impl Actor {
             actor.follow(survivor.container, pid, Some(survivor.process), None);
             found.push(Found::Running { container, pid });
         }
+        let running =
+            actor.containers.iter().filter(|(_, stage)| !matches!(stage, Stage::Abandoned));
+        let (running, provisioner) =
+            (running.map(|(id, _)| id.clone()).collect(), Arc::clone(&actor.base.provisioner));
+        let ended = tokio::task::spawn_blocking(move || provisioner.recover(&running)).await;
+        for id in ended.map_err(|error| unanswered(&error))? {
+            actor.cleaner.release(id, State::default(), None);
+        }
+        for found in &found {
+            actor.record(&found.clone().into());
+        }
         Ok((actor, found))
-    }
-
-    pub(super) fn notices(&self) -> Vec<String> {
-        self.base.isolators.notices().to_vec()
-    }
-
-    pub(super) fn isolators(&self) -> Arc<Isolators> {
-        Arc::clone(&self.base.isolators)
     }
 
     pub(super) async fn run(mut self) {
@@ -168,7 +183,11 @@ impl Actor {
             self.prepare_next();
             self.send_ready();
             let (was_stopping, open) = (self.is_stopping(), !events.is_closed());
-            if was_stopping && self.launcher.is_none() && self.orphans.is_empty() {
+            if was_stopping
+                && self.launcher.is_none()
+                && self.orphans.is_empty()
+                && self.provisioning.is_empty()
+            {
                 return Outcome::Stopped;
             }
             let read = self.pending.len() < PENDING_MAX || !open || was_stopping;
@@ -181,9 +200,9 @@ impl Actor {
                     }
                 }
                 ask = self.requests.recv() => match ask {
-                    Some(Request::Launch(spec)) => self.launch(*spec),
+                    Some(Request::Launch(spec, live)) => self.launch(*spec, live),
                     Some(Request::Resize { container, limits }) => {
-                        self.base.isolators.resize(container.as_str(), &limits);
+                        self.base.provisioner.update(&container, &limits);
                     }
                     Some(Request::Kill { container, grace }) => self.kill(container, grace),
                     Some(Request::Forget { container }) => self.forget(container),
@@ -192,7 +211,11 @@ impl Actor {
                     None => return Outcome::Dropped,
                 },
                 prepared = super::launching::finished(&mut self.preparing) => {
+                    self.preparing = None;
                     self.prepared(prepared);
+                }
+                Some(prepared) = self.provisioning.join_next() => {
+                    self.prepared(prepared.into_iter().collect());
                 }
                 ended = self.orphans.next() => self.orphan_ended(ended),
                 turned = turn(&mut self.launcher, read, &mut self.outgoing) => {
@@ -231,25 +254,38 @@ impl Actor {
 
     /// Queues an order to the launcher.
     pub(super) fn order(&mut self, order: &Order) {
+        self.is_upgrading |= matches!(order, Order::Upgrade { .. });
         order.encode(&mut self.outgoing);
+    }
+
+    pub(super) fn order_kill(&mut self, container: &ContainerId, grace_ms: u64) {
+        let signal =
+            self.base.provisioner.live.get(container).and_then(|live| live.state()?.stop_signal);
+        self.order(&Order::Kill { container: container.as_str().to_owned(), grace_ms, signal });
+    }
+
+    fn interrupt_pull(&self, container: &ContainerId) {
+        self.base.provisioner.live.get(container).inspect(|live| live.killed.cancel());
     }
 
     fn kill(&mut self, container: ContainerId, grace: Duration) {
         match self.containers.get_mut(&container) {
             None | Some(Stage::Abandoned) => {}
             Some(Stage::Waiting) => {
-                self.waiting.retain(|spec| spec.container != container);
+                self.waiting.retain(|it| it.spec.container != container);
                 self.fail_killed(container);
             }
-            Some(Stage::Preparing { killed }) => *killed = true,
+            Some(Stage::Preparing { killed }) => {
+                *killed = true;
+                self.interrupt_pull(&container);
+            }
             Some(Stage::Ready) => {
                 self.ready.retain(|(ready, _)| *ready != container);
                 self.fail_killed(container);
             }
             Some(Stage::Sent { kill_at } | Stage::Running { kill_at, .. }) => {
                 container::hasten(kill_at, grace);
-                let (container, grace_ms) = (container.as_str().to_owned(), millis(grace));
-                self.order(&Order::Kill { container, grace_ms });
+                self.order_kill(&container, millis(grace));
             }
             Some(Stage::Orphan) => self.orphans.kill(&container, grace),
         }
@@ -268,7 +304,8 @@ impl Actor {
         if !first {
             return;
         }
-        let unsent = self.waiting.drain(..).map(|spec| spec.container);
+        self.containers.keys().for_each(|container| self.interrupt_pull(container));
+        let unsent = self.waiting.drain(..).map(|it| it.spec.container);
         let unsent: Vec<_> = unsent.chain(self.ready.drain(..).map(|(name, _)| name)).collect();
         for container in unsent {
             self.fail(container, "the agent is stopping".to_owned());
@@ -303,14 +340,18 @@ impl Actor {
 
     /// After the loop: sees to it that nothing is left, hands out what was not read yet, and says so.
     async fn clean_up(self) {
-        let Self { base, launcher, events, pending, stopping, mut requests, orphans, .. } = self;
+        let Self {
+            base, launcher, events, pending, stopping, mut requests, orphans, cleaner, ..
+        } = self;
         // The sweep below ends them.
         drop(orphans);
         blocking(move || {
             if let Some(launcher) = launcher {
                 launcher.wait(STOP_PATIENCE);
             }
-            base.isolators.sweep(&base.marker());
+            base.cgroups.sweep(&base.marker());
+            cleaner.finish();
+            base.provisioner.shut_down();
         })
         .await;
         let hand_out = async {

@@ -14,8 +14,10 @@ use tracing::{debug, info, warn};
 
 use super::{
     config::{ContainerizerConfig, StartError},
-    isolators::Isolators,
-    prepare, program,
+    instance,
+    isolators::Cgroups,
+    program,
+    provisioner::Provisioner,
     survivors::{self, Survivor},
 };
 use crate::launcher::{
@@ -37,7 +39,8 @@ pub(super) struct Base {
     pub(super) instance: String,
     /// How the mark of this agent's tasks begins: `<instance>/`.
     pub(super) mark: Arc<str>,
-    pub(super) isolators: Arc<Isolators>,
+    pub(super) cgroups: Arc<Cgroups>,
+    pub(super) provisioner: Arc<Provisioner>,
 }
 
 /// A launcher that was found or started.
@@ -52,11 +55,14 @@ pub(super) struct ConnectedLauncher {
 
 impl Base {
     pub(super) fn of(config: ContainerizerConfig) -> Result<Self, StartError> {
-        let config = prepare::absolute(config)?;
-        let instance = prepare::instance_name(&config)?;
-        let isolators = Isolators::detect(instance.clone(), config.cgroups, config.cfs_quota);
+        let config = instance::absolute(config)?;
+        let instance = instance::instance_name(&config)?;
+        let cgroups = Cgroups::detect(instance.clone(), config.cgroups, config.cfs_quota);
         let mark = format!("{instance}/").into();
-        Ok(Self { config, instance, mark, isolators: Arc::new(isolators) })
+        let cgroups = Arc::new(cgroups);
+        let provisioner = Provisioner::new(config.clone(), Arc::clone(&cgroups))
+            .inspect_err(|_| cgroups.withdraw())?;
+        Ok(Self { config, instance, mark, cgroups, provisioner: Arc::new(provisioner) })
     }
 
     /// How the variable begins that all processes of this agent's tasks have.
@@ -84,7 +90,7 @@ impl Base {
             let orders = self.first_orders(&attached);
             return Ok(ConnectedLauncher { attached, told, orders });
         }
-        let attached = spawn::start(&self.config, &self.instance, self.isolators.mounts())?;
+        let attached = spawn::start(&self.config, &self.instance, self.cgroups.mounts())?;
         info!(pid = attached.hello.pid, "launcher started");
         Ok(ConnectedLauncher { attached, told, orders: Vec::new() })
     }
@@ -124,11 +130,11 @@ impl Base {
     /// `known`.
     pub(super) fn survivors(&self, known: &HashSet<String>) -> Vec<Survivor> {
         let survivors =
-            survivors::find(&self.isolators, &self.marker(), |task| !known.contains(task));
+            survivors::find(&self.cgroups, &self.marker(), |task| !known.contains(task));
         let followed: HashSet<&str> =
             survivors.iter().map(|survivor| survivor.container.as_str()).collect();
         debug!(known = known.len(), followed = followed.len(), "tasks of before");
-        self.isolators
+        self.cgroups
             .sweep_others(&self.marker(), |task| known.contains(task) || followed.contains(task));
         survivors
     }

@@ -1,6 +1,6 @@
 //! What a containerizer is started with, and why it may not start.
 
-use std::{io, path::PathBuf, time::Duration};
+use std::{io, net::Ipv4Addr, path::PathBuf, time::Duration};
 
 /// How long tasks have after SIGTERM when the agent stops, as after a kill (Mesos: 3 s).
 const STOP_GRACE: Duration = Duration::from_secs(3);
@@ -32,6 +32,14 @@ pub struct ContainerizerConfig {
     pub stop_grace: Duration,
     /// How long a start may take before it is given up.
     pub start_deadline: Duration,
+    /// Images and isolation.
+    pub flags: super::Flags,
+    /// Where containers with an image see their sandbox.
+    pub sandbox_directory: PathBuf,
+    /// The address on which ports are published; unspecified for all of the host's.
+    pub publish_address: Ipv4Addr,
+    /// Whether `disk/xfs` sets limits.
+    pub enforce_disk_quota: bool,
 }
 
 impl ContainerizerConfig {
@@ -47,6 +55,10 @@ impl ContainerizerConfig {
             name,
             stop_grace: STOP_GRACE,
             start_deadline: START_DEADLINE,
+            flags: super::Flags::default(),
+            sandbox_directory: "/mnt/mesos/sandbox".into(),
+            publish_address: Ipv4Addr::UNSPECIFIED,
+            enforce_disk_quota: false,
         }
     }
 }
@@ -82,6 +94,9 @@ pub enum StartError {
     /// The launcher of a previous agent can neither be asked nor made to end.
     #[error("the launcher left by a previous agent (pid {0}) does not end")]
     Leftover(i32),
+    /// A flag asks for something that the host lacks.
+    #[error("{0}")]
+    Isolation(String),
     /// The launcher executable could not be started.
     #[error("start the launcher {}", exe.display())]
     Spawn {

@@ -1,5 +1,6 @@
 //! What a containerizer reports.
 
+use meros_proto::containers::ExitStatus;
 use meros_proto::ids::ContainerId;
 
 /// What became of a container.
@@ -86,5 +87,37 @@ impl WaitStatus {
     /// Whether it exited with status 0.
     pub fn success(self) -> bool {
         self == Self::Exited(0)
+    }
+}
+
+impl From<WaitStatus> for ExitStatus {
+    fn from(status: WaitStatus) -> Self {
+        match status {
+            WaitStatus::Exited(code) => Self::Code(code),
+            WaitStatus::Signaled(signal) => Self::Signal(signal),
+            WaitStatus::Unknown => Self::Unknown,
+        }
+    }
+}
+
+impl Found {
+    /// The container that was found.
+    pub fn container(&self) -> &ContainerId {
+        let (Self::Running { container, .. }
+        | Self::Exited { container, .. }
+        | Self::LaunchFailed { container, .. }) = self;
+        container
+    }
+}
+
+impl From<Found> for ContainerEvent {
+    fn from(found: Found) -> Self {
+        match found {
+            Found::Running { container, pid } => Self::Started { container, pid },
+            Found::Exited { container, status, oom, mem_peak_bytes } => {
+                Self::Exited { container, status, oom, mem_peak_bytes }
+            }
+            Found::LaunchFailed { container, message } => Self::LaunchFailed { container, message },
+        }
     }
 }

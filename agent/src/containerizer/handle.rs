@@ -2,14 +2,17 @@
 
 use std::{sync::Arc, time::Duration};
 
-use meros_proto::{containers::Limits, ids::ContainerId};
+use meros_proto::{containers::Limits, ids::ContainerId, v1};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
     actor::{Actor, Request},
     config::{ContainerizerConfig, StartError},
     event::{ContainerEvent, Found},
-    isolators::Isolators,
+    flags::image_names,
+    isolators::{Cgroups, Privileges},
+    live::LiveContainer,
+    provisioner::Provisioner,
     spec::LaunchSpec,
 };
 
@@ -24,7 +27,8 @@ const EVENT_QUEUE: usize = 1024;
 pub struct Containerizer {
     requests: mpsc::UnboundedSender<Request>,
     notices: Arc<[String]>,
-    isolators: Arc<Isolators>,
+    provisioner: Arc<Provisioner>,
+    cgroups: Arc<Cgroups>,
 }
 
 impl Containerizer {
@@ -39,16 +43,50 @@ impl Containerizer {
         let (requests, received) = mpsc::unbounded_channel();
         let (events, reported) = mpsc::channel(EVENT_QUEUE);
         let (actor, found) = Actor::start(config, received, events).await?;
-        let (notices, isolators) = (actor.notices().into(), actor.isolators());
+        let (cgroups, provisioner) =
+            (Arc::clone(&actor.base.cgroups), Arc::clone(&actor.base.provisioner));
+        let notices = cgroups
+            .notices()
+            .iter()
+            .cloned()
+            .chain(Privileges::get().notice().map(str::to_owned))
+            .collect();
         tokio::spawn(actor.run());
-        Ok((Self { requests, notices, isolators }, found, reported))
+        Ok((Self { requests, notices, provisioner, cgroups }, found, reported))
     }
 
     /// Asks for a container. The answer is an event.
     ///
     /// Only queues; the queue has no bound of its own because the agent's resources bound it.
     pub fn launch(&self, spec: LaunchSpec) {
-        self.send(Request::Launch(Box::new(spec)));
+        self.launch_as(spec, LiveContainer::default());
+    }
+
+    /// Asks for a container that has no events. The caller waits for its end, and forgets it.
+    pub(crate) fn launch_private(&self, spec: LaunchSpec) -> Arc<LiveContainer> {
+        self.launch_as(spec, LiveContainer { is_private: true, ..LiveContainer::default() })
+    }
+
+    fn launch_as(&self, spec: LaunchSpec, live: LiveContainer) -> Arc<LiveContainer> {
+        let live = self.provisioner.live.get_or_add(&spec.container, live);
+        self.send(Request::Launch(Box::new(spec), Arc::clone(&live)));
+        live
+    }
+
+    /// A container that was launched or found, and not forgotten.
+    pub(crate) fn get(&self, container: &ContainerId) -> Option<Arc<LiveContainer>> {
+        self.provisioner.live.get(container)
+    }
+
+    /// Removes the images that no container uses.
+    pub(crate) async fn prune_images(&self, kept: &[v1::Image]) -> Result<(), String> {
+        self.provisioner
+            .images
+            .store()
+            .await?
+            .prune(image_names(kept))
+            .await
+            .map_err(|error| error.to_string())
     }
 
     /// Gives a running container other limits. That of memory is never lowered: what is in use could not
@@ -68,6 +106,7 @@ impl Containerizer {
     /// Says that the end of a container, or the failure of its launch, is on record: the launcher,
     /// which reports it to every agent that comes until then, need not keep it.
     pub fn forget(&self, container: ContainerId) {
+        self.provisioner.live.remove(&container);
         self.send(Request::Forget { container });
     }
 
@@ -92,7 +131,7 @@ impl Containerizer {
 
     /// Names this agent among all that ever run on the host.
     pub(crate) fn instance(&self) -> &str {
-        self.isolators.instance()
+        self.cgroups.instance()
     }
 
     /// What can't be isolated on this host, one line each.
@@ -101,8 +140,8 @@ impl Containerizer {
     }
 
     /// What isolates containers, and measures what they use.
-    pub(crate) fn isolators(&self) -> Arc<Isolators> {
-        Arc::clone(&self.isolators)
+    pub(crate) fn cgroups(&self) -> Arc<Cgroups> {
+        Arc::clone(&self.cgroups)
     }
 
     fn send(&self, request: Request) {

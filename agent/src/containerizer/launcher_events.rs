@@ -2,11 +2,15 @@
 //!
 //! Each notice is a state: one that is known already changes nothing.
 
+use std::ops::ControlFlow::{Break, Continue};
+use std::sync::Arc;
 use std::{io, time::Duration};
 
+use meros_proto::containers::ContainerExit;
 use meros_proto::ids::ContainerId;
 use tracing::{debug, info, warn};
 
+use super::live::{LiveContainer, lock};
 use super::{
     actor::{Actor, millis},
     container::Stage,
@@ -31,6 +35,7 @@ impl Actor {
     }
 
     pub(super) fn take_notice(&mut self, notice: Notice) {
+        self.is_upgrading &= !matches!(notice, Notice::Hello(_) | Notice::NotUpgraded { .. });
         match notice {
             Notice::Hello(hello) => {
                 info!(pid = hello.pid, version = hello.version, "launcher upgraded");
@@ -48,6 +53,44 @@ impl Actor {
         }
     }
 
+    /// Passes an event on to whoever waits for it.
+    pub(super) fn report(&mut self, event: ContainerEvent) {
+        if !self.record(&event).is_some_and(|live| live.is_private) {
+            self.pending.push_back(event);
+        }
+    }
+
+    /// Notes an event in the live container, and releases one that has ended.
+    pub(super) fn record(&self, event: &ContainerEvent) -> Option<Arc<LiveContainer>> {
+        let (id, progress) = match event {
+            ContainerEvent::Started { container, pid } => (container, Continue(*pid)),
+            ContainerEvent::LaunchFailed { container, message } => {
+                (container, Break(Err(message.clone())))
+            }
+            ContainerEvent::Exited { container, status, oom, mem_peak_bytes } => (
+                container,
+                Break(Ok(ContainerExit {
+                    status: (*status).into(),
+                    out_of_memory: *oom,
+                    mem_peak_bytes: *mem_peak_bytes,
+                })),
+            ),
+            ContainerEvent::LauncherLost => return None,
+        };
+        let live = self.base.provisioner.live.get_or_add(id, LiveContainer::default());
+        live.provision.get().inspect(|it| lock(&it.until_started).clear());
+        match progress {
+            Continue(pid) => _ = live.pid.set(pid),
+            Break(end) => {
+                let done = live.released.clone().drop_guard();
+                if let (Ok(()), Some(state)) = (live.end.set(end), live.state()) {
+                    self.cleaner.release(id.clone(), state.clone(), Some(done));
+                }
+            }
+        }
+        Some(live)
+    }
+
     fn started(&mut self, container: String, pid: i32, identity: u64) {
         let Ok(container) = ContainerId::parse(&container) else { return };
         let Some(Stage::Sent { kill_at }) = self.containers.get(&container) else {
@@ -58,7 +101,7 @@ impl Actor {
             Stage::Running { pid, process: HeldProcess::open(pid, identity), kill_at: *kill_at };
         self.unanswered -= 1;
         self.containers.insert(container.clone(), running);
-        self.pending.push_back(ContainerEvent::Started { container, pid });
+        self.report(ContainerEvent::Started { container, pid });
     }
 
     fn start_failed(&mut self, container: String, step: String, errno: i32) {
@@ -69,7 +112,7 @@ impl Actor {
     fn exited(&mut self, container: String, status: WaitStatus, oom: bool, reports: &[Vec<u8>]) {
         let Some(container) = self.over(&container) else { return };
         let Outcome { oom, mem_peak_bytes } = self.outcome(status, oom, reports);
-        self.pending.push_back(ContainerEvent::Exited { container, status, oom, mem_peak_bytes });
+        self.report(ContainerEvent::Exited { container, status, oom, mem_peak_bytes });
     }
 
     /// The container of an end, if that is news. The launcher keeps it until it is confirmed.
@@ -99,7 +142,7 @@ impl Actor {
     }
 
     fn outcome(&self, status: WaitStatus, oom: bool, reports: &[Vec<u8>]) -> Outcome {
-        let outcome = self.base.isolators.outcome(status, reports);
+        let outcome = self.base.cgroups.outcome(status, reports);
         Outcome { oom: oom || outcome.oom, ..outcome }
     }
 
@@ -138,7 +181,11 @@ impl Actor {
     /// Ends a container that the launcher has and the agent doesn't know.
     pub(super) fn abandon(&mut self, container: ContainerId) {
         let name = container.as_str().to_owned();
-        self.order(&Order::Kill { container: name, grace_ms: millis(Duration::ZERO) });
+        self.order(&Order::Kill {
+            container: name,
+            grace_ms: millis(Duration::ZERO),
+            signal: None,
+        });
         self.containers.insert(container, Stage::Abandoned);
     }
 
@@ -158,7 +205,7 @@ impl Actor {
         let orphans::Ended { container, status, reports } = ended;
         self.containers.remove(&container);
         let Outcome { oom, mem_peak_bytes } = self.outcome(status, false, &reports);
-        self.pending.push_back(ContainerEvent::Exited { container, status, oom, mem_peak_bytes });
+        self.report(ContainerEvent::Exited { container, status, oom, mem_peak_bytes });
     }
 }
 

@@ -2,8 +2,9 @@
 //!
 //! Start at [`Containerizer`]: a handle that queues and never waits. Behind it `actor` owns the
 //! state of every `container`: `launching` prepares sandboxes and orders starts, `launcher_events` takes in what
-//! the launcher process says, which is the parent of the tasks. What a task runs is decided in
-//! `program`, what isolates it in `isolators`.
+//! the launcher process says, which is the parent of the tasks. The `provisioner` makes the
+//! order from a `request`: it gets `images`, chooses the `process_user` and the `command`, and asks all
+//! `isolators`. `session` connects users to a running container.
 //!
 //! Agent and launcher die and come back one without the other. `adopt` is what an agent finds when it
 //! starts, `reconnect` what it does when its launcher dies, `survivors` finds tasks that no launcher
@@ -19,7 +20,9 @@
 
 mod config;
 mod event;
+mod flags;
 mod handle;
+pub(crate) mod live;
 mod spec;
 
 pub(crate) mod user;
@@ -37,15 +40,26 @@ mod held_process;
 mod orphan;
 mod orphans;
 
-mod prepare;
+mod cleaner;
+mod command;
+mod images;
+mod instance;
+mod layout;
+mod overlay;
+mod process_user;
 mod program;
+mod provisioner;
+mod request;
+mod state;
+
+mod session;
 
 mod isolators;
 
 pub use config::{ContainerizerConfig, StartError};
 pub use event::{ContainerEvent, Found, WaitStatus};
+pub use flags::{Flags, ImageGcConfig};
 pub use handle::Containerizer;
-pub use isolators::mounts::Mount;
-pub(crate) use isolators::{Isolators, namespaces};
-pub(crate) use prepare::lay_out;
-pub use spec::LaunchSpec;
+pub(crate) use isolators::{Cgroups, PortProxy, Privileges};
+pub(crate) use layout::lay_out;
+pub use spec::{LaunchSpec, Nesting};

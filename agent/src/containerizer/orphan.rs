@@ -17,7 +17,7 @@ use rustix::process::{Pid, Signal};
 use super::{
     event::WaitStatus,
     held_process::HeldProcess,
-    isolators::{Isolators, Remains},
+    isolators::{Cgroups, Remains},
     program,
 };
 use crate::launcher::{
@@ -51,10 +51,10 @@ impl Orphan {
         container: ContainerId,
         pid: i32,
         process: Option<HeldProcess>,
-        isolators: &Isolators,
+        cgroups: &Cgroups,
         mark: &str,
     ) -> Self {
-        let remains = isolators.remains(container.as_str());
+        let remains = cgroups.remains(container.as_str());
         let marker = program::marker(mark, &container);
         Self { container, pid, process, remains, marker }
     }

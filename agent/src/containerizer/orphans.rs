@@ -11,7 +11,7 @@ use tokio::{
 };
 use tracing::error;
 
-use super::{event::WaitStatus, held_process::HeldProcess, isolators::Isolators, orphan::Orphan};
+use super::{event::WaitStatus, held_process::HeldProcess, isolators::Cgroups, orphan::Orphan};
 use crate::launcher::{pidfd, watch::EndWatch};
 
 /// After SIGKILL it is sent again so often: to what was forked meanwhile.
@@ -24,7 +24,7 @@ const CLEARING_MAX: usize = 4;
 /// All that are followed.
 #[derive(Debug)]
 pub(super) struct Orphans {
-    isolators: Arc<Isolators>,
+    cgroups: Arc<Cgroups>,
     /// How the mark of this agent's tasks begins.
     mark: Arc<str>,
     /// When SIGKILL is due, once the task is to end.
@@ -38,14 +38,14 @@ pub(super) struct Orphans {
 pub(super) struct Ended {
     pub(super) container: ContainerId,
     pub(super) status: WaitStatus,
-    /// For [`Isolators::outcome`].
+    /// For [`Cgroups::outcome`].
     pub(super) reports: Vec<Vec<u8>>,
 }
 
 impl Orphans {
-    pub(super) fn new(isolators: Arc<Isolators>, mark: Arc<str>) -> Self {
+    pub(super) fn new(cgroups: Arc<Cgroups>, mark: Arc<str>) -> Self {
         Self {
-            isolators,
+            cgroups,
             mark,
             kills: HashMap::new(),
             followed: JoinSet::new(),
@@ -65,7 +65,7 @@ impl Orphans {
         process: Option<HeldProcess>,
         kill_at: Option<Instant>,
     ) {
-        let orphan = Orphan::new(container.clone(), pid, process, &self.isolators, &self.mark);
+        let orphan = Orphan::new(container.clone(), pid, process, &self.cgroups, &self.mark);
         let (kill, killed) = watch::channel(kill_at);
         self.kills.insert(container, kill);
         self.followed.spawn(follow(Arc::new(orphan), killed, Arc::clone(&self.clearing)));

@@ -23,10 +23,7 @@ use super::{
     orphan::Orphan,
     survivors::{self, Survivor},
 };
-use crate::launcher::{
-    client::Launcher,
-    wire::{Notice, Order},
-};
+use crate::launcher::{client::Launcher, wire::Notice};
 
 /// So many launchers may be lost within [`LOSSES_SPAN`].
 const LOSSES_MAX: usize = 5;
@@ -49,6 +46,7 @@ impl Actor {
         self.losses.push_back(now);
         // Orders that were lost are found by comparing the states.
         self.outgoing.clear();
+        self.is_upgrading = false;
         let mut old = self.launcher.take();
         let sought: HashSet<String> = self
             .containers
@@ -76,7 +74,7 @@ impl Actor {
                     |task: &str| sought.contains(task) && !connected.told.contains_key(task);
                 let found = if sought.iter().any(|task| is_missing(task)) {
                     std::thread::sleep(EXEC_PATIENCE);
-                    survivors::find(&base.isolators, &base.marker(), is_missing)
+                    survivors::find(&base.cgroups, &base.marker(), is_missing)
                 } else {
                     Vec::new()
                 };
@@ -123,7 +121,7 @@ impl Actor {
                         Some(Survivor { pid, process, .. }) => {
                             let event =
                                 ContainerEvent::Started { container: container.clone(), pid };
-                            self.pending.push_back(event);
+                            self.report(event);
                             self.follow(container, pid, Some(process), kill_at);
                         }
                         None => {
@@ -164,7 +162,7 @@ impl Actor {
             && self.containers.contains_key(container)
         {
             let grace_ms = millis(at.saturating_duration_since(Instant::now()));
-            self.order(&Order::Kill { container: container.as_str().to_owned(), grace_ms });
+            self.order_kill(container, grace_ms);
         }
     }
 
@@ -189,7 +187,7 @@ impl Actor {
         let cleared = tokio::task::spawn_blocking(move || {
             for (container, survivor) in never_started {
                 let (pid, process) = survivor.map_or((0, None), |s| (s.pid, Some(s.process)));
-                Orphan::new(container, pid, process, &base.isolators, &base.mark).clear();
+                Orphan::new(container, pid, process, &base.cgroups, &base.mark).clear();
             }
         });
         if let Err(error) = cleared.await {

@@ -1,8 +1,10 @@
 //! What a container is started with.
 
+use std::ffi::CString;
 use std::path::PathBuf;
 
-use meros_proto::{containers::Limits, ids::ContainerId, v1};
+use meros_plugin_api::container_runtime::ExecCommand;
+use meros_proto::{containers::Limits, ids::ContainerId, resources::Ranges, v1};
 
 use crate::sandbox::volumes::VolumeLink;
 
@@ -17,14 +19,73 @@ pub struct LaunchSpec {
     pub env: Vec<(String, String)>,
     /// The sandbox, absolute. Made here, with its `latest` link, if it does not exist.
     pub sandbox: PathBuf,
-    /// What is linked into the sandbox before it starts.
+    /// Its persistent volumes.
     pub volumes: Vec<VolumeLink>,
-    /// What is mounted for it alone.
-    pub mounts: Vec<super::Mount>,
-    /// Its host name, IPC mode and rlimits.
+    /// How it relates to other containers.
+    pub nesting: Nesting,
+    /// The task's labels, some of which are options of the container.
+    pub labels: Vec<v1::Label>,
+    /// The host ports that it may publish.
+    pub ports: Ranges,
+    /// Its image, volumes, network and Linux options.
     pub info: Option<Box<v1::ContainerInfo>>,
     /// What it may use.
     pub limits: Limits,
     /// The user to run as, when the agent is root. `None`: the agent's own.
     pub user: Option<String>,
+}
+
+/// How a container relates to others.
+#[derive(Debug, Clone, Default)]
+pub enum Nesting {
+    /// A task or standalone container.
+    #[default]
+    None,
+    /// An executor, whose volumes change while it runs.
+    Executor {
+        /// Its tasks have images, so that they share an IPC namespace and not the host's.
+        has_images: bool,
+    },
+    /// A container with its own sandbox and file system inside another.
+    Child {
+        /// The persistent volumes of its parent.
+        parent_volumes: Vec<VolumeLink>,
+    },
+    /// A further command in the parent container, which the rest of the spec describes.
+    Exec {
+        /// Replaces the parent's.
+        command: Box<ExecCommand>,
+        /// Files for descriptors 0 to 2, with flags for `open`. `None` discards the output.
+        stdio: Option<[(CString, u32); 3]>,
+    },
+}
+
+impl LaunchSpec {
+    /// A command without limits or isolation.
+    pub fn new(container: ContainerId, command: v1::CommandInfo, sandbox: PathBuf) -> Self {
+        Self {
+            container,
+            command,
+            env: Vec::new(),
+            sandbox,
+            volumes: Vec::new(),
+            nesting: Nesting::None,
+            labels: Vec::new(),
+            ports: Ranges::new(),
+            info: None,
+            limits: Limits::default(),
+            user: None,
+        }
+    }
+
+    pub(super) fn has_mesos_image(&self) -> bool {
+        self.info.iter().flat_map(|info| &info.mesos).any(|it| it.image.is_some())
+    }
+
+    pub(super) fn exec(&self) -> Option<&ExecCommand> {
+        match &self.nesting {
+            Nesting::Exec { command, .. } => Some(command),
+            _ => None,
+        }
+    }
 }

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, os::fd::AsFd, time::Duration};
 
 use meros_proto::ids::ContainerId;
 
-use super::{held_process::HeldProcess, isolators::Isolators};
+use super::{held_process::HeldProcess, isolators::Cgroups};
 use crate::launcher::{pidfd, tree};
 
 /// The main process of a task that was found.
@@ -20,7 +20,7 @@ pub(super) struct Survivor {
 
 /// Looks for the tasks that `is_wanted` names. `mark` is how the mark of each begins.
 pub(super) fn find(
-    isolators: &Isolators,
+    cgroups: &Cgroups,
     mark: &[u8],
     is_wanted: impl Fn(&str) -> bool,
 ) -> Vec<Survivor> {
@@ -31,7 +31,7 @@ pub(super) fn find(
         }
     }
     // A program may have written over its environment; its cgroup it keeps.
-    for (task, pids) in isolators.tracked() {
+    for (task, pids) in cgroups.tracked() {
         processes.entry(task).or_default().extend(pids);
     }
     let wanted = processes.into_iter().filter(|(task, _)| is_wanted(task));

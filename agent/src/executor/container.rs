@@ -1,11 +1,9 @@
 //! What a runtime other than the built-in one is given to start a task.
 
-use std::path::Path;
-
 use meros_agent_core::effect::{Launch, LaunchExecutor};
 use meros_plugin_api::container_runtime::{ContainerLaunch, PersistentVolume};
 use meros_proto::ids::TaskId;
-use meros_proto::resources::{ReservationFormat, Resource, Resources};
+use meros_proto::resources::ReservationFormat;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
@@ -13,7 +11,7 @@ use super::{command, environment, launch};
 use crate::config::LaunchSettings;
 use crate::containerizer::lay_out;
 use crate::host::Host;
-use crate::sandbox::volumes;
+use crate::sandbox::volumes::VolumeLink;
 
 /// Makes a task's sandbox, and describes its container. Blocks on the disk and on the name service.
 ///
@@ -25,10 +23,10 @@ pub(crate) fn prepare(
     launch: &Launch,
 ) -> Result<ContainerLaunch, String> {
     let spec = command::launch_spec(host, settings, launch)?;
-    let owner = lay_out(&spec)?.map(|user| (user.uid, user.gid));
+    lay_out(&spec)?;
     let info: v1::TaskInfo =
         wire::decode(Encoding::Protobuf, &launch.task.encoded).map_err(|it| it.to_string())?;
-    let volumes = given_volumes(&host.work_dir, &launch.task.resources, owner)?;
+    let volumes = spec.volumes.into_iter().map(persistent).collect();
     let env = environment::in_container(settings, launch, &spec.command);
     let key = &launch.task.key;
     Ok(ContainerLaunch {
@@ -60,7 +58,7 @@ pub(crate) fn prepare_executor(
     token: Option<String>,
 ) -> Result<ContainerLaunch, String> {
     let spec = launch::launch_spec(host, settings, launch).map_err(|it| it.to_string())?;
-    let owner = lay_out(&spec)?.map(|user| (user.uid, user.gid));
+    lay_out(&spec)?;
     let info: v1::ExecutorInfo =
         wire::decode(Encoding::Protobuf, &launch.executor.encoded).map_err(|it| it.to_string())?;
     let key = &launch.executor.key;
@@ -76,7 +74,7 @@ pub(crate) fn prepare_executor(
         info: info.container.map(|container| *container).unwrap_or_default(),
         env,
         sandbox: spec.sandbox,
-        volumes: given_volumes(&host.work_dir, &launch.resources, owner)?,
+        volumes: spec.volumes.into_iter().map(persistent).collect(),
         limits: spec.limits,
         resources: launch.resources.to_protos(ReservationFormat::Refined),
         user: None,
@@ -84,29 +82,8 @@ pub(crate) fn prepare_executor(
     })
 }
 
-/// Persistent volumes, which belong to `owner` (uid, gid) from now on.
-fn given_volumes(
-    work_dir: &Path,
-    resources: &Resources,
-    owner: Option<(u32, u32)>,
-) -> Result<Vec<PersistentVolume>, String> {
-    let volumes = persistent_volumes(work_dir, resources);
-    for volume in &volumes {
-        let path = volume.container_path.display();
-        volumes::give(&volume.directory, owner)
-            .map_err(|error| format!("prepare the persistent volume for {path}: {error}"))?;
-    }
-    Ok(volumes)
-}
-
-fn persistent_volumes(work_dir: &Path, resources: &Resources) -> Vec<PersistentVolume> {
-    let volume = |resource: &Resource| {
-        let seen = resource.disk().and_then(|disk| disk.volume.as_ref());
-        PersistentVolume {
-            directory: volumes::directory(work_dir, resource),
-            container_path: seen.map(|it| it.container_path().into()).unwrap_or_default(),
-            read_only: seen.is_some_and(|it| it.mode() == v1::volume::Mode::Ro),
-        }
-    };
-    resources.iter().filter(|one| one.is_persistent_volume()).map(volume).collect()
+fn persistent(
+    VolumeLink { directory, container_path, read_only, .. }: VolumeLink,
+) -> PersistentVolume {
+    PersistentVolume { directory, container_path, read_only }
 }

@@ -93,7 +93,7 @@ pub(super) fn of_executor_in_container(
 }
 
 /// What a command asks for itself.
-pub(super) fn of_command(command: &v1::CommandInfo) -> impl Iterator<Item = (String, String)> {
+pub(crate) fn of_command(command: &v1::CommandInfo) -> impl Iterator<Item = (String, String)> {
     let variables = command.environment.iter().flat_map(|environment| &environment.variables);
     variables.map(|variable| (variable.name().to_owned(), variable.value().to_owned()))
 }

@@ -2,19 +2,22 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
 use meros_agent_core::effect::{LaunchExecutor, UpdateExecutor};
 use meros_agent_core::executors::Kind;
-use meros_proto::containers::{Limits, RuntimeKind};
-use meros_proto::resources::{Resources, Scalar};
+use meros_agent_core::task::TaskSpec;
+use meros_proto::containers::Feature;
+use meros_proto::resources::Resources;
 use meros_proto::wire::{self, DecodeError, Encoding};
 use meros_proto::{spans, v1};
 
 use super::environment::{self, LaunchContext};
+use super::limits;
 use crate::config::LaunchSettings;
-use crate::containerizer::LaunchSpec;
+use crate::containerizer::{LaunchSpec, Nesting};
 use crate::host::Host;
 use crate::sandbox::{paths, volumes};
 
@@ -32,7 +35,7 @@ pub(crate) fn launch_spec(
     settings: &LaunchSettings,
     launch: &LaunchExecutor,
 ) -> Result<LaunchSpec, DecodeError> {
-    let LaunchExecutor { container, agent, executor, framework, resources } = launch;
+    let LaunchExecutor { container, agent, executor, framework, resources, tasks } = launch;
     let info: v1::ExecutorInfo = wire::decode(Encoding::Protobuf, &executor.encoded)?;
     let framework_info: v1::FrameworkInfo = wire::decode(Encoding::Protobuf, &framework.encoded)?;
     let key = &executor.key;
@@ -65,16 +68,16 @@ pub(crate) fn launch_spec(
         container: container.clone(),
         user: settings.user_of(&command, &framework_info),
         env,
-        limits: limits(resources, settings.cfs_quota),
+        limits: limits::of_executor(resources, tasks, settings.cfs_quota),
         command,
         sandbox,
-        mounts: Vec::new(),
-        info: None,
-        volumes: match executor.runtime {
-            RuntimeKind::Mesos => volumes::links(&host.work_dir, resources),
-            // Others mount them.
-            RuntimeKind::Docker => Vec::new(),
+        nesting: Nesting::Executor {
+            has_images: tasks.iter().any(|task| task.needs.features.contains(&Feature::Images)),
         },
+        labels: info.labels.filter(|_| executor.kind == Kind::Custom).unwrap_or_default().labels,
+        ports: resources.ports(),
+        info: info.container,
+        volumes: own_volumes(&host.work_dir, resources, tasks),
     })
 }
 
@@ -83,8 +86,9 @@ pub(crate) fn launch_spec(
 /// # Errors
 /// What the system said.
 pub(crate) fn link_volumes(work_dir: &Path, update: &UpdateExecutor) -> io::Result<()> {
-    let UpdateExecutor { container, agent, executor: key, before, resources } = update;
-    let (before, now) = (volumes::links(work_dir, before), volumes::links(work_dir, resources));
+    let UpdateExecutor { container, agent, executor: key, before, resources, tasks } = update;
+    let (before, now) =
+        (own_volumes(work_dir, before, tasks), own_volumes(work_dir, resources, tasks));
     if before == now {
         return Ok(());
     }
@@ -98,15 +102,13 @@ pub(crate) fn link_volumes(work_dir: &Path, update: &UpdateExecutor) -> io::Resu
     new.into_iter().try_for_each(|volume| volumes::link(&sandbox, volume, owner))
 }
 
-/// What an executor and its tasks may use together: as much as they ask for. `cfs_quota`: no more CPUs than that, even
-/// when others are idle.
-pub(crate) fn limits(resources: &Resources, cfs_quota: bool) -> Limits {
-    let asked = |scalar: Scalar| (scalar != Scalar::ZERO).then(|| scalar.as_f64());
-    Limits {
-        cpus: asked(resources.cpus()),
-        cpus_max: asked(resources.cpus()).filter(|_| cfs_quota),
-        cpus_are_revocable: !resources.revocable().cpus().is_zero(),
-        // A cast of a float saturates.
-        mem_bytes: asked(resources.mem()).map(|megabytes| (megabytes * 1_048_576.0) as u64),
-    }
+/// Tasks with containers of their own mount their volumes themselves, so their executor gets only links.
+fn own_volumes(
+    work_dir: &Path,
+    resources: &Resources,
+    hosted: &[Arc<TaskSpec>],
+) -> Vec<volumes::VolumeLink> {
+    let mut all = volumes::links(work_dir, resources);
+    all.retain(|it| hosted.is_empty() || (it.container_path.is_relative() && !it.read_only));
+    all
 }

@@ -4,14 +4,14 @@
 //! built-in one starts. Others are started by [`launch`]; a custom one
 //! then calls the agent (`api/executor.rs`) and hears [`events`] over one of the [`streams`],
 //! at the agent's port or a unix [`socket`]. The tasks of
-//! the default one are commands in a container inside its own, which may share directories: [`container_volumes`].
+//! the default one are commands in a container inside its own. All have [`limits`].
 
 pub(crate) mod id;
 
 pub(crate) mod command;
 pub(crate) mod container;
-mod container_volumes;
 pub(crate) mod environment;
+pub(crate) mod limits;
 
 pub(crate) mod launch;
 

@@ -63,6 +63,15 @@ impl Fetches {
         ]
     }
 
+    /// Fetches for a container that the core doesn't know.
+    pub(crate) async fn fetch_now(
+        &self,
+        spec: &LaunchSpec,
+        stop: CancellationToken,
+    ) -> Result<(), String> {
+        self.tools.fetch_all(spec, stop).await
+    }
+
     fn ask(&self, ask: Ask) {
         // Fails only when the agent stops, and then the answer isn't needed.
         let _ = self.asks.send(ask);

@@ -1,7 +1,7 @@
 //! All that one container's command brings along, one URI after another, each noted in the `stderr` of
 //! the sandbox.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -96,12 +96,8 @@ impl Tools {
 /// An empty sandbox, whatever an earlier life of the agent has fetched into it; and whose it is.
 async fn make_sandbox(spec: LaunchSpec) -> Result<Rights, String> {
     let made = tokio::task::spawn_blocking(move || {
-        match fs::remove_dir_all(&spec.sandbox) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(format!("empty the sandbox {}: {error}", spec.sandbox.display()));
-            }
-            _ => {}
-        }
+        crate::sandbox::paths::remove(&spec.sandbox, &spec.container)
+            .map_err(|error| format!("empty the sandbox {}: {error}", spec.sandbox.display()))?;
         lay_out(&spec)
     });
     made.await.unwrap_or_else(|error| Err(error.to_string()))

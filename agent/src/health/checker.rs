@@ -11,14 +11,13 @@ use meros_agent_core::exit::Exit;
 use meros_proto::ids::ContainerId;
 use meros_proto::spans;
 use meros_runtime::client::trust;
-use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::{command, exec, http};
+use super::{command, exec, port::Port};
 use crate::config::LaunchSettings;
 use crate::containerizer::{ContainerEvent, Containerizer, Found, WaitStatus};
 use crate::host::Host;
@@ -77,7 +76,7 @@ fn is_command(container: &ContainerId) -> bool {
 /// Ends the check commands that an earlier agent left, and returns what is left of tasks.
 pub(crate) fn end_old_commands(containerizer: &Containerizer, found: Vec<Found>) -> Vec<Found> {
     let (commands, tasks): (Vec<Found>, Vec<Found>) =
-        found.into_iter().partition(|found| is_command(name_of(found)));
+        found.into_iter().partition(|found| is_command(found.container()));
     for found in commands {
         match found {
             Found::Running { container, .. } => containerizer.kill(container, Duration::ZERO),
@@ -87,14 +86,6 @@ pub(crate) fn end_old_commands(containerizer: &Containerizer, found: Vec<Found>)
         }
     }
     tasks
-}
-
-fn name_of(found: &Found) -> &ContainerId {
-    match found {
-        Found::Running { container, .. }
-        | Found::Exited { container, .. }
-        | Found::LaunchFailed { container, .. } => container,
-    }
 }
 
 fn answer_of(status: WaitStatus) -> Answer {
@@ -200,8 +191,15 @@ impl Checker {
     fn check(&mut self, probe: Probe) {
         let Probe { id, how, timeout, .. } = &probe;
         let (id, timeout) = (id.clone(), *timeout);
+        let live = self.containerizer.get(&probe.of.container);
+        let container = live.clone().filter(|it| it.has_own_network());
         match how {
-            How::Command => match self.runtimes.get(probe.of.task.needs.runtime).cloned() {
+            How::Command => match self
+                .runtimes
+                .get(probe.of.task.needs.runtime)
+                .cloned()
+                .filter(|_| live.is_none())
+            {
                 None => self.start_command(&probe),
                 Some(runtime) => match command::exec_command(&probe) {
                     Ok(command) => {
@@ -220,19 +218,16 @@ impl Checker {
             How::Http { https, port, path, ipv6 } => {
                 let scheme = if *https { "https" } else { "http" };
                 let address = SocketAddr::new(self.address(&probe, *ipv6), *port);
-                let (url, tls) = (format!("{scheme}://{address}{path}"), self.tls.connector());
-                let checking = async move {
-                    match http::status(&tls, &url).await {
-                        Ok(status) => Answer::Http(status),
-                        Err(why) => Answer::Failed(why),
-                    }
-                };
+                let checking = Port { address, container }.check_http(
+                    self.tls.connector(),
+                    scheme,
+                    path.to_string(),
+                );
                 self.running.spawn(within(id, None, timeout, checking));
             }
             How::Tcp { port, ipv6 } => {
                 let address = SocketAddr::new(self.address(&probe, *ipv6), *port);
-                let checking =
-                    async move { Answer::Tcp(TcpStream::connect(address).await.is_ok()) };
+                let checking = Port { address, container }.check_tcp();
                 self.running.spawn(within(id, None, timeout, checking));
             }
         }

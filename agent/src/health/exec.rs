@@ -19,14 +19,7 @@ pub(super) async fn run(
         Err(why) => return Answer::Failed(why),
     };
     session.input = None;
-    let mut writes = true;
-    loop {
-        tokio::select! {
-            exit = &mut session.exit => return answer_of(exit.unwrap_or(ExitStatus::Unknown)),
-            // What it writes is thrown away, and has to be read for it to go on.
-            output = session.output.recv(), if writes => writes = output.is_some(),
-        }
-    }
+    answer_of(session.wait().await)
 }
 
 fn answer_of(exit: ExitStatus) -> Answer {

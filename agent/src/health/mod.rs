@@ -10,5 +10,6 @@ mod checker;
 mod command;
 mod exec;
 mod http;
+mod port;
 
 pub(crate) use checker::{Checker, CheckerHandle, end_old_commands};

@@ -17,7 +17,47 @@ pub(super) type Child = extern "C" fn(*mut libc::c_void) -> libc::c_int;
 /// Our memory is the child's, and this thread waits, until the child has executed a program or ended.
 const FLAGS: libc::c_int = libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_PARENT_SETTID;
 
-/// Starts `child` on `stack`, in the v2 cgroup whose directory is `group` if one is given. `pid` is
+/// Enough for the setup steps in an unoptimised build.
+pub(super) const STACK_WORDS: usize = 8192;
+
+/// Runs `work` in a process that shares our memory and descriptors. Unlike a thread, it can enter a user namespace.
+///
+/// # Safety
+/// `work` only calls the kernel: it neither allocates nor locks nor panics.
+#[expect(unsafe_code, reason = "a child that shares our memory")]
+pub(crate) unsafe fn in_helper_process<T>(
+    work: impl Fn() -> rustix::io::Result<T>,
+) -> io::Result<T> {
+    extern "C" fn helper(run: *mut libc::c_void) -> libc::c_int {
+        // SAFETY: the closure below, whose thread is suspended until this process has ended.
+        unsafe {
+            (*run.cast::<&mut dyn FnMut()>())();
+            libc::_exit(0)
+        }
+    }
+    let mut result = Err(rustix::io::Errno::INTR);
+    let mut run: &mut dyn FnMut() = &mut || result = work();
+    let mut stack = vec![0; STACK_WORDS];
+    // SAFETY: the caller's promise.
+    let pid = unsafe {
+        vfork(
+            &mut stack,
+            libc::CLONE_FILES,
+            None,
+            helper,
+            (&raw mut run).cast(),
+            &AtomicI32::new(0),
+        )?
+    };
+    let pid = rustix::process::Pid::from_raw(pid);
+    rustix::io::retry_on_intr(|| {
+        rustix::process::waitpid(pid, rustix::process::WaitOptions::empty())
+    })?;
+    Ok(result?)
+}
+
+/// Starts `child` with further `CLONE_*` flags
+/// on `stack`, in the v2 cgroup whose directory is `group` if one is given. `pid` is
 /// set before its first instruction.
 ///
 /// # Errors
@@ -30,6 +70,7 @@ const FLAGS: libc::c_int = libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_PARE
 #[expect(unsafe_code, reason = "a child that shares our memory until it executes its program")]
 pub(super) unsafe fn vfork(
     stack: &mut [u128],
+    flags: libc::c_int,
     group: Option<BorrowedFd<'_>>,
     child: Child,
     plan: *mut libc::c_void,
@@ -40,12 +81,13 @@ pub(super) unsafe fn vfork(
         // SAFETY: the stack is the caller's alone, aligned to 16 bytes, and grows down from `top`.
         // The kernel writes the child's number to `pid`, which is atomic, so that others may look at
         // it meanwhile. The rest is the caller's promise.
-        let number =
-            unsafe { libc::clone(child, top.cast(), FLAGS | libc::SIGCHLD, plan, pid.as_ptr()) };
+        let number = unsafe {
+            libc::clone(child, top.cast(), FLAGS | flags | libc::SIGCHLD, plan, pid.as_ptr())
+        };
         return if number < 0 { Err(io::Error::last_os_error()) } else { Ok(number) };
     };
     let arguments = Arguments {
-        flags: u64::from(FLAGS.cast_unsigned()) | INTO_CGROUP,
+        flags: u64::from((FLAGS | flags).cast_unsigned()) | INTO_CGROUP,
         parent_tid: pid.as_ptr().expose_provenance() as u64,
         exit_signal: u64::from(libc::SIGCHLD.cast_unsigned()),
         stack: stack.as_mut_ptr().expose_provenance() as u64,
@@ -173,7 +215,7 @@ mod tests {
         let (mut stack, pid, mut code) = (vec![0_u128; 1024], AtomicI32::new(0), 7_i32);
         let plan = ptr::from_mut(&mut code).cast();
         // SAFETY: the child only ends, and `code` outlives it.
-        let number = unsafe { vfork(&mut stack, group, end, plan, &pid)? };
+        let number = unsafe { vfork(&mut stack, 0, group, end, plan, &pid)? };
         assert_eq!(pid.load(Ordering::SeqCst), number);
         let waited = rustix::process::waitpid(
             rustix::process::Pid::from_raw(number),

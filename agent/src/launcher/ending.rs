@@ -22,6 +22,17 @@ const SETTLE_DOUBLINGS: u32 = 9;
 impl Tasks {
     /// Ends a task: SIGTERM now, SIGKILL after `grace`. A later call only brings SIGKILL forward.
     pub(super) fn kill(&mut self, container: &str, grace: Duration, now: Instant) {
+        self.kill_with(container, None, grace, now);
+    }
+
+    /// The same with an image's stop signal, which is for the main process alone.
+    pub(super) fn kill_with(
+        &mut self,
+        container: &str,
+        stop_signal: Option<Signal>,
+        grace: Duration,
+        now: Instant,
+    ) {
         let Some((name, task)) = self.tasks.get_key_value(container) else { return };
         let (name, stage) = (Rc::clone(name), task.stage);
         match stage {
@@ -37,6 +48,8 @@ impl Tasks {
                 let first = self.set_kill_time(&name, grace, now);
                 if grace.is_zero() {
                     self.signal(&name, main.pid, Signal::KILL);
+                } else if let Some(signal) = stop_signal.filter(|_| first) {
+                    send(&[main.pid], signal);
                 } else if first {
                     self.signal(&name, main.pid, Signal::TERM);
                 }
@@ -127,6 +140,8 @@ impl Tasks {
     /// Sends a signal to the main process of a task and to all its descendants.
     pub(super) fn signal(&self, name: &Rc<str>, pid: i32, signal: Signal) {
         let Some(task) = self.tasks.get(name) else { return };
+        let signal =
+            if signal == Signal::TERM && tree::is_immune_init(pid) { Signal::KILL } else { signal };
         match task.traces.first_group(name) {
             Some(dir) if signal == Signal::KILL => cgroups::kill(cgroups::path(&dir)),
             Some(dir) => {

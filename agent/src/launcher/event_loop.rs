@@ -188,8 +188,9 @@ impl EventLoop {
             // It was answered when it was received.
             Order::Hello(_) => {}
             Order::Start(start) => self.tasks.start(*start),
-            Order::Kill { container, grace_ms } => {
-                self.tasks.kill(&container, Duration::from_millis(grace_ms), now);
+            Order::Kill { container, grace_ms, signal } => {
+                let signal = signal.and_then(rustix::process::Signal::from_named_raw);
+                self.tasks.kill_with(&container, signal, Duration::from_millis(grace_ms), now);
             }
             Order::End { grace_ms } => self.end(Duration::from_millis(grace_ms), now),
             Order::Forget { container } => self.tasks.forget(&container),

@@ -68,7 +68,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 fn set_up(options: Options) -> io::Result<EventLoop> {
     sys::use_one_arena();
     sys::hold_signals();
-    sys::close_from(3);
+    sys::close_range(3, u32::MAX);
     // A session of its own: Ctrl-C at the agent's terminal must not reach it. Fails for a session
     // leader.
     let _ = rustix::process::setsid();

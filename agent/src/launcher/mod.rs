@@ -9,7 +9,8 @@
 //! `client` (the stream to it) and `watch` (waits for its end). `wire` is the protocol between the
 //! two, `socket` the files by which they find each other. The process begins in [`main()`], then
 //! stays in `event_loop`; `peers` has its connections, `tasks` its table, `ends` the results of
-//! ended tasks, and `ending` ends tasks. `start` starts tasks (`clone` their processes) on the
+//! ended tasks, and `ending` ends tasks. `start` starts tasks (`clone` creates each `child`, and
+//! `setup` makes it a container) on the
 //! threads of `workers`; `reap` reaps them; `tree` finds the descendants of a process; `pidfd`
 //! identifies a process and its exit status; `cgroups` creates, empties and removes control groups.
 //! `upgrade` lets another build replace the program, which takes over by a `state_file`.
@@ -40,7 +41,8 @@ pub(crate) mod cgroups;
 pub(crate) mod pidfd;
 pub(crate) mod tree;
 
-mod clone;
+mod child;
+pub(crate) mod clone;
 mod codec;
 mod connection;
 mod ending;
@@ -53,7 +55,7 @@ mod reap;
 pub(crate) mod setup;
 mod start;
 mod state_file;
-mod sys;
+pub(crate) mod sys;
 mod tasks;
 mod traces;
 mod turns;

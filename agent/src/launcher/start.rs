@@ -1,33 +1,29 @@
 //! Starts one task: creates its cgroups and sandbox files, and executes its program in a new
-//! process.
-//!
-//! The child shares our memory until it executes the program, and the starting thread waits for
-//! that (`CLONE_VM | CLONE_VFORK`): this is why the cost of a start doesn't depend on the size of
-//! the launcher. It requires that [`child`] calls the kernel and nothing else. It neither allocates
-//! nor panics nor takes a lock; all data that it needs is prepared in [`Plan`].
+//! process, the [`child`](super::child).
 
 use std::{
-    ffi::{CStr, CString},
+    cell::Cell,
+    ffi::CString,
     io,
-    os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd},
+    os::fd::{AsFd, AsRawFd, OwnedFd},
     path::Path,
     ptr,
-    sync::atomic::{AtomicI32, AtomicUsize, Ordering},
+    sync::atomic::{AtomicI32, Ordering},
     time::Duration,
 };
 
 use rustix::fs::{Mode, OFlags};
 
 use super::{
-    cgroups, clone, pidfd,
-    setup::SetupStep,
+    cgroups,
+    child::{Plan, Stack, Step},
+    pidfd,
+    setup::{Setup, SetupStep},
     wire::{Credentials, Start},
 };
 
 /// Where programs are searched for when the environment has no `PATH`.
 const DEFAULT_PATH: &[u8] = b"/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// The child's stack; it calls a handful of thin wrappers.
-const STACK_WORDS: usize = 2048;
 /// How often, a millisecond apart, the removal of a failed start's cgroups is tried.
 const CLEAN_TRIES: u32 = 100;
 
@@ -57,15 +53,6 @@ pub(super) struct Failure {
     pub(super) errno: i32,
 }
 
-/// The stack for the children of one thread, which has one at a time.
-pub(super) struct Stack(Vec<u128>);
-
-impl Stack {
-    pub(super) fn new() -> Self {
-        Self(vec![0; STACK_WORDS])
-    }
-}
-
 /// Starts a task. `pid` is set by the kernel before the child runs its first instruction.
 ///
 /// After a failure nothing of the task is left but its sandbox; a child that was created before the
@@ -77,16 +64,27 @@ pub(super) fn start(
     pid: &AtomicI32,
 ) -> Result<Started, Failure> {
     let program = Program::of(order)?;
-    let files = Files::open(order)?;
-    let started = join_and_run(order, common, &program, &files, stack, pid);
+    let plain = switch_user(order.user.as_ref());
+    let setup = order.setup.as_deref().unwrap_or(&plain);
+    let files = Files::open(order, setup)?;
+    let started = join_and_run(order, setup, common, &program, &files, stack, pid);
     if started.is_err() {
         remove_groups(order);
     }
     started
 }
 
+/// The setup of a task that brings none.
+fn switch_user(user: Option<&Credentials>) -> Setup {
+    let steps = |Credentials { uid, gid, groups }| {
+        [SetupStep::SetGroups { gid, groups }, SetupStep::SetUser { uid, capabilities: None }]
+    };
+    Setup { steps: user.cloned().into_iter().flat_map(steps).collect(), ..Setup::default() }
+}
+
 fn join_and_run(
     order: &Start,
+    setup: &Setup,
     common: &Common,
     program: &Program,
     files: &Files,
@@ -104,39 +102,40 @@ fn join_and_run(
         Some(dir) => Some(watch_oom(cgroups::path(dir)).map_err(|e| failure("watch memory", &e))?),
         None => None,
     };
-    let joins: Vec<RawFd> = groups.iter().map(|group| group.procs.as_raw_fd()).collect();
+    let joins: Vec<&OwnedFd> = groups.iter().map(|group| &group.procs).collect();
     let argv = pointers(&program.argv);
     let env = pointers(&program.env);
     let candidates = pointers(&program.candidates);
     let mut plan = Plan {
         joins: joins.get(usize::from(birthplace.is_some())..).unwrap_or_default(),
         sandbox: &files.sandbox,
-        descriptors: [common.null.as_raw_fd(), files.stdout.as_raw_fd(), files.stderr.as_raw_fd()],
+        stdio: [files.stdin.as_ref().unwrap_or(&common.null), &files.stdout, &files.stderr],
         oom_score: common.oom_score.as_deref(),
-        user: order.user.as_ref(),
-        setup: &order.setup,
-        setup_done: AtomicUsize::new(0),
+        setup,
+        parent: files.parent.as_ref().map(AsFd::as_fd),
+        outer_user_namespace: files.outer_user_namespace.as_ref().map(AsFd::as_fd),
+        inner_user_namespace: files.inner_user_namespace.as_ref().map(AsFd::as_fd),
         launcher: std::process::id(),
         candidates: &candidates,
         argv: &argv,
         env: &env,
-        failed: AtomicI32::new(0),
-        errno: AtomicI32::new(0),
+        pid,
+        failure: Cell::new(None),
+        in_use: Cell::new(0),
+        has_joined: Cell::new(false),
     };
-    let number = match spawn(&plan, stack, birthplace.map(AsFd::as_fd), pid) {
+    match plan.spawn(stack, birthplace.map(AsFd::as_fd)) {
         Err(error) if error.kind() == io::ErrorKind::Unsupported => {
             plan.joins = &joins;
-            spawn(&plan, stack, None, pid)
+            plan.spawn(stack, None)
         }
         outcome => outcome,
     }
     .map_err(|error| failure("start a process", &error))?;
-    match Step::from_code(plan.failed.load(Ordering::Relaxed)) {
-        None => Ok(Started { pid: number, identity: identity(number), oom_events }),
-        Some(step) => Err(Failure {
-            step: step.describe(order, program, plan.setup_done.load(Ordering::Relaxed)),
-            errno: plan.errno.load(Ordering::Relaxed),
-        }),
+    let pid = pid.load(Ordering::SeqCst);
+    match plan.failure.get() {
+        None => Ok(Started { pid, identity: identity(pid), oom_events }),
+        Some((step, errno)) => Err(failure(describe(step, order, setup), &errno.into())),
     }
 }
 
@@ -151,7 +150,10 @@ fn remove_groups(order: &Start) {
         let dir = cgroups::path(&group.dir);
         for _ in 0..CLEAN_TRIES {
             match cgroups::remove(dir) {
-                Ok(cgroups::Removal::Busy) => std::thread::sleep(Duration::from_millis(1)),
+                Ok(cgroups::Removal::Busy) => {
+                    cgroups::kill(dir);
+                    std::thread::sleep(Duration::from_millis(1));
+                }
                 _ => break,
             }
         }
@@ -202,17 +204,21 @@ fn candidates(program: &[u8], env: &[Vec<u8>]) -> Result<Vec<CString>, Failure> 
         .collect()
 }
 
-/// The sandbox as the child needs it.
+/// The files that the child needs.
 struct Files {
     sandbox: CString,
+    stdin: Option<OwnedFd>,
     stdout: OwnedFd,
     stderr: OwnedFd,
+    parent: Option<OwnedFd>,
+    outer_user_namespace: Option<OwnedFd>,
+    inner_user_namespace: Option<OwnedFd>,
 }
 
 impl Files {
-    fn open(order: &Start) -> Result<Self, Failure> {
+    fn open(order: &Start, setup: &Setup) -> Result<Self, Failure> {
         let sandbox = cgroups::path(&order.sandbox);
-        let open = |name: &str| {
+        let open_log = |name: &str| {
             let path = sandbox.join(name);
             // The task can write to its sandbox: a link in the place of its output must not be
             // followed.
@@ -226,9 +232,26 @@ impl Files {
                 .and_then(|file| own(file, order.user.as_ref()));
             opened.map_err(|error| failure(format!("open {}", path.display()), &error.into()))
         };
+        let open = |path: &CString, flags| {
+            let flags = OFlags::from_bits_retain(flags) | OFlags::NOCTTY | OFlags::CLOEXEC;
+            rustix::fs::open(path, flags, Mode::empty())
+                .map_err(|error| failure(format!("open {path:?}"), &error.into()))
+        };
+        let [stdin, stdout, stderr] =
+            setup.stdio.each_ref().map(|it| it.as_ref().map(|(path, flags)| open(path, *flags)));
+        let namespace =
+            |path: &Option<CString>| path.as_ref().map(|path| open(path, 0)).transpose();
+        let parent = setup.parent.as_ref().map(|parent| {
+            let found = pidfd::open_same(parent.pid, parent.identity).ok().flatten();
+            found.ok_or(Failure { step: "its parent container has ended".to_owned(), errno: 0 })
+        });
         Ok(Self {
-            stdout: open("stdout")?,
-            stderr: open("stderr")?,
+            stdin: stdin.transpose()?,
+            stdout: stdout.unwrap_or_else(|| open_log("stdout"))?,
+            stderr: stderr.unwrap_or_else(|| open_log("stderr"))?,
+            parent: parent.transpose()?,
+            outer_user_namespace: namespace(&setup.outer_user_namespace)?,
+            inner_user_namespace: namespace(&setup.inner_user_namespace)?,
             sandbox: c_string(&order.sandbox)?,
         })
     }
@@ -258,193 +281,16 @@ fn failure(step: impl Into<String>, error: &io::Error) -> Failure {
     Failure { step: step.into(), errno: error.raw_os_error().unwrap_or(libc::EIO) }
 }
 
-/// All data that the child needs, prepared before it exists.
-struct Plan<'a> {
-    joins: &'a [RawFd],
-    sandbox: &'a CStr,
-    /// The descriptors that become 0, 1 and 2. None of them has one of these numbers now.
-    descriptors: [RawFd; 3],
-    oom_score: Option<&'a [u8]>,
-    user: Option<&'a Credentials>,
-    setup: &'a [SetupStep],
-    setup_done: AtomicUsize,
-    /// The child's parent. Without it the child must not continue.
-    launcher: u32,
-    /// NULL-terminated, as the next two.
-    candidates: &'a [*const libc::c_char],
-    argv: &'a [*const libc::c_char],
-    env: &'a [*const libc::c_char],
-    /// The code of the [`Step`] that failed, and the `errno`; 0 while none did.
-    failed: AtomicI32,
-    errno: AtomicI32,
-}
-
-/// The steps of the child, in order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Step {
-    Session = 1,
-    Join,
-    Sandbox,
-    Output,
-    OomScore,
-    Setup,
-    User,
-    Exec,
-}
-
-impl Step {
-    fn from_code(code: i32) -> Option<Self> {
-        [
-            Self::Session,
-            Self::Join,
-            Self::Sandbox,
-            Self::Output,
-            Self::OomScore,
-            Self::Setup,
-            Self::User,
-            Self::Exec,
-        ]
-        .into_iter()
-        .find(|step| *step as i32 == code)
-    }
-
-    fn describe(self, order: &Start, program: &Program, setup_done: usize) -> String {
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        match self {
-            Self::Session => "begin a session".to_owned(),
-            Self::Join => "join its cgroups".to_owned(),
-            Self::Sandbox => format!("enter {}", text(&order.sandbox)),
-            Self::Output => "redirect its output".to_owned(),
-            Self::OomScore => "set its oom_score_adj".to_owned(),
-            Self::Setup => order.setup.get(setup_done).map(ToString::to_string).unwrap_or_default(),
-            Self::User => {
-                format!("become user {}", order.user.as_ref().map_or(0, |user| user.uid))
-            }
-            Self::Exec => match program.candidates.as_slice() {
-                [only] => format!("exec {}", text(only.as_bytes())),
-                _ => format!("exec {}", text(&order.program)),
-            },
-        }
-    }
-}
-
-fn spawn(
-    plan: &Plan<'_>,
-    stack: &mut Stack,
-    group: Option<BorrowedFd<'_>>,
-    pid: &AtomicI32,
-) -> io::Result<i32> {
-    let plan = ptr::from_ref(plan).cast_mut().cast();
-    #[expect(unsafe_code, reason = "a child that shares our memory until it executes its program")]
-    // SAFETY: `child` follows the rule in the module's header, and takes a `Plan`, which outlives
-    // it.
-    unsafe {
-        clone::vfork(&mut stack.0, group, child, plan, pid)
-    }
-}
-
-/// The child, from its first instruction to the program's.
-#[expect(unsafe_code, reason = "between vfork and exec only the kernel may be called")]
-extern "C" fn child(plan: *mut libc::c_void) -> libc::c_int {
-    // SAFETY: `spawn` passes a `Plan` that outlives this function.
-    let plan = unsafe { &*plan.cast_const().cast::<Plan<'_>>() };
-    let failed = become_task(plan);
-    // SAFETY: errno is a number of the suspended thread, whose thread-local memory this child uses.
-    let errno = unsafe { *libc::__errno_location() };
-    plan.errno.store(errno, Ordering::Relaxed);
-    plan.failed.store(failed as i32, Ordering::Relaxed);
-    // SAFETY: ends this process without running anything that the parent registered.
-    unsafe { libc::_exit(127) }
-}
-
-/// Returns only if a step failed, with `errno` set.
-#[expect(unsafe_code, reason = "between vfork and exec only the kernel may be called")]
-fn become_task(plan: &Plan<'_>) -> Step {
-    // SAFETY: each call is async-signal-safe and gets pointers into `plan`, NUL-terminated where
-    // the kernel requires it. User and groups are set by system call, not by the C library, whose
-    // functions would change every thread of the launcher.
-    unsafe {
-        if libc::setsid() < 0 {
-            return Step::Session;
-        }
-        for join in plan.joins {
-            if libc::write(*join, c"0".as_ptr().cast(), 1) != 1 {
-                return Step::Join;
-            }
-        }
-        if libc::chdir(plan.sandbox.as_ptr()) != 0 {
-            return Step::Sandbox;
-        }
-        let [input, output, errors] = plan.descriptors;
-        if libc::dup2(input, 0) < 0 || libc::dup2(output, 1) < 0 || libc::dup2(errors, 2) < 0 {
-            return Step::Output;
-        }
-        if let Some(score) = plan.oom_score {
-            let flags = libc::O_WRONLY | libc::O_CLOEXEC;
-            let file = libc::open(c"/proc/self/oom_score_adj".as_ptr(), flags);
-            if file < 0 || libc::write(file, score.as_ptr().cast(), score.len()) < 0 {
-                return Step::OomScore;
-            }
-        }
-        if let Some(user) = plan.user {
-            let groups = (user.groups.len(), user.groups.as_ptr());
-            if libc::syscall(libc::SYS_setgroups, groups.0, groups.1) != 0
-                || libc::syscall(libc::SYS_setresgid, user.gid, user.gid, user.gid) != 0
-            {
-                return Step::User;
-            }
-            // Gives up root's file permissions, but not yet the right to mount.
-            if !plan.setup.is_empty() {
-                libc::syscall(libc::SYS_setfsuid, user.uid);
-            }
-        }
-        for step in plan.setup {
-            if !step.execute() {
-                return Step::Setup;
-            }
-            plan.setup_done.fetch_add(1, Ordering::Relaxed);
-        }
-        if let Some(user) = plan.user
-            && libc::syscall(libc::SYS_setresuid, user.uid, user.uid, user.uid) != 0
-        {
-            return Step::User;
-        }
-        // If the launcher ended before it reported this start, the agent doesn't know of it: a
-        // program must not be executed after the agent has searched for processes that were left.
-        if libc::getppid().cast_unsigned() != plan.launcher {
-            return Step::Exec;
-        }
-        let none: u64 = 0;
-        let how = libc::SIG_SETMASK;
-        // Eight bytes: the kernel's signal set, not the C library's larger one.
-        libc::syscall(libc::SYS_rt_sigprocmask, how, &raw const none, ptr::null::<u8>(), 8_usize);
-        execute(plan);
-    }
-    Step::Exec
-}
-
-/// Tries each candidate. As with `execvp`, a candidate without permission is remembered.
-#[expect(unsafe_code, reason = "between vfork and exec only the kernel may be called")]
-fn execute(plan: &Plan<'_>) {
-    let mut denied = false;
-    for candidate in plan.candidates {
-        if candidate.is_null() {
-            break;
-        }
-        // SAFETY: NUL-terminated strings, and NULL-terminated arrays of such.
-        let errno = unsafe {
-            libc::execve(*candidate, plan.argv.as_ptr(), plan.env.as_ptr());
-            *libc::__errno_location()
-        };
-        match errno {
-            libc::EACCES => denied = true,
-            libc::ENOENT | libc::ENOTDIR | libc::ESTALE | libc::ENODEV | libc::ETIMEDOUT => {}
-            _ => return,
-        }
-    }
-    if denied {
-        // SAFETY: as in `child`.
-        unsafe { *libc::__errno_location() = libc::EACCES };
+fn describe(step: Step, order: &Start, setup: &Setup) -> String {
+    match step {
+        Step::Join => "join its cgroups".to_owned(),
+        Step::Sandbox => format!("enter {}", String::from_utf8_lossy(&order.sandbox)),
+        Step::OomScore => "set its oom_score_adj".to_owned(),
+        Step::Namespaces => "enter its namespaces".to_owned(),
+        Step::Session => "begin a session".to_owned(),
+        Step::Output => "redirect its output".to_owned(),
+        Step::Setup(index) => setup.steps[index].to_string(),
+        Step::Exec => format!("exec {}", String::from_utf8_lossy(&order.program)),
     }
 }
 
@@ -466,13 +312,5 @@ mod tests {
         assert_eq!(found("run", &[]).len(), 6);
         assert_eq!(found("", &["PATH=/a"]), [""]);
         assert!(candidates(b"a\0b", &[]).is_err());
-    }
-
-    #[test]
-    fn every_step_has_its_code() {
-        for step in [Step::Session, Step::Join, Step::Output, Step::User, Step::Exec] {
-            assert_eq!(Step::from_code(step as i32), Some(step));
-        }
-        assert_eq!(Step::from_code(0), None);
     }
 }

@@ -101,12 +101,12 @@ fn wait(kind: libc::idtype_t, id: u32, flags: libc::c_int) -> Option<(i32, End)>
     }
 }
 
-/// Closes every descriptor from `first` on: the parent may have left some open.
-pub(super) fn close_from(first: u32) {
+/// Closes descriptors that were inherited.
+pub(super) fn close_range(first: u32, last: u32) {
     #[expect(unsafe_code, reason = "close_range(2) has no safe wrapper among our dependencies")]
-    // SAFETY: called before we opened any descriptor of our own; none from `first` on has an owner.
+    // SAFETY: called before we opened any descriptor of our own, or in a child that uses none again.
     unsafe {
-        libc::syscall(libc::SYS_close_range, first, u32::MAX, 0);
+        libc::syscall(libc::SYS_close_range, first, last, 0);
     }
 }
 
@@ -157,5 +157,13 @@ pub(super) fn trim_memory() {
     // SAFETY: it may be called at any time, and touches only what is free.
     unsafe {
         libc::malloc_trim(0);
+    }
+}
+
+/// The result of a system call that was made through the C library.
+pub(crate) fn check(result: libc::c_long) -> rustix::io::Result<libc::c_long> {
+    match result {
+        -1 => Err(rustix::io::Errno::from_raw_os_error(nix::errno::Errno::last_raw())),
+        _ => Ok(result),
     }
 }

@@ -61,6 +61,23 @@ pub(crate) fn started_at(pid: i32) -> Option<u64> {
     stat_fields(pid)?.get(19)?.parse().ok()
 }
 
+/// Whether a process without children survives SIGTERM only because it is the first of a PID namespace.
+/// Waiting for its grace period would be of no use.
+pub(crate) fn is_immune_init(pid: i32) -> bool {
+    let read = |file| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+    let status = read("status");
+    let field = |name| status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
+    let lacks_it = |name| {
+        u64::from_str_radix(field(name).trim(), 16)
+            .is_ok_and(|set| set & (1 << (libc::SIGTERM - 1)) == 0)
+    };
+    field("NSpid:").ends_with("\t1")
+        && ["SigCgt:", "SigIgn:", "SigBlk:"].into_iter().all(lacks_it)
+        // A signal that is waited for doesn't show as blocked.
+        && read("syscall").split_whitespace().next().is_some_and(|call| call.parse() != Ok(libc::SYS_rt_sigtimedwait))
+        && descendants(pid) == [pid]
+}
+
 fn add_descendants(found: &mut Vec<i32>) {
     let mut next = 0;
     while let Some(&pid) = found.get(next) {

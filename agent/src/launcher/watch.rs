@@ -5,7 +5,7 @@ use std::{
     os::fd::{AsFd, BorrowedFd, OwnedFd},
 };
 
-use tokio::io::{Interest, unix::AsyncFd};
+use tokio::io::unix::AsyncFd;
 
 /// A process that is watched.
 #[derive(Debug)]
@@ -14,10 +14,7 @@ pub(crate) struct EndWatch(AsyncFd<OwnedFd>);
 impl EndWatch {
     /// Call it in an async runtime.
     pub(crate) fn new(process: OwnedFd) -> io::Result<Self> {
-        #[expect(unsafe_code, reason = "registering a descriptor asks for a promise")]
-        // SAFETY: the descriptor is owned by what it is registered with, and stays open as long.
-        let watched = unsafe { AsyncFd::register_with_interest(process, Interest::READABLE) };
-        Ok(Self(watched?))
+        register(process).map(Self)
     }
 
     /// Waits for the end. Cancel-safe, and may be called again.
@@ -33,4 +30,11 @@ impl AsFd for EndWatch {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.get_ref().as_fd()
     }
+}
+
+/// Makes a descriptor usable in async code.
+#[expect(unsafe_code, reason = "tokio can't know that a descriptor stays open")]
+pub(crate) fn register(descriptor: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+    // SAFETY: an `OwnedFd` keeps its number until it is dropped, and the result owns it.
+    Ok(unsafe { AsyncFd::register(descriptor) }?)
 }

@@ -22,7 +22,7 @@ pub(super) mod samples;
 
 use meros_proto::versions;
 
-use super::setup::SetupStep;
+use super::setup::Setup;
 
 /// The lowest version of this protocol that this build supports. Version 1 has no list: an agent
 /// could not know what such a launcher runs.
@@ -64,6 +64,8 @@ pub(crate) enum Order {
         container: String,
         /// Milliseconds; 0 is SIGKILL at once.
         grace_ms: u64,
+        /// For the main process alone, in place of SIGTERM. Appended within version 2.
+        signal: Option<i32>,
     },
     /// End every task, then the launcher itself.
     End {
@@ -117,7 +119,8 @@ pub(crate) struct Start {
     /// `NAME=value` that only the `env` of this task has, by which its orphans are recognised.
     pub(crate) marker: Vec<u8>,
     /// Appended within version 2. A launcher that can't read it fails the start.
-    pub(crate) setup: Vec<SetupStep>,
+    /// With a setup, `user` only owns the output: the steps switch to it.
+    pub(crate) setup: Option<Box<Setup>>,
 }
 
 /// The user and groups that a task runs as.

@@ -19,7 +19,8 @@ use rustix::event::{EventfdFlags, eventfd};
 
 use super::{
     cgroups::{self, Removal},
-    start::{self, Common, Failure, Stack, Started},
+    child::Stack,
+    start::{self, Common, Failure, Started},
     turns,
     wire::Start,
 };
@@ -304,7 +305,6 @@ impl Shared {
     }
 }
 
-#[expect(clippy::large_enum_variant, reason = "only returned, never stored")]
 enum Job {
     Start(Start),
     Clean(Clean),

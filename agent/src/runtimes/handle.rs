@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::driver::{Driver, Order};
 use super::events;
 use crate::config::LaunchSettings;
+use crate::containerizer::Containerizer;
 use crate::error::RunError;
 use crate::host::Host;
 
@@ -110,10 +111,15 @@ impl Placed {
     pub(crate) fn new(
         runtimes: Runtimes,
         core: &Agent,
+        built_in: &Containerizer,
     ) -> (Self, HashMap<RuntimeKind, Vec<ContainerId>>) {
         let kinds = runtimes.0.iter().map(|entry| entry.runtime.kind());
-        let expected: HashMap<_, _> =
-            kinds.map(|kind| (kind, core.expected_containers(kind))).collect();
+        // An earlier agent may have run a DOCKER container without a daemon.
+        let of_runtime = |kind| {
+            core.expected_containers(kind).into_iter().filter(|it| built_in.get(it).is_none())
+        };
+        let expected: HashMap<_, Vec<_>> =
+            kinds.map(|kind| (kind, of_runtime(kind).collect())).collect();
         let of_kind = |(kind, containers): (&RuntimeKind, &Vec<ContainerId>)| {
             let kind = *kind;
             containers.iter().map(move |container| (container.clone(), kind)).collect::<Vec<_>>()
@@ -122,10 +128,15 @@ impl Placed {
         (Self { runtimes, containers }, expected)
     }
 
+    /// Whether containers of a type have a runtime beside the built-in one.
+    pub(crate) fn has(&self, kind: RuntimeKind) -> bool {
+        self.runtimes.get(kind).is_some()
+    }
+
     /// Starts a task's container, unless it is one for the built-in runtime: then returns the launch.
     pub(crate) fn launch(&mut self, launch: Launch) -> Option<Launch> {
         let kind = launch.task.needs.runtime;
-        if kind == RuntimeKind::Mesos {
+        if !self.has(kind) {
             return Some(launch);
         }
         self.containers.insert(launch.container.clone(), kind);

@@ -38,12 +38,12 @@ impl Directory {
         self.walk(path, &mut LINKS_MAX.clone(), Some(owner))
     }
 
-    /// Creates an empty file, unless the name is taken.
-    pub(crate) fn make_file(&self, name: &OsStr) -> io::Result<()> {
-        match rustix::fs::mknodat(&self.0, name, FileType::RegularFile, Mode::from(0o644), 0) {
-            Err(Errno::EXIST) => Ok(()),
-            made => Ok(made?),
-        }
+    /// The same without following any link: a confined container can make links that belong to root.
+    pub(crate) fn make_beneath(self, path: &Path, owner: Option<(u32, u32)>) -> io::Result<Self> {
+        self.walk(path, &mut 0, Some(owner)).map_err(|error| match Errno::from_io_error(&error) {
+            Some(Errno::LOOP) => io::Error::other("a task's link is in the way"),
+            _ => error,
+        })
     }
 
     /// Makes a link to `target`. One that is there already is as good.
@@ -68,6 +68,22 @@ impl Directory {
             }
             _ => Ok(()),
         }
+    }
+
+    pub(crate) fn give(&self, owner: Option<(u32, u32)>) -> io::Result<()> {
+        let Some((uid, gid)) = owner else { return Ok(()) };
+        Ok(rustix::fs::chownat(
+            &self.0,
+            "",
+            Some(Uid::from_raw(uid)),
+            Some(Gid::from_raw(gid)),
+            AtFlags::EMPTY_PATH,
+        )?)
+    }
+
+    pub(crate) fn remove(&self, name: &OsStr) -> io::Result<()> {
+        let number = std::os::fd::AsRawFd::as_raw_fd(&self.0);
+        meros_images::tree::remove(&Path::new(&format!("/proc/self/fd/{number}")).join(name))
     }
 
     fn target_of(&self, name: &OsStr) -> io::Result<PathBuf> {
@@ -113,11 +129,8 @@ impl Directory {
         let about = rustix::fs::fstat(&found)?;
         match FileType::from_raw_mode(about.st_mode) {
             FileType::Directory => {
-                if let (true, Some(Some((uid, gid)))) = (is_new, make) {
-                    let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
-                    rustix::fs::chownat(&found, "", Some(uid), Some(gid), AtFlags::EMPTY_PATH)?;
-                }
-                Ok(Self(found))
+                let found = Self(found);
+                found.give(make.flatten().filter(|_| is_new)).map(|()| found)
             }
             FileType::Symlink if is_trusted(about.st_uid) => {
                 *links = links.checked_sub(1).ok_or(Errno::LOOP)?;

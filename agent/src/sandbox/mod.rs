@@ -2,10 +2,12 @@
 //!
 //! [`paths`] says where a sandbox lies and makes it; [`place`] finds the one that a path of the `/files`
 //! endpoints leads into, which [`meros_runtime::files`] lists and reads. [`volumes`] are the directories
-//! that outlive sandboxes, [`sizes`] is how much sandboxes hold, [`quota`] how much they may, [`gc`] deletes old ones. What the agent
+//! that outlive sandboxes, [`sizes`] is how much sandboxes hold, [`quota`] how much they may, [`gc`] deletes old ones.
+//! [`logs`] rotates their output. What the agent
 //! makes in a sandbox it makes through [`directory`], since a task may have put links there.
 
 pub mod gc;
+pub mod logs;
 pub mod paths;
 pub mod place;
 pub mod quota;

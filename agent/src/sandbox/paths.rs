@@ -49,8 +49,39 @@ pub fn run_dir(
 
 /// The sandbox of a container nested in another, whose sandbox is `outer`.
 pub fn nested_dir(outer: &Path, container: &ContainerId) -> PathBuf {
-    let name = container.as_str().rsplit('.').next().unwrap_or_default();
-    outer.join(NESTED).join(name)
+    container
+        .as_str()
+        .split('.')
+        .skip(1)
+        .fold(outer.to_owned(), |dir, name| dir.join(NESTED).join(name))
+}
+
+/// The sandbox that a nested container's sandbox is in.
+pub(crate) fn parent_dir(nested: &Path) -> &Path {
+    nested.ancestors().nth(2).unwrap_or(nested)
+}
+
+/// Splits a sandbox into the outermost one, and the rest, in which a parent container could have put links.
+pub(crate) fn split<'a>(sandbox: &'a Path, container: &ContainerId) -> (&'a Path, &'a Path) {
+    let outer = container.as_str().matches('.').fold(sandbox, |dir, _| parent_dir(dir));
+    (outer, sandbox.strip_prefix(outer).unwrap_or(sandbox))
+}
+
+/// Deletes a sandbox if it exists, without following such links.
+pub(crate) fn remove(sandbox: &Path, container: &ContainerId) -> io::Result<()> {
+    let (outer, below) = split(sandbox, container);
+    match below.parent().zip(below.file_name()) {
+        Some((above, name)) if sandbox.exists() => {
+            Directory::open(outer)?.make_beneath(above, None)?.remove(name)
+        }
+        Some(_) => Ok(()),
+        None => meros_images::tree::remove(sandbox),
+    }
+}
+
+/// Holds a directory for each isolated container, with its changes to its image.
+pub(crate) fn provisions_dir(work_dir: &Path) -> PathBuf {
+    work_dir.join("provisions")
 }
 
 /// The virtual path under which an executor's newest sandbox is readable.
@@ -70,7 +101,7 @@ pub fn make(sandbox: &Path, owner: Option<(u32, u32)>) -> io::Result<()> {
         && let Ok(below) = sandbox.strip_prefix(outer)
     {
         // The directories above it are a task's.
-        return Directory::open(outer)?.make(below, owner).map(drop);
+        return Directory::open(outer)?.make_beneath(below, owner)?.give(owner);
     }
     match fs::create_dir(sandbox) {
         Ok(()) => {}

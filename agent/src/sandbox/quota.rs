@@ -79,7 +79,7 @@ impl Settings {
 #[derive(Debug, PartialEq, Eq)]
 struct Share {
     container: ContainerId,
-    directory: PathBuf,
+    directories: Vec<PathBuf>,
     bytes_max: u64,
 }
 
@@ -126,10 +126,14 @@ fn shares(work_dir: &Path, view: &View) -> Vec<Share> {
         let held = own.fold(one.spec.resources.clone(), |sum, task| sum + &task.spec.resources);
         (one.spec.key.clone(), &one.container, held)
     });
+    let mut nested = std::collections::HashMap::<_, Vec<_>>::new();
+    for task in view.tasks.iter().filter(|task| task.container.parent().is_some()) {
+        nested.entry(task.container.root()).or_default().push(&task.container);
+    }
     let of = |(key, container, held): (ExecutorKey, &ContainerId, Resources)| {
         let share = |directory, megabytes: Scalar| Share {
             container: container.clone(),
-            directory,
+            directories: vec![directory],
             bytes_max: (megabytes.as_f64() * f64::from(1 << 20)) as u64,
         };
         let volumes = held.persistent_volumes();
@@ -143,7 +147,16 @@ fn shares(work_dir: &Path, view: &View) -> Vec<Share> {
         };
         let mut shares: Vec<_> = volumes.iter().filter(made_here).map(of_volume).collect();
         let sandbox = paths::run_dir(work_dir, agent, &key.framework, &key.executor, container);
-        shares.push(share(sandbox, (held - &volumes).disk()));
+        let mut of_sandbox = share(sandbox, (held - &volumes).disk());
+        let provisions = paths::provisions_dir(work_dir);
+        let with_nested =
+            [container].into_iter().chain(nested.get(container).into_iter().flatten().copied());
+        // Copies of images, which have no work directory, aren't the task's doing.
+        let changes = with_nested
+            .map(|it| provisions.join(it.as_str()))
+            .filter(|it| it.join("work").exists());
+        of_sandbox.directories.extend(changes);
+        shares.push(of_sandbox);
         shares
     };
     let all = commands.chain(executors).flat_map(of);
@@ -154,7 +167,7 @@ fn shares(work_dir: &Path, view: &View) -> Vec<Share> {
 fn exceeded(shares: Vec<Share>) -> Vec<(ContainerId, u64)> {
     sizes::go_slowly();
     let used = |share: Share| {
-        let used = sizes::size_of(&share.directory);
+        let used = share.directories.iter().map(|it| sizes::size_of(it)).sum();
         (used > share.bytes_max).then_some((share.container, used))
     };
     shares.into_iter().filter_map(used).collect()

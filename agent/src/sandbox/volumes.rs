@@ -34,6 +34,10 @@ pub struct VolumeLink {
     pub directory: PathBuf,
     /// It is made if it isn't there: a directory that only lasts as long as a sandbox.
     pub may_be_new: bool,
+    /// Only a mount can enforce this.
+    pub read_only: bool,
+    /// Several tasks may use it at once, so it stays with the first user that writes to it.
+    pub is_shared: bool,
 }
 
 /// Where the data of `volume` is; the agent works in `work_dir`.
@@ -63,6 +67,11 @@ pub fn links(work_dir: &Path, resources: &Resources) -> Vec<VolumeLink> {
                 .unwrap_or_default(),
             directory: directory(work_dir, volume),
             may_be_new: false,
+            is_shared: volume.is_shared(),
+            read_only: volume
+                .disk()
+                .and_then(|disk| disk.volume.as_ref())
+                .is_some_and(|it| it.mode() == meros_proto::v1::volume::Mode::Ro),
         })
         .collect()
 }
@@ -176,7 +185,7 @@ pub fn settle(
 /// # Errors
 /// What the system said, or that the path leads out of the sandbox.
 pub fn link(sandbox: &Path, volume: &VolumeLink, owner: Option<(u32, u32)>) -> io::Result<()> {
-    let VolumeLink { container_path, directory, may_be_new } = volume;
+    let VolumeLink { container_path, directory, may_be_new, .. } = volume;
     let is_below = container_path.components().all(|part| matches!(part, Component::Normal(_)));
     if !is_below || container_path.as_os_str().is_empty() {
         return Err(io::Error::other("its container path is not below the sandbox"));
@@ -184,7 +193,7 @@ pub fn link(sandbox: &Path, volume: &VolumeLink, owner: Option<(u32, u32)>) -> i
     if *may_be_new {
         Directory::open(Path::new("/"))?.make(directory, owner)?;
     } else {
-        give(directory, owner)?;
+        give(volume, owner)?;
     }
     let Some(name) =
         container_path.file_name().filter(|_| sandbox.join(container_path) != *directory)
@@ -199,9 +208,11 @@ pub fn link(sandbox: &Path, volume: &VolumeLink, owner: Option<(u32, u32)>) -> i
 ///
 /// # Errors
 /// What the system said.
-pub fn give(directory: &Path, owner: Option<(u32, u32)>) -> io::Result<()> {
+pub fn give(volume: &VolumeLink, owner: Option<(u32, u32)>) -> io::Result<()> {
+    let directory = &volume.directory;
     let there = fs::metadata(directory)?;
     match owner {
+        _ if volume.is_shared && (volume.read_only || there.uid() != 0) => Ok(()),
         Some((uid, gid)) if (there.uid(), there.gid()) != (uid, gid) => {
             std::os::unix::fs::chown(directory, Some(uid), Some(gid))
         }
@@ -299,6 +310,8 @@ mod tests {
             container_path: path.into(),
             directory: directory.clone(),
             may_be_new: false,
+            read_only: false,
+            is_shared: false,
         };
         for path in ["data", "a/b"] {
             for _ in 0..2 {

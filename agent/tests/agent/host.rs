@@ -54,6 +54,12 @@ pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config
         task_environment: std::collections::BTreeMap::new(),
         switch_user: true,
         anonymous_exec: false,
+        task_logs: Default::default(),
+        // No test asks Docker Hub.
+        containers: meros_agent::containerizer::Flags {
+            docker_registry: "/nonexistent".parse().ok(),
+            ..Default::default()
+        },
         executor_socket: Default::default(),
         containerizers: None,
         sandbox_directory: "/mnt/mesos/sandbox".to_owned(),

@@ -112,18 +112,7 @@ impl ContainerRuntime for Builtin {
     fn launch(&self, launch: ContainerLaunch) {
         let ContainerLaunch { container, command, env, sandbox, limits, user, .. } = launch;
         let sandbox: PathBuf = sandbox;
-        let volumes = Vec::new();
-        let spec = LaunchSpec {
-            container,
-            command,
-            env,
-            sandbox,
-            volumes,
-            limits,
-            user,
-            mounts: Vec::new(),
-            info: None,
-        };
+        let spec = LaunchSpec { env, limits, user, ..LaunchSpec::new(container, command, sandbox) };
         self.containerizer.launch(spec);
     }
 

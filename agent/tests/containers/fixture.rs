@@ -9,7 +9,7 @@ use std::{
 use meros_agent::containerizer::{
     ContainerEvent, Containerizer, ContainerizerConfig, Found, LaunchSpec, WaitStatus,
 };
-use meros_proto::{containers::Limits, ids::ContainerId, v1};
+use meros_proto::{ids::ContainerId, v1};
 use tokio::sync::mpsc;
 
 /// Nothing here takes longer, unless it hangs.
@@ -139,15 +139,8 @@ impl Host {
 
     pub(crate) fn spec(&self, name: &str, command: v1::CommandInfo) -> LaunchSpec {
         LaunchSpec {
-            mounts: Vec::new(),
-            info: None,
-            volumes: Vec::new(),
-            container: container(name),
-            command,
             env: vec![("WORK".to_owned(), self.work.path().display().to_string())],
-            sandbox: self.sandbox(name),
-            limits: Limits::default(),
-            user: None,
+            ..LaunchSpec::new(container(name), command, self.sandbox(name))
         }
     }
 

@@ -23,8 +23,8 @@ mod pod;
 mod rollout;
 
 pub use container::{
-    Container, DiskType, Docker, Engine, ExternalVolume, Ipc, IpcMode, Parameter, PersistentVolume,
-    PortMapping, Volume, VolumeSource,
+    Container, DiskType, Docker, Engine, ExternalVolume, Image, Ipc, IpcMode, Parameter,
+    PersistentVolume, PortMapping, Seccomp, Volume, VolumeSource,
 };
 pub use networking::{ContainerNetwork, Networking};
 pub use pod::{ExecutorResources, Mount, Pod, PodContainer};

@@ -82,6 +82,11 @@ impl RunSpec {
         self.port_requests().map(|port| port.name)
     }
 
+    /// For each port, whether it takes one of the agent's.
+    pub fn needs_host_ports(&self) -> impl Iterator<Item = bool> {
+        self.port_requests().map(|port| !matches!(port.host_port, HostPort::None))
+    }
+
     /// The numbers of its ports for load balancers.
     pub fn service_ports(&self) -> impl Iterator<Item = u16> {
         let mapped = self.port_mappings().iter().map(|mapping| mapping.service_port);
@@ -91,7 +96,13 @@ impl RunSpec {
     /// Those that Marathon assigns where they are 0. With `requirePorts` a port's number is demanded
     /// of the agent, so 0 must keep meaning any port.
     pub(crate) fn service_ports_mut(&mut self) -> impl Iterator<Item = &mut u16> {
-        let mappings = self.container.iter_mut().flat_map(|container| &mut container.port_mappings);
+        // Pods have no service ports.
+        let is_app = self.pod.is_none();
+        let mappings = self
+            .container
+            .iter_mut()
+            .filter(move |_| is_app)
+            .flat_map(|container| &mut container.port_mappings);
         let mapped = mappings.map(|mapping| &mut mapping.service_port);
         let is_assigned = !self.require_ports;
         self.ports

@@ -22,7 +22,7 @@ use super::{ids, validate};
 use crate::config::Config;
 use networking::Surroundings;
 
-mod networking;
+pub(crate) mod networking;
 
 /// What an app gets that doesn't say otherwise, by this Marathon's flags.
 #[derive(Debug, Clone, Copy)]

@@ -83,7 +83,7 @@ fn command(app: &RunSpec, faults: &mut Faults) {
     let fits = match (&app.cmd, app.args.is_empty()) {
         (Some(_), has_no_args) => has_no_args,
         // An image has a program of its own.
-        (None, true) => app.docker().is_some(),
+        (None, true) => app.container.iter().any(|it| it.image().is_some()),
         (None, false) => true,
     };
     if !fits {
@@ -201,7 +201,7 @@ fn unreachable(app: &RunSpec, faults: &mut Faults) {
     }
 }
 
-fn resource_limits(app: &RunSpec, faults: &mut Faults) {
+pub(crate) fn resource_limits(app: &RunSpec, faults: &mut Faults) {
     for (field, limit, request) in
         [("cpus", app.limits.cpus, app.cpus), ("mem", app.limits.mem, app.mem)]
     {

@@ -138,7 +138,7 @@ impl Master {
         if agent.unavailability != self.planned_unavailability(&agent.spec) {
             return Some(format!("{id} and the registry disagree on its maintenance"));
         }
-        let taken = (used + &offered).unallocated();
+        let taken = (used.non_shared() + &offered).unallocated();
         let total = &agent.spec.resources;
         let free = self.allocator.free(index).cloned().unwrap_or_default();
         let sum = taken.clone() + &free;

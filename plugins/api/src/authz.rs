@@ -107,6 +107,28 @@ pub enum Action {
     AttachInput,
     /// `wait_nested_containers`.
     WaitForContainer,
+    /// `attach_containers_output`.
+    AttachOutput,
+    /// `launch_nested_containers_under_parent_with_user`.
+    LaunchNestedContainer,
+    /// `launch_nested_containers_as_user`.
+    LaunchNestedContainerAsUser,
+    /// `kill_nested_containers`.
+    KillContainer,
+    /// `remove_nested_containers`.
+    RemoveContainer,
+    /// `launch_standalone_containers`.
+    LaunchStandaloneContainer,
+    /// `wait_standalone_containers`.
+    WaitForStandaloneContainer,
+    /// `kill_standalone_containers`.
+    KillStandaloneContainer,
+    /// `remove_standalone_containers`.
+    RemoveStandaloneContainer,
+    /// `view_standalone_containers`.
+    ViewStandaloneContainer,
+    /// `prune_images`.
+    PruneImages,
 }
 
 /// What it is asked of.

@@ -172,6 +172,21 @@ pub struct ExecCommand {
     pub terminal: Option<TerminalSize>,
 }
 
+impl From<&v1::CommandInfo> for ExecCommand {
+    /// The zeroth argument is replaced by the program.
+    fn from(command: &v1::CommandInfo) -> Self {
+        let argv = match command.shell() {
+            true => ["/bin/sh", "-c", command.value()].map(str::to_owned).into(),
+            false => {
+                command.value.iter().chain(command.arguments.iter().skip(1)).cloned().collect()
+            }
+        };
+        let variables = command.environment.iter().flat_map(|it| &it.variables);
+        let env = variables.map(|it| (it.name().to_owned(), it.value().to_owned())).collect();
+        Self { argv, env, user: command.user.clone(), terminal: None }
+    }
+}
+
 /// The size of a terminal in characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TerminalSize {
@@ -179,6 +194,16 @@ pub struct TerminalSize {
     pub columns: u16,
     /// Rows.
     pub rows: u16,
+}
+
+impl From<&v1::TtyInfo> for TerminalSize {
+    fn from(terminal: &v1::TtyInfo) -> Self {
+        let (rows, columns) = terminal.window_size.map_or((24, 80), |it| (it.rows(), it.columns()));
+        Self {
+            rows: rows.try_into().unwrap_or(u16::MAX),
+            columns: columns.try_into().unwrap_or(u16::MAX),
+        }
+    }
 }
 
 /// A conversation with a process in a container. When it is dropped, a process that `exec` started is ended.
@@ -192,6 +217,47 @@ pub struct Session {
     pub resize: mpsc::UnboundedSender<TerminalSize>,
     /// How it ended.
     pub exit: oneshot::Receiver<ExitStatus>,
+}
+
+/// The runtime's ends of a [`Session`]'s channels.
+#[derive(Debug)]
+pub struct SessionEnd {
+    /// For the process's standard input.
+    pub input: mpsc::Receiver<Bytes>,
+    /// Closed when the session is dropped.
+    pub output: mpsc::Sender<Output>,
+    /// Changes of the terminal's size.
+    pub resize: mpsc::UnboundedReceiver<TerminalSize>,
+    /// How the process ended.
+    pub exit: oneshot::Sender<ExitStatus>,
+}
+
+impl Session {
+    /// Creates both ends.
+    pub fn open() -> (Self, SessionEnd) {
+        const QUEUE: usize = 16;
+        let (input, input_end) = mpsc::channel(QUEUE);
+        let (output_end, output) = mpsc::channel(QUEUE);
+        let (resize, resize_end) = mpsc::unbounded_channel();
+        let (exit_end, exit) = oneshot::channel();
+        let session = Self { input: Some(input), output, resize, exit };
+        (
+            session,
+            SessionEnd { input: input_end, output: output_end, resize: resize_end, exit: exit_end },
+        )
+    }
+
+    /// Discards the output, which has to be read for the process to go on, and returns how it ended.
+    pub async fn wait(mut self) -> ExitStatus {
+        let discard = async {
+            while self.output.recv().await.is_some() {}
+            std::future::pending().await
+        };
+        tokio::select! {
+            exit = &mut self.exit => exit.unwrap_or(ExitStatus::Unknown),
+            never = discard => never,
+        }
+    }
 }
 
 /// A piece of what a process writes.

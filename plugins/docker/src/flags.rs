@@ -28,11 +28,6 @@ pub struct Flags {
     #[arg(long, env = "MEROS_DOCKER_CONFIG", value_name = "JSON|PATH", hide_env_values = true)]
     pub docker_config: Option<String>,
 
-    /// The registry of the built-in runtime's images. It has no effect on Docker containers, as in Mesos: the
-    /// daemon's own configuration has its mirrors.
-    #[arg(long, env = "MEROS_DOCKER_REGISTRY", value_name = "URL")]
-    pub docker_registry: Option<String>,
-
     /// The least time from SIGTERM to SIGKILL when a container is stopped.
     #[arg(long, env = "MEROS_DOCKER_STOP_TIMEOUT", value_name = "DURATION", default_value = "0ns",
           value_parser = spans::parse)]
@@ -131,7 +126,6 @@ impl fmt::Debug for Flags {
         f.debug_struct("Flags")
             .field("docker_socket", &self.docker_socket)
             .field("docker_config", &self.docker_config.as_ref().map(|_| "(hidden)"))
-            .field("docker_registry", &self.docker_registry)
             .field("docker_stop_timeout", &self.docker_stop_timeout)
             .field("docker_remove_delay", &self.docker_remove_delay)
             .field("docker_kill_orphans", &self.docker_kill_orphans)

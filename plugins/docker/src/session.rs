@@ -11,13 +11,11 @@ use meros_plugin_api::container_runtime::{ExecCommand, Output, Session, Terminal
 use meros_proto::containers::ExitStatus;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use crate::container::status_of;
 use crate::daemon::{Conversation, Daemon};
 
-/// Pieces in flight. The process waits for a slow reader.
-const QUEUE: usize = 16;
 /// The status may come a little after the end of the output.
 const STATUS_ATTEMPTS: u32 = 10;
 const STATUS_PAUSE: Duration = Duration::from_millis(20);
@@ -42,7 +40,7 @@ pub(crate) async fn exec(
     let id = daemon.create_exec(&name, options).await.map_err(|failure| failure.to_string())?;
     let conversation =
         daemon.start_exec(&id, has_terminal).await.map_err(|failure| failure.to_string())?;
-    let (session, far_end) = open();
+    let (session, far_end) = Session::open();
     if let Some(size) = command.terminal {
         let _ = daemon.resize_exec(&id, size).await;
     }
@@ -65,7 +63,7 @@ pub(crate) async fn exec(
 pub(crate) async fn attach(daemon: Arc<Daemon>, name: String) -> Result<Session, String> {
     let conversation =
         daemon.attach(&name, true, None).await.map_err(|failure| failure.to_string())?;
-    let (session, far_end) = open();
+    let (session, far_end) = Session::open();
     tokio::spawn(async move {
         let terminal = Terminal::Container(&name);
         let is_over = tokio::select! {
@@ -78,23 +76,6 @@ pub(crate) async fn attach(daemon: Arc<Daemon>, name: String) -> Result<Session,
         }
     });
     Ok(session)
-}
-
-/// The other ends of a session's channels.
-struct FarEnd {
-    input: mpsc::Receiver<Bytes>,
-    output: mpsc::Sender<Output>,
-    resize: mpsc::UnboundedReceiver<TerminalSize>,
-    exit: oneshot::Sender<ExitStatus>,
-}
-
-fn open() -> (Session, FarEnd) {
-    let (input, input_end) = mpsc::channel(QUEUE);
-    let (output_end, output) = mpsc::channel(QUEUE);
-    let (resize, resize_end) = mpsc::unbounded_channel();
-    let (exit_end, exit) = oneshot::channel();
-    let session = Session { input: Some(input), output, resize, exit };
-    (session, FarEnd { input: input_end, output: output_end, resize: resize_end, exit: exit_end })
 }
 
 /// Carries input and output. Returns whether the process closed its output, and not the reader.

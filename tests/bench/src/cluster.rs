@@ -36,7 +36,7 @@ pub(crate) struct Cluster {
     pub(crate) address: SocketAddr,
     pub(crate) http: HttpClient,
     binary: PathBuf,
-    dir: TempDir,
+    pub(crate) dir: TempDir,
 }
 
 impl Place {

@@ -19,6 +19,7 @@ mod registry;
 mod rude;
 mod slurm;
 mod spawn;
+mod spawn_images;
 mod state;
 
 mod binary;
@@ -69,7 +70,7 @@ enum Bench {
     Deploy(deploy::Flags),
     /// Short containers through the Docker runtime, compared with the plain Docker API
     Docker(docker::Flags),
-    /// Short tasks end to end on a real agent, without isolation
+    /// Short tasks end to end on a real agent, plain or with an image
     Spawn(spawn::Flags),
     /// Tasks of many frameworks until TASK_RUNNING is acknowledged, on simulated agents
     Launch(launch::Flags),

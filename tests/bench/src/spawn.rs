@@ -31,9 +31,15 @@ pub(crate) struct Flags {
     /// Runs, each with a fresh cluster
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     runs: u32,
+    /// Tasks with an image, namespaces and cgroups; needs root, cc, runc and a static /bin/busybox
+    #[arg(long)]
+    images: bool,
 }
 
 pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Result<()> {
+    if flags.images {
+        return crate::spawn_images::run(flags.runs, place, report).await;
+    }
     let (mut rates, mut limits) = (Vec::new(), Vec::new());
     for _ in 0..flags.runs {
         let before = posix_spawn::per_second(PROGRAM, LIMIT_FOR)?;

@@ -14,7 +14,7 @@ impl Agent {
     /// Hands an executor its tasks, oldest first, if it is ready for them. Its container gets room for
     /// them, and their volumes, before.
     pub(crate) fn deliver(&mut self, now: Now, key: &ExecutorKey, out: &mut Out) {
-        let resources = self.size_of(key);
+        let (resources, tasks) = (self.size_of(key), self.hosted_by(key));
         let (Some(executor), Some(agent)) = (self.executors.get_mut(key), self.id.clone()) else {
             return;
         };
@@ -27,7 +27,7 @@ impl Agent {
         if executor.sized != resources {
             let before = std::mem::replace(&mut executor.sized, resources.clone());
             let (container, executor) = (executor.container.clone(), key.clone());
-            let update = UpdateExecutor { container, agent, executor, before, resources };
+            let update = UpdateExecutor { tasks, container, agent, executor, before, resources };
             out.effect(Effect::UpdateExecutor(Box::new(update)));
         }
         executor.unused = false;

@@ -10,13 +10,13 @@ use crate::dispatch::{Agent, Out};
 use crate::effect::{Effect, LaunchExecutor};
 use crate::exit::Exit;
 use crate::record::Record;
-use crate::task::TaskKey;
+use crate::task::{TaskKey, TaskSpec};
 use crate::timers::Timer;
 
 impl Agent {
     /// Asks for an executor's container, or first for what it brings along.
     pub(super) fn launch_executor(&mut self, key: &ExecutorKey, out: &mut Out) {
-        let resources = self.size_of(key);
+        let (resources, tasks) = (self.size_of(key), self.hosted_by(key));
         let (Some(executor), Some(framework), Some(agent)) =
             (self.executors.get_mut(key), self.frameworks.get(&key.framework), self.id.clone())
         else {
@@ -24,6 +24,7 @@ impl Agent {
         };
         executor.sized = resources.clone();
         let launch = Box::new(LaunchExecutor {
+            tasks,
             container: executor.container.clone(),
             agent,
             executor: Arc::clone(&executor.spec),
@@ -89,6 +90,14 @@ impl Agent {
             executor.stage = Stage::Awaited { by: Some(by) };
             self.timers.set(by, Timer::Executor(key.clone()));
         }
+    }
+
+    /// The tasks that have containers inside a default executor's.
+    pub(super) fn hosted_by(&self, key: &ExecutorKey) -> Vec<Arc<TaskSpec>> {
+        let executor = self.executors.get(key).filter(|it| it.spec.kind == Kind::Default);
+        let tasks =
+            executor.iter().flat_map(|it| &it.tasks).filter_map(|task| self.tasks.get(task));
+        tasks.map(|task| Arc::clone(&task.spec)).collect()
     }
 
     /// What an executor and its tasks occupy together.

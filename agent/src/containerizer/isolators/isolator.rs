@@ -1,80 +1,226 @@
-//! The interface of an isolator, and what all of them work with.
+//! The interface of an isolator, and the plan that all of them add to.
 
+use std::ffi::{CStr, CString, OsStr};
 use std::fmt;
-use std::path::Path;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use meros_images::{Image, Store};
 use meros_proto::containers::Limits;
-use meros_proto::v1::ResourceStatistics;
+use rustix::mount::MountFlags;
 
-use super::hierarchy::{Hierarchy, Mount};
-use crate::containerizer::WaitStatus;
+use super::cgroups::{Cgroups, Isolation};
+use crate::containerizer::config::ContainerizerConfig;
+use crate::containerizer::live::LiveContainer;
+use crate::containerizer::process_user::ProcessUser;
+use crate::containerizer::request::Request;
+use crate::containerizer::spec::LaunchSpec;
+use crate::containerizer::state::State;
+use crate::launcher::pidfd;
+use crate::launcher::setup::{
+    CapabilitySets, Missing, Mount, MountSource, Parent, Setup, SetupStep,
+};
 
-/// Files of a cgroup, each with what is written to it.
-pub(super) type Settings = Vec<(&'static str, String)>;
+/// Isolates containers in one respect. All methods may block.
+pub(crate) trait Isolator: fmt::Debug + Send + Sync {
+    /// Adds its part of a start. What it allocates goes into `plan.state` at once, so that a later
+    /// error releases it. The error is for the user.
+    fn prepare(&self, container: &Container<'_>, plan: &mut Plan) -> Result<(), String>;
 
-/// Isolates containers in one respect.
-///
-/// It changes nothing itself: the launcher does, which outlives the agent.
-pub(super) trait Isolator: fmt::Debug + Send + Sync {
-    /// Where it has cgroups, if it needs any.
-    fn hierarchy(&self) -> Option<&Hierarchy> {
-        None
-    }
-
-    /// What is written to a container's cgroup when the container starts and when its limits change. `None`: the
-    /// container needs no cgroup here.
-    fn settings(&self, _limits: &Limits) -> Option<Settings> {
-        None
-    }
-
-    /// Whether a file's number is never lowered while a container runs.
-    fn only_raises(&self, _file: &Path) -> bool {
+    /// Whether it also prepares further commands in a running container. They inherit mounts and namespaces.
+    fn prepares_exec(&self) -> bool {
         false
     }
 
-    /// The files of the cgroup that are read when a container has ended, for [`Isolator::outcome`].
-    fn reports(&self) -> &'static [&'static str] {
-        &[]
-    }
+    /// Takes over the containers that run, and removes what others left.
+    fn recover(&self, _running: &[Arc<LiveContainer>]) {}
 
-    /// Whether the launcher has to watch the cgroup for processes that the kernel kills for memory.
-    fn watches_memory(&self) -> bool {
-        false
-    }
+    fn update(&self, _state: &State, _limits: &Limits) {}
 
-    /// What the reports say of a container that ended so.
-    fn outcome(&self, _status: WaitStatus, _reports: &[Vec<u8>]) -> Outcome {
-        Outcome::default()
-    }
+    /// A container has ended, or wasn't started.
+    fn release(&self, _state: &State) {}
 
-    /// Adds what a container uses, as far as that isn't known yet. `cgroup`: the container's, where the isolator has
-    /// any. `pid`: the container's first process. Blocks.
-    fn measure(&self, usage: &mut ResourceStatistics, cgroup: &Path, pid: u32);
+    /// All containers have ended, and no further one starts.
+    fn shut_down(&self) {}
 }
 
-/// What isolators say of a container that ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Outcome {
-    /// A process of the container was killed for memory.
-    pub(crate) oom: bool,
-    /// The most memory that the container used at once.
-    pub(crate) mem_peak_bytes: Option<u64>,
+/// A container that is about to start.
+pub(crate) struct Container<'a> {
+    pub(crate) config: &'a ContainerizerConfig,
+    pub(crate) cgroups: &'a Cgroups,
+    pub(crate) store: Option<&'a Store>,
+    pub(crate) spec: &'a LaunchSpec,
+    pub(crate) request: &'a Request,
+    pub(crate) live: &'a Arc<LiveContainer>,
+    /// The main process and the state of the container that it is nested in.
+    pub(crate) parent: Option<(i32, &'a State)>,
+    pub(crate) image: Option<&'a Image>,
+    pub(crate) volume_images: &'a [Arc<Image>],
+    pub(crate) user: &'a ProcessUser,
+    /// For the agent's files of this container. It may not exist yet, and is removed at the end.
+    pub(crate) directory: &'a Path,
 }
 
-/// What an isolator is made with.
-#[derive(Debug)]
-pub(super) struct Setup<'a> {
-    /// The cgroup file systems of the host.
-    pub(super) mounts: &'a [Mount],
-    /// Names the agent's cgroups.
-    pub(super) instance: &'a str,
-    /// Whether `cpus` is a ceiling, too.
-    pub(super) quota: bool,
+/// The steps of a start in their phases.
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    pub(crate) state: State,
+    pub(crate) cgroups: Isolation,
+    /// Its steps run first, among the host's mounts.
+    pub(crate) setup: Setup,
+    pub(crate) until_started: Vec<OwnedFd>,
+    pub(super) shared_namespaces: i32,
+    pub(super) mounts: Vec<SetupStep>,
+    /// In the container's file system, with all privileges.
+    pub(super) restrictions: Vec<SetupStep>,
+    pub(super) capabilities: Option<CapabilitySets>,
+    /// Loaded as late as possible, since they may forbid what the other steps call.
+    pub(super) filters: Vec<SetupStep>,
+    pub(super) no_new_privileges: bool,
 }
 
-/// Sets what isn't known yet.
-pub(super) fn set<T>(known: &mut Option<T>, value: Option<T>) {
-    if known.is_none() {
-        *known = value;
+impl Container<'_> {
+    pub(super) fn parent_has(&self, namespace: i32) -> bool {
+        self.parent.is_some_and(|(_, state)| state.has(namespace))
     }
+
+    /// The sandbox as the container sees it.
+    pub(crate) fn sandbox(&self) -> &Path {
+        if self.image.is_some() { &self.config.sandbox_directory } else { &self.spec.sandbox }
+    }
+
+    /// Docker's default is `/`, Mesos's is the sandbox.
+    fn working_directory(&self) -> PathBuf {
+        let of_image = self.image.and_then(|image| image.process.working_dir.as_ref());
+        match self.request.working_directory.as_ref().or(of_image).filter(|it| !it.is_empty()) {
+            Some(path) => Path::new("/").join(path),
+            None if self.request.is_docker => "/".into(),
+            None => self.sandbox().to_owned(),
+        }
+    }
+}
+
+impl Plan {
+    pub(super) fn create_namespace(&mut self, namespace: i32) {
+        self.setup.new_namespaces |= namespace;
+        self.state.namespaces |= namespace;
+    }
+
+    /// Joins those of these namespaces that the parent doesn't share with the host.
+    pub(crate) fn share_namespaces(&mut self, container: &Container<'_>, namespaces: i32) {
+        let shared = container.parent.map_or(0, |(_, state)| state.namespaces & namespaces);
+        self.shared_namespaces |= shared;
+        self.state.namespaces |= shared;
+    }
+
+    /// Mount points are created in images, never on the host.
+    pub(super) fn mount(&mut self, source: MountSource, target: &CStr) -> &mut Mount {
+        let missing_target = if self.state.has_image { Missing::Create } else { Missing::Fail };
+        self.create_namespace(libc::CLONE_NEWNS);
+        self.mounts.push(SetupStep::Mount(Mount {
+            source,
+            target: target.into(),
+            missing_target,
+            read_only: false,
+        }));
+        let Some(SetupStep::Mount(mount)) = self.mounts.last_mut() else {
+            unreachable!("it was just added")
+        };
+        mount
+    }
+
+    /// The path by which the launcher opens a descriptor of ours.
+    pub(super) fn pass(&mut self, descriptor: OwnedFd) -> CString {
+        let path = fd_path(&descriptor);
+        self.until_started.push(descriptor);
+        path
+    }
+
+    /// Puts the phases in order. `None`: a launcher of any release can start the container.
+    pub(crate) fn take_setup(
+        &mut self,
+        container: &Container<'_>,
+    ) -> Result<Option<Box<Setup>>, String> {
+        let mut setup = std::mem::take(&mut self.setup);
+        if let (Some((pid, _)), true) = (container.parent, self.shared_namespaces != 0) {
+            let process = pidfd::open(pid).map_err(|_| "its parent container has ended")?;
+            setup.parent = Some(Parent {
+                pid,
+                identity: pidfd::identity(process.as_fd()),
+                shared_namespaces: self.shared_namespaces,
+            });
+        }
+        self.add_file_system(container, &mut setup.steps)?;
+        setup.steps.append(&mut self.restrictions);
+        if setup == Setup::default()
+            && self.filters.is_empty()
+            && self.capabilities.is_none()
+            && !self.no_new_privileges
+        {
+            return Ok(None);
+        }
+        let user = container.user.credentials.as_ref();
+        setup
+            .steps
+            .extend(user.map(|it| SetupStep::SetGroups { gid: it.gid, groups: it.groups.clone() }));
+        match self.no_new_privileges {
+            true => setup.steps.push(SetupStep::NoNewPrivileges),
+            false => setup.steps.append(&mut self.filters),
+        }
+        if user.is_some() || self.capabilities.is_some() {
+            setup.steps.push(SetupStep::SetUser {
+                uid: user.map_or(0, |it| it.uid),
+                capabilities: self.capabilities,
+            });
+        }
+        // Root has entered it, perhaps below a volume's directory that the user can't pass.
+        if self.state.has_image && !container.user.is_privileged {
+            setup.steps.push(SetupStep::ChangeDirectory(c_text(container.working_directory())?));
+        }
+        setup.steps.append(&mut self.filters);
+        Ok(Some(Box::new(setup)))
+    }
+
+    fn add_file_system(
+        &mut self,
+        container: &Container<'_>,
+        steps: &mut Vec<SetupStep>,
+    ) -> Result<(), String> {
+        let directory = c_text(container.working_directory())?;
+        let enter = SetupStep::ChangeDirectory(directory.clone());
+        if self.mounts.is_empty() {
+            steps.extend(self.state.has(libc::CLONE_NEWNS).then_some(enter));
+        } else if self.state.has_image {
+            steps.push(SetupStep::DetachMounts);
+            steps.append(&mut self.mounts);
+            let read_only = container.request.read_only_root;
+            steps.extend([
+                SetupStep::MakeDirectory(directory),
+                SetupStep::PivotRoot { read_only },
+                enter,
+            ]);
+        } else {
+            steps.extend([SetupStep::DetachMounts, SetupStep::SelectRoot(c"/".into()), enter]);
+            steps.append(&mut self.mounts);
+        }
+        Ok(())
+    }
+}
+
+/// A new file system without setuid programs and devices.
+pub(super) fn file_system(kind: &CStr, options: &CStr) -> MountSource {
+    let flags = MountFlags::NOSUID | MountFlags::NODEV;
+    MountSource::FileSystem { kind: kind.into(), flags: flags.bits(), options: options.into() }
+}
+
+pub(crate) fn fd_path(descriptor: &OwnedFd) -> CString {
+    CString::new(format!("/proc/{}/fd/{}", std::process::id(), descriptor.as_raw_fd()))
+        .expect("digits have no NUL")
+}
+
+pub(super) fn c_text(text: impl AsRef<OsStr>) -> Result<CString, String> {
+    CString::new(text.as_ref().as_bytes())
+        .map_err(|_| format!("{:?} has a NUL byte", text.as_ref()))
 }

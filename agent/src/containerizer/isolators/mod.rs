@@ -1,30 +1,35 @@
-//! What isolates containers: one file for each isolator, which is used where the host has what it needs.
+//! What isolates containers: one file for each isolator.
 //!
-//! Start at [`Isolators`], the list of them. An [`isolator`] makes nothing itself: it says which cgroups a container
-//! gets and what is written there, and reads off afterwards what happened. The launcher does what was said, since it
-//! lives longer than the agent.
-//!
-//! [`namespaces`], [`mounts`] and [`rlimits`] apply only where a `ContainerInfo` asks for them. They leave nothing to clean up.
-//!
-//! `hierarchy` finds out which controllers can be used, per controller: a host may have some in v1
-//! hierarchies, some in the v2 tree, and some not at all.
+//! Start at [`Isolator`], and at [`all`], the list of them. Each adds steps to the [`Plan`] that the launcher
+//! executes. A plain command gets [`cgroups`] and nothing else.
 
 mod isolator;
-mod set;
+mod list;
+mod privileges;
 
-mod processes;
+mod cgroup_limits;
+mod cgroups;
+mod devices;
+mod rlimits;
+mod xfs_quota;
 
-mod cpu;
-mod memory;
+mod ipc;
+mod pid;
+mod user_namespace;
+
+mod name_files;
 mod network;
 
-pub(crate) mod mounts;
-pub(crate) mod namespaces;
-pub(crate) mod rlimits;
+mod root_file_system;
+mod volumes;
 
-mod hierarchy;
-mod statistics;
-mod sweep;
+mod capabilities;
+mod seccomp;
+mod stdio;
 
-pub(crate) use isolator::Outcome;
-pub(crate) use set::{Isolation, Isolators, Remains};
+pub(crate) use cgroups::{Cgroups, Outcome, Remains, Sharing};
+pub(super) use isolator::{Container, Isolator, Plan, fd_path};
+pub(super) use list::all;
+pub(crate) use network::PortProxy;
+pub(crate) use privileges::Privileges;
+pub(super) use stdio::{open_terminal, resize_terminal};

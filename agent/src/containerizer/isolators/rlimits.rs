@@ -4,30 +4,44 @@ use meros_proto::v1;
 use meros_proto::v1::r_limit_info::r_limit::Type;
 use rustix::process::{Resource, getrlimit};
 
+use super::isolator::{Container, Isolator, Plan};
 use crate::launcher::setup::SetupStep;
 
-/// # Errors
-/// For the user. Only a task of root may exceed the agent's hard limits.
-pub(crate) fn steps(
-    info: &v1::ContainerInfo,
-    is_other_user: bool,
-) -> Result<Vec<SetupStep>, String> {
-    let step = |limit: &v1::r_limit_info::RLimit| {
-        let name = limit.r#type().as_str_name();
-        let resource = resource(limit.r#type()).ok_or("an rlimit has an unknown type")?;
-        let (soft, hard) = match (limit.soft, limit.hard) {
-            (None, None) => (u64::MAX, u64::MAX),
-            (Some(soft), Some(hard)) if soft <= hard => (soft, hard),
-            _ => return Err(format!("{name} needs a soft limit up to its hard limit, or neither")),
-        };
-        match getrlimit(resource).maximum {
-            Some(most) if is_other_user && hard > most => {
-                Err(format!("{name} exceeds the agent's limit of {most}"))
+/// Only a task of root may exceed the agent's hard limits.
+#[derive(Debug)]
+pub(super) struct Rlimits;
+
+impl Isolator for Rlimits {
+    fn prepares_exec(&self) -> bool {
+        true
+    }
+
+    fn prepare(&self, container: &Container<'_>, plan: &mut Plan) -> Result<(), String> {
+        let step = |limit: &v1::r_limit_info::RLimit| {
+            let name = limit.r#type().as_str_name();
+            let resource = resource(limit.r#type()).ok_or("an rlimit has an unknown type")?;
+            let (soft, hard) = match (limit.soft, limit.hard) {
+                (None, None) => (u64::MAX, u64::MAX),
+                (Some(soft), Some(hard)) if soft <= hard => (soft, hard),
+                _ => {
+                    return Err(format!(
+                        "{name} needs a soft limit up to its hard limit, or neither"
+                    ));
+                }
+            };
+            match getrlimit(resource).maximum {
+                Some(most) if !container.user.is_privileged && hard > most => {
+                    Err(format!("{name} exceeds the agent's limit of {most}"))
+                }
+                _ => Ok(SetupStep::Rlimit { resource: resource as u32, soft, hard }),
             }
-            _ => Ok(SetupStep::Rlimit { resource: resource as u32, soft, hard }),
-        }
-    };
-    info.rlimit_info.iter().flat_map(|all| &all.rlimits).map(step).collect()
+        };
+        container
+            .request
+            .rlimits
+            .iter()
+            .try_for_each(|limit| step(limit).map(|it| plan.restrictions.push(it)))
+    }
 }
 
 fn resource(kind: Type) -> Option<Resource> {

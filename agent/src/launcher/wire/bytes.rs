@@ -2,10 +2,11 @@
 
 use super::{Credentials, End, Group, Hello, Notice, Order, Start};
 use crate::launcher::codec::{Reader, WireError, Writer, frame};
-use crate::launcher::setup::SetupStep;
 
 /// Stands in the program's place if a start has setup steps, so that no launcher runs the task without them.
 const NO_PROGRAM: &[u8] = b"/dev/null/the launcher is too old for this container";
+/// The version of [`Start::setup`].
+const SETUP_FORMAT: u32 = 1;
 
 impl Order {
     /// Appends the message as a frame.
@@ -19,10 +20,11 @@ impl Order {
                 w.u8(2);
                 w.start(start);
             }
-            Self::Kill { container, grace_ms } => {
+            Self::Kill { container, grace_ms, signal } => {
                 w.u8(3);
                 w.bytes(container.as_bytes());
                 w.u64(*grace_ms);
+                signal.inspect(|signal| w.i32(*signal));
             }
             Self::End { grace_ms } => {
                 w.u8(4);
@@ -53,7 +55,7 @@ impl Order {
         Ok(match r.u8()? {
             1 => Self::Hello(r.hello()?),
             2 => Self::Start(Box::new(r.start()?)),
-            3 => Self::Kill { container: r.text()?, grace_ms: r.u64()? },
+            3 => Self::Kill { container: r.text()?, grace_ms: r.u64()?, signal: r.i32().ok() },
             4 => Self::End { grace_ms: r.u64()? },
             5 => Self::Forget { container: r.text()? },
             6 => Self::Keep { recovery_timeout_ms: r.u64()? },
@@ -151,7 +153,7 @@ impl Writer<'_> {
 
     fn start(&mut self, start: &Start) {
         self.bytes(start.container.as_bytes());
-        self.bytes(if start.setup.is_empty() { &start.program } else { NO_PROGRAM });
+        self.bytes(if start.setup.is_none() { &start.program } else { NO_PROGRAM });
         self.list(&start.argv, |w, argument| w.bytes(argument));
         self.list(&start.env, |w, variable| w.bytes(variable));
         self.bytes(&start.sandbox);
@@ -171,9 +173,10 @@ impl Writer<'_> {
         self.option(start.oom_watch.as_ref(), |w, dir| w.bytes(dir));
         self.u64(start.deadline_ms);
         self.bytes(&start.marker);
-        if !start.setup.is_empty() {
+        if let Some(setup) = &start.setup {
             self.bytes(&start.program);
-            self.list(&start.setup, |w, step| step.encode(w));
+            self.u32(SETUP_FORMAT);
+            self.bytes(&postcard::to_stdvec(setup).expect("all lengths are known"));
         }
     }
 }
@@ -225,13 +228,14 @@ impl Reader<'_> {
             oom_watch: self.option(Self::bytes)?,
             deadline_ms: self.u64()?,
             marker: self.bytes()?,
-            setup: Vec::new(),
+            setup: None,
         };
         if start.program == NO_PROGRAM
             && let Ok(program) = self.bytes()
-            && let Ok(setup) = self.list(SetupStep::decode)
+            && self.u32() == Ok(SETUP_FORMAT)
+            && let Ok(Ok(setup)) = self.bytes().map(|bytes| postcard::from_bytes(&bytes))
         {
-            return Ok(Start { program, setup, ..start });
+            return Ok(Start { program, setup: Some(setup), ..start });
         }
         Ok(start)
     }
@@ -249,8 +253,11 @@ mod tests {
         prop_oneof![
             hellos().prop_map(Order::Hello),
             starts().prop_map(|start| Order::Start(Box::new(start))),
-            (".*", any::<u64>())
-                .prop_map(|(container, grace_ms)| Order::Kill { container, grace_ms }),
+            (".*", any::<u64>()).prop_map(|(container, grace_ms)| Order::Kill {
+                container,
+                grace_ms,
+                signal: None
+            }),
             any::<u64>().prop_map(|grace_ms| Order::End { grace_ms }),
             ".*".prop_map(|container| Order::Forget { container }),
             any::<u64>().prop_map(|recovery_timeout_ms| Order::Keep { recovery_timeout_ms }),
@@ -356,7 +363,7 @@ mod tests {
     #[test]
     fn the_bytes_of_a_kill_are_these() {
         let mut bytes = Vec::new();
-        Order::Kill { container: "c1".to_owned(), grace_ms: 3000 }.encode(&mut bytes);
+        Order::Kill { container: "c1".to_owned(), grace_ms: 3000, signal: None }.encode(&mut bytes);
         assert_eq!(bytes, b"\x0f\0\0\0\x03\x02\0\0\0c1\xb8\x0b\0\0\0\0\0\0");
     }
 }

@@ -52,7 +52,7 @@ pub(crate) fn starts() -> impl Strategy<Value = Start> {
                 oom_watch,
                 deadline_ms,
                 marker,
-                setup: Vec::new(),
+                setup: None,
             },
         )
 }

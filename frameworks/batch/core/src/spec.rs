@@ -152,6 +152,9 @@ impl Default for Fetch {
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct Docker {
     pub image: String,
+    /// Run by the agent's own runtime, also where there is a daemon.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub built_in: bool,
     pub force_pull_image: bool,
     pub privileged: bool,
     /// `host`, `bridge`, `none` or a network's name. `None`: the host's.

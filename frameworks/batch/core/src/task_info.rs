@@ -157,6 +157,20 @@ fn container(docker: &Docker) -> v1::ContainerInfo {
         }),
         ..Default::default()
     });
+    if docker.built_in {
+        let bridge = (network == Network::Bridge).then(|| v1::NetworkInfo {
+            name: Some("mesos-bridge".to_owned()),
+            ..Default::default()
+        });
+        let image = Some(v1::Image::of_docker(&docker.image, docker.force_pull_image));
+        return v1::ContainerInfo {
+            r#type: Some(v1::container_info::Type::Mesos.into()),
+            mesos: Some(v1::container_info::MesosInfo { image }),
+            volumes: volumes.collect(),
+            network_infos: named.or(bridge).into_iter().collect(),
+            ..Default::default()
+        };
+    }
     v1::ContainerInfo {
         r#type: Some(v1::container_info::Type::Docker.into()),
         docker: Some(v1::container_info::DockerInfo {

@@ -76,6 +76,14 @@ fn template(task: &Template) -> Result<(), Refusal> {
         "/task/fetch",
         "each entry needs a uri",
     )?;
+    let needs_daemon = |it: &crate::spec::Docker| {
+        it.privileged || !it.parameters.is_empty() || it.network.as_deref() == Some("none")
+    };
+    Refusal::unless(
+        !task.docker.iter().any(|it| it.built_in && needs_daemon(it)),
+        "/task/docker",
+        "only Docker containers can be privileged, have parameters or have no network",
+    )?;
     let mut volumes = task.docker.iter().flat_map(|docker| &docker.volumes);
     Refusal::unless(
         volumes.all(|it| it.host_path.is_none() || it.external.is_none()),

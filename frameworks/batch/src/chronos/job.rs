@@ -293,10 +293,11 @@ impl ChronosJob {
 
 impl Container {
     fn to_docker(&self) -> Result<Docker, Refusal> {
+        let built_in = self.r#type == "MESOS";
         Refusal::unless(
-            self.r#type == "DOCKER",
+            built_in || self.r#type == "DOCKER",
             "/container/type",
-            "this version supports only DOCKER",
+            "must be DOCKER or MESOS",
         )?;
         let name = self
             .network_infos
@@ -304,6 +305,7 @@ impl Container {
             .and_then(|info| info["name"].as_str())
             .or(self.network_name.as_deref());
         let network = match (&*self.network, name) {
+            (_, Some(name)) if built_in => name.to_owned(),
             ("HOST" | "BRIDGE", _) => self.network.to_lowercase(),
             ("USER", Some(name)) => name.to_owned(),
             _ => {
@@ -314,6 +316,7 @@ impl Container {
             }
         };
         Ok(Docker {
+            built_in,
             image: self.image.clone(),
             force_pull_image: self.force_pull_image,
             privileged: false,

@@ -51,7 +51,7 @@ struct RunSpec {
     artifacts: Vec<Fetch>,
     max_launch_delay: u32,
     docker: Option<DockerSpec>,
-    ucr: Option<Value>,
+    ucr: Option<UcrSpec>,
     volumes: Vec<Volume>,
     restart: Restart,
     task_kill_grace_period_seconds: Option<f64>,
@@ -69,6 +69,21 @@ struct Constraint {
     attribute: String,
     operator: String,
     value: Option<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct UcrSpec {
+    image: UcrImage,
+    privileged: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct UcrImage {
+    id: String,
+    kind: String,
+    force_pull: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -165,6 +180,10 @@ impl RunSpec {
         self.cmd.take_if(|cmd| cmd.is_empty());
         self.user.take_if(|user| user.is_empty());
         self.docker.take_if(|docker| docker.image.is_empty());
+        self.ucr.take_if(|ucr| ucr.image.id.is_empty());
+        if let Some(ucr) = self.ucr.as_mut().filter(|it| it.image.kind.is_empty()) {
+            ucr.image.kind = "docker".into();
+        }
         if self.max_launch_delay == 0 {
             self.max_launch_delay = 3_600;
         }
@@ -173,14 +192,27 @@ impl RunSpec {
         }
     }
 
-    fn into_template(self) -> Result<Template, Refusal> {
+    fn into_template(mut self) -> Result<Template, Refusal> {
         Refusal::unless(self.cpus >= 0.01, "/run/cpus", "must be at least 0.01")?;
         Refusal::unless(self.mem >= 32.0, "/run/mem", "must be at least 32")?;
         refuse_unsupported(&[
             ("/run/gpus", self.gpus > 0),
-            ("/run/ucr", self.ucr.is_some()),
+            (
+                "/run/ucr/image/kind",
+                self.ucr.iter().any(|it| !it.image.kind.eq_ignore_ascii_case("docker")),
+            ),
+            ("/run/ucr/privileged", self.ucr.iter().any(|it| it.privileged)),
             ("/run/secrets", !self.secrets.is_empty()),
         ])?;
+        let built_in = self.ucr.is_some();
+        if let Some(UcrSpec { image, .. }) = self.ucr {
+            Refusal::unless(self.docker.is_none(), "/run", "can't have both docker and ucr")?;
+            self.docker = Some(DockerSpec {
+                image: image.id,
+                force_pull_image: image.force_pull,
+                ..DockerSpec::default()
+            });
+        }
         Refusal::unless(
             self.volumes.is_empty() || self.docker.is_some(),
             "/run/volumes",
@@ -224,6 +256,7 @@ impl RunSpec {
             constraints: constraints.collect(),
             docker: self.docker.map(
                 |DockerSpec { image, force_pull_image, privileged, parameters }| Docker {
+                    built_in,
                     image,
                     force_pull_image,
                     privileged,

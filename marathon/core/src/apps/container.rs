@@ -20,6 +20,31 @@ pub struct Container {
     /// Only without Docker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipc: Option<Ipc>,
+    /// Only without Docker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seccomp: Option<Seccomp>,
+}
+
+/// `linuxInfo.seccomp`, stored as the API shows it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Seccomp {
+    /// A profile that the agents have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub profile_name: Option<String>,
+    /// No filter at all.
+    pub unconfined: bool,
+}
+
+/// An image for the agent's own runtime.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Image {
+    /// Its name.
+    pub name: String,
+    /// Whether it is pulled even if the agent has it.
+    pub force_pull: bool,
+    /// Whether the first of `args` is the program, and not an argument of the image's entrypoint.
+    pub override_entrypoint: bool,
 }
 
 /// `linuxInfo.ipcInfo`, stored as the API shows it.
@@ -46,15 +71,38 @@ pub enum IpcMode {
 impl Container {
     /// A container of the agent's own runtime that changes nothing.
     pub fn plain() -> Self {
-        Self { engine: Engine::Mesos, volumes: Vec::new(), port_mappings: Vec::new(), ipc: None }
+        Self {
+            engine: Engine::Mesos,
+            volumes: Vec::new(),
+            port_mappings: Vec::new(),
+            ipc: None,
+            seccomp: None,
+        }
     }
 
     /// The image and its options, for a container of the Docker engine.
     pub fn docker(&self) -> Option<&Docker> {
         match &self.engine {
             Engine::Docker(docker) => Some(docker),
+            Engine::Mesos | Engine::MesosImage(_) => None,
+        }
+    }
+
+    /// The name of its image, in either engine.
+    pub fn image(&self) -> Option<&str> {
+        match &self.engine {
+            Engine::Docker(docker) => Some(&docker.image),
+            Engine::MesosImage(image) => Some(&image.name),
             Engine::Mesos => None,
         }
+    }
+
+    /// Whether `args` are arguments of the image's entrypoint.
+    pub(crate) fn uses_entrypoint(&self) -> bool {
+        matches!(
+            self.engine,
+            Engine::Docker(_) | Engine::MesosImage(Image { override_entrypoint: false, .. })
+        )
     }
 }
 
@@ -65,6 +113,8 @@ pub enum Engine {
     Mesos,
     /// A Docker daemon.
     Docker(Docker),
+    /// The agent's own runtime with an image.
+    MesosImage(Image),
 }
 
 /// What a Docker daemon is asked to run.

@@ -13,6 +13,9 @@ use super::RunSpec;
 pub struct Pod {
     /// At least one.
     pub containers: Vec<PodContainer>,
+    /// Each container has its own CPU and memory limits within the pod's.
+    #[serde(default)]
+    pub limits_containers: bool,
     /// The definition as the API shows it, without version and scaling. Only compared here.
     pub document: serde_json::Value,
 }

@@ -17,7 +17,7 @@ pub(super) fn container_info(
     ports: &[AssignedPort<'_>],
 ) -> Option<v1::ContainerInfo> {
     let spec = launch.spec;
-    if spec.container.is_none() && spec.networking.is_host() {
+    if spec.container.is_none() && spec.networking.is_host() && spec.tty != Some(true) {
         return None;
     }
     let plain = Container::plain();
@@ -36,24 +36,35 @@ pub(super) fn container_info(
             let network = spec.networking.containers().first();
             info.network_infos = network.map(|network| named(&network.name)).into_iter().collect();
         }
-        Engine::Mesos => {
+        engine @ (Engine::Mesos | Engine::MesosImage(_)) => {
             info.r#type = Some(Type::Mesos.into());
-            info.mesos = Some(MesosInfo::default());
-            info.linux_info = container.ipc.map(|ipc| {
-                let mode = match ipc.mode {
-                    IpcMode::Private => v1::linux_info::IpcMode::Private,
-                    IpcMode::ShareParent => v1::linux_info::IpcMode::ShareParent,
-                };
-                v1::LinuxInfo {
-                    ipc_mode: Some(mode.into()),
-                    shm_size: ipc.shm_size,
-                    ..Default::default()
-                }
-            });
+            info.mesos = Some(MesosInfo { image: image(engine) });
+            info.linux_info = linux_info(container);
             info.network_infos = network_infos(launch, ports);
         }
     }
     Some(info)
+}
+
+fn image(engine: &Engine) -> Option<v1::Image> {
+    let Engine::MesosImage(image) = engine else { return None };
+    Some(v1::Image::of_docker(&image.name, image.force_pull))
+}
+
+fn linux_info(Container { ipc, seccomp, .. }: &Container) -> Option<v1::LinuxInfo> {
+    let mode = |mode| match mode {
+        IpcMode::Private => v1::linux_info::IpcMode::Private,
+        IpcMode::ShareParent => v1::linux_info::IpcMode::ShareParent,
+    };
+    (ipc.is_some() || seccomp.is_some()).then(|| v1::LinuxInfo {
+        ipc_mode: ipc.map(|it| mode(it.mode).into()),
+        shm_size: ipc.and_then(|it| it.shm_size),
+        seccomp: seccomp.clone().map(|it| v1::SeccompInfo {
+            profile_name: it.profile_name,
+            unconfined: Some(it.unconfined),
+        }),
+        ..Default::default()
+    })
 }
 
 fn docker_info(docker: &Docker, launch: &Launch<'_>, ports: &[AssignedPort<'_>]) -> DockerInfo {
@@ -164,7 +175,7 @@ mod tests {
     fn docker_of(spec: &mut RunSpec) -> &mut Docker {
         match &mut spec.container.as_mut().unwrap().engine {
             Engine::Docker(docker) => docker,
-            Engine::Mesos => panic!("not in Docker"),
+            _ => panic!("not in Docker"),
         }
     }
 

@@ -52,9 +52,14 @@ pub(super) fn of_container(
     variables.set("MESOS_EXECUTOR_ID", executor);
     let prefix = pod.env_prefix;
     variables.set(format!("{prefix}HOST"), &pod.task.agent.hostname);
-    for (endpoint, port) in pod.spec.port_names().flatten().zip(&pod.task.ports) {
-        for kind in ["ENDPOINT", "EP_HOST"] {
-            variables.set(format!("{prefix}{kind}_{}", escape(endpoint)), port.to_string());
+    for port in crate::ports::assigned(pod.spec, &pod.task.id, &pod.task.ports) {
+        let inside = (!pod.spec.networking.is_host()).then_some(port.container);
+        let endpoint = escape(port.request.name.unwrap_or_default());
+        for (kind, number) in
+            [("ENDPOINT", Some(port.container)), ("EP_HOST", port.host), ("EP_CONTAINER", inside)]
+        {
+            number
+                .inspect(|it| variables.set(format!("{prefix}{kind}_{endpoint}"), it.to_string()));
         }
     }
     variables.0
@@ -65,8 +70,8 @@ fn context(launch: &Launch<'_>, variables: &mut Variables) {
     variables.set("MESOS_TASK_ID", launch.task.id.as_str());
     variables.set("MARATHON_APP_ID", spec.id.as_str());
     variables.set("MARATHON_APP_VERSION", spec.version.to_string());
-    if let Some(docker) = spec.docker() {
-        variables.set("MARATHON_APP_DOCKER_IMAGE", &docker.image);
+    if let Some(image) = spec.container.as_ref().and_then(|it| it.image()) {
+        variables.set("MARATHON_APP_DOCKER_IMAGE", image);
     }
     // Written as Java writes doubles, with at least one digit after the point.
     variables.set("MARATHON_APP_RESOURCE_CPUS", format!("{:?}", spec.cpus));

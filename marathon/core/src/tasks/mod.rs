@@ -75,7 +75,9 @@ fn command(launch: &Launch<'_>, ports: &[AssignedPort<'_>]) -> v1::CommandInfo {
     let (value, arguments) = match &spec.cmd {
         Some(cmd) => (Some(cmd.clone()), Vec::new()),
         // The program is the image's: all arguments are passed to it.
-        None if spec.docker().is_some() => (None, spec.args.clone()),
+        None if spec.container.as_ref().is_some_and(|it| it.uses_entrypoint()) => {
+            (None, spec.args.clone())
+        }
         None => (spec.args.first().cloned(), spec.args.clone()),
     };
     let uris = spec.fetch.iter().map(|fetch| v1::command_info::Uri {

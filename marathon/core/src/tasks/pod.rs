@@ -6,9 +6,11 @@ use meros_proto::v1;
 use meros_proto::v1::offer::{Operation, operation};
 use meros_proto::v1::volume::source::{self, SandboxPath, sandbox_path};
 
+use super::container::container_info;
 use super::{Launch, env, environment, labels, share_of, task_info};
 use crate::apps::Mount;
 use crate::instances::{Instance, Task};
+use crate::ports::assigned;
 
 /// The executor gets what the containers leave, which includes the persistent volumes.
 pub(crate) fn launch_group(
@@ -25,7 +27,10 @@ pub(crate) fn launch_group(
         let task = Task::new(
             state.id.clone(),
             pod.task.agent.clone(),
-            ports.by_ref().take(container.task.ports.len()).collect(),
+            ports
+                .by_ref()
+                .take(container.task.needs_host_ports().filter(|it| *it).count())
+                .collect(),
             state.since,
         );
         let own = Launch {
@@ -37,14 +42,14 @@ pub(crate) fn launch_group(
         let mut info = v1::TaskInfo { name: Some(container.name.clone()), ..task_info(&own) };
         info.command.get_or_insert_default().environment =
             Some(environment(env::of_container(pod, &own, &container.name, &executor)));
-        let volumes: Vec<_> = container.mounts.iter().map(volume).collect();
-        info.container = (!volumes.is_empty()).then(|| {
-            Box::new(v1::ContainerInfo {
-                r#type: Some(v1::container_info::Type::Mesos.into()),
-                volumes,
-                ..Default::default()
-            })
-        });
+        let isolation = info.container.get_or_insert_default();
+        isolation.set_type(v1::container_info::Type::Mesos);
+        isolation.volumes = container.mounts.iter().map(volume).collect();
+        // The executor has the network.
+        isolation.network_infos.clear();
+        if pod.spec.pod.as_ref().is_some_and(|it| it.limits_containers) {
+            isolation.linux_info.get_or_insert_default().share_cgroups = Some(false);
+        }
         tasks.push(info);
     }
     let executor = v1::ExecutorInfo {
@@ -53,6 +58,8 @@ pub(crate) fn launch_group(
         framework_id: framework.map(FrameworkId::to_proto),
         resources: rest.to_protos(ReservationFormat::Refined),
         labels: labels(&pod.spec.labels),
+        container: container_info(pod, &assigned(pod.spec, &pod.task.id, &pod.task.ports))
+            .map(Box::new),
         ..Default::default()
     };
     let group = operation::LaunchGroup {

@@ -329,7 +329,7 @@ pub(crate) fn upgrade_strategy(at: At<'_>) -> Option<UpgradeStrategyBody> {
     })
 }
 
-fn resource_limits(at: At<'_>) -> Option<ResourceLimits> {
+pub(crate) fn resource_limits(at: At<'_>) -> Option<ResourceLimits> {
     let fields = at.fields()?;
     Some(ResourceLimits {
         cpus: fields.optional("cpus", limit),

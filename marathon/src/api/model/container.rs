@@ -1,14 +1,15 @@
 //! `container`: read and shown.
 
 use meros_marathon_core::apps::{
-    Container, Docker, Ipc, IpcMode, Parameter, PortMapping, RunSpec, Volume, VolumeSource,
+    Container, Docker, Engine, Image, Ipc, IpcMode, Parameter, PortMapping, RunSpec, Seccomp,
+    Volume, VolumeSource,
 };
 use meros_service::json::{At, boolean, integer, list, nonempty_text, one_of, text};
 use serde::Serialize;
 
 use super::network::{DockerNetwork, docker_network};
 use super::port::{PortMappingView, port_mapping};
-use super::unsupported::{Unsupported, unless_empty};
+use super::unsupported::{NOT_SUPPORTED, Unsupported, unless_empty};
 use super::volume::{VolumeBody, VolumeView, volume};
 
 /// `container` as a client sends it.
@@ -18,7 +19,9 @@ pub(crate) struct ContainerBody {
     pub(crate) docker: Option<Docker>,
     /// Directories from outside.
     pub(crate) volumes: Vec<Volume>,
-    pub(crate) ipc: Option<Ipc>,
+    /// The image of a container of type MESOS.
+    pub(crate) image: Option<Image>,
+    pub(crate) linux: LinuxInfo,
     /// `None`: not given.
     pub(crate) port_mappings: Option<Vec<PortMapping>>,
     /// The older place of `port_mappings`.
@@ -29,6 +32,22 @@ pub(crate) struct ContainerBody {
     pub(crate) unsupported: Vec<Unsupported>,
 }
 
+/// `linuxInfo`, as it is read and shown.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct LinuxInfo {
+    #[serde(rename = "ipcInfo", skip_serializing_if = "Option::is_none")]
+    pub(crate) ipc: Option<Ipc>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) seccomp: Option<Seccomp>,
+}
+
+impl LinuxInfo {
+    pub(crate) fn of(container: &Container) -> Option<Self> {
+        Some(Self { ipc: container.ipc, seccomp: container.seccomp.clone() })
+            .filter(|it| *it != Self::default())
+    }
+}
+
 /// Unsupported fields of containers of type DOCKER, with the message for clients.
 const UNSUPPORTED_IN_DOCKER: &[(&str, &str)] = &[
     ("/docker/credential", "must be empty"),
@@ -36,8 +55,9 @@ const UNSUPPORTED_IN_DOCKER: &[(&str, &str)] = &[
 ];
 /// Unsupported fields of containers of type MESOS, with the message for clients.
 const UNSUPPORTED_IN_MESOS: &[(&str, &str)] = &[
-    ("/docker", "images are only supported for containers of type DOCKER by this version"),
-    ("/linuxInfo/seccomp/profileName", "is not supported by this version"),
+    ("/docker/credential", NOT_SUPPORTED),
+    ("/docker/pullConfig", NOT_SUPPORTED),
+    ("/appc", NOT_SUPPORTED),
 ];
 
 /// Reads a container.
@@ -72,15 +92,17 @@ pub(crate) fn container(at: At<'_>) -> Option<ContainerBody> {
     let unsupported = unsupported.into_iter().map(|part| part.within("/container")).collect();
     let older = fields.at("docker").and_then(|at| at.fields());
     let older = older.as_ref();
-    if let Some(refused) = older.filter(|_| !in_docker) {
-        // These keys are spelled right: don't warn of them next to the refusal.
-        for key in ["image", "forcePullImage", "privileged", "parameters"] {
-            refused.at(key);
-        }
-    }
+    let of_mesos = |name| fields.at(name).filter(|at| !in_docker && unless_empty(at.value()));
+    // As in Marathon, `privileged` and `parameters` are dropped.
+    let image = of_mesos("docker").and_then(self::docker).map(|it| Image {
+        name: it.image,
+        force_pull: it.force_pull,
+        override_entrypoint: false,
+    });
     Some(ContainerBody {
         docker,
-        ipc: if in_docker { None } else { fields.optional("linuxInfo", linux_info) },
+        image,
+        linux: of_mesos("linuxInfo").and_then(linux_info).unwrap_or_default(),
         volumes,
         port_mappings: fields.optional("portMappings", list(port_mapping)),
         docker_port_mappings: older
@@ -103,16 +125,26 @@ fn docker(at: At<'_>) -> Option<Docker> {
     })
 }
 
-/// The built-in runtime has no seccomp filter, so `unconfined` asks for nothing.
-fn linux_info(at: At<'_>) -> Option<Ipc> {
+pub(crate) fn linux_info(at: At<'_>) -> Option<LinuxInfo> {
     let fields = at.fields()?;
-    if let Some(seccomp) = fields.optional("seccomp", |at| at.fields())
-        && seccomp.optional("profileName", nonempty_text).is_some()
-            == seccomp.optional("unconfined", boolean).unwrap_or(false)
-    {
-        fields.at("seccomp")?.breaks("needs either a profileName or unconfined");
+    Some(LinuxInfo {
+        ipc: fields.optional("ipcInfo", ipc),
+        seccomp: fields.optional("seccomp", seccomp),
+    })
+}
+
+fn seccomp(at: At<'_>) -> Option<Seccomp> {
+    let fields = at.fields()?;
+    let profile_name = fields.optional("profileName", nonempty_text);
+    let unconfined = fields.optional("unconfined", boolean).unwrap_or(false);
+    if profile_name.is_some() == unconfined {
+        at.breaks("needs either a profileName or unconfined");
     }
-    let ipc = fields.at("ipcInfo")?.fields()?;
+    Some(Seccomp { profile_name, unconfined })
+}
+
+fn ipc(at: At<'_>) -> Option<Ipc> {
+    let ipc = at.fields()?;
     let shm_size =
         ipc.optional("shmSize", integer(1, i32::MAX.into())).and_then(|it| it.try_into().ok());
     let mode = ipc.required(
@@ -140,7 +172,7 @@ pub(crate) struct ContainerView<'a> {
     docker: Option<DockerView<'a>>,
     volumes: Vec<VolumeView<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    linux_info: Option<serde_json::Value>,
+    linux_info: Option<LinuxInfo>,
     #[serde(skip_serializing_if = "Option::is_none")]
     port_mappings: Option<Vec<PortMappingView<'a>>>,
 }
@@ -176,9 +208,17 @@ impl<'a> ContainerView<'a> {
         let mappings = || container.port_mappings.iter().map(PortMappingView::new).collect();
         Self {
             r#type: if docker.is_some() { "DOCKER" } else { "MESOS" },
-            docker,
+            docker: match &container.engine {
+                Engine::MesosImage(it) => Some(DockerView {
+                    image: &it.name,
+                    force_pull_image: it.force_pull,
+                    privileged: false,
+                    parameters: Vec::new(),
+                }),
+                _ => docker,
+            },
             volumes: container.volumes.iter().map(VolumeView::new).collect(),
-            linux_info: container.ipc.map(|ipc| serde_json::json!({"ipcInfo": ipc})),
+            linux_info: LinuxInfo::of(container),
             port_mappings: (!app.networking.is_host()).then(mappings),
         }
     }

@@ -145,12 +145,6 @@ impl Surroundings {
             }
             (None, None) => (Container::plain(), None),
         };
-        if container.docker().is_none() {
-            let message = "other networks than the host's are only supported for containers of type DOCKER \
-                 by this version";
-            faults.add("/networks", message);
-            return None;
-        }
         let declared = ports.map_or(0, |ports| ports.len());
         let port_mappings = complete(mappings, declared, &networking);
         let container = Some(Container { port_mappings, ..container });
@@ -178,7 +172,7 @@ fn complete(
 }
 
 /// Reads the networks of an app; none is the host's. Noted where they contradict each other.
-fn networking(
+pub(crate) fn networking(
     networks: Vec<NetworkBody>,
     defaults: &AppDefaults<'_>,
     faults: &mut Faults,
@@ -228,9 +222,14 @@ fn networking(
 impl From<ContainerBody> for Container {
     fn from(body: ContainerBody) -> Self {
         Self {
-            engine: body.docker.map_or(Engine::Mesos, Engine::Docker),
+            engine: body
+                .docker
+                .map(Engine::Docker)
+                .or(body.image.map(Engine::MesosImage))
+                .unwrap_or(Engine::Mesos),
             volumes: body.volumes,
-            ipc: body.ipc,
+            ipc: body.linux.ipc,
+            seccomp: body.linux.seccomp,
             port_mappings: body.port_mappings.unwrap_or_default(),
         }
     }

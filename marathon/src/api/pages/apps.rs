@@ -114,9 +114,9 @@ pub(super) fn program(app: &RunSpec) -> String {
             Vec::from_iter(pod.containers.iter().map(|it| &*it.name)).join(", ")
         );
     }
-    let image = app.container.iter().filter_map(|it| Some(&it.docker()?.image));
+    let image = app.container.iter().filter_map(|it| it.image());
     let mut line =
-        Vec::from_iter(image.chain(&app.cmd).chain(&app.args).map(String::as_str)).join(" ");
+        Vec::from_iter(image.chain(app.cmd.iter().chain(&app.args).map(String::as_str))).join(" ");
     if let Some((end, _)) = line.char_indices().nth(80) {
         line.replace_range(end.., "…");
     }

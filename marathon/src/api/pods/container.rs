@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use meros_marathon_core::apps::{Mount, PodContainer, PortDefinition, Protocol, RunSpec};
+use meros_marathon_core::apps::{
+    Container, Engine, Image, Mount, PodContainer, PortDefinition, PortMapping, Protocol, RunSpec,
+};
 use meros_marathon_core::health::{
     CheckCommand, CheckKind, CheckPort, HealthCheck, HealthCheckKind, StatusCheck,
 };
@@ -15,20 +17,40 @@ use meros_service::json::{
 use serde_json::{Value, json};
 
 use super::pruned;
+use crate::api::model::app::resource_limits;
 use crate::api::model::check::command;
+use crate::api::model::container::{LinuxInfo, linux_info};
 use crate::api::model::fetch::{FetchView, fetch};
+use crate::api::model::network::NetworkMode;
 use crate::api::model::port;
 use crate::api::model::unsupported::{NOT_SUPPORTED, unless_empty};
 
 /// Reads one of `containers`. Its task lacks what it inherits from the pod.
-pub(super) fn container(at: At<'_>) -> Option<(PodContainer, Value)> {
+pub(super) fn container(at: At<'_>, mode: NetworkMode) -> Option<(PodContainer, Value)> {
     let fields = at.fields()?;
-    refuse(&fields, &["image", "tty", "linuxInfo", "resourceLimits"]);
+    let endpoints = fields.optional("endpoints", list(|at| endpoint(at, mode))).unwrap_or_default();
+    let mut image = fields.optional("image", image);
+    if let Some(image) = &mut image {
+        image.override_entrypoint = at.value()["exec"]["overrideEntrypoint"] == true;
+    }
+    let LinuxInfo { ipc, seccomp } = fields.optional("linuxInfo", linux_info).unwrap_or_default();
+    let (on_host, port_mappings): (Vec<_>, _) =
+        endpoints.iter().cloned().partition(|_| mode == NetworkMode::Host);
+    let definition = |it: PortMapping| PortDefinition {
+        port: it.host_port.unwrap_or(0),
+        protocol: it.protocol,
+        name: it.name,
+        labels: it.labels,
+    };
+    let engine = image.clone().map_or(Engine::Mesos, Engine::MesosImage);
     let name = fields.required("name", name);
     let mounts = fields.optional("volumeMounts", list(mount)).unwrap_or_default();
     let grace = |at: At<'_>| at.fields()?.optional("killGracePeriodSeconds", span);
     let mut task = RunSpec {
-        ports: fields.optional("endpoints", list(endpoint)).unwrap_or_default(),
+        ports: on_host.into_iter().map(definition).collect(),
+        container: Some(Container { engine, port_mappings, ipc, seccomp, volumes: Vec::new() }),
+        tty: fields.optional("tty", boolean),
+        limits: fields.optional("resourceLimits", resource_limits).unwrap_or_default(),
         require_ports: true,
         env: fields.optional("environment", environment).unwrap_or_default(),
         labels: fields.optional("labels", map(text)).unwrap_or_default(),
@@ -51,22 +73,33 @@ pub(super) fn container(at: At<'_>) -> Option<(PodContainer, Value)> {
         None => {}
     }
     let (health, health_shown) =
-        fields.optional("healthCheck", |at| health_check(&at, &task.ports)).unzip();
-    let (check, check_shown) =
-        fields.optional("check", |at| status_check(&at, &task.ports)).unzip();
+        fields.optional("healthCheck", |at| health_check(&at, &endpoints)).unzip();
+    let (check, check_shown) = fields.optional("check", |at| status_check(&at, &endpoints)).unzip();
     (task.health_checks, task.check) = (health.into_iter().collect(), check);
-    let endpoint = |it: &PortDefinition| {
-        pruned(
-            json!({"name": it.name, "hostPort": it.port, "protocol": Vec::from_iter(it.protocol.as_str().split(',')), "labels": it.labels}),
-        )
+    let endpoint = |it: &PortMapping| {
+        pruned(json!({
+            "name": it.name, "hostPort": it.host_port, "labels": it.labels,
+            "containerPort": (mode != NetworkMode::Host).then_some(it.container_port),
+            "protocol": Vec::from_iter(it.protocol.as_str().split(',')),
+            "networkNames": it.networks,
+        }))
     };
+    let mut exec = program.as_ref().map(exec_shown);
+    if let Some(exec) =
+        exec.as_mut().filter(|_| image.as_ref().is_some_and(|it| it.override_entrypoint))
+    {
+        exec["overrideEntrypoint"] = true.into();
+    }
     let mount =
         |it: &Mount| json!({"name": it.volume, "mountPath": it.path, "readOnly": it.read_only});
     let shown = pruned(json!({
         "name": name,
-        "exec": program.as_ref().map(exec_shown),
+        "exec": exec, "tty": task.tty,
+        "image": image.map(|it| json!({"kind": "DOCKER", "id": it.name, "forcePull": it.force_pull})),
+        "linuxInfo": task.container.as_ref().and_then(LinuxInfo::of),
+        "resourceLimits": at.value().get("resourceLimits"),
         "resources": resources([task.cpus, task.mem, task.disk]),
-        "endpoints": Vec::from_iter(task.ports.iter().map(endpoint)),
+        "endpoints": Vec::from_iter(endpoints.iter().map(endpoint)),
         "environment": task.env,
         "user": task.user,
         "labels": task.labels,
@@ -129,7 +162,7 @@ pub(super) fn environment(at: At<'_>) -> Option<BTreeMap<String, String>> {
 
 fn exec(at: At<'_>) -> Option<CheckCommand> {
     let fields = at.fields()?;
-    // Without an image there is no entrypoint to override.
+    // The image takes it, if there is one.
     fields.optional("overrideEntrypoint", boolean);
     fields.required("command", command)
 }
@@ -141,12 +174,33 @@ fn exec_shown(command: &CheckCommand) -> Value {
     }
 }
 
-fn endpoint(at: At<'_>) -> Option<PortDefinition> {
+fn image(at: At<'_>) -> Option<Image> {
+    let fields = at.fields()?;
+    refuse(&fields, &["pullConfig", "labels"]);
+    fields.required("kind", one_of(&[("DOCKER", ())]));
+    let force_pull = fields.optional("forcePull", boolean).unwrap_or(false);
+    Some(Image {
+        name: fields.required("id", nonempty_text)?,
+        force_pull,
+        override_entrypoint: false,
+    })
+}
+
+fn endpoint(at: At<'_>, mode: NetworkMode) -> Option<PortMapping> {
     let fields = at.fields()?;
     for at in ["containerPort", "networkNames"].into_iter().filter_map(|name| fields.at(name)) {
-        if unless_empty(at.value()) {
+        if mode == NetworkMode::Host && unless_empty(at.value()) {
             at.breaks("is not allowed with host networking");
         }
+    }
+    let container_port = fields.optional("containerPort", port::number).unwrap_or(0);
+    let host_port =
+        fields.optional("hostPort", port::number).or((mode != NetworkMode::Container).then_some(0));
+    if mode == NetworkMode::Container
+        && container_port == 0
+        && host_port.and(fields.at("containerPort")).is_none()
+    {
+        at.breaks("containerPort is required when using container-mode networking");
     }
     let given = fields
         .optional("protocol", list(one_of(&[("tcp", Protocol::Tcp), ("udp", Protocol::Udp)])));
@@ -158,10 +212,13 @@ fn endpoint(at: At<'_>) -> Option<PortDefinition> {
             .at("protocol")?
             .fault("Duplicate protocols within the same endpoint are not allowed")?,
     };
-    Some(PortDefinition {
+    Some(PortMapping {
+        container_port,
+        host_port,
+        service_port: 0,
+        networks: fields.optional("networkNames", list(text)).unwrap_or_default(),
         protocol,
         name: fields.required("name", name),
-        port: fields.optional("hostPort", port::number).unwrap_or(0),
         labels: fields.optional("labels", map(text)).unwrap_or_default(),
     })
 }
@@ -182,7 +239,7 @@ fn mount(at: At<'_>) -> Option<Mount> {
 }
 
 /// What `check` and `healthCheck` have in common.
-fn any_check(at: &At<'_>, ports: &[PortDefinition]) -> Option<(StatusCheck, Value)> {
+fn any_check(at: &At<'_>, ports: &[PortMapping]) -> Option<(StatusCheck, Value)> {
     let fields = at.fields()?;
     let endpoint = |at: At<'_>| {
         let name = text(at.clone())?;
@@ -235,14 +292,14 @@ fn is_https(check: &At<'_>) -> bool {
     check.value()["http"]["scheme"] == "HTTPS"
 }
 
-fn status_check(at: &At<'_>, ports: &[PortDefinition]) -> Option<(StatusCheck, Value)> {
+fn status_check(at: &At<'_>, ports: &[PortMapping]) -> Option<(StatusCheck, Value)> {
     if is_https(at) {
         at.breaks("HTTPS is only supported in health checks");
     }
     any_check(at, ports)
 }
 
-fn health_check(at: &At<'_>, ports: &[PortDefinition]) -> Option<(HealthCheck, Value)> {
+fn health_check(at: &At<'_>, ports: &[PortMapping]) -> Option<(HealthCheck, Value)> {
     let (StatusCheck { kind, interval, timeout, delay }, mut shown) = any_check(at, ports)?;
     let [grace, failures] = numbers(
         &at.fields()?,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_marathon_core::apps::{
-    Backoff, Container, PersistentVolume, Pod, PodContainer, RunSpec, Volume, VolumeSource,
+    Backoff, Container, Ipc, PersistentVolume, Pod, PodContainer, RunSpec, Volume, VolumeSource,
 };
 use meros_service::http::ApiError;
 use meros_service::json::{
@@ -17,7 +17,8 @@ use crate::api::model::app::{self, AppBody};
 use crate::api::model::app_view::{
     ExecutorResourcesView, KillSelectionView, UnreachableView, UpgradeView,
 };
-use crate::api::model::network::{NetworkMode, network};
+use crate::api::model::container::{LinuxInfo, linux_info};
+use crate::api::model::network::{NetworkBody, NetworkMode, NetworkView, network};
 use crate::api::model::persistent_volume::{self, PersistentView, persistent};
 use crate::api::model::{extensions, fetch};
 use crate::api::normalise::{self, AppDefaults};
@@ -27,6 +28,7 @@ use crate::api::{ids, validate};
 const CONTAINERS_MAX: usize = 64;
 /// Where a pod has the fields of an app.
 const PLACES: &[(&str, &str)] = &[
+    ("/container/portMappings", "/endpoints"),
     ("/instances", "/scaling/instances"),
     ("/constraints", "/scheduling/placement/constraints"),
     ("/acceptedResourceRoles", "/scheduling/placement/acceptedResourceRoles"),
@@ -45,6 +47,8 @@ pub(crate) struct PodBody {
     /// Those that aren't persistent end with the instance.
     volumes: Vec<PodVolume>,
     shares_cgroups: Option<bool>,
+    networks: Vec<NetworkBody>,
+    ipc: Option<Ipc>,
 }
 
 /// Without `persistent` and `host` it ends with its instance.
@@ -56,17 +60,13 @@ struct PodVolume {
 
 pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
     let fields = at.fields()?;
-    refuse(&fields, &["secrets", "linuxInfo"]);
+    refuse(&fields, &["secrets"]);
     fields.optional("version", text);
-    if fields
-        .optional("networks", list(network))
-        .iter()
-        .flatten()
-        .any(|it| it.mode != NetworkMode::Host)
-    {
-        fields
-            .at("networks")?
-            .breaks("only the host's network is supported for pods by this version");
+    let networks = fields.optional("networks", list(network)).unwrap_or_default();
+    let mode = networks.first().map_or(NetworkMode::Host, |it| it.mode);
+    let linux = fields.optional("linuxInfo", linux_info).unwrap_or_default();
+    if linux.seccomp.is_some() {
+        fields.at("linuxInfo")?.breaks("seccomp can only be set for containers");
     }
     let mut common = AppBody {
         labels: fields.optional("labels", map(text)),
@@ -83,8 +83,10 @@ pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
     let backoff = fields
         .optional("scheduling", |at| scheduling(&at.fields()?, &mut common))
         .unwrap_or_default();
-    let (id, containers) =
-        (fields.required("id", ids::in_json), fields.required("containers", list(container)));
+    let (id, containers) = (
+        fields.required("id", ids::in_json),
+        fields.required("containers", list(|at| container(at, mode))),
+    );
     match containers.as_ref().map_or(1, Vec::len) {
         0 => fields.at("containers")?.fault("error.minLength")?,
         1..=CONTAINERS_MAX => {}
@@ -94,6 +96,8 @@ pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
     }
     Some(PodBody {
         common,
+        networks,
+        ipc: linux.ipc,
         backoff,
         volumes: fields.optional("volumes", list(volume)).unwrap_or_default(),
         shares_cgroups: fields.optional("legacySharedCgroups", boolean),
@@ -170,6 +174,9 @@ impl PodBody {
         let mut base = normalise::blank(&self.id, &volumes, defaults, existing, &mut found);
         base.container = (!volumes.is_empty()).then(|| Container { volumes, ..Container::plain() });
         let mut spec = normalise::overlay(base, self.common.clone(), &mut found);
+        spec.networking =
+            normalise::networking::networking(self.networks.clone(), defaults, &mut found)
+                .unwrap_or_default();
         let (mut containers, shown): (Vec<_>, Vec<_>) = self.containers.iter().cloned().unzip();
         containers.iter_mut().for_each(|container| inherit(&mut container.task, &spec));
         let hosts: BTreeMap<_, _> =
@@ -180,6 +187,11 @@ impl PodBody {
         let tasks = || containers.iter().map(|container| &container.task);
         (spec.cpus, spec.mem, spec.require_ports, spec.backoff) = (0.0, 0.0, true, self.backoff);
         spec.ports = tasks().flat_map(|task| task.ports.clone()).collect();
+        if self.ipc.is_some() || !spec.networking.is_host() {
+            let shared = spec.container.get_or_insert_with(Container::plain);
+            shared.ipc = self.ipc;
+            shared.port_mappings = tasks().flat_map(RunSpec::port_mappings).cloned().collect();
+        }
         // Stands for the checks of all containers, whose results the core combines.
         spec.health_checks = tasks().flat_map(|task| task.health_checks.clone()).take(1).collect();
         spec.kill_grace = tasks().filter_map(|task| task.kill_grace).max();
@@ -188,7 +200,11 @@ impl PodBody {
             pruned(json!({"name": it.name, "host": it.host, "persistent": persistent}))
         });
         let document = json!({"containers": shown, "volumes": Vec::from_iter(volumes), "legacySharedCgroups": self.shares_cgroups});
-        spec.pod = Some(Pod { containers, document });
+        spec.pod = Some(Pod {
+            containers,
+            document,
+            limits_containers: self.shares_cgroups != Some(true),
+        });
         validate::app(&spec, defaults, existing, &mut found);
         let mut faults = found.moved(PLACES);
         self.validate(&spec, &mut faults);
@@ -214,7 +230,27 @@ impl PodBody {
                 "endpoint names must be unique across all containers",
             ),
             (
-                has_duplicates(spec.service_ports().filter(|port| *port != 0)),
+                has_duplicates(
+                    spec.port_mappings()
+                        .iter()
+                        .map(|it| it.container_port)
+                        .filter(|port| *port != 0),
+                ),
+                "/",
+                "container ports must be unique across all containers",
+            ),
+            (
+                self.shares_cgroups == Some(true)
+                    && containers.iter().any(|it| it.task.limits != Default::default()),
+                "/legacySharedCgroups",
+                "can't be combined with resourceLimits",
+            ),
+            (
+                has_duplicates(
+                    spec.service_ports()
+                        .chain(spec.port_mappings().iter().filter_map(|it| it.host_port))
+                        .filter(|port| *port != 0),
+                ),
                 "/",
                 "host ports must be unique across all containers",
             ),
@@ -241,6 +277,7 @@ impl PodBody {
             let mut found = Faults::default();
 
             fetch::validate(&task.fetch, &mut found);
+            validate::resource_limits(task, &mut found);
 
             for (index, _) in
                 mounts.iter().enumerate().filter(|(_, it)| !declared.contains(&it.volume))
@@ -255,6 +292,7 @@ impl PodBody {
 
 fn inherit(task: &mut RunSpec, pod: &RunSpec) {
     task.id = pod.id.clone();
+    task.networking = pod.networking.clone();
     task.user = task.user.take().or(pod.user.clone());
     task.env = pod.env.clone().into_iter().chain(task.env.clone()).collect();
     task.labels = pod.labels.clone().into_iter().chain(task.labels.clone()).collect();
@@ -281,7 +319,8 @@ pub(crate) fn shown(spec: &RunSpec) -> Value {
         "containers": document("containers"),
         "volumes": document("volumes"),
         "legacySharedCgroups": document("legacySharedCgroups"),
-        "networks": [{"mode": "host"}],
+        "networks": NetworkView::all(&spec.networking),
+        "linuxInfo": spec.container.as_ref().and_then(LinuxInfo::of),
         "executorResources": spec.executor_resources.map(ExecutorResourcesView::new),
         "scaling": {"kind": "fixed", "instances": spec.instances},
         "scheduling": {

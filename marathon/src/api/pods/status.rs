@@ -77,9 +77,11 @@ fn of_container(
     ports: &mut impl Iterator<Item = u16>,
     now: Timestamp,
 ) -> Value {
-    let endpoints = spec.task.ports.iter().zip(ports).map(|(it, port)| {
-        pruned(json!({"name": it.name, "allocatedHostPort": port, "healthy": task.healthy}))
-    });
+    let endpoints =
+        spec.task.port_names().zip(spec.task.needs_host_ports()).map(|(name, has_port)| {
+            let port = has_port.then(|| ports.next());
+            pruned(json!({"name": name, "allocatedHostPort": port, "healthy": task.healthy}))
+        });
     let health = spec.task.health_checks.iter().map(|_| json!({
         "name": "healthy",
         "value": (task.healthy == Some(true)).to_string(),

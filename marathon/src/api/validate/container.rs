@@ -18,10 +18,11 @@ pub(super) fn container(app: &RunSpec, faults: &mut Faults) {
             "may only specify a single container network when using the Docker container engine",
         );
     }
-    for (path, is_asked) in [("/tty", app.tty == Some(true)), ("/gpus", app.gpus > 0)] {
-        if is_asked && app.docker().is_none() {
-            faults.add(path, "is only supported for containers of type DOCKER by this version");
-        }
+    if app.docker().is_none() && app.networking.containers().len() > 1 {
+        faults.add("/networks", "only one container network is supported by this version");
+    }
+    if app.gpus > 0 && app.docker().is_none() {
+        faults.add("/gpus", "is only supported for containers of type DOCKER by this version");
     }
     if app.docker().is_some() && app.check.is_some() {
         faults.add("/check", "AppDefinition must not use 'checks' if using docker");

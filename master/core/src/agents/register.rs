@@ -369,7 +369,7 @@ impl Master {
                     framework: index,
                     role: live.task.role.clone(),
                     agent: registration.index,
-                    resources: live.task.resources.clone(),
+                    resources: live.task.resources.non_shared(),
                 },
             );
         }

@@ -73,7 +73,7 @@ impl Master {
             framework: index,
             role: executor.role,
             agent,
-            resources: executor.resources,
+            resources: executor.resources.non_shared(),
             reason: ReturnReason::TaskEnded,
         };
         self.allocator.handle(now, returned);
@@ -124,7 +124,7 @@ impl Master {
                     framework: index,
                     role: executor.role.clone(),
                     agent,
-                    resources: executor.resources.clone(),
+                    resources: executor.resources.non_shared(),
                 },
             );
             self.add_executor(index, agent, executor);

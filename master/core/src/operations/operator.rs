@@ -42,10 +42,11 @@ impl Master {
         let Some(index) = self.agents.connected(id) else {
             return Err(Refusal::Invalid("No agent found with specified ID".to_owned()));
         };
-        let Some(spec) = self.agents.get(index).map(|agent| agent.spec.clone()) else {
+        let Some((spec, used)) = self.agents.get(index).map(|agent| (&agent.spec, &agent.used))
+        else {
             return Err(Refusal::Invalid("No agent found with specified ID".to_owned()));
         };
-        let context = OperationContext { principal, role: None, agent: &spec };
+        let context = OperationContext { principal, role: None, agent: spec, used };
         let invalid = |why: String| {
             Refusal::Invalid(format!("Invalid {} operation: {why}", operation.name()))
         };

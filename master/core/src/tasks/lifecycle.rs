@@ -188,7 +188,7 @@ impl Master {
             framework: index,
             role: live.task.role.clone(),
             agent: live.agent,
-            resources,
+            resources: resources.non_shared(),
             reason: ReturnReason::TaskEnded,
         };
         self.allocator.handle(now, returned);

@@ -134,9 +134,6 @@ fn creatable(resource: &Resource) -> Result<(), &'static str> {
             Err("is not reserved: persistent volumes are made of reserved disk")
         }
         () if resource.is_revocable() => Err("is revocable, and cannot be a persistent volume"),
-        () if resource.is_shared() => {
-            Err("is shared, which is not supported by this version of Meros")
-        }
         () if volume.mode() != Mode::Rw => Err("has a volume whose mode is not RW"),
         () if volume.host_path.is_some() => Err("has a volume with 'host_path' set"),
         () if volume.container_path().is_empty() => Err("has a volume without a 'container_path'"),
@@ -194,7 +191,7 @@ mod tests {
     use super::*;
     use v1::resource::disk_info::Persistence;
     use v1::resource::reservation_info::Type as Kind;
-    use v1::resource::{DiskInfo, ReservationInfo, RevocableInfo, SharedInfo};
+    use v1::resource::{DiskInfo, ReservationInfo, RevocableInfo};
 
     fn disk() -> v1::Resource {
         v1::Resource {
@@ -281,7 +278,6 @@ mod tests {
             (volume(|_, volume| volume.mode = Some(Mode::Ro.into())), "not RW"),
             (volume(|_, volume| volume.host_path = Some("/".to_owned())), "'host_path'"),
             (volume(|_, volume| volume.container_path = None), "'container_path'"),
-            (volume(|resource, _| resource.shared = Some(SharedInfo::default())), "is shared"),
         ] {
             let error = create(volume).expect_err(fault);
             assert!(error.contains(fault), "{error} should say {fault}");

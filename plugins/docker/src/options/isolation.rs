@@ -6,8 +6,8 @@ use bollard::models::{
     DeviceMapping, DeviceRequest, HostConfigCgroupnsModeEnum as CgroupNamespace,
 };
 use meros_images::small_file;
+use meros_proto::docker_values::{boolean, fields, key_and_value};
 
-use super::values::{boolean, fields, key_and_value};
 use super::{Applied, push};
 use crate::request::Draft;
 

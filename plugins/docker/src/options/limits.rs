@@ -1,8 +1,8 @@
 //! Options for limits: CPUs, memory, processes, block devices.
 
 use bollard::models::{ResourcesBlkioWeightDevice, ResourcesUlimits, ThrottleDevice};
+use meros_proto::docker_values::{boolean, bytes, bytes_or_unlimited, integer, nano_cpus};
 
-use super::values::{boolean, bytes, bytes_or_unlimited, integer, nano_cpus};
 use super::{Applied, push};
 use crate::request::Draft;
 

@@ -8,12 +8,11 @@ mod limits;
 mod network;
 mod process;
 mod storage;
-mod values;
 
 use meros_proto::v1;
 
 pub(crate) use limits::set_ulimit;
-pub(crate) use values::whole_seconds;
+pub(crate) use meros_proto::docker_values::whole_seconds;
 
 use crate::request::Draft;
 

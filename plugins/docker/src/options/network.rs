@@ -3,8 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bollard::models::EndpointSettings;
+use meros_proto::docker_values::{boolean, fields, key_and_value};
 
-use super::values::{boolean, fields, key_and_value};
 use super::{Applied, push};
 use crate::request::Draft;
 

@@ -1,6 +1,7 @@
 //! Options for the process itself: environment, user, terminal, signals, labels, health, log.
 
-use super::values::{boolean, integer, key_and_value, key_value, nanoseconds};
+use meros_proto::docker_values::{boolean, integer, key_and_value, key_value, nanoseconds};
+
 use super::{Applied, push};
 use crate::request::{Draft, Pull};
 

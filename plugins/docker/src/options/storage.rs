@@ -4,8 +4,8 @@ use bollard::models::{
     Mount, MountBindOptions, MountBindOptionsPropagationEnum as Propagation, MountTmpfsOptions,
     MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
 };
+use meros_proto::docker_values::{boolean, bytes, fields, key_and_value, key_value};
 
-use super::values::{boolean, bytes, fields, key_and_value, key_value};
 use super::{Applied, push};
 use crate::request::Draft;
 

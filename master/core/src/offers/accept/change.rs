@@ -27,6 +27,8 @@ pub(crate) struct OperationContext<'a> {
     pub(crate) role: Option<&'a Role>,
     /// The agent of the resources.
     pub(crate) agent: &'a AgentSpec,
+    /// What the agent's tasks and executors have.
+    pub(crate) used: &'a Resources,
 }
 
 impl Operation {
@@ -43,6 +45,13 @@ impl Operation {
             Self::Create(_) => create::conversion(resources, context),
             // Only authorization restricts these. A volume in use isn't part of any offer.
             Self::Unreserve(_) => Ok(Conversion::unreserve(resources)),
+            Self::Destroy(_)
+                if resources.iter().any(|it| {
+                    it.is_shared() && context.used.iter().any(|used| used.is_volume(it))
+                }) =>
+            {
+                Err(ChangeError::Invalid("Persistent volumes in use".to_owned()))
+            }
             Self::Destroy(_) => Ok(Conversion::destroy(resources)),
             Self::Grow(_) | Self::Shrink(_) if !context.agent.can("RESIZE_VOLUME") => {
                 Err(ChangeError::Resizing)
@@ -190,8 +199,18 @@ impl Master {
             let (given, offered) = (given.clone(), pool.role.clone());
             return Err(ChangeError::OtherAllocation { given, offered });
         }
+        if !framework.spec.capabilities.shared_resources && !resources.shared().is_empty() {
+            return Err(ChangeError::Invalid(
+                "shared volumes need the capability SHARED_RESOURCES".to_owned(),
+            ));
+        }
         let principal = framework.spec.principal.as_deref();
-        let context = OperationContext { principal, role: Some(&pool.role), agent: &agent.spec };
+        let context = OperationContext {
+            principal,
+            role: Some(&pool.role),
+            agent: &agent.spec,
+            used: &agent.used,
+        };
         let conversion = operation.conversion(&resources.unallocated(), &context)?;
         let offered = pool.remaining.unallocated();
         let total = &agent.spec.resources;

@@ -107,7 +107,7 @@ impl Master {
                 return Err(LaunchError::Duplicate(spec.id));
             }
             let resources = self.allocation(&left, &spec)?;
-            left.remaining -= &resources;
+            left.remaining -= &resources.non_shared();
             checked.push((spec, resources));
         }
         let executor = checked.first().and_then(|(task, _)| task.executor.clone());
@@ -115,7 +115,7 @@ impl Master {
             executor.ok_or_else(|| LaunchError::Invalid("The task group is empty".to_owned()))?;
         let new = self.new_executor(&left, executor, is_group)?;
         if let Some(new) = &new {
-            left.remaining -= &new.resources;
+            left.remaining -= &new.resources.non_shared();
         }
         Ok(ValidTasks { tasks: checked, new, remaining: left.remaining })
     }

@@ -88,7 +88,8 @@ impl Master {
             // calls that were freed since.
             raw: Bytes::copy_from_slice(&spec.raw),
         };
-        pool.remaining -= &resources;
+        // A shared volume is never allocated to a task, so it is offered again while it is in use.
+        pool.remaining -= &resources.non_shared();
         self.add_task(pool.framework, LiveTask::new(task, pool.agent), out);
         self.agents.send(pool.agent, message, out);
     }

@@ -1,0 +1,180 @@
+//! The command line of the built-in runtime. Names are Mesos's where it has one.
+
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+
+use ipnet::Ipv4Net;
+use meros_images::{Credentials, ImageName, Source};
+use meros_proto::{json, v1};
+use meros_runtime::{bytes, text_file};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+/// How the built-in runtime pulls images and isolates containers.
+#[derive(Debug, Clone, Default, clap::Args)]
+#[group(id = "containers")]
+#[command(next_help_heading = "Containers without Docker")]
+pub struct Flags {
+    /// Replaces Docker Hub for the built-in runtime: a registry, or a directory with `docker save` archives and OCI layouts.
+    #[arg(long, env = "MEROS_DOCKER_REGISTRY", value_name = "URL|PATH")]
+    pub docker_registry: Option<Source>,
+
+    /// The contents of `--docker-config`.
+    #[arg(skip)]
+    pub credentials: Credentials,
+
+    /// Registries that may use plain HTTP. Those on loopback always may.
+    #[arg(
+        long,
+        env = "MEROS_INSECURE_REGISTRIES",
+        value_name = "HOST:PORT[,...]",
+        value_delimiter = ','
+    )]
+    pub insecure_registries: Vec<String>,
+
+    /// Where images are kept [default: `images` in the work directory].
+    #[arg(long, env = "MEROS_DOCKER_STORE_DIR", value_name = "PATH")]
+    pub docker_store_dir: Option<PathBuf>,
+
+    /// `copy` gives each container a copy of its image. With the others, overlayfs is used where it works.
+    #[arg(long, env = "MEROS_IMAGE_PROVISIONER_BACKEND", value_name = "NAME", value_parser = ["overlay", "copy", "aufs", "bind"])]
+    pub image_provisioner_backend: Option<String>,
+
+    /// The most that one pull may unpack [default: 64GB].
+    #[arg(long, env = "MEROS_IMAGE_SIZE_LIMIT", value_name = "BYTES", value_parser = bytes::parse)]
+    pub image_size_limit: Option<u64>,
+
+    /// When unused images are removed [default: {"image_disk_headroom":0.1,"excluded_images":[]}].
+    #[arg(long, env = "MEROS_IMAGE_GC_CONFIG", value_name = "JSON", value_parser = document::<ImageGcConfig>)]
+    pub image_gc_config: Option<ImageGcConfig>,
+
+    /// Isolation for all tasks: `namespaces/pid`, `namespaces/ipc`, `linux/nnp`, `disk/xfs`. Mesos's other names
+    /// have no effect: tasks get what they ask for.
+    #[arg(long, env = "MEROS_ISOLATION", value_name = "NAME[,...]", value_delimiter = ',')]
+    pub isolation: Vec<String>,
+
+    /// The ContainerInfo of tasks and executors that have none.
+    #[arg(long, env = "MEROS_DEFAULT_CONTAINER_INFO", value_name = "JSON", value_parser = document::<v1::ContainerInfo>)]
+    pub default_container_info: Option<v1::ContainerInfo>,
+
+    /// Bridge networks for containers, beside `mesos-bridge`. Without a subnet, a free one in 172.30.0.0/16 is taken.
+    #[arg(long, env = "MEROS_CONTAINER_NETWORKS", value_name = "NAME[=SUBNET][,...]", value_delimiter = ',', value_parser = network)]
+    pub container_networks: Vec<(String, Option<Ipv4Net>)>,
+
+    /// Run images in a user namespace, in which ids 0 to 65535 are the host's from this one on.
+    #[arg(long, env = "MEROS_USERNS_REMAP", value_name = "ID", value_parser = clap::value_parser!(u32).range(65_536..4_000_000_000))]
+    pub userns_remap: Option<u32>,
+
+    /// The capabilities of tasks that name none, as {"capabilities":["NET_RAW"]}.
+    #[arg(long, env = "MEROS_EFFECTIVE_CAPABILITIES", value_name = "JSON", value_parser = document::<v1::CapabilityInfo>)]
+    pub effective_capabilities: Option<v1::CapabilityInfo>,
+
+    /// The capabilities that tasks may ask for. Without it, tasks of root may ask for all, and others for none.
+    #[arg(long, env = "MEROS_BOUNDING_CAPABILITIES", value_name = "JSON", value_parser = document::<v1::CapabilityInfo>)]
+    pub bounding_capabilities: Option<v1::CapabilityInfo>,
+
+    /// A directory with seccomp profiles in Docker's format.
+    #[arg(long, env = "MEROS_SECCOMP_CONFIG_DIR", value_name = "PATH")]
+    pub seccomp_config_dir: Option<PathBuf>,
+
+    /// The profile of tasks that name none. Without it, images get the built-in profile `default`.
+    #[arg(long, env = "MEROS_SECCOMP_PROFILE_NAME", value_name = "FILE")]
+    pub seccomp_profile_name: Option<String>,
+
+    /// The most processes and threads of any task [default: 8192 for images, unless they ask for more].
+    #[arg(long, env = "MEROS_CONTAINER_PIDS_LIMIT", value_name = "COUNT")]
+    pub container_pids_limit: Option<u32>,
+
+    /// The size of a private /dev/shm [default: half of the host's memory].
+    #[arg(long, env = "MEROS_DEFAULT_CONTAINER_SHM_SIZE", value_name = "BYTES", value_parser = bytes::parse)]
+    pub default_container_shm_size: Option<u64>,
+
+    /// Refuse tasks that ask for the host's PID namespace.
+    #[arg(long, env = "MEROS_DISALLOW_SHARING_AGENT_PID_NAMESPACE")]
+    pub disallow_sharing_agent_pid_namespace: bool,
+
+    /// Refuse tasks that ask for the host's IPC namespace.
+    #[arg(long, env = "MEROS_DISALLOW_SHARING_AGENT_IPC_NAMESPACE")]
+    pub disallow_sharing_agent_ipc_namespace: bool,
+
+    /// Directories below which missing host volumes are created.
+    #[arg(
+        long,
+        env = "MEROS_HOST_PATH_VOLUME_FORCE_CREATION",
+        value_name = "PATH[:...]",
+        value_delimiter = ':'
+    )]
+    pub host_path_volume_force_creation: Vec<PathBuf>,
+
+    /// The project ids for `disk/xfs` [default: 5000-10000].
+    #[arg(long, env = "MEROS_XFS_PROJECT_RANGE", value_name = "FIRST-LAST", value_parser = range)]
+    pub xfs_project_range: Option<RangeInclusive<u32>>,
+}
+
+/// Mesos's `ImageGcConfig`. The disk is checked before each pull, so its interval is ignored.
+#[derive(Debug, Clone, Deserialize)]
+pub struct ImageGcConfig {
+    image_disk_headroom: f64,
+    #[serde(default)]
+    excluded_images: Vec<v1::Image>,
+}
+
+impl Flags {
+    /// Reads the value of `--docker-config`, which both runtimes use.
+    ///
+    /// # Errors
+    /// For the operator.
+    pub fn read_credentials(&mut self, value: Option<&str>) -> Result<(), String> {
+        let read = value.map(Credentials::from_flag).transpose();
+        self.credentials =
+            read.map_err(|reason| format!("--docker-config: {reason}"))?.unwrap_or_default();
+        Ok(())
+    }
+
+    pub(super) fn isolates(&self, name: &str) -> bool {
+        self.isolation.iter().any(|it| it.trim() == name)
+    }
+
+    pub(super) fn image_settings(&self) -> meros_images::Settings {
+        let (defaults, gc) = (meros_images::Settings::default(), self.image_gc_config.as_ref());
+        meros_images::Settings {
+            default_source: self.docker_registry.clone(),
+            insecure_registries: self.insecure_registries.clone(),
+            credentials: self.credentials.clone(),
+            image_bytes_max: self.image_size_limit.unwrap_or(defaults.image_bytes_max),
+            disk_headroom: gc.map_or(defaults.disk_headroom, |gc| gc.image_disk_headroom),
+            kept: gc.map(|gc| image_names(&gc.excluded_images)).unwrap_or_default(),
+            ..defaults
+        }
+    }
+}
+
+/// Invalid names can't be in the store.
+pub(super) fn image_names(images: &[v1::Image]) -> Vec<ImageName> {
+    images.iter().filter_map(|image| ImageName::parse(image.docker.as_ref()?.name()).ok()).collect()
+}
+
+fn document<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    json::from_slice(text_file::value_or_file(text)?.as_bytes()).map_err(|error| error.to_string())
+}
+
+fn network(text: &str) -> Result<(String, Option<Ipv4Net>), String> {
+    let Some((name, subnet)) = text.split_once('=') else {
+        return Ok((text.trim().to_owned(), None));
+    };
+    match subnet.trim().parse::<Ipv4Net>() {
+        Ok(subnet) if (16..=30).contains(&subnet.prefix_len()) => {
+            Ok((name.trim().to_owned(), Some(subnet.trunc())))
+        }
+        _ => Err("expecting an IPv4 subnet from /16 to /30, as in web=10.4.1.0/24".to_owned()),
+    }
+}
+
+fn range(text: &str) -> Result<RangeInclusive<u32>, String> {
+    let ends = text.trim_matches(['[', ']']).split_once('-');
+    let range =
+        ends.and_then(|(first, last)| Some(first.trim().parse().ok()?..=last.trim().parse().ok()?));
+    range
+        .filter(|it| *it.start() > 0 && !it.is_empty())
+        .ok_or_else(|| "expecting a range as in 5000-10000".to_owned())
+}

@@ -1,0 +1,107 @@
+//! The agent's image store, which is opened when the first image is needed.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::{fs, io};
+
+use meros_images::{Credentials, Image, LayerFormat, PullRequest, Store, tree};
+use tokio::task::spawn_blocking;
+use tracing::warn;
+
+use super::config::ContainerizerConfig;
+use super::isolators::Privileges;
+use super::live::lock;
+use super::overlay;
+
+#[derive(Debug)]
+pub(super) struct Images {
+    config: ContainerizerConfig,
+    directory: PathBuf,
+    store: OnceLock<Arc<Store>>,
+    opening: Mutex<()>,
+}
+
+impl Images {
+    pub(super) fn new(config: &ContainerizerConfig, instance: &str) -> Arc<Self> {
+        // Agents that share the directory would prune each other's layers.
+        let named = config.flags.docker_store_dir.as_ref().map(|it| it.join(instance));
+        let directory = named.unwrap_or_else(|| config.work_dir.join("images"));
+        Arc::new(Self {
+            config: config.clone(),
+            directory,
+            store: OnceLock::new(),
+            opening: Mutex::default(),
+        })
+    }
+
+    pub(super) fn opened(&self) -> Option<&Store> {
+        self.store.get().map(|store| &**store)
+    }
+
+    pub(super) async fn store(self: &Arc<Self>) -> Result<Arc<Store>, String> {
+        if let Some(store) = self.store.get() {
+            return Ok(Arc::clone(store));
+        }
+        let images = Arc::clone(self);
+        let opened = async { spawn_blocking(move || images.open()).await? };
+        opened
+            .await
+            .map_err(|error| format!("open the image store {}: {error}", self.directory.display()))
+    }
+
+    /// A task may have fetched its credentials into its sandbox.
+    pub(super) async fn get(
+        self: &Arc<Self>,
+        request: &PullRequest,
+        sandbox: &Path,
+    ) -> Result<Arc<Image>, String> {
+        let store = self.store().await?;
+        if let Some(image) = store.cached(request) {
+            return Ok(image);
+        }
+        let (mut request, sandbox) = (request.clone(), sandbox.to_owned());
+        if request.credentials.is_none() {
+            request.credentials = spawn_blocking(move || Credentials::from_sandbox(&sandbox))
+                .await
+                .map_err(|it| it.to_string())??;
+        }
+        store.get(&request).await
+    }
+
+    /// Blocks.
+    pub(super) fn open(&self) -> io::Result<Arc<Store>> {
+        let _opening = lock(&self.opening);
+        if let Some(store) = self.store.get() {
+            return Ok(Arc::clone(store));
+        }
+        let flags = &self.config.flags;
+        let format = LayerFormat {
+            overlay: flags.image_provisioner_backend.as_deref() != Some("copy")
+                && self.has_overlay()?,
+            id_offset: (Privileges::get() == Privileges::Root)
+                .then(|| flags.userns_remap.unwrap_or(0)),
+        };
+        let store =
+            Store::open(&std::path::absolute(&self.directory)?, flags.image_settings(), format)?;
+        overlay::make_scaffold(
+            &store.layers_directory(),
+            &self.config.sandbox_directory,
+            format.id_offset,
+        )?;
+        Ok(Arc::clone(self.store.get_or_init(|| store)))
+    }
+
+    fn has_overlay(&self) -> io::Result<bool> {
+        let probe = self.config.work_dir.join("overlay-probe");
+        tree::remove(&probe)?;
+        let layers = probe.join("layers");
+        fs::create_dir_all(layers.join(overlay::SCAFFOLD))?;
+        let works = Privileges::allow(&[overlay::prepare(&layers, &[], &probe)?]);
+        if !works {
+            warn!(
+                "overlayfs doesn't work in the work directory: each container gets a copy of its image"
+            );
+        }
+        tree::remove(&probe).map(|()| works)
+    }
+}

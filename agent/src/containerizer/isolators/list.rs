@@ -1,0 +1,34 @@
+//! The isolators in the order of their steps.
+
+use super::isolator::Isolator;
+use super::{
+    capabilities, cgroup_limits, devices, ipc, name_files, network, pid, rlimits, root_file_system,
+    seccomp, stdio, user_namespace, volumes, xfs_quota,
+};
+use crate::containerizer::config::ContainerizerConfig;
+
+/// Blocks.
+///
+/// # Errors
+/// The flags ask for something that the host lacks.
+pub(crate) fn all(
+    config: &ContainerizerConfig,
+    instance: &str,
+) -> Result<Vec<Box<dyn Isolator>>, String> {
+    Ok(vec![
+        Box::new(xfs_quota::XfsQuota::new(config)),
+        Box::new(cgroup_limits::CgroupLimits),
+        Box::new(network::Networks::new(config, instance)),
+        Box::new(root_file_system::RootFileSystem),
+        Box::new(pid::Pid),
+        Box::new(ipc::Ipc),
+        Box::new(name_files::NameFiles),
+        Box::new(devices::Devices),
+        Box::new(stdio::Stdio),
+        Box::new(volumes::Volumes),
+        Box::new(rlimits::Rlimits),
+        Box::new(user_namespace::UserNamespace::new(config)?),
+        Box::new(capabilities::Capabilities),
+        Box::new(seccomp::Seccomp::new(config)?),
+    ])
+}

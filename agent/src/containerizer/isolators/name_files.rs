@@ -1,0 +1,122 @@
+//! The host name, `/etc/hosts` and `/etc/resolv.conf`. The containers of a pod share them.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::path::Path;
+use std::{fs, io};
+
+use super::isolator::{Container, Isolator, Plan, c_text};
+use crate::containerizer::request::Network;
+use crate::launcher::setup::{Missing, MountSource, SetupStep};
+
+const FILES: [&str; 3] = ["hostname", "hosts", "resolv.conf"];
+/// The servers behind systemd's resolver on the host's loopback.
+const UPSTREAM_RESOLVER: &str = "/run/systemd/resolve/resolv.conf";
+
+#[derive(Debug)]
+pub(super) struct NameFiles;
+
+impl Isolator for NameFiles {
+    fn prepare(&self, container: &Container<'_>, plan: &mut Plan) -> Result<(), String> {
+        let request = container.request;
+        let id =
+            container.spec.container.as_str().rsplit('.').next().map(|id| &id[..id.len().min(63)]);
+        let hostname =
+            request.hostname.as_deref().or(id.filter(|_| request.network != Network::Inherited));
+        match hostname {
+            Some(name) => {
+                plan.create_namespace(libc::CLONE_NEWUTS);
+                plan.setup.steps.push(SetupStep::Hostname(c_text(name)?));
+            }
+            None => plan.share_namespaces(container, libc::CLONE_NEWUTS),
+        }
+        plan.state.name_files = container.parent.and_then(|(_, parent)| parent.name_files.clone());
+        if hostname.is_some() || !request.hosts.is_empty() || !request.resolver.is_empty() {
+            write(container, plan, hostname)
+                .map_err(|error| format!("write its /etc/hosts and resolv.conf: {error}"))?;
+            plan.state.name_files = Some(container.directory.to_owned());
+        }
+        let (own, has_image) = (plan.state.name_files.clone(), plan.state.has_image);
+        for name in FILES.iter().filter(|_| own.is_some() || has_image) {
+            let target = Path::new("/etc").join(name);
+            let source = own.as_ref().map_or(target.clone(), |directory| directory.join(name));
+            let mount = plan.mount(MountSource::Own(c_text(&source)?), &c_text(target)?);
+            mount.read_only = own.is_none();
+            if !has_image || !source.exists() {
+                mount.missing_target = Missing::Skip;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn write(container: &Container<'_>, plan: &Plan, hostname: Option<&str>) -> io::Result<()> {
+    let inherited = plan.state.name_files.as_deref().unwrap_or(Path::new("/etc"));
+    let [mut name, mut hosts, mut resolver] =
+        FILES.map(|file| meros_images::small_file::read(&inherited.join(file)).unwrap_or_default());
+    if container.request.network != Network::Inherited {
+        hosts = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback".to_owned();
+        resolver = reachable(&resolver);
+        if !resolver.contains("nameserver") {
+            resolver = fs::read_to_string(UPSTREAM_RESOLVER).map_or(resolver, |it| reachable(&it));
+        }
+    }
+    hosts.push('\n');
+    if let Some(hostname) = hostname {
+        name = format!("{hostname}\n");
+        hosts += &format!("{} {name}", plan.state.address.unwrap_or(Ipv4Addr::LOCALHOST));
+    }
+    hosts.extend(
+        container.request.hosts.iter().map(|(address, name)| format!("{address} {name}\n")),
+    );
+    fs::create_dir_all(container.directory)?;
+    for (file, text) in
+        FILES.iter().zip([name, hosts, replace(&resolver, &container.request.resolver)])
+    {
+        let file = container.directory.join(file);
+        fs::write(&file, text)?;
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o644))?;
+        chown(file, container.user.id_offset, container.user.id_offset)?;
+    }
+    Ok(())
+}
+
+/// Without the servers that a bridged container can't reach.
+fn reachable(resolver: &str) -> String {
+    let is_kept = |line: &&str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        ["nameserver", server, ..] => {
+            server.parse().is_ok_and(|it: IpAddr| it.is_ipv4() && !it.is_loopback())
+        }
+        _ => !line.starts_with(['#', ';']),
+    };
+    resolver.lines().filter(is_kept).flat_map(|line| [line, "\n"]).collect()
+}
+
+fn replace(resolver: &str, wanted: &[(&str, String)]) -> String {
+    let kept = resolver
+        .lines()
+        .filter(|line| !wanted.iter().any(|(keyword, _)| line.starts_with(keyword)));
+    let mut text: String = kept.flat_map(|line| [line, "\n"]).collect();
+    for (keyword, separator) in [("nameserver", "\nnameserver "), ("search", " "), ("options", " ")]
+    {
+        let values: Vec<&str> =
+            wanted.iter().filter(|it| it.0 == keyword).map(|it| &*it.1).collect();
+        if !values.is_empty() {
+            text += &format!("{keyword} {}\n", values.join(separator));
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn servers_on_loopback_are_left_out_and_options_replace_their_lines() {
+        let host =
+            reachable("# nameserver\nnameserver 127.0.0.53\nnameserver 192.0.2.9\nsearch old");
+        let wanted = [("search", "a".to_owned()), ("search", "b".to_owned())];
+        assert_eq!(replace(&host, &wanted), "nameserver 192.0.2.9\nsearch a b\n");
+    }
+}

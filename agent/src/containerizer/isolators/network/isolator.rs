@@ -1,0 +1,137 @@
+//! Connects containers to the networks of this agent.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex};
+
+use tracing::warn;
+
+use super::bridge::Bridge;
+use super::proxy::PortProxy;
+use crate::containerizer::config::ContainerizerConfig;
+use crate::containerizer::isolators::isolator::{Container, Isolator, Plan};
+use crate::containerizer::isolators::privileges::Privileges;
+use crate::containerizer::live::{LiveContainer, lock};
+use crate::containerizer::request::{Network, PortMapping};
+use crate::containerizer::state::State;
+use crate::launcher::setup::SetupStep;
+
+#[derive(Debug)]
+pub(crate) struct Networks {
+    bridges: BTreeMap<String, Mutex<Bridge>>,
+    publish_address: Ipv4Addr,
+}
+
+impl Networks {
+    pub(crate) fn new(config: &ContainerizerConfig, instance: &str) -> Self {
+        let publish_address = config.publish_address;
+        let all = [(Network::DEFAULT_BRIDGE.to_owned(), None)]
+            .into_iter()
+            .chain(config.flags.container_networks.clone());
+        let bridges = all.map(|(name, subnet)| {
+            (name.clone(), Mutex::new(Bridge::new(instance, &name, subnet, publish_address)))
+        });
+        Self { bridges: bridges.collect(), publish_address }
+    }
+
+    fn connect(
+        &self,
+        container: &Container<'_>,
+        plan: &mut Plan,
+        name: &str,
+        wanted: Option<Ipv4Addr>,
+    ) -> io::Result<()> {
+        let bridge = self
+            .bridges
+            .get(name)
+            .ok_or_else(|| io::Error::other("it isn't in this agent's --container-networks"))?;
+        if Privileges::get() == Privileges::Root {
+            let mut bridge = lock(bridge);
+            let endpoint = bridge.allocate(wanted)?;
+            (plan.state.bridge, plan.state.address) =
+                (Some(name.to_owned()), Some(endpoint.address.addr()));
+            plan.state.is_proxied = !bridge.publish(endpoint.address.addr(), &plan.state.ports)?;
+            drop(bridge);
+            let namespace = plan.pass(endpoint.create_namespace()?);
+            plan.setup.steps.push(SetupStep::EnterNetwork(namespace));
+            plan.state.namespaces |= libc::CLONE_NEWNET;
+        } else {
+            plan.create_namespace(libc::CLONE_NEWNET);
+            plan.state.is_proxied = true;
+        }
+        self.proxy(container.live, &plan.state)
+    }
+
+    fn proxy(&self, live: &Arc<LiveContainer>, state: &State) -> io::Result<()> {
+        for PortMapping { host, container, udp } in state.ports.iter().filter(|_| state.is_proxied)
+        {
+            if *udp {
+                return Err(io::Error::other(
+                    "publishing UDP ports needs root and the program nft",
+                ));
+            }
+            let proxy =
+                PortProxy::bind((self.publish_address, *host).into(), Arc::clone(live), *container);
+            // It ends with the container.
+            tokio::spawn(
+                proxy
+                    .map_err(|error| io::Error::other(format!("listen on port {host}: {error}")))?
+                    .run(),
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Isolator for Networks {
+    fn prepare(&self, container: &Container<'_>, plan: &mut Plan) -> Result<(), String> {
+        match &container.request.network {
+            Network::Inherited => {
+                plan.share_namespaces(container, libc::CLONE_NEWNET);
+                plan.state.address = container.parent.and_then(|(_, parent)| parent.address);
+                return Ok(());
+            }
+            Network::LoopbackOnly => plan.create_namespace(libc::CLONE_NEWNET),
+            Network::Bridge { name, address, ports } => {
+                plan.state.ports.clone_from(ports);
+                self.connect(container, plan, name, *address)
+                    .map_err(|error| format!("join the network {name:?}: {error}"))?;
+            }
+        }
+        plan.setup.steps.push(SetupStep::InitNetwork);
+        Ok(())
+    }
+
+    fn recover(&self, running: &[Arc<LiveContainer>]) {
+        let states = || running.iter().filter_map(|live| Some((live, live.state()?)));
+        for (name, bridge) in &self.bridges {
+            let members: Vec<_> =
+                states().map(|it| it.1).filter(|it| it.bridge.as_ref() == Some(name)).collect();
+            report(if members.is_empty() {
+                lock(bridge).remove()
+            } else {
+                lock(bridge).recover(&members)
+            });
+        }
+        states().for_each(|(live, state)| report(self.proxy(live, state)));
+    }
+
+    fn release(&self, state: &State) {
+        if let Some((bridge, address)) =
+            state.bridge.as_ref().and_then(|name| self.bridges.get(name)).zip(state.address)
+        {
+            report(lock(bridge).release(address, &state.ports));
+        }
+    }
+
+    fn shut_down(&self) {
+        self.bridges.values().for_each(|bridge| report(lock(bridge).remove()));
+    }
+}
+
+fn report(result: io::Result<()>) {
+    if let Err(error) = result {
+        warn!(error = &error as &dyn std::error::Error, "could not update a container network");
+    }
+}

@@ -1,0 +1,127 @@
+//! A bridge's nftables table: masquerading, and one map of all published ports. Blocks.
+
+use std::collections::HashMap;
+use std::fs;
+use std::io::{self, Write};
+use std::net::Ipv4Addr;
+use std::process::{Command, Stdio};
+
+use ipnet::Ipv4Net;
+
+use crate::containerizer::request::PortMapping;
+use crate::containerizer::state::State;
+
+#[derive(Debug)]
+pub(super) struct Nat {
+    table: String,
+    /// By key of the map. A port may be given to a new container before the old one is released.
+    owners: HashMap<String, Ipv4Addr>,
+}
+
+impl Nat {
+    /// Replaces the table in one transaction.
+    pub(super) fn create(
+        bridge: &str,
+        subnet: Ipv4Net,
+        publish_address: Ipv4Addr,
+        members: &[&State],
+    ) -> io::Result<Self> {
+        let local = match publish_address {
+            Ipv4Addr::UNSPECIFIED => "fib daddr type local".to_owned(),
+            address => format!("ip daddr {address}"),
+        };
+        let forward = format!("{local} dnat ip to meta l4proto . th dport map @ports");
+        let mut script = format!(
+            "add table ip {bridge}
+            delete table ip {bridge}
+            table ip {bridge} {{
+                map ports {{ type inet_proto . inet_service : ipv4_addr . inet_service; }}
+                chain guard {{
+                    type filter hook prerouting priority -300
+                    iifname {bridge} ip daddr 127.0.0.0/8 drop
+                    iifname {bridge} ip saddr 127.0.0.0/8 drop
+                }}
+                chain incoming {{ type nat hook prerouting priority -100; ip daddr != 127.0.0.0/8 {forward}; }}
+                chain own {{ type nat hook output priority -100; {forward}; }}
+                chain outgoing {{
+                    type nat hook postrouting priority 100
+                    ip saddr {subnet} ip daddr != {subnet} oifname != {bridge} masquerade
+                    ip saddr {{ 127.0.0.0/8, {subnet} }} ip daddr {subnet} ct status dnat masquerade
+                }}
+            }}\n"
+        );
+        let mut nat = Self { table: bridge.to_owned(), owners: HashMap::new() };
+        for (address, state) in
+            members.iter().filter(|it| !it.is_proxied).filter_map(|it| Some((it.address?, it)))
+        {
+            script += &nat.additions(address, &state.ports);
+            nat.owners.extend(state.ports.iter().map(|port| (key(port), address)));
+        }
+        run(&script)?;
+        // For ports on 127.0.0.1. The chain `guard` keeps containers from using it to reach the host's loopback.
+        fs::write(format!("/proc/sys/net/ipv4/conf/{bridge}/route_localnet"), "1")?;
+        fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
+        Ok(nat)
+    }
+
+    pub(super) fn remove(bridge: &str) {
+        // There is none where `nft` is missing.
+        let _ = run(&format!("delete table ip {bridge}\n"));
+    }
+
+    pub(super) fn publish(&mut self, address: Ipv4Addr, ports: &[PortMapping]) -> io::Result<()> {
+        run(&self.additions(address, ports))?;
+        self.owners.extend(ports.iter().map(|port| (key(port), address)));
+        Ok(())
+    }
+
+    pub(super) fn withdraw(&mut self, address: Ipv4Addr, ports: &[PortMapping]) -> io::Result<()> {
+        let mut script = String::new();
+        for key in ports.iter().map(key) {
+            if self.owners.get(&key) == Some(&address) {
+                script += &self.deletion(&key);
+                self.owners.remove(&key);
+            }
+        }
+        run(&script)
+    }
+
+    fn additions(&self, address: Ipv4Addr, ports: &[PortMapping]) -> String {
+        let stale = ports.iter().map(key).filter(|key| self.owners.contains_key(key));
+        let add = |port| {
+            format!(
+                "add element ip {} ports {{ {} : {address} . {} }}\n",
+                self.table,
+                key(port),
+                port.container
+            )
+        };
+        stale.map(|key| self.deletion(&key)).chain(ports.iter().map(add)).collect()
+    }
+
+    fn deletion(&self, key: &str) -> String {
+        format!("delete element ip {} ports {{ {key} }}\n", self.table)
+    }
+}
+
+fn key(port: &PortMapping) -> String {
+    format!("{} . {}", if port.udp { libc::IPPROTO_UDP } else { libc::IPPROTO_TCP }, port.host)
+}
+
+fn run(script: &str) -> io::Result<()> {
+    if script.is_empty() {
+        return Ok(());
+    }
+    let started =
+        Command::new("nft").args(["-f", "-"]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let mut nft = started.map_err(|error| io::Error::other(format!("run nft: {error}")))?;
+    let written = nft.stdin.take().map_or(Ok(()), |mut input| input.write_all(script.as_bytes()));
+    let output = nft.wait_with_output()?;
+    if output.status.success() {
+        return written;
+    }
+    Err(io::Error::other(format!(
+        "nft: {}",
+        String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default()
+    )))
+}

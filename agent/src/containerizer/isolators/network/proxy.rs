@@ -1,0 +1,90 @@
+//! Forwards TCP connections to the loopback address inside a container's network namespace.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
+use rustix::thread::{ThreadNameSpaceType, move_into_thread_name_spaces};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::task::JoinSet;
+
+use crate::containerizer::live::LiveContainer;
+use crate::launcher::clone::in_helper_process;
+use crate::launcher::pidfd;
+
+/// For each port. They take the agent's descriptors.
+const CONNECTIONS_MAX: usize = 1024;
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+pub(crate) struct PortProxy {
+    listener: TcpListener,
+    container: Arc<LiveContainer>,
+    port: u16,
+}
+
+impl PortProxy {
+    pub(crate) fn bind(
+        address: SocketAddr,
+        container: Arc<LiveContainer>,
+        port: u16,
+    ) -> io::Result<Self> {
+        let listener = std::net::TcpListener::bind(address)?;
+        listener.set_nonblocking(true)?;
+        Ok(Self { listener: TcpListener::from_std(listener)?, container, port })
+    }
+
+    pub(crate) fn address(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+
+    /// Returns when the container has ended.
+    pub(crate) async fn run(self) {
+        let mut connections = JoinSet::new();
+        loop {
+            tokio::select! {
+                _ = self.container.end.wait() => return connections.detach_all(),
+                Some(_) = connections.join_next() => {}
+                accepted = self.listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
+                    Ok((client, _)) => _ = connections.spawn(forward(client, Arc::clone(&self.container), self.port)),
+                    Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
+                },
+            }
+        }
+    }
+
+    /// A socket stays in the namespace in which it was created.
+    #[expect(unsafe_code, reason = "a helper process that shares our memory")]
+    pub(crate) async fn connect(container: &LiveContainer, port: u16) -> io::Result<TcpStream> {
+        let (pid, state) =
+            container.pid().zip(container.state()).ok_or(io::ErrorKind::ConnectionRefused)?;
+        let process = pidfd::open(pid)?;
+        let mut namespaces = ThreadNameSpaceType::NETWORK;
+        namespaces.set(ThreadNameSpaceType::USER, state.has(libc::CLONE_NEWUSER));
+        let create = || {
+            move_into_thread_name_spaces(process.as_fd(), namespaces)?;
+            rustix::net::socket_with(
+                AddressFamily::INET,
+                SocketType::STREAM,
+                SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
+                None,
+            )
+        };
+        // SAFETY: two system calls.
+        let socket = unsafe { in_helper_process(create)? };
+        TcpSocket::from_std_stream(socket.into()).connect((Ipv4Addr::LOCALHOST, port).into()).await
+    }
+}
+
+async fn forward(
+    mut client: TcpStream,
+    container: Arc<LiveContainer>,
+    port: u16,
+) -> io::Result<()> {
+    let mut server = PortProxy::connect(&container, port).await?;
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
+    tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop)
+}

@@ -1,0 +1,91 @@
+//! An image as the root file system, with `/dev`, `/sys` and the sandbox.
+
+use std::ffi::CStr;
+use std::fs;
+use std::io;
+use std::os::unix::fs::chown;
+use std::path::{Path, PathBuf};
+
+use meros_images::{Image, tree};
+use rustix::mount::MountFlags;
+
+use super::isolator::{Container, Isolator, Plan, c_text, file_system};
+use super::privileges::Privileges;
+use crate::containerizer::overlay;
+use crate::launcher::setup::{MountSource, SetupStep};
+use crate::sandbox::paths;
+
+#[derive(Debug)]
+pub(super) struct RootFileSystem;
+
+impl Isolator for RootFileSystem {
+    fn prepare(&self, container: &Container<'_>, plan: &mut Plan) -> Result<(), String> {
+        let Some(image) = container.image else { return Ok(()) };
+        let root = mount_image(container, plan, image, container.directory)?;
+        plan.mounts.push(SetupStep::SelectRoot(c_text(root)?));
+        let with_devices = |kind: &CStr, options: &CStr| MountSource::FileSystem {
+            kind: kind.into(),
+            flags: MountFlags::NOSUID.bits(),
+            options: options.into(),
+        };
+        plan.mount(with_devices(c"tmpfs", c"mode=755,size=64m"), c"/dev");
+        plan.mounts.push(SetupStep::PopulateDev);
+        plan.mount(with_devices(c"devpts", c"newinstance,ptmxmode=0666,mode=0620"), c"/dev/pts");
+        // Only the owner of a network namespace may mount its sysfs.
+        let may_mount = Privileges::get() == Privileges::Root || plan.state.has(libc::CLONE_NEWNET);
+        let sys =
+            if may_mount { file_system(c"sysfs", c"") } else { MountSource::Own(c"/sys".into()) };
+        plan.mount(sys, c"/sys").read_only = true;
+        show_limits(container, plan)?;
+        let (base, below) = paths::split(&container.spec.sandbox, &container.spec.container);
+        let path = Path::new(".").join(below);
+        plan.mount(
+            MountSource::Beneath { base: c_text(base)?, path: c_text(path)? },
+            &c_text(container.sandbox())?,
+        );
+        Ok(())
+    }
+}
+
+/// Runtimes such as the JVM size themselves by the cgroups that they see.
+fn show_limits(container: &Container<'_>, plan: &mut Plan) -> Result<(), String> {
+    let isolation = std::mem::take(&mut plan.cgroups);
+    for (index, (cgroup, hierarchy)) in container.cgroups.with_limits(&isolation).enumerate() {
+        if index == 0 {
+            plan.setup.steps.push(SetupStep::CgroupNamespace);
+            plan.state.namespaces |= libc::CLONE_NEWCGROUP;
+        }
+        if index == 0 && hierarchy != Path::new("/sys/fs/cgroup") {
+            plan.mount(file_system(c"tmpfs", c"mode=755,size=4k"), c"/sys/fs/cgroup");
+        }
+        plan.mount(MountSource::Own(c_text(cgroup)?), &c_text(hierarchy)?).read_only = true;
+    }
+    plan.cgroups = isolation;
+    Ok(())
+}
+
+/// Provides a writable view of an image whose changes go to `directory`, and returns its path.
+pub(super) fn mount_image(
+    container: &Container<'_>,
+    plan: &mut Plan,
+    image: &Image,
+    directory: &Path,
+) -> Result<PathBuf, String> {
+    let store = container.store.ok_or("the image store is not open")?;
+    let (root, layers) = (directory.join(overlay::UPPER), store.layers_directory());
+    let step = || -> io::Result<SetupStep> {
+        if store.format().overlay {
+            let step = overlay::prepare(&layers, &image.layers, directory)?;
+            container.user.id_offset.map_or(Ok(()), |id| chown(&root, Some(id), Some(id)))?;
+            return Ok(step);
+        }
+        fs::create_dir_all(directory)?;
+        [&layers.join(overlay::SCAFFOLD)]
+            .into_iter()
+            .chain(&image.layers)
+            .try_for_each(|layer| tree::copy_layer(layer, &root))?;
+        c_text(&root).map(SetupStep::BindOntoItself).map_err(io::Error::other)
+    };
+    plan.mounts.push(step().map_err(|error| format!("prepare the image's file system: {error}"))?);
+    Ok(root)
+}

@@ -1,0 +1,122 @@
+//! Volumes as mounts. Only the container sees them, so deleting a sandbox never reaches their files.
+//!
+//! Where links in the sandbox give the same result, a container without an image keeps those: they need no
+//! privileges, and an executor's can change while it runs.
+
+use std::io;
+use std::path::{Component, Path};
+
+use rustix::mount::MountFlags;
+
+use super::isolator::{Container, Isolator, Plan, c_text};
+use super::privileges::Privileges;
+use super::root_file_system::mount_image;
+use crate::containerizer::layout;
+use crate::containerizer::request::{Volume, VolumeSource};
+use crate::launcher::setup::{Missing, MountSource, SetupStep};
+use crate::sandbox::directory::Directory;
+use crate::sandbox::volumes::unlink;
+
+#[derive(Debug)]
+pub(super) struct Volumes;
+
+impl Isolator for Volumes {
+    fn prepare(&self, container: &Container<'_>, plan: &mut Plan) -> Result<(), String> {
+        let (links, has_image) = (layout::links(container.spec), plan.state.has_image);
+        let mut images = container.volume_images.iter().enumerate();
+        let mut mounts = Vec::new();
+        for volume in &container.request.volumes {
+            let failed = |error: io::Error| format!("volume {:?}: {error}", volume.target);
+            if let Some(link) = links.iter().find(|link| link.container_path == volume.target) {
+                if !has_image
+                    && (!volume.read_only || Privileges::get() == Privileges::NoNamespaces)
+                {
+                    continue;
+                }
+                unlink(&container.spec.sandbox, link).map_err(failed)?;
+            }
+            create_source(container, volume).map_err(failed)?;
+            let source = match &volume.source {
+                VolumeSource::Host(path) => MountSource::Host(c_text(path)?),
+                VolumeSource::Beneath { base, path } => MountSource::Beneath {
+                    base: c_text(base)?,
+                    path: c_text(Path::new(".").join(path))?,
+                },
+                VolumeSource::Tmpfs(options) => tmpfs(options)?,
+                VolumeSource::Image(_) => {
+                    let (index, image) = images.next().ok_or("an image is missing")?;
+                    let directory = container.directory.join(format!("volume-{index}"));
+                    MountSource::Own(c_text(mount_image(container, plan, image, &directory)?)?)
+                }
+            };
+            mounts.push((volume, source));
+        }
+        if let Some(user) =
+            container.user.on_host().filter(|_| !container.user.is_privileged && !mounts.is_empty())
+        {
+            plan.mounts.push(SetupStep::SetGroups { gid: user.gid, groups: user.groups });
+            plan.mounts.push(SetupStep::LimitAccess { uid: user.uid });
+        }
+        // Outer mounts first; but without an image, one at `/tmp` may hide the sandbox.
+        mounts.sort_by_key(|(it, _)| (it.target.is_absolute(), it.target.components().count()));
+        for (volume, source) in mounts {
+            let mount = plan.mount(source, &c_text(container.sandbox().join(&volume.target))?);
+            mount.read_only = volume.read_only;
+            if volume.target.is_relative() {
+                mount.missing_target = Missing::Create;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn create_source(container: &Container<'_>, volume: &Volume) -> io::Result<()> {
+    if container.image.is_none() && volume.target.is_absolute() && !volume.target.exists() {
+        return Err(io::Error::other(
+            "without an image, an absolute container path must exist on the host",
+        ));
+    }
+    let owner = container.user.owner();
+    match &volume.source {
+        VolumeSource::Beneath { base, path }
+            if base.join(path).symlink_metadata().is_ok_and(|it| it.is_file()) =>
+        {
+            Ok(())
+        }
+        VolumeSource::Beneath { base, path } => {
+            Directory::open(base)?.make_beneath(path, owner).map(drop)
+        }
+        VolumeSource::Host(path) if !path.exists() => {
+            let allowed = &container.config.flags.host_path_volume_force_creation;
+            let is_plain = path.components().all(|part| part != Component::ParentDir);
+            let as_docker = container.request.is_docker && container.user.is_privileged;
+            match allowed.iter().find_map(|base| Some((base, path.strip_prefix(base).ok()?))) {
+                Some((base, below)) if is_plain => {
+                    Directory::open(base)?.make_beneath(below, owner).map(drop)
+                }
+                _ if as_docker => std::fs::create_dir_all(path),
+                _ => Err(io::Error::other(format!(
+                    "Path {path:?} in HOST_PATH volume does not exist"
+                ))),
+            }
+        }
+        _ => Ok(()),
+    }
+}
+
+fn tmpfs(options: &str) -> Result<MountSource, String> {
+    let (mut flags, mut data) = (MountFlags::NOSUID | MountFlags::NODEV, Vec::new());
+    for option in options.split_terminator(',') {
+        match option.split('=').next().unwrap_or_default() {
+            "size" | "mode" | "uid" | "gid" | "nr_inodes" => data.push(option),
+            "noexec" => flags |= MountFlags::NOEXEC,
+            "rw" | "exec" | "nosuid" | "nodev" => {}
+            _ => return Err(format!("the tmpfs option {option:?} is not supported")),
+        }
+    }
+    Ok(MountSource::FileSystem {
+        kind: c"tmpfs".into(),
+        flags: flags.bits(),
+        options: c_text(data.join(","))?,
+    })
+}

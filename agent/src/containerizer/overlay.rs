@@ -1,0 +1,61 @@
+//! The directories and options of overlay mounts. Blocks.
+
+use std::ffi::CString;
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+
+use crate::launcher::setup::SetupStep;
+
+/// Takes a container's changes, and is the mount point too.
+pub(super) const UPPER: &str = "root";
+/// Relative to the store's layers: the lowest layer of every container, with the usual mount points.
+/// Creating them for each container would take longer than its mounts.
+pub(super) const SCAFFOLD: &str = "../scaffold";
+
+pub(super) fn make_scaffold(layers: &Path, sandbox: &Path, owner: Option<u32>) -> io::Result<()> {
+    let root = layers.join(SCAFFOLD);
+    let sandbox = sandbox.strip_prefix("/").unwrap_or(sandbox);
+    for path in
+        ["dev", "etc", "proc", "sys", "tmp"].map(Path::new).into_iter().chain(sandbox.ancestors())
+    {
+        make_directory(&root.join(path), if path == "tmp" { 0o1777 } else { 0o755 })?;
+        chown(root.join(path), owner, owner)?;
+    }
+    let files = ["etc/hosts", "etc/hostname", "etc/resolv.conf"].map(|file| root.join(file));
+    files.iter().filter(|file| !file.exists()).try_for_each(|file| File::create(file).map(drop))
+}
+
+/// `lower` are directories in `layers`, lowest first.
+pub(super) fn prepare(layers: &Path, lower: &[PathBuf], directory: &Path) -> io::Result<SetupStep> {
+    let (upper, work) = (directory.join(UPPER), directory.join("work"));
+    make_directory(&upper, 0o755)?;
+    fs::create_dir(&work)?;
+    let names = lower.iter().rev().filter_map(|layer| layer.file_name()?.to_str());
+    let lower = names.chain([SCAFFOLD]).collect::<Vec<_>>().join(":");
+    let escape = |path: &Path| path.to_string_lossy().replace('\\', "\\\\").replace(',', "\\,");
+    let rootless = if rustix::process::geteuid().is_root() { "" } else { ",userxattr" };
+    // Without `volatile`, the end of each container would sync the whole disk.
+    let options = format!(
+        "volatile{rootless},upperdir={},workdir={},lowerdir={lower}",
+        escape(&upper),
+        escape(&work)
+    );
+    if options.len() >= rustix::param::page_size() {
+        return Err(io::Error::other("the work directory's path is too long for so many layers"));
+    }
+    let path = |path: &Path| CString::new(path.as_os_str().as_bytes());
+    Ok(SetupStep::Overlay {
+        layers: path(layers)?,
+        target: path(&upper)?,
+        options: CString::new(options)?,
+    })
+}
+
+/// Whatever the agent's umask is.
+fn make_directory(path: &Path, mode: u32) -> io::Result<()> {
+    fs::create_dir_all(path)?;
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}

@@ -1,0 +1,129 @@
+//! Chooses the user of a container's process. Blocks on the name service.
+//!
+//! The master authorized the task's user by name. So an image chooses the user only where that gives the
+//! task nothing: if the task is root's anyway, or the image runs in a user namespace.
+
+use std::collections::HashMap;
+
+use meros_images::{Image, ImageUser};
+
+use super::request::Request;
+use super::spec::LaunchSpec;
+use super::user::{self, User, UserError};
+use crate::launcher::wire::Credentials;
+
+pub(super) const ROOT: &str = "root";
+
+#[derive(Debug, Default)]
+pub(crate) struct ProcessUser {
+    /// As the container sees them. `None`: the agent's own.
+    pub(super) credentials: Option<Credentials>,
+    /// The task may have whatever the agent has.
+    pub(super) is_privileged: bool,
+    pub(super) id_offset: Option<u32>,
+    pub(super) home: Option<String>,
+}
+
+/// The host's users of one batch of launches, each looked up once.
+#[derive(Default)]
+pub(super) struct Users(HashMap<String, Credentials>);
+
+impl Users {
+    /// `id_offset`: that of the user namespace for images.
+    pub(super) fn choose(
+        &mut self,
+        spec: &LaunchSpec,
+        request: &Request,
+        image: Option<&Image>,
+        id_offset: Option<u32>,
+    ) -> Result<ProcessUser, String> {
+        if !rustix::process::geteuid().is_root() {
+            return Ok(ProcessUser {
+                is_privileged: true,
+                home: image.map(|_| "/root".to_owned()),
+                ..ProcessUser::default()
+            });
+        }
+        let of_exec = spec.exec().and_then(|exec| exec.user.as_deref());
+        let is_privileged = spec.user.as_deref().is_none_or(|name| name == ROOT);
+        if let Some(image) = image.filter(|_| is_privileged || id_offset.is_some()) {
+            // With Docker, the task's user only owns the sandbox.
+            let of_command = spec.command.user.as_deref().filter(|_| !request.is_docker);
+            let name = of_exec
+                .or(request.user.as_deref())
+                .or(of_command)
+                .or(image.process.user.as_deref());
+            return Ok(ProcessUser {
+                is_privileged,
+                id_offset,
+                ..of_image(image.user(name.unwrap_or(ROOT))?)
+            });
+        }
+        if request.user.is_some() {
+            return Err("only tasks of root can have the option user".to_owned());
+        }
+        let Some(name) = of_exec.or(spec.user.as_deref()).filter(|name| *name != ROOT) else {
+            return Ok(ProcessUser { is_privileged, ..ProcessUser::default() });
+        };
+        match (self.find(name), image) {
+            (Err(UserError::Unknown(_)), Some(image)) => {
+                without_root(image.user(name)?, name).map(of_image)
+            }
+            (found, _) => Ok(ProcessUser {
+                credentials: Some(found.map_err(describe)?),
+                is_privileged,
+                ..ProcessUser::default()
+            }),
+        }
+    }
+
+    pub(super) fn find(&mut self, name: &str) -> Result<Credentials, UserError> {
+        if let Some(known) = self.0.get(name) {
+            return Ok(known.clone());
+        }
+        let User { uid, gid, groups } = user::find(name)?;
+        Ok(self.0.entry(name.to_owned()).or_insert(Credentials { uid, gid, groups }).clone())
+    }
+}
+
+impl ProcessUser {
+    pub(super) fn on_host(&self) -> Option<Credentials> {
+        // Ids beyond the namespace's fail when the process takes them.
+        let shift =
+            |id: &u32| self.id_offset.map_or(*id, |offset| offset + id.min(&u16::MAX.into()));
+        let Credentials { uid, gid, groups } = self.credentials.as_ref()?;
+        Some(Credentials {
+            uid: shift(uid),
+            gid: shift(gid),
+            groups: groups.iter().map(shift).collect(),
+        })
+    }
+
+    /// Root needs no files handed over.
+    pub(super) fn owner(&self) -> Option<(u32, u32)> {
+        self.on_host().map(|user| (user.uid, user.gid)).filter(|(uid, _)| *uid != 0)
+    }
+}
+
+fn of_image(ImageUser { uid, gid, groups, home }: ImageUser) -> ProcessUser {
+    ProcessUser {
+        credentials: Some(Credentials { uid, gid, groups }),
+        home: Some(home),
+        ..ProcessUser::default()
+    }
+}
+
+fn without_root(user: ImageUser, name: &str) -> Result<ImageUser, String> {
+    if user.uid == 0 {
+        return Err(format!("the user {name:?} is root in the image: run the task as root"));
+    }
+    let gid = if user.gid == 0 { user.uid } else { user.gid };
+    Ok(ImageUser { gid, groups: vec![gid], ..user })
+}
+
+pub(super) fn describe(error: UserError) -> String {
+    match &error {
+        UserError::Lookup { source, .. } => format!("{error}: {source}"),
+        UserError::Unknown(_) => error.to_string(),
+    }
+}

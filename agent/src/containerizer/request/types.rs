@@ -1,0 +1,112 @@
+//! The validated wishes of a container.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+
+use meros_images::PullRequest;
+use meros_plugin_api::container_runtime::TerminalSize;
+use meros_proto::v1;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Default)]
+pub(crate) struct Request {
+    /// Of type DOCKER, whose command and volumes follow other rules.
+    pub(crate) is_docker: bool,
+    pub(crate) image: Option<PullRequest>,
+    pub(crate) read_only_root: bool,
+    pub(crate) volumes: Vec<Volume>,
+
+    pub(crate) entrypoint: Option<String>,
+    pub(crate) env: Vec<(String, String)>,
+    pub(crate) user: Option<String>,
+    pub(crate) working_directory: Option<String>,
+    pub(crate) stop_signal: Option<i32>,
+    pub(crate) terminal: Option<TerminalSize>,
+    /// Standard input stays open for `attach`.
+    pub(crate) interactive: bool,
+
+    pub(crate) network: Network,
+    pub(crate) hostname: Option<String>,
+    pub(crate) hosts: Vec<(IpAddr, String)>,
+    /// Keywords of `resolv.conf` with a value.
+    pub(crate) resolver: Vec<(&'static str, String)>,
+
+    pub(crate) linux: v1::LinuxInfo,
+    pub(crate) shm_bytes: Option<u64>,
+    pub(crate) added_capabilities: u64,
+    pub(crate) dropped_capabilities: u64,
+    pub(crate) no_new_privileges: bool,
+    /// Path on the host, path in the container, and access as in `rwm`.
+    pub(crate) devices: Vec<(PathBuf, PathBuf, String)>,
+
+    pub(crate) rlimits: Vec<v1::r_limit_info::RLimit>,
+    pub(crate) pids_limit: Option<u32>,
+    pub(crate) cpu_burst_us: Option<u128>,
+    pub(crate) io_limits: Vec<(IoLimit, PathBuf, u64)>,
+    /// Page size and limit, in bytes.
+    pub(crate) huge_pages: Vec<(u64, u64)>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) enum Network {
+    /// The host's, or the parent container's.
+    #[default]
+    Inherited,
+    LoopbackOnly,
+    Bridge {
+        name: String,
+        address: Option<Ipv4Addr>,
+        ports: Vec<PortMapping>,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PortMapping {
+    pub(crate) host: u16,
+    pub(crate) container: u16,
+    pub(crate) udp: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Volume {
+    pub(crate) source: VolumeSource,
+    /// Absolute, or relative to the sandbox; without `..`.
+    pub(crate) target: PathBuf,
+    pub(crate) read_only: bool,
+}
+
+#[derive(Debug)]
+pub(crate) enum VolumeSource {
+    Host(PathBuf),
+    /// A path below a sandbox or persistent volume, created if it is missing.
+    Beneath {
+        base: PathBuf,
+        path: PathBuf,
+    },
+    /// With its mount options.
+    Tmpfs(String),
+    Image(Box<PullRequest>),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum IoLimit {
+    ReadBytes,
+    WriteBytes,
+    Reads,
+    Writes,
+}
+
+impl Network {
+    /// What Marathon calls the network of `container/bridge`.
+    pub(crate) const DEFAULT_BRIDGE: &str = "mesos-bridge";
+}
+
+impl Request {
+    /// The root file system first, then those of volumes in their order.
+    pub(crate) fn images(&self) -> impl Iterator<Item = &PullRequest> {
+        self.image.iter().chain(self.volumes.iter().filter_map(|volume| match &volume.source {
+            VolumeSource::Image(image) => Some(&**image),
+            _ => None,
+        }))
+    }
+}

@@ -1,0 +1,74 @@
+//! Copies between a session's channels and pipes or terminals.
+
+use std::convert::Infallible;
+use std::io;
+use std::os::fd::OwnedFd;
+
+use bytes::{Buf, Bytes};
+use meros_plugin_api::container_runtime::{Output, TerminalSize};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::sync::mpsc;
+
+use crate::containerizer::isolators::resize_terminal;
+use crate::launcher::watch::register;
+
+pub(super) const PIECE_BYTES: usize = 32 << 10;
+
+/// Makes [`Output::Stdout`] or [`Output::Stderr`].
+pub(super) type Stream = fn(Bytes) -> Output;
+
+/// Closes `stdin` at the end of the input. Without one, the input is discarded.
+pub(super) async fn write_input(
+    stdin: Option<OwnedFd>,
+    mut input: mpsc::Receiver<Bytes>,
+    mut sizes: mpsc::UnboundedReceiver<TerminalSize>,
+) -> Infallible {
+    let mut stdin = stdin.and_then(|it| register(it).ok());
+    loop {
+        tokio::select! {
+            biased;
+            Some(size) = sizes.recv() => drop(stdin.as_ref().map(|it| resize_terminal(it, size))),
+            data = input.recv() => match (data, &stdin) {
+                (Some(data), Some(open)) if write_all(open, data.clone()).await.is_ok() => {}
+                (Some(_), _) => stdin = None,
+                (None, _) => break,
+            },
+        }
+    }
+    drop(stdin);
+    std::future::pending().await
+}
+
+async fn write_all(stdin: &AsyncFd<OwnedFd>, mut data: Bytes) -> io::Result<()> {
+    // A task's terminal has to stay blocking for its relay. When it is writable, it takes at least one byte.
+    let is_blocking = !rustix::fs::fcntl_getfl(stdin)?.contains(rustix::fs::OFlags::NONBLOCK);
+    while !data.is_empty() {
+        let write = |file: &OwnedFd| match is_blocking {
+            true if poll(&mut [PollFd::new(file, PollFlags::OUT)], Some(&Timespec::default()))?
+                == 0 =>
+            {
+                Err(io::ErrorKind::WouldBlock.into())
+            }
+            true => Ok(rustix::io::write(file, &data[..1])?),
+            false => Ok(rustix::io::write(file, &data)?),
+        };
+        let length = stdin.async_io(Interest::WRITABLE, write).await?;
+        data.advance(length);
+    }
+    Ok(())
+}
+
+/// Returns at the end of the output, which a terminal reports as an error.
+pub(super) async fn read_output(source: OwnedFd, stream: Stream, output: &mpsc::Sender<Output>) {
+    let Ok(source) = register(source) else { return };
+    let mut buffer = vec![0; PIECE_BYTES];
+    while let Ok(length @ 1..) =
+        source.async_io(Interest::READABLE, |it| Ok(rustix::io::read(it, &mut buffer[..])?)).await
+    {
+        if output.send(stream(Bytes::copy_from_slice(&buffer[..length]))).await.is_err() {
+            return;
+        }
+    }
+}
