@@ -60,8 +60,14 @@ fn mesos(out: &Path) -> Result<(), Box<dyn Error>> {
 
 /// The packages between our own processes: proto3, gRPC where the feature asks for it.
 fn internal(out: &Path) -> Result<(), Box<dyn Error>> {
-    let files = ["agent/v1/link", "raft/v1/raft", "state/v1/store", "trust/v1/enrolment"]
-        .map(|name| format!("meros/{name}.proto"));
+    let files = [
+        "agent/v1/link",
+        "raft/v1/raft",
+        "services/v1/endpoints",
+        "state/v1/store",
+        "trust/v1/enrolment",
+    ]
+    .map(|name| format!("meros/{name}.proto"));
     let files = protox::compile(files, ["proto"])?;
     let services = env::var_os("CARGO_FEATURE_GRPC").is_some();
     let mut prost = prost_build::Config::new();
