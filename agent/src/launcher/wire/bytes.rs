@@ -24,7 +24,7 @@ impl Order {
                 w.u8(3);
                 w.bytes(container.as_bytes());
                 w.u64(*grace_ms);
-                signal.inspect(|signal| w.i32(*signal));
+                w.i32(signal.unwrap_or(0));
             }
             Self::End { grace_ms } => {
                 w.u8(4);
@@ -55,7 +55,11 @@ impl Order {
         Ok(match r.u8()? {
             1 => Self::Hello(r.hello()?),
             2 => Self::Start(Box::new(r.start()?)),
-            3 => Self::Kill { container: r.text()?, grace_ms: r.u64()?, signal: r.i32().ok() },
+            3 => Self::Kill {
+                container: r.text()?,
+                grace_ms: r.u64()?,
+                signal: r.i32().ok().filter(|it| *it != 0),
+            },
             4 => Self::End { grace_ms: r.u64()? },
             5 => Self::Forget { container: r.text()? },
             6 => Self::Keep { recovery_timeout_ms: r.u64()? },
@@ -253,11 +257,9 @@ mod tests {
         prop_oneof![
             hellos().prop_map(Order::Hello),
             starts().prop_map(|start| Order::Start(Box::new(start))),
-            (".*", any::<u64>()).prop_map(|(container, grace_ms)| Order::Kill {
-                container,
-                grace_ms,
-                signal: None
-            }),
+            (".*", any::<u64>(), proptest::option::of(1..65)).prop_map(
+                |(container, grace_ms, signal)| Order::Kill { container, grace_ms, signal }
+            ),
             any::<u64>().prop_map(|grace_ms| Order::End { grace_ms }),
             ".*".prop_map(|container| Order::Forget { container }),
             any::<u64>().prop_map(|recovery_timeout_ms| Order::Keep { recovery_timeout_ms }),
@@ -343,6 +345,9 @@ mod tests {
                 match Order::decode(&frame[..length]) {
                     // As long as in version 1.
                     Ok(Order::Hello(hello)) => prop_assert_eq!(hello.instance, ""),
+                    Ok(Order::Kill { signal, .. }) => {
+                        prop_assert!(signal.is_none() && length >= frame.len() - 4);
+                    }
                     cut => prop_assert!(cut.is_err()),
                 }
             }
@@ -363,7 +368,10 @@ mod tests {
     #[test]
     fn the_bytes_of_a_kill_are_these() {
         let mut bytes = Vec::new();
-        Order::Kill { container: "c1".to_owned(), grace_ms: 3000, signal: None }.encode(&mut bytes);
-        assert_eq!(bytes, b"\x0f\0\0\0\x03\x02\0\0\0c1\xb8\x0b\0\0\0\0\0\0");
+        let kill = |signal| Order::Kill { container: "c1".to_owned(), grace_ms: 3000, signal };
+        kill(Some(10)).encode(&mut bytes);
+        assert_eq!(bytes, b"\x13\0\0\0\x03\x02\0\0\0c1\xb8\x0b\0\0\0\0\0\0\x0a\0\0\0");
+        // Older agents send no signal.
+        assert_eq!(Order::decode(b"\x03\x02\0\0\0c1\xb8\x0b\0\0\0\0\0\0"), Ok(kill(None)));
     }
 }
