@@ -128,7 +128,11 @@ async fn what_can_not_be_started_fails_and_what_is_not_built_is_an_error() {
         .run(v1::TaskInfo { container: Some(Box::new(container)), ..shell("docker", "true") })
         .await;
     let end = master.end_of("docker").await;
-    assert_eq!((end.state(), end.reason()), (TaskState::TaskError, Reason::TaskInvalid));
+    let expected = match meros_agent::runs_images() {
+        true => (TaskState::TaskFailed, Reason::ContainerLaunchFailed),
+        false => (TaskState::TaskError, Reason::TaskInvalid),
+    };
+    assert_eq!((end.state(), end.reason()), expected, "it must not run on the host");
     host.leave(&mut master).await;
 }
 

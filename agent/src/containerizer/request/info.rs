@@ -43,6 +43,9 @@ impl Request {
 
     fn read(&mut self, info: &v1::ContainerInfo, spec: &LaunchSpec) -> Result<(), String> {
         let docker = info.docker.as_ref().filter(|_| info.r#type() == Type::Docker);
+        if docker.is_none() && info.r#type() == Type::Docker {
+            return Err("a container of type DOCKER needs 'docker'".to_owned());
+        }
         self.image = info.mesos.as_ref().and_then(|it| it.image.as_ref()).map(image).transpose()?;
         self.network = network(info, docker, spec)?;
         self.hostname.clone_from(&info.hostname);
