@@ -11,15 +11,21 @@ use crate::marathon::running;
 use crate::process::Process;
 
 #[tokio::test]
-async fn dev_refuses_an_app_that_needs_docker_on_a_host_without_it() {
+async fn dev_refuses_an_image_on_a_host_without_docker_and_namespaces() {
+    // A user namespace that maps no user can't create further ones.
+    let can_unshare = std::process::Command::new("unshare").args(["-U", "true"]).status();
+    if !can_unshare.is_ok_and(|status| status.success()) {
+        return eprintln!("skipped: needs `unshare -U`");
+    }
     let home = Home::new();
     let app = json!({"id": "/web", "container": {"docker": {"image": "busybox"}}});
     let file = home.write("web.json", app);
-    let missing = format!("unix://{}", home.join("docker.sock"));
-    let mut dev = Process::start_with(&home, &["dev", &file], &[("DOCKER_HOST", &missing)]);
+    let missing = format!("DOCKER_HOST=unix://{}", home.join("docker.sock"));
+    let line = [&missing, "unshare", "-U", env!("CARGO_BIN_EXE_meros"), "dev", &file];
+    let mut dev = Process::start_program(&home, "env".as_ref(), &line);
     let ended = dev.ended().await;
     assert_eq!((ended.code, ended.stdout.as_str()), (Some(3), ""), "{ended:?}");
-    for part in ["web.json: /web needs Docker", "hint: ", "DOCKER_HOST"] {
+    for part in ["web.json: /web has an image", "hint: ", "DOCKER_HOST"] {
         assert!(ended.stderr.contains(part), "no {part:?} in {}", ended.stderr);
     }
     home.assert_nothing_left(Vec::new());
@@ -133,7 +139,7 @@ async fn exec_passes_input_output_and_the_exit_code() {
         ("yes | $E -i box head -n 1", 0, "y\n"),
         ("$E -t box tty", 0, "/dev/pts/"),
         ("timeout 2 $E box sleep 77; while $E box ps | grep -q 'sleep 77'; do :; done", 0, ""),
-        ("$E plain true 2>&1", 1, "Only Docker containers"),
+        ("$E plain printenv MARATHON_APP_ID", 0, "/plain\n"),
     ] {
         let script = format!(
             "E='{} exec --master {}'; {script}",

@@ -67,11 +67,8 @@ async fn an_invalid_app_is_refused_with_the_path_of_each_error() {
             not_valid("/portDefinitions", "Ports must be unique."),
         ),
         (
-            with("container", json!({"type": "MESOS", "docker": {"image": "x"}})),
-            not_valid(
-                "/container/docker",
-                "images are only supported for containers of type DOCKER by this version",
-            ),
+            with("secrets", json!({"a": {"source": "b"}})),
+            not_valid("/secrets", "is not supported by this version"),
         ),
         (
             json!({"id": "/taken", "cmd": "sleep 1"}),

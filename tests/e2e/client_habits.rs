@@ -103,10 +103,9 @@ async fn an_old_framework_and_its_tools_find_what_mesos_shows() {
         agent.send(Method::GET, &format!("/files/download?path={sandbox}/a.json"), "").await;
     assert_eq!(download.header("content-type"), "application/json");
     let attach = br#"{"type": "ATTACH_CONTAINER_OUTPUT"}"#;
-    assert_eq!(
-        send(agent, Method::POST, "/api/v1", ("Accept", "application/recordio"), attach).await.0,
-        501
-    );
+    let (status, text) =
+        send(agent, Method::POST, "/api/v1", ("Accept", "application/recordio"), attach).await;
+    assert!(status == 400 && text.contains("attach_container_output"), "{status} {text}");
     scheduler.accepted(json!({"type": "TEARDOWN"})).await;
     roles.stop_allowing(&["ACKNOWLEDGE"]).await;
 }

@@ -223,13 +223,14 @@ async fn exec_needs_a_principal_that_the_acls_permit() {
         ("open", "ops:pw", "--anonymous-exec"),
         ("closed", "", "requires authentication"),
         ("closed", "guest:pw", "Not authorized"),
-        ("closed", "ops:pw", "Only Docker"),
+        ("closed", "ops:pw", ""),
     ] {
         let variables =
             [("MEROS_MASTER", &*roles.master.address()), ("MEROS_CREDENTIAL", credential)];
         let ended =
             Process::start_with(&roles.home, &["exec", app, "true"], &variables).ended().await;
         assert!(ended.stderr.contains(error), "{app}, {credential}: {ended:?}");
+        assert_eq!(ended.code == Some(0), error.is_empty(), "{app}, {credential}: {ended:?}");
     }
     marathon.stop().await;
     open.process.left().await;

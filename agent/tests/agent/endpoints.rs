@@ -88,7 +88,7 @@ async fn what_is_unknown_or_not_built_is_refused() {
     for (path, media, body, status) in [
         ("/state", json, "", 405),
         ("/api/v1", json, r#"{"type":"GET_HEALTH"}"#, 200),
-        ("/api/v1", json, r#"{"type":"PRUNE_IMAGES"}"#, 501),
+        ("/api/v1", json, r#"{"type":"PRUNE_IMAGES"}"#, 200),
         ("/api/v1", json, r#"{"type":"NO_SUCH_CALL"}"#, 400),
         ("/api/v1", json, "{}", 400),
         ("/api/v1", json, "{", 400),

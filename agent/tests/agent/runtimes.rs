@@ -233,11 +233,19 @@ async fn an_executor_in_a_docker_container_runs_its_tasks() {
 }
 
 #[tokio::test]
-async fn an_agent_without_docker_says_how_to_have_it() {
+async fn an_agent_without_docker_says_what_needs_it() {
     let (host, mut master, _dir) = Host::registered().await;
-    master.run(docker("t")).await;
+    let mut task = docker("t");
+    task.container.as_mut().and_then(|it| it.docker.as_mut()).expect("it is set").privileged =
+        Some(true);
+    master.run(task).await;
     let end = master.end_of("t").await;
-    assert_eq!((end.state(), end.reason()), (TaskState::TaskError, Reason::TaskInvalid));
-    assert!(end.message().contains("--containerizers=mesos,docker"), "{}", end.message());
+    // Without namespaces, the agent takes no image at all.
+    let (expected, part) = match meros_agent::runs_images() {
+        true => ((TaskState::TaskFailed, Reason::ContainerLaunchFailed), "need a Docker daemon"),
+        false => ((TaskState::TaskError, Reason::TaskInvalid), "--containerizers=mesos,docker"),
+    };
+    assert_eq!((end.state(), end.reason()), expected);
+    assert!(end.message().contains(part), "{}", end.message());
     host.leave(&mut master).await;
 }

@@ -165,11 +165,10 @@ fn an_image_needs_no_command_but_takes_one() {
 }
 
 #[test]
-fn only_docker_containers_get_terminals() {
+fn apps_with_and_without_an_image_get_terminals() {
     assert_eq!(shown(&with_image(json!({"tty": true})))["tty"], true);
     let plain = json!({"id": "/a", "cmd": "sleep 1", "tty": true});
-    let message = "is only supported for containers of type DOCKER by this version";
-    check(&plain, "Object is not valid", &[("/tty", message)]);
+    assert_eq!(shown(&plain)["tty"], true);
 }
 
 #[test]
@@ -310,10 +309,8 @@ fn networks_and_ports_that_contradict_each_other_are_refused() {
 
 #[test]
 fn what_containers_can_not_do_yet_is_refused_and_nothing_else_is_said() {
-    let image = "images are only supported for containers of type DOCKER by this version";
     let unsupported = "is not supported by this version";
     for (fields, path, message) in [
-        (json!({"type": "MESOS"}), "/container/docker", image),
         (
             json!({"volumes": [{"containerPath": "/key", "secret": "key"}]}),
             "/container/volumes(0)/secret",
@@ -331,10 +328,6 @@ fn what_containers_can_not_do_yet_is_refused_and_nothing_else_is_said() {
         }));
         check(&body, "Object is not valid", &[(path, message)]);
     }
-    let bridged = json!({"id": "/a", "cmd": "sleep 1", "networks": [{"mode": "container/bridge"}]});
-    let message = "other networks than the host's are only supported for containers of type DOCKER \
-                   by this version";
-    check(&bridged, "Object is not valid", &[("/networks", message)]);
 }
 
 #[test]

@@ -62,7 +62,6 @@ fn check_rows(read: Read, valid: &Value, rows: &str) {
 fn a_pod_is_refused_with_the_path_of_its_fault() {
     let rows = r#"
         /containers | [] | error.minLength
-        /networks | [{"mode": "container/bridge"}] | only the host's
         /secrets | {"a": {"source": "b"}} | not supported
         /environment/1A | "x" | must fully match
         /scaling | {"instances": 100001} | at most | /scaling/instances
@@ -71,7 +70,7 @@ fn a_pod_is_refused_with_the_path_of_its_fault() {
         /volumes | [{"name": "data"}, {"name": "data"}] | unique
         /volumes(0)/name | "other" | must be referenced | /volumes(0)
         /volumes(0)/host | "srv" | absolute path
-        /containers(1)/image | {"kind": "DOCKER", "id": "x"} | not supported
+        /containers(1)/image | {"kind": "DOCKER", "id": "x", "pullConfig": {"secret": "a"}} | not supported | /containers(1)/image/pullConfig
         /containers(1)/name | "_app" | error.pattern
         /containers(1)/name | "a" | unique | /containers
         /containers(1)/resources | null | error.path.missing
@@ -83,7 +82,7 @@ fn a_pod_is_refused_with_the_path_of_its_fault() {
         /containers(1)/check/tcp/endpoint | "x" | must name an endpoint
         /containers(0)/healthCheck | {} | exactly one
         /containers(0)/healthCheck/timeoutSeconds | 60 | less than | /containers(0)/healthCheck
-        /containers(0)/resourceLimits | {"cpus": 2} | not supported
+        /containers(0)/resourceLimits | {"cpus": "none"} | enum.literal | /containers(0)/resourceLimits/cpus
         /containers(0)/artifacts(0)/uri | "a b" | invalid syntax
         /containers(0)/volumeMounts(0)/name | "other" | must name a volume
         /containers(0)/volumeMounts(0)/mountPath | "../a" | must not contain"#;
@@ -102,7 +101,6 @@ fn a_persistent_volume_is_refused_with_the_path_of_its_fault() {
         /container/volumes(0)/containerPath | "/data" | must not contain
         /container/volumes(0)/containerPath | ".." | name of a folder
         /container/volumes(0)/mode | "RO" | RW
-        /container/linuxInfo | {"seccomp": {"profileName": "a"}} | not supported | /container/linuxInfo/seccomp/profileName
         /container/linuxInfo | {"seccomp": {}} | either | /container/linuxInfo/seccomp
         /container/linuxInfo | {"ipcInfo": {"mode": "SHARE_PARENT", "shmSize": 1}} | PRIVATE | /container/linuxInfo/ipcInfo/shmSize
         /container/volumes(0)/persistent/size | 0 | error.min

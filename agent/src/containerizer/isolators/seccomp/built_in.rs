@@ -110,21 +110,4 @@ mod tests {
             );
         }
     }
-
-    #[test]
-    fn zz_compare() {
-        for caps in (0..42).map(|b| 1u64 << b) {
-            let a = default(caps).unwrap();
-            let b = super::super::profile::compile(
-                &std::fs::read_to_string("/tmp/default.json").unwrap(),
-                caps,
-            )
-            .unwrap();
-            for n in 0..600 {
-                for x in [0, 2, 8, 9, 38, 39, 40, 41, 0x20000, 0x10000000, 0xffffffff] {
-                    assert_eq!(run(&a, n, x), run(&b, n, x), "{caps} {n} {x}");
-                }
-            }
-        }
-    } // zz
 }
