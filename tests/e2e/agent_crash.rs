@@ -246,7 +246,8 @@ async fn a_new_build_upgrades_the_launcher_under_running_tasks() {
     scheduler.launch(&offer, "old", &command).await;
     scheduler.status_of("TASK_RUNNING").await;
     let before = launcher(&roles);
-    let program = |pid: Pid| fs::read_link(format!("/proc/{}/exe", pid.as_raw_nonzero()));
+    let program =
+        |pid: Pid| fs::metadata(format!("/proc/{}/exe", pid.as_raw_nonzero())).map(|it| it.len());
     let first = program(before).expect("it runs");
 
     let port = kill_agent(&mut roles).await;
@@ -280,7 +281,7 @@ async fn a_new_build_upgrades_the_launcher_under_running_tasks() {
     registered(&roles.master.api, 1).await;
     until("the launcher's update", async || {
         let now = program(before).expect("the same process");
-        if now != first { Ok(()) } else { Err(now.display().to_string()) }
+        if now == first + 1 { Ok(()) } else { Err(format!("a program of {now} bytes")) }
     })
     .await;
     assert_eq!(launcher(&roles), before, "it is the same process");

@@ -71,6 +71,21 @@ async fn an_image_is_confined_by_default_and_by_its_options() {
     host.stop().await;
 }
 
+/// An entry point of `/proc/self/exe` reaches the same file by the same mount.
+#[tokio::test]
+async fn the_launchers_program_is_read_only_for_its_children() {
+    let Some(home) = enter() else { return };
+    let program = home.join("meros");
+    shell(&format!("cp {} {program}", env!("CARGO_BIN_EXE_meros")));
+    let host = Host::start_by(home, &[&program], &[]).await;
+    assert_eq!(host.run(&mesos("busybox"), "echo ran").await, "ran");
+    let launcher = shell(&format!("cut -d' ' -f1 {}", host.home.join("agent/launcher.pid")));
+    let touched = shell(&format!("chmod u+x /proc/{launcher}/exe 2>&1 || true"));
+    assert_contains(&touched, "Read-only file system");
+    assert_eq!(shell(&format!("chmod u+x {program}; cat /proc/{launcher}/comm")), "meros");
+    host.stop().await;
+}
+
 #[tokio::test]
 async fn limits_are_in_the_cgroups_and_the_container_sees_its_own() {
     let Some(host) = Host::start(&[]).await else { return };

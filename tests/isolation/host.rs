@@ -104,7 +104,8 @@ impl Host {
         )
     }
 
-    async fn start_by(home: Home, program: &[&str], flags: &[&str]) -> Self {
+    /// `program` is the agent's, with a wrapper before it if there is one.
+    pub(crate) async fn start_by(home: Home, program: &[&str], flags: &[&str]) -> Self {
         let master =
             Role::start(&home, "master", &["--work-dir", &home.join("master"), "--port", "5050"])
                 .await;

@@ -17,6 +17,7 @@ use super::{
     cgroups,
     connection::Connection,
     event_loop::{self, EventLoop},
+    executable,
     options::{Options, Request},
     peers::Peers,
     start::Common,
@@ -52,6 +53,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
             return ExitCode::from(2);
         }
     };
+    executable::run_read_only();
     let set_up = match options.resume {
         Some(fd) => resume(options, fd),
         None => set_up(options),

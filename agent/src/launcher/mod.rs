@@ -14,6 +14,7 @@
 //! threads of `workers`; `reap` reaps them; `tree` finds the descendants of a process; `pidfd`
 //! identifies a process and its exit status; `cgroups` creates, empties and removes control groups.
 //! `upgrade` lets another build replace the program, which takes over by a `state_file`.
+//! `executable` keeps containers from changing the program's file.
 //!
 //! ```text
 //! an agent's life      ├─ attach ── launch, kill, forget ──┤          ├─ attach ──▶
@@ -48,6 +49,7 @@ mod connection;
 mod ending;
 mod ends;
 pub(crate) mod event_loop;
+mod executable;
 mod main;
 mod options;
 mod peers;

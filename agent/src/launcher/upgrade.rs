@@ -11,7 +11,7 @@
 //! the tasks itself.
 
 use std::{
-    ffi::{CString, OsString},
+    ffi::CString,
     fs::File,
     io::{self, Read, Seek, Write},
     os::{
@@ -25,6 +25,7 @@ use rustix::{fs::MemfdFlags, io::FdFlags};
 
 use super::{
     ends::Outcome,
+    executable,
     options::Options,
     peers::Peers,
     state_file::{AgentState, StageState, State, StateError, TaskState},
@@ -91,14 +92,7 @@ fn execute(
     for argument in options.to_args() {
         argv.push(c_string(argument.into_vec())?);
     }
-    let env: Vec<CString> = std::env::vars_os()
-        .map(|(name, value)| {
-            let mut variable: OsString = name;
-            variable.push("=");
-            variable.push(value);
-            c_string(variable.into_vec())
-        })
-        .collect::<Result<_, _>>()?;
+    let env = executable::environment()?;
 
     let watches = tasks.tasks.values().filter_map(|task| task.oom_events.as_ref());
     let mut kept: Vec<BorrowedFd<'_>> = watches.map(AsFd::as_fd).collect();

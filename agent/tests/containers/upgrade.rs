@@ -1,6 +1,12 @@
 //! Another build takes the launcher's place, in its process, under running tasks.
 
-use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fs,
+    os::unix::fs::{MetadataExt, PermissionsExt},
+    path::PathBuf,
+    time::Duration,
+};
 
 use meros_agent::containerizer::{ContainerEvent, Found, WaitStatus};
 
@@ -13,12 +19,14 @@ fn copy_of_launcher(host: &Host) -> PathBuf {
     copy
 }
 
-fn executable(pid: i32) -> PathBuf {
-    fs::read_link(format!("/proc/{pid}/exe")).expect("it runs")
+/// By its inode, since a launcher's own mount hides the path.
+fn executable(pid: i32) -> u64 {
+    fs::metadata(format!("/proc/{pid}/exe")).expect("it runs").ino()
 }
 
 async fn upgraded(launcher: i32, exe: &PathBuf) {
-    eventually(|| (executable(launcher) == *exe).then_some(())).await;
+    let wanted = fs::metadata(exe).expect("it was copied").ino();
+    eventually(|| (executable(launcher) == wanted).then_some(())).await;
 }
 
 #[tokio::test]
@@ -150,7 +158,7 @@ async fn a_program_that_can_not_take_its_place_leaves_the_launcher_as_it_is() {
         let (again, found) = host.replaced(Leave::Detached, async |_| {}, change).await;
         host = again;
         assert_eq!(found, [Found::Running { container: container("a"), pid: a }]);
-        assert_eq!((host.launcher(), executable(launcher)), (launcher, before.clone()));
+        assert_eq!((host.launcher(), executable(launcher)), (launcher, before));
         host.running(&format!("b-{}", exe.file_name().expect("a name").display()), "sleep 1000")
             .await;
         let named = format!("b-{}", exe.file_name().expect("a name").display());

@@ -10,6 +10,7 @@ mod steps;
 mod mounts;
 mod process;
 
+pub(super) use mounts::read_only_view;
 pub(crate) use process::Child;
 pub(crate) use steps::{
     CapabilitySets, Instruction, Missing, Mount, MountSource, Parent, Setup, SetupStep,

@@ -196,6 +196,12 @@ impl Root {
     }
 }
 
+/// A read-only mount of `path` that is attached nowhere.
+pub(crate) fn read_only_view(path: &CStr) -> Result<OwnedFd> {
+    let tree = clone_tree(open(CWD, path, ResolveFlags::empty())?)?;
+    make_read_only(&tree, 0).map(|()| tree)
+}
+
 pub(super) fn open(directory: BorrowedFd<'_>, path: &CStr, rules: ResolveFlags) -> Result<OwnedFd> {
     fs::openat2(directory, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), rules)
 }
