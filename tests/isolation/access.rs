@@ -92,6 +92,35 @@ async fn attach_reaches_a_terminal_and_an_open_input_after_the_agent_was_killed(
 }
 
 #[tokio::test]
+async fn an_input_stream_resizes_the_terminal_and_may_have_heartbeats() {
+    let Some(host) = Host::start(&[]).await else { return };
+    let script = "read word; until [ \"$(stty size)\" = '30 100' ]; do sleep 0.1; done; exit $word";
+    host.launch("a", &with(mesos("busybox"), "tty_info", json!({})), script).await.expect(200);
+    let control = |control| json!({"type": "PROCESS_IO", "process_io": {"type": "CONTROL", "control": control}});
+    let records = [
+        json!({"type": "CONTAINER_ID", "container_id": {"value": "a"}}),
+        control(json!({"type": "HEARTBEAT", "heartbeat": {"interval": {"nanoseconds": 1}}})),
+        control(
+            json!({"type": "TTY_INFO", "tty_info": {"window_size": {"rows": 30, "columns": 100}}}),
+        ),
+        // "7\n"
+        json!({"type": "PROCESS_IO", "process_io": {"type": "DATA", "data": {"type": "STDIN", "data": "Nwo="}}}),
+    ];
+    let body = String::from_iter(records.map(|input| {
+        let call = json!({"type": "ATTACH_CONTAINER_INPUT", "attach_container_input": input});
+        format!("{}\n{call}", call.to_string().len())
+    }));
+    let sent = shell(&format!(
+        "curl -s --noproxy '*' -m 30 -w '%{{http_code}}' -H Content-Type:application/recordio \
+         -H Message-Content-Type:application/json --data-binary @{} 127.0.0.1:5051/api/v1",
+        host.home.write("input", body)
+    ));
+    assert_eq!(sent, "200");
+    assert_eq!(host.wait("a").await["exit_status"], 7 << 8);
+    host.stop().await;
+}
+
+#[tokio::test]
 async fn nested_and_standalone_containers_keep_their_results_across_restarts() {
     let Some(mut host) = Host::start(&[]).await else { return };
     let parent = with(mesos("busybox"), "hostname", "outer".into());

@@ -1,4 +1,4 @@
-//! Containers without Docker, end to end. Needs root, a static `/bin/busybox`, `ip` and `nft`.
+//! Containers without Docker, end to end. Needs root, a static `/bin/busybox`, `curl`, `ip` and `nft`.
 //!
 //! Start at [`host`]: each test has its own network and mount namespaces, and ends with the same check for
 //! [`leaks`].

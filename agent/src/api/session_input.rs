@@ -97,6 +97,10 @@ impl Api {
                 )
                 .await;
             }
+            // The attachment may end with this request.
+            if let Some(stdin) = input.stdin.as_ref().filter(|_| !session.is_exec()) {
+                flush(stdin).await;
+            }
             Ok::<_, Answer>(())
         };
         // A short request is read to its end even then: unread data would reset the connection.
@@ -124,5 +128,12 @@ async fn write(input: &mut Input, message: ProcessIo) {
         (Some(data), _) if data.is_empty() && input.resize.is_none() => input.stdin = None,
         (Some(data), Some(stdin)) => drop(stdin.send(data).await),
         _ => {}
+    }
+}
+
+/// Waits until the runtime has written all that is queued: it takes a piece only after writing the one before.
+async fn flush(stdin: &mpsc::Sender<Bytes>) {
+    if stdin.send(Bytes::new()).await.is_ok() {
+        drop(stdin.reserve_many(stdin.max_capacity()).await);
     }
 }

@@ -275,3 +275,34 @@ fn command(launch: &LaunchNestedContainerSession) -> Result<ExecCommand, Answer>
         launch.container.as_ref().and_then(|it| it.tty_info.as_ref()).map(TerminalSize::from);
     Ok(ExecCommand { terminal, ..command.into() })
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_session_sends_a_heartbeat_every_30_seconds() {
+        let ((write, output), (end, exit)) = (mpsc::channel(1), oneshot::channel());
+        let session = Session { input: None, output, resize: mpsc::unbounded_channel().0, exit };
+        let open = Arc::new(OpenSession::default());
+        let mut records = Arc::clone(&open).serve(session, false, Encoding::Json).await;
+        let began = Instant::now();
+        let mut expect = async |seconds, part: &str| {
+            let record = records.recv().await.expect("a record");
+            assert!(String::from_utf8_lossy(&record).contains(part), "{record:?} lacks {part}");
+            assert_eq!(began.elapsed().as_secs(), seconds, "{record:?}");
+        };
+        expect(30, "HEARTBEAT").await;
+        expect(60, "30000000000").await;
+        write.send(Output::Stderr("a".into())).await.expect("it is read");
+        expect(60, "STDERR").await;
+
+        drop(write);
+        end.send(ExitStatus::Code(3)).expect("it is awaited");
+        assert_eq!(records.recv().await, None);
+        assert_eq!(open.exit.get(), Some(&ExitStatus::Code(3)));
+    }
+}

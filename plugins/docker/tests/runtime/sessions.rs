@@ -55,6 +55,15 @@ async fn a_command_talks_and_ends_with_its_status() {
     let mut session = agent.runtime.exec(id.clone(), terminal).await.expect("a session");
     assert_eq!(read(&mut session).await.0.trim(), "17 91");
 
+    let resized = ExecCommand {
+        terminal: Some(TerminalSize { columns: 91, rows: 17 }),
+        ..shell("until [ \"$(stty size 2>&1)\" = '30 100' ]; do sleep 0.1; done; echo resized")
+    };
+    let mut session = agent.runtime.exec(id.clone(), resized).await.expect("a session");
+    session.resize.send(TerminalSize { columns: 100, rows: 30 }).expect("it is open");
+    let output = tokio::time::timeout(Duration::from_secs(60), read(&mut session)).await;
+    assert_eq!(output.expect("the new size arrives").0.trim(), "resized");
+
     let refused = agent.runtime.exec(crate::agent::id("nosuch"), shell("true")).await;
     assert!(refused.expect_err("no container").contains("No such container"));
     agent.runtime.shut_down(AtShutdown::End(Duration::ZERO)).await;
