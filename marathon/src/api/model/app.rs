@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use meros_marathon_core::apps::{ExecutorResources, Fetch, Limit, PortDefinition, ResourceLimits};
 use meros_marathon_core::health::ReadinessCheck;
 use meros_service::json::{
-    At, Fields, MAX_INT, boolean, integer, list, map, nonempty_text, number, one_of, text,
+    At, Fields, MAX_INT, boolean, integer, list, map, nonempty_text, number, text,
 };
 use serde_json::Value;
 
@@ -18,6 +18,7 @@ use super::container::{ContainerBody, container};
 use super::extensions::{self, Extensions};
 use super::fetch::fetch;
 use super::health_check::{HealthCheckBody, health_check};
+use super::literal::one_of;
 use super::network::{IpAddressBody, NetworkBody, ip_address, network};
 use super::port::{self, port_definition};
 use super::readiness_check::readiness_check;

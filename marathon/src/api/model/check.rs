@@ -2,11 +2,12 @@
 
 use meros_marathon_core::health::{CheckCommand, CheckKind, CheckResult, StatusCheck};
 use meros_service::json::{
-    At, Faults, Fields, MAX_INT, integer, list, nonempty_text, one_of, seconds, text,
+    At, Faults, Fields, MAX_INT, integer, list, nonempty_text, seconds, text,
 };
 use serde::Serialize;
 
 use super::health_check::{PortBody, PortView};
+use super::literal::one_of;
 
 /// `check` as a client sends it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

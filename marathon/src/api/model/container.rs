@@ -4,9 +4,10 @@ use meros_marathon_core::apps::{
     Container, Docker, Engine, Image, Ipc, IpcMode, Parameter, PortMapping, RunSpec, Seccomp,
     Volume, VolumeSource,
 };
-use meros_service::json::{At, boolean, integer, list, nonempty_text, one_of, text};
+use meros_service::json::{At, boolean, integer, list, nonempty_text, text};
 use serde::Serialize;
 
+use super::literal::one_of;
 use super::network::{DockerNetwork, docker_network};
 use super::port::{PortMappingView, port_mapping};
 use super::unsupported::{NOT_SUPPORTED, Unsupported, unless_empty};

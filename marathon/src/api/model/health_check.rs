@@ -3,10 +3,11 @@
 use meros_marathon_core::health::{CheckPort, HealthCheck, HealthCheckKind, HealthRecord};
 use meros_proto::time::Timestamp;
 use meros_service::json::{
-    At, Faults, Fields, MAX_INT, boolean, count, integer, nonempty_text, one_of, seconds, text,
+    At, Faults, Fields, MAX_INT, boolean, count, integer, nonempty_text, seconds, text,
 };
 use serde::Serialize;
 
+use super::literal::one_of;
 use super::task_view::optional_stamp;
 
 /// One of `healthChecks` as a client sends it, absent fields at their defaults.

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use meros_marathon_core::apps::{Networking, PortMapping};
-use meros_service::json::{At, list, map, nonempty_text, one_of, text};
+use meros_service::json::{At, list, map, nonempty_text, text};
 use serde::Serialize;
 
+use super::literal::one_of;
 use super::port::discovery_port;
 
 /// One of `networks`.

@@ -4,10 +4,11 @@ use meros_marathon_core::apps::{DiskType, PersistentVolume};
 use meros_marathon_core::instances::Instance;
 use meros_marathon_core::path_id::PathId;
 use meros_placement::Operator;
-use meros_service::json::{At, Faults, MAX_INT, count, integer, list, nonempty_text, one_of, text};
+use meros_service::json::{At, Faults, MAX_INT, count, integer, list, nonempty_text, text};
 use serde::Serialize;
 
 use super::constraint::{self, ConstraintView};
+use super::literal::one_of;
 
 const DISKS: &[(&str, DiskType)] =
     &[("root", DiskType::Root), ("path", DiskType::Path), ("mount", DiskType::Mount)];

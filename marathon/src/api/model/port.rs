@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use meros_marathon_core::apps::{PortDefinition, PortMapping, Protocol};
-use meros_service::json::{At, integer, list, map, one_of, text};
+use meros_service::json::{At, integer, list, map, text};
 use serde::Serialize;
+
+use super::literal::one_of;
 
 const PROTOCOLS: &[(&str, Protocol)] = &[
     ("tcp", Protocol::Tcp),

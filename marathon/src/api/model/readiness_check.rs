@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use meros_marathon_core::health::{ReadinessCheck, ReadinessResult};
-use meros_service::json::{At, MAX_INT, boolean, integer, list, one_of, seconds, text};
+use meros_service::json::{At, MAX_INT, boolean, integer, list, seconds, text};
 use serde::Serialize;
+
+use super::literal::one_of;
 
 /// Reads one check; what is absent takes its default.
 pub(crate) fn readiness_check(at: At<'_>) -> Option<ReadinessCheck> {

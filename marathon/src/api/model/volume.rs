@@ -1,9 +1,10 @@
 //! Volumes of a container: read and shown.
 
 use meros_marathon_core::apps::{ExternalVolume, Volume, VolumeSource};
-use meros_service::json::{At, boolean, nonempty_text, one_of};
+use meros_service::json::{At, boolean, nonempty_text};
 use serde::Serialize;
 
+use super::literal::one_of;
 use super::persistent_volume::{PersistentView, persistent};
 use super::unsupported::Unsupported;
 

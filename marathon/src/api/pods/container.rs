@@ -1,6 +1,6 @@
 //! A container of a pod: read into the task that runs it, and into the JSON that shows it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use meros_marathon_core::apps::{
@@ -11,8 +11,7 @@ use meros_marathon_core::health::{
 };
 use meros_marathon_core::path_id::PathId;
 use meros_service::json::{
-    At, Fields, MAX_INT, boolean, count, integer, list, map, nonempty_text, number, one_of,
-    seconds, text,
+    At, Fields, MAX_INT, boolean, count, integer, list, map, nonempty_text, number, seconds, text,
 };
 use serde_json::{Value, json};
 
@@ -21,6 +20,7 @@ use crate::api::model::app::resource_limits;
 use crate::api::model::check::command;
 use crate::api::model::container::{LinuxInfo, linux_info};
 use crate::api::model::fetch::{FetchView, fetch};
+use crate::api::model::literal::one_of;
 use crate::api::model::network::NetworkMode;
 use crate::api::model::port;
 use crate::api::model::unsupported::{NOT_SUPPORTED, unless_empty};
@@ -76,11 +76,13 @@ pub(super) fn container(at: At<'_>, mode: NetworkMode) -> Option<(PodContainer, 
         fields.optional("healthCheck", |at| health_check(&at, &endpoints)).unzip();
     let (check, check_shown) = fields.optional("check", |at| status_check(&at, &endpoints)).unzip();
     (task.health_checks, task.check) = (health.into_iter().collect(), check);
-    let endpoint = |it: &PortMapping| {
+    let endpoint = |(index, it): (usize, &PortMapping)| {
+        let protocols =
+            Some(&at.value()["endpoints"][index]["protocol"]).filter(|it| unless_empty(it));
         pruned(json!({
             "name": it.name, "hostPort": it.host_port, "labels": it.labels,
             "containerPort": (mode != NetworkMode::Host).then_some(it.container_port),
-            "protocol": Vec::from_iter(it.protocol.as_str().split(',')),
+            "protocol": protocols.cloned().unwrap_or(json!(["tcp"])),
             "networkNames": it.networks,
         }))
     };
@@ -99,7 +101,7 @@ pub(super) fn container(at: At<'_>, mode: NetworkMode) -> Option<(PodContainer, 
         "linuxInfo": task.container.as_ref().and_then(LinuxInfo::of),
         "resourceLimits": at.value().get("resourceLimits"),
         "resources": resources([task.cpus, task.mem, task.disk]),
-        "endpoints": Vec::from_iter(endpoints.iter().map(endpoint)),
+        "endpoints": Vec::from_iter(endpoints.iter().enumerate().map(endpoint)),
         "environment": task.env,
         "user": task.user,
         "labels": task.labels,
@@ -202,15 +204,17 @@ fn endpoint(at: At<'_>, mode: NetworkMode) -> Option<PortMapping> {
     {
         at.breaks("containerPort is required when using container-mode networking");
     }
-    let given = fields
-        .optional("protocol", list(one_of(&[("tcp", Protocol::Tcp), ("udp", Protocol::Udp)])));
-    let protocol = match given.unwrap_or_default()[..] {
-        [] => Protocol::Tcp,
-        [one] => one,
-        [one, other] if one != other => Protocol::UdpTcp,
-        _ => fields
+    // Marathon takes any name, such as `http`. All but `udp` are carried by TCP.
+    let given = fields.optional("protocol", list(name)).unwrap_or_default();
+    if BTreeSet::from_iter(&given).len() < given.len() {
+        fields
             .at("protocol")?
-            .fault("Duplicate protocols within the same endpoint are not allowed")?,
+            .breaks("Duplicate protocols within the same endpoint are not allowed");
+    }
+    let protocol = match (given.iter().any(|it| it == "udp"), given.len()) {
+        (false, _) => Protocol::Tcp,
+        (true, 1) => Protocol::Udp,
+        (true, _) => Protocol::UdpTcp,
     };
     Some(PortMapping {
         container_port,

@@ -7,7 +7,7 @@ use meros_marathon_core::apps::{
 };
 use meros_service::http::ApiError;
 use meros_service::json::{
-    At, Faults, Fields, MAX_INT, boolean, integer, list, map, nonempty_text, number, one_of, text,
+    At, Faults, Fields, MAX_INT, boolean, integer, list, map, nonempty_text, number, text,
 };
 use serde_json::{Value, json};
 
@@ -18,6 +18,7 @@ use crate::api::model::app_view::{
     ExecutorResourcesView, KillSelectionView, UnreachableView, UpgradeView,
 };
 use crate::api::model::container::{LinuxInfo, linux_info};
+use crate::api::model::literal::one_of;
 use crate::api::model::network::{NetworkBody, NetworkMode, NetworkView, network};
 use crate::api::model::persistent_volume::{self, PersistentView, persistent};
 use crate::api::model::{extensions, fetch};

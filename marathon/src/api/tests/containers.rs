@@ -206,7 +206,7 @@ fn a_container_of_the_wrong_shape_is_refused_with_its_path() {
         (container(json!({"docker": {"image": null}})), "/container/docker/image", missing),
         (container(json!({"docker": null})), "/container/docker", missing),
         (
-            container(json!({"docker": {"network": "bridge"}})),
+            container(json!({"docker": {"network": "overlay"}})),
             "/container/docker/network",
             "error.unknown.enum.literal",
         ),

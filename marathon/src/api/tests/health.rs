@@ -85,7 +85,6 @@ fn a_health_check_of_the_wrong_shape_is_refused_with_its_path() {
     for (one, path, key) in [
         (json!("HTTP"), "/healthChecks(1)", "error.expected.jsobject"),
         (json!({"protocol": "UDP"}), "/healthChecks(1)/protocol", "error.unknown.enum.literal"),
-        (json!({"protocol": "http"}), "/healthChecks(1)/protocol", "error.unknown.enum.literal"),
         (json!({"path": 1}), "/healthChecks(1)/path", "error.expected.jsstring"),
         (json!({"port": 70_000}), "/healthChecks(1)/port", "error.max"),
         (json!({"port": "80"}), "/healthChecks(1)/port", "error.expected.jsnumber"),

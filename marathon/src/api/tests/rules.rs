@@ -59,6 +59,39 @@ fn check_rows(read: Read, valid: &Value, rows: &str) {
 }
 
 #[test]
+fn words_of_enumerations_are_read_in_any_case() {
+    let app = |[selection, check, port, kind]: [&str; 4]| {
+        let app = json!({
+            "id": "/a", "cmd": "run", "killSelection": selection, "healthChecks": [{"protocol": check}],
+            "portDefinitions": [{"protocol": port}], "container": {"type": kind},
+        });
+        created(&app).expect("valid")
+    };
+    assert_eq!(
+        app(["Oldest_First", "mesos_tcp", "UDP", "mesos"]),
+        app(["OLDEST_FIRST", "MESOS_TCP", "udp", "MESOS"])
+    );
+}
+
+#[test]
+fn an_endpoint_may_name_any_protocol_and_all_but_udp_use_tcp() {
+    for (given, transport) in [
+        (json!(["http"]), "tcp"),
+        (json!(["http", "tcp"]), "tcp"),
+        (json!(["udp"]), "udp"),
+        (json!(["udp", "dns"]), "udp,tcp"),
+    ] {
+        let mut body = pod();
+        body["containers"][0]["endpoints"][0]["protocol"] = given.clone();
+        let spec = read_pod(&body).expect("valid");
+        let shown = definition::shown(&spec);
+        assert_eq!(shown["containers"][0]["endpoints"][0]["protocol"], given);
+        let pod = spec.pod.as_ref().expect("a pod");
+        assert_eq!(pod.containers[0].task.ports[0].protocol.as_str(), transport);
+    }
+}
+
+#[test]
 fn a_pod_is_refused_with_the_path_of_its_fault() {
     let rows = r#"
         /containers | [] | error.minLength
@@ -79,6 +112,7 @@ fn a_pod_is_refused_with_the_path_of_its_fault() {
         /containers(1)/endpoints(0)/hostPort | 80 | host ports | /
         /containers(1)/endpoints(0)/containerPort | 80 | host networking
         /containers(1)/endpoints(0)/protocol | ["tcp", "tcp"] | Duplicate
+        /containers(1)/endpoints(0)/protocol | ["a b"] | error.pattern | /containers(1)/endpoints(0)/protocol(0)
         /containers(1)/check/tcp/endpoint | "x" | must name an endpoint
         /containers(0)/healthCheck | {} | exactly one
         /containers(0)/healthCheck/timeoutSeconds | 60 | less than | /containers(0)/healthCheck
