@@ -155,7 +155,7 @@ fn main() -> ExitCode {
             role::run(flags, Ok(None), &line.notes, plugins, meros_batch::run)
         }
         Verb::Ops(_) => ops::run(&matches),
-        Verb::Context(flags) => ops::carry_out(async { ops::context::run(flags) }),
+        Verb::Context(flags) => ops::context::run(flags),
         Verb::Completions(flags) => ops::carry_out(async { ops::completion::print_script(&flags) }),
         Verb::Man { folder } => match std::fs::create_dir_all(&folder)
             .and_then(|()| clap_mangen::generate_to(Cli::command(), &folder))

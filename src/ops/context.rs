@@ -4,18 +4,18 @@
 //! overrides variables, which would otherwise send the command to another cluster.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
 use std::path::PathBuf;
-use std::{env, fs};
+use std::process::ExitCode;
+use std::{env, fs, io};
 
 use clap::{ArgMatches, Command};
-use meros_runtime::text_file;
+use meros_runtime::{text_file, whole_file};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::table::Table;
 use super::terminal::escape;
-use super::{Failure, Format, api};
+use super::{Failure, Format, Watch, api, carry_out, watch};
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -24,10 +24,19 @@ pub(crate) struct Flags {
     order: Option<Order>,
     #[command(flatten)]
     format: Format,
+    #[command(flatten)]
+    watch: Watch,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum Order {
+    /// List the contexts; the default
+    List {
+        #[command(flatten)]
+        format: Format,
+        #[command(flatten)]
+        watch: Watch,
+    },
     /// Create or replace a context
     Set {
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
@@ -67,21 +76,31 @@ struct Contexts {
 
 const LOCAL: &str = "local";
 
-pub(crate) fn run(flags: Flags) -> Result<(), Failure> {
+pub(crate) fn run(flags: Flags) -> ExitCode {
+    carry_out(execute(
+        flags.order.unwrap_or(Order::List { format: flags.format, watch: flags.watch }),
+    ))
+}
+
+async fn execute(order: Order) -> Result<(), Failure> {
     let mut all = Contexts::read()?;
-    let done = match flags.order {
-        None => {
-            all.print(flags.format);
+    let done = match order {
+        Order::List { format, watch: Watch { watch: true } } => {
+            return watch::repeat(None, async || Contexts::read().map(|now| now.print(format)))
+                .await;
+        }
+        Order::List { format, .. } => {
+            all.print(format);
             return Ok(());
         }
-        Some(Order::Set { name, mut settings }) => {
+        Order::Set { name, mut settings } => {
             settings.credential()?;
             settings.credential_file =
                 settings.credential_file.map(|file| std::path::absolute(&file).unwrap_or(file));
             all.contexts.insert(name.clone(), settings);
             format!("saved; choose it with `meros context use {name}` or --context {name}")
         }
-        Some(Order::Use { name }) => {
+        Order::Use { name } => {
             all.get(&name)?;
             for variable in ["MEROS_CONTEXT", "MEROS_MASTER", "MEROS_MARATHON", "MEROS_BATCH"]
                 .iter()
@@ -91,7 +110,7 @@ pub(crate) fn run(flags: Flags) -> Result<(), Failure> {
             }
             format!("commands now go to {}", all.current.insert(name))
         }
-        Some(Order::Remove { name }) => {
+        Order::Remove { name } => {
             all.get(&name)?;
             all.contexts.remove(&name);
             all.current.take_if(|current| *current == name);
@@ -196,12 +215,8 @@ impl Contexts {
     }
 
     fn write(&self) -> io::Result<()> {
-        let folder = file().with_file_name("");
-        fs::create_dir_all(&folder)?;
-        let mut next = tempfile::NamedTempFile::new_in(folder)?;
-        writeln!(next, "{:#}", json!(self))?;
-        next.as_file().sync_all()?;
-        Ok(next.persist(file()).map(drop)?)
+        fs::create_dir_all(file().with_file_name(""))?;
+        whole_file::replace(&file(), format!("{:#}\n", json!(self)).as_bytes(), 0o600)
     }
 
     fn get(&self, name: &str) -> Result<&Context, Failure> {

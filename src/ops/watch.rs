@@ -18,7 +18,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct Watch {
     /// Print the result again whenever it changes, until Ctrl-C
     #[arg(short, long)]
-    watch: bool,
+    pub(super) watch: bool,
 }
 
 /// Only a failure of the first run ends it.

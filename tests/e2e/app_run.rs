@@ -46,12 +46,17 @@ async fn an_app_is_created_by_one_line_and_an_update_changes_only_what_it_names(
     let shown = dev.verb(&[&line[..], &["--dry-run"]].concat()).await;
     let definition: Value = serde_json::from_str(succeeded(&shown)).expect("JSON for Marathon");
     assert_eq!(definition["constraints"], json!([["rack", "IS", "r1"]]));
+    let shown = dev.verb(&[&line[..], &["--dry-run", "-o", "yaml"]].concat()).await;
+    assert!(succeeded(&shown).contains("\ninstances: 2\n"), "{shown:?}");
     assert_eq!(dev.marathon.get("/v2/apps").await, json!({"apps": []}), "nothing was created");
 
     let created = dev.verb(&line).await;
     assert!(succeeded(&created).contains("    TASK_RUNNING  shop_web."), "{created:?}");
     let first = running(&dev.marathon, "shop/web", 2).await;
     assert!(first.iter().all(|task| task["host"] == "127.0.0.1"), "on rack r1: {first:?}");
+    let shown =
+        dev.verb(&["app", "update", "shop/web", "--replicas=3", "--dry-run", "-o", "yaml"]).await;
+    assert_eq!(succeeded(&shown), "---\ninstances: 3\n");
 
     until("the output of both instances", async || {
         let printed = dev.verb(&["logs", "--all", "shop/web"]).await;

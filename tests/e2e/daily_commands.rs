@@ -94,7 +94,7 @@ async fn lists_have_all_formats_and_follow_changes() {
     let top: Value = serde_json::from_str(&run(&dev.home, "top spin --json").await).expect("JSON");
     assert!(top[0]["cpus"].as_f64().is_some_and(|cpus| cpus > 0.0 && cpus < 1.5), "{top}");
     let lists = "app list,pods,deployments,job list,job history once,tasks,agents,frameworks,\
-                 roles,quota,weights,masters,maintenance";
+                 roles,quota,weights,masters,maintenance,context,context list";
     for list in lists.split(',') {
         let output = async |format| run(&dev.home, &format!("{list} -o {format}")).await;
         assert!(output("wide").await.len() >= output("table").await.len(), "{list}");
@@ -102,6 +102,17 @@ async fn lists_have_all_formats_and_follow_changes() {
         assert!(output("yaml").await.starts_with("---\n"), "{list}");
     }
     dev.stop().await;
+}
+
+#[tokio::test]
+async fn the_list_of_contexts_follows_changes() {
+    let home = Home::new();
+    let mut watcher = Process::start(&home, &["context", "list", "--watch"]);
+    watcher.says("local").await;
+    run(&home, "context set prod --master 127.0.0.1:9").await;
+    watcher.says("prod").await;
+    watcher.signal(Signal::TERM);
+    watcher.ended().await;
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use super::definitions::absolute_id;
 use super::draft::Draft;
 use super::settings::Settings;
 use super::upgrade::{Order, strategy};
-use crate::ops::{Failure, print_json};
+use crate::ops::Failure;
 
 /// CPUs of an instance unless they are named: it is guaranteed no more, and may use what is idle.
 const CPUS: f64 = 0.1;
@@ -49,7 +49,7 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     let draft = define(&flags)?;
     let app = draft.definition();
     if flags.dry_run {
-        print_json(&app);
+        flags.change.format.print(&app);
         return Ok(());
     }
     let id = app["id"].as_str().unwrap_or_default().to_owned();

@@ -10,7 +10,7 @@ use super::ports::unpublish;
 use super::settings::Settings;
 use super::{Change, read_app};
 use crate::ops::constraints::{Constraint, constraint};
-use crate::ops::{Api, Failure, print_json};
+use crate::ops::{Api, Failure};
 
 /// What changes.
 #[derive(Debug, clap::Args)]
@@ -74,7 +74,7 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
         }
     }
     if flags.dry_run {
-        print_json(&changes);
+        flags.change.format.print(&changes);
         return Ok(());
     }
     let request = ChangeRequest::for_app(Method::PATCH, &id, Some(changes));
