@@ -28,7 +28,7 @@ struct Summary {
 
 impl Summary {
     fn of(batch: &Batch, job: &Job) -> Self {
-        let last = job.active.first().or(job.history.back()).and_then(|id| batch.run(*id).ok());
+        let last = job.active.last().or(job.history.back()).and_then(|id| batch.run(*id).ok());
         Self {
             spec: Arc::clone(&job.spec),
             state: if job.spec.suspended {
