@@ -1,6 +1,6 @@
 // The parts of a task's page that come from its agent: output and resource use.
 
-import { absolute, byId, call, sleep } from "./api.js";
+import { absolute, byId, sleep } from "./api.js";
 
 const CHARACTERS_MAX = 1 << 20;
 /** Colours and cursor movements of terminals. */
@@ -16,7 +16,29 @@ function append(log, text) {
   if (isAtEnd) log.scrollTop = log.scrollHeight;
 }
 
-/** Shows the end of the chosen file. The agent answers each further request when there is more. */
+/**
+ * Yields each line of a response as it arrives, or the `message` of a failure.
+ * @param {string} path
+ * @param {AbortSignal} signal
+ * @returns {AsyncGenerator<{text?: string, offset?: number, ended?: boolean, message?: string}>}
+ */
+async function* pieces(path, signal) {
+  try {
+    const response = await fetch(absolute(path), { signal });
+    if (!response.ok || !response.body) return yield { message: (await response.text()) || response.statusText };
+    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+    let rest = "";
+    for (let read = await reader.read(); !read.done; read = await reader.read()) {
+      const lines = (rest + read.value).split("\n");
+      rest = lines.pop() ?? "";
+      for (const line of lines) yield JSON.parse(line);
+    }
+  } catch {
+    yield { message: "The server didn't answer." };
+  }
+}
+
+/** Shows the end of the chosen file, and what is added to it. */
 async function follow() {
   following.abort();
   const { signal } = (following = new AbortController());
@@ -27,13 +49,14 @@ async function follow() {
   let offset = "";
   while (log.isConnected) {
     const url = `/ui/task/output${location.search}&file=${file}&offset=${offset}`;
-    const { ok, body } = await call("GET", url, null, signal);
-    if (signal.aborted) return;
-    Object.assign(problem, { hidden: ok, textContent: body.message });
-    if (body.text) append(log, body.text);
-    if (body.ended) return;
-    offset = body.offset ?? offset;
-    await sleep(body.text ? 200 : 1_000);
+    for await (const piece of pieces(url, signal)) {
+      if (signal.aborted) return;
+      Object.assign(problem, { hidden: !piece.message, textContent: piece.message });
+      if (piece.text) append(log, piece.text);
+      if (piece.ended) return;
+      offset = String(piece.offset ?? offset);
+    }
+    await sleep(1_000);
   }
 }
 

@@ -2,19 +2,23 @@
 //!
 //! Both the master's and the agent's ACLs apply. Only the agent's registered address is contacted.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use http::header::AUTHORIZATION;
+use futures_util::{StreamExt, stream};
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
 use maud::html;
 use meros_plugin_api::authz::Action;
+use meros_proto::ids::ContainerId;
 use meros_proto::task_state;
 use meros_runtime::client::get::get_from_role;
 use meros_runtime::files::growth;
 use meros_web::{show, url};
 use serde_json::{Value, json};
-use warp::reply::Response;
+use tokio::sync::mpsc;
+use warp::reply::{Reply, Response};
 
 use super::context::Context;
 use crate::api::convert::task_status;
@@ -22,35 +26,38 @@ use crate::api::respond::{self, Rejection};
 
 /// How much of the end of a file is shown at first. A reader that falls further behind skips ahead.
 const TAIL_BYTES: u64 = 256 << 10;
+const PIECE_PAUSE: Duration = Duration::from_millis(200);
+const RESPONSE_MAX: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 const TIMEOUT: Duration = growth::WAIT_MAX.saturating_add(Duration::from_secs(5));
 const CPU_SAMPLE: Duration = Duration::from_secs(1);
 
-/// GET `/ui/task/output`: the `text` from `offset` on, and the next `offset`.
+/// GET `/ui/task/output`: lines of JSON, each with the `text` from `offset` on and the next `offset`.
+///
+/// Finding the task takes a snapshot of the cluster, so one response carries many pieces. It ends when the
+/// task is silent, and after [`RESPONSE_MAX`]; the next request then sees its state and permissions anew.
 pub(super) async fn output(cx: Context) -> Result<Response, Rejection> {
     let query = &cx.request.query;
     let file = if query.get("file") == Some("stderr") { "stderr" } else { "stdout" };
     let wanted: u64 = query.get("offset").and_then(|it| it.parse().ok()).unwrap_or(0);
+    let closed = cx.api.connections.closed.clone();
     let sandbox = Sandbox::of(cx, Action::AccessSandbox)?;
-    let read = url("/files/read", &[("path", &format!("{}/{file}", sandbox.directory))]);
-    let size = sandbox.get(&read).await?["offset"].as_u64().unwrap_or(0);
-    // The file may have been truncated.
-    let offset = if wanted > size { 0 } else { wanted }.max(size.saturating_sub(TAIL_BYTES));
-    let body = if sandbox.has_ended && offset == size {
-        json!({"ended": true})
-    } else {
-        let piece = sandbox.get(&format!("{read}&offset={offset}&follow=true")).await?;
-        let text = piece["data"].as_str().unwrap_or_default();
-        // Agents of the first release don't say where to continue.
-        let next = piece["next"].as_u64().unwrap_or(offset.saturating_add(text.len() as u64));
-        let gap = if offset > wanted {
-            format!("\n[{} bytes left out]\n", offset - wanted)
-        } else {
-            String::new()
-        };
-        json!({"text": gap + text, "offset": next})
-    };
-    Ok(respond::body("application/json", body.to_string().into()))
+    let first = sandbox.piece(file, wanted).await?;
+    let (client, mut pieces) = mpsc::channel(1);
+    tokio::spawn(async move {
+        tokio::select! {
+            _ = sandbox.follow(file, first, &client) => {}
+            () = client.closed() => {}
+            () = closed.cancelled() => {}
+        }
+    });
+    let lines = stream::poll_fn(move |task| pieces.poll_recv(task)).map(Ok::<_, Infallible>);
+    let response = warp::reply::stream(lines).into_response();
+    Ok(respond::with_header(
+        response,
+        CONTENT_TYPE,
+        HeaderValue::from_static("application/x-ndjson"),
+    ))
 }
 
 /// GET `/ui/task/usage`: a part of the task's page.
@@ -113,11 +120,9 @@ impl Sandbox {
         let executor = task.executor.as_ref().map_or(task.id.as_str(), |id| id.as_str()).to_owned();
         let container =
             task.statuses.iter().find_map(|it| task_status(it).container_status?.container_id);
-        let nested = container.filter(|id| id.parent.is_some()).and_then(|id| id.value);
-        // An executor writes the status, and must not point to other sandboxes.
-        let nested = nested
-            .filter(|id| !id.contains(['/', '.']))
-            .map(|id| format!("/containers/{id}"))
+        // An executor writes the status. A valid id can't point to other sandboxes.
+        let nested = ContainerId::from_proto(container.as_ref())
+            .map(|id| id.nested_path())
             .unwrap_or_default();
         Ok(Self {
             agent: agent.ok_or_else(|| missing("The task's agent isn't registered."))?,
@@ -127,6 +132,44 @@ impl Sandbox {
             executor,
             has_ended: task_state::is_terminal(task.state),
         })
+    }
+
+    /// Sends `piece` and those after it. If a failure lasts, the next request reports it.
+    async fn follow(
+        &self,
+        file: &str,
+        mut piece: Value,
+        client: &mpsc::Sender<String>,
+    ) -> Option<()> {
+        let deadline = Instant::now() + RESPONSE_MAX;
+        loop {
+            client.send(format!("{piece}\n")).await.ok()?;
+            let goes_on = piece["text"] != "" && Instant::now() < deadline;
+            let offset = piece["offset"].as_u64().filter(|_| goes_on)?;
+            tokio::time::sleep(PIECE_PAUSE).await;
+            piece = self.piece(file, offset).await.ok()?;
+        }
+    }
+
+    /// Waits for more output if `wanted` is the end of the file.
+    async fn piece(&self, file: &str, wanted: u64) -> Result<Value, Rejection> {
+        let read = url("/files/read", &[("path", &format!("{}/{file}", self.directory))]);
+        let size = self.get(&read).await?["offset"].as_u64().unwrap_or(0);
+        // The file may have been truncated.
+        let offset = if wanted > size { 0 } else { wanted }.max(size.saturating_sub(TAIL_BYTES));
+        if self.has_ended && offset == size {
+            return Ok(json!({"ended": true}));
+        }
+        let piece = self.get(&format!("{read}&offset={offset}&follow=true")).await?;
+        let text = piece["data"].as_str().unwrap_or_default();
+        // Agents of the first release don't say where to continue.
+        let next = piece["next"].as_u64().unwrap_or(offset.saturating_add(text.len() as u64));
+        let gap = if offset > wanted {
+            format!("\n[{} bytes left out]\n", offset - wanted)
+        } else {
+            String::new()
+        };
+        Ok(json!({"text": gap + text, "offset": next}))
     }
 
     async fn statistics(&self) -> Result<Value, Rejection> {
