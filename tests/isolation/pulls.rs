@@ -7,7 +7,7 @@ use meros_images::Digest;
 use serde_json::{Value, json};
 use tar::EntryType;
 
-use crate::host::{Host, assert_contains, docker, mesos, shell};
+use crate::host::{ADDRESS, Host, assert_contains, docker, enter, mesos, shell};
 use crate::image::{Image, Layer};
 use crate::registry::{Fault, LOGIN, REGISTRY, Registry};
 use crate::wait::until;
@@ -130,6 +130,21 @@ async fn a_stalled_pull_delays_no_other_task_and_can_be_killed_and_resumed() {
     host.restart_agent().await;
     assert_eq!(host.run(&image, "echo ran").await, "ran");
     assert_eq!(registry.contents().downloads, [0, 100_000]);
+    host.stop().await;
+}
+
+#[tokio::test]
+async fn a_registry_on_another_host_needs_https_and_a_trusted_certificate() {
+    let Some(home) = enter() else { return };
+    let (registry, stranger) = (Registry::default(), "198.51.100.9");
+    shell(&format!("ip address add {stranger} dev lo"));
+    registry.push("a", &Image::busybox());
+    registry.serve_https(stranger);
+    let trusted = format!("SSL_CERT_FILE={}", home.write("ca.pem", registry.serve_https(ADDRESS)));
+    let host = Host::start_by(home, &["env", &trusted, env!("CARGO_BIN_EXE_meros")], &[]).await;
+    let run = async |address| host.run(&mesos(&format!("{address}/public:a")), "echo ran").await;
+    assert_contains(&run(stranger).await, "invalid peer certificate");
+    assert_eq!(run(ADDRESS).await, "ran");
     host.stop().await;
 }
 

@@ -2,8 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::sync::{Arc, Mutex, MutexGuard};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use crate::image::Image;
 
@@ -42,11 +47,35 @@ impl Registry {
                 for (stream, registry) in
                     listener.incoming().flatten().zip(std::iter::repeat(registry))
                 {
-                    std::thread::spawn(move || registry.answer(&stream));
+                    let origins = [REGISTRY, STORAGE].map(|it| format!("http://{it}"));
+                    std::thread::spawn(move || registry.answer(stream, &origins));
                 }
             });
         }
         registry
+    }
+
+    /// Also serves HTTPS at `host`, with tokens and storage. Returns the certificate as PEM.
+    pub(crate) fn serve_https(&self, host: &str) -> String {
+        let made = rcgen::generate_simple_self_signed([host.to_owned()]).expect("a valid name");
+        let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+        let config = ServerConfig::builder()
+            .with_no_client_auth()
+            .with_single_cert(vec![made.cert.der().clone()], key.into());
+        let (config, registry) = (Arc::new(config.expect("they match")), self.clone());
+        let listener = TcpListener::bind((host, 443)).expect("the network is ours");
+        let origins = [host, host].map(|it| format!("https://{it}"));
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let tls = ServerConnection::new(Arc::clone(&config)).expect("a valid config");
+                let (registry, origins) = (registry.clone(), origins.clone());
+                std::thread::spawn(move || {
+                    registry.answer(StreamOwned::new(tls, stream), &origins)
+                });
+            }
+        });
+        let encoded = STANDARD.encode(made.cert.der());
+        format!("-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----\n")
     }
 
     /// Returns the image's name. Every repository has it; `private` needs [`LOGIN`].
@@ -61,8 +90,12 @@ impl Registry {
         self.0.lock().expect("no panic")
     }
 
-    fn answer(&self, stream: &TcpStream) -> io::Result<()> {
-        let mut reader = BufReader::new(stream);
+    fn answer(
+        &self,
+        mut stream: impl Read + Write,
+        [own, storage]: &[String; 2],
+    ) -> io::Result<()> {
+        let mut reader = BufReader::new(&mut stream);
         if !reader.fill_buf()?.starts_with(b"GET ") {
             return Ok(());
         }
@@ -72,7 +105,7 @@ impl Registry {
         let header = |name| head.iter().find_map(|line| line.strip_prefix(name));
         let path = head[0].split(' ').nth(1).unwrap_or_default();
         let name = path.rsplit('/').next().unwrap_or_default();
-        let reply = |status: &str, body: &[u8]| send(stream, status, body.len(), body);
+        let mut reply = |status: &str, body: &[u8]| send(&mut stream, status, body.len(), body);
         match (path.split(['/', '?']).nth(1), header("authorization: ")) {
             (Some("token"), login)
                 if !path.contains("private") || login == Some(&format!("Basic {LOGIN}")) =>
@@ -80,23 +113,31 @@ impl Registry {
                 reply("200 OK", br#"{"token":"t"}"#)
             }
             (Some("v2"), Some("Bearer t")) if path.contains("/blobs/") => {
-                reply(&format!("307 Moved\r\nLocation: http://{STORAGE}/storage/{name}"), b"")
+                reply(&format!("307 Moved\r\nLocation: {storage}/storage/{name}"), b"")
             }
-            (Some("v2"), Some("Bearer t")) | (Some("storage"), None) => {
+            // Clients keep the token only if the storage is the registry itself.
+            (Some(part @ ("v2" | "storage")), token)
+                if token == (part == "v2" || own == storage).then_some("Bearer t") =>
+            {
                 let offset =
                     header("range: bytes=").and_then(|it| it.trim_end_matches('-').parse().ok());
                 self.send_file(stream, name, offset.unwrap_or(0))
             }
             _ => reply(
                 &format!(
-                    "401 No\r\nWWW-Authenticate: Bearer scope=\"a,realm=b\",realm=\"http://{REGISTRY}/token\""
+                    "401 No\r\nWWW-Authenticate: Bearer scope=\"a,realm=b\",realm=\"{own}/token\""
                 ),
                 b"",
             ),
         }
     }
 
-    fn send_file(&self, mut stream: &TcpStream, name: &str, offset: usize) -> io::Result<()> {
+    fn send_file(
+        &self,
+        mut stream: impl Read + Write,
+        name: &str,
+        offset: usize,
+    ) -> io::Result<()> {
         let mut contents = self.contents();
         let Some(mut file) = contents.files.get(name).cloned() else {
             return send(stream, "404 No", 0, b"");
@@ -111,7 +152,7 @@ impl Registry {
             None => {}
         }
         send(
-            stream,
+            &mut stream,
             if offset == 0 { "200 OK" } else { "206 Partial" },
             length - offset,
             &file[offset..],
@@ -120,7 +161,8 @@ impl Registry {
     }
 }
 
-fn send(mut stream: &TcpStream, status: &str, length: usize, body: &[u8]) -> io::Result<()> {
+fn send(mut stream: impl Write, status: &str, length: usize, body: &[u8]) -> io::Result<()> {
     write!(stream, "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n")?;
-    stream.write_all(body)
+    stream.write_all(body)?;
+    stream.flush()
 }
