@@ -17,7 +17,7 @@ use meros_proto::{spans, v1};
 use super::environment::{self, LaunchContext};
 use super::limits;
 use crate::config::LaunchSettings;
-use crate::containerizer::{LaunchSpec, Nesting};
+use crate::containerizer::{LaunchSpec, Nesting, Privileges};
 use crate::host::Host;
 use crate::sandbox::{paths, volumes};
 
@@ -84,7 +84,7 @@ pub(crate) fn launch_spec(
 /// Gives an executor the volumes of its tasks, and takes away those that none of them has any more.
 ///
 /// # Errors
-/// What the system said.
+/// A new volume needs a mount, which is made only when a container starts, or it can't be linked.
 pub(crate) fn link_volumes(work_dir: &Path, update: &UpdateExecutor) -> io::Result<()> {
     let UpdateExecutor { container, agent, executor: key, before, resources, tasks } = update;
     let (before, now) =
@@ -92,14 +92,22 @@ pub(crate) fn link_volumes(work_dir: &Path, update: &UpdateExecutor) -> io::Resu
     if before == now {
         return Ok(());
     }
+    let mut new = now.iter().filter(|volume| !before.contains(volume));
+    // Without namespaces, a read-only volume is a link at the start too.
+    let has_mounts = Privileges::get() != Privileges::NoNamespaces;
+    if let Some(volume) = new.clone().find(|it| has_mounts && needs_mount(it)) {
+        return Err(io::Error::other(format!(
+            "volume {:?}: a running executor can't be given a volume that is read-only or has an absolute path",
+            volume.container_path
+        )));
+    }
     let sandbox = paths::run_dir(work_dir, agent, &key.framework, &key.executor, container);
     for gone in before.iter().filter(|volume| !now.contains(volume)) {
         volumes::unlink(&sandbox, gone)?;
     }
     let there = fs::metadata(&sandbox)?;
     let owner = Some((there.uid(), there.gid()));
-    let new = now.iter().filter(|volume| !before.contains(volume));
-    new.into_iter().try_for_each(|volume| volumes::link(&sandbox, volume, owner))
+    new.try_for_each(|volume| volumes::link(&sandbox, volume, owner))
 }
 
 /// Tasks with containers of their own mount their volumes themselves, so their executor gets only links.
@@ -109,6 +117,67 @@ fn own_volumes(
     hosted: &[Arc<TaskSpec>],
 ) -> Vec<volumes::VolumeLink> {
     let mut all = volumes::links(work_dir, resources);
-    all.retain(|it| hosted.is_empty() || (it.container_path.is_relative() && !it.read_only));
+    all.retain(|it| hosted.is_empty() || !needs_mount(it));
     all
+}
+
+fn needs_mount(volume: &volumes::VolumeLink) -> bool {
+    volume.container_path.is_absolute() || volume.read_only
+}
+
+#[cfg(test)]
+mod tests {
+    use meros_agent_core::executors::ExecutorKey;
+    use meros_proto::ids::{AgentId, ContainerId, ExecutorId, FrameworkId};
+    use meros_proto::resources::{Disk, Role};
+    use v1::volume::Mode;
+
+    use super::*;
+
+    fn volume(path: &str, mode: Mode) -> Resources {
+        let place = v1::Volume {
+            container_path: Some(path.to_owned()),
+            mode: Some(mode.into()),
+            ..v1::Volume::default()
+        };
+        let disk = Resources::parse("disk(db):64", &Role::star()).expect("valid");
+        let info = Disk { volume: Some(place), ..Disk::persistent("v", None) };
+        disk.into_iter().map(|it| it.with_disk(Some(info.clone()))).collect()
+    }
+
+    #[test]
+    fn a_running_executor_gets_and_loses_links_but_nothing_that_needs_a_mount() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let (agent, container) =
+            (AgentId::parse("a").expect("valid"), ContainerId::parse("c").expect("valid"));
+        let executor = ExecutorKey {
+            framework: FrameworkId::parse("f").expect("valid"),
+            executor: ExecutorId::parse("e").expect("valid"),
+        };
+        let sandbox = paths::run_dir(
+            work.path(),
+            &agent,
+            &executor.framework,
+            &executor.executor,
+            &container,
+        );
+        let data = work.path().join("volumes/roles/db/v");
+        [&sandbox, &data].map(fs::create_dir_all).into_iter().for_each(|it| it.expect("writable"));
+        let change = |before, resources| {
+            let (container, agent, executor) = (container.clone(), agent.clone(), executor.clone());
+            let update =
+                UpdateExecutor { container, agent, executor, before, resources, tasks: Vec::new() };
+            link_volumes(work.path(), &update)
+        };
+
+        change(Resources::new(), volume("data", Mode::Rw)).expect("a link");
+        assert_eq!(fs::read_link(sandbox.join("data")).expect("it is there"), data);
+        change(volume("data", Mode::Rw), Resources::new()).expect("it is removed");
+        change(Resources::new(), volume("/data", Mode::Rw)).expect_err("it needs a mount");
+        assert_eq!(fs::read_dir(&sandbox).expect("it is there").count(), 0);
+
+        let is_linked = change(Resources::new(), volume("data", Mode::Ro)).is_ok();
+        assert_eq!(is_linked, Privileges::get() == Privileges::NoNamespaces);
+        assert_eq!(sandbox.join("data").exists(), is_linked);
+    }
 }
