@@ -2,9 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::host::{ADDRESS, Host, assert_contains, docker, mesos, shell, with};
-use crate::http::{list, text};
+use crate::access::in_image;
+use crate::host::{ADDRESS, Host, assert_contains, docker, enter, mesos, shell, with};
+use crate::http::{Api, list, text};
+use crate::image::{Image, Layer};
 use crate::marathon::{deploy, deployed, healthy, ids, running};
+use crate::process::Process;
 use crate::wait::until;
 
 pub(crate) fn web(kind: &str) -> Value {
@@ -55,6 +58,32 @@ async fn a_published_port_answers_from_everywhere_also_while_the_agent_is_away()
     assert_eq!(ids(&running(&marathon, "/web", 1).await), ids(&tasks));
     shell(&format!("ip link delete up0; umount {peer}"));
     host.stop().await;
+}
+
+#[tokio::test]
+async fn dev_runs_the_docker_example_without_a_daemon() {
+    let Some(home) = enter() else { return };
+    Image::busybox()
+        .layer(Layer::default().file("www/index.html", "page"))
+        .process(json!({"Cmd": ["httpd", "-f", "-h", "/www"]}))
+        .save(&home, "nginx:alpine");
+    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/docker.json");
+    let missing = format!("unix://{}", home.join("docker.sock"));
+    let mut dev =
+        Process::start_with(&home, &["dev", "--agents=1", example], &[("DOCKER_HOST", &missing)]);
+    dev.says("    TASK_RUNNING").await;
+    let marathon = Api::at("127.0.0.1:8080");
+    for task in running(&marathon, "/web", 2).await {
+        let page = get(&format!("{}:{}", text(&task["host"]), task["ports"][0]));
+        until("the page", async || {
+            let seen = shell(&format!("{page} 2>&1 || true"));
+            if seen == "page" { Ok(()) } else { Err(seen) }
+        })
+        .await;
+    }
+    assert_eq!(dev.terminated().await.code, Some(0));
+    home.assert_nothing_left(Vec::new());
+    assert_eq!(shell("ip -o link show type bridge; nft list tables"), "");
 }
 
 #[tokio::test]
@@ -121,7 +150,7 @@ async fn a_remapped_root_is_another_user_on_the_host() {
     check_user_namespace(Host::start(&["--userns-remap=200000"]).await, "0 200000 65536").await;
 }
 
-async fn check_pod(host: &Host, marathon: &crate::http::Api) {
+async fn check_pod(host: &Host, marathon: &Api) {
     let container = |name, mem, command| {
         json!({
             "name": name, "image": {"kind": "DOCKER", "id": "busybox"}, "exec": {"command": {"shell": command}},
@@ -202,6 +231,64 @@ async fn a_persistent_volume_is_mounted_and_outlives_its_container() {
     deployed(&marathon, &marathon.post("/v2/apps/web/restart", &json!({})).await).await;
     healthy(&marathon, "/web", 1).await;
     assert_eq!(shell(&get("127.0.0.1:21080")), "run run");
+    host.stop().await;
+}
+
+#[tokio::test]
+async fn persistent_volumes_on_path_and_mount_disks_keep_their_data_there() {
+    let Some(home) = enter() else { return };
+    let [path, mount] = ["path", "mount"].map(|name| home.join(name));
+    shell(&format!("mkdir {path} {mount}; mount -t tmpfs -o size=20m disk {mount}"));
+    let scalar = |name, value| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
+    let disk = |source| with(scalar("disk", 20), "disk", json!({"source": source}));
+    let resources = json!([
+        scalar("cpus", 4),
+        scalar("mem", 1000),
+        scalar("disk", 100),
+        disk(json!({"type": "PATH", "path": {"root": path}})),
+        disk(json!({"type": "MOUNT", "mount": {"root": mount}})),
+    ]);
+    let mut host = Host::start_in(home, &["--resources", &resources.to_string()]).await;
+    let marathon = host.framework("marathon").await;
+    let mut app = in_image("/db", "echo one > path/f; echo two > mount/f; exec sleep 600");
+    app["container"]["volumes"] = Value::from_iter(["path", "mount"].map(
+        |kind| json!({"containerPath": kind, "mode": "RW", "persistent": {"type": kind, "size": 10}}),
+    ));
+    deploy(&marathon, &app).await;
+    until("the files", async || {
+        let seen = shell(&format!("cat {path}/volumes/roles/web/*/f {mount}/f 2>&1 || true"));
+        if seen == "one two" { Ok(()) } else { Err(seen) }
+    })
+    .await;
+    assert_eq!(host.cli("meros exec db -- grep -c sandbox/ /proc/mounts").await, "2 0");
+    shell(&format!("umount --lazy {mount}"));
+    host.stop().await;
+}
+
+#[tokio::test]
+async fn containers_of_a_pod_share_a_persistent_volume_that_outlives_them() {
+    let Some(mut host) = Host::start(&[]).await else { return };
+    let marathon = host.framework("marathon").await;
+    let container = |name, command, read_only| {
+        json!({
+            "name": name, "image": {"kind": "DOCKER", "id": "busybox"}, "exec": {"command": {"shell": command}},
+            "resources": {"cpus": 0.1, "mem": 32}, "volumeMounts": [{"name": "db", "mountPath": "data", "readOnly": read_only}],
+        })
+    };
+    for (word, expected) in [("one", "one"), ("two", "one two")] {
+        let containers = [
+            container("writer", format!("echo {word} >> data/log; exec sleep 600"), false),
+            container("reader", "exec sleep 600".to_owned(), true),
+        ];
+        let pod = json!({"id": "/pod", "containers": containers, "volumes": [{"name": "db", "persistent": {"size": 10}}]});
+        deployed(&marathon, &marathon.put("/v2/pods/pod", &pod).await).await;
+        until("the writer's line", async || {
+            let seen = host.cli("meros exec .reader -- cat data/log").await;
+            if seen == format!("{expected} 0") { Ok(()) } else { Err(seen) }
+        })
+        .await;
+    }
+    assert_contains(&host.cli("meros exec .reader -- touch data/x").await, "Read-only file system");
     host.stop().await;
 }
 

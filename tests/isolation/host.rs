@@ -109,10 +109,13 @@ impl Host {
         let master =
             Role::start(&home, "master", &["--work-dir", &home.join("master"), "--port", "5050"])
                 .await;
+        let resources = match flags.contains(&"--resources") {
+            true => "",
+            false => " --resources cpus:40;mem:8000;disk:4000;ports:[21000-21999]",
+        };
         let own = format!(
             "agent --master 127.0.0.1 --work-dir {} --advertise-ip 127.0.0.1 --hostname 127.0.0.1 --anonymous-exec \
-             --containerizers mesos --kill-delay 0secs --recovery-timeout 20secs \
-             --resources cpus:40;mem:8000;disk:4000;ports:[21000-21999]",
+             --containerizers mesos --kill-delay 0secs --recovery-timeout 20secs{resources}",
             home.join("agent")
         );
         let line: Vec<String> = [program, &Vec::from_iter(own.split(' ')), flags]

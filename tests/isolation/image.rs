@@ -90,7 +90,8 @@ impl Image {
     pub(crate) fn save(&self, home: &Home, name: &str) {
         let files =
             Vec::from_iter((0..self.layers.len()).map(|index| format!("{index}/layer.tar")));
-        let manifest = json!([{"Config": "config.json", "RepoTags": [format!("{name}:latest")], "Layers": files}]);
+        let tagged = if name.contains(':') { name.to_owned() } else { format!("{name}:latest") };
+        let manifest = json!([{"Config": "config.json", "RepoTags": [tagged], "Layers": files}]);
         let archive = files
             .iter()
             .zip(&self.layers)
