@@ -17,7 +17,7 @@ use super::cache::{Cache, Miss, Room};
 use super::rights::{self, Rights};
 use super::settings::Settings;
 use super::source::{Content, Sources};
-use super::uri::{Item, Then};
+use super::uri::{Item, Then, shown};
 use crate::containerizer::{LaunchSpec, lay_out};
 
 /// Archives that need much memory, a quarter of a GiB, are unpacked one after another beyond so many.
@@ -78,14 +78,14 @@ impl Tools {
                 () = stop.cancelled() => Err("it was stopped".to_owned()),
             };
             let said = match &fetched {
-                Ok(said) => format!("Fetched '{}': {said}\n", uri.value()),
-                Err(why) => format!("Failed to fetch '{}': {why}\n", uri.value()),
+                Ok(said) => format!("Fetched '{}': {said}\n", shown(uri)),
+                Err(why) => format!("Failed to fetch '{}': {why}\n", shown(uri)),
             };
             // The task's last status has the error, too.
             let _ = log.write_all(said.as_bytes());
             fetched.map_err(|why| {
                 let container = &spec.container;
-                let uri = uri.value();
+                let uri = shown(uri);
                 format!("Failed to fetch all URIs for container '{container}': {uri}: {why}")
             })?;
         }

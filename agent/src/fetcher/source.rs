@@ -1,4 +1,4 @@
-//! Where things are read from: files of this host, and servers.
+//! Where things are read from: files of this host, servers, and the URI itself.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -42,6 +42,7 @@ pub(super) struct Content {
 enum From {
     File(File),
     Http(Box<Response>),
+    Data(Vec<u8>),
 }
 
 impl Sources {
@@ -70,6 +71,9 @@ impl Sources {
                 let (file, size) =
                     opened.await.map_err(|error| format!("open {}: {error}", path.display()))?;
                 Ok(Content { size: Some(size), from: From::File(file) })
+            }
+            Source::Data(data) => {
+                Ok(Content { size: Some(data.len() as u64), from: From::Data(data.clone()) })
             }
             Source::Http(url) => {
                 let answer = self.client().get(url).send().await.map_err(|error| reason(&error))?;
@@ -113,6 +117,10 @@ impl Content {
     ) -> Result<u64, String> {
         let mut answer = match self.from {
             From::Http(answer) => answer,
+            From::Data(data) => {
+                let write = move || file.write_all(&data).map(|()| data.len() as u64);
+                return rights::with(rights, write).await.map_err(|error| error.to_string());
+            }
             From::File(from) => {
                 let stop = stop.clone();
                 let copied = rights::with(rights, move || archive::copy(from, &mut file, &stop));

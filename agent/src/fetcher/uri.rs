@@ -2,8 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use meros_proto::v1::command_info::Uri;
 use meros_runtime::http::percent_decoded;
+use percent_encoding::percent_decode_str;
 
 use super::archive::Archive;
 use crate::sandbox::paths::within;
@@ -25,6 +28,8 @@ pub(super) enum Source {
     Http(String),
     /// A file of this host.
     File(PathBuf),
+    /// The content of a `data:` URI.
+    Data(Vec<u8>),
 }
 
 /// What is done with it in the sandbox.
@@ -49,7 +54,9 @@ impl Item {
         if value.contains(['\\', '\'', '\0']) {
             return Err("the URI has a character that it must not have".to_owned());
         }
+        let is_data = data_part(value).is_some();
         let name = match uri.output_file.as_deref() {
+            None if is_data => return Err("a data: URI needs an output file".to_owned()),
             None => within(&file_name(value)?).filter(|name| name.components().count() == 1),
             Some(output) => within(output),
         };
@@ -61,8 +68,30 @@ impl Item {
                 (false, true) => Then::Extract,
                 (false, false) => Then::Nothing,
             },
-            cache: uri.cache(),
+            cache: uri.cache() && !is_data,
         })
+    }
+}
+
+/// The URI for logs and messages: without the content of a `data:` URI.
+pub(super) fn shown(uri: &Uri) -> &str {
+    if data_part(uri.value().trim()).is_some() { "data:..." } else { uri.value() }
+}
+
+fn data_part(value: &str) -> Option<&str> {
+    let (scheme, rest) = value.split_once(':')?;
+    scheme.eq_ignore_ascii_case("data").then_some(rest)
+}
+
+/// Decodes `[MEDIA_TYPE][;base64],DATA` (RFC 2397).
+fn decode_data(text: &str) -> Result<Vec<u8>, String> {
+    let (kind, data) = text.split_once(',').ok_or("a data: URI needs a comma before its data")?;
+    let bytes = Vec::from_iter(percent_decode_str(data));
+    match kind.to_ascii_lowercase().ends_with(";base64") {
+        true => STANDARD_PAD_INDIFFERENT
+            .decode(bytes)
+            .map_err(|error| format!("the data is not base64: {error}")),
+        false => Ok(bytes),
     }
 }
 
@@ -96,6 +125,9 @@ fn base_name(value: &str) -> Result<&str, String> {
 }
 
 fn source(value: &str, home: Option<&Path>) -> Result<Source, String> {
+    if let Some(data) = data_part(value) {
+        return decode_data(data).map(Source::Data);
+    }
     let Some((scheme, rest)) = value.split_once("://") else {
         let path = Path::new(value);
         return match home {
@@ -159,11 +191,29 @@ mod tests {
             ("http://h/a", Some("/a"), "URI output file must be within the sandbox"),
             ("file://a/b", None, "File URI only supports absolute paths"),
             ("a/b", None, "a relative path needs"),
+            ("data:,a", None, "a data: URI needs an output file"),
+            ("data:a", Some("a"), "a data: URI needs a comma"),
+            ("data:;base64,!", Some("a"), "the data is not base64"),
             ("hdfs://h/a", None, "this agent fetches http, https and files, and nothing from hdfs"),
         ] {
             let asked = Uri { output_file: output.map(str::to_owned), ..uri(value) };
             let error = Item::of(&asked, None).expect_err(value);
             assert!(error.starts_with(why), "{value}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_data_uri_is_decoded_but_neither_cached_nor_logged() {
+        for (value, content) in [
+            ("data:,a%20b,http://c", &b"a b,http://c"[..]),
+            ("DATA:text/plain;charset=utf-8;base64,aGk=", b"hi"),
+            ("data:;base64,/wA", b"\xff\0"),
+            ("data:;base64,", b""),
+        ] {
+            let asked = Uri { output_file: Some("a".into()), cache: Some(true), ..uri(value) };
+            let item = Item::of(&asked, None).expect(value);
+            assert_eq!((item.source, item.cache), (Source::Data(content.to_vec()), false));
+            assert_eq!(shown(&asked), "data:...");
         }
     }
 

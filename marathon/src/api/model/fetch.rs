@@ -6,6 +6,8 @@ use serde::Serialize;
 
 /// The longest URI that Marathon takes, in characters.
 const LENGTH_MAX: usize = 1_024;
+/// The same for a `data:` URI, which Marathon doesn't have: 1 MiB in base64, and its media type.
+const DATA_LENGTH_MAX: usize = 1_400_000;
 
 /// What `uris` has unpacked, by the ending of its path.
 const ARCHIVES: [&str; 9] =
@@ -25,7 +27,8 @@ pub(crate) fn fetch(at: At<'_>) -> Option<Fetch> {
 
 fn uri(at: At<'_>) -> Option<String> {
     let uri = nonempty_text(at.clone())?;
-    if uri.chars().count() > LENGTH_MAX { at.fault("error.maxLength") } else { Some(uri) }
+    let most = if uri.starts_with("data:") { DATA_LENGTH_MAX } else { LENGTH_MAX };
+    if uri.chars().count() > most { at.fault("error.maxLength") } else { Some(uri) }
 }
 
 /// What one of `uris` asks for.
