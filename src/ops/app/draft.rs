@@ -11,7 +11,7 @@ use crate::ops::Failure;
 /// Marathon replaces a field that is sent as a whole, and keeps those that aren't. So only changed fields are
 /// sent, each with all that it had before.
 #[derive(Debug, Default)]
-pub(super) struct Draft {
+pub(crate) struct Draft {
     app: Map<String, Value>,
     changed: BTreeSet<&'static str>,
     /// What the user typed for the fields below a path, in the order of setting.
@@ -20,7 +20,7 @@ pub(super) struct Draft {
 
 impl Draft {
     /// Starts from an app as Marathon returns it.
-    pub(super) fn of(app: Value) -> Self {
+    pub(crate) fn of(app: Value) -> Self {
         let app = match app {
             Value::Object(app) => app,
             _ => Map::new(),
@@ -29,35 +29,35 @@ impl Draft {
     }
 
     /// A field's value; null if it has none.
-    pub(super) fn get(&self, field: &str) -> &Value {
+    pub(crate) fn get(&self, field: &str) -> &Value {
         self.app.get(field).unwrap_or(&Value::Null)
     }
 
     /// Sets a field because of `option`.
-    pub(super) fn set(&mut self, field: &'static str, value: impl Into<Value>, option: &str) {
+    pub(crate) fn set(&mut self, field: &'static str, value: impl Into<Value>, option: &str) {
         *self.edit(field, option) = value.into();
     }
 
     /// A field's value to be changed because of `option`.
-    pub(super) fn edit(&mut self, field: &'static str, option: &str) -> &mut Value {
+    pub(crate) fn edit(&mut self, field: &'static str, option: &str) -> &mut Value {
         self.changed.insert(field);
         self.name(format!("/{field}"), option);
         self.app.entry(field).or_insert(Value::Null)
     }
 
     /// Notes that what is at `path` was typed as `option`.
-    pub(super) fn name(&mut self, path: impl Into<String>, option: &str) {
+    pub(crate) fn name(&mut self, path: impl Into<String>, option: &str) {
         self.options.push((path.into(), option.to_owned()));
     }
 
     /// Appends to a field that is a list, unless the item is there already.
-    pub(super) fn append(&mut self, field: &'static str, item: Value, option: &str) {
+    pub(crate) fn append(&mut self, field: &'static str, item: Value, option: &str) {
         let index = push(self.edit(field, option), item);
         self.name(format!("/{field}({index})"), option);
     }
 
     /// Whether the app has an image.
-    pub(super) fn has_image(&self) -> bool {
+    pub(crate) fn has_image(&self) -> bool {
         self.get("container")["docker"]["image"].is_string()
     }
 
@@ -65,7 +65,7 @@ impl Draft {
     ///
     /// # Errors
     /// The app has no image, so that `option` can't be honoured.
-    pub(super) fn docker(&mut self, option: &str) -> Result<&mut Value, Failure> {
+    pub(crate) fn docker(&mut self, option: &str) -> Result<&mut Value, Failure> {
         match self.has_image() {
             true => Ok(&mut self.edit("container", option)["docker"]),
             false => Err(Failure::new(format!("{option} needs an image"))),
@@ -73,7 +73,7 @@ impl Draft {
     }
 
     /// Sets an option of `docker run` that Marathon has no field for.
-    pub(super) fn set_parameter(
+    pub(crate) fn set_parameter(
         &mut self,
         key: &str,
         value: &str,
@@ -88,29 +88,29 @@ impl Draft {
     }
 
     /// Whether the app uses the network of its agent.
-    pub(super) fn has_host_network(&self) -> bool {
+    pub(crate) fn has_host_network(&self) -> bool {
         let networks = self.get("networks").as_array();
         networks.is_none_or(|all| all.is_empty() || all.iter().any(|one| one["mode"] == "host"))
     }
 
     /// Whether any field was changed.
-    pub(super) fn is_changed(&self) -> bool {
+    pub(crate) fn is_changed(&self) -> bool {
         !self.changed.is_empty()
     }
 
     /// The whole definition.
-    pub(super) fn definition(&self) -> Value {
+    pub(crate) fn definition(&self) -> Value {
         Value::Object(self.app.clone())
     }
 
     /// The changed fields.
-    pub(super) fn changes(&self) -> Value {
+    pub(crate) fn changes(&self) -> Value {
         let changed = self.changed.iter();
         changed.map(|field| ((*field).to_owned(), self.get(field).clone())).collect()
     }
 
     /// What the user typed for the field at `path`, an error's.
-    pub(super) fn option(&self, path: &str) -> Option<String> {
+    pub(crate) fn option(&self, path: &str) -> Option<String> {
         let is_below = |start: &str| {
             path.strip_prefix(start)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '(']))
@@ -121,7 +121,7 @@ impl Draft {
 }
 
 /// Appends an item to a list unless it has it; returns its place.
-pub(super) fn push(list: &mut Value, item: Value) -> usize {
+pub(crate) fn push(list: &mut Value, item: Value) -> usize {
     if !list.is_array() {
         *list = json!([]);
     }

@@ -7,10 +7,18 @@ use serde_json::{Value, json};
 
 use super::draft::{Draft, push};
 use crate::ops::Failure;
+use crate::ops::app_state::{items, text};
+
+/// The label of a port that lists the ports on which all agents answer for it.
+pub(crate) const PUBLISH: &str = "MEROS_PUBLISH";
+/// The ports that agents offer to frameworks by default, and therefore don't publish.
+pub(crate) const OFFERED: RangeInclusive<u16> = 31_000..=32_000;
+/// Each port of a range takes a port of the agent and a service port.
+const RANGE_MAX: usize = 1_024;
 
 /// What one `--publish` asks for: one port, or a range of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Published {
+pub(crate) struct Published {
     text: String,
     ports: Vec<Port>,
 }
@@ -19,16 +27,26 @@ pub(super) struct Published {
 struct Port {
     /// The port that the app listens on; 0: the one that it is given.
     target: u16,
-    /// The agent's port; `None`: any free one.
+    /// The published port; `None`: any free one of the instance's agent.
     host: Option<u16>,
     protocol: &'static str,
+    /// `None`: what suits the app's network.
+    mode: Option<Mode>,
 }
 
-/// Parses `[HOST:]TARGET[/PROTOCOL]` or `published=HOST,target=TARGET,protocol=PROTOCOL`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    /// On all agents, balanced over the instances.
+    Ingress,
+    /// On the agent of each instance.
+    Host,
+}
+
+/// Parses `[HOST:]TARGET[/PROTOCOL]` or `published=HOST,target=TARGET,protocol=PROTOCOL,mode=MODE`.
 ///
 /// # Errors
 /// Neither of these, or something that can't be done.
-pub(super) fn published(text: &str) -> Result<Published, String> {
+pub(crate) fn published(text: &str) -> Result<Published, String> {
     let ports = if text.contains('=') { long(text) } else { short(text) }?;
     Ok(Published { text: text.to_owned(), ports })
 }
@@ -43,23 +61,20 @@ fn short(text: &str) -> Result<Vec<Port>, String> {
         }
         Some((host, target)) => (Some(host), target),
     };
-    pair(host.filter(|host| !host.is_empty()), target, protocol)
+    pair(host.filter(|host| !host.is_empty()), target, protocol, None)
 }
 
 fn long(text: &str) -> Result<Vec<Port>, String> {
-    let (mut host, mut target, mut protocol) = (None, None, "tcp");
+    let (mut host, mut target, mut protocol, mut mode) = (None, None, "tcp", None);
     for part in text.split(',') {
         match part.split_once('=') {
             Some(("published", value)) => host = Some(value),
             Some(("target", value)) => target = Some(value),
             Some(("protocol", value)) => protocol = protocol_of(value)?,
-            Some(("mode", "host")) => {}
-            Some(("mode", "ingress")) => {
-                return Err(
-                    "mode=ingress isn't supported: a port is published on the agents that run \
-                            the app (mode=host)"
-                        .to_owned(),
-                );
+            Some(("mode", "host")) => mode = Some(Mode::Host),
+            Some(("mode", "ingress")) => mode = Some(Mode::Ingress),
+            Some(("mode", other)) => {
+                return Err(format!("unknown mode {other:?}: use ingress or host"));
             }
             _ => {
                 return Err(format!(
@@ -68,7 +83,7 @@ fn long(text: &str) -> Result<Vec<Port>, String> {
             }
         }
     }
-    pair(host, target.ok_or("target=PORT is missing")?, protocol)
+    pair(host, target.ok_or("target=PORT is missing")?, protocol, mode)
 }
 
 fn protocol_of(text: &str) -> Result<&'static str, String> {
@@ -79,16 +94,23 @@ fn protocol_of(text: &str) -> Result<&'static str, String> {
     }
 }
 
-fn pair(host: Option<&str>, target: &str, protocol: &'static str) -> Result<Vec<Port>, String> {
+fn pair(
+    host: Option<&str>,
+    target: &str,
+    protocol: &'static str,
+    mode: Option<Mode>,
+) -> Result<Vec<Port>, String> {
     let targets = range(target)?;
+    if targets.len() > RANGE_MAX {
+        return Err(format!("a range can have at most {RANGE_MAX} ports"));
+    }
     let hosts = host.map(range).transpose()?;
     if hosts.as_ref().is_some_and(|hosts| hosts.len() != targets.len()) {
         return Err("both ranges must have the same length".to_owned());
     }
     let mut hosts = hosts.into_iter().flatten();
-    Ok(targets
-        .map(|target| Port { target, host: hosts.next().filter(|port| *port != 0), protocol })
-        .collect())
+    let port = |target| Port { target, host: hosts.next().filter(|it| *it != 0), protocol, mode };
+    Ok(targets.map(port).collect())
 }
 
 fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
@@ -114,39 +136,90 @@ impl Published {
         for port in &self.ports {
             match draft.has_host_network() {
                 true => port.add_definition(draft, &option)?,
-                false => port.add_mapping(draft, &option),
+                false => port
+                    .add_mapping(draft, &option)
+                    .map_err(|why| Failure::new(format!("{option}: {why}")))?,
             }
         }
         Ok(())
     }
+
+    /// Adds the ports to an app that has a network of its own, because of `option`.
+    pub(crate) fn add_mappings(&self, draft: &mut Draft, option: &str) -> Result<(), String> {
+        self.ports.iter().try_for_each(|port| port.add_mapping(draft, option))
+    }
+}
+
+/// The ports on which all agents answer for a port mapping.
+pub(crate) fn ingress_ports(mapping: &Value) -> impl Iterator<Item = &str> {
+    text(&mapping["labels"][PUBLISH]).split(',').map(str::trim).filter(|port| !port.is_empty())
+}
+
+fn has_protocol(mapping: &Value, protocol: &str) -> bool {
+    mapping["protocol"].as_str().unwrap_or("tcp").split(',').any(|one| one == protocol)
 }
 
 impl Port {
-    /// Maps a port of the agent to one of the container.
-    fn add_mapping(self, draft: &mut Draft, option: &str) {
-        let Self { target, host, protocol } = self;
-        let host = host.unwrap_or(0);
-        let mappings = &mut draft.edit("container", option)["portMappings"];
-        let both =
-            mappings.as_array_mut().into_iter().flatten().find(|one| {
-                one["containerPort"] == target && (one["hostPort"] == host || host == 0)
-            });
-        if let Some(mapping) = both {
-            // One host port can't be taken twice, but serves both protocols.
-            let other = mapping["protocol"].as_str().unwrap_or("tcp");
-            if !other.split(',').any(|one| one == protocol) {
-                mapping["protocol"] = "udp,tcp".into();
-            }
-            return;
+    /// Maps a port of the agent to one of the container, and gives it a virtual address.
+    fn add_mapping(self, draft: &mut Draft, option: &str) -> Result<(), String> {
+        let Self { target, host, protocol, mode } = self;
+        let (fixed, ingress) = if mode == Some(Mode::Host) { (host, None) } else { (None, host) };
+        if let Some(port) = ingress {
+            self.check_ingress(port, &draft.get("container")["portMappings"])?;
         }
-        let mapping = json!({ "containerPort": target, "hostPort": host, "protocol": protocol });
-        let index = push(mappings, mapping);
+        let address = format!("{}:{target}", text(draft.get("id")));
+        let mappings = &mut draft.edit("container", option)["portMappings"];
+        let serves = |one: &Value| match fixed {
+            Some(port) => one["hostPort"] == port,
+            None => has_protocol(one, protocol) && (ingress.is_none() || one["hostPort"] == 0),
+        };
+        let known = items(mappings).position(|one| one["containerPort"] == target && serves(one));
+        let new = json!({ "containerPort": target, "hostPort": fixed.unwrap_or(0), "protocol": protocol });
+        let index = known.unwrap_or_else(|| push(mappings, new));
+        let mapping = &mut mappings[index];
+        if !has_protocol(mapping, protocol) {
+            // One host port can't be taken twice, but serves both protocols.
+            mapping["protocol"] = "udp,tcp".into();
+        }
+        if target != 0 && mapping["labels"]["VIP_0"].is_null() {
+            mapping["labels"]["VIP_0"] = address.into();
+        }
+        if let Some(port) = ingress.map(|port| port.to_string()) {
+            let others = ingress_ports(mapping).filter(|other| *other != port);
+            let all = Vec::from_iter(others.chain([&*port])).join(",");
+            mapping["labels"][PUBLISH] = all.into();
+        }
         draft.name(format!("/container/portMappings({index})"), option);
+        Ok(())
+    }
+
+    fn check_ingress(self, port: u16, mappings: &Value) -> Result<(), String> {
+        if OFFERED.contains(&port) {
+            return Err(format!(
+                "agents keep the ports {} to {} for tasks: choose another one, or use mode=host",
+                OFFERED.start(),
+                OFFERED.end()
+            ));
+        }
+        let takes_it = |one: &&Value| {
+            one["containerPort"] != self.target
+                && has_protocol(one, self.protocol)
+                && ingress_ports(one).any(|other| other.parse() == Ok(port))
+        };
+        match items(mappings).find(takes_it) {
+            Some(other) => Err(format!("{port} already leads to port {}", other["containerPort"])),
+            None => Ok(()),
+        }
     }
 
     /// Asks for a port of the agent, whose network the app uses.
     fn add_definition(self, draft: &mut Draft, option: &str) -> Result<(), Failure> {
-        let Self { target, host, protocol } = self;
+        let Self { target, host, protocol, mode } = self;
+        if mode == Some(Mode::Ingress) {
+            return Err(Failure::new(format!(
+                "{option}: mode=ingress needs a container with a network of its own"
+            )));
+        }
         if host.is_some_and(|host| host != target && target != 0) {
             return Err(Failure::new(format!(
                 "{option}: the app uses its agent's network, so that ports can't be mapped"
@@ -201,31 +274,53 @@ impl fmt::Display for Published {
 mod tests {
     use super::*;
 
-    fn bridge(options: &[&str]) -> Value {
-        let mut draft = Draft::of(json!({"networks": [{"mode": "container/bridge"}]}));
+    fn bridge(options: &[&str]) -> Result<Value, String> {
+        let mut draft =
+            Draft::of(json!({"id": "/a/b", "networks": [{"mode": "container/bridge"}]}));
         for option in options {
-            let published = published(option).expect(option);
-            published.add_to(&mut draft).expect(option);
+            published(option)?.add_to(&mut draft).map_err(|failure| failure.to_string())?;
         }
-        draft.definition()["container"]["portMappings"].clone()
+        Ok(draft.definition()["container"]["portMappings"].clone())
+    }
+
+    fn mapping(container: u16, host: u16, protocol: &str, ingress: &str) -> Value {
+        let mut labels = json!({"VIP_0": format!("/a/b:{container}")});
+        if !ingress.is_empty() {
+            labels["MEROS_PUBLISH"] = ingress.into();
+        }
+        json!({"containerPort": container, "hostPort": host, "protocol": protocol, "labels": labels})
     }
 
     #[test]
     fn ports_of_a_container_are_mapped_in_docker_s_syntaxes() {
-        let mapping = |container: u16, host: u16, protocol: &str| json!({"containerPort": container, "hostPort": host, "protocol": protocol});
+        let dns =
+            ["target=53,published=53,mode=host", "target=53,published=53,mode=host,protocol=udp"];
         for (options, mappings) in [
-            (&["80:8080"][..], vec![mapping(8080, 80, "tcp")]),
-            (&["8080"], vec![mapping(8080, 0, "tcp")]),
-            (&["53:53/udp", "53:53"], vec![mapping(53, 53, "udp,tcp")]),
+            (&["80:8080"][..], vec![mapping(8080, 0, "tcp", "80")]),
+            (&["8080"], vec![mapping(8080, 0, "tcp", "")]),
             (
-                &["5000-5001:6000-6001"],
-                vec![mapping(6000, 5000, "tcp"), mapping(6001, 5001, "tcp")],
+                &["53:53/udp", "54:53"],
+                vec![mapping(53, 0, "udp", "53"), mapping(53, 0, "tcp", "54")],
             ),
-            (&["target=80,published=8080,mode=host"], vec![mapping(80, 8080, "tcp")]),
-            (&["published=53,target=53,protocol=udp"], vec![mapping(53, 53, "udp")]),
-            (&["80:80", "81:80", "80:80"], vec![mapping(80, 80, "tcp"), mapping(80, 81, "tcp")]),
+            (&["50-51:60-61"], vec![mapping(60, 0, "tcp", "50"), mapping(61, 0, "tcp", "51")]),
+            (&["target=80,published=31080,mode=host", "80"], vec![mapping(80, 31_080, "tcp", "")]),
+            (&["target=80,published=8080,mode=ingress"], vec![mapping(80, 0, "tcp", "8080")]),
+            (&dns, vec![mapping(53, 53, "udp,tcp", "")]),
+            (&["80:80", "80:80", "81:80", "80"], vec![mapping(80, 0, "tcp", "80,81")]),
         ] {
-            assert_eq!(bridge(options), Value::from(mappings), "{options:?}");
+            assert_eq!(bridge(options), Ok(Value::from(mappings)), "{options:?}");
+        }
+    }
+
+    #[test]
+    fn an_ingress_port_that_agents_would_not_publish_is_refused() {
+        for (options, says) in [
+            (&["31000:80"][..], "use mode=host"),
+            (&["32000:80"], "use mode=host"),
+            (&["80:80", "80:81"], "--publish 80:81: 80 already leads to port 80"),
+        ] {
+            let error = bridge(options).expect_err(says);
+            assert!(error.contains(says), "{error}");
         }
     }
 
@@ -240,7 +335,11 @@ mod tests {
             "requirePorts": true,
         });
         assert_eq!(draft.definition(), wanted);
-        for (option, says) in [("80:8080", "can't be mapped"), ("0", "either fixed ports or any")] {
+        for (option, says) in [
+            ("80:8080", "can't be mapped"),
+            ("0", "either fixed ports or any"),
+            ("target=80,mode=ingress", "a network of its own"),
+        ] {
             let published = published(option).expect(option);
             let error = published.add_to(&mut draft).expect_err(option).to_string();
             assert!(error.contains(says), "{error}");
@@ -257,7 +356,8 @@ mod tests {
             ("80-81:90", "same length"),
             ("9-8", "is empty"),
             ("published=80", "target=PORT is missing"),
-            ("target=80,mode=ingress", "mode=ingress isn't supported"),
+            ("target=80,mode=mesh", "unknown mode"),
+            ("1-2000", "at most 1024"),
             ("target=80,host=x", "unknown part"),
         ] {
             let error = published(text).expect_err(text);

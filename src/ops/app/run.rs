@@ -181,11 +181,20 @@ mod tests {
             "container": {
                 "type": "DOCKER",
                 "docker": {"image": "nginx:1.27"},
-                "portMappings": [{"containerPort": 8080, "hostPort": 80, "protocol": "tcp"}],
+                "portMappings": [{
+                    "containerPort": 8080, "hostPort": 0, "protocol": "tcp",
+                    "labels": {"MEROS_PUBLISH": "80", "VIP_0": "/web:8080"},
+                }],
             },
-            "upgradeStrategy": {"minimumHealthCapacity": 0.8, "maximumOverCapacity": 0.0},
         });
         assert_eq!(defined(line), Ok(wanted));
+    }
+
+    #[test]
+    fn instances_with_a_fixed_host_port_are_stopped_before_they_are_replaced() {
+        let app = defined("--replicas 5 -p published=80,target=8080,mode=host x").expect("an app");
+        let wanted = json!({"minimumHealthCapacity": 0.8, "maximumOverCapacity": 0.0});
+        assert_eq!(app["upgradeStrategy"], wanted);
     }
 
     #[test]

@@ -20,8 +20,9 @@ pub(super) struct Settings {
     /// Number of instances
     #[arg(long, visible_alias = "instances", value_name = "N")]
     replicas: Option<u32>,
-    /// Publish a port on the agents that run the app: PORT, HOST_PORT:PORT, with /udp, ranges, or
-    /// published=HOST_PORT,target=PORT. Without HOST_PORT any free one is taken
+    /// Publish a port of the container on all agents: PUBLISHED:PORT, with /udp or ranges.
+    /// published=PUBLISHED,target=PORT,mode=host publishes it only where an instance runs, and PORT alone
+    /// on any free port there
     #[arg(short, long, visible_alias = "publish-add", value_name = "PORT", value_parser = published)]
     publish: Vec<Published>,
     /// Set an environment variable; NAME alone takes its value from this shell
