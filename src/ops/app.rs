@@ -1,14 +1,14 @@
 //! `meros app`: long-running apps, through Marathon.
 
 pub(super) mod apply;
-mod change;
+pub(super) mod change;
 mod definitions;
 pub(super) mod deployments;
-mod draft;
+pub(super) mod draft;
 mod health;
 mod mounts;
 pub(super) mod pods;
-mod ports;
+pub(super) mod ports;
 mod rollback;
 mod run;
 mod settings;
@@ -317,7 +317,7 @@ async fn find(marathon: &Api, wanted: &str) -> Result<AppState, Failure> {
 }
 
 /// The path of an app: ids may be given with or without a leading slash.
-fn path(id: &str) -> String {
+pub(super) fn path(id: &str) -> String {
     path_in("apps", id)
 }
 

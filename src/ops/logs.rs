@@ -43,21 +43,31 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let are_several = tasks.len() > 1;
     let outputs = tasks.into_iter().map(|task| Output::of(task, &agents, name, are_several));
     let mut outputs = outputs.collect::<Result<Vec<_>, _>>()?;
+    print_all(&master, &mut outputs, flags.follow).await?;
+    if !flags.stderr && outputs.iter().all(|output| output.offset == 0) {
+        errln!("standard output is empty; --stderr prints standard error");
+    }
+    Ok(())
+}
+
+/// Prints the outputs; with `follow`, until their tasks have ended.
+pub(super) async fn print_all(
+    master: &Api,
+    outputs: &mut [Output],
+    follow: bool,
+) -> Result<(), Failure> {
     loop {
         // Checked before the files are read, so that the last output of an ended task isn't missed.
-        let running = match flags.follow {
-            true => Tasks::of(&master).await?.tasks,
+        let running = match follow {
+            true => Tasks::of(master).await?.tasks,
             false => Vec::new(),
         };
         let is_running = |id: &str| running.iter().any(|task| task.id == id && !task.has_ended());
         let are_over = !outputs.iter().any(|output| is_running(&output.task));
-        for output in &mut outputs {
+        for output in &mut *outputs {
             output.print_new().await?;
         }
         if are_over {
-            if !flags.stderr && outputs.iter().all(|output| output.offset == 0) {
-                errln!("standard output is empty; --stderr prints standard error");
-            }
             return outputs.iter_mut().try_for_each(Output::print_rest);
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -6,6 +6,7 @@ pub(crate) mod app;
 mod app_state;
 mod backup;
 pub(crate) mod completion;
+mod compose;
 mod constraints;
 pub(crate) mod context;
 mod debug;
@@ -94,6 +95,8 @@ pub(crate) enum Verb {
     App(app::Flags),
     /// Make apps, pods and jobs equal to their files, and show the differences
     Apply(app::apply::Flags),
+    /// Run the services of Compose files as a group of apps
+    Compose(compose::Flags),
     /// List pods, or remove one; `app deploy` creates them
     Pods(OrderOrList<app::pods::Order>),
     /// List running deployments; resume, roll back or stop one
@@ -187,6 +190,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::Apply(flags) => app::apply::run(flags).await,
         Verb::App(flags) => app::run(flags).await,
+        Verb::Compose(flags) => compose::run(flags).await,
         Verb::Pods(flags) => app::pods::run(flags).await,
         Verb::Deployments(flags) => app::deployments::run(flags).await,
         Verb::Job(flags) => job::run(flags).await,

@@ -31,7 +31,7 @@ async fn dev_refuses_an_image_on_a_host_without_docker_and_namespaces() {
     home.assert_nothing_left(Vec::new());
 }
 
-async fn with_docker() -> Option<Dev> {
+pub(crate) async fn with_docker() -> Option<Dev> {
     let socket = std::env::var("MEROS_TEST_DOCKER").unwrap_or_default();
     if socket.is_empty() {
         eprintln!("skipped: MEROS_TEST_DOCKER names no daemon's socket");

@@ -53,6 +53,7 @@ mod app_run;
 mod app_waiting;
 mod cli;
 mod client_habits;
+mod compose;
 mod daily_commands;
 mod logs;
 mod operators;

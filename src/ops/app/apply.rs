@@ -87,7 +87,7 @@ pub(crate) async fn run(Flags { files, dry_run, change, batch }: Flags) -> Resul
     Ok(())
 }
 
-async fn preview(
+pub(crate) async fn preview(
     api: &Api,
     path: &str,
     body: &Value,
@@ -126,7 +126,7 @@ fn parents_first(mut open: Vec<Job>) -> Result<Vec<Job>, Failure> {
     Ok(sorted)
 }
 
-fn print(changes: &[Value], dry_run: bool) {
+pub(crate) fn print(changes: &[Value], dry_run: bool) {
     for change in changes {
         outln!("{} {}", text(&change["action"]), escape(text(&change["id"])));
         // Something new is its file plus all defaults.

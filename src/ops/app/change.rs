@@ -26,25 +26,25 @@ pub(crate) struct Change {
     #[arg(long, value_name = "TIME", value_parser = spans::parse, default_value = "2s")]
     monitor: Duration,
     #[command(flatten)]
-    pub(super) cluster: Cluster,
+    pub(crate) cluster: Cluster,
     #[command(flatten)]
-    pub(super) format: Format,
+    pub(crate) format: Format,
 }
 
 /// A request that starts a deployment.
-pub(super) struct ChangeRequest<'a> {
-    pub(super) method: Method,
-    pub(super) path: String,
-    pub(super) body: Option<Value>,
+pub(crate) struct ChangeRequest<'a> {
+    pub(crate) method: Method,
+    pub(crate) path: String,
+    pub(crate) body: Option<Value>,
     /// The absolute ids of the apps.
-    pub(super) apps: Vec<String>,
+    pub(crate) apps: Vec<String>,
     /// Names a field of the body as the user knows it.
-    pub(super) name_field: &'a dyn Fn(&str) -> Option<String>,
+    pub(crate) name_field: &'a dyn Fn(&str) -> Option<String>,
 }
 
 impl ChangeRequest<'_> {
     /// A request to the path of one app.
-    pub(super) fn for_app(method: Method, id: &str, body: Option<Value>) -> Self {
+    pub(crate) fn for_app(method: Method, id: &str, body: Option<Value>) -> Self {
         let apps = vec![super::definitions::absolute_id("/", id)];
         Self { method, path: super::path(id), body, apps, name_field: &|_| None }
     }
@@ -52,16 +52,16 @@ impl ChangeRequest<'_> {
 
 impl Change {
     /// The whole id of the app that `wanted` names.
-    pub(super) async fn app_id(&self, wanted: &str) -> Result<String, Failure> {
+    pub(crate) async fn app_id(&self, wanted: &str) -> Result<String, Failure> {
         let app = super::read_app(&Api::marathon(&self.cluster.marathon), wanted).await?;
         Ok(text(&app["id"]).to_owned())
     }
 
-    pub(super) fn unforced(self) -> Self {
+    pub(crate) fn unforced(self) -> Self {
         Self { force: false, ..self }
     }
 
-    pub(super) async fn make(self, request: ChangeRequest<'_>) -> Result<(), Failure> {
+    pub(crate) async fn make(self, request: ChangeRequest<'_>) -> Result<(), Failure> {
         let ChangeRequest { method, path, body, apps, name_field } = request;
         let marathon = Api::marathon(&self.cluster.marathon);
         // Always sent, since DELETE defaults to true.

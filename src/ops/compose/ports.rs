@@ -1,0 +1,142 @@
+//! A service's network and ports.
+
+use std::net::IpAddr;
+
+use serde_json::json;
+
+use super::node::Node;
+use super::report::Checked;
+use super::service::Service;
+use crate::ops::app::ports::{OFFERED, published};
+use crate::ops::app_state::items;
+
+/// As many as a container of the agent's own runtime can publish.
+const PORTS_MAX: usize = 1_024;
+
+/// One of `ports`, in either syntax. Ports may be ranges.
+struct Port<'a> {
+    address: &'a str,
+    published: &'a str,
+    target: &'a str,
+    protocol: &'a str,
+    mode: &'a str,
+}
+
+pub(super) fn map(service: &mut Service<'_>) -> Checked {
+    let node = service.node;
+    let mode = node.word_at("network_mode", &["bridge", "host", "default"])?;
+    if mode == Some("host") {
+        service.set("networks", json!([{"mode": "host"}]), node);
+        service.set("portDefinitions", json!([]), node);
+        for ports in ["ports", "expose"].iter().filter_map(|key| node.get(key)) {
+            service.report.warn(ports, "is ignored: the service uses the ports of its host");
+        }
+        return Ok(());
+    }
+    service.set("networks", json!([{"mode": "container/bridge"}]), node);
+    service.container()["portMappings"] = json!([]);
+    for item in node.items_at("ports")? {
+        let added = publish(service, item);
+        service.report.check(added);
+    }
+    for item in node.items_at("expose")? {
+        let port = short(item.text()?);
+        if !port.published.is_empty() {
+            return Err(item.message("takes only the container's port; 'ports' publishes one"));
+        }
+        add(service, item, &port)?;
+    }
+    set_virtual_addresses(service)?;
+    set_port_variable(service);
+    Ok(())
+}
+
+fn publish(service: &mut Service<'_>, item: &Node) -> Checked {
+    let mut port = match item.is_map() {
+        true => long(service, item)?,
+        false => short(item.text()?),
+    };
+    let address = port.address.trim_matches(['[', ']']);
+    let is_public = match address.parse::<IpAddr>() {
+        Ok(address) => address.is_unspecified(),
+        Err(_) if address.is_empty() => true,
+        Err(_) => return Err(item.message(format_args!("{address:?} is not an IP address"))),
+    };
+    if !is_public {
+        let why =
+            "Like every declared port, it is open on a random port of its agent, at all addresses";
+        service.report.warn(
+            item,
+            format_args!("isn't published, because it can't be limited to {address}. {why}"),
+        );
+        port.published = "";
+    }
+    let first = port.published.split('-').next().and_then(|port| port.parse().ok());
+    if let Some(first) = first.filter(|it| port.mode == "host" && *it != 0 && !OFFERED.contains(it))
+    {
+        let why = format!("runs only on agents whose --resources include port {first}");
+        service.report.warn(item, why);
+    }
+    add(service, item, &port)
+}
+
+/// `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`
+fn short(text: &str) -> Port<'_> {
+    let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+    let mut parts = ports.rsplitn(3, ':');
+    let [target, published, address] = [(); 3].map(|()| parts.next().unwrap_or_default());
+    Port { address, published, target, protocol, mode: "ingress" }
+}
+
+fn long<'a>(service: &mut Service<'_>, item: &'a Node) -> Checked<Port<'a>> {
+    service.report.keys(item, "target published host_ip protocol mode name app_protocol", "")?;
+    Ok(Port {
+        address: item.text_at("host_ip")?.unwrap_or_default(),
+        published: item.text_at("published")?.unwrap_or_default(),
+        target: item.required("target")?.text()?,
+        protocol: item.text_at("protocol")?.unwrap_or("tcp"),
+        mode: item.text_at("mode")?.unwrap_or("ingress"),
+    })
+}
+
+fn add(service: &mut Service<'_>, item: &Node, port: &Port<'_>) -> Checked {
+    let Port { target, protocol, mode, .. } = port;
+    if items(&service.container()["portMappings"]).len() >= PORTS_MAX {
+        return Err(service.node.message(format_args!("has more than {PORTS_MAX} ports")));
+    }
+    if *target == "0" || target.contains(',') {
+        return Err(item.message(format_args!("{target:?} is not a port (1 to 65535)")));
+    }
+    let mut text = format!("target={target},protocol={protocol},mode={mode}");
+    if !port.published.is_empty() {
+        text.push_str(&format!(",published={}", port.published));
+    }
+    let added = published(&text).and_then(|it| it.add_mappings(&mut service.draft, &item.place()));
+    added.map_err(|why| item.message(why))
+}
+
+/// Each port has `VIP_0` already.
+fn set_virtual_addresses(service: &mut Service<'_>) -> Checked {
+    let Service { node, names, project, .. } = *service;
+    let has_addresses = node.word_at("deploy.endpoint_mode", &["vip", "dnsrr"])? != Some("dnsrr");
+    for mapping in service.container()["portMappings"].as_array_mut().into_iter().flatten() {
+        let port = mapping["containerPort"].clone();
+        let Some(labels) = mapping["labels"].as_object_mut() else { continue };
+        if !has_addresses {
+            labels.remove("VIP_0");
+            continue;
+        }
+        for (number, alias) in (1..).zip(&names.aliases) {
+            labels.insert(format!("VIP_{number}"), format!("{}/{alias}:{port}", project.id).into());
+        }
+    }
+    Ok(())
+}
+
+/// Marathon sets `PORT` to the agent's port. Many images listen on `$PORT`, and would miss their mapping.
+fn set_port_variable(service: &mut Service<'_>) {
+    let first = service.container()["portMappings"][0]["containerPort"].as_u64();
+    if let Some(port) = first.filter(|_| service.draft.get("env")["PORT"].is_null()) {
+        service.draft.edit("env", &service.node.place())["PORT"] = port.to_string().into();
+    }
+}

@@ -1,0 +1,316 @@
+//! Finds a project's files and its name, and reads the files into one tree.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use meros_runtime::text_file;
+
+use super::node::{Content, Node, Origin, normalised};
+use super::report::{Checked, Report};
+use super::variables::{self, Interpolation, Variables, unset_warning};
+use super::yaml::{self, Budget};
+use super::{merge, names};
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
+/// Of `include` and `extends`. A cycle ends here.
+const CHAIN_MAX: usize = 16;
+const FILES_MAX: usize = 1_000;
+const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "configs", "secrets"];
+
+/// Options that select and complete the files.
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct ProjectFlags {
+    /// The name of the group [default: COMPOSE_PROJECT_NAME, `name` in the file, or the file's folder]
+    #[arg(short, long, global = true, value_name = "NAME")]
+    pub(super) project_name: Option<String>,
+    /// Where relative paths begin [default: the first file's folder]
+    #[arg(long, global = true, value_name = "FOLDER")]
+    project_directory: Option<PathBuf>,
+    /// Take variables from this file instead of .env
+    #[arg(long, global = true, value_name = "FILE")]
+    env_file: Vec<PathBuf>,
+    /// Include the services of a profile; '*' includes all [default: COMPOSE_PROFILES]
+    #[arg(long, global = true, value_name = "NAME", value_delimiter = ',')]
+    profile: Vec<String>,
+}
+
+/// All files of a project, interpolated and merged.
+#[derive(Debug)]
+pub(super) struct Project {
+    /// Valid as the id of a group.
+    pub(super) id: String,
+    /// As Docker has it before the names of volumes.
+    pub(super) name: String,
+    pub(super) root: Node,
+    pub(super) variables: Variables,
+    pub(super) profiles: Vec<String>,
+}
+
+/// The files as they were written. This is enough to know the project's name.
+pub(super) struct Sources {
+    pub(super) id: String,
+    name: String,
+    documents: Vec<Node>,
+    profiles: Vec<String>,
+    loader: Loader,
+}
+
+struct Loader {
+    variables: Variables,
+    budget: Budget,
+    files: usize,
+    report: Report,
+}
+
+impl Sources {
+    /// Reads `files`, or else the usual ones. `shell` has the variables of this process.
+    pub(super) fn read(files: &[PathBuf], flags: &ProjectFlags, shell: Variables) -> Checked<Self> {
+        let mut loader = Loader {
+            variables: shell,
+            budget: Budget::default(),
+            files: 0,
+            report: Report::default(),
+        };
+        let files = find_files(files, flags, &loader.variables)?;
+        let directory = flags.project_directory.as_deref().or(files[0].parent());
+        let directory = absolute(directory.unwrap_or(Path::new("")))?;
+        loader.add_variables(&flags.env_file, &directory)?;
+        let mut documents = Vec::new();
+        for file in &files {
+            documents.extend(loader.parse(file, &directory)?);
+        }
+        let setting = |name| loader.variables.get(name).filter(|it| !it.is_empty()).cloned();
+        let profiles = match setting("COMPOSE_PROFILES").filter(|_| flags.profile.is_empty()) {
+            Some(list) => list.split(',').map(|name| name.trim().to_owned()).collect(),
+            None => flags.profile.clone(),
+        };
+        let mut name = flags.project_name.clone().or_else(|| setting("COMPOSE_PROJECT_NAME"));
+        if let (None, Some(node)) = (&name, documents.iter().rev().find_map(|it| it.get("name"))) {
+            let mut node = node.clone();
+            loader.interpolate(&mut node)?;
+            name = Some(node.text()?.to_owned()).filter(|name| !name.is_empty());
+        }
+        let name = name.unwrap_or_else(|| {
+            names::of_folder(&directory.file_name().unwrap_or_default().to_string_lossy())
+        });
+        let id = names::group_id(&name)?;
+        loader.variables.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
+        Ok(Self { id, name, documents, profiles, loader })
+    }
+
+    pub(super) fn into_project(self) -> Checked<(Project, Report)> {
+        let Self { id, name, documents, profiles, mut loader } = self;
+        let mut root = loader.combine(documents, 0)?;
+        root.name_paths("");
+        Ok((Project { id, name, root, variables: loader.variables, profiles }, loader.report))
+    }
+}
+
+impl Loader {
+    /// Adds the variables of `files`, or else of `.env`. Those that are set stay.
+    fn add_variables(&mut self, files: &[PathBuf], directory: &Path) -> Checked {
+        let usual = Some(directory.join(".env")).filter(|file| files.is_empty() && file.is_file());
+        let mut all = Variables::new();
+        for file in files.iter().chain(&usual) {
+            let (name, text) = (shown(file), read_text(file)?);
+            let warnings = variables::read_file(&name, &text, &self.variables, &mut all)?;
+            self.report.warnings.extend(warnings);
+        }
+        all.append(&mut self.variables);
+        self.variables = all;
+        Ok(())
+    }
+
+    /// Returns at least one document.
+    fn parse(&mut self, file: &Path, directory: &Path) -> Checked<Vec<Node>> {
+        let origin = Rc::new(Origin { name: shown(file), directory: directory.to_owned() });
+        self.files += 1;
+        if self.files > FILES_MAX {
+            return Err(format!("{}: the project reads more than {FILES_MAX} files", origin.name));
+        }
+        let documents = yaml::parse(&read_text(file)?, &origin, &mut self.budget)?;
+        match documents.iter().find(|document| !document.is_map()) {
+            Some(other) => Err(other.message("not a Compose file: expecting the key 'services'")),
+            None if documents.is_empty() => Err(format!("{}: the file is empty", origin.name)),
+            None => Ok(documents),
+        }
+    }
+
+    /// Merges documents, each with what it includes and extends.
+    fn combine(&mut self, documents: Vec<Node>, depth: usize) -> Checked<Node> {
+        let mut root = documents[0].with(Content::Null);
+        for mut document in documents {
+            self.prepare(&mut document)?;
+            let services = document.entries_at("services")?.iter();
+            let extended = services
+                .map(|(_, service)| self.extend(service, &document, 0))
+                .collect::<Checked<Vec<_>>>()?;
+            let services = document.get_mut("services").into_iter().flat_map(Node::entries_mut);
+            services.zip(extended).for_each(|((_, service), extended)| *service = extended);
+            for include in document.items_at("include")?.to_vec() {
+                let other = self.include(&include, depth + 1)?;
+                add_included(&mut document, other);
+            }
+            merge::project(&mut root, document);
+        }
+        merge::remove_reset(&mut root);
+        Ok(root)
+    }
+
+    fn prepare(&mut self, document: &mut Node) -> Checked {
+        document.name_paths("");
+        self.interpolate(document)?;
+        let mut services = document.get_mut("services").into_iter().flat_map(Node::entries_mut);
+        services.try_for_each(|(_, service)| merge::normalise(service))
+    }
+
+    fn interpolate(&mut self, node: &mut Node) -> Checked {
+        match &mut node.content {
+            Content::List(items) => items.iter_mut().try_for_each(|it| self.interpolate(it)),
+            Content::Map(all) => all.iter_mut().try_for_each(|(_, it)| self.interpolate(it)),
+            Content::Text(text) if text.contains('$') => {
+                let mut interpolation = Interpolation::new(&self.variables, &self.variables);
+                let text = node.parse(|text| interpolation.apply(text))?;
+                self.budget.spend(text.len()).map_err(|why| node.message(why))?;
+                for name in interpolation.unset {
+                    self.report.warn(node, unset_warning(&name));
+                }
+                node.content = Content::Text(text);
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A service of `document` with all that it inherits.
+    fn extend(&mut self, service: &Node, document: &Node, depth: usize) -> Checked<Node> {
+        self.budget.spend(service.weight()).map_err(|why| service.message(why))?;
+        let mut own = service.clone();
+        let Some(extends) = own.remove("extends").filter(|it| !it.is_null()) else {
+            return Ok(own);
+        };
+        if depth > CHAIN_MAX {
+            return Err(extends.message("services extend each other in a cycle"));
+        }
+        let name = if extends.is_map() { extends.required("service")? } else { &extends }.text()?;
+        let mut other = None;
+        if let Some(file) = extends.text_at("file")?.map(|path| extends.resolve(path)) {
+            let parsed = self.parse(&file, file.parent().unwrap_or(&file));
+            self.prepare(other.insert(parsed.map_err(|why| extends.message(why))?.remove(0)))?;
+        }
+        let document = other.as_ref().unwrap_or(document);
+        let base = document.get("services").and_then(|services| services.entry(name));
+        let base = base.ok_or_else(|| {
+            extends.message(format_args!("{} has no service {name:?}", document.origin.name))
+        })?;
+        let mut base = self.extend(base, document, depth + 1)?;
+        (base.origin, base.line) = (own.origin.clone(), own.line);
+        merge::service(&mut base, own);
+        Ok(base)
+    }
+
+    /// Reads an included project, which has its own folder and `.env`.
+    fn include(&mut self, include: &Node, depth: usize) -> Checked<Node> {
+        if depth > CHAIN_MAX {
+            return Err(include.message("files include each other in a cycle"));
+        }
+        let paths = |nodes: &[Node]| -> Checked<Vec<PathBuf>> {
+            nodes.iter().map(|node| Ok(node.resolve(node.text()?))).collect()
+        };
+        let files = match include.is_map() {
+            true => paths(include.items_at("path")?)?,
+            false => paths(std::slice::from_ref(include))?,
+        };
+        let first = files.first().ok_or_else(|| include.message("'path' is missing"))?;
+        let directory = paths(include.items_at("project_directory")?)?.pop();
+        let directory = directory.as_deref().or(first.parent()).unwrap_or(first);
+        let outer = self.variables.clone();
+        self.add_variables(&paths(include.items_at("env_file")?)?, directory)?;
+        let mut documents = Vec::new();
+        for file in &files {
+            documents.extend(self.parse(file, directory).map_err(|why| include.message(why))?);
+        }
+        let included = self.combine(documents, depth);
+        self.variables = outer;
+        included
+    }
+}
+
+/// Puts the definitions of an included project below those of `document`.
+fn add_included(document: &mut Node, mut included: Node) {
+    let sections =
+        SECTIONS.iter().filter_map(|key| Some(((*key).to_owned(), included.remove(key)?)));
+    let mut base = document.with(Content::Map(sections.collect()));
+    merge::project(&mut base, document.clone());
+    *document = base;
+}
+
+/// Returns at least one file.
+fn find_files(named: &[PathBuf], flags: &ProjectFlags, shell: &Variables) -> Checked<Vec<PathBuf>> {
+    let mut named = named.to_vec();
+    if named.is_empty() {
+        named = match shell.get("COMPOSE_FILE").filter(|list| !list.is_empty()) {
+            Some(list) => std::env::split_paths(list).collect(),
+            None => vec![flags.project_directory.clone().unwrap_or_else(|| ".".into())],
+        };
+    }
+    let mut files = Vec::new();
+    for path in named {
+        if !path.is_dir() {
+            files.push(path);
+            continue;
+        }
+        let find = |stem: &str| {
+            let all = ["yaml", "yml"].map(|ending| path.join(format!("{stem}.{ending}")));
+            all.into_iter().find(|file| file.is_file())
+        };
+        let stems = ["compose", "docker-compose"];
+        let found = stems.into_iter().find_map(|stem| Some((stem, find(stem)?)));
+        let (stem, file) = found.ok_or_else(|| {
+            format!(
+                "there is no compose.yaml or docker-compose.yml in '{}': name a file",
+                path.display()
+            )
+        })?;
+        files.push(file);
+        files.extend(find(&format!("{stem}.override")));
+    }
+    Ok(files)
+}
+
+fn absolute(directory: &Path) -> Checked<PathBuf> {
+    let path = std::path::absolute(Path::new(".").join(directory));
+    path.map(|path| normalised(&path)).map_err(|error| format!("{}: {error}", directory.display()))
+}
+
+/// A file's name for messages: relative to the working directory if it is below that.
+pub(super) fn shown(file: &Path) -> String {
+    let here = std::env::current_dir().unwrap_or_default();
+    match file.strip_prefix(here).or(file.strip_prefix(".")).unwrap_or(file) {
+        file if file == Path::new("-") => "standard input".to_owned(),
+        file => file.display().to_string(),
+    }
+}
+
+/// Reads a file, or standard input for `-`.
+pub(super) fn read_bytes(file: &Path) -> Checked<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let mut read = |from: &mut dyn Read| from.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
+    let read = match file == Path::new("-") {
+        true => read(&mut std::io::stdin()),
+        false => File::open(file).and_then(|mut file| read(&mut file)),
+    };
+    match read {
+        Ok(length) if length as u64 <= FILE_BYTES_MAX => Ok(bytes),
+        Ok(_) => Err(format!("{} is larger than 1 MiB", shown(file))),
+        Err(error) => Err(format!("read {}: {error}", shown(file))),
+    }
+}
+
+pub(super) fn read_text(file: &Path) -> Checked<String> {
+    let bytes = read_bytes(file)?;
+    let text = text_file::decode(&bytes).map_err(|error| format!("{}: {error}", shown(file)))?;
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+}

@@ -1,0 +1,78 @@
+//! What is wrong with a project, and what works differently than with Docker.
+
+use std::fmt::Display;
+
+use super::node::Node;
+use crate::ops::Failure;
+use crate::ops::terminal::escape;
+
+/// An error with its place in the files.
+pub(super) type Checked<T = ()> = Result<T, String>;
+
+/// All findings, so that one run names everything that has to change.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    pub(super) errors: Vec<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Report {
+    pub(super) fn warn(&mut self, node: &Node, text: impl Display) {
+        let line = node.message(text);
+        if !self.warnings.contains(&line) {
+            self.warnings.push(line);
+        }
+    }
+
+    /// Notes an error, and lets the caller go on.
+    pub(super) fn check<T>(&mut self, result: Checked<T>) -> Option<T> {
+        match result {
+            Ok(value) => return Some(value),
+            Err(line) if self.errors.contains(&line) => {}
+            Err(line) => self.errors.push(line),
+        }
+        None
+    }
+
+    /// Checks that `node` is a mapping of `known` and `ignored` keys, and warns of the latter. Both are
+    /// separated by spaces.
+    pub(super) fn keys(&mut self, node: &Node, known: &str, ignored: &str) -> Checked {
+        for (key, value) in node.entries()? {
+            let is_in = |list: &str| list.split_whitespace().any(|other| other == key);
+            if key.starts_with("x-") || is_in(known) {
+                continue;
+            }
+            if !is_in(ignored) {
+                let all = known.split_whitespace().chain(ignored.split_whitespace());
+                self.check::<()>(Err(value.message(unknown(key, all))));
+            } else if !value.is_null() {
+                self.warn(value, "is ignored: Meros has no such setting");
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints the warnings, and fails if there are errors. With `strict`, warnings are errors.
+    pub(super) fn finish(mut self, strict: bool) -> Result<(), Failure> {
+        if strict {
+            self.errors.append(&mut self.warnings);
+        }
+        for warning in &self.warnings {
+            errln!("warning: {}", escape(warning));
+        }
+        match &self.errors[..] {
+            [] => Ok(()),
+            [only] => Err(Failure::new(only)),
+            all => Err(Failure::new(format!("{} errors\n  {}", all.len(), all.join("\n  ")))),
+        }
+    }
+}
+
+fn unknown<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> String {
+    let key = key.to_ascii_lowercase();
+    let nearest = known.map(|other| (strsim::osa_distance(&key, other), other)).min();
+    match nearest.filter(|(distance, _)| *distance <= 2) {
+        Some((_, other)) => format!("unknown key; did you mean '{other}'?"),
+        None => "unknown key; check its indentation, or begin it with x- to have it ignored".into(),
+    }
+}

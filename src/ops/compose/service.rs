@@ -1,0 +1,297 @@
+//! Maps one service to an app: its image, command, variables, labels and health check.
+//!
+//! The other steps are in [`options`], [`deploy`], [`ports`] and [`storage`].
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::names::ServiceNames;
+use super::node::{Content, Node, count};
+use super::project::{Project, read_text, shown};
+use super::report::{Checked, Report};
+use super::variables::{self, Variables};
+use super::{deploy, options, ports, storage};
+use crate::ops::app::draft::{Draft, push};
+use crate::ops::units::{seconds, span};
+
+/// The label that marks an app as made from a Compose file. Its value is the service's name.
+pub(super) const SERVICE_LABEL: &str = "MEROS_COMPOSE_SERVICE";
+
+/// Beside those of [`options`].
+const KEYS: &str = "image build pull_policy privileged tty command entrypoint environment env_file \
+    labels label_file healthcheck stop_grace_period profiles extends depends_on links container_name \
+    networks network_mode ports expose volumes volumes_from configs secrets deploy restart scale cpus \
+    mem_limit mem_reservation gpus logging ulimits";
+const IGNORED: &str = "attach blkio_config cpu_count cpu_percent credential_spec develop external_links \
+    isolation models post_start pre_stop provider pull_refresh_after use_api_socket volume_driver";
+
+/// A service while it becomes an app.
+pub(super) struct Service<'a> {
+    pub(super) name: &'a str,
+    pub(super) node: &'a Node,
+    pub(super) names: &'a ServiceNames,
+    pub(super) project: &'a Project,
+    pub(super) draft: Draft,
+    pub(super) report: &'a mut Report,
+}
+
+impl Service<'_> {
+    pub(super) fn into_app(mut self) -> Draft {
+        // Later steps look at what earlier ones have set.
+        let steps: [fn(&mut Service<'_>) -> Checked; 15] = [
+            identity,
+            image,
+            command,
+            environment,
+            labels,
+            health_check,
+            options::map,
+            ports::map,
+            storage::volumes,
+            storage::configs,
+            deploy::replicas,
+            deploy::resources,
+            deploy::placement,
+            deploy::restarts,
+            deploy::updates,
+        ];
+        for step in steps {
+            let result = step(&mut self);
+            self.report.check(result);
+        }
+        self.draft
+    }
+
+    pub(super) fn set(&mut self, field: &'static str, value: impl Into<Value>, from: &Node) {
+        self.draft.set(field, value, &from.place());
+    }
+
+    pub(super) fn container(&mut self) -> &mut Value {
+        self.draft.edit("container", &self.node.place())
+    }
+
+    /// Adds an option of `docker run`.
+    pub(super) fn parameter(&mut self, key: &str, value: &str) {
+        push(&mut self.container()["docker"]["parameters"], json!({"key": key, "value": value}));
+    }
+
+    pub(super) fn label(&mut self, name: &str, value: &str) {
+        self.draft.edit("labels", &self.node.place())[name] = value.into();
+    }
+
+    pub(super) fn warn_of_template(&mut self, node: &Node, text: &str) {
+        let is_template = |part: &str| {
+            [".Node.", ".Service.", ".Task."].iter().any(|it| part.trim_start().starts_with(it))
+        };
+        if text.split("{{").skip(1).any(is_template) {
+            self.report.warn(
+                node,
+                "Swarm's templates aren't expanded; tasks have $HOST and $MESOS_TASK_ID",
+            );
+        }
+    }
+}
+
+fn identity(service: &mut Service<'_>) -> Checked {
+    let Service { name, node, names, project, .. } = *service;
+    let id = |segment: &String| format!("{}/{segment}", project.id);
+    service.set("id", id(&names.segment), node);
+    if !names.dependencies.is_empty() {
+        service.set("dependencies", Value::from_iter(names.dependencies.iter().map(id)), node);
+    }
+    service.label(SERVICE_LABEL, name);
+    for (label, values) in [("MEROS_DNS_ALIASES", &names.aliases), ("MEROS_LINKS", &names.links)] {
+        if !values.is_empty() {
+            service.label(label, &Vec::from_iter(values.iter().map(String::as_str)).join(","));
+        }
+    }
+    service.report.keys(node, &format!("{KEYS} {}", options::keys()), IGNORED)
+}
+
+fn image(service: &mut Service<'_>) -> Checked {
+    let node = service.node;
+    node.entries()?;
+    match (node.get("image"), node.get("build")) {
+        (Some(_), Some(build)) => service.report.warn(build, "is ignored: agents pull 'image'"),
+        (None, Some(build)) => {
+            return Err(build.message("images aren't built: push one, and name it in 'image'"));
+        }
+        (_, None) => {}
+    }
+    let image = node.required("image")?;
+    let name = image.text()?.trim();
+    if name.is_empty()
+        || name.ends_with(':')
+        || name.starts_with('/')
+        || name.contains(char::is_whitespace)
+    {
+        return Err(image.message(format_args!("{name:?} is not the name of an image")));
+    }
+    *service.container() = json!({"type": "DOCKER", "docker": {"image": name}});
+    match node.text_at("pull_policy")? {
+        None | Some("missing" | "if_not_present") => {}
+        Some("always") => service.container()["docker"]["forcePullImage"] = true.into(),
+        Some(_) => service
+            .report
+            .warn(node.required("pull_policy")?, "is ignored: a missing image is pulled"),
+    }
+    if node.is_on("privileged")? {
+        service.container()["docker"]["privileged"] = true.into();
+    }
+    if node.is_on("tty")? {
+        service.set("tty", true, node);
+    }
+    if let Some(grace) = node.parse_at("stop_grace_period", duration)? {
+        service.set("taskKillGracePeriodSeconds", seconds(grace), node);
+    }
+    Ok(())
+}
+
+/// Docker's option takes only the program, so the rest of an entry point goes before the command.
+fn command(service: &mut Service<'_>) -> Checked {
+    let (node, mut arguments) = (service.node, Vec::new());
+    if let Some(entrypoint) = node.get("entrypoint") {
+        let mut words = words(entrypoint, service.report)?.into_iter();
+        service.parameter("entrypoint", &words.next().unwrap_or_default());
+        arguments.extend(words);
+    }
+    if let Some(command) = node.get("command") {
+        arguments.extend(words(command, service.report)?);
+    }
+    if !arguments.is_empty() {
+        service.set("args", arguments, node.get("command").unwrap_or(node));
+    }
+    Ok(())
+}
+
+fn words(node: &Node, report: &mut Report) -> Checked<Vec<String>> {
+    if let Content::List(items) = &node.content {
+        return items.iter().map(|item| item.text().map(str::to_owned)).collect();
+    }
+    // For Compose, `#` begins no comment. NUL can't be in an argument, so it stands in while the text is split.
+    let words = shlex::split(&node.text()?.replace('#', "\0"));
+    let words = words.ok_or_else(|| node.message("a quote is not closed"))?;
+    let words = Vec::from_iter(words.iter().map(|word| word.replace('\0', "#")));
+    if let Some(word) = words.iter().find(|word| matches!(word.as_str(), "&&" | "||" | "|" | ">")) {
+        report.warn(
+            node,
+            format_args!("no shell runs it, so {word} is an argument: use sh -c '...'"),
+        );
+    }
+    Ok(words)
+}
+
+fn environment(service: &mut Service<'_>) -> Checked {
+    let (node, outer) = (service.node, &service.project.variables);
+    let mut all = read_files(service, "env_file")?;
+    for (name, value) in node.entries_at("environment")? {
+        if name.is_empty() {
+            return Err(value.message("a variable has no name"));
+        }
+        let text = match value.is_null() {
+            true => outer.get(name).map(String::as_str),
+            false => Some(value.text()?),
+        };
+        service.warn_of_template(value, text.unwrap_or_default());
+        match text {
+            Some(text) => all.insert(name.clone(), text.to_owned()),
+            None => all.remove(name),
+        };
+    }
+    if !all.is_empty() {
+        service.set("env", json!(all), node.get("environment").unwrap_or(node));
+    }
+    Ok(())
+}
+
+/// The variables of the files that `key` lists.
+fn read_files(service: &mut Service<'_>, key: &str) -> Checked<Variables> {
+    let (mut all, outer) = (Variables::new(), &service.project.variables);
+    for item in service.node.items_at(key)? {
+        let path = if item.is_map() { item.required("path")? } else { item };
+        let file = path.resolve(path.text()?);
+        if item.get("required").is_some() && !item.is_on("required")? && !file.exists() {
+            continue;
+        }
+        let text = read_text(&file).map_err(|why| item.message(why))?;
+        if item.word_at("format", &["raw"])?.is_some() {
+            let lines = text.lines().map(str::trim_start).filter(|line| !line.starts_with('#'));
+            let pairs = lines.filter_map(|line| line.split_once('='));
+            all.extend(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        } else {
+            let warnings = variables::read_file(&shown(&file), &text, outer, &mut all)?;
+            service.report.warnings.extend(warnings);
+        }
+    }
+    Ok(all)
+}
+
+/// As in Swarm, `labels` are those of the containers and `deploy.labels` those of the service.
+fn labels(service: &mut Service<'_>) -> Checked {
+    let node = service.node;
+    let text = |value: &Node| {
+        if value.is_null() { Ok(String::new()) } else { value.text().map(str::to_owned) }
+    };
+    let mut of_container = read_files(service, "label_file")?;
+    for (name, value) in node.entries_at("labels")? {
+        of_container.insert(name.clone(), text(value)?);
+    }
+    for (name, value) in of_container {
+        service.parameter("label", &format!("{name}={value}"));
+    }
+    for (name, value) in node.entries_at("deploy.labels")? {
+        if !service.draft.get("labels")[name].is_null() {
+            return Err(value.message("this label is set by `meros compose`"));
+        }
+        service.label(name, &text(value)?);
+    }
+    Ok(())
+}
+
+fn health_check(service: &mut Service<'_>) -> Checked {
+    let Some(check) = service.node.get("healthcheck") else { return Ok(()) };
+    service.report.keys(
+        check,
+        "test interval timeout retries start_period start_interval disable",
+        "",
+    )?;
+    if check.is_on("disable")? {
+        return Ok(());
+    }
+    let Some(test) = check.get("test") else {
+        service.report.warn(check, "is ignored without 'test': the check of an image isn't used");
+        return Ok(());
+    };
+    let words = check.items_at("test")?.iter().map(Node::text).collect::<Checked<Vec<_>>>()?;
+    let command = match (&test.content, &words[..]) {
+        (Content::List(_), ["NONE", ..] | []) => return Ok(()),
+        (Content::List(_), ["CMD-SHELL", rest @ ..]) if !rest.is_empty() => rest.join(" "),
+        (Content::List(_), ["CMD", rest @ ..]) if !rest.is_empty() => {
+            shlex::try_join(rest.iter().copied()).map_err(|error| test.message(error))?
+        }
+        (Content::Text(command), _) => command.clone(),
+        _ => return Err(test.message("must be NONE, or CMD or CMD-SHELL and a command")),
+    };
+    // For Docker, 0 means the default.
+    let time = |key, default| -> Checked<u64> {
+        Ok(check.parse_at(key, duration)?.map(seconds).filter(|it| *it > 0).unwrap_or(default))
+    };
+    let interval = time("interval", 30)?;
+    // Docker first checks after one interval. An earlier check speeds deployments up, and doesn't count.
+    let definition = json!({
+        "protocol": "COMMAND",
+        "command": {"value": command},
+        "intervalSeconds": interval,
+        "timeoutSeconds": time("timeout", 30)?,
+        "maxConsecutiveFailures": check.parse_at("retries", count)?.filter(|it| *it > 0).unwrap_or(3),
+        "delaySeconds": time("start_interval", 5)?.min(interval),
+        "gracePeriodSeconds": time("start_period", 0)?.saturating_add(interval),
+    });
+    service.set("healthChecks", vec![definition], check);
+    Ok(())
+}
+
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
+    if text == "0" { Ok(Duration::ZERO) } else { span(text) }
+}

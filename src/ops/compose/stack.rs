@@ -1,0 +1,206 @@
+//! Maps a project to the apps of one group, and checks what concerns several services.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::names::Names;
+use super::node::Node;
+use super::project::Project;
+use super::report::{Checked, Report};
+use super::service::Service;
+use super::yaml::Budget;
+use crate::ops::app::draft::Draft;
+use crate::ops::app::ports::ingress_ports;
+use crate::ops::app_state::{items, text};
+
+const SERVICES_MAX: usize = 1_000;
+
+/// The apps of a project's active services.
+#[derive(Debug, Default)]
+pub(super) struct Stack {
+    pub(super) id: String,
+    /// Sorted by the services' names.
+    pub(super) apps: Vec<Draft>,
+    /// The names of the services whose profiles aren't active.
+    pub(super) inactive: BTreeSet<String>,
+}
+
+impl Stack {
+    /// The result is complete only if `report` gets no error.
+    pub(super) fn of(project: &Project, report: &mut Report) -> Self {
+        let mut stack = Self { id: project.id.clone(), ..Self::default() };
+        let mapped = stack.map(project, report);
+        report.check(mapped);
+        stack
+    }
+
+    fn map(&mut self, project: &Project, report: &mut Report) -> Checked {
+        let root = &project.root;
+        if root.get("services").is_none() {
+            return Err(root
+                .message("'services' is missing; files of format 1 need it above their services"));
+        }
+        report.keys(
+            root,
+            "version name services networks volumes configs secrets include",
+            "models",
+        )?;
+        let services = self.select(project)?;
+        let names = Names::of(&services, report);
+        let services =
+            Vec::from_iter(services.into_iter().filter(|(name, _)| names.0.contains_key(&**name)));
+        let mut budget = Budget::default();
+        for (name, node) in &services {
+            let (names, draft) = (&names.0[name.as_str()], Draft::default());
+            let draft = Service { name, node, names, project, draft, report }.into_app();
+            budget.spend(draft.definition().to_string().len()).map_err(|why| node.message(why))?;
+            self.apps.push(draft);
+        }
+        let apps = Vec::from_iter(services.iter().map(|(_, node)| node).zip(&self.apps));
+        check_ports(&apps, report);
+        check_cycles(&apps)?;
+        check_networks(project, &services, report)
+    }
+
+    /// Returns the active services.
+    fn select<'a>(&mut self, project: &'a Project) -> Checked<Vec<&'a (String, Node)>> {
+        let (all, mut active) = (project.root.required("services")?, Vec::new());
+        if all.entries()?.len() > SERVICES_MAX {
+            return Err(all.message(format_args!("a project can have at most {SERVICES_MAX}")));
+        }
+        for entry @ (name, node) in all.entries()? {
+            let profiles = node.items_at("profiles")?.iter().map(Node::text);
+            let profiles = profiles.collect::<Checked<Vec<_>>>()?;
+            let selects = |wanted: &String| wanted == "*" || profiles.contains(&wanted.as_str());
+            match profiles.is_empty() || project.profiles.iter().any(selects) {
+                true => active.push(entry),
+                false => _ = self.inactive.insert(name.clone()),
+            }
+        }
+        active.sort_by_key(|(name, _)| name);
+        match active.is_empty() {
+            true => Err(all.message("there is no service, or none without a --profile")),
+            false => Ok(active),
+        }
+    }
+
+    pub(super) fn definitions(&self) -> Value {
+        self.apps.iter().map(Draft::definition).collect()
+    }
+
+    /// The body for `PUT /v2/groups`.
+    pub(super) fn group(&self) -> Value {
+        json!({"id": self.id, "apps": self.definitions()})
+    }
+
+    pub(super) fn ids(&self) -> Vec<String> {
+        self.apps.iter().map(|app| text(app.get("id")).to_owned()).collect()
+    }
+
+    /// The place in the files for a path in [`Self::definitions`], such as `(0)/cpus`.
+    pub(super) fn locate(&self, path: &str) -> Option<String> {
+        let (index, field) = path.trim_start_matches('/').strip_prefix('(')?.split_once(')')?;
+        let app = self.apps.get(index.parse::<usize>().ok()?)?;
+        Some(format!("{} ({field})", app.option(field).or_else(|| app.option("/id"))?))
+    }
+}
+
+fn check_ports(apps: &[(&Node, &Draft)], report: &mut Report) {
+    let needed = BTreeSet::from_iter(apps.iter().flat_map(|(_, app)| dependencies(app)));
+    let mut publishers = BTreeMap::new();
+    for (node, app) in apps {
+        let (id, mappings) = (text(app.get("id")), &app.get("container")["portMappings"]);
+        if !app.has_host_network() && items(mappings).len() == 0 {
+            let why = "declares no port and so is reachable only on its own host";
+            // Stack files rarely have `depends_on`, since Swarm ignores it.
+            let may_serve = apps.len() > 1 && dependencies(app).next().is_none();
+            if needed.contains(id) {
+                report.warn(node, format_args!("others depend on it, but it {why}: add 'expose'"));
+            } else if may_serve && node.get("expose").is_none() {
+                report.warn(node, format_args!("{why}: add 'expose', with [] if it has none"));
+            }
+        }
+        for mapping in items(mappings) {
+            let protocol = text(&mapping["protocol"]);
+            for port in ingress_ports(mapping) {
+                if let Some(other) = publishers.insert((port, protocol), id) {
+                    let why = format!("{other} publishes {port}/{protocol}, too");
+                    report.check::<()>(Err(node.message(why)));
+                }
+            }
+        }
+    }
+}
+
+fn dependencies(app: &Draft) -> impl Iterator<Item = &str> {
+    items(app.get("dependencies")).map(text)
+}
+
+fn check_cycles(apps: &[(&Node, &Draft)]) -> Checked {
+    let mut open = apps.to_vec();
+    loop {
+        let ids = BTreeSet::from_iter(open.iter().map(|(_, app)| text(app.get("id"))));
+        open.retain(|(_, app)| dependencies(app).any(|id| ids.contains(id)));
+        match open.first() {
+            None => return Ok(()),
+            Some((node, _)) if open.len() == ids.len() => {
+                let ids = Vec::from_iter(ids).join(", ");
+                return Err(
+                    node.message(format_args!("depends_on and links form a cycle among {ids}"))
+                );
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+/// All containers are on their agents' bridges, whatever networks they name.
+fn check_networks(project: &Project, services: &[&(String, Node)], report: &mut Report) -> Checked {
+    let mut memberships = BTreeSet::new();
+    for (_, node) in services.iter().filter(|(_, node)| node.get("network_mode").is_none()) {
+        let joined = node.entries_at("networks")?;
+        for (name, member) in joined {
+            let ignored = "ipv4_address ipv6_address link_local_ips mac_address priority gw_priority driver_opts interface_name";
+            report.keys(member, "aliases", ignored)?;
+            match project.root.get("networks").and_then(|all| all.entry(name)) {
+                Some(network) => check_network(network, report)?,
+                None if name == "default" => {}
+                None => return Err(member.message("isn't defined in the top-level 'networks'")),
+            }
+        }
+        let mut names = BTreeSet::from_iter(joined.iter().map(|(name, _)| name.as_str()));
+        if names.is_empty() {
+            project.root.get("networks.default").map_or(Ok(()), |it| check_network(it, report))?;
+            names.insert("default");
+        }
+        memberships.insert(names);
+    }
+    let separates = memberships.iter().any(|one| memberships.iter().any(|it| it.is_disjoint(one)));
+    if let Some(networks) = project.root.get("networks").filter(|_| separates) {
+        report
+            .warn(networks, "networks aren't separated: services that share none reach each other");
+    }
+    Ok(())
+}
+
+fn check_network(network: &Node, report: &mut Report) -> Checked {
+    let known = "name driver external internal attachable labels";
+    report.keys(network, known, "ipam driver_opts enable_ipv4 enable_ipv6")?;
+    if network.is_on("internal")? {
+        report.warn(network, "isn't internal: its containers can reach other networks");
+    }
+    if super::storage::is_external(network)? {
+        report
+            .warn(network, "isn't joined: names of services resolve only within their own project");
+    }
+    if let Some(driver) =
+        network.text_at("driver")?.filter(|it| !matches!(*it, "bridge" | "overlay"))
+    {
+        report.warn(
+            network,
+            format_args!("the driver {driver} is ignored: containers use their agent's bridge"),
+        );
+    }
+    Ok(())
+}

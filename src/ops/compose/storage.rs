@@ -1,0 +1,316 @@
+//! A service's volumes, configs and secrets.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::json;
+
+use super::node::{Node, switch};
+use super::project::read_bytes;
+use super::report::Checked;
+use super::service::Service;
+use crate::ops::app::draft::push;
+use crate::ops::units::mebibytes;
+
+/// The key of a top-level volume that makes it a persistent volume of Marathon.
+const SIZE: &str = "x-meros-size";
+
+/// One of a service's `volumes`, in either syntax.
+struct Mount<'a> {
+    node: &'a Node,
+    kind: &'a str,
+    /// Empty for an anonymous volume.
+    source: &'a str,
+    target: &'a str,
+    is_read_only: bool,
+    no_copy: bool,
+}
+
+pub(super) fn volumes(service: &mut Service<'_>) -> Checked {
+    let node = service.node;
+    if let Some(from) = node.get("volumes_from") {
+        return Err(from.message("isn't supported: name the volumes in both services"));
+    }
+    let mut mounts = BTreeMap::new();
+    for item in node.items_at("volumes")? {
+        let mut mount = if item.is_map() { long(service, item) } else { short(service, item) }?;
+        mount.target = mount.target.trim_end_matches('/');
+        if !mount.target.starts_with('/') {
+            return Err(item.message(format_args!(
+                "the target {:?} must be an absolute path below /",
+                mount.target
+            )));
+        }
+        service.warn_of_template(item, mount.source);
+        mounts.insert(mount.target, mount);
+    }
+    for (target, mount) in &mounts {
+        let added = match (mount.kind, mount.source) {
+            ("tmpfs", _) => tmpfs(service, mount),
+            ("bind", _) => bind(service, mount),
+            (_, "") => {
+                // Elsewhere the container's own files do the same, also without Docker.
+                let is_nested = mounts.keys().any(|it| target.starts_with(&format!("{it}/")));
+                if is_nested || node.is_on("read_only")? {
+                    service.parameter("volume", target);
+                }
+                Ok(())
+            }
+            _ => named(service, mount),
+        };
+        service.report.check(added);
+    }
+    Ok(())
+}
+
+/// `[SOURCE:]TARGET[:OPTIONS]`
+fn short<'a>(service: &mut Service<'_>, node: &'a Node) -> Checked<Mount<'a>> {
+    let (source, target, options) = match Vec::from_iter(node.text()?.split(':'))[..] {
+        [drive, path, _, ..] if drive.len() == 1 && path.starts_with('\\') => {
+            return Err(node.message("agents have no Windows paths"));
+        }
+        [target] => ("", target, ""),
+        [source, target] if !source.is_empty() => (source, target, ""),
+        [source, target, options] if !source.is_empty() => (source, target, options),
+        _ => return Err(node.message("expecting SOURCE:TARGET or SOURCE:TARGET:ro")),
+    };
+    let kind = if source.starts_with(['.', '/', '~']) { "bind" } else { "volume" };
+    let mut mount = Mount { node, kind, source, target, is_read_only: false, no_copy: false };
+    for option in options.split_terminator(',') {
+        match option {
+            "ro" => mount.is_read_only = true,
+            "nocopy" => mount.no_copy = true,
+            // The last three only concern Docker Desktop.
+            "rw" | "rprivate" | "cached" | "delegated" | "consistent" => {}
+            "z" | "Z" | "private" | "shared" | "rshared" | "slave" | "rslave" => {
+                service.report.warn(node, format_args!("the option {option} is ignored"));
+            }
+            _ => return Err(node.message(format_args!("unknown option {option:?}: use ro or rw"))),
+        }
+    }
+    Ok(mount)
+}
+
+fn long<'a>(service: &mut Service<'_>, node: &'a Node) -> Checked<Mount<'a>> {
+    service.report.keys(
+        node,
+        "type source target read_only consistency bind volume tmpfs",
+        "image",
+    )?;
+    for (key, known, ignored) in [
+        ("bind", "create_host_path", "propagation selinux recursive"),
+        ("volume", "nocopy subpath", "labels"),
+        ("tmpfs", "size mode", ""),
+    ] {
+        node.get(key).map_or(Ok(()), |it| service.report.keys(it, known, ignored))?;
+    }
+    if let Some(subpath) = node.get("volume.subpath") {
+        return Err(subpath.message("isn't supported: only whole volumes are mounted"));
+    }
+    let kind = node.word_at("type", &["volume", "bind", "tmpfs"])?.unwrap_or("volume");
+    Ok(Mount {
+        node,
+        kind,
+        source: node.text_at("source")?.unwrap_or_default(),
+        target: node.required("target")?.text()?,
+        is_read_only: node.is_on("read_only")?,
+        no_copy: node.is_on("volume.nocopy")?,
+    })
+}
+
+fn tmpfs(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
+    let mut options = Vec::from_iter(mount.is_read_only.then(|| "ro".to_owned()));
+    options.extend(
+        mount
+            .node
+            .text_at("tmpfs.size")?
+            .map(|size| format!("size={}", size.to_ascii_lowercase().trim_end_matches(['b', 'i']))),
+    );
+    options.extend(mount.node.parse_at("tmpfs.mode", octal)?.map(|mode| format!("mode={mode:o}")));
+    let value = format!("{}:{}", mount.target, options.join(","));
+    service.parameter("tmpfs", value.trim_end_matches(':'));
+    Ok(())
+}
+
+fn bind(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
+    if mount.source.is_empty() {
+        return Err(mount.node.message("'source' is missing"));
+    }
+    let path = mount.node.resolve(mount.source).display().to_string();
+    if !mount.source.starts_with('/') {
+        let why =
+            format!("{path} isn't copied and must exist on the agents; 'configs' sends files");
+        service.report.warn(mount.node, why);
+    }
+    add_volume(service, &path, mount.target, mount.is_read_only);
+    Ok(())
+}
+
+fn add_volume(service: &mut Service<'_>, source: &str, target: &str, is_read_only: bool) {
+    let mode = if is_read_only { "RO" } else { "RW" };
+    let volume = json!({"containerPath": target, "hostPath": source, "mode": mode});
+    push(&mut service.container()["volumes"], volume);
+}
+
+/// A volume of Docker under the name that Swarm and Compose give it, so that existing data is found.
+fn named(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
+    let (project, key) = (service.project, mount.source);
+    let volume = definition(service, "volumes", key, mount.node)?;
+    service.report.keys(volume, "name external driver driver_opts", "labels")?;
+    if let Some(size) = volume.parse_at(SIZE, mebibytes)? {
+        return persistent(service, mount, volume, size);
+    }
+    let name = match volume.text_at("name")?.or(volume.text_at("external.name")?) {
+        Some(name) => name.to_owned(),
+        None if is_external(volume)? => key.to_owned(),
+        None => format!("{}_{key}", project.name),
+    };
+    let driver = volume.text_at("driver")?.unwrap_or("local");
+    let options = volume.entries_at("driver_opts")?;
+    if driver == "local" && options.is_empty() {
+        let why = "needs Docker, and its data stays on an agent that the service may leave";
+        service.report.warn(
+            volume,
+            format_args!(
+                "{why}: add a placement constraint, or '{SIZE}: 1g' for a persistent volume"
+            ),
+        );
+        let mode = if mount.is_read_only { "ro" } else { "rw" };
+        let copy = if mount.no_copy { ",nocopy" } else { "" };
+        service.parameter("volume", &format!("{name}:{}:{mode}{copy}", mount.target));
+        return Ok(());
+    }
+    let mut fields = vec![
+        "type=volume".to_owned(),
+        format!("source={name}"),
+        format!("target={}", mount.target),
+        format!("volume-driver={driver}"),
+    ];
+    fields.extend(mount.is_read_only.then(|| "readonly".to_owned()));
+    fields.extend(mount.no_copy.then(|| "volume-nocopy".to_owned()));
+    for (option, value) in options {
+        fields.push(format!("volume-opt={option}={}", value.text()?));
+    }
+    // `--mount` takes a line of CSV, and the options of NFS have commas.
+    let quote = |field: String| match field.contains([',', '"']) {
+        true => format!("\"{}\"", field.replace('"', "\"\"")),
+        false => field,
+    };
+    service.parameter("mount", &Vec::from_iter(fields.into_iter().map(quote)).join(","));
+    Ok(())
+}
+
+fn persistent(service: &mut Service<'_>, mount: &Mount<'_>, volume: &Node, size: f64) -> Checked {
+    let (project, key) = (service.project, mount.source);
+    if let Some(other) = ["external", "driver", "driver_opts"].iter().find_map(|it| volume.get(it))
+    {
+        return Err(other.message(format_args!("can't be combined with {SIZE}")));
+    }
+    let mounts_it = |item: &Node| {
+        let source = item.get("source").unwrap_or(item).text().unwrap_or_default();
+        source.split(':').next() == Some(key)
+    };
+    for (name, other) in project.root.entries_at("services")? {
+        if name != service.name && other.items_at("volumes")?.iter().any(mounts_it) {
+            return Err(mount
+                .node
+                .message(format_args!("a persistent volume can't be shared with {name}")));
+        }
+    }
+    // The prefix avoids the sandbox's other files.
+    let folder = format!("volume-{key}");
+    let definition =
+        json!({"containerPath": folder, "mode": "RW", "persistent": {"size": size.ceil() as u64}});
+    push(&mut service.container()["volumes"], definition);
+    add_volume(service, &folder, mount.target, mount.is_read_only);
+    // Reservations need a role, and the name of the top-level group is always allowed.
+    service.set("role", project.id.trim_start_matches('/'), volume);
+    Ok(())
+}
+
+/// Each config is fetched into the sandbox from a `data:` URI, and mounted from there.
+pub(super) fn configs(service: &mut Service<'_>) -> Checked {
+    let (node, mut by_target) = (service.node, BTreeMap::new());
+    for item in node.items_at("configs")? {
+        let name = if item.is_map() { item.required("source")? } else { item }.text()?;
+        let target = item.text_at("target")?.unwrap_or(name).trim_start_matches('/');
+        by_target.insert(format!("/{target}"), (name, item));
+    }
+    for (index, (target, (name, item))) in by_target.into_iter().enumerate() {
+        if item.is_map() {
+            service.report.keys(item, "source target mode", "uid gid")?;
+        }
+        let mode = item.parse_at("mode", octal)?.unwrap_or(0o444);
+        if mode & 0o004 == 0 {
+            service
+                .report
+                .warn(item, "the mode is ignored: all users of the container can read it");
+        }
+        let (content, file) = (config_content(service, name, item)?, format!("configs/{index}"));
+        let fetch = json!({
+            "uri": format!("data:;base64,{}", STANDARD.encode(content)),
+            "destPath": file,
+            "extract": false,
+            "executable": mode & 0o111 != 0,
+        });
+        service.draft.append("fetch", fetch, &item.place());
+        add_volume(service, &file, &target, true);
+    }
+    match node.items_at("secrets")?.first() {
+        Some(secret) => Err(secret.message(
+            "Meros has no secrets yet: mount a file of the agents, or use 'configs' if everyone who can see the app may read it",
+        )),
+        None => Ok(()),
+    }
+}
+
+fn config_content(service: &mut Service<'_>, name: &str, at: &Node) -> Checked<Vec<u8>> {
+    let config = definition(service, "configs", name, at)?;
+    service.report.keys(
+        config,
+        "file content environment external name",
+        "labels template_driver",
+    )?;
+    match ["file", "content", "environment"].map(|key| config.get(key)) {
+        _ if is_external(config)? => {
+            Err(config.message("the cluster stores no configs: give 'file' or 'content'"))
+        }
+        [Some(file), None, None] => file.parse(|path| read_bytes(&file.resolve(path))),
+        [None, Some(content), None] => Ok(content.text()?.into()),
+        [None, None, Some(variable)] => variable.parse(|name| {
+            let value = service.project.variables.get(name);
+            value
+                .map(|it| it.clone().into())
+                .ok_or_else(|| format!("the variable {name} is not set"))
+        }),
+        _ => Err(config.message("needs one of 'file', 'content' and 'environment'")),
+    }
+}
+
+fn definition<'a>(
+    service: &Service<'a>,
+    section: &str,
+    name: &str,
+    at: &Node,
+) -> Checked<&'a Node> {
+    let found = service.project.root.get(section).and_then(|all| all.entry(name));
+    found.ok_or_else(|| {
+        at.message(format_args!("{name:?} isn't defined in the top-level '{section}'"))
+    })
+}
+
+/// `external: true`, or the older `external: {name: NAME}`.
+pub(super) fn is_external(node: &Node) -> Checked<bool> {
+    node.get("external")
+        .map_or(Ok(false), |it| if it.is_map() { Ok(true) } else { it.parse(switch) })
+}
+
+/// Permissions as YAML 1.1 reads numbers: octal only after a 0.
+fn octal(text: &str) -> Result<u32, String> {
+    let mode = match text.strip_prefix("0o").or(text.starts_with('0').then_some(text)) {
+        Some(digits) => u32::from_str_radix(digits, 8),
+        None => text.parse(),
+    };
+    mode.map_err(|_| format!("{text:?} is not a mode such as 0444"))
+}
