@@ -6,7 +6,7 @@ services:
     image: busybox
     command: httpd -f -v -p 8000 -h /www
     ports:
-      - "${WEB_PORT:-8000}:8000"
+      - "${WEB_PORT:-8088}:8000"
     configs:
       - source: page
         target: /www/index.html
