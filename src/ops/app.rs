@@ -25,7 +25,7 @@ use clap::Subcommand;
 use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::app_state::{AppState, items};
 use super::listing::Listing;
@@ -35,6 +35,7 @@ use super::{Api, Failure, Format, names, number};
 use change::{Change, ChangeRequest};
 
 pub(crate) use definitions::Definitions;
+pub(crate) use update::scaling;
 
 /// Arguments of `meros app`.
 #[derive(Debug, clap::Args)]
@@ -173,7 +174,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         Verb::Rollback { id, change } => rollback::run(&change.app_id(&id).await?, change).await,
         Verb::Scale { id, instances, change } => {
             let id = change.app_id(&id).await?;
-            let body = json!({ "instances": instances });
+            let body = update::scaling(&change, &id, instances).await?;
             // PUT would try to create a missing app, and report missing fields.
             change.make(ChangeRequest::for_app(Method::PATCH, &id, Some(body))).await
         }

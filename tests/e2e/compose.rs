@@ -81,6 +81,8 @@ async fn check_life_cycle(dev: Dev) {
     succeeds(&dev, "up --monitor 0s").await;
     let scaled = ids(&running(&dev.marathon, "shop/web", 2).await);
     assert!(first.iter().all(|id| scaled.contains(id)), "scaling replaced {first:?}");
+    assert_eq!(dev.verb(&["app", "scale", "shop/web", "2"]).await.code, Some(0));
+    assert_eq!(ids(&running(&dev.marathon, "shop/web", 2).await), scaled, "its limits stay");
 
     dev.home.write("page.txt", "second page\n");
     assert!(succeeds(&dev, "up --monitor 0s").await.len() < 10_000);

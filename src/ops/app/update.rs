@@ -1,7 +1,7 @@
 //! `meros app update`: changes what was named of an app, and nothing else.
 
 use meros_sdk::http::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::change::ChangeRequest;
 use super::draft::Draft;
@@ -67,18 +67,29 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
         return Err(Failure::new("nothing to change was named")
             .hint("`meros app update --help` shows what can be changed"));
     }
-    let mut changes = draft.changes();
-    for field in RESET_FIELDS {
-        if !draft.get(field).is_null() {
-            changes[field] = draft.get(field).clone();
-        }
-    }
+    let changes = keeping_reset_fields(draft.changes(), |field| draft.get(field));
     if flags.dry_run {
         flags.change.format.print(&changes);
         return Ok(());
     }
     let request = ChangeRequest::for_app(Method::PATCH, &id, Some(changes));
     flags.change.make(ChangeRequest { name_field: &|path| draft.option(path), ..request }).await
+}
+
+/// The partial update that changes only an app's number of instances.
+pub(crate) async fn scaling(change: &Change, id: &str, instances: u32) -> Result<Value, Failure> {
+    let app = read_app(&Api::marathon(&change.cluster.marathon), id).await?;
+    Ok(keeping_reset_fields(json!({"instances": instances}), |field| &app[field]))
+}
+
+fn keeping_reset_fields<'a>(
+    mut changes: Value,
+    current: impl Fn(&'static str) -> &'a Value,
+) -> Value {
+    for field in RESET_FIELDS.into_iter().filter(|field| !current(field).is_null()) {
+        changes[field] = current(field).clone();
+    }
+    changes
 }
 
 impl Flags {

@@ -133,19 +133,16 @@ impl ChangeFlags {
     async fn remove(&self, removals: &[Removal<'_>]) -> Result<(), Failure> {
         for Removal { id, keeps_data } in removals {
             let request = match keeps_data {
-                true => ChangeRequest::for_app(Method::PATCH, id, Some(self.suspension(id).await?)),
+                true => ChangeRequest::for_app(
+                    Method::PATCH,
+                    id,
+                    Some(app::scaling(&self.change, id, 0).await?),
+                ),
                 false => ChangeRequest::for_app(Method::DELETE, id, None),
             };
             self.change.clone().make(request).await?;
         }
         Ok(())
-    }
-
-    /// Marathon resets the limits in a change that doesn't name them.
-    async fn suspension(&self, id: &str) -> Result<Value, Failure> {
-        let answer: Value =
-            Api::marathon(&self.change.cluster.marathon).get(&app::path(id)).await?;
-        Ok(json!({"instances": 0, "resourceLimits": answer["app"]["resourceLimits"]}))
     }
 }
 

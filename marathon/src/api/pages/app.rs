@@ -50,7 +50,17 @@ fn with_buttons(cx: &Context, app: &RunSpec, page: Page) -> Page {
     let (id, may_update) = (&app.id, cx.may(Action::UpdateRunSpec, &app.id));
     let url = format!("/v2/{}{id}", kind(app));
     let scale_to = |label, count: u32| match app.pod {
-        None => Button::new(label, "PATCH", &url).body(json!({"instances": count})),
+        None => {
+            // A partial update clears these unless it names them.
+            let (current, mut body) = (definition(app), json!({"instances": count}));
+            for field in ["executorResources", "resourceLimits"]
+                .into_iter()
+                .filter(|it| !current[it].is_null())
+            {
+                body[field] = current[field].clone();
+            }
+            Button::new(label, "PATCH", &url).body(body)
+        }
         Some(_) => {
             let mut pod = definition(app);
             pod["scaling"] = json!({"kind": "fixed", "instances": count});
