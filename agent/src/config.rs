@@ -6,10 +6,11 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use meros_agent_services::Resolver;
 use meros_proto::attributes::Attributes;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::required::Required;
-use meros_proto::resources::{Resources, Role, Scalar};
+use meros_proto::resources::{Ranges, Resources, Role, Scalar};
 use meros_proto::v1::DomainInfo;
 use meros_proto::{json, spans, v1};
 use meros_runtime::host_name;
@@ -97,6 +98,12 @@ pub struct Config {
     pub quota: QuotaSettings,
     /// Images and isolation in the built-in runtime.
     pub containers: crate::containerizer::Flags,
+    /// DNS and load balancing.
+    pub services: meros_agent_services::Flags,
+    /// Agents of one process that share it have one DNS server and load balancer.
+    pub resolver: Resolver,
+    /// Ports that are never published; `None`: all that the agent offers.
+    pub unpublished_ports: Option<Ranges>,
     /// Rotation of tasks' output.
     pub task_logs: crate::sandbox::logs::Flags,
     /// What is lent a second time.
@@ -162,6 +169,7 @@ pub(crate) struct LaunchSettings {
     pub(crate) recovery_timeout: Duration,
     /// How long one that is back waits for them.
     pub(crate) reregistration_timeout: Duration,
+    pub(crate) resolver: Resolver,
 }
 
 impl LaunchSettings {
@@ -231,6 +239,9 @@ impl TryFrom<Flags> for Config {
             gc: flags.gc.try_into()?,
             quota: flags.quota.try_into()?,
             containers: flags.containers,
+            services: flags.services,
+            resolver: Resolver::default(),
+            unpublished_ports: None,
             task_logs: flags.task_logs,
             oversubscription: flags.oversubscription.try_into()?,
             cgroups: !flags.no_cgroups,
@@ -281,6 +292,7 @@ impl Config {
             socket,
             recovery_timeout: self.recovery_timeout,
             reregistration_timeout: self.executor_reregistration,
+            resolver: self.resolver.clone(),
         }
     }
 

@@ -169,6 +169,10 @@ pub struct Flags {
     #[command(flatten)]
     pub containers: crate::containerizer::Flags,
 
+    /// DNS and load balancing.
+    #[command(flatten)]
+    pub services: meros_agent_services::Flags,
+
     /// Rotation of tasks' output.
     #[command(flatten)]
     pub task_logs: crate::sandbox::logs::Flags,

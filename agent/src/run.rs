@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use meros_agent_core::input::Found;
 use meros_agent_core::{Agent, Input};
+use meros_agent_services::AgentContext;
 use meros_plugin_api::Plugins;
 use meros_plugin_api::container_runtime::{AtShutdown, RuntimeHost};
 use meros_proto::containers::RuntimeKind;
@@ -126,6 +127,24 @@ async fn run_role(
     volumes::settle(work_dir.path(), &core.volumes(), core.destroyed_volumes())
         .map_err(RunError::Volumes)?;
 
+    let file = work_dir.file(work_dir::MASTERS);
+    let masters = match membership.identities().borrow().is_some() {
+        true => Masters::kept_in(config.masters.clone(), file.clone()),
+        false => Masters::new(config.masters.clone()),
+    };
+    // Before the containerizer, whose bridges need the DNS server.
+    let agent = AgentContext {
+        address: host.address,
+        publish_address: publish_address(bound.address),
+        offered_ports: config.unpublished_ports.clone().unwrap_or_else(|| host.resources.ports()),
+        checkpoint: work_dir.file(work_dir::ENDPOINTS),
+        masters: masters.follow(),
+        identities: membership.identities(),
+        authorizer: Arc::clone(&plugins.authorizer),
+        resolver: config.resolver.clone(),
+    };
+    let services = meros_agent_services::start(config.services.clone(), agent).await;
+
     let (containerizer, mut found, events) =
         Containerizer::start(containers(&config, &work_dir, bound.address)).await?;
     for notice in containerizer.isolation_notices() {
@@ -136,11 +155,6 @@ async fn run_role(
     // link's task gets its way in afterwards.
     let (stopped, mut has_stopped) = oneshot::channel();
     let (tell, told) = mpsc::unbounded_channel();
-    let file = work_dir.file(work_dir::MASTERS);
-    let masters = match membership.identities().borrow().is_some() {
-        true => Masters::kept_in(config.masters.clone(), file.clone()),
-        false => Masters::new(config.masters.clone()),
-    };
     let authority = masters.authority();
     let (link, link_handle) =
         Link::new(masters, Arc::clone(&host), StdRng::from_seed(random::seed()));
@@ -315,6 +329,9 @@ async fn run_role(
         End::Kept | End::Failed(_) => containerizer.detach().await,
     }
     drop(containerizer);
+    if let Some(services) = services {
+        services.stop(matches!(end, End::Stopped(_))).await;
+    }
     background::joined("observer", observer.await);
     streams.close_all();
     api_done.cancel();
@@ -397,15 +414,20 @@ fn containers(config: &Config, work_dir: &WorkDir, bound: SocketAddr) -> Contain
         flags: config.containers.clone(),
         sandbox_directory: config.sandbox_directory.clone().into(),
         enforce_disk_quota: config.quota.enforced,
-        // An agent on loopback is for trying things out, and publishes nothing to other hosts.
-        publish_address: match bound.ip() {
-            IpAddr::V4(own) if own.is_loopback() => own,
-            _ => Ipv4Addr::UNSPECIFIED,
-        },
+        publish_address: publish_address(bound),
+        resolver: config.resolver.clone(),
         ..ContainerizerConfig::new(
             work_dir.path().to_owned(),
             config.launcher.exe.clone(),
             format!("agent-{}", bound.port()),
         )
+    }
+}
+
+/// An agent on loopback is for trying things out, and publishes nothing to other hosts.
+fn publish_address(bound: SocketAddr) -> Ipv4Addr {
+    match bound.ip() {
+        IpAddr::V4(own) if own.is_loopback() => own,
+        _ => Ipv4Addr::UNSPECIFIED,
     }
 }

@@ -19,6 +19,9 @@ pub(crate) const IDENTITY: &str = "identity.pem";
 /// The file in it that says where the masters were last.
 pub(crate) const MASTERS: &str = "masters";
 
+/// The file in it with the endpoints for DNS and load balancing.
+pub(crate) const ENDPOINTS: &str = "endpoints";
+
 /// Takes the directory, and makes the one for the sandboxes in it.
 pub(crate) fn take(path: &Path) -> Result<WorkDir, WorkDirError> {
     let work_dir = WorkDir::take(path)?;

@@ -114,6 +114,21 @@ paths:
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Explanation'}}}}
         default: {$ref: '#/components/responses/Error'}
+  /services:
+    get:
+      operationId: listServices
+      summary: List virtual addresses, published ports and service ports, with the tasks that the caller may view
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [services]
+                properties:
+                  services: {type: array, items: {$ref: '#/components/schemas/Service'}}
+        default: {$ref: '#/components/responses/Error'}
   /metrics:
     get:
       operationId: getMetrics
@@ -140,6 +155,26 @@ components:
       description: The request was refused or failed
       content: {text/plain: {}}
   schemas:
+    Service:
+      type: object
+      required: [host, port, protocol, backends]
+      properties:
+        host: {type: string, description: "A service's name, an IPv4 address, or * for the agents' own addresses"}
+        port: {type: integer}
+        protocol: {enum: [tcp, udp]}
+        backends:
+          type: array
+          items:
+            type: object
+            properties:
+              task_id: {type: string}
+              name: {type: string}
+              framework_id: {type: string}
+              agent_id: {type: string}
+              address: {type: [string, 'null']}
+              ready: {type: boolean}
+              weight: {type: integer}
+              groups: {type: [array, 'null'], items: {type: string}, description: The groups of a service port; null for other ports}
     Master:
       type: object
       required: [id, address, role, active, lag]

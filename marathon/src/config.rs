@@ -72,6 +72,7 @@ fn core(flags: &Flags) -> CoreConfig {
         accepted_roles: flags.accepted_resource_roles_default_behavior,
         env_prefix: flags.env_vars_prefix.clone(),
         bridge_name: flags.mesos_bridge_name.clone(),
+        framework_name: flags.framework_name.clone(),
         service_ports: flags.local_port_min..=flags.local_port_max,
         max_running_deployments: flags.max_running_deployments,
         max_instances_per_offer: flags.max_instances_per_offer,

@@ -108,6 +108,11 @@ impl Connections {
         (watcher, watch, cut_off)
     }
 
+    /// Names a watcher of the master itself.
+    pub(crate) fn own_watcher(&self) -> WatcherRef {
+        WatcherRef(self.number())
+    }
+
     pub(crate) fn remove_watcher(&self, watcher: WatcherRef) {
         self.watchers.remove(watcher);
     }

@@ -31,6 +31,7 @@ use crate::limits::RateLimit;
 use crate::log::raft::{LeaderLog, Node, RaftStatus, Registry};
 use crate::metrics::Counters;
 use crate::server::{AgentHandler, Handlers};
+use crate::services::{Feed, Hub, Reports};
 use crate::store::StoreHandle;
 use crate::trust;
 use crate::whitelist::Whitelist;
@@ -66,6 +67,7 @@ impl Leadership {
         port: u16,
         node: Node<Registry>,
         store: StoreHandle,
+        endpoints: Hub,
         term: u64,
     ) -> io::Result<(Self, Handlers)> {
         let registry = node.read_state(|registry| registry.state().clone())?;
@@ -98,6 +100,14 @@ impl Leadership {
             state_bytes: AtomicUsize::new(0),
         })?;
         let tasks = TaskTracker::new();
+        let (readiness, reports) = Reports::new(endpoints.clone());
+        let feed = Feed {
+            hub: endpoints.clone(),
+            inbox: runner.inbox(),
+            connections: Arc::clone(&connections),
+            address: identity.address,
+            membership: node.membership(),
+        };
         let api = Arc::new(Api {
             identity: Arc::clone(&identity),
             inbox: runner.inbox(),
@@ -113,11 +123,14 @@ impl Leadership {
             pattern_limits: config.pattern_limits,
             masters: node,
             store,
+            endpoints,
+            readiness,
             tasks: tasks.clone(),
         });
         let links = AgentLinkServer::new(AgentLinkService::new(Arc::clone(&api)))
             .max_decoding_message_size(LINK_MESSAGE_BYTES_MAX);
         let stopping = CancellationToken::new();
+        tasks.spawn(stopping.clone().run_until_cancelled_owned(feed.run(reports)));
         if let Some(path) = config.whitelist.clone() {
             let mut whitelist = Whitelist::new(path, runner.inbox());
             // Before the first agent can register. Fails only if the core has ended, which `ended`

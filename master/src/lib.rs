@@ -9,6 +9,7 @@
 //! (`leadership`): `api` for schedulers, operators and tools over HTTP, `agents` for agents over
 //! gRPC. `connections` delivers the core's effects. The other masters redirect to the leader
 //! (`standby`). `store` is the state store for frameworks, which is independent of the core.
+//! `services` is the endpoint table, which all masters serve.
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 
@@ -31,6 +32,7 @@ mod whitelist;
 
 mod agents;
 mod api;
+mod services;
 mod store;
 
 mod metrics;

@@ -35,6 +35,7 @@ use crate::leadership::{EndReason, Leadership};
 use crate::log::LogError;
 use crate::log::raft::{self, MasterAddress, MemberInfo, Node, RaftService, RaftStatus, Registry};
 use crate::server::{AgentHandler, Handlers};
+use crate::services::{self, Hub};
 use crate::standby::Standby;
 use crate::store::{self, StoreError, StoreHandle};
 use crate::trust::{self, CertificateRenewer, EnrolmentService};
@@ -151,7 +152,14 @@ async fn run_role(
     let port = bound.address.port();
     let (security, accepted) = Security::new(identities.clone(), config.tls_only).with_framed();
     let authorization = Authorization::new(Arc::clone(&plugins.authorizer));
-    let state = store::service(store.clone(), Arc::clone(&plugins.authenticator), authorization);
+    let authenticator = || Arc::clone(&plugins.authenticator);
+    let state = store::service(store.clone(), authenticator(), authorization.clone());
+    let (endpoints, hub) = Hub::new();
+    let table =
+        services::service(endpoints.clone(), authenticator(), authorization, identities.clone());
+    let relay = services::follow_leader(endpoints.clone(), node.status(), identities.clone());
+    let serving_endpoints =
+        AbortOnDropHandle::new(tokio::spawn(async { tokio::join!(hub, relay) }));
     let mut role = Role {
         config,
         plugins,
@@ -159,6 +167,7 @@ async fn run_role(
         address,
         node,
         store: store.clone(),
+        endpoints,
         identities,
         leader,
         handlers,
@@ -175,7 +184,11 @@ async fn run_role(
     let masters = RaftLinkServer::from_arc(members);
     let masters = masters.max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX);
     let enrolments = EnrolmentServer::new(EnrolmentService::new(role.node.clone()));
-    let always = Routes::new(masters).add_service(enrolments).add_service(state).prepare();
+    let always = Routes::new(masters)
+        .add_service(enrolments)
+        .add_service(state)
+        .add_service(table)
+        .prepare();
     let serving = crate::server::serve(
         listener,
         current_handlers,
@@ -226,6 +239,7 @@ async fn run_role(
             store_ended.await.unwrap_or_else(|_| Err(StoreError::Died))
         }
     };
+    drop(serving_endpoints);
     stop_serving.cancel();
     drop(renewing);
     serving.await.expect("the server does not panic");
@@ -258,6 +272,7 @@ struct Role {
     address: MasterAddress,
     node: Node<Registry>,
     store: StoreHandle,
+    endpoints: Hub,
     /// This master's certificate.
     identities: Identities,
     /// The leader's address.
@@ -315,9 +330,10 @@ impl Role {
         match status {
             RaftStatus::Leading { term } if self.leadership.is_none() => {
                 let (config, plugins, node) = (&self.config, &self.plugins, self.node.clone());
+                let (store, endpoints) = (self.store.clone(), self.endpoints.clone());
                 let begun =
-                    Leadership::begin(config, plugins, self.port, node, self.store.clone(), term);
-                let begun = begun.await;
+                    Leadership::begin(config, plugins, self.port, node, store, endpoints, term)
+                        .await;
                 let (leadership, handlers) = begun.map_err(RunError::Thread)?;
                 self.leadership = Some(leadership);
                 self.handlers.send_replace(handlers);

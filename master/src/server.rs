@@ -29,9 +29,10 @@ use crate::api::canonical;
 use crate::log::raft::{MasterAddress, Membership};
 use crate::standby::LeaderAddress;
 
-/// gRPC services that every master provides: Raft, enrolment, and the state store, whose leader may
-/// be another master than the registry's.
-const LEADER_INDEPENDENT: [&str; 3] = ["/meros.raft.v1.", "/meros.trust.v1.", STATE_STORE];
+/// gRPC services that every master provides: Raft, enrolment, the endpoint table, and the state store,
+/// whose leader may be another master than the registry's.
+const LEADER_INDEPENDENT: [&str; 4] =
+    ["/meros.raft.v1.", "/meros.trust.v1.", "/meros.services.v1.", STATE_STORE];
 
 const STATE_STORE: &str = "/meros.state.v1.";
 /// The gRPC service for agents.

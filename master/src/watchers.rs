@@ -1,4 +1,4 @@
-//! Sends changes of the cluster to all watchers: event streams of the operator API.
+//! Sends changes of the cluster to all watchers: event streams of the operator API, and the endpoint table.
 //!
 //! All watchers share one ring buffer, so the core never waits for a slow client. A client that
 //! falls behind misses changes, which ends its stream. The first reader that needs a change in an
@@ -34,6 +34,8 @@ struct WatcherState {
     cut_off: BTreeMap<WatcherRef, CancellationToken>,
     /// `None` if nobody watches.
     changes: Option<broadcast::Sender<Arc<ChangeEvent>>>,
+    /// The master itself watches, from then on.
+    has_own: bool,
     is_closed: bool,
 }
 
@@ -95,6 +97,17 @@ impl Watchers {
         (watch, token)
     }
 
+    /// Registers a watcher of the master itself, which is neither counted nor disconnected.
+    pub(crate) fn add_own(&self, watcher: WatcherRef) -> oneshot::Receiver<Watch> {
+        let (sender, watch) = oneshot::channel();
+        let mut all = self.lock();
+        if !all.is_closed {
+            all.has_own = true;
+            all.awaiting_snapshot.insert(watcher, sender);
+        }
+        watch
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.lock().cut_off.len()
     }
@@ -103,7 +116,7 @@ impl Watchers {
         let mut all = self.lock();
         all.awaiting_snapshot.remove(&watcher);
         all.cut_off.remove(&watcher);
-        if all.cut_off.is_empty() {
+        if all.cut_off.is_empty() && !all.has_own {
             all.changes = None;
         }
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use clap::{Args, Parser};
 use meros_plugin_api::Plugins;
 use meros_plugin_api::container_runtime::RuntimeFactory;
+use meros_proto::resources::Ranges;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -226,6 +227,7 @@ async fn start_agents(
     );
     // Only one agent can offer a port of the host.
     let well_known = ports::well_known(plan.marathon_port);
+    let resolver = meros_agent::config::Resolver::default();
     let mut addresses = Vec::new();
     for number in 1..=plan.agents {
         let work_dir = plan.work_dir.join(format!("agent-{number}"));
@@ -244,6 +246,7 @@ async fn start_agents(
             ("--resources", resources),
             ("--attributes", format!("rack:r{number}")),
             ("--executor-environment-variables", environment.clone()),
+            ("--service-port-groups", "external,internal".to_owned()),
             ("--recovery-timeout", "10secs".to_owned()),
         ])?;
         let mut config = meros_agent::Config::try_from(flags).map_err(not_started)?;
@@ -253,6 +256,13 @@ async fn start_agents(
         config.on_shutdown = meros_agent::config::OnShutdown::Leave;
         // On loopback, where Marathon runs any command without authentication too.
         config.anonymous_exec = true;
+        // One DNS server and load balancer serve all agents. The well-known ports are for it, too.
+        config.resolver = resolver.clone();
+        config.unpublished_ports = Ranges::from_pairs([(
+            PORTS.end.saturating_sub(agents * ports_each).into(),
+            u64::from(PORTS.end) - 1,
+        )])
+        .ok();
         let container_runtimes = plan.container_runtimes.clone();
         let plugins = Plugins { container_runtimes, ..Plugins::default() };
         let bound = group.start(format!("agent {number}"), config, plugins, agent).await?;

@@ -29,6 +29,7 @@ mod quota;
 mod reserve;
 mod roles;
 mod servers;
+mod services;
 mod status;
 pub(crate) mod table;
 mod tasks;
@@ -105,6 +106,8 @@ pub(crate) enum Verb {
     Job(job::Flags),
     /// List tasks
     Tasks(tasks::Flags),
+    /// List virtual addresses, published ports and service ports
+    Services(Listing),
     /// List agents, or label one
     Agents(agents::Flags),
     /// End all tasks of an agent, and exclude it from offers
@@ -195,6 +198,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Deployments(flags) => app::deployments::run(flags).await,
         Verb::Job(flags) => job::run(flags).await,
         Verb::Tasks(flags) => tasks::run(flags).await,
+        Verb::Services(flags) => services::run(flags).await,
         Verb::Agents(flags) => agents::run(flags).await,
         Verb::Drain(flags) => drain::run(flags).await,
         Verb::Reactivate(which) => drain::reactivate(which).await,

@@ -9,6 +9,11 @@ use serde::Deserialize;
 const ARROWS: &[(&str, &[&str])] = &[
     ("meros-proto", &[]),
     ("meros-runtime", &["meros-proto"]),
+    ("meros-services", &["meros-proto"]),
+    (
+        "meros-agent-services",
+        &["meros-plugin-api", "meros-proto", "meros-runtime", "meros-services"],
+    ),
     ("meros-web", &["meros-proto", "meros-runtime"]),
     ("meros-plugin-api", &["meros-proto"]),
     ("meros-access", &["meros-plugin-api", "meros-proto"]),
@@ -46,10 +51,14 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-web",
         ],
     ),
-    ("meros-marathon-core", &["meros-service-core", "meros-placement", "meros-proto"]),
+    (
+        "meros-marathon-core",
+        &["meros-service-core", "meros-placement", "meros-proto", "meros-services"],
+    ),
     (
         "meros-master",
         &[
+            "meros-services",
             "meros-master-core",
             "meros-master-store",
             "meros-master-raft",
@@ -61,15 +70,24 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "meros-agent",
-        &["meros-agent-core", "meros-images", "meros-plugin-api", "meros-proto", "meros-runtime"],
+        &[
+            "meros-agent-core",
+            "meros-agent-services",
+            "meros-services",
+            "meros-images",
+            "meros-plugin-api",
+            "meros-proto",
+            "meros-runtime",
+        ],
     ),
-    ("meros-sdk", &["meros-placement", "meros-proto"]),
+    ("meros-sdk", &["meros-placement", "meros-proto", "meros-services"]),
     ("meros-examples", &["meros-proto", "meros-sdk"]),
     (
         "meros-marathon",
         &[
             "meros-marathon-core",
             "meros-service",
+            "meros-services",
             "meros-placement",
             "meros-web",
             "meros-plugin-api",
@@ -118,6 +136,7 @@ const TEST_ARROWS: &[(&str, &[&str])] = &[
         "meros",
         &[
             "meros-images",
+            "meros-services",
             "meros-batch-core",
             "meros-service-core",
             "meros-agent-core",

@@ -10,6 +10,7 @@ const CORES: &[&str] = &[
     "agent/core",
     "marathon/core",
     "frameworks/batch/core",
+    "proto/services",
     "frameworks/placement",
     "frameworks/service/core",
 ];

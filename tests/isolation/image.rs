@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use tar::{EntryType, Header};
 
 use crate::home::Home;
-use crate::host::shell;
 
 #[derive(Clone, Default)]
 pub(crate) struct Layer(pub(crate) Vec<u8>);
@@ -61,9 +60,12 @@ impl Image {
                 .file("etc/passwd", "root:x:0:0::/root:\nguest:x:1000:1001::/tmp:\ntoor:x:0:0::/:\nnobody:x:0:0::/:\n")
                 .file("etc/group", "guests:x:1001:\nlogs:x:7:guest\n")
                 .symlink("etc/resolv.conf", "../run/missing");
-            let applets = shell("/bin/busybox --list | grep -vx busybox");
+            let applets =
+                std::process::Command::new("/bin/busybox").arg("--list").output().expect("busybox");
+            let applets = String::from_utf8_lossy(&applets.stdout);
             applets
-                .split(' ')
+                .lines()
+                .filter(|name| *name != "busybox")
                 .fold(layer, |layer, name| layer.symlink(&format!("bin/{name}"), "busybox"))
         });
         let config = json!({"os": "linux", "config": {"Cmd": ["sleep", "600"], "Env": null}, "rootfs": {"diff_ids": [Digest::of(&BASE.0)]}});

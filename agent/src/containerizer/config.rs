@@ -2,6 +2,8 @@
 
 use std::{io, net::Ipv4Addr, path::PathBuf, time::Duration};
 
+use meros_agent_services::Resolver;
+
 /// How long tasks have after SIGTERM when the agent stops, as after a kill (Mesos: 3 s).
 const STOP_GRACE: Duration = Duration::from_secs(3);
 /// How long the launcher waits for an agent before it ends its tasks (Mesos `--recovery_timeout`).
@@ -38,6 +40,8 @@ pub struct ContainerizerConfig {
     pub sandbox_directory: PathBuf,
     /// The address on which ports are published; unspecified for all of the host's.
     pub publish_address: Ipv4Addr,
+    /// The agent's DNS server.
+    pub resolver: Resolver,
     /// Whether `disk/xfs` sets limits.
     pub enforce_disk_quota: bool,
 }
@@ -58,6 +62,7 @@ impl ContainerizerConfig {
             flags: super::Flags::default(),
             sandbox_directory: "/mnt/mesos/sandbox".into(),
             publish_address: Ipv4Addr::UNSPECIFIED,
+            resolver: Resolver::default(),
             enforce_disk_quota: false,
         }
     }

@@ -25,6 +25,8 @@ pub struct LaunchSpec {
     pub nesting: Nesting,
     /// The task's labels, some of which are options of the container.
     pub labels: Vec<v1::Label>,
+    /// Where it looks up short names. Without any, it doesn't use the agent's DNS server.
+    pub search_domains: Vec<String>,
     /// The host ports that it may publish.
     pub ports: Ranges,
     /// Its image, volumes, network and Linux options.
@@ -71,6 +73,7 @@ impl LaunchSpec {
             volumes: Vec::new(),
             nesting: Nesting::None,
             labels: Vec::new(),
+            search_domains: Vec::new(),
             ports: Ranges::new(),
             info: None,
             limits: Limits::default(),

@@ -10,7 +10,7 @@ use meros_proto::wire::{self, Encoding};
 
 use super::environment::{self, LaunchContext};
 use super::id::executor_of;
-use super::limits;
+use super::{limits, names};
 use crate::config::{LaunchSettings, Overhead};
 use crate::containerizer::{LaunchSpec, Nesting};
 use crate::host::Host;
@@ -68,6 +68,7 @@ pub(crate) fn launch_spec(
         command,
         sandbox,
         nesting,
+        search_domains: names::search_domains(&task, &framework),
         labels: task.labels.unwrap_or_default().labels,
         ports: launch.task.resources.ports(),
         info: task.container,

@@ -7,7 +7,7 @@ use meros_proto::resources::ReservationFormat;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
-use super::{command, environment, launch};
+use super::{command, environment, launch, names};
 use crate::config::LaunchSettings;
 use crate::containerizer::lay_out;
 use crate::host::Host;
@@ -35,7 +35,11 @@ pub(crate) fn prepare(
         framework: key.framework.clone(),
         task: key.task.clone(),
         command: spec.command,
-        info: info.container.map(|container| *container).unwrap_or_default(),
+        info: names::with_resolver(
+            *info.container.unwrap_or_default(),
+            &settings.resolver,
+            &spec.search_domains,
+        ),
         env,
         sandbox: spec.sandbox,
         volumes,
@@ -71,7 +75,11 @@ pub(crate) fn prepare_executor(
         // Executors are named by the same rules.
         task: TaskId::parse(key.executor.as_str()).map_err(|it| it.to_string())?,
         command: spec.command,
-        info: info.container.map(|container| *container).unwrap_or_default(),
+        info: names::with_resolver(
+            *info.container.unwrap_or_default(),
+            &settings.resolver,
+            &spec.search_domains,
+        ),
         env,
         sandbox: spec.sandbox,
         volumes: spec.volumes.into_iter().map(persistent).collect(),

@@ -15,7 +15,7 @@ use meros_proto::wire::{self, DecodeError, Encoding};
 use meros_proto::{spans, v1};
 
 use super::environment::{self, LaunchContext};
-use super::limits;
+use super::{limits, names};
 use crate::config::LaunchSettings;
 use crate::containerizer::{LaunchSpec, Nesting, Privileges};
 use crate::host::Host;
@@ -64,6 +64,8 @@ pub(crate) fn launch_spec(
         }
     };
     env.extend(environment::of_command(&command));
+    let first_task = tasks.first().map(|task| wire::decode(Encoding::Protobuf, &task.encoded));
+    let first_task = first_task.transpose()?.unwrap_or_default();
     Ok(LaunchSpec {
         container: container.clone(),
         user: settings.user_of(&command, &framework_info),
@@ -75,6 +77,7 @@ pub(crate) fn launch_spec(
             has_images: tasks.iter().any(|task| task.needs.features.contains(&Feature::Images)),
         },
         labels: info.labels.filter(|_| executor.kind == Kind::Custom).unwrap_or_default().labels,
+        search_domains: names::search_domains(&first_task, &framework_info),
         ports: resources.ports(),
         info: info.container,
         volumes: own_volumes(&host.work_dir, resources, tasks),

@@ -24,6 +24,8 @@ pub struct Masters {
     turn: usize,
     /// Their authority for certificates, as tokens name it; empty: they said none.
     authority: watch::Sender<String>,
+    /// What [`Self::all`] returns, for those who follow it.
+    known: watch::Sender<Vec<String>>,
 }
 
 impl Masters {
@@ -98,6 +100,13 @@ impl Masters {
             warn!(%error, file = %file.display(), "could not write down where the masters are");
         }
         self.said = masters;
+        self.known.send_replace(self.all().cloned().collect());
+    }
+
+    /// All of them, now and from now on.
+    pub(crate) fn follow(&self) -> watch::Receiver<Vec<String>> {
+        self.known.send_replace(self.all().cloned().collect());
+        self.known.subscribe()
     }
 
     /// A master says from which authority certificates are to be.

@@ -27,6 +27,13 @@ pub(crate) struct Host {
     running: JoinHandle<Result<(), RunError>>,
 }
 
+/// The master of these tests has no endpoint table.
+fn without_services() -> meros_agent_services::Flags {
+    let command = <meros_agent_services::Flags as clap::Args>::augment_args(clap::Command::new(""));
+    let line = command.get_matches_from(["", "--no-dns", "--load-balancer=none"]);
+    clap::FromArgMatches::from_arg_matches(&line).expect("valid flags")
+}
+
 pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config {
     Config {
         masters: vec![master.to_string()],
@@ -54,6 +61,9 @@ pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config
         task_environment: std::collections::BTreeMap::new(),
         switch_user: true,
         anonymous_exec: false,
+        services: without_services(),
+        resolver: Default::default(),
+        unpublished_ports: None,
         task_logs: Default::default(),
         // No test asks Docker Hub.
         containers: meros_agent::containerizer::Flags {

@@ -133,6 +133,7 @@ impl CallSender {
             Call::Revive { roles } => self.calls.revive(roles),
             Call::Suppress { roles } => self.calls.suppress(roles),
             Call::ChangeRoles { roles, suppressed } => self.change_roles(roles, suppressed),
+            Call::ReportReadiness { tasks } => self.calls.report_readiness(&tasks),
             Call::Reconcile { tasks } => self.calls.reconcile(tasks),
         }
     }

@@ -21,6 +21,8 @@ pub struct Config {
     /// The agents' network that containers of their own runtime are bridged by
     /// (`--mesos_bridge_name`).
     pub bridge_name: String,
+    /// The framework's name, which is part of its services' DNS names.
+    pub framework_name: String,
     /// Where service ports are chosen from (`--local_port_min`, `--local_port_max`).
     pub service_ports: RangeInclusive<u16>,
     /// From so many on, new deployments are refused (`--max_running_deployments`).
@@ -95,6 +97,7 @@ impl Default for Config {
             accepted_roles: AcceptedRoles::Any,
             env_prefix: String::new(),
             bridge_name: "mesos-bridge".into(),
+            framework_name: "marathon".into(),
             service_ports: 10_000..=20_000,
             max_running_deployments: 1_000,
             max_instances_per_offer: 1_000,

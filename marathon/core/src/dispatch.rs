@@ -67,6 +67,7 @@ impl Core for Marathon {
         self.refresh_demand(now);
         self.match_offers(now, out);
         self.settle(now, out);
+        self.report_readiness(out);
         self.send_kills(now, out);
         self.revive_or_suppress(now, out);
     }
@@ -106,6 +107,7 @@ impl Marathon {
                 Some(deployment) => self.advance(now, &deployment, &app, out),
                 None => self.keep(now, &app, out),
             }
+            self.review_serving(&app);
         }
     }
 

@@ -45,6 +45,8 @@ pub mod offers;
 mod tasks;
 pub mod volumes;
 
+pub use tasks::services as links;
+
 pub use config::Config;
 pub use recover::RecoverError;
 pub use state::Marathon;

@@ -18,6 +18,7 @@ use crate::groups::Root;
 use crate::groups::history::RootHistory;
 use crate::health::announce::Announced;
 use crate::health::probing::Probes;
+use crate::health::serving::Reported;
 use crate::instances::kill::Kills;
 use crate::instances::registry::Registry;
 use crate::launch_queue::LaunchQueue;
@@ -51,6 +52,7 @@ pub struct Marathon {
     pub(crate) vacancies: Vacancies,
     pub(crate) probes: Probes,
     pub(crate) announced: Announced,
+    pub(crate) reported: Reported,
     pub(crate) queue: LaunchQueue,
     /// Offers that came in this batch.
     pub(crate) offers: Vec<Offer>,
@@ -98,6 +100,7 @@ impl Marathon {
             root_history: Arc::default(),
             probes: Probes::default(),
             announced: Announced::default(),
+            reported: Reported::default(),
             offers: Vec::new(),
             connection: Connection::default(),
             timers: Timers::default(),

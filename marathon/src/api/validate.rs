@@ -13,6 +13,7 @@ use super::model::{extensions, fetch};
 use super::normalise::AppDefaults;
 
 mod container;
+mod services;
 
 /// The label that keeps an app to one instance, also while it is upgraded.
 pub(crate) const SINGLE_INSTANCE: &str = "MARATHON_SINGLE_INSTANCE_APP";
@@ -37,6 +38,7 @@ pub(crate) fn app(
     resource_limits(app, faults);
     fetch::validate(&app.fetch, faults);
     extensions::validate(app, faults);
+    services::validate(app, faults);
     resident(app, faults);
     let most = defaults.instances_max;
     if app.instances > most && existing.is_none_or(|old| old.instances != app.instances) {

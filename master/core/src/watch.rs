@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use meros_proto::ids::{AgentId, TaskId};
 use meros_proto::time::Now;
+use meros_proto::v1::TaskState;
 
 use crate::arena::{AgentIx, FrameworkIx};
 use crate::frameworks::Framework;
@@ -33,10 +34,15 @@ pub enum Change {
         task: Arc<Task>,
         status: Status,
     },
+    /// A task has a new state, whose status waits at the agent. The operator API has no such event.
+    TaskStateLearned(Arc<Task>),
     /// An agent registered, or re-registered with changes.
     AgentAdded(Arc<AgentView>),
     /// An agent unregistered, became unreachable or was marked gone.
     AgentRemoved(AgentId),
+    /// One of the snapshot's `recovered_agents` has reported all its tasks, or isn't awaited any
+    /// more. The operator API has no such event.
+    AgentSettled(AgentId),
     /// A framework was added. Without its tasks, as in all framework changes.
     FrameworkAdded(Arc<FrameworkView>),
     /// A framework re-subscribed, disconnected or changed its FrameworkInfo.
@@ -99,6 +105,31 @@ impl Master {
         if let Some(live) = live {
             self.publish_status(index, &live.task, status, out);
         }
+    }
+
+    /// Sets a task's state for which no status is published.
+    pub(crate) fn learn_task_state(
+        &mut self,
+        now: Now,
+        index: FrameworkIx,
+        task: &TaskId,
+        state: TaskState,
+        out: &mut Out,
+    ) {
+        let watched = |master: &Self| {
+            Some(Arc::clone(&master.watched_framework(index)?.tasks.get(task)?.task))
+        };
+        let before = watched(self).map(|task| task.state);
+        self.set_task_state(now, index, task, state);
+        if let Some(task) = watched(self).filter(|task| Some(task.state) != before) {
+            out.effect(Effect::Changed(Change::TaskStateLearned(task)));
+        }
+    }
+
+    /// To be called before the registry or an agent's registration ends the wait for it.
+    pub(crate) fn settlement_of(&self, agent: &AgentId) -> Option<Effect> {
+        let is_published = !self.watchers.is_empty() && self.awaits_agent(agent);
+        is_published.then(|| Effect::Changed(Change::AgentSettled(agent.clone())))
     }
 
     pub(crate) fn publish_framework(&self, index: FrameworkIx, is_new: bool, out: &mut Out) {

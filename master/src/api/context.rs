@@ -15,6 +15,7 @@ use crate::connections::Connections;
 use crate::identity::Identity;
 use crate::log::raft::{Node, Registry};
 use crate::metrics::{Counter, Counters};
+use crate::services::{Hub, Reports};
 use crate::store::StoreHandle;
 
 pub(crate) struct Api {
@@ -31,6 +32,8 @@ pub(crate) struct Api {
     /// This master's node in the registry's Raft group.
     pub(crate) masters: Node<Registry>,
     pub(crate) store: StoreHandle,
+    pub(crate) endpoints: Hub,
+    pub(crate) readiness: Reports,
     /// Tasks of event streams and agent links. The role waits for them when it stops.
     pub(crate) tasks: TaskTracker,
 }
@@ -145,6 +148,8 @@ pub(crate) mod tests {
             pattern_limits,
             masters,
             store: crate::store::tests::single_member(),
+            readiness: Reports::new(Hub::new().0).0,
+            endpoints: Hub::new().0,
             tasks,
         }
     }

@@ -29,6 +29,7 @@ mod operator_stream;
 mod quota;
 mod reads;
 mod resource_operations;
+mod services;
 mod teardown;
 mod weights;
 mod why;

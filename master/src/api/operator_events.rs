@@ -27,6 +27,8 @@ pub(crate) fn event(change: &Change, viewer: &Viewer<'_>) -> Event {
                 ..of(Type::TaskUpdated)
             }
         }
+        // No stream gets these.
+        Change::TaskStateLearned(_) | Change::AgentSettled(_) => of(Type::Unknown),
         Change::AgentAdded(agent) => {
             let agent = Some(reads::agents::agent(agent, viewer));
             Event { agent_added: Some(event::AgentAdded { agent }), ..of(Type::AgentAdded) }

@@ -175,6 +175,7 @@ fn may_see(viewer: &Viewer<'_>, change: &Change) -> bool {
             viewer.sees_framework(&task.framework, framework) && viewer.sees_task(framework, task)
         }
         Change::AgentAdded(_) | Change::AgentRemoved(_) => true,
+        Change::TaskStateLearned(_) | Change::AgentSettled(_) => false,
         Change::FrameworkAdded(framework)
         | Change::FrameworkUpdated(framework)
         | Change::FrameworkRemoved(framework) => {

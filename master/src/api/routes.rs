@@ -20,7 +20,7 @@ use crate::api::request::{self, Request};
 use crate::api::views::ViewRequest;
 use crate::api::{
     Api, agent_lifecycle, files, logging, maintenance, masters, operator, pages, quota,
-    resource_operations, respond, scheduler, teardown, weights, why,
+    resource_operations, respond, scheduler, services, teardown, weights, why,
 };
 use crate::metrics::Counter;
 
@@ -44,6 +44,7 @@ async fn answer(api: Arc<Api>, mut request: Request) -> Response {
         "/teardown" => teardown::answer(&api, request).await,
         "/quota" if !is_read(&request.method) => quota::answer(&api, None, request).await,
         "/agents/labels" => agent_lifecycle::label(&api, request).await,
+        "/services" => services::answer(&api, request).await,
         "/why" => why::answer(&api, request).await,
         path @ ("/masters" | "/masters/remove" | "/masters/promote" | "/masters/transfer"
         | "/masters/tokens" | "/masters/renew-ca" | "/masters/backup") => {

@@ -17,6 +17,7 @@ use meros_proto::wire::{Encoding, Wire};
 use meros_proto::{recordio, subscription};
 use meros_runtime::http::media::{self, ContentType};
 use meros_runtime::http::{CallError, MemoryPermit, decode_call};
+use meros_services::readiness::{self, Report};
 use warp::reply::{Reply, Response};
 
 use crate::api::calls::{self, CheckedCall};
@@ -35,7 +36,7 @@ pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
     {
         return acknowledge_all(api, request).await.unwrap_or_else(Rejection::into_response);
     }
-    let (checked, _room) = match receive(api, &mut request).await {
+    let (checked, report, _room) = match receive(api, &mut request).await {
         Ok(received) => received,
         Err(rejection) => return rejection.into_response(),
     };
@@ -50,6 +51,16 @@ pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
             let framework_spec = framework_spec::updated(api, &request.caller, &update);
             let call = SchedulerCall::UpdateFramework { framework: framework_spec.map(Box::new) };
             forward(api, &request, &framework, call).await
+        }
+        CheckedCall::Other { framework, call: SchedulerCall::Request } if !report.is_empty() => {
+            // The core checks that the caller is this framework's scheduler.
+            let response = forward(api, &request, &framework, SchedulerCall::Request).await;
+            if let (true, Ok(framework)) =
+                (response.status().is_success(), FrameworkId::parse(&framework))
+            {
+                api.readiness.send(framework, report).await;
+            }
+            response
         }
         CheckedCall::Other { framework, call } => forward(api, &request, &framework, call).await,
     }
@@ -86,17 +97,19 @@ async fn acknowledge_all(api: &Api, mut request: Request) -> Result<Response, Re
     Ok(respond::empty(StatusCode::ACCEPTED))
 }
 
-/// Checks 5 to 10: the request and the call in it. The permit accounts for the call's memory.
+/// Checks 5 to 10: the request, the call in it, and the report of readiness that a REQUEST may
+/// carry. The permit accounts for the call's memory.
 async fn receive(
     api: &Api,
     request: &mut Request,
-) -> Result<(CheckedCall, MemoryPermit), Rejection> {
+) -> Result<(CheckedCall, Report, MemoryPermit), Rejection> {
     if request.method != Method::POST {
         return Err(Rejection::method("POST", &request.method));
     }
     let encoding = encoding(&request.headers)?;
     let body = request.take_body().await?;
     let (call, permit) = read::<v1::Call>(encoding, &body)?;
+    let report = call.request.as_ref().map(readiness::from_request).unwrap_or_default();
     let answers_with_stream =
         matches!(call.r#type(), v1::call::Type::Subscribe | v1::call::Type::ReconcileOperations);
     let may_not_run_tasks = api.subscriptions.may_not_run_tasks(request.headers.get(STREAM_ID));
@@ -116,7 +129,7 @@ async fn receive(
         let message = "Expecting 'Accept' to allow application/json or application/x-protobuf";
         return Err(Rejection::new(StatusCode::NOT_ACCEPTABLE, message));
     }
-    Ok((checked, permit))
+    Ok((checked, report, permit))
 }
 
 /// Decodes a call.

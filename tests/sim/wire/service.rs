@@ -58,6 +58,10 @@ pub(crate) fn call(wanted: Wanted) -> Option<Call> {
         Wanted::Suppress { roles } => {
             Call { suppress: Some(call::Suppress { roles }), ..of(call::Type::Suppress) }
         }
+        Wanted::ReportReadiness { tasks } => Call {
+            request: Some(meros_services::readiness::to_request(&tasks)),
+            ..of(call::Type::Request)
+        },
         Wanted::Reconcile { tasks } => reconcile(tasks),
         Wanted::ChangeRoles { .. } => return None,
     })

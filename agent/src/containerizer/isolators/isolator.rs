@@ -2,6 +2,7 @@
 
 use std::ffi::{CStr, CString, OsStr};
 use std::fmt;
+use std::net::Ipv4Addr;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -71,6 +72,8 @@ pub(crate) struct Plan {
     /// Its steps run first, among the host's mounts.
     pub(crate) setup: Setup,
     pub(crate) until_started: Vec<OwnedFd>,
+    /// The agent's DNS server on the container's bridge.
+    pub(super) name_server: Option<Ipv4Addr>,
     pub(super) shared_namespaces: i32,
     pub(super) mounts: Vec<SetupStep>,
     /// In the container's file system, with all privileges.

@@ -7,6 +7,7 @@ use std::{fs, io};
 
 use super::isolator::{Container, Isolator, Plan, c_text};
 use crate::containerizer::request::Network;
+use crate::executor::names::search_domains_in;
 use crate::launcher::setup::{Missing, MountSource, SetupStep};
 
 const FILES: [&str; 3] = ["hostname", "hosts", "resolv.conf"];
@@ -31,8 +32,13 @@ impl Isolator for NameFiles {
             None => plan.share_namespaces(container, libc::CLONE_NEWUTS),
         }
         plan.state.name_files = container.parent.and_then(|(_, parent)| parent.name_files.clone());
-        if hostname.is_some() || !request.hosts.is_empty() || !request.resolver.is_empty() {
-            write(container, plan, hostname)
+        let server = name_server(container, plan);
+        if hostname.is_some()
+            || server.is_some()
+            || !request.hosts.is_empty()
+            || !request.resolver.is_empty()
+        {
+            write(container, plan, hostname, server)
                 .map_err(|error| format!("write its /etc/hosts and resolv.conf: {error}"))?;
             plan.state.name_files = Some(container.directory.to_owned());
         }
@@ -50,7 +56,23 @@ impl Isolator for NameFiles {
     }
 }
 
-fn write(container: &Container<'_>, plan: &Plan, hostname: Option<&str>) -> io::Result<()> {
+/// The agent's DNS server, unless the container names its own or has its parent's.
+fn name_server(container: &Container<'_>, plan: &Plan) -> Option<Ipv4Addr> {
+    let has_own = container.request.resolver.iter().any(|(keyword, _)| *keyword == "nameserver");
+    let server = match plan.state.has(libc::CLONE_NEWNET) {
+        true => plan.name_server,
+        false if plan.state.name_files.is_some() && !plan.state.has_image => None,
+        false => container.config.resolver.on_loopback(plan.state.has_image),
+    };
+    server.filter(|_| !has_own && !container.spec.search_domains.is_empty())
+}
+
+fn write(
+    container: &Container<'_>,
+    plan: &Plan,
+    hostname: Option<&str>,
+    server: Option<Ipv4Addr>,
+) -> io::Result<()> {
     let inherited = plan.state.name_files.as_deref().unwrap_or(Path::new("/etc"));
     let [mut name, mut hosts, mut resolver] =
         FILES.map(|file| meros_images::small_file::read(&inherited.join(file)).unwrap_or_default());
@@ -69,10 +91,19 @@ fn write(container: &Container<'_>, plan: &Plan, hostname: Option<&str>) -> io::
     hosts.extend(
         container.request.hosts.iter().map(|(address, name)| format!("{address} {name}\n")),
     );
+    let mut wanted = container.request.resolver.clone();
+    if let Some(server) = server {
+        let has_own = wanted.iter().any(|(keyword, _)| *keyword == "search");
+        let ours = &container.spec.search_domains;
+        let inherited =
+            search_domains_in(&resolver).filter(|it| !has_own && !ours.iter().any(|own| own == it));
+        wanted.extend(
+            ours.iter().map(String::as_str).chain(inherited).map(|it| ("search", it.to_owned())),
+        );
+        wanted.push(("nameserver", server.to_string()));
+    }
     fs::create_dir_all(container.directory)?;
-    for (file, text) in
-        FILES.iter().zip([name, hosts, replace(&resolver, &container.request.resolver)])
-    {
+    for (file, text) in FILES.iter().zip([name, hosts, replace(&resolver, &wanted)]) {
         let file = container.directory.join(file);
         fs::write(&file, text)?;
         fs::set_permissions(&file, fs::Permissions::from_mode(0o644))?;

@@ -58,10 +58,7 @@ impl ToCall {
 /// A repeated ACCEPT would report the first one's tasks as lost, because its offers were used
 /// already.
 pub fn may_repeat(call: Type) -> bool {
-    !matches!(
-        call,
-        Type::Accept | Type::Message | Type::Request | Type::UpdateFramework | Type::Unknown
-    )
+    !matches!(call, Type::Accept | Type::Message | Type::UpdateFramework | Type::Unknown)
 }
 
 /// Whether a call uses the queue for acknowledgements, which launches can't fill. No other call

@@ -269,6 +269,20 @@ impl Calls {
         })
     }
 
+    /// REQUEST: says for each task whether load balancers may send it connections. Report all tasks
+    /// again after each subscription. A task whose DiscoveryInfo has the label
+    /// `MEROS_REPORTS_READINESS` gets none before its first report.
+    ///
+    /// # Errors
+    /// See [`SendError`].
+    pub fn report_readiness(&self, tasks: &[(TaskId, bool)]) -> Result<(), SendError> {
+        self.send(Call {
+            r#type: Some(call::Type::Request.into()),
+            request: Some(meros_services::readiness::to_request(tasks)),
+            ..Call::default()
+        })
+    }
+
     /// UPDATE_FRAMEWORK: replaces the framework's description and its suppressed roles.
     ///
     /// Sets the framework's ID. User and checkpoint can't be changed. Offer constraints in

@@ -70,6 +70,11 @@ pub enum Call {
         /// Those of them that want no offers.
         suppressed: Vec<String>,
     },
+    /// Says whether load balancers may send connections to tasks.
+    ReportReadiness {
+        /// Each task, and whether it is ready.
+        tasks: Vec<(TaskId, bool)>,
+    },
     /// Asks for the latest status of tasks; of all that the master knows when none is named.
     Reconcile {
         /// Tasks and where they are thought to be.

@@ -109,6 +109,7 @@ impl Marathon {
         if !self.connection.is_up() {
             return;
         }
+        self.forget_reports();
         let known = self.instances.all().filter_map(|instance| instance.task.as_ref());
         let tasks: Vec<_> = known
             .flat_map(|task| task.live_ids().map(|id| (id.clone(), Some(task.agent.id.clone()))))

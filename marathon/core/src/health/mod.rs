@@ -5,7 +5,8 @@
 //! [`checks`] and [`readiness`] are what a user wants asked, [`record`] is what the answers say,
 //! [`verdict`] is what follows for an instance. `probing` keeps a timer for each check of each
 //! running instance, `results` counts what comes back and kills, `ready` does the same for
-//! readiness while a deployment waits for it, `announce` tells which checks there are.
+//! readiness while a deployment waits for it, `announce` tells which checks there are, `serving`
+//! tells the master which tasks may get connections.
 //!
 //! Nothing of it is on record, but the last word of an agent: a restarted Marathon asks anew.
 
@@ -17,6 +18,7 @@ pub mod readiness;
 mod ready;
 pub mod record;
 mod results;
+pub(crate) mod serving;
 mod verdict;
 
 pub use checks::{CheckCommand, CheckKind, CheckPort, HealthCheck, HealthCheckKind, StatusCheck};

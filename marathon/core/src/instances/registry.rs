@@ -27,6 +27,8 @@ pub(crate) struct Registry {
     waiting: BTreeMap<PathId, Waiting>,
     /// The number of instances on each agent, by app and version.
     placed: BTreeMap<AgentId, BTreeMap<(PathId, Version), usize>>,
+    /// Instances whose readiness is reported, and may have changed.
+    touched: BTreeSet<InstanceId>,
 }
 
 impl Registry {
@@ -95,11 +97,26 @@ impl Registry {
         self.placed.get(agent).map_or(0, |all| all.values().sum())
     }
 
+    /// The instances whose readiness may have changed since the last call, also removed ones.
+    pub(crate) fn take_touched(&mut self) -> BTreeSet<InstanceId> {
+        std::mem::take(&mut self.touched)
+    }
+
+    pub(crate) fn touch_app(&mut self, app: &PathId) {
+        let all = self.by_app.get(app).into_iter().flat_map(|instances| instances.values());
+        self.touched.extend(all.filter_map(|instance| reporting(instance)));
+    }
+
+    pub(crate) fn touch_all(&mut self) {
+        self.share().keys().for_each(|app| self.touch_app(app));
+    }
+
     /// Adds an instance, or replaces what is known of it.
     pub(crate) fn put(&mut self, instance: Arc<Instance>) {
         let by_app = Arc::make_mut(&mut self.by_app);
         let of_app = Arc::make_mut(by_app.entry(instance.id.app().clone()).or_default());
         let before = of_app.insert(instance.id.clone(), Arc::clone(&instance));
+        self.touched.extend(reporting(&instance));
         self.recount(
             before.as_deref().map(IndexEntry::of),
             Some(IndexEntry::of(&instance)),
@@ -115,6 +132,7 @@ impl Registry {
         let before = IndexEntry::of(instance);
         change(Arc::make_mut(instance));
         let after = IndexEntry::of(instance);
+        self.touched.extend(reporting(instance));
         self.recount(Some(before), Some(after), id);
     }
 
@@ -126,6 +144,7 @@ impl Registry {
         if of_app.is_empty() {
             by_app.remove(id.app());
         }
+        self.touched.extend(reporting(&instance));
         self.recount(Some(IndexEntry::of(&instance)), None, id);
         Some(instance)
     }
@@ -198,6 +217,10 @@ impl Registry {
             }
         }
     }
+}
+
+fn reporting(instance: &Instance) -> Option<InstanceId> {
+    instance.spec.reports_readiness().then(|| instance.id.clone())
 }
 
 /// What the indexes keep of an instance.

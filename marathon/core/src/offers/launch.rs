@@ -19,6 +19,9 @@ use crate::state::{Marathon, Out};
 use crate::tasks;
 use crate::timers::Timer;
 
+/// The label with which an app overrides `--env_vars_prefix`.
+const ENV_PREFIX: &str = "MEROS_ENV_PREFIX";
+
 pub(crate) struct OpenOffer {
     pub(crate) offer: Arc<Offer>,
     /// What of it is left.
@@ -135,9 +138,15 @@ impl Marathon {
             spec,
             task: &task,
             resources: &taken.resources,
-            env_prefix: &self.config.env_prefix,
+            env_prefix: spec.labels.get(ENV_PREFIX).unwrap_or(&self.config.env_prefix),
             bridge_name: &self.config.bridge_name,
             enforces_role: self.root.enforces_role(id.app()),
+            reports_readiness: spec.reports_readiness(),
+            link_variables: &tasks::services::link_variables(
+                spec,
+                &self.root,
+                &self.config.framework_name,
+            ),
         };
         match spec.pod {
             Some(_) => {

@@ -1,6 +1,6 @@
 //! The environment of a task.
 //!
-//! In this order, later ones winning: what the task is, its host and ports, what the user set.
+//! In this order, later ones winning: what the task is, its host and ports, its links, what the user set.
 
 use super::Launch;
 use crate::ports::AssignedPort;
@@ -15,7 +15,9 @@ pub(super) fn of(launch: &Launch<'_>, ports: &[AssignedPort<'_>]) -> Vec<(String
     let mut variables = Variables::default();
     context(launch, &mut variables);
     host_and_ports(launch, ports, &mut variables);
-    for (name, value) in &launch.spec.env {
+    for (name, value) in
+        launch.link_variables.iter().map(|(name, value)| (name, value)).chain(&launch.spec.env)
+    {
         variables.set(name.clone(), value.clone());
     }
     variables.0
@@ -41,8 +43,10 @@ pub(super) fn of_container(
     name: &str,
     executor: &str,
 ) -> Vec<(String, String)> {
-    let (mut variables, mut system) =
-        (Variables(own.spec.env.clone().into_iter().collect()), Variables::default());
+    let (mut variables, mut system) = (Variables::default(), Variables::default());
+    for (name, value) in pod.link_variables.iter().cloned().chain(own.spec.env.clone()) {
+        variables.set(name, value);
+    }
     context(own, &mut system);
     for (key, value) in system.0 {
         variables.set(key.replace("MARATHON_APP_RESOURCE", "MARATHON_CONTAINER_RESOURCE"), value);
@@ -121,7 +125,7 @@ fn host_and_ports(launch: &Launch<'_>, ports: &[AssignedPort<'_>], variables: &m
 }
 
 /// Upper case, with one underscore for each run of characters that no variable's name may have.
-fn escape(key: &str) -> String {
+pub(super) fn escape(key: &str) -> String {
     let mut name = String::with_capacity(key.len());
     let mut replaced = false;
     for c in key.chars() {
@@ -166,6 +170,8 @@ mod tests {
             env_prefix,
             bridge_name: "",
             enforces_role: true,
+            reports_readiness: false,
+            link_variables: &[],
         };
         let variables = of(&launch, &assigned(spec, &task.id, &task.ports));
         assert_eq!(variables[0], ("MESOS_TASK_ID".into(), task.id.to_string()));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use meros_proto::resources::{ReservationFormat, Resources};
 use meros_proto::v1;
 use meros_proto::v1::discovery_info::Visibility;
+use meros_services::labels::{NETWORK_SCOPE, REPORTS_READINESS};
 
 use crate::apps::{Limit, Networking, RunSpec, sum_amounts};
 use crate::instances::Task;
@@ -15,9 +16,8 @@ mod checks;
 mod container;
 mod env;
 pub(crate) mod pod;
+pub mod services;
 
-/// The label of a port in discovery that says whose address it is at.
-const NETWORK_SCOPE: &str = "network-scope";
 /// The label of a port in discovery that names the container network that it is on.
 const NETWORK_NAME: &str = "network-name";
 
@@ -32,6 +32,10 @@ pub(crate) struct Launch<'a> {
     pub(crate) bridge_name: &'a str,
     /// Whether the app's top-level group gives it its role.
     pub(crate) enforces_role: bool,
+    /// Whether load balancers wait for Marathon's report on the task.
+    pub(crate) reports_readiness: bool,
+    /// The variables for the apps that it links to.
+    pub(crate) link_variables: &'a [(String, String)],
 }
 
 /// Builds the `TaskInfo` of a new task.
@@ -62,7 +66,7 @@ pub(crate) fn task_info(launch: &Launch<'_>) -> v1::TaskInfo {
         container,
         kill_policy: spec.kill_grace.map(|grace| v1::KillPolicy { grace_period: duration(grace) }),
         labels: labels(&spec.labels),
-        discovery: Some(Box::new(discovery(spec, &ports))),
+        discovery: Some(Box::new(discovery(launch, &ports))),
         limits: limits(spec),
         health_check: checks::health_check(spec, &listens).map(Box::new),
         check: checks::status_check(spec, &listens).map(Box::new),
@@ -138,13 +142,15 @@ fn executor(path: &str, launch: &Launch<'_>, command: v1::CommandInfo) -> v1::Ex
     }
 }
 
-fn discovery(spec: &RunSpec, assigned: &[AssignedPort<'_>]) -> v1::DiscoveryInfo {
-    let mut ports = Vec::new();
-    for port in assigned {
+fn discovery(launch: &Launch<'_>, assigned: &[AssignedPort<'_>]) -> v1::DiscoveryInfo {
+    let (spec, mut ports) = (launch.spec, Vec::new());
+    let waits = launch.reports_readiness.then(|| (REPORTS_READINESS.to_owned(), "true".to_owned()));
+    for (index, port) in assigned.iter().enumerate() {
         let scopes = scopes(spec, port);
         for transport in port.request.protocol.transports() {
             ports.extend(scopes.iter().map(|scope| {
-                let mut all = port.request.labels.clone();
+                let mut all = services::port_labels(spec, index);
+                all.extend(port.request.labels.clone());
                 all.extend(scope.iter().cloned());
                 v1::Port {
                     number: Some(u32::from(port.number())),
@@ -159,6 +165,7 @@ fn discovery(spec: &RunSpec, assigned: &[AssignedPort<'_>]) -> v1::DiscoveryInfo
     v1::DiscoveryInfo {
         visibility: Some(Visibility::Framework.into()),
         name: Some(spec.id.hostname()),
+        labels: labels(&waits.into_iter().collect()),
         ports: (!ports.is_empty()).then_some(v1::Ports { ports }),
         ..Default::default()
     }
@@ -241,6 +248,8 @@ pub(crate) mod tests {
             env_prefix: "",
             bridge_name: "mesos-bridge",
             enforces_role: false,
+            reports_readiness: false,
+            link_variables: &[],
         })
     }
 

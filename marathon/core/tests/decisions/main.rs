@@ -16,6 +16,7 @@ mod readiness;
 mod rollouts;
 mod scenarios;
 mod services;
+mod serving;
 mod simulation;
 mod unreachable;
 mod upgrades;

@@ -98,6 +98,8 @@ pub(crate) struct Master {
     agents: BTreeMap<AgentId, Agent>,
     pub(crate) tasks: BTreeMap<TaskId, Task>,
     pub(crate) launched: BTreeSet<TaskId>,
+    /// The last report on each task.
+    pub(crate) readiness: BTreeMap<TaskId, bool>,
     offers: BTreeMap<OfferId, (AgentId, Resources)>,
     offers_made: u64,
     suppressed: bool,
@@ -128,6 +130,7 @@ impl Master {
             agents: (0..agents).map(agent).collect(),
             tasks: BTreeMap::new(),
             launched: BTreeSet::new(),
+            readiness: BTreeMap::new(),
             offers: BTreeMap::new(),
             offers_made: 0,
             suppressed: false,
@@ -201,6 +204,7 @@ impl Master {
             }
             Call::Suppress { .. } => self.suppressed = true,
             Call::ChangeRoles { .. } => {}
+            Call::ReportReadiness { tasks } => self.readiness.extend(tasks.iter().cloned()),
             Call::Operate { .. } => panic!("tests/sim has pods and volumes, with the real master"),
             Call::Reconcile { tasks } => self.reconcile(tasks),
         }

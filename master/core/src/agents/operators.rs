@@ -106,6 +106,7 @@ impl Master {
         if registry.activity(id).is_none() {
             return Err(Refusal::NoSuchAgent);
         }
+        self.settlement_of(id).into_iter().for_each(|effect| out.effect(effect));
         self.record(AgentGone { agent: id.clone(), at: now.wall }, out);
         out.effect(Effect::Notice(Notice::AgentGone { agent: id.clone() }));
         match self.agents.by_id.get(id).copied() {

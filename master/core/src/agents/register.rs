@@ -53,6 +53,7 @@ impl Master {
         if let Some(rejection) = self.rejection(agent_id.as_ref(), &spec) {
             return refuse(link, &spec, rejection, out);
         }
+        let settlement = agent_id.as_ref().and_then(|id| self.settlement_of(id));
         let registration = match agent_id {
             Some(id) => self.reregister(now, id, spec, link, out),
             None => self.new_agent(now, spec, link, out),
@@ -76,6 +77,7 @@ impl Master {
         }
         self.add_reported_operations(registration.index, operations);
         self.reconcile_tasks(now, &registration, tasks, out);
+        settlement.into_iter().for_each(|effect| out.effect(effect));
         self.reconcile_executors(now, registration.index, executors, out);
         self.offer_if_active(now, registration.index);
         self.begin_drain(now, registration.index, out);
@@ -299,7 +301,7 @@ impl Master {
 
     /// The agent reported a known task: updates its state, and repeats a pending kill.
     fn confirm_task(&mut self, now: Now, index: FrameworkIx, report: &TaskReport, out: &mut Out) {
-        self.set_task_state(now, index, &report.id, report.state);
+        self.learn_task_state(now, index, &report.id, report.state, out);
         self.resend_kill(index, &report.id, out);
     }
 

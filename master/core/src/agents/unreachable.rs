@@ -110,6 +110,7 @@ impl Master {
     }
 
     pub(super) fn record_unreachable(&mut self, now: Now, agent: AgentId, out: &mut Out) {
+        self.settlement_of(&agent).into_iter().for_each(|effect| out.effect(effect));
         self.record(AgentUnreachable { agent: agent.clone(), since: now.wall }, out);
         out.effect(Effect::Notice(Notice::AgentUnreachable { agent }));
         self.counters.agent_unreachable += 1;

@@ -91,14 +91,16 @@ impl Master {
             raw: Bytes::copy_from_slice(&report.kept),
         });
         let state = if is_terminal(report.state) { report.state } else { latest };
-        self.set_task_state(now, index, &report.task, state);
         if is_news {
+            self.set_task_state(now, index, &report.task, state);
             let status = || Status::Forwarded {
                 state: report.state,
                 timestamp: report.timestamp,
                 raw: report.raw.clone(),
             };
             self.publish_live_status(index, &report.task, status, out);
+        } else {
+            self.learn_task_state(now, index, &report.task, state, out);
         }
         // Updates without a uuid aren't acknowledged.
         if is_terminal(report.state) && report.uuid.is_none() {

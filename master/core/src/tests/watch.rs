@@ -55,6 +55,8 @@ impl Mirror {
     fn follow(&mut self, change: &Change) {
         match change {
             Change::TaskAdded { task, .. } | Change::TaskUpdated { task, .. } => self.see(task),
+            Change::TaskStateLearned(task) => self.see(task),
+            Change::AgentSettled(_) => {}
             Change::AgentAdded(agent) => drop(self.agents.insert(agent.id.clone())),
             Change::AgentRemoved(agent) => drop(self.agents.remove(agent)),
             Change::FrameworkAdded(framework) => {
@@ -82,6 +84,10 @@ fn changes(seen: &crate::testing::Effects) -> Vec<String> {
         Change::TaskUpdated { task, status, .. } => {
             format!("task {} {}: {}", task.id, task.state.as_str_name(), kind(status))
         }
+        Change::TaskStateLearned(task) => {
+            format!("task {} is {}", task.id, task.state.as_str_name())
+        }
+        Change::AgentSettled(_) => "agent settled".to_owned(),
         Change::AgentAdded(_) => "agent added".to_owned(),
         Change::AgentRemoved(_) => "agent removed".to_owned(),
         Change::FrameworkAdded(_) => "framework added".to_owned(),

@@ -69,7 +69,7 @@ impl AgentSpec {
     }
 
     /// The agent's IP address, taken from its `pid`.
-    pub(crate) fn ip(&self) -> Option<IpAddr> {
+    pub fn ip(&self) -> Option<IpAddr> {
         let (_, address) = self.pid.rsplit_once('@')?;
         Some(address.parse::<SocketAddr>().ok()?.ip())
     }

@@ -85,6 +85,11 @@ impl Bridge {
         })
     }
 
+    /// The bridge's own address, once it exists.
+    pub(super) fn gateway(&self) -> Option<Ipv4Net> {
+        self.device.map(|(gateway, _)| gateway)
+    }
+
     /// False if the kernel can't forward the ports.
     pub(super) fn publish(&mut self, address: Ipv4Addr, ports: &[PortMapping]) -> io::Result<bool> {
         self.nat.as_mut().map_or(Ok(false), |nat| nat.publish(address, ports).map(|()| true))

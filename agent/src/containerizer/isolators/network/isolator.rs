@@ -5,6 +5,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 
+use meros_agent_services::Resolver;
 use tracing::warn;
 
 use super::bridge::Bridge;
@@ -21,6 +22,7 @@ use crate::launcher::setup::SetupStep;
 pub(crate) struct Networks {
     bridges: BTreeMap<String, Mutex<Bridge>>,
     publish_address: Ipv4Addr,
+    resolver: Resolver,
 }
 
 impl Networks {
@@ -32,7 +34,7 @@ impl Networks {
         let bridges = all.map(|(name, subnet)| {
             (name.clone(), Mutex::new(Bridge::new(instance, &name, subnet, publish_address)))
         });
-        Self { bridges: bridges.collect(), publish_address }
+        Self { bridges: bridges.collect(), publish_address, resolver: config.resolver.clone() }
     }
 
     fn connect(
@@ -52,6 +54,7 @@ impl Networks {
             (plan.state.bridge, plan.state.address) =
                 (Some(name.to_owned()), Some(endpoint.address.addr()));
             plan.state.is_proxied = !bridge.publish(endpoint.address.addr(), &plan.state.ports)?;
+            plan.name_server = bridge.gateway().and_then(|it| self.resolver.on_bridge(it));
             drop(bridge);
             let namespace = plan.pass(endpoint.create_namespace()?);
             plan.setup.steps.push(SetupStep::EnterNetwork(namespace));
@@ -113,6 +116,7 @@ impl Isolator for Networks {
             } else {
                 lock(bridge).recover(&members)
             });
+            lock(bridge).gateway().and_then(|it| self.resolver.on_bridge(it));
         }
         states().for_each(|(live, state)| report(self.proxy(live, state)));
     }

@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::net::Ipv4Addr;
-use std::process::{Command, Stdio};
 
 use ipnet::Ipv4Net;
+use meros_agent_services::run_nft;
 
 use crate::containerizer::request::PortMapping;
 use crate::containerizer::state::State;
@@ -57,7 +57,7 @@ impl Nat {
             script += &nat.additions(address, &state.ports);
             nat.owners.extend(state.ports.iter().map(|port| (key(port), address)));
         }
-        run(&script)?;
+        run_nft(&[], &script)?;
         // For ports on 127.0.0.1. The chain `guard` keeps containers from using it to reach the host's loopback.
         fs::write(format!("/proc/sys/net/ipv4/conf/{bridge}/route_localnet"), "1")?;
         fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
@@ -66,11 +66,11 @@ impl Nat {
 
     pub(super) fn remove(bridge: &str) {
         // There is none where `nft` is missing.
-        let _ = run(&format!("delete table ip {bridge}\n"));
+        let _ = run_nft(&[], &format!("delete table ip {bridge}\n"));
     }
 
     pub(super) fn publish(&mut self, address: Ipv4Addr, ports: &[PortMapping]) -> io::Result<()> {
-        run(&self.additions(address, ports))?;
+        run_nft(&[], &self.additions(address, ports))?;
         self.owners.extend(ports.iter().map(|port| (key(port), address)));
         Ok(())
     }
@@ -83,7 +83,7 @@ impl Nat {
                 self.owners.remove(&key);
             }
         }
-        run(&script)
+        run_nft(&[], &script)
     }
 
     fn additions(&self, address: Ipv4Addr, ports: &[PortMapping]) -> String {
@@ -106,22 +106,4 @@ impl Nat {
 
 fn key(port: &PortMapping) -> String {
     format!("{} . {}", if port.udp { libc::IPPROTO_UDP } else { libc::IPPROTO_TCP }, port.host)
-}
-
-fn run(script: &str) -> io::Result<()> {
-    if script.is_empty() {
-        return Ok(());
-    }
-    let started =
-        Command::new("nft").args(["-f", "-"]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn();
-    let mut nft = started.map_err(|error| io::Error::other(format!("run nft: {error}")))?;
-    let written = nft.stdin.take().map_or(Ok(()), |mut input| input.write_all(script.as_bytes()));
-    let output = nft.wait_with_output()?;
-    if output.status.success() {
-        return written;
-    }
-    Err(io::Error::other(format!(
-        "nft: {}",
-        String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default()
-    )))
 }

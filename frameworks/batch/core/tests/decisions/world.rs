@@ -222,7 +222,10 @@ impl World {
             }
             Call::Revive { .. } => self.is_suppressed = false,
             Call::Suppress { .. } => self.is_suppressed = true,
-            Call::Decline { .. } | Call::Operate { .. } | Call::ChangeRoles { .. } => {}
+            Call::Decline { .. }
+            | Call::Operate { .. }
+            | Call::ChangeRoles { .. }
+            | Call::ReportReadiness { .. } => {}
         }
     }
 

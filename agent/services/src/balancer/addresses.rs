@@ -1,0 +1,80 @@
+//! Gives each service name a virtual address.
+//!
+//! The address is a hash of the name, so a service that comes back has the same one. Hosts may
+//! differ after a collision, which does no harm: each resolves names itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use ipnet::Ipv4Net;
+use meros_services::names;
+
+pub(super) struct VirtualAddresses {
+    range: Ipv4Net,
+    by_name: BTreeMap<String, Ipv4Addr>,
+    used: BTreeSet<Ipv4Addr>,
+    /// What an earlier agent assigned. Clients may still use it.
+    preferred: BTreeMap<String, Ipv4Addr>,
+}
+
+impl VirtualAddresses {
+    pub(super) fn new(range: Ipv4Net) -> Self {
+        Self { range, by_name: BTreeMap::new(), used: BTreeSet::new(), preferred: BTreeMap::new() }
+    }
+
+    pub(super) fn range(&self) -> Ipv4Net {
+        self.range
+    }
+
+    pub(super) fn prefer(&mut self, addresses: BTreeMap<String, Ipv4Addr>) {
+        self.preferred = addresses;
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<Ipv4Addr> {
+        self.by_name.get(name).copied()
+    }
+
+    /// The name's address, and whether it is new; `None` if the range is used up.
+    pub(super) fn assign(&mut self, name: &str) -> Option<(Ipv4Addr, bool)> {
+        if let Some(address) = self.get(name) {
+            return Some((address, false));
+        }
+        // Without the range's first and last address.
+        let (first, count) =
+            (self.range.network().to_bits() + 1, self.range.hostmask().to_bits() - 1);
+        let start = (names::digest(name) % u64::from(count)) as u32;
+        let hashed = (0..count).map(|step| Ipv4Addr::from_bits(first + (start + step) % count));
+        let preferred = self.preferred.remove(name).filter(|it| self.range.contains(it));
+        let address = preferred.into_iter().chain(hashed).find(|it| !self.used.contains(it))?;
+        self.used.insert(address);
+        self.by_name.insert(name.to_owned(), address);
+        Some((address, true))
+    }
+
+    /// Whether it had an address.
+    pub(super) fn release(&mut self, name: &str) -> bool {
+        self.by_name.remove(name).is_some_and(|address| self.used.remove(&address))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn colliding_names_get_different_addresses_and_keep_them_across_a_restart() {
+        let range = "240.0.0.0/29".parse().unwrap();
+        let names = ["a", "b", "c", "d", "e", "f"];
+        let mut first = VirtualAddresses::new(range);
+        let given = BTreeSet::from_iter(names.map(|name| first.assign(name).unwrap().0));
+        assert_eq!(given, range.hosts().collect());
+        assert_eq!(first.assign("g"), None);
+
+        let mut second = VirtualAddresses::new(range);
+        second.prefer(first.by_name.clone());
+        for name in names.into_iter().rev() {
+            assert_eq!(second.assign(name).map(|it| it.0), first.get(name), "{name}");
+        }
+        assert!(second.release("a") && second.assign("g").is_some());
+    }
+}

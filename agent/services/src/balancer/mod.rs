@@ -1,0 +1,19 @@
+//! The load balancer: virtual addresses, published ports and service ports on this host.
+//!
+//! Start at [`Balancer`]. `routes` knows the tasks behind each frontend, and a `pool` how connections
+//! are divided among them. `addresses` gives each service name an address. `nftables` lets the kernel
+//! forward, also while the agent is away. A `proxy` holds each published port, and forwards what the
+//! kernel doesn't.
+
+mod frontends;
+
+mod addresses;
+mod pool;
+mod routes;
+
+mod nftables;
+mod proxy;
+mod tools;
+
+pub(crate) use frontends::Balancer;
+pub use tools::run_nft;

@@ -1,0 +1,173 @@
+//! A small TCP and UDP proxy for one frontend.
+
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_services::routes::Protocol;
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::pool::Pool;
+
+/// For each frontend. They take the agent's descriptors.
+const CONNECTIONS_MAX: usize = 8_192;
+const FLOWS_MAX: usize = 1_024;
+const BACKLOG: u32 = 1_024;
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const ATTEMPTS_MAX: usize = 3;
+/// A UDP flow ends when its backend has sent nothing for this long.
+const FLOW_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Listens until it is dropped. Open connections go on after that.
+pub(super) struct Proxy {
+    pool: watch::Sender<Arc<Pool>>,
+    _listening: AbortOnDropHandle<()>,
+}
+
+/// Chooses backends in turn, or by the client's address.
+struct Chooser {
+    pool: watch::Receiver<Arc<Pool>>,
+    turn: usize,
+}
+
+/// One client's datagrams and their replies.
+struct Flow {
+    socket: Arc<UdpSocket>,
+    backend: SocketAddr,
+    replies: AbortOnDropHandle<io::Result<()>>,
+}
+
+impl Proxy {
+    pub(super) fn bind(
+        address: SocketAddr,
+        protocol: Protocol,
+        pool: Arc<Pool>,
+    ) -> io::Result<Self> {
+        let (pool, current) = watch::channel(pool);
+        let chooser = Chooser { pool: current, turn: 0 };
+        let listening = match protocol {
+            Protocol::Tcp => {
+                let socket = TcpSocket::new_v4()?;
+                socket.set_reuseaddr(true)?;
+                // Accepted sockets inherit it.
+                socket.set_nodelay(true)?;
+                socket.bind(address)?;
+                tokio::spawn(serve_tcp(socket.listen(BACKLOG)?, chooser))
+            }
+            Protocol::Udp => {
+                let socket = std::net::UdpSocket::bind(address)?;
+                socket.set_nonblocking(true)?;
+                tokio::spawn(serve_udp(Arc::new(UdpSocket::from_std(socket)?), chooser))
+            }
+        };
+        Ok(Self { pool, _listening: AbortOnDropHandle::new(listening) })
+    }
+
+    pub(super) fn set_pool(&self, pool: Arc<Pool>) {
+        self.pool.send_replace(pool);
+    }
+}
+
+impl Chooser {
+    /// The first choice, and then others for the case that it doesn't answer.
+    fn backends(&mut self, client: IpAddr) -> Vec<SocketAddr> {
+        let pool = self.pool.borrow();
+        self.turn = self.turn.wrapping_add(1);
+        let mut first = self.turn;
+        if pool.has_affinity {
+            let mut hasher = DefaultHasher::new();
+            client.hash(&mut hasher);
+            first = hasher.finish() as usize;
+        }
+        let (earlier, later) = pool.slots.split_at(first % pool.slots.len().max(1));
+        let mut seen = BTreeSet::new();
+        later
+            .iter()
+            .chain(earlier)
+            .copied()
+            .filter(|it| seen.insert(*it))
+            .take(ATTEMPTS_MAX)
+            .collect()
+    }
+}
+
+async fn serve_tcp(listener: TcpListener, mut chooser: Chooser) {
+    let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    while let Ok(permit) = Arc::clone(&connections).acquire_owned().await {
+        let Ok((stream, client)) = listener.accept().await else {
+            sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        let backends = chooser.backends(client.ip());
+        tokio::spawn(async move { (forward(stream, backends).await, permit).0 });
+    }
+}
+
+async fn forward(mut client: TcpStream, backends: Vec<SocketAddr>) -> io::Result<()> {
+    for backend in backends {
+        if let Ok(Ok(mut server)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(backend)).await {
+            server.set_nodelay(true)?;
+            return tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop);
+        }
+    }
+    Ok(())
+}
+
+async fn serve_udp(socket: Arc<UdpSocket>, mut chooser: Chooser) {
+    let (mut flows, mut datagram) =
+        (HashMap::<SocketAddr, Flow>::new(), Vec::with_capacity(u16::MAX.into()));
+    loop {
+        datagram.clear();
+        let Ok((_, client)) = socket.recv_buf_from(&mut datagram).await else { continue };
+        if chooser.pool.has_changed().unwrap_or(false) {
+            let pool = chooser.pool.borrow_and_update();
+            flows.retain(|_, flow| pool.slots.contains(&flow.backend));
+        }
+        if flows.get(&client).is_none_or(|flow| flow.replies.is_finished()) {
+            flows.retain(|_, flow| !flow.replies.is_finished());
+            let backend =
+                chooser.backends(client.ip()).first().copied().filter(|_| flows.len() < FLOWS_MAX);
+            let Some(backend) = backend else { continue };
+            let Ok(flow) = Flow::open(Arc::clone(&socket), client, backend).await else { continue };
+            flows.insert(client, flow);
+        }
+        if let Some(flow) = flows.get(&client)
+            && flow.socket.send(&datagram).await.is_err()
+        {
+            flows.remove(&client);
+        }
+    }
+}
+
+impl Flow {
+    async fn open(
+        frontend: Arc<UdpSocket>,
+        client: SocketAddr,
+        backend: SocketAddr,
+    ) -> io::Result<Self> {
+        let any = if backend.is_ipv4() {
+            IpAddr::from(Ipv4Addr::UNSPECIFIED)
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
+        let socket = Arc::new(UdpSocket::bind((any, 0)).await?);
+        socket.connect(backend).await?;
+        let from_backend = Arc::clone(&socket);
+        let replies = tokio::spawn(async move {
+            let mut datagram = Vec::with_capacity(u16::MAX.into());
+            loop {
+                datagram.clear();
+                timeout(FLOW_TIMEOUT, from_backend.recv_buf(&mut datagram)).await??;
+                frontend.send_to(&datagram, client).await?;
+            }
+        });
+        Ok(Self { socket, backend, replies: AbortOnDropHandle::new(replies) })
+    }
+}

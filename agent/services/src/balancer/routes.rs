@@ -1,0 +1,134 @@
+//! The tasks behind each frontend of this host. A change costs as much as its own service has tasks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use meros_services::routes::{self, Frontend, Host, Protocol};
+use meros_services::{Change, Entry};
+
+use super::pool::{Backend, Pool};
+
+/// Stands for all ports of a named address that no task declares. They lead to a container on this
+/// host, since Compose files rarely list the ports that services use among each other.
+pub(super) const ANY_PORT: u16 = 0;
+
+pub(super) struct Routes {
+    /// The endpoints by their key and their port's index.
+    members: BTreeMap<Frontend, BTreeMap<(String, usize), Arc<Entry>>>,
+    here: IpAddr,
+    service_port_groups: Vec<String>,
+}
+
+impl Routes {
+    pub(super) fn new(here: IpAddr, service_port_groups: Vec<String>) -> Self {
+        Self { members: BTreeMap::new(), here, service_port_groups }
+    }
+
+    /// Returns the frontends whose tasks changed.
+    pub(super) fn apply(&mut self, changes: &[Change]) -> BTreeSet<Frontend> {
+        let mut changed = BTreeSet::new();
+        for Change { before, after } in changes {
+            for (frontend, member) in before.iter().flat_map(|it| self.of(it)).collect::<Vec<_>>() {
+                let members = self.members.entry(frontend.clone()).or_default();
+                members.remove(&member);
+                if members.is_empty() {
+                    self.members.remove(&frontend);
+                }
+                changed.insert(frontend);
+            }
+            let Some(entry) = after else { continue };
+            for (frontend, member) in self.of(entry) {
+                self.members.entry(frontend.clone()).or_default().insert(member, Arc::clone(entry));
+                changed.insert(frontend);
+            }
+        }
+        changed
+    }
+
+    /// The usable backends; `None` if no task has the frontend.
+    pub(super) fn pool(&self, frontend: &Frontend) -> Option<Pool> {
+        let members = self.members.get(frontend)?.iter();
+        let members =
+            members.map(|((_, index), entry)| (&entry.endpoint, &entry.endpoint.ports[*index]));
+        let usable = members.filter(|(task, port)| routes::is_usable(task, port));
+        if frontend.port == ANY_PORT {
+            let mut addresses =
+                usable.filter_map(|(task, _)| task.container_addresses.first()?.parse().ok());
+            let slots = addresses.next().map(|address| SocketAddr::new(address, ANY_PORT));
+            return Some(Pool { slots: slots.into_iter().collect(), has_affinity: false });
+        }
+        let mut reachable = Vec::from_iter(usable.filter_map(|(task, port)| {
+            let address = routes::backend(task, port, Some(self.here))?;
+            Some((
+                Backend { key: &task.key, address, weight: port.weight },
+                port,
+                routes::is_local(task, self.here),
+            ))
+        }));
+        if reachable.iter().any(|(_, port, is_local)| port.prefer_local && *is_local) {
+            reachable.retain(|(.., is_local)| *is_local);
+        }
+        let has_affinity = reachable.iter().any(|(_, port, _)| port.client_affinity);
+        let backends = Vec::from_iter(reachable.into_iter().map(|(backend, ..)| backend));
+        Some(if has_affinity { Pool::with_affinity(&backends) } else { Pool::weighted(&backends) })
+    }
+
+    pub(super) fn has_host(&self, host: &Host) -> bool {
+        let first = any_port(host.clone());
+        self.members.range(first..).next().is_some_and(|(frontend, _)| frontend.host == *host)
+    }
+
+    fn of(&self, entry: &Entry) -> Vec<(Frontend, (String, usize))> {
+        let task = &entry.endpoint;
+        let mut all = routes::of(task, &self.service_port_groups);
+        if routes::is_local(task, self.here) && !task.container_addresses.is_empty() {
+            let named = all.iter().filter(|(frontend, _)| matches!(frontend.host, Host::Named(_)));
+            all.extend(Vec::from_iter(
+                named.map(|(frontend, index)| (any_port(frontend.host.clone()), *index)),
+            ));
+        }
+        all.into_iter().map(|(frontend, index)| (frontend, (task.key.clone(), index))).collect()
+    }
+}
+
+fn any_port(host: Host) -> Frontend {
+    Frontend { host, port: ANY_PORT, protocol: Protocol::Tcp }
+}
+
+#[cfg(test)]
+mod tests {
+    use meros_proto::services::endpoint::Readiness;
+    use meros_proto::services::{Endpoint, Update};
+    use meros_services::Table;
+
+    use super::*;
+    use crate::directory::tests::{HERE, SERVICE, task};
+
+    #[test]
+    fn a_pool_has_the_ready_tasks_that_its_options_allow() {
+        let frontend =
+            Frontend { host: Host::Named(SERVICE.into()), port: 80, protocol: Protocol::Tcp };
+        type Edit = fn(&mut Endpoint);
+        let cases: [(Edit, &[&str]); 5] = [
+            (|_| {}, &["192.0.2.1:31000", "192.0.2.2:31000"]),
+            (|it| it.set_readiness(Readiness::Unknown), &["192.0.2.2:31000"]),
+            (|it| it.set_readiness(Readiness::NotReady), &["192.0.2.2:31000"]),
+            (|it| it.ports[0].weight = 0, &["192.0.2.2:31000"]),
+            (|it| it.ports[0].prefer_local = true, &["192.0.2.1:31000"]),
+        ];
+        for (change, expected) in cases {
+            let (mut table, mut routes) = (Table::default(), Routes::new(HERE, Vec::new()));
+            let mut endpoints = vec![task(1), task(2)];
+            change(&mut endpoints[0]);
+            routes.apply(&table.apply(Update { endpoints, ..Update::default() }).changes);
+            let slots = routes.pool(&frontend).unwrap().slots;
+            assert_eq!(Vec::from_iter(slots.iter().map(SocketAddr::to_string)), expected);
+
+            let changed =
+                routes.apply(&table.apply(Update { reset: true, ..Update::default() }).changes);
+            assert_eq!(changed, [frontend.clone()].into());
+            assert!(routes.members.is_empty() && !routes.has_host(&frontend.host));
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! DNS over UDP and TCP on one address.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hickory_proto::op::{Message, ResponseCode};
+use ipnet::Ipv4Net;
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::devices::LocalClients;
+use super::forwarder::{Forwarder, Transport, read_message, write_message};
+use super::zones::{self, Zones};
+
+/// Queries on one address that wait for a master or an upstream server.
+const WAITING_MAX: usize = 1_024;
+const CONNECTIONS_MAX: usize = 256;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const QUERY_BYTES_MAX: usize = 4_096;
+const CACHE_BYTES_MAX: usize = 16 << 20;
+/// Answers with more records aren't cached, because each rotation is stored.
+const ROTATIONS_MAX: usize = 16;
+
+pub(super) struct Server {
+    pub(super) zones: Zones,
+    forwarder: Forwarder,
+}
+
+/// The encoded responses to repeated queries, by the bytes after the query's id.
+#[derive(Default)]
+struct ResponseCache {
+    responses: HashMap<Box<[u8]>, Rotations>,
+    /// Of the directory.
+    generation: u64,
+    bytes: usize,
+}
+
+struct Rotations {
+    all: Vec<Vec<u8>>,
+    next: usize,
+}
+
+impl Server {
+    pub(super) fn new(zones: Zones, forwarder: Forwarder) -> Self {
+        Self { zones, forwarder }
+    }
+
+    async fn respond(&self, query: &Message, bytes: &[u8], transport: Transport) -> Vec<u8> {
+        let name = zones::name_of(query);
+        let response = match self.zones.own_name(&name) {
+            Some(own) => {
+                let answer = self.zones.look_up(&own).await;
+                answer.map(|it| {
+                    self.zones.respond(query, &it, rand::random::<u16>().into(), transport)
+                })
+            }
+            None => self.forwarder.forward(&name, bytes, transport).await,
+        };
+        response.unwrap_or_else(|| zones::error(query, ResponseCode::ServFail))
+    }
+
+    /// Each rotation of the response, if the answer is at hand and has few records.
+    fn rotations(&self, query: &Message) -> Option<Vec<Vec<u8>>> {
+        let answer = self.zones.get(&self.zones.own_name(&zones::name_of(query))?)?;
+        let count = answer.addresses.len().max(answer.services.len()).max(1);
+        let respond = |rotation| self.zones.respond(query, &answer, rotation, Transport::Udp);
+        (count <= ROTATIONS_MAX).then(|| (0..count).map(respond).collect())
+    }
+}
+
+/// Binds our address in a subnet. The future serves the subnet's clients, and refuses all others.
+pub(super) fn bind(
+    server: Arc<Server>,
+    own: Ipv4Net,
+    port: u16,
+) -> io::Result<impl Future<Output = ()> + use<>> {
+    let udp = std::net::UdpSocket::bind((own.addr(), port))?;
+    let tcp = std::net::TcpListener::bind((own.addr(), port))?;
+    udp.set_nonblocking(true)?;
+    tcp.set_nonblocking(true)?;
+    let (udp, tcp) = (UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?);
+    Ok(async move {
+        tokio::join!(serve_udp(&server, Arc::new(udp), own), serve_tcp(&server, tcp, own));
+    })
+}
+
+async fn serve_udp(server: &Arc<Server>, socket: Arc<UdpSocket>, own: Ipv4Net) {
+    let (mut buffer, mut cache) = (vec![0; QUERY_BYTES_MAX], ResponseCache::default());
+    let (mut waiting, mut clients) = (JoinSet::new(), LocalClients::new(own));
+    loop {
+        let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
+        let bytes = &buffer[..length];
+        // A response that doesn't fit into the socket's buffer is lost like any datagram.
+        let send = |response: &[u8]| _ = socket.try_send_to(response, client);
+        let is_allowed = clients.contains(client.ip());
+        cache.expire(server.zones.generation());
+        if is_allowed && let Some(response) = cache.get(bytes) {
+            send(response);
+            continue;
+        }
+        let query = match zones::parse(bytes, is_allowed) {
+            Ok(query) => query,
+            Err(refusal) => {
+                refusal.inspect(|it| send(it));
+                continue;
+            }
+        };
+        if let Some(rotations) = server.rotations(&query) {
+            cache.insert(bytes, rotations);
+            cache.get(bytes).inspect(|it| send(it));
+            continue;
+        }
+        while waiting.try_join_next().is_some() {}
+        if waiting.len() >= WAITING_MAX {
+            send(&zones::error(&query, ResponseCode::ServFail));
+            continue;
+        }
+        let (server, socket, bytes) = (Arc::clone(server), Arc::clone(&socket), bytes.to_vec());
+        waiting.spawn(async move {
+            socket.send_to(&server.respond(&query, &bytes, Transport::Udp).await, client).await
+        });
+    }
+}
+
+async fn serve_tcp(server: &Arc<Server>, listener: TcpListener, own: Ipv4Net) {
+    let (mut connections, mut clients) = (JoinSet::new(), LocalClients::new(own));
+    loop {
+        tokio::select! {
+            Some(_) = connections.join_next() => {}
+            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
+                Ok((stream, client)) => _ = connections.spawn(converse(Arc::clone(server), stream, clients.contains(client.ip()))),
+                Err(_) => sleep(ACCEPT_PAUSE).await,
+            },
+        }
+    }
+}
+
+async fn converse(server: Arc<Server>, mut stream: TcpStream, is_allowed: bool) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    loop {
+        let bytes = timeout(IDLE_TIMEOUT, read_message(&mut stream)).await??;
+        let response = match zones::parse(&bytes, is_allowed) {
+            Ok(query) => server.respond(&query, &bytes, Transport::Tcp).await,
+            Err(refusal) => refusal.ok_or(io::ErrorKind::InvalidData)?,
+        };
+        timeout(IDLE_TIMEOUT, write_message(&mut stream, &response)).await??;
+        if !is_allowed {
+            return Ok(());
+        }
+    }
+}
+
+impl ResponseCache {
+    fn expire(&mut self, generation: u64) {
+        if generation != self.generation || self.bytes > CACHE_BYTES_MAX {
+            *self = Self { generation, ..Self::default() };
+        }
+    }
+
+    /// The next rotation, with the query's id.
+    fn get(&mut self, query: &[u8]) -> Option<&[u8]> {
+        let (id, rest) = query.split_at_checked(2)?;
+        let rotations = self.responses.get_mut(rest)?;
+        rotations.next = (rotations.next + 1) % rotations.all.len();
+        let response = &mut rotations.all[rotations.next];
+        response.get_mut(..2)?.copy_from_slice(id);
+        Some(response)
+    }
+
+    fn insert(&mut self, query: &[u8], all: Vec<Vec<u8>>) {
+        self.bytes += query.len() + all.iter().map(Vec::capacity).sum::<usize>();
+        self.responses
+            .insert(query[2..].into(), Rotations { all, next: rand::random::<u8>().into() });
+    }
+}

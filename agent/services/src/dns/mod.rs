@@ -1,0 +1,16 @@
+//! The DNS server, and the HTTP API of mesos-dns.
+//!
+//! The [`Resolver`] opens a `listener` on loopback and on each bridge's gateway. Queries for our
+//! `zones` are answered from the directory, and all others go to the `forwarder`.
+
+mod resolver;
+
+mod devices;
+mod forwarder;
+mod listener;
+mod zones;
+
+mod http_api;
+
+pub use resolver::Resolver;
+pub(crate) use resolver::start;

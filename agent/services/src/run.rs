@@ -1,0 +1,192 @@
+//! Starts and stops the parts, and applies the masters' updates to them.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_plugin_api::authz::Authorizer;
+use meros_proto::resources::Ranges;
+use meros_proto::services::{Filter, Update};
+use meros_runtime::tls::identity::Identities;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use crate::balancer::Balancer;
+use crate::checkpoint::Checkpoint;
+use crate::directory::Directory;
+use crate::dns::{self, Resolver};
+use crate::flags::{Flags, LoadBalancer};
+use crate::subscription::{self, Masters};
+
+/// How long after a change the checkpoint is written, and ports that were in use are tried again.
+const UPKEEP_DELAY: Duration = Duration::from_secs(2);
+const UPDATES_MAX: usize = 256;
+
+/// What the services need of their agent.
+pub struct AgentContext {
+    /// The agent's announced address.
+    pub address: SocketAddr,
+    /// Where ports are published: a loopback address, or unspecified for all of the host's.
+    pub publish_address: Ipv4Addr,
+    /// Ports that tasks may be given, and that are therefore left alone.
+    pub offered_ports: Ranges,
+    pub checkpoint: PathBuf,
+    /// As `host:port`.
+    pub masters: watch::Receiver<Vec<String>>,
+    pub identities: Identities,
+    pub authorizer: Arc<dyn Authorizer>,
+    /// Agents of one process share it, and the first of them serves for all.
+    pub resolver: Resolver,
+}
+
+/// The running services. Dropping it stops them, and leaves the kernel's rules in place.
+pub struct Services {
+    stopping: CancellationToken,
+    applying: JoinHandle<Option<Box<Applier>>>,
+    resolver: Resolver,
+}
+
+/// Owns what changes with the endpoints. All its methods may block.
+struct Applier {
+    directory: Arc<Directory>,
+    balancer: Option<Balancer>,
+    checkpoint: PathBuf,
+    has_unsaved_changes: bool,
+}
+
+/// `None` if the flags turn everything off, or another agent of this process serves.
+pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
+    let balances = flags.load_balancer != LoadBalancer::None;
+    if (flags.no_dns && !balances) || !agent.resolver.claim() {
+        return None;
+    }
+    let (directory, wanted_names) = Directory::new(agent.address.ip(), balances);
+    let own_directory = Arc::clone(&directory);
+    let restore = move || {
+        let mut applier = Box::new(Applier {
+            directory: own_directory,
+            balancer: balances.then(|| Balancer::new(&flags, &agent)),
+            checkpoint: agent.checkpoint.clone(),
+            has_unsaved_changes: false,
+        });
+        applier.restore();
+        (applier, flags, agent)
+    };
+    let (applier, flags, agent) = spawn_blocking(restore).await.ok()?;
+
+    let stopping = CancellationToken::new();
+    let masters =
+        Masters { addresses: agent.masters.clone(), identities: agent.identities.clone() };
+    let service_port_groups = if balances { flags.service_port_groups.clone() } else { Vec::new() };
+    let filter = Filter { routed: balances, service_port_groups, agent: true, all: false };
+    let (updates, received) = mpsc::channel(UPDATES_MAX);
+    let subscribing =
+        subscription::run(masters.clone(), filter, Arc::clone(&directory), wanted_names, updates);
+    tokio::spawn(stopping.clone().run_until_cancelled_owned(subscribing));
+    if !flags.no_dns {
+        dns::start(flags, &agent, directory, masters, stopping.clone()).await;
+    }
+    let applying = tokio::spawn(apply_all(applier, received));
+    Some(Services { stopping, applying, resolver: agent.resolver })
+}
+
+impl Services {
+    /// Stops serving. Unless the agent `is_leaving` for good, the kernel keeps forwarding.
+    pub async fn stop(mut self, is_leaving: bool) {
+        self.stopping.cancel();
+        if let Ok(Some(applier)) = (&mut self.applying).await {
+            // An error is a panic, which was printed.
+            let _ = spawn_blocking(move || applier.finish(is_leaving)).await;
+        }
+    }
+}
+
+impl Drop for Services {
+    fn drop(&mut self) {
+        self.stopping.cancel();
+        self.resolver.release();
+    }
+}
+
+/// Runs until the subscription has ended. What arrives during one step is the next one's batch.
+async fn apply_all(
+    mut applier: Box<Applier>,
+    mut received: mpsc::Receiver<Update>,
+) -> Option<Box<Applier>> {
+    let mut upkeep = None;
+    loop {
+        upkeep = upkeep.or_else(|| applier.needs_upkeep().then(|| Instant::now() + UPKEEP_DELAY));
+        let mut updates = Vec::new();
+        let is_due = tokio::select! {
+            count = received.recv_many(&mut updates, UPDATES_MAX) => match count {
+                0 => return Some(applier),
+                _ => false,
+            },
+            () = sleep_until(upkeep.unwrap_or_else(Instant::now)), if upkeep.is_some() => true,
+        };
+        upkeep = upkeep.filter(|_| !is_due);
+        let step = move || {
+            if is_due {
+                applier.keep_up();
+            } else {
+                applier.apply(updates);
+            }
+            applier
+        };
+        applier = spawn_blocking(step).await.ok()?;
+    }
+}
+
+impl Applier {
+    fn restore(&mut self) {
+        let Some(Checkpoint { table: Some(table), addresses, .. }) =
+            Checkpoint::read(&self.checkpoint)
+        else {
+            return;
+        };
+        let changes = self.directory.apply(table);
+        if let Some(balancer) = &mut self.balancer {
+            let addresses = addresses.into_iter().map(|(name, bits)| (name, bits.into()));
+            self.directory.set_addresses(balancer.restore(&changes, addresses.collect()));
+        }
+    }
+
+    fn apply(&mut self, updates: Vec<Update>) {
+        let changes = Vec::from_iter(updates.into_iter().flat_map(|it| self.directory.apply(it)));
+        self.has_unsaved_changes |= !changes.is_empty();
+        if let Some(balancer) = &mut self.balancer {
+            // Only now may DNS hand them out: a first packet that finds no rule spoils its connection.
+            self.directory.set_addresses(balancer.apply(&changes));
+        }
+    }
+
+    fn needs_upkeep(&self) -> bool {
+        self.has_unsaved_changes || self.balancer.as_ref().is_some_and(Balancer::has_failures)
+    }
+
+    fn keep_up(&mut self) {
+        self.balancer.iter_mut().for_each(Balancer::retry);
+        self.save();
+    }
+
+    fn save(&mut self) {
+        if std::mem::take(&mut self.has_unsaved_changes)
+            && let Err(error) = self.directory.checkpoint().write(&self.checkpoint)
+        {
+            warn!(%error, "could not save the endpoints; after a restart they come from a master");
+        }
+    }
+
+    fn finish(mut self, is_leaving: bool) {
+        self.balancer.take().into_iter().for_each(|balancer| balancer.stop(is_leaving));
+        match is_leaving {
+            // There may be none.
+            true => _ = std::fs::remove_file(&self.checkpoint),
+            false => self.save(),
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! The stream of endpoints from a master. Any master serves it, so agents choose one at random.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_proto::services::endpoints_client::EndpointsClient;
+use meros_proto::services::{Endpoint, Filter, Update, WatchRequest};
+use meros_runtime::tls::connect::MasterConnector;
+use meros_runtime::tls::identity::Identities;
+use meros_services::NAMES_MAX;
+use rand::seq::SliceRandom;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::{Code, Status, Streaming};
+use tracing::info;
+
+use crate::directory::Directory;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Masters send a heartbeat at least every 5 s.
+const SILENCE_MAX: Duration = Duration::from_secs(12);
+const RETRY_MIN: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(5);
+const REQUESTS_MAX: usize = 16;
+const NAMES_PER_REQUEST: usize = 256;
+
+#[derive(Clone)]
+pub(crate) struct Masters {
+    pub(crate) addresses: watch::Receiver<Vec<String>>,
+    pub(crate) identities: Identities,
+}
+
+/// An open stream with its first update.
+struct Session {
+    requests: mpsc::Sender<WatchRequest>,
+    updates: Streaming<Update>,
+    first: Update,
+}
+
+impl Masters {
+    /// The whole table, as far as a user with this `Authorization` header may see it.
+    pub(crate) async fn fetch_all(
+        &self,
+        credential: Option<AsciiMetadataValue>,
+    ) -> Result<Vec<Endpoint>, Status> {
+        let filter = Some(Filter { all: true, ..Filter::default() });
+        let session = self.open(&WatchRequest { filter, names: Vec::new() }, credential).await?;
+        Ok(session.first.endpoints)
+    }
+
+    /// Tries each master once.
+    async fn open(
+        &self,
+        request: &WatchRequest,
+        credential: Option<AsciiMetadataValue>,
+    ) -> Result<Session, Status> {
+        let mut addresses = self.addresses.borrow().clone();
+        addresses.shuffle(&mut rand::rng());
+        let mut failure = Status::unavailable("no master is known");
+        for address in addresses {
+            let opening = self.open_at(&address, request.clone(), credential.clone());
+            match timeout(SILENCE_MAX, opening).await {
+                Ok(Ok(session)) => return Ok(session),
+                Ok(Err(status)) => failure = status,
+                Err(_) => failure = Status::unavailable(format!("{address} doesn't answer")),
+            }
+        }
+        Err(failure)
+    }
+
+    async fn open_at(
+        &self,
+        address: &str,
+        first: WatchRequest,
+        credential: Option<AsciiMetadataValue>,
+    ) -> Result<Session, Status> {
+        let connector = MasterConnector::new(self.identities.borrow().clone());
+        let channel =
+            connector.connect(address, CONNECT_TIMEOUT).await.map_err(Status::unavailable)?;
+        let (requests, queued) = mpsc::channel(REQUESTS_MAX);
+        requests.try_send(first).expect("the queue is new");
+        let mut request = tonic::Request::new(ReceiverStream::new(queued));
+        if let Some(credential) = credential {
+            request.metadata_mut().insert("authorization", credential);
+        }
+        let mut client = EndpointsClient::new(channel).max_decoding_message_size(usize::MAX);
+        let mut updates = client.watch(request).await?.into_inner();
+        let first =
+            updates.message().await?.ok_or_else(|| Status::unavailable("the stream ended"))?;
+        Ok(Session { requests, updates, first })
+    }
+}
+
+/// Passes updates on, and asks for the names that the directory wants. Never returns.
+pub(crate) async fn run(
+    masters: Masters,
+    filter: Filter,
+    directory: Arc<Directory>,
+    mut wanted: mpsc::Receiver<String>,
+    updates: mpsc::Sender<Update>,
+) {
+    let (mut pause, mut is_reported) = (RETRY_MIN, false);
+    loop {
+        let request = start_over(&filter, &directory);
+        let failure = match masters.open(&request, None).await {
+            Ok(session) => {
+                info!("receiving the endpoint table");
+                (pause, is_reported) = (RETRY_MIN, false);
+                directory.set_connected(true);
+                let failure = follow(session, request, &directory, &mut wanted, &updates).await;
+                directory.set_connected(false);
+                failure
+            }
+            Err(failure) => failure,
+        };
+        if !std::mem::replace(&mut is_reported, true) {
+            // The agent's link warns of a lost master.
+            info!(why = failure.message(), "no endpoint table from a master; keeping the last one");
+        }
+        // A master of an earlier release.
+        if failure.code() == Code::Unimplemented {
+            pause = RETRY_MAX;
+        }
+        sleep(rand::random_range(pause / 2..=pause)).await;
+        pause = pause.mul_f32(1.2).min(RETRY_MAX);
+    }
+}
+
+/// Leaves room for new names: those that weren't looked up for the longest time are dropped.
+fn start_over(filter: &Filter, directory: &Directory) -> WatchRequest {
+    WatchRequest { filter: Some(filter.clone()), names: directory.recent_names(NAMES_MAX / 2) }
+}
+
+/// Returns why the stream ended.
+async fn follow(
+    mut session: Session,
+    first: WatchRequest,
+    directory: &Directory,
+    wanted: &mut mpsc::Receiver<String>,
+    updates: &mpsc::Sender<Update>,
+) -> Status {
+    let filter = first.filter.unwrap_or_default();
+    let mut requested = HashSet::<String>::from_iter(first.names);
+    // Fails only while the agent stops, here and below.
+    let _ = updates.send(session.first).await;
+    let mut deadline = Instant::now() + SILENCE_MAX;
+    loop {
+        let mut names = Vec::new();
+        let asking = async {
+            let permit = session.requests.reserve().await.ok()?;
+            (wanted.recv_many(&mut names, NAMES_PER_REQUEST).await > 0).then_some(permit)
+        };
+        tokio::select! {
+            update = session.updates.message() => match update {
+                Ok(Some(update)) => {
+                    if update != Update::default() {
+                        let _ = updates.send(update).await;
+                    }
+                    deadline = Instant::now() + SILENCE_MAX;
+                }
+                Ok(None) => return Status::unavailable("the stream ended"),
+                Err(status) => return status,
+            },
+            Some(permit) = asking => {
+                let mut request = WatchRequest::default();
+                if requested.len() + names.len() > NAMES_MAX {
+                    request = start_over(&filter, directory);
+                    requested = request.names.iter().cloned().collect();
+                }
+                request.names.extend(names.into_iter().filter(|name| requested.insert(name.clone())));
+                if request != WatchRequest::default() {
+                    permit.send(request);
+                }
+            }
+            () = sleep_until(deadline) => return Status::unavailable("the master is silent"),
+        }
+    }
+}

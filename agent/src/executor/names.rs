@@ -1,0 +1,50 @@
+//! How a task finds others by name.
+
+use meros_agent_services::Resolver;
+use meros_proto::v1;
+use meros_proto::v1::container_info::docker_info::Network;
+use meros_services::names;
+
+/// The domains in which a task looks up short names.
+pub(super) fn search_domains(task: &v1::TaskInfo, framework: &v1::FrameworkInfo) -> Vec<String> {
+    let name = task.discovery.as_ref().map(|discovery| discovery.name());
+    // Only a discovery name says which group a task is in.
+    names::search_domains(name.filter(|it| !it.is_empty()).unwrap_or("task"), framework.name())
+}
+
+/// Gives a Docker container the agent's DNS server, unless it names its own server or network. Blocks.
+pub(super) fn with_resolver(
+    mut info: v1::ContainerInfo,
+    resolver: &Resolver,
+    domains: &[String],
+) -> v1::ContainerInfo {
+    let is_own = |parameter: &v1::Parameter| ["dns", "network", "net"].contains(&parameter.key());
+    let Some(docker) = info.docker.as_mut().filter(|it| !it.parameters.iter().any(is_own)) else {
+        return info;
+    };
+    let server = match docker.network() {
+        Network::Host => resolver.on_loopback(true),
+        Network::Bridge | Network::User => resolver.on_docker_bridge(),
+        Network::None => None,
+    };
+    let Some(server) = server else { return info };
+    // Docker drops the host's search domains once it is given any.
+    let has_own = docker.parameters.iter().any(|parameter| parameter.key() == "dns-search");
+    let of_host =
+        std::fs::read_to_string("/etc/resolv.conf").ok().filter(|_| !has_own).unwrap_or_default();
+    let search = domains.iter().map(String::as_str).chain(search_domains_in(&of_host));
+    let added = search.map(|it| ("dns-search", it.to_owned())).chain([("dns", server.to_string())]);
+    docker.parameters.extend(
+        added.map(|(key, value)| v1::Parameter { key: Some(key.into()), value: Some(value) }),
+    );
+    info
+}
+
+/// The search domains in the text of a `resolv.conf`.
+pub(crate) fn search_domains_in(configuration: &str) -> impl Iterator<Item = &str> {
+    let last = configuration
+        .lines()
+        .rev()
+        .find_map(|it| it.strip_prefix("search").or(it.strip_prefix("domain")));
+    last.into_iter().flat_map(str::split_whitespace).filter(|domain| *domain != ".")
+}

@@ -1,0 +1,66 @@
+//! `GET /services` lists the frontends of the load balancers with their tasks. Mesos has no
+//! equivalent.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use http::StatusCode;
+use meros_proto::services::endpoint::Readiness;
+use meros_services::Entry;
+use meros_services::routes::{self, Frontend};
+use serde_json::{Value, json};
+use warp::reply::Response;
+
+use crate::api::request::Request;
+use crate::api::respond::Rejection;
+use crate::api::{Api, is_read, json, respond, views};
+use crate::services::EndpointViewer;
+
+pub(crate) async fn answer(api: &Api, request: Request) -> Response {
+    if !is_read(&request.method) {
+        return Rejection::method("GET", &request.method).into_response();
+    }
+    let viewer =
+        EndpointViewer { caller: request.caller.clone(), authorization: api.authorization.clone() };
+    let rendered = match api.endpoints.list().await {
+        Some(entries) => {
+            views::run_at_low_priority(move || render(&entries, &viewer).to_string()).await
+        }
+        None => None,
+    };
+    match rendered {
+        Some(text) => json(&request, text.into_bytes()),
+        None => respond::text(StatusCode::SERVICE_UNAVAILABLE, "The endpoint table isn't ready"),
+    }
+}
+
+fn render(entries: &[Arc<Entry>], viewer: &EndpointViewer) -> Value {
+    let mut services = BTreeMap::<Frontend, Vec<Value>>::new();
+    let all_groups = ["*".to_owned()];
+    for task in entries.iter().map(|entry| &entry.endpoint).filter(|it| viewer.sees(it)) {
+        for (frontend, index) in routes::of(task, &all_groups) {
+            let port = &task.ports[index];
+            let is_service_port = frontend.host == routes::Host::Agent
+                && !port.published_ports.contains(&frontend.port.into());
+            services.entry(frontend).or_default().push(json!({
+                "task_id": task.id,
+                "name": task.name,
+                "framework_id": task.framework_id,
+                "agent_id": task.agent_id,
+                "address": routes::backend(task, port, None),
+                "ready": task.readiness() == Readiness::Ready,
+                "weight": port.weight,
+                "groups": is_service_port.then_some(&port.service_port_groups),
+            }));
+        }
+    }
+    let service = |(frontend, backends): (Frontend, Vec<Value>)| {
+        json!({
+            "host": frontend.host.to_string(),
+            "port": frontend.port,
+            "protocol": frontend.protocol.to_string(),
+            "backends": backends,
+        })
+    };
+    json!({"services": Value::from_iter(services.into_iter().map(service))})
+}

@@ -1,0 +1,143 @@
+//! The leader's source of the endpoint table: a watcher of the core.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_master_core::Input;
+use meros_proto::ids::FrameworkId;
+use meros_proto::services::Update;
+use meros_runtime::inbox::Inbox;
+use meros_services::readiness::Report;
+use tokio::sync::broadcast::error::{RecvError, TryRecvError};
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::derive::Deriver;
+use super::hub::{Hub, Order, SOURCE_HEARTBEAT};
+use crate::connections::Connections;
+use crate::log::raft::Membership;
+use crate::watchers::Watch;
+
+/// The least time between two updates, so that a busy cluster's changes come in batches.
+const UPDATE_INTERVAL: Duration = Duration::from_millis(5);
+const REPORTS_MAX: usize = 256;
+/// Each takes a thread for as long as the host's resolver needs.
+const LOOKUPS_MAX: usize = 4;
+
+pub(crate) struct Feed {
+    pub(crate) hub: Hub,
+    pub(crate) inbox: Inbox<Input>,
+    pub(crate) connections: Arc<Connections>,
+    /// This master's address.
+    pub(crate) address: SocketAddr,
+    pub(crate) membership: watch::Receiver<Membership>,
+}
+
+/// Takes frameworks' reports of readiness to the feed.
+pub(crate) struct Reports {
+    queue: mpsc::Sender<(FrameworkId, Report)>,
+    hub: Hub,
+}
+
+type ReportQueue = mpsc::Receiver<(FrameworkId, Report)>;
+
+impl Reports {
+    pub(crate) fn new(hub: Hub) -> (Self, ReportQueue) {
+        let (queue, reports) = mpsc::channel(REPORTS_MAX);
+        (Self { queue, hub }, reports)
+    }
+
+    /// Once this returns, the report takes effect no later than the framework's next call.
+    pub(crate) async fn send(&self, framework: FrameworkId, report: Report) {
+        self.hub.wanted.cancel();
+        // Fails only while the leadership ends. The framework then reports to the next leader.
+        let _ = self.queue.send((framework, report)).await;
+    }
+}
+
+impl Feed {
+    /// Runs until the core has stopped.
+    pub(crate) async fn run(mut self, mut reports: ReportQueue) {
+        self.hub.wanted.cancelled().await;
+        let watcher = self.connections.own_watcher();
+        let mut deriver = Box::<Deriver>::default();
+        // A feed that fell behind starts again from a snapshot.
+        loop {
+            let watch = self.connections.watchers.add_own(watcher);
+            if self.inbox.send(Input::Watch { watcher }).await.is_err() {
+                return;
+            }
+            let Ok(watch) = watch.await else { return };
+            let Some(lagged) = self.follow(deriver, watch, &mut reports).await else { return };
+            deriver = lagged;
+        }
+    }
+
+    /// Returns the deriver if changes were missed.
+    async fn follow(
+        &mut self,
+        mut deriver: Box<Deriver>,
+        Watch { snapshot, mut changes }: Watch,
+        reports: &mut ReportQueue,
+    ) -> Option<Box<Deriver>> {
+        deriver.set_masters(self.address, &self.membership.borrow_and_update().addresses);
+        deriver.reset(&snapshot);
+        drop(snapshot);
+        let (mut lookups, turns) = (JoinSet::new(), Arc::new(Semaphore::new(LOOKUPS_MAX)));
+        let mut heartbeat = Instant::now();
+        loop {
+            // Reports after changes: a report that came before a kill must not be left for later.
+            loop {
+                match changes.try_recv() {
+                    Ok(event) => deriver.apply(&event.change),
+                    Err(TryRecvError::Empty) => break,
+                    Err(TryRecvError::Lagged(_)) => return Some(deriver),
+                    Err(TryRecvError::Closed) => return None,
+                }
+            }
+            while let Ok((framework, report)) = reports.try_recv() {
+                deriver.report(&framework, report);
+            }
+            for (framework, host) in deriver.take_unresolved() {
+                lookups.spawn(look_up(framework, host, Arc::clone(&turns)));
+            }
+            if deriver.has_update() {
+                let deriving =
+                    tokio::task::spawn_blocking(move || (deriver.take_update(), deriver));
+                let (update, returned) = deriving.await.ok()?;
+                deriver = returned;
+                self.hub.send(Order::Apply(update)).await;
+                sleep(UPDATE_INTERVAL).await;
+            }
+            tokio::select! {
+                event = changes.recv() => match event {
+                    Ok(event) => deriver.apply(&event.change),
+                    Err(RecvError::Lagged(_)) => return Some(deriver),
+                    Err(RecvError::Closed) => return None,
+                },
+                Some((framework, report)) = reports.recv() => deriver.report(&framework, report),
+                Some(Ok((framework, addresses))) = lookups.join_next() => deriver.resolved(&framework, &addresses),
+                Ok(()) = self.membership.changed() => {
+                    deriver.set_masters(self.address, &self.membership.borrow_and_update().addresses);
+                }
+                () = sleep_until(heartbeat) => {
+                    heartbeat = Instant::now() + SOURCE_HEARTBEAT;
+                    self.hub.send(Order::Apply(Update::default())).await;
+                }
+            }
+        }
+    }
+}
+
+async fn look_up(
+    framework: FrameworkId,
+    host: String,
+    turns: Arc<Semaphore>,
+) -> (FrameworkId, BTreeSet<IpAddr>) {
+    let _turn = turns.acquire().await;
+    let found = tokio::net::lookup_host((host, 0)).await;
+    (framework, found.into_iter().flatten().map(|address| address.ip()).collect())
+}

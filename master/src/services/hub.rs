@@ -1,0 +1,129 @@
+//! The task that owns a master's endpoint table, and the handle to it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_proto::services::{Update, WatchRequest};
+use meros_services::{Entry, Table};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::subscribers::{Subscriber, SubscriberId, Subscribers};
+
+/// How often a source shows that it is alive.
+pub(super) const SOURCE_HEARTBEAT: Duration = Duration::from_secs(2);
+/// Without a source for this long, subscribers are sent elsewhere. It outlasts an election.
+pub(super) const SOURCE_TIMEOUT: Duration = Duration::from_secs(7);
+const HEARTBEAT: Duration = Duration::from_secs(4);
+/// The pause after a batch, for each message in it: 200 ms with 10,000 subscribers. Changes that
+/// arrive meanwhile are coalesced.
+const PAUSE_PER_MESSAGE: Duration = Duration::from_micros(20);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+const ORDERS_MAX: usize = 4_096;
+
+#[derive(Clone)]
+pub(crate) struct Hub {
+    orders: mpsc::Sender<Order>,
+    /// Cancelled by the first reader. Until then a leader derives nothing.
+    pub(super) wanted: CancellationToken,
+}
+
+pub(super) enum Order {
+    Apply(Update),
+    Subscribe(SubscriberId, Subscriber),
+    Request(SubscriberId, WatchRequest),
+    Unsubscribe(SubscriberId),
+    List(oneshot::Sender<Vec<Arc<Entry>>>),
+}
+
+struct State {
+    table: Table,
+    subscribers: Subscribers,
+    /// Orders of readers that wait for a source.
+    waiting: Vec<(Instant, Order)>,
+    last_update: Option<Instant>,
+    last_heartbeat: Instant,
+}
+
+impl Hub {
+    /// The hub serves until the future is dropped, which ends all streams.
+    pub(crate) fn new() -> (Self, impl Future<Output = ()>) {
+        let (orders, inbox) = mpsc::channel(ORDERS_MAX);
+        (Self { orders, wanted: CancellationToken::new() }, run(inbox))
+    }
+
+    /// All endpoints; `None` while this master has no current table.
+    pub(crate) async fn list(&self) -> Option<Vec<Arc<Entry>>> {
+        self.wanted.cancel();
+        let (reply, entries) = oneshot::channel();
+        self.send(Order::List(reply)).await;
+        entries.await.ok()
+    }
+
+    pub(super) async fn send(&self, order: Order) {
+        // Fails only while the role stops.
+        let _ = self.orders.send(order).await;
+    }
+}
+
+async fn run(mut inbox: mpsc::Receiver<Order>) {
+    let mut state = Box::new(State {
+        table: Table::default(),
+        subscribers: Subscribers::default(),
+        waiting: Vec::new(),
+        last_update: None,
+        last_heartbeat: Instant::now(),
+    });
+    loop {
+        let mut orders = Vec::new();
+        if timeout(SOURCE_HEARTBEAT / 2, inbox.recv_many(&mut orders, ORDERS_MAX)).await == Ok(0) {
+            return;
+        }
+        // A whole table takes seconds to index.
+        let handling = tokio::task::spawn_blocking(move || (state.handle(orders), state));
+        let Ok((messages, handled)) = handling.await else { return };
+        state = handled;
+        if messages > 1 {
+            sleep((PAUSE_PER_MESSAGE * messages).min(PAUSE_MAX)).await;
+        }
+    }
+}
+
+impl State {
+    /// Returns how many subscribers were sent changes.
+    fn handle(&mut self, orders: Vec<Order>) -> u32 {
+        let now = Instant::now();
+        let mut applied = Vec::new();
+        for order in orders {
+            match order {
+                Order::Apply(update) => {
+                    self.last_update = Some(now);
+                    applied.push(self.table.apply(update));
+                }
+                order => self.waiting.push((now, order)),
+            }
+        }
+        // Changes first: what follows reads the table with them.
+        let messages = self.subscribers.publish(applied);
+        if self.last_update.is_none_or(|last| now - last > SOURCE_TIMEOUT) {
+            self.subscribers = Subscribers::default();
+            self.waiting.retain(|(since, _)| now - *since < SOURCE_HEARTBEAT);
+            return 0;
+        }
+        for (_, order) in std::mem::take(&mut self.waiting) {
+            match order {
+                Order::Subscribe(id, subscriber) => self.subscribers.add(id, subscriber),
+                Order::Request(id, request) => self.subscribers.request(id, request, &self.table),
+                Order::Unsubscribe(id) => self.subscribers.remove(id),
+                Order::List(reply) => _ = reply.send(self.table.entries().cloned().collect()),
+                Order::Apply(_) => {}
+            }
+        }
+        if now - self.last_heartbeat >= HEARTBEAT {
+            self.last_heartbeat = now;
+            self.subscribers.heartbeat();
+        }
+        u32::try_from(messages).unwrap_or(u32::MAX)
+    }
+}

@@ -1,0 +1,22 @@
+//! The endpoint table: where tasks can be reached, for agents' DNS and load balancers.
+//!
+//! Every master has a [`hub`] with the table and its [`subscribers`], who come over gRPC
+//! ([`service`]). On the leader a [`feed`] fills it, which [`derive`]s endpoints from the core's
+//! changes. A standby [`relay`]s the leader's table. So agents spread over all masters, and a
+//! standby that comes to lead has the endpoints of agents that haven't reported to it yet.
+
+mod hub;
+mod subscribers;
+
+mod derive;
+mod feed;
+mod relay;
+
+mod service;
+mod viewer;
+
+pub(crate) use feed::{Feed, Reports};
+pub(crate) use hub::Hub;
+pub(crate) use relay::follow_leader;
+pub(crate) use service::service;
+pub(crate) use viewer::EndpointViewer;

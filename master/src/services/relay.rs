@@ -1,0 +1,69 @@
+//! A standby's source of the endpoint table: a subscription to the leader.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use meros_proto::services::endpoints_client::EndpointsClient;
+use meros_proto::services::{Filter, WatchRequest};
+use meros_runtime::tls::connect::MasterConnector;
+use meros_runtime::tls::identity::Identities;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::debug;
+
+use super::hub::{Hub, Order, SOURCE_TIMEOUT};
+use crate::log::raft::RaftStatus;
+
+/// Also for a leader of an earlier release, which has no such service.
+const RETRY: Duration = Duration::from_millis(500);
+/// A whole table may take this long to be derived and sent.
+const FIRST_UPDATE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Copies the table of whichever other master leads. Never returns.
+pub(crate) async fn follow_leader(
+    hub: Hub,
+    mut status: watch::Receiver<RaftStatus>,
+    identities: Identities,
+) {
+    loop {
+        let current = status.borrow_and_update().clone();
+        let following = async {
+            let RaftStatus::Following { leader } = current else {
+                return std::future::pending().await;
+            };
+            loop {
+                let connector = MasterConnector::new(identities.borrow().clone());
+                let Err(error) = copy(&hub, &leader.internal, connector).await;
+                debug!(error, "lost the leader's endpoint table");
+                sleep(RETRY).await;
+            }
+        };
+        tokio::select! {
+            () = following => {}
+            Ok(()) = status.changed() => {}
+        }
+    }
+}
+
+async fn copy(
+    hub: &Hub,
+    leader: &str,
+    connector: MasterConnector,
+) -> Result<std::convert::Infallible, String> {
+    let channel = connector.connect(leader, SOURCE_TIMEOUT).await?;
+    let mut client = EndpointsClient::new(channel).max_decoding_message_size(usize::MAX);
+    let filter = Some(Filter { all: true, ..Filter::default() });
+    let requests =
+        stream::iter([WatchRequest { filter, names: Vec::new() }]).chain(stream::pending());
+    let opened =
+        timeout(SOURCE_TIMEOUT, client.watch(requests)).await.map_err(|it| it.to_string())?;
+    let mut updates = opened.map_err(|status| status.to_string())?.into_inner();
+    let mut limit = FIRST_UPDATE_TIMEOUT;
+    loop {
+        let next = timeout(limit, updates.message()).await.map_err(|it| it.to_string())?;
+        let update = next.map_err(|status| status.to_string())?.ok_or("the stream ended")?;
+        hub.wanted.cancel();
+        hub.send(Order::Apply(update)).await;
+        limit = SOURCE_TIMEOUT;
+    }
+}

@@ -1,0 +1,165 @@
+//! The gRPC service `meros.services.v1.Endpoints`.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::{Stream, StreamExt, stream};
+use meros_plugin_api::authn::{Authenticated, Authenticator, Realm};
+use meros_plugin_api::authz::{Action, Object};
+use meros_proto::caller::Caller;
+use meros_proto::services::endpoints_server::{Endpoints, EndpointsServer};
+use meros_proto::services::{Filter, Update, WatchRequest};
+use meros_runtime::server::Connection;
+use meros_runtime::tls::Party;
+use meros_runtime::tls::identity::Identities;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::hub::{Hub, Order};
+use super::subscribers::{Delivery, Subscriber, SubscriberId};
+use super::viewer::EndpointViewer;
+use crate::api::Authorization;
+use crate::api::request::caller;
+
+/// Updates that may wait for a subscriber.
+const QUEUE_MAX: usize = 1_024;
+/// Enough for the most names, of the greatest length.
+const REQUEST_BYTES_MAX: usize = 3 << 20;
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const GROUPS_MAX: usize = 64;
+
+pub(crate) struct EndpointService {
+    hub: Hub,
+    authenticator: Arc<dyn Authenticator>,
+    authorization: Authorization,
+    identities: Identities,
+    last_id: AtomicU64,
+}
+
+pub(crate) fn service(
+    hub: Hub,
+    authenticator: Arc<dyn Authenticator>,
+    authorization: Authorization,
+    identities: Identities,
+) -> EndpointsServer<EndpointService> {
+    let service =
+        EndpointService { hub, authenticator, authorization, identities, last_id: 0.into() };
+    EndpointsServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX)
+}
+
+#[tonic::async_trait]
+impl Endpoints for EndpointService {
+    type WatchStream = Pin<Box<dyn Stream<Item = Result<Update, Status>> + Send>>;
+
+    async fn watch(
+        &self,
+        request: Request<Streaming<WatchRequest>>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let (metadata, extensions, mut requests) = request.into_parts();
+        let connection =
+            extensions.get::<Connection>().ok_or_else(|| Status::internal("unknown connection"))?;
+        let first = timeout(FIRST_REQUEST_TIMEOUT, requests.message()).await.unwrap_or(Ok(None))?;
+        let Some((filter, first)) = first.and_then(|first| Some((first.filter.clone()?, first)))
+        else {
+            return Err(Status::invalid_argument("the first request must have a filter"));
+        };
+        if filter.service_port_groups.len() > GROUPS_MAX {
+            return Err(Status::invalid_argument(format!("a filter may have {GROUPS_MAX} groups")));
+        }
+        let credential = metadata.get("authorization").and_then(|value| value.to_str().ok());
+        let viewer = self.admit(connection, credential, &filter)?;
+
+        let id = self.last_id.fetch_add(1, Ordering::Relaxed);
+        let ((queue, deliveries), exceeded) = (mpsc::channel(QUEUE_MAX), CancellationToken::new());
+        self.hub.wanted.cancel();
+        self.hub.send(Order::Subscribe(id, Subscriber { queue, exceeded: exceeded.clone() })).await;
+        self.hub.send(Order::Request(id, first)).await;
+        let ended = CancellationToken::new();
+        tokio::spawn(forward(self.hub.clone(), id, filter, requests, ended.clone()));
+
+        let guard = ended.drop_guard();
+        let updates =
+            ReceiverStream::new(deliveries).map(move |it| Ok(render(it, viewer.as_ref())));
+        let end = stream::once(async move {
+            drop(guard);
+            Err(match exceeded.is_cancelled() {
+                true => Status::resource_exhausted("too many updates wait, or too many names"),
+                false => Status::unavailable("this master has no current endpoint table"),
+            })
+        });
+        Ok(Response::new(Box::pin(updates.chain(end))))
+    }
+}
+
+impl EndpointService {
+    /// Returns whose view the subscriber gets; `None` for members of the cluster, which see all.
+    fn admit(
+        &self,
+        connection: &Connection,
+        credential: Option<&str>,
+        filter: &Filter,
+    ) -> Result<Option<EndpointViewer>, Status> {
+        let anonymous = caller(connection.peer);
+        if connection.party == Some(Party::Master) {
+            return Ok(None);
+        }
+        if filter.agent {
+            let lacks_certificate =
+                connection.party.is_none() && self.identities.borrow().is_some();
+            let may = self.authorization.authorize(&anonymous, Action::RegisterAgent, Object::Any);
+            return match may && !lacks_certificate && !filter.all {
+                true => Ok(None),
+                false => Err(Status::permission_denied("not permitted to subscribe as an agent")),
+            };
+        }
+        let principal = match self.authenticator.authenticate(Realm::MasterReadOnly, credential) {
+            Authenticated::Anonymous => None,
+            Authenticated::Principal(principal) => Some(principal),
+            Authenticated::Claims(_) => {
+                return Err(Status::permission_denied("the table is for principals"));
+            }
+            Authenticated::Refused { challenge } => return Err(Status::unauthenticated(challenge)),
+        };
+        let caller = Caller { principal, ..anonymous };
+        Ok(Some(EndpointViewer { caller, authorization: self.authorization.clone() }))
+    }
+}
+
+/// Passes further requests on until the stream of updates has `ended`. A client may close its side.
+async fn forward(
+    hub: Hub,
+    id: SubscriberId,
+    admitted: Filter,
+    mut requests: Streaming<WatchRequest>,
+    ended: CancellationToken,
+) {
+    let forwarding = async {
+        while let Ok(Some(request)) = requests.message().await {
+            if request.filter.as_ref().is_some_and(|filter| *filter != admitted) {
+                return;
+            }
+            hub.send(Order::Request(id, request)).await;
+        }
+        std::future::pending::<()>().await;
+    };
+    ended.run_until_cancelled(forwarding).await;
+    hub.send(Order::Unsubscribe(id)).await;
+}
+
+fn render(
+    Delivery { update, entries, removed }: Delivery,
+    viewer: Option<&EndpointViewer>,
+) -> Update {
+    let is_seen =
+        |entry: &Arc<meros_services::Entry>| viewer.is_none_or(|it| it.sees(&entry.endpoint));
+    Update {
+        endpoints: entries.into_iter().filter(is_seen).map(|it| it.endpoint.clone()).collect(),
+        removed: removed.into_iter().filter(is_seen).map(|it| it.endpoint.key.clone()).collect(),
+        ..update
+    }
+}

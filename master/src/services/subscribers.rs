@@ -1,0 +1,230 @@
+//! Decides which subscriber gets which change.
+//!
+//! Subscribers are indexed by name and grouped by filter, so a change costs only as much as it has
+//! recipients.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use meros_proto::services::{Filter, Update, WatchRequest};
+use meros_services::{Applied, Change, Entry, NAMES_MAX, NameHash, Table, routes};
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+pub(super) type SubscriberId = u64;
+
+pub(super) struct Subscriber {
+    /// Dropping it ends the stream.
+    pub(super) queue: mpsc::Sender<Delivery>,
+    /// Cancelled before that, if the subscriber went beyond a limit.
+    pub(super) exceeded: CancellationToken,
+}
+
+/// An update whose endpoints are still shared with the table.
+#[derive(Default)]
+pub(super) struct Delivery {
+    pub(super) update: Update,
+    pub(super) entries: Vec<Arc<Entry>>,
+    /// As they were before.
+    pub(super) removed: Vec<Arc<Entry>>,
+}
+
+#[derive(Default)]
+pub(super) struct Subscribers {
+    all: HashMap<SubscriberId, Subscription>,
+    by_name: BTreeSet<(NameHash, SubscriberId)>,
+    by_filter: HashMap<Filter, BTreeSet<SubscriberId>>,
+}
+
+struct Subscription {
+    subscriber: Subscriber,
+    filter: Option<Filter>,
+    names: BTreeSet<NameHash>,
+}
+
+impl Subscribers {
+    pub(super) fn add(&mut self, id: SubscriberId, subscriber: Subscriber) {
+        self.all.insert(id, Subscription { subscriber, filter: None, names: BTreeSet::new() });
+    }
+
+    pub(super) fn remove(&mut self, id: SubscriberId) {
+        self.clear_selection(id);
+        self.all.remove(&id);
+    }
+
+    /// Widens or replaces a subscriber's selection, and sends what it selects now.
+    pub(super) fn request(&mut self, id: SubscriberId, request: WatchRequest, table: &Table) {
+        let mut delivery = Delivery::default();
+        let mut selected = BTreeMap::new();
+        if request.filter.is_some() {
+            self.clear_selection(id);
+        }
+        let Some(subscription) = self.all.get_mut(&id) else { return };
+        if let Some(filter) = request.filter {
+            delivery.update.reset = true;
+            delivery.update.awaited_agents = table.awaited_agents().cloned().collect();
+            selected.extend(
+                table.selected(&filter).into_iter().map(|entry| (&entry.endpoint.key, entry)),
+            );
+            self.by_filter.entry(filter.clone()).or_default().insert(id);
+            subscription.filter = Some(filter);
+        }
+        for name in request.names.iter().map(|name| NameHash::of(name)) {
+            if subscription.names.insert(name) {
+                self.by_name.insert((name, id));
+                selected.extend(table.named(name).map(|entry| (&entry.endpoint.key, entry)));
+            }
+        }
+        if subscription.names.len() > NAMES_MAX {
+            return self.cut_off(id);
+        }
+        delivery.update.names = request.names;
+        delivery.entries = selected.into_values().cloned().collect();
+        self.deliver(id, delivery);
+    }
+
+    /// Sends the net effect of several updates. Returns the number of recipients.
+    pub(super) fn publish(&mut self, applied: Vec<Applied>) -> usize {
+        let (mut changes, mut settled) = (BTreeMap::<String, Change>::new(), Vec::new());
+        for one in applied {
+            settled.extend(one.settled_agents);
+            for change in one.changes {
+                let Some(key) = change.entries().next().map(|it| it.endpoint.key.clone()) else {
+                    continue;
+                };
+                changes
+                    .entry(key)
+                    .and_modify(|net| net.after.clone_from(&change.after))
+                    .or_insert(change);
+            }
+        }
+        let mut deliveries = HashMap::<SubscriberId, Delivery>::new();
+        for change in changes.values() {
+            let after = self.recipients(change.after.as_deref());
+            for id in self.recipients(change.before.as_deref()).difference(&after) {
+                deliveries.entry(*id).or_default().removed.extend(change.before.clone());
+            }
+            for id in after {
+                deliveries.entry(id).or_default().entries.extend(change.after.clone());
+            }
+        }
+        for id in self.by_filter.values().flatten().filter(|_| !settled.is_empty()) {
+            deliveries.entry(*id).or_default().update.settled_agents.clone_from(&settled);
+        }
+        let count = deliveries.len();
+        deliveries.into_iter().for_each(|(id, delivery)| self.deliver(id, delivery));
+        count
+    }
+
+    pub(super) fn heartbeat(&mut self) {
+        for id in Vec::from_iter(self.by_filter.values().flatten().copied()) {
+            self.deliver(id, Delivery::default());
+        }
+    }
+
+    fn recipients(&self, entry: Option<&Entry>) -> BTreeSet<SubscriberId> {
+        let Some(entry) = entry else { return BTreeSet::new() };
+        let groups = self.by_filter.iter().filter(|(it, _)| routes::selects(it, &entry.endpoint));
+        let of_name = |name: &NameHash| self.by_name.range((*name, 0)..=(*name, SubscriberId::MAX));
+        let by_name = entry.names.iter().flat_map(of_name).map(|(_, id)| id);
+        groups.flat_map(|(_, ids)| ids).chain(by_name).copied().collect()
+    }
+
+    fn deliver(&mut self, id: SubscriberId, delivery: Delivery) {
+        if self.all.get(&id).is_some_and(|it| it.subscriber.queue.try_send(delivery).is_err()) {
+            self.cut_off(id);
+        }
+    }
+
+    fn cut_off(&mut self, id: SubscriberId) {
+        self.all.get(&id).inspect(|it| it.subscriber.exceeded.cancel());
+        self.remove(id);
+    }
+
+    fn clear_selection(&mut self, id: SubscriberId) {
+        let Some(subscription) = self.all.get_mut(&id) else { return };
+        for name in std::mem::take(&mut subscription.names) {
+            self.by_name.remove(&(name, id));
+        }
+        if let Some(filter) = subscription.filter.take()
+            && let Some(ids) = self.by_filter.get_mut(&filter)
+            && ids.remove(&id)
+            && ids.is_empty()
+        {
+            self.by_filter.remove(&filter);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meros_proto::services::{Endpoint, Port};
+
+    use super::*;
+
+    fn task(key: &str, name: &str, published_ports: &[u32]) -> Endpoint {
+        Endpoint {
+            key: key.into(),
+            name: name.into(),
+            framework_name: "fw".into(),
+            host_addresses: vec!["192.0.2.1".into()],
+            ports: vec![Port { published_ports: published_ports.into(), ..Port::default() }],
+            ..Endpoint::default()
+        }
+    }
+
+    fn subscribe(
+        all: &mut Subscribers,
+        id: u64,
+        routed: bool,
+        names: &[String],
+    ) -> mpsc::Receiver<Delivery> {
+        let (queue, mut deliveries) = mpsc::channel(2);
+        all.add(id, Subscriber { queue, exceeded: CancellationToken::new() });
+        let filter = Some(Filter { routed, ..Filter::default() });
+        all.request(id, WatchRequest { filter, names: names.into() }, &Table::default());
+        assert_eq!(
+            deliveries.try_recv().is_ok_and(|first| first.update.reset),
+            names.len() <= NAMES_MAX
+        );
+        deliveries
+    }
+
+    fn next(deliveries: &mut mpsc::Receiver<Delivery>) -> Vec<String> {
+        let Ok(delivery) = deliveries.try_recv() else { return Vec::new() };
+        let added = delivery.entries.iter().map(|it| format!("+{}", it.endpoint.key));
+        added.chain(delivery.removed.iter().map(|it| format!("-{}", it.endpoint.key))).collect()
+    }
+
+    #[test]
+    fn a_subscriber_gets_the_net_changes_of_what_it_selects() {
+        let (mut all, mut table) = (Subscribers::default(), Table::default());
+        let mut routed = subscribe(&mut all, 1, true, &[]);
+        let mut named = subscribe(&mut all, 2, false, &["db.fw.mesos.".into()]);
+        let endpoints = vec![
+            task("a", "web", &[80]),
+            task("b", "db", &[]),
+            task("c", "db", &[81]),
+            task("d", "x", &[]),
+        ];
+        let added = table.apply(Update { endpoints, ..Update::default() });
+        let removed = table.apply(Update { removed: vec!["c".into()], ..Update::default() });
+        assert_eq!(all.publish(vec![added, removed]), 2);
+        assert_eq!([next(&mut routed), next(&mut named)], [["+a"], ["+b"]]);
+
+        let renamed = Update { endpoints: vec![task("b", "other", &[])], ..Update::default() };
+        assert_eq!(all.publish(vec![table.apply(renamed)]), 1);
+        assert_eq!(next(&mut named), ["-b"]);
+    }
+
+    #[test]
+    fn a_subscriber_beyond_a_limit_is_removed_from_all_indexes() {
+        let mut all = Subscribers::default();
+        let slow = subscribe(&mut all, 1, true, &["a.mesos.".into()]);
+        let names = Vec::from_iter((0..=NAMES_MAX).map(|number| format!("{number}.mesos.")));
+        let greedy = subscribe(&mut all, 2, true, &names);
+        (0..3).for_each(|_| all.heartbeat());
+        assert!(slow.is_closed() && greedy.is_closed());
+        assert!(all.all.is_empty() && all.by_name.is_empty() && all.by_filter.is_empty());
+    }
+}

@@ -1,0 +1,24 @@
+//! Service discovery as data: where tasks can be reached, and under which names and addresses.
+//!
+//! The master derives an endpoint from each [`task`] and its [`labels`], and frameworks add its
+//! [`readiness`]. Masters and agents keep endpoints in a [`Table`]. DNS [`records`] with their
+//! [`names`], and [`routes`] for load balancers, are functions of one endpoint.
+//!
+//! Pure: it has no socket, file or clock, and knows neither the DNS wire format nor nftables.
+
+#![allow(missing_docs, reason = "only the crates of this workspace use it")]
+
+pub mod labels;
+pub mod readiness;
+pub mod task;
+
+mod table;
+
+pub mod names;
+pub mod records;
+pub mod routes;
+
+#[cfg(test)]
+mod samples;
+
+pub use table::{Applied, Change, Entry, NAMES_MAX, NameHash, Table};

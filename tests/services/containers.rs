@@ -1,0 +1,130 @@
+//! Containers find each other by short names, on one host and across hosts.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::RecordType;
+use serde_json::{Value, json};
+
+use crate::clients::resolve;
+use crate::lan::{Lan, Plan, shell};
+use crate::marathon::{deploy, deployed};
+use crate::wait::until;
+
+/// Serves its own id on port 80, and on 81, which it doesn't declare.
+fn server(id: &str, host: Ipv4Addr, labels: &Value) -> Value {
+    json!({
+        "id": id, "cpus": 0.1, "mem": 32, "labels": labels, "taskKillGracePeriodSeconds": 1,
+        "cmd": "echo $MARATHON_APP_ID > /tmp/index.html; httpd -p 81 -h /tmp; exec httpd -f -h /tmp",
+        "constraints": [["hostname", "IS", host.to_string()]],
+        "networks": [{"mode": "container/bridge"}],
+        "container": {
+            "type": "DOCKER", "docker": {"image": "busybox"},
+            "portMappings": [{"containerPort": 80, "hostPort": 0, "labels": {"VIP_0": format!("{id}:80")}}],
+        },
+    })
+}
+
+/// Waits until a script in an app's container prints `expected`.
+async fn prints(lan: &Lan, app: &str, script: &str, expected: &str) {
+    until(&format!("{script} to print {expected}"), async || {
+        let get = "get() { timeout 3 wget -Y off -qO- \"http://$1/\"; }";
+        let output = lan.cli(&format!("exec {app} -- sh -c '{get}; {script}'")).await;
+        if output == expected { Ok(()) } else { Err(output) }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_short_name_leads_to_the_app_of_the_own_group() {
+    let Some(mut lan) = Lan::start(Plan { agents: 2, ..Plan::default() }).await else { return };
+    let [near, far] = [0, 1].map(|index| lan.hosts[index].address);
+    for (id, host, labels) in [
+        ("/shop/db", far, json!({})),
+        ("/blog/db", far, json!({})),
+        ("/shop/cache", near, json!({"MEROS_DNS_ALIASES": "my_redis"})),
+        ("/shop/web", near, json!({"MEROS_LINKS": "db"})),
+    ] {
+        deploy(&lan.marathon.api, &server(id, host, &labels)).await;
+    }
+    crate::upstream::start();
+    let script = "get db; get db.blog; get cache; get cache:81; get my_redis; get tasks.cache; get web; get ${DB_PORT#tcp://}";
+    let expected =
+        "/shop/db /blog/db /shop/cache /shop/cache /shop/cache /shop/cache /shop/web /shop/db";
+    prints(&lan, "/shop/web", script, expected).await;
+    lan.agents[0].kill().await;
+    lan.agents[0].start_again(&lan.home).await;
+    prints(&lan, "/shop/web", script, expected).await;
+
+    // A host with a route to the bridge gets no answers.
+    shell(&format!("ip route add 172.30.0.0/22 via {near}"));
+    let gateway = SocketAddr::from(([172, 30, 0, 1], 53));
+    assert_eq!(
+        resolve(gateway, "leader.mesos.", RecordType::A).unwrap(),
+        (ResponseCode::Refused, Vec::new())
+    );
+    // The watchdog of `timeout` may have outlived the agent.
+    lan.stop(&["overlayfs", "is no task's"]).await;
+}
+
+#[tokio::test]
+async fn pods_and_containers_in_the_hosts_network_use_short_names_too() {
+    let Some(lan) = Lan::start(Plan { agents: 1, ..Plan::default() }).await else { return };
+    let marathon = &lan.marathon.api;
+    let pod = json!({
+        "id": "/shop/api", "networks": [{"mode": "container/bridge"}],
+        "containers": [{
+            "name": "http", "resources": {"cpus": 0.1, "mem": 32}, "image": {"kind": "DOCKER", "id": "busybox"},
+            "exec": {"command": {"shell": "echo pod > /tmp/index.html; exec httpd -f -h /tmp"}},
+            "endpoints": [{"name": "http", "containerPort": 80, "hostPort": 0, "labels": {"VIP_0": "/shop/api:8080"}}],
+        }],
+    });
+    deployed(marathon, &marathon.post("/v2/pods", &pod).await).await;
+    let client = json!({"id": "/shop/client", "cpus": 0.1, "mem": 32, "cmd": "exec sleep 1000", "container": {"type": "MESOS", "docker": {"image": "busybox"}}});
+    deploy(marathon, &client).await;
+    for app in ["/shop/client", "/shop/api"] {
+        prints(&lan, app, "get api:8080", "pod").await;
+    }
+    lan.stop(&["overlayfs"]).await;
+}
+
+#[tokio::test]
+async fn the_compose_example_is_published_and_its_services_find_each_other() {
+    let Some(lan) = Lan::start(Plan { agents: 2, ..Plan::default() }).await else { return };
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/compose.yaml");
+    lan.cli(&format!("compose up {file}")).await;
+    let script = "get web:8000; echo ${HOST:-no} ${MARATHON_HOST%.*}";
+    prints(&lan, "/hello/visitor", script, "Hello from hello no 198.51.100").await;
+    for host in &lan.hosts {
+        let page = shell(&format!("busybox wget -Y off -qO- http://{}:8088/", host.address));
+        assert_eq!(page, "Hello from hello");
+    }
+    lan.stop(&["overlayfs"]).await;
+}
+
+#[tokio::test]
+async fn dockers_containers_use_short_names_on_a_host_that_drops_forwarded_packets() {
+    if std::env::var_os("MEROS_TEST_DOCKER").is_none() {
+        return eprintln!("skipped: MEROS_TEST_DOCKER is not set");
+    }
+    let Some(lan) = Lan::start(Plan { agents: 2, has_docker: true, ..Plan::default() }).await
+    else {
+        return;
+    };
+    let [docker, other] = &lan.hosts[..] else { unreachable!() };
+    // As Docker does where it manages the rules.
+    docker.shell("iptables --policy FORWARD DROP");
+    for (id, host) in [("/shop/db", other), ("/shop/cache", docker), ("/shop/web", docker)] {
+        let mut app = server(id, host.address, &json!({}));
+        if id == "/shop/db" {
+            app["container"]["portMappings"][0]["labels"]["MEROS_PUBLISH"] = "8000".into();
+        }
+        deploy(&lan.marathon.api, &app).await;
+    }
+    prints(&lan, "/shop/web", "get db; get cache", "/shop/db /shop/cache").await;
+    assert_eq!(
+        shell(&format!("busybox wget -Y off -qO- http://{}:8000/", docker.address)),
+        "/shop/db"
+    );
+    lan.stop(&["overlayfs"]).await;
+}
