@@ -47,7 +47,6 @@ pub(super) fn map(service: &mut Service<'_>) -> Checked {
         add(service, item, &port)?;
     }
     set_virtual_addresses(service)?;
-    set_port_variable(service);
     Ok(())
 }
 
@@ -131,12 +130,4 @@ fn set_virtual_addresses(service: &mut Service<'_>) -> Checked {
         }
     }
     Ok(())
-}
-
-/// Marathon sets `PORT` to the agent's port. Many images listen on `$PORT`, and would miss their mapping.
-fn set_port_variable(service: &mut Service<'_>) {
-    let first = service.container()["portMappings"][0]["containerPort"].as_u64();
-    if let Some(port) = first.filter(|_| service.draft.get("env")["PORT"].is_null()) {
-        service.draft.edit("env", &service.node.place())["PORT"] = port.to_string().into();
-    }
 }

@@ -101,6 +101,8 @@ fn identity(service: &mut Service<'_>) -> Checked {
         service.set("dependencies", Value::from_iter(names.dependencies.iter().map(id)), node);
     }
     service.label(SERVICE_LABEL, name);
+    // Many images listen on `$HOST` and `$PORT`, which Marathon would set to the agent's.
+    service.label("MEROS_ENV_PREFIX", "MARATHON_");
     for (label, values) in [("MEROS_DNS_ALIASES", &names.aliases), ("MEROS_LINKS", &names.links)] {
         if !values.is_empty() {
             service.label(label, &Vec::from_iter(values.iter().map(String::as_str)).join(","));

@@ -28,7 +28,7 @@ fn a_plain_service_has_swarm_s_defaults() {
     let wanted = json!({
         "id": "/s/a", "instances": 1, "cpus": 0.1, "mem": 128.0,
         "resourceLimits": {"cpus": "unlimited", "mem": "unlimited"},
-        "labels": {"MEROS_COMPOSE_SERVICE": "a"},
+        "labels": {"MEROS_COMPOSE_SERVICE": "a", "MEROS_ENV_PREFIX": "MARATHON_"},
         "networks": [{"mode": "container/bridge"}],
         "container": {"type": "DOCKER", "docker": {"image": "x"}, "portMappings": []},
         "upgradeStrategy": {"minimumHealthCapacity": 0, "maximumOverCapacity": 0},
@@ -85,7 +85,6 @@ fn keys_become_fields_of_the_app() {
             json!(["/s/my-db"]),
         ),
         ("network_mode: host", "/portDefinitions", json!([])),
-        ("ports: ['8080:80']", "/env", json!({"PORT": "80"})),
         ("volumes: ['kept:/k']", "/container/volumes/0/persistent", json!({"size": 1024})),
         ("volumes: ['kept:/k']", "/role", json!("s")),
         (
