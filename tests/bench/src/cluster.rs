@@ -58,6 +58,10 @@ impl Place {
         Ok(Self { binary, dir })
     }
 
+    pub(crate) fn binary(&self) -> &Path {
+        &self.binary
+    }
+
     /// Creates a directory that is removed when dropped.
     pub(crate) fn folder(&self) -> anyhow::Result<TempDir> {
         tempfile::tempdir_in(self.dir.path()).context("make a work directory")

@@ -37,7 +37,7 @@ enum Part {
 pub(crate) struct Marathon {
     process: Option<Role>,
     pub(crate) address: SocketAddr,
-    cluster: Cluster,
+    pub(crate) cluster: Cluster,
 }
 
 pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Result<()> {
@@ -45,8 +45,7 @@ pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> an
         Part::value_variants().iter().filter(|part| flags.only.is_none_or(|only| only == **part))
     {
         let cluster = place.with_hollow(AGENTS, "cpus:8;mem:16384;ports:[31000-32000]").await?;
-        let mut marathon = Marathon { process: None, address: free_address()?, cluster };
-        marathon.restart().await?;
+        let mut marathon = Marathon::start(cluster).await?;
         let group = |count, instances| json!({"id": "group", "apps": apps(count, instances)});
         match part {
             Part::Apps => {
@@ -121,6 +120,12 @@ async fn lists(marathon: &Marathon, report: &mut Report) -> anyhow::Result<()> {
 }
 
 impl Marathon {
+    pub(crate) async fn start(cluster: Cluster) -> anyhow::Result<Self> {
+        let mut marathon = Self { process: None, address: free_address()?, cluster };
+        marathon.restart().await?;
+        Ok(marathon)
+    }
+
     /// Kills the process. Returns the milliseconds until its successor answers as the leader.
     async fn restart(&mut self) -> anyhow::Result<f64> {
         self.process = None;
@@ -131,7 +136,7 @@ impl Marathon {
     }
 
     /// Posts one body after the other. Returns the milliseconds until all deployments have ended.
-    async fn deploy(&self, path: &str, bodies: &[Value]) -> anyhow::Result<f64> {
+    pub(crate) async fn deploy(&self, path: &str, bodies: &[Value]) -> anyhow::Result<f64> {
         let began = Instant::now();
         for body in bodies {
             self.call(Method::POST, path, body).await?;

@@ -30,6 +30,14 @@ pub(crate) async fn wait_until_idle(share: f64) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The time that all CPUs together have worked.
+pub(crate) fn busy_time() -> anyhow::Result<Duration> {
+    let (idle, all) = cpu_times()?;
+    Ok(Duration::from_secs_f64(
+        (all - idle) as f64 / rustix::param::clock_ticks_per_second() as f64,
+    ))
+}
+
 /// Idle and total time of all CPUs in ticks.
 fn cpu_times() -> anyhow::Result<(u64, u64)> {
     let text = fs::read_to_string("/proc/stat").context("read /proc/stat")?;

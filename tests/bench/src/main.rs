@@ -17,6 +17,7 @@ mod launch;
 mod memory;
 mod registry;
 mod rude;
+mod services;
 mod slurm;
 mod spawn;
 mod spawn_images;
@@ -86,6 +87,8 @@ enum Bench {
     Registry(registry::Flags),
     /// Effect of misbehaving frameworks on the master and on another framework
     Rude(rude::Flags),
+    /// DNS and load balancing, compared with unbound and HAProxy; needs root
+    Services(services::Flags),
 }
 
 impl Bench {
@@ -103,6 +106,7 @@ impl Bench {
             Self::Failover(_) => "failover",
             Self::Registry(_) => "registry",
             Self::Rude(_) => "rude",
+            Self::Services(_) => "services",
         }
     }
 }
@@ -111,7 +115,11 @@ fn main() -> anyhow::Result<()> {
     // In reality the framework runs on another host. Here it must not wait until the task's time
     // slice ends.
     meros_agent::launcher::take_short_turns();
-    tokio::runtime::Runtime::new()?.block_on(run(Cli::parse()))
+    let cli = Cli::parse();
+    if matches!(cli.bench, Bench::Services(_)) {
+        services::isolate()?;
+    }
+    tokio::runtime::Runtime::new()?.block_on(run(cli))
 }
 
 async fn run(cli: Cli) -> anyhow::Result<()> {
@@ -135,6 +143,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Bench::Memory(flags) => memory::run(&flags, &place, &mut report).await?,
         Bench::Failover(flags) => failover::run(&flags, &place, &mut report).await?,
         Bench::Registry(flags) => registry::run(&flags, &place, &mut report).await?,
+        Bench::Services(flags) => services::run(&flags, &place, &mut report).await?,
         Bench::Rude(flags) => rude::run(&flags, &place, &mut report).await?,
     }
     report.print(cli.json);

@@ -1,0 +1,99 @@
+//! DNS and load balancing of one real agent, for apps on simulated agents.
+//!
+//! It runs as root in a network namespace of its own, beside unbound and HAProxy where installed.
+
+mod changes;
+mod connections;
+mod queries;
+
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use serde_json::{Value, json};
+
+use crate::cluster::Place;
+use crate::deploy::Marathon;
+use crate::report::Report;
+use crate::role::Role;
+
+/// Set once the benchmark is in its namespace.
+const ISOLATED: &str = "MEROS_BENCH_ISOLATED";
+/// The real agent's address. Tasks are on loopback, which so counts as another host.
+const AGENT: &str = "198.51.100.1";
+const RUNS: usize = 3;
+const RUN_TIME: Duration = Duration::from_secs(3);
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    /// How many services the large cluster has
+    #[arg(long, default_value_t = 10_000)]
+    services: usize,
+    /// How many subscribers, which stand for agents, wait for a change at the end
+    #[arg(long, default_value_t = 10_000)]
+    subscribers: usize,
+}
+
+/// Replaces the process by one in a new network namespace, unless it is in one.
+pub(crate) fn isolate() -> anyhow::Result<()> {
+    if std::env::var_os(ISOLATED).is_none() {
+        let mut unshare = Command::new("unshare");
+        unshare.arg("--net").arg(std::env::current_exe()?).args(std::env::args_os().skip(1));
+        return Err(unshare.env(ISOLATED, "1").exec()).context("run unshare");
+    }
+    let script = format!(
+        "ip link set lo up; ip address add {AGENT} dev lo; ip route add default dev lo src {AGENT}"
+    );
+    ensure!(Command::new("sh").args(["-ec", &script]).status()?.success(), "set up the network");
+    Ok(())
+}
+
+pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Result<()> {
+    connections::start_backends()?;
+    // Before the agent's rules make the kernel track connections.
+    let haproxy = connections::of_haproxy(place).await?;
+
+    let cluster = place.with_hollow(200, "cpus:64;mem:65536;ports:[31000-32000]").await?;
+    let work_dir = format!("--work-dir={}", cluster.dir.path().join("balancer").display());
+    let (master, ip) = (format!("--master={}", cluster.address), format!("--ip={AGENT}"));
+    let line = [
+        "agent",
+        &master,
+        &ip,
+        &work_dir,
+        "--resources=cpus:0;mem:0;disk:0;ports:[]",
+        "--no-cgroups",
+    ];
+    let agent = Role::start(place.binary(), &line)?.stopped_in_order();
+    let marathon = Marathon::start(cluster).await?;
+
+    connections::measure(&marathon, haproxy, report).await?;
+    marathon.deploy("groups", &[group("few", 8)]).await?;
+    let with_few = changes::additions(&marathon, "early").await?;
+    marathon.deploy("groups", &[group("many", flags.services)]).await?;
+    let with_many = changes::additions(&marathon, "late").await?;
+    changes::report(with_few, with_many, report);
+    queries::measure(place, &agent, flags.services.min(1_000), report).await?;
+    let megabytes = |role: &Role| role.private_bytes().map(|bytes| bytes >> 20);
+    report.note(format!(
+        "with {} services the agent has {} MB",
+        flags.services,
+        megabytes(&agent)?
+    ));
+    changes::fan_out(&marathon, flags.subscribers, report).await
+}
+
+/// An app behind the virtual address `name:80`. Port 0 is any, and takes no service port.
+fn app(name: &str, port: u16) -> Value {
+    let port = json!({"port": port, "labels": {"VIP_0": format!("{name}:80")}});
+    json!({"id": name, "cmd": "sleep 1000", "cpus": 0.1, "mem": 32, "requirePorts": true, "portDefinitions": [port]})
+}
+
+fn group(name: &str, count: usize) -> Value {
+    json!({"id": name, "apps": Value::from_iter((0..count).map(|n| app(&format!("{name}{n}"), 0)))})
+}
+
+fn is_installed(program: &str) -> bool {
+    Command::new(program).arg("-h").output().is_ok()
+}
