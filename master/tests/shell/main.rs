@@ -6,6 +6,7 @@ mod master;
 
 mod agents;
 mod calls;
+mod endpoints;
 mod formats;
 mod lifecycle;
 mod recovery;

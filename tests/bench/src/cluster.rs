@@ -114,6 +114,8 @@ impl Cluster {
     pub(crate) async fn add_hollow(&mut self, count: u32, resources: &str) -> anyhow::Result<()> {
         let count_text = count.to_string();
         let flags = ["--simulate", count_text.as_str(), "--resources", resources];
+        // Real agents would subscribe, which makes the master derive endpoints. Earlier releases have none.
+        let _ = self.get("/services").await;
         self.agents = Some(self.start_agents(&flags)?);
         self.until_agents(count).await
     }

@@ -137,3 +137,23 @@ fn watchers_learn_of_a_reported_framework_before_its_tasks() {
     let view = cluster.view();
     assert_eq!(cluster.watched.as_ref().and_then(|mirror| mirror.is_wrong(&view)), None);
 }
+
+#[test]
+fn an_awaited_agent_is_settled_after_its_tasks_or_when_it_is_given_up() {
+    let mut cluster = Cluster::new();
+    let [back, gone, _silent] = [(); 3].map(|()| cluster.agent("cpus:4;mem:1024").0.id);
+    cluster.restart();
+    cluster.watch();
+    let framework = FrameworkId::parse("m-0000").expect("a valid id");
+    let mut register = |state| {
+        let task = reported(&framework, "t", "cpus:1;mem:32", state);
+        let report = crate::FrameworkReport { id: framework.clone(), spec: aware() };
+        let spec = agent_spec("cpus:4;mem:1024");
+        changes(&cluster.register(Some(&back), spec, vec![task], vec![report]).1)
+    };
+    assert_eq!(register(TaskState::TaskRunning)[2..], ["task t added", "agent settled"]);
+    assert_eq!(register(TaskState::TaskKilling), ["agent added", "task t is TASK_KILLING"]);
+    assert_eq!(changes(&cluster.order(&gone, crate::AgentOrder::MarkGone).1), ["agent settled"]);
+    let later = changes(&cluster.wait(crate::testing::config().agent_reregister_timeout));
+    assert_eq!(later.iter().filter(|change| *change == "agent settled").count(), 1);
+}
