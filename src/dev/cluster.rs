@@ -239,7 +239,7 @@ async fn start_agents(
         let resources = format!("{share};ports:[{offered}]");
         let flags = flags::<meros_agent::Flags>(&[
             ("--master", master.to_string()),
-            ("--ip", "127.0.0.1".to_owned()),
+            ("--ip", format!("127.0.0.{number}")),
             ("--hostname", format!("127.0.0.{number}")),
             ("--port", "0".to_owned()),
             ("--work-dir", text(&work_dir)),

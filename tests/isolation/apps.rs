@@ -69,11 +69,12 @@ async fn dev_runs_the_docker_example_without_a_daemon() {
         .save(&home, "nginx:alpine");
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/docker.json");
     let missing = format!("unix://{}", home.join("docker.sock"));
-    let mut dev =
-        Process::start_with(&home, &["dev", "--agents=1", example], &[("DOCKER_HOST", &missing)]);
+    let mut dev = Process::start_with(&home, &["dev", example], &[("DOCKER_HOST", &missing)]);
     dev.says("    TASK_RUNNING").await;
     let marathon = Api::at("127.0.0.1:8080");
-    for task in running(&marathon, "/web", 2).await {
+    let tasks = running(&marathon, "/web", 2).await;
+    assert_ne!(tasks[0]["host"], tasks[1]["host"]);
+    for task in tasks {
         let page = get(&format!("{}:{}", text(&task["host"]), task["ports"][0]));
         until("the page", async || {
             let seen = shell(&format!("{page} 2>&1 || true"));

@@ -65,8 +65,9 @@ pub fn instance_addresses(task: &Endpoint, here: IpAddr) -> impl Iterator<Item =
     parse(if uses_container { &task.container_addresses } else { &task.host_addresses })
 }
 
+/// Agents on different loopback addresses share a host.
 pub(crate) fn is_on(task: &Endpoint, host: IpAddr) -> bool {
-    parse(&task.host_addresses).any(|address| address == host)
+    parse(&task.host_addresses).any(|it| it == host || (it.is_loopback() && host.is_loopback()))
 }
 
 pub(crate) fn parse(addresses: &[String]) -> impl Iterator<Item = IpAddr> {
