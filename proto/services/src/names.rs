@@ -88,6 +88,11 @@ fn join(parts: impl Iterator<Item = String>) -> String {
     Vec::from_iter(parts.filter(|part| !part.is_empty())).join(".")
 }
 
+/// The labels of a name before a zone, with their last dot; `None` if it isn't in the zone.
+pub fn below<'a>(name: &'a str, zone: &str) -> Option<&'a str> {
+    name.strip_suffix(zone).filter(|rest| rest.is_empty() || rest.ends_with('.'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

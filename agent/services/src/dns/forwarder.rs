@@ -9,11 +9,11 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hickory_proto::op::{Header, MessageType, ResponseCode};
 use hickory_proto::serialize::binary::BinDecodable;
+use meros_services::names::below;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{sleep, timeout};
 
-use super::zones::below;
 use crate::flags::{Flags, Upstream};
 
 const HOST_CONFIGURATION: &str = "/etc/resolv.conf";

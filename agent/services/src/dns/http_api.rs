@@ -22,7 +22,7 @@ use meros_proto::versions::MEROS_VERSION;
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::http::percent_decoded;
 use meros_runtime::server::{self, Connection};
-use meros_services::names::MESOS_ZONE;
+use meros_services::names::{MESOS_ZONE, below};
 use meros_services::records::{self, Data};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -30,7 +30,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use super::listener::Server;
-use super::zones::below;
 use crate::directory::Answer;
 use crate::flags::Flags;
 use crate::subscription::Masters;

@@ -1,13 +1,18 @@
 //! DNS over UDP and TCP on one address.
 
 use std::collections::HashMap;
-use std::io;
+use std::net::{SocketAddr, UdpSocket};
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{io, thread};
 
 use hickory_proto::op::{Message, ResponseCode};
 use ipnet::Ipv4Net;
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use nix::sys::socket::{MsgFlags, Shutdown, SockaddrStorage, sendto, shutdown};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -29,6 +34,15 @@ pub(super) struct Server {
     pub(super) zones: Zones,
     forwarder: Forwarder,
 }
+
+/// A blocking socket with a thread of its own. In the runtime, each datagram would also wake an idle worker.
+struct Datagrams {
+    socket: UdpSocket,
+    is_closed: AtomicBool,
+}
+
+/// Ends the thread when it is dropped.
+struct Closer(Arc<Datagrams>);
 
 /// The encoded responses to repeated queries, by the bytes after the query's id.
 #[derive(Default)]
@@ -78,24 +92,31 @@ pub(super) fn bind(
     own: Ipv4Net,
     port: u16,
 ) -> io::Result<impl Future<Output = ()> + use<>> {
-    let udp = std::net::UdpSocket::bind((own.addr(), port))?;
+    let socket = UdpSocket::bind((own.addr(), port))?;
     let tcp = std::net::TcpListener::bind((own.addr(), port))?;
-    udp.set_nonblocking(true)?;
     tcp.set_nonblocking(true)?;
-    let (udp, tcp) = (UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?);
+    let tcp = TcpListener::from_std(tcp)?;
+    let udp = Arc::new(Datagrams { socket, is_closed: AtomicBool::new(false) });
+    let (closer, udp_server, runtime) =
+        (Closer(Arc::clone(&udp)), Arc::clone(&server), Handle::current());
+    thread::Builder::new().name("dns".to_owned()).spawn(move || {
+        let _context = runtime.enter();
+        serve_udp(&udp_server, &udp, own);
+    })?;
     Ok(async move {
-        tokio::join!(serve_udp(&server, Arc::new(udp), own), serve_tcp(&server, tcp, own));
+        let _closer = closer;
+        serve_tcp(&server, tcp, own).await;
     })
 }
 
-async fn serve_udp(server: &Arc<Server>, socket: Arc<UdpSocket>, own: Ipv4Net) {
+/// Blocks until the socket is closed.
+fn serve_udp(server: &Arc<Server>, udp: &Arc<Datagrams>, own: Ipv4Net) {
     let (mut buffer, mut cache) = (vec![0; QUERY_BYTES_MAX], ResponseCache::default());
     let (mut waiting, mut clients) = (JoinSet::new(), LocalClients::new(own));
-    loop {
-        let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
+    while !udp.is_closed.load(Ordering::Acquire) {
+        let Ok((length, client)) = udp.socket.recv_from(&mut buffer) else { continue };
         let bytes = &buffer[..length];
-        // A response that doesn't fit into the socket's buffer is lost like any datagram.
-        let send = |response: &[u8]| _ = socket.try_send_to(response, client);
+        let send = |response: &[u8]| udp.send(response, client);
         let is_allowed = clients.contains(client.ip());
         cache.expire(server.zones.generation());
         if is_allowed && let Some(response) = cache.get(bytes) {
@@ -119,9 +140,9 @@ async fn serve_udp(server: &Arc<Server>, socket: Arc<UdpSocket>, own: Ipv4Net) {
             send(&zones::error(&query, ResponseCode::ServFail));
             continue;
         }
-        let (server, socket, bytes) = (Arc::clone(server), Arc::clone(&socket), bytes.to_vec());
+        let (server, udp, bytes) = (Arc::clone(server), Arc::clone(udp), bytes.to_vec());
         waiting.spawn(async move {
-            socket.send_to(&server.respond(&query, &bytes, Transport::Udp).await, client).await
+            udp.send(&server.respond(&query, &bytes, Transport::Udp).await, client);
         });
     }
 }
@@ -151,6 +172,22 @@ async fn converse(server: Arc<Server>, mut stream: TcpStream, is_allowed: bool) 
         if !is_allowed {
             return Ok(());
         }
+    }
+}
+
+impl Datagrams {
+    /// A response that doesn't fit into the socket's buffer is lost like any datagram.
+    fn send(&self, response: &[u8], client: SocketAddr) {
+        let client = SockaddrStorage::from(client);
+        let _ = sendto(self.socket.as_raw_fd(), response, &client, MsgFlags::MSG_DONTWAIT);
+    }
+}
+
+impl Drop for Closer {
+    fn drop(&mut self) {
+        self.0.is_closed.store(true, Ordering::Release);
+        // Linux reports that the socket isn't connected, but wakes its reader.
+        let _ = shutdown(self.0.socket.as_raw_fd(), Shutdown::Read);
     }
 }
 

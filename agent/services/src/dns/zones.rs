@@ -8,7 +8,7 @@ use hickory_proto::op::{Edns, Header, Message, MessageType, Metadata, OpCode, Re
 use hickory_proto::rr::rdata::{NS, SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinEncodable, BinEncoder};
-use meros_services::names::{DCOS_ZONE, MESOS_ZONE, SERVICE_ZONE};
+use meros_services::names::{DCOS_ZONE, MESOS_ZONE, SERVICE_ZONE, below};
 
 use super::forwarder::Transport;
 use crate::directory::{Answer, Directory};
@@ -184,11 +184,6 @@ impl Zones {
     fn wire_name(&self, own: &str) -> Option<Name> {
         Name::from_labels(self.public_name(own).split_terminator('.').map(str::as_bytes)).ok()
     }
-}
-
-/// The labels of a name before a zone, with their last dot; `None` if it isn't in the zone.
-pub(super) fn below<'a>(name: &'a str, zone: &str) -> Option<&'a str> {
-    name.strip_suffix(zone).filter(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
 fn rotated<T>(
