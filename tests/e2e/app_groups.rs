@@ -95,13 +95,32 @@ async fn data_outlasts_restarts_resizing_and_scaling_until_it_is_wiped() {
     let dev = Dev::start(&[]).await;
     let container = |size: u32| json!({"type": "MESOS", "volumes": [{"containerPath": "data", "mode": "RW", "persistent": {"size": size}}]});
     let mut app = server("/shop/db", 1);
-    app["cmd"] = json!("printf x >> data/starts; exec meros serve --text $(cat data/starts)");
+    // It doesn't listen: another test's task may have its reserved port, and each failure would count as a start.
+    app["cmd"] = json!("printf x >> data/starts; touch started; exec sleep 1000");
+    app["healthChecks"] = json!([{
+        "protocol": "COMMAND", "command": {"value": "test -e started"}, "delaySeconds": 0, "intervalSeconds": 1,
+    }]);
     (app["role"], app["container"]) = (json!("shop"), container(10));
     let first = deploy(&dev.marathon, &app).await.remove(0);
     let change = async |body| {
         deployed(&dev.marathon, &dev.marathon.put("/v2/apps/shop/db", &body).await).await;
     };
-    let starts = async || served(&running(&dev.marathon, "shop/db", 1).await[0]["ports"][0]).await;
+    let starts = async || {
+        let marathon = dev.marathon.address.to_string();
+        let master = dev.master.address.to_string();
+        let line = [
+            "exec",
+            "--master",
+            &master,
+            "--marathon",
+            &marathon,
+            "shop/db",
+            "--",
+            "cat",
+            "data/starts",
+        ];
+        Process::run(&dev.home, &line).await.stdout
+    };
 
     check(&dev.verb(&["app", "restart", "shop/db"]).await, 0, &["done"]);
     for size in [30, 20] {

@@ -1,7 +1,7 @@
 //! DNS over UDP and TCP on one address.
 
 use std::collections::HashMap;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::UdpSocket;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +10,7 @@ use std::{io, thread};
 
 use hickory_proto::op::{Message, ResponseCode};
 use ipnet::Ipv4Net;
-use nix::sys::socket::{MsgFlags, Shutdown, SockaddrStorage, sendto, shutdown};
+use nix::sys::socket::{MsgFlags, Shutdown, SockaddrIn, recvfrom, sendto, shutdown};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -113,11 +113,10 @@ pub(super) fn bind(
 fn serve_udp(server: &Arc<Server>, udp: &Arc<Datagrams>, own: Ipv4Net) {
     let (mut buffer, mut cache) = (vec![0; QUERY_BYTES_MAX], ResponseCache::default());
     let (mut waiting, mut clients) = (JoinSet::new(), LocalClients::new(own));
-    while !udp.is_closed.load(Ordering::Acquire) {
-        let Ok((length, client)) = udp.socket.recv_from(&mut buffer) else { continue };
+    while let Some((length, client)) = udp.receive(&mut buffer) {
         let bytes = &buffer[..length];
         let send = |response: &[u8]| udp.send(response, client);
-        let is_allowed = clients.contains(client.ip());
+        let is_allowed = clients.contains(client.ip().into());
         cache.expire(server.zones.generation());
         if is_allowed && let Some(response) = cache.get(bytes) {
             send(response);
@@ -176,9 +175,19 @@ async fn converse(server: Arc<Server>, mut stream: TcpStream, is_allowed: bool) 
 }
 
 impl Datagrams {
+    /// The next datagram's length and sender; `None` once the socket is closed.
+    fn receive(&self, buffer: &mut [u8]) -> Option<(usize, SockaddrIn)> {
+        while !self.is_closed.load(Ordering::Acquire) {
+            // A shutdown gives a result without a sender, at which the standard library panics.
+            if let Ok((length, Some(client))) = recvfrom(self.socket.as_raw_fd(), buffer) {
+                return Some((length, client));
+            }
+        }
+        None
+    }
+
     /// A response that doesn't fit into the socket's buffer is lost like any datagram.
-    fn send(&self, response: &[u8], client: SocketAddr) {
-        let client = SockaddrStorage::from(client);
+    fn send(&self, response: &[u8], client: SockaddrIn) {
         let _ = sendto(self.socket.as_raw_fd(), response, &client, MsgFlags::MSG_DONTWAIT);
     }
 }
@@ -212,5 +221,21 @@ impl ResponseCache {
         self.bytes += query.len() + all.iter().map(Vec::capacity).sum::<usize>();
         self.responses
             .insert(query[2..].into(), Rotations { all, next: rand::random::<u8>().into() });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn closing_ends_a_waiting_reader() {
+        let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+        let udp = Arc::new(Datagrams { socket, is_closed: AtomicBool::new(false) });
+        let closer = Closer(Arc::clone(&udp));
+        let reader = thread::spawn(move || udp.receive(&mut [0; 512]));
+        thread::sleep(Duration::from_millis(50));
+        drop(closer);
+        assert_eq!(reader.join().expect("no panic"), None);
     }
 }
