@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug)]
 pub struct WorkDir {
     path: PathBuf,
-    _lock: File,
+    lock: File,
 }
 
 /// Each message is one line for the operator.
@@ -39,7 +39,7 @@ impl WorkDir {
             .open(absolute.join("lock"))
             .map_err(unusable)?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self { path: absolute, _lock: lock }),
+            Ok(()) => Ok(Self { path: absolute, lock }),
             Err(TryLockError::WouldBlock) => Err(WorkDirError::InUse(path.to_owned())),
             Err(TryLockError::Error(error)) => Err(unusable(error)),
         }
@@ -64,9 +64,25 @@ impl WorkDir {
     }
 }
 
+impl Drop for WorkDir {
+    /// Closing the file isn't enough while a child that is being started has a copy of its descriptor.
+    fn drop(&mut self) {
+        let _ = self.lock.unlock();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_of_the_descriptor_does_not_keep_the_lock() {
+        let root = tempfile::tempdir().expect("a temporary directory");
+        let held = WorkDir::take(root.path()).expect("it is free");
+        let _in_a_child = held.lock.try_clone().expect("a free descriptor");
+        drop(held);
+        WorkDir::take(root.path()).expect("it is free again");
+    }
 
     #[test]
     fn a_work_directory_has_one_user_at_a_time() {
