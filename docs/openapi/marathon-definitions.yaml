@@ -200,6 +200,14 @@ Rollout:
     parallelism: {type: integer}
     steps: {type: array, items: {anyOf: [{type: number}, {type: string}]}}
     blueGreen: {type: boolean}
+    rollback:
+      type: object
+      properties:
+        progressDeadline: {anyOf: [{type: number}, {type: string}]}
+        maxFailureRatio: {type: number}
+        delay: {anyOf: [{type: number}, {type: string}]}
+        parallelism: {type: integer}
+        order: {enum: [stop-first, start-first]}
 UnreachableStrategy:
   anyOf:
   - enum: [disabled]

@@ -48,6 +48,8 @@ async fn a_team_sees_and_changes_only_its_group_and_attempts_are_logged() {
         ("team", "PUT /v2/groups/shop", json!({"apps": [sleeper("web", 0)]}), 200),
         ("team", "PUT /v2/groups/shop", json!({"apps": []}), 403),
         ("team", "PUT /v2/groups/shop", json!({"id": "../hidden", "scaleBy": 0}), 403),
+        ("team", "PUT /v2/apps/shop/web", json!({"labels": {"MEROS_LINKS": "/hidden/app"}}), 403),
+        ("team", "PUT /v2/apps/shop/web", json!({"labels": {"MEROS_LINKS": "db"}}), 200),
         ("team", "GET /v2/pods/hidden/pod::status", Value::Null, 403),
         ("team", "POST /logging", Value::Null, 403),
     ];

@@ -99,6 +99,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "meros",
         &[
+            "meros-services",
             "meros-access",
             "meros-batch",
             "meros-agent",
@@ -136,7 +137,6 @@ const TEST_ARROWS: &[(&str, &[&str])] = &[
         "meros",
         &[
             "meros-images",
-            "meros-services",
             "meros-batch-core",
             "meros-service-core",
             "meros-agent-core",

@@ -14,7 +14,7 @@ use crate::wait::until;
 /// Serves its own id on port 80, and on 81, which it doesn't declare.
 fn server(id: &str, host: Ipv4Addr, labels: &Value) -> Value {
     json!({
-        "id": id, "cpus": 0.1, "mem": 32, "labels": labels, "taskKillGracePeriodSeconds": 1,
+        "id": id, "cpus": 0.1, "mem": 32, "labels": labels, "env": {"OWNER": id}, "taskKillGracePeriodSeconds": 1,
         "cmd": "echo $MARATHON_APP_ID > /tmp/index.html; httpd -p 81 -h /tmp; exec httpd -f -h /tmp",
         "constraints": [["hostname", "IS", host.to_string()]],
         "networks": [{"mode": "container/bridge"}],
@@ -48,13 +48,21 @@ async fn a_short_name_leads_to_the_app_of_the_own_group() {
         deploy(&lan.marathon.api, &server(id, host, &labels)).await;
     }
     crate::upstream::start();
-    let script = "get db; get db.blog; get cache; get cache:81; get my_redis; get tasks.cache; get web; get ${DB_PORT#tcp://}";
-    let expected =
-        "/shop/db /blog/db /shop/cache /shop/cache /shop/cache /shop/cache /shop/web /shop/db";
+    let script = "get db; get db.blog; get cache; get cache:81; get my_redis; get tasks.cache; get web; get ${DB_PORT#tcp://}; echo $DB_ENV_OWNER";
+    let expected = "/shop/db /blog/db /shop/cache /shop/cache /shop/cache /shop/cache /shop/web /shop/db /shop/db";
     prints(&lan, "/shop/web", script, expected).await;
     lan.agents[0].kill().await;
     lan.agents[0].start_again(&lan.home).await;
     prints(&lan, "/shop/web", script, expected).await;
+
+    // A plain command has the host's resolver, so its link must hold an address.
+    let plain = json!({
+        "id": "/shop/plain", "cpus": 0.1, "mem": 32, "cmd": "exec sleep 1000",
+        "labels": {"MEROS_LINKS": "db"}, "constraints": [["hostname", "IS", far.to_string()]],
+    });
+    deploy(&lan.marathon.api, &plain).await;
+    let script = "busybox wget -Y off -qO- http://$DB_PORT_80_TCP_ADDR ${DB_PORT#tcp://}";
+    prints(&lan, "/shop/plain", script, "/shop/db /shop/db").await;
 
     // A host with a route to the bridge gets no answers.
     shell(&format!("ip route add 172.30.0.0/22 via {near}"));
@@ -99,6 +107,35 @@ async fn the_compose_example_is_published_and_its_services_find_each_other() {
         let page = shell(&format!("busybox wget -Y off -qO- http://{}:8088/", host.address));
         assert_eq!(page, "Hello from hello");
     }
+    lan.stop(&["overlayfs"]).await;
+}
+
+#[tokio::test]
+async fn compose_services_know_the_names_of_their_networks_also_across_projects() {
+    let Some(lan) = Lan::start(Plan { agents: 2, ..Plan::default() }).await else { return };
+    let service = |networks: Value| {
+        let script = "echo $$MARATHON_APP_ID > /tmp/index.html; exec httpd -f -h /tmp";
+        json!({"image": "busybox", "command": ["sh", "-c", script], "expose": [80], "stop_grace_period": "1s", "networks": networks})
+    };
+    let shop = json!({
+        "edge": service(json!(["front", "shared"])),
+        "web": service(json!({"front": {"aliases": ["next"]}, "back": null})),
+        "db": service(json!({"back": {"aliases": ["next"]}})),
+    });
+    let networks = json!({"front": null, "back": null, "shared": {"external": true}});
+    let folder = tempfile::tempdir().unwrap();
+    for (name, services) in [("shop", shop), ("blog", json!({"wiki": service(json!(["shared"]))}))]
+    {
+        let file = folder.path().join(format!("{name}.yaml"));
+        let project = json!({"name": name, "services": services, "networks": networks});
+        std::fs::write(&file, project.to_string()).unwrap();
+        lan.cli(&format!("compose up {}", file.display())).await;
+    }
+    crate::upstream::start();
+    let script = "for name in edge web db next wiki; do get $name 2>/dev/null || echo -; done";
+    prints(&lan, "/shop/edge", script, "/shop/edge /shop/web - /shop/web /blog/wiki").await;
+    prints(&lan, "/shop/db", script, "- /shop/web /shop/db /shop/db -").await;
+    prints(&lan, "/blog/wiki", script, "/shop/edge - - - /blog/wiki").await;
     lan.stop(&["overlayfs"]).await;
 }
 

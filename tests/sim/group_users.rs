@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_marathon_core::apps::{
-    Container, DiskType, ExecutorResources, PersistentVolume, Pod, PodContainer, Rollout, RunSpec,
-    Share, UnreachableStrategy, Volume, VolumeSource,
+    Container, DiskType, ExecutorResources, PersistentVolume, Pod, PodContainer, Rollback, Rollout,
+    RunSpec, Share, UnreachableStrategy, Volume, VolumeSource,
 };
 use meros_marathon_core::groups::Group;
 use meros_marathon_core::input::{Input, KillMode, KillTargets, PutGroup, RootChange};
@@ -156,5 +156,10 @@ fn random_rollout(chance: &mut StdRng, may_run_twice: bool) -> Rollout {
             .filter(|_| !blue_green && chance.random_bool(0.3))
             .collect(),
         blue_green,
+        rollback: chance.random_bool(0.5).then(|| {
+            let delay = Duration::from_secs(4);
+            let rollout = Rollout { parallelism: Some(1), delay, ..Rollout::default() };
+            Box::new(Rollback { rollout, upgrade: None })
+        }),
     }
 }

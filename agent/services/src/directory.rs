@@ -105,6 +105,10 @@ impl Directory {
         }
     }
 
+    pub(crate) fn virtual_address(&self, service: &str) -> Option<Ipv4Addr> {
+        self.lock().addresses.get(service).copied()
+    }
+
     pub(crate) fn generation(&self) -> u64 {
         *self.generation.borrow()
     }
@@ -169,7 +173,7 @@ impl Directory {
         let addresses =
             state.addresses.iter().map(|(name, it)| (name.clone(), it.to_bits())).collect();
         drop(state);
-        let endpoints = entries.iter().map(|entry| entry.endpoint.clone()).collect();
+        let endpoints = entries.iter().map(|entry| entry.endpoint()).collect();
         Checkpoint::new(Update { reset: true, endpoints, names, ..Update::default() }, addresses)
     }
 
@@ -183,7 +187,8 @@ impl State {
     fn answer(&self, name: &str, here: IpAddr) -> Option<Answer> {
         let (mut answer, mut virtual_addresses) = (Answer::default(), BTreeSet::new());
         for entry in self.table.named(NameHash::of(name)).take(ENDPOINTS_MAX) {
-            let all = records::of(&entry.endpoint);
+            let endpoint = entry.endpoint();
+            let all = records::of(&endpoint);
             for record in all.iter().filter(|record| record.name == name) {
                 match &record.data {
                     Data::Address(address) => _ = answer.addresses.insert(*address),
@@ -201,8 +206,8 @@ impl State {
                     Data::Virtual(service) if self.is_balancing => {
                         virtual_addresses.insert(IpAddr::from(*self.addresses.get(service)?));
                     }
-                    Data::Instance if entry.endpoint.readiness() == Readiness::Ready => {
-                        answer.addresses.extend(records::instance_addresses(&entry.endpoint, here));
+                    Data::Instance if endpoint.readiness() == Readiness::Ready => {
+                        answer.addresses.extend(records::instance_addresses(&endpoint, here));
                     }
                     Data::Virtual(_) | Data::Instance => {}
                 }

@@ -61,10 +61,10 @@ struct Applier {
 /// `None` if the flags turn everything off, or another agent of this process serves.
 pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
     let balances = flags.load_balancer != LoadBalancer::None;
-    if (flags.no_dns && !balances) || !agent.resolver.claim() {
+    let (directory, wanted_names) = Directory::new(agent.address.ip(), balances);
+    if (flags.no_dns && !balances) || !agent.resolver.claim(&directory) {
         return None;
     }
-    let (directory, wanted_names) = Directory::new(agent.address.ip(), balances);
     let own_directory = Arc::clone(&directory);
     let restore = move || {
         let mut applier = Box::new(Applier {

@@ -31,7 +31,8 @@ pub(crate) fn launch_spec(
         wire::decode(Encoding::Protobuf, &launch.task.encoded).map_err(text)?;
     let framework: v1::FrameworkInfo =
         wire::decode(Encoding::Protobuf, &launch.framework.encoded).map_err(text)?;
-    let command = task.command.clone().unwrap_or_default();
+    let mut command = task.command.clone().unwrap_or_default();
+    names::resolve_links(&mut command, &settings.resolver);
     let (key, executor) = (&launch.task.key, executor_of(&launch.task));
     let outermost = launch.container.root();
     let outer =

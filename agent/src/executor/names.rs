@@ -3,13 +3,34 @@
 use meros_agent_services::Resolver;
 use meros_proto::v1;
 use meros_proto::v1::container_info::docker_info::Network;
-use meros_services::names;
+use meros_services::{labels, names};
 
 /// The domains in which a task looks up short names.
 pub(super) fn search_domains(task: &v1::TaskInfo, framework: &v1::FrameworkInfo) -> Vec<String> {
     let name = task.discovery.as_ref().map(|discovery| discovery.name());
     // Only a discovery name says which group a task is in.
-    names::search_domains(name.filter(|it| !it.is_empty()).unwrap_or("task"), framework.name())
+    let name = name.filter(|it| !it.is_empty()).unwrap_or("task");
+    let given = task.labels.iter().flat_map(|it| &it.labels).find(|it| it.key() == labels::SEARCH);
+    let groups = given.and_then(|it| labels::groups(it.value()).ok()).unwrap_or_default();
+    names::search_domains(name, &groups, framework.name())
+}
+
+/// Puts this host's virtual addresses into the variables of links. A name that has none yet stays.
+pub(super) fn resolve_links(command: &mut v1::CommandInfo, resolver: &Resolver) {
+    let Some(v1::Environment { variables }) = command.environment.as_mut() else { return };
+    for index in 0..variables.len() {
+        let Some(prefix) = variables[index].name().strip_suffix("_ADDR") else { continue };
+        let Some(alias) = prefix.rfind("_PORT_").map(|end| prefix[..end].to_owned()) else {
+            continue;
+        };
+        let (prefix, name) = (prefix.to_owned(), variables[index].value().to_owned());
+        let Some(address) = resolver.virtual_address(&format!("{name}.")) else { continue };
+        let related = [format!("{prefix}_ADDR"), format!("{alias}_PORT"), prefix];
+        for variable in variables.iter_mut().filter(|it| related.iter().any(|own| own == it.name()))
+        {
+            variable.value = Some(variable.value().replace(&name, &address.to_string()));
+        }
+    }
 }
 
 /// Gives a Docker container the agent's DNS server, unless it names its own server or network. Blocks.

@@ -28,7 +28,7 @@ pub use container::{
 };
 pub use networking::{ContainerNetwork, Networking};
 pub use pod::{ExecutorResources, Mount, Pod, PodContainer};
-pub use rollout::{Rollout, Share};
+pub use rollout::{Rollback, Rollout, Share};
 
 /// The definition of an app or a pod. The core says "app" for both where they don't differ.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

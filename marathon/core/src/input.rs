@@ -104,6 +104,8 @@ pub enum RootChange {
     PutApps(Vec<PutApp>),
     /// Only checks and plans the same.
     PreviewApps(Vec<PutApp>),
+    /// An app returns to a stored version, with that version's settings for rollbacks if it has any.
+    RestoreApp(PutApp),
     /// An app goes.
     DeleteApp(PathId),
     /// An app gets another number of instances.

@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 use http::StatusCode;
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::input::{Expect, PutApp, RootChange};
+use meros_marathon_core::links::{LINKS, links};
 use meros_marathon_core::output::{ChangeDone, ChangeError};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
@@ -222,7 +223,11 @@ async fn change_all(
     wanted: &[RequestedApp],
     mode: Mode,
 ) -> Result<ChangeDone, ApiError> {
-    let change = |view: &View| puts(api, request, view, wanted, mode).map(RootChange::PutApps);
+    let restores = mode != Mode::Replace && matches!(wanted, [one] if one.body.version.is_some());
+    let change = |view: &View| {
+        let mut puts = puts(api, request, view, wanted, mode)?;
+        Ok(puts.pop_if(|_| restores).map_or(RootChange::PutApps(puts), RootChange::RestoreApp))
+    };
     from_snapshot(api, request, change).await.inspect(|done| announce(api, request, done))
 }
 
@@ -234,7 +239,10 @@ pub(crate) async fn from_snapshot(
 ) -> Result<ChangeDone, ApiError> {
     let mut races = 0;
     loop {
-        let change = compute(&*api.view().await?)?;
+        let view = api.view().await?;
+        let change = compute(&view)?;
+        check_links(api, request, &view, &change)?;
+        drop(view);
         match api.change(&request.caller, force(request), change).await? {
             Ok(done) => return Ok(done),
             Err(ChangeError::Raced(_) | ChangeError::AppExists(_)) if races < RACES_MAX => {
@@ -243,6 +251,27 @@ pub(crate) async fn from_snapshot(
             Err(error) => return Err(refused(error)),
         }
     }
+}
+
+/// A link passes on the other app's environment, so only those who may view it can link to it.
+fn check_links(
+    api: &Api,
+    request: &Request,
+    view: &View,
+    change: &RootChange,
+) -> Result<(), ApiError> {
+    let specs = match change {
+        RootChange::PutApps(puts) => Vec::from_iter(puts.iter().map(|put| &put.spec)),
+        RootChange::RestoreApp(put) => vec![&put.spec],
+        RootChange::PutGroup(put) => put.apps.values().collect(),
+        _ => return Ok(()),
+    };
+    let changed = specs.into_iter().filter(|spec| spec.labels.contains_key(LINKS)).filter(|spec| {
+        view.root.apps.get(&spec.id).is_none_or(|before| spec.config_differs(before))
+    });
+    changed.flat_map(|spec| links(spec).unwrap_or_default()).try_for_each(|(id, _)| {
+        api.term.gate.check(&request.caller, Action::ViewRunSpec, id.as_str())
+    })
 }
 
 fn puts(

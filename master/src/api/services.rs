@@ -37,7 +37,10 @@ pub(crate) async fn answer(api: &Api, request: Request) -> Response {
 fn render(entries: &[Arc<Entry>], viewer: &EndpointViewer) -> Value {
     let mut services = BTreeMap::<Frontend, Vec<Value>>::new();
     let all_groups = ["*".to_owned()];
-    for task in entries.iter().map(|entry| &entry.endpoint).filter(|it| viewer.sees(it)) {
+    let tasks = entries.iter().map(|entry| entry.endpoint());
+    let mut tasks = Vec::from_iter(tasks.filter(|it| !it.ports.is_empty() && viewer.sees(it)));
+    tasks.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+    for task in &tasks {
         for (frontend, index) in routes::of(task, &all_groups) {
             let port = &task.ports[index];
             let is_service_port = frontend.host == routes::Host::Agent

@@ -155,11 +155,12 @@ fn render(
     Delivery { update, entries, removed }: Delivery,
     viewer: Option<&EndpointViewer>,
 ) -> Update {
-    let is_seen =
-        |entry: &Arc<meros_services::Entry>| viewer.is_none_or(|it| it.sees(&entry.endpoint));
+    let seen = |entry: Arc<meros_services::Entry>| {
+        Some(entry.endpoint()).filter(|endpoint| viewer.is_none_or(|it| it.sees(endpoint)))
+    };
     Update {
-        endpoints: entries.into_iter().filter(is_seen).map(|it| it.endpoint.clone()).collect(),
-        removed: removed.into_iter().filter(is_seen).map(|it| it.endpoint.key.clone()).collect(),
+        endpoints: entries.into_iter().filter_map(seen).collect(),
+        removed: removed.into_iter().filter_map(seen).map(|it| it.key).collect(),
         ..update
     }
 }

@@ -63,16 +63,14 @@ impl Subscribers {
         if let Some(filter) = request.filter {
             delivery.update.reset = true;
             delivery.update.awaited_agents = table.awaited_agents().cloned().collect();
-            selected.extend(
-                table.selected(&filter).into_iter().map(|entry| (&entry.endpoint.key, entry)),
-            );
+            selected.extend(table.selected(&filter).into_iter().map(|entry| (entry.key(), entry)));
             self.by_filter.entry(filter.clone()).or_default().insert(id);
             subscription.filter = Some(filter);
         }
         for name in request.names.iter().map(|name| NameHash::of(name)) {
             if subscription.names.insert(name) {
                 self.by_name.insert((name, id));
-                selected.extend(table.named(name).map(|entry| (&entry.endpoint.key, entry)));
+                selected.extend(table.named(name).map(|entry| (entry.key(), entry)));
             }
         }
         if subscription.names.len() > NAMES_MAX {
@@ -89,7 +87,7 @@ impl Subscribers {
         for one in applied {
             settled.extend(one.settled_agents);
             for change in one.changes {
-                let Some(key) = change.entries().next().map(|it| it.endpoint.key.clone()) else {
+                let Some(key) = change.entries().next().map(|it| it.key().to_owned()) else {
                     continue;
                 };
                 changes
@@ -124,7 +122,8 @@ impl Subscribers {
 
     fn recipients(&self, entry: Option<&Entry>) -> BTreeSet<SubscriberId> {
         let Some(entry) = entry else { return BTreeSet::new() };
-        let groups = self.by_filter.iter().filter(|(it, _)| routes::selects(it, &entry.endpoint));
+        let endpoint = entry.endpoint();
+        let groups = self.by_filter.iter().filter(|(it, _)| routes::selects(it, &endpoint));
         let of_name = |name: &NameHash| self.by_name.range((*name, 0)..=(*name, SubscriberId::MAX));
         let by_name = entry.names.iter().flat_map(of_name).map(|(_, id)| id);
         groups.flat_map(|(_, ids)| ids).chain(by_name).copied().collect()
@@ -192,8 +191,8 @@ mod tests {
 
     fn next(deliveries: &mut mpsc::Receiver<Delivery>) -> Vec<String> {
         let Ok(delivery) = deliveries.try_recv() else { return Vec::new() };
-        let added = delivery.entries.iter().map(|it| format!("+{}", it.endpoint.key));
-        added.chain(delivery.removed.iter().map(|it| format!("-{}", it.endpoint.key))).collect()
+        let added = delivery.entries.iter().map(|it| format!("+{}", it.key()));
+        added.chain(delivery.removed.iter().map(|it| format!("-{}", it.key()))).collect()
     }
 
     #[test]

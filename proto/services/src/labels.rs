@@ -18,8 +18,10 @@ pub const WEIGHT: &str = "MEROS_LB_WEIGHT";
 pub const AFFINITY: &str = "MEROS_LB_AFFINITY";
 /// Of a port or task: `true` or `false`.
 pub const PREFER_LOCAL: &str = "MEROS_LB_PREFER_LOCAL";
-/// Of a task: further names in its group, separated by commas.
+/// Of a task: further names in its group, or as `/GROUP/NAME` in another, separated by commas.
 pub const ALIASES: &str = "MEROS_DNS_ALIASES";
+/// Of a task: the groups in which it looks up short names instead of its own, separated by commas.
+pub const SEARCH: &str = "MEROS_DNS_SEARCH";
 /// Of DiscoveryInfo: the task isn't ready until its framework says so.
 pub const REPORTS_READINESS: &str = "MEROS_REPORTS_READINESS";
 /// Of a port, as in DC/OS: whether its number is at the `host`'s or the `container`'s address.
@@ -86,11 +88,24 @@ pub fn virtual_address(value: &str) -> Option<VirtualAddress> {
 pub fn aliases(value: &str) -> Result<Vec<String>, String> {
     list(value, |alias| {
         let name = alias.to_ascii_lowercase();
-        match names::is_valid(&name) {
+        let path = name.strip_prefix('/').map(|path| path.replace('/', "."));
+        match names::is_valid(path.as_ref().unwrap_or(&name)) {
             true => Ok(name),
             false => Err(format!("{alias:?} must consist of letters, digits, '-', '_' and '.'")),
         }
     })
+}
+
+/// Parses the value of [`SEARCH`].
+///
+/// # Errors
+/// What the value must be.
+pub fn groups(value: &str) -> Result<Vec<String>, String> {
+    let all = aliases(value)?;
+    match all.iter().find(|group| !group.starts_with('/')) {
+        Some(group) => Err(format!("{group:?} must be the path of a group, such as /shop")),
+        None => Ok(all),
+    }
 }
 
 fn list<T>(value: &str, parse: impl Fn(&str) -> Result<T, String>) -> Result<Vec<T>, String> {

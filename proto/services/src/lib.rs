@@ -12,6 +12,7 @@ pub mod labels;
 pub mod readiness;
 pub mod task;
 
+mod entry;
 mod table;
 
 pub mod names;
@@ -21,4 +22,5 @@ pub mod routes;
 #[cfg(test)]
 mod samples;
 
-pub use table::{Applied, Change, Entry, NAMES_MAX, NameHash, Table};
+pub use entry::{Entry, NameHash};
+pub use table::{Applied, Change, NAMES_MAX, Table};

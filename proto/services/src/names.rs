@@ -44,15 +44,16 @@ pub fn service(name: &str, framework: &str) -> String {
     format!("{}.{}.{SERVICE_ZONE}", of_path(name), labels(framework))
 }
 
-/// The domains in which a task looks up short names: its group's, and then its framework's.
-pub fn search_domains(name: &str, framework: &str) -> Vec<String> {
-    let own = service(name, framework);
-    let group = own.split_once('.').map_or("", |(_, group)| group);
-    let root = format!("{}.{SERVICE_ZONE}", labels(framework));
-    let mut all: Vec<String> = [group, &root].map(|it| it.trim_end_matches('.').into()).into();
+/// The domains in which a task looks up short names: those of `groups` or else its own group's, and
+/// then its framework's.
+pub fn search_domains(name: &str, groups: &[String], framework: &str) -> Vec<String> {
+    let mut all = Vec::from_iter(groups.iter().map(|group| service(group, framework)));
+    if all.is_empty() {
+        all.extend(service(name, framework).split_once('.').map(|(_, group)| group.to_owned()));
+    }
+    all.push(format!("{}.{SERVICE_ZONE}", labels(framework)));
     all.dedup();
-    all.retain(|domain| is_valid(domain));
-    all
+    all.iter().map(|it| it.trim_end_matches('.').to_owned()).filter(|it| is_valid(it)).collect()
 }
 
 /// Whether a query can contain this name. The final dot is optional.
@@ -122,9 +123,14 @@ mod tests {
     #[test]
     fn short_names_are_looked_up_in_the_group_first() {
         let root = "marathon.meros.internal";
-        assert_eq!(search_domains("web.eu.shop", "marathon"), [&*format!("eu.shop.{root}"), root]);
-        assert_eq!(search_domains("web", "marathon"), [root]);
-        assert!(search_domains("web", "?").is_empty());
+        assert_eq!(
+            search_domains("web.eu.shop", &[], "marathon"),
+            [&*format!("eu.shop.{root}"), root]
+        );
+        assert_eq!(search_domains("web", &[], "marathon"), [root]);
+        let given = search_domains("web.shop", &["/a_b".into()], "marathon");
+        assert_eq!(given, [&*format!("a_b.{root}"), root]);
+        assert!(search_domains("web", &[], "?").is_empty());
     }
 
     #[test]

@@ -162,7 +162,10 @@ impl Records {
     fn add_service_names(&mut self, task: &Endpoint, framework: &str, label: &str) {
         let own = names::service(task.discovery_name.as_deref().unwrap_or(label), framework);
         let group = own.split_once('.').map_or("", |(_, group)| group);
-        let aliases = task.aliases.iter().map(|alias| format!("{alias}.{group}"));
+        let aliases = task.aliases.iter().map(|alias| match alias.starts_with('/') {
+            true => names::service(alias, framework),
+            false => format!("{alias}.{group}"),
+        });
         for name in aliases.chain([own.clone()]) {
             self.add(format!("tasks.{name}"), Data::Instance);
             self.add(name, Data::Instance);

@@ -4,39 +4,31 @@
 //! it. So a new leader's incomplete table removes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use meros_proto::services::endpoint::Readiness;
-use meros_proto::services::{Endpoint, Filter, Update};
+use meros_proto::services::{Endpoint, Filter, Port, Update};
 
-use crate::{records, routes};
+use crate::entry::{Entry, NameHash};
+use crate::routes;
 
 /// The most names that one subscriber may watch.
 pub const NAMES_MAX: usize = 8_192;
 
+type Index = BTreeSet<(NameHash, u32)>;
+
 #[derive(Debug, Default)]
 pub struct Table {
-    ids: BTreeMap<String, u64>,
-    entries: BTreeMap<u64, Arc<Entry>>,
-    by_name: BTreeSet<(NameHash, u64)>,
+    /// The indexes refer to positions in it.
+    entries: Vec<Option<Arc<Entry>>>,
+    vacant: Vec<u32>,
+    by_key: Index,
+    by_name: Index,
     /// Entries with a route, unless only hosts that serve all service ports have it.
-    routed: BTreeSet<u64>,
+    routed: BTreeSet<u32>,
     /// Agents that the source hasn't heard from, with the keys that it hasn't confirmed.
     awaited: BTreeMap<String, BTreeSet<String>>,
-    next_id: u64,
 }
-
-#[derive(Debug)]
-pub struct Entry {
-    pub endpoint: Endpoint,
-    /// Of all its DNS names, sorted.
-    pub names: Box<[NameHash]>,
-}
-
-/// Stands for a DNS name in indexes. Two names may share one, so readers compare the names.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct NameHash(u64);
 
 /// What an update changed.
 #[derive(Debug, Default)]
@@ -72,15 +64,14 @@ impl Table {
         applied
     }
 
-    /// In the order in which they were added.
+    /// In no particular order.
     pub fn entries(&self) -> impl Iterator<Item = &Arc<Entry>> {
-        self.entries.values()
+        self.entries.iter().flatten()
     }
 
     /// The entries that may have a record of this name.
     pub fn named(&self, name: NameHash) -> impl Iterator<Item = &Arc<Entry>> {
-        let ids = self.by_name.range((name, 0)..=(name, u64::MAX));
-        ids.filter_map(|(_, id)| self.entries.get(id))
+        positions(&self.by_name, name).filter_map(|position| self.at(position))
     }
 
     /// The entries that a filter selects.
@@ -88,9 +79,9 @@ impl Table {
         let mut entries: Vec<_> =
             match filter.all || filter.service_port_groups.iter().any(|it| it == "*") {
                 true => self.entries().collect(),
-                false => self.routed.iter().filter_map(|id| self.entries.get(id)).collect(),
+                false => self.routed.iter().filter_map(|position| self.at(*position)).collect(),
             };
-        entries.retain(|entry| routes::selects(filter, &entry.endpoint));
+        entries.retain(|entry| filter.all || routes::selects(filter, &entry.endpoint()));
         entries
     }
 
@@ -105,19 +96,20 @@ impl Table {
         applied
             .settled_agents
             .extend(before.into_keys().filter(|it| !self.awaited.contains_key(it)));
-        let sent: BTreeSet<&String> = update.endpoints.iter().map(|it| &it.key).collect();
-        let missing = self.entries().filter(|entry| !sent.contains(&entry.endpoint.key));
+        let sent: BTreeSet<&str> = update.endpoints.iter().map(|it| &*it.key).collect();
+        let missing = self.entries().filter(|entry| !sent.contains(entry.key()));
         for entry in Vec::from_iter(missing.cloned()) {
-            match self.awaited.get_mut(&entry.endpoint.agent_id) {
-                Some(unconfirmed) => _ = unconfirmed.insert(entry.endpoint.key.clone()),
-                None => applied.changes.extend(self.remove(&entry.endpoint.key)),
+            let Endpoint { key, agent_id, .. } = entry.endpoint();
+            match self.awaited.get_mut(&agent_id) {
+                Some(unconfirmed) => _ = unconfirmed.insert(key),
+                None => applied.changes.extend(self.remove(&key)),
             }
         }
     }
 
     fn put(&mut self, mut endpoint: Endpoint) -> Option<Change> {
-        let known = self.ids.get(&endpoint.key).and_then(|id| self.entries.get(id));
-        if let Some(known) = known.map(|entry| &entry.endpoint) {
+        let known = self.position(&endpoint.key).and_then(|position| self.at(position));
+        if let Some(known) = known.map(|entry| entry.endpoint()) {
             // Also if the task's id is in use on another agent now.
             if let Some(unconfirmed) = self.awaited.get_mut(&known.agent_id) {
                 unconfirmed.remove(&known.key);
@@ -125,53 +117,50 @@ impl Table {
             if endpoint.readiness() == Readiness::Unknown && endpoint.agent_id == known.agent_id {
                 endpoint.readiness = known.readiness;
             }
-            if endpoint == *known {
+            if endpoint == known {
                 return None;
             }
         }
         let before = self.remove(&endpoint.key).and_then(|change| change.before);
-        let id = self.next_id;
-        self.next_id += 1;
-        let entry = Arc::new(Entry::new(endpoint));
-        self.by_name.extend(entry.names.iter().map(|name| (*name, id)));
-        if entry
-            .endpoint
-            .ports
-            .iter()
-            .any(|it| routes::is_routed(it) || !it.service_port_groups.is_empty())
-        {
-            self.routed.insert(id);
+        let position = self.vacant.pop().unwrap_or_else(|| {
+            self.entries.push(None);
+            self.entries.len() as u32 - 1
+        });
+        let has_route = |it: &Port| routes::is_routed(it) || !it.service_port_groups.is_empty();
+        if endpoint.ports.iter().any(has_route) {
+            self.routed.insert(position);
         }
-        self.ids.insert(entry.endpoint.key.clone(), id);
-        self.entries.insert(id, Arc::clone(&entry));
+        let entry = Arc::new(Entry::new(endpoint));
+        self.by_key.insert((NameHash::of(entry.key()), position));
+        self.by_name.extend(entry.names.iter().map(|name| (*name, position)));
+        self.entries[position as usize] = Some(Arc::clone(&entry));
         Some(Change { before, after: Some(entry) })
     }
 
     fn remove(&mut self, key: &str) -> Option<Change> {
-        let id = self.ids.remove(key)?;
-        let entry = self.entries.remove(&id)?;
-        self.routed.remove(&id);
+        let position = self.position(key)?;
+        let entry = self.entries[position as usize].take()?;
+        self.vacant.push(position);
+        self.routed.remove(&position);
+        self.by_key.remove(&(NameHash::of(key), position));
         for name in &entry.names {
-            self.by_name.remove(&(*name, id));
+            self.by_name.remove(&(*name, position));
         }
         Some(Change { before: Some(entry), after: None })
     }
-}
 
-impl Entry {
-    fn new(endpoint: Endpoint) -> Self {
-        let records = records::of(&endpoint);
-        let names = BTreeSet::from_iter(records.iter().map(|record| NameHash::of(&record.name)));
-        Self { endpoint, names: names.into_iter().collect() }
+    fn position(&self, key: &str) -> Option<u32> {
+        positions(&self.by_key, NameHash::of(key))
+            .find(|position| self.at(*position).is_some_and(|entry| entry.key() == key))
+    }
+
+    fn at(&self, position: u32) -> Option<&Arc<Entry>> {
+        self.entries.get(position as usize)?.as_ref()
     }
 }
 
-impl NameHash {
-    pub fn of(name: &str) -> Self {
-        let mut hasher = DefaultHasher::new();
-        name.hash(&mut hasher);
-        Self(hasher.finish())
-    }
+fn positions(index: &Index, name: NameHash) -> impl Iterator<Item = u32> {
+    index.range((name, 0)..=(name, u32::MAX)).map(|(_, position)| *position)
 }
 
 impl Change {
@@ -190,7 +179,7 @@ mod tests {
     use crate::samples::task;
 
     fn keys(table: &Table) -> BTreeSet<&str> {
-        table.entries().map(|entry| &*entry.endpoint.key).collect()
+        table.entries().map(|entry| entry.key()).collect()
     }
 
     fn reset(endpoints: Vec<Endpoint>, awaited: &[&str]) -> Update {
@@ -214,12 +203,23 @@ mod tests {
     }
 
     #[test]
+    fn keys_with_the_same_hash_are_different_entries() {
+        let mut seen = BTreeMap::new();
+        let collides = |id| Some([seen.insert(NameHash::of(&format!("t{id}")), id)?, id]);
+        let [one, other] = (0..).find_map(collides).unwrap();
+        let mut table = Table::default();
+        table.apply(reset(vec![task(one, 1), task(other, 1)], &[]));
+        table.apply(Update { removed: vec![format!("t{other}")], ..Update::default() });
+        assert_eq!(Vec::from_iter(table.entries().map(|it| it.endpoint())), [task(one, 1)]);
+    }
+
+    #[test]
     fn unknown_readiness_keeps_the_previous_one() {
         let mut table = Table::default();
         let unknown = |id| Endpoint { readiness: Readiness::Unknown.into(), ..task(id, 1) };
         table.apply(reset(vec![task(1, 1)], &[]));
         table.apply(reset(vec![unknown(1), unknown(2)], &[]));
-        let all = Vec::from_iter(table.entries().map(|entry| entry.endpoint.readiness()));
+        let all = Vec::from_iter(table.entries().map(|entry| entry.endpoint().readiness()));
         assert_eq!(all, [Readiness::Ready, Readiness::Unknown]);
     }
 

@@ -16,6 +16,7 @@ use crate::ops::units::{cpus, mebibytes, seconds};
 const CPUS: f64 = 0.1;
 const MEMORY_MIB: f64 = 128.0;
 const UPDATE_KEYS: &str = "parallelism delay failure_action monitor max_failure_ratio order";
+const ORDERS: [&str; 2] = ["stop-first", "start-first"];
 
 pub(super) fn replicas(service: &mut Service<'_>) -> Checked {
     let node = service.node;
@@ -204,7 +205,6 @@ pub(super) fn restarts(service: &mut Service<'_>) -> Checked {
 }
 
 /// `update_config` or `rollback_config`, with Swarm's defaults.
-#[derive(Debug, PartialEq)]
 struct Update {
     /// 0: all.
     parallelism: u32,
@@ -216,14 +216,44 @@ struct Update {
 }
 
 impl Update {
-    fn read(node: &Node, key: &str) -> Checked<Self> {
+    /// As far as the service can follow it.
+    fn of(service: &mut Service<'_>, key: &str, actions: &[&'static str]) -> Checked<Self> {
+        let config = service.node.get(&format!("deploy.{key}"));
+        config.map_or(Ok(()), |it| service.report.keys(it, UPDATE_KEYS, ""))?;
+        let mut update = Self::read(service.node, key, actions)?;
+        let container = service.draft.get("container");
+        let is_exclusive = super::cluster::has_persistent_volume(container)
+            || items(&container["portMappings"]).any(|port| port["hostPort"] != 0);
+        if let Some(config) = config.filter(|_| update.starts_first && is_exclusive) {
+            let why = "stops first: a new instance needs the old one's host port or volume";
+            service.report.warn(config, why);
+            update.starts_first = false;
+        }
+        if update.parallelism == 0 && service.draft.get("global") == true {
+            // Global apps default to 1.
+            update.parallelism = i32::MAX.unsigned_abs();
+        }
+        Ok(update)
+    }
+
+    fn pace(&self) -> Value {
+        let mut pace = json!({"delay": spans::text(self.delay)});
+        if self.parallelism > 0 {
+            pace["parallelism"] = self.parallelism.into();
+        }
+        if self.failure_action != "continue" {
+            pace["maxFailureRatio"] = self.max_failure_ratio.into();
+        }
+        pace
+    }
+
+    fn read(node: &Node, key: &str, actions: &[&'static str]) -> Checked<Self> {
         let at = |name: &str| format!("deploy.{key}.{name}");
         let ratio = |text: &str| {
             let ratio = text.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
             ratio.ok_or_else(|| "expecting a number from 0 to 1".to_owned())
         };
-        let failure_action =
-            node.word_at(&at("failure_action"), &["pause", "continue", "rollback"])?;
+        let failure_action = node.word_at(&at("failure_action"), actions)?;
         let monitor = node.parse_at(&at("monitor"), duration)?.filter(|it| !it.is_zero());
         let monitor = match failure_action {
             Some("continue") => Duration::ZERO,
@@ -231,8 +261,7 @@ impl Update {
         };
         Ok(Self {
             parallelism: node.parse_at(&at("parallelism"), count)?.unwrap_or(1),
-            starts_first: node.word_at(&at("order"), &["stop-first", "start-first"])?
-                == Some("start-first"),
+            starts_first: node.word_at(&at("order"), &ORDERS)? == Some("start-first"),
             delay: node.parse_at(&at("delay"), duration)?.unwrap_or_default().max(monitor),
             failure_action: failure_action.unwrap_or("pause"),
             max_failure_ratio: node.parse_at(&at("max_failure_ratio"), ratio)?.unwrap_or(0.0),
@@ -243,48 +272,21 @@ impl Update {
 /// The pace is `rollout.parallelism`, not a share in `upgradeStrategy`. A share would change with the number of
 /// replicas, and so scaling would restart all instances.
 pub(super) fn updates(service: &mut Service<'_>) -> Checked {
-    let node = service.node;
-    let [config, rollback] =
-        ["deploy.update_config", "deploy.rollback_config"].map(|keys| node.get(keys));
-    for config in config.iter().chain(&rollback) {
-        service.report.keys(config, UPDATE_KEYS, "")?;
-    }
-    let (mut update, from) = (Update::read(node, "update_config")?, config.unwrap_or(node));
-    if let Some(rollback) = rollback {
-        let back = Update::read(node, "rollback_config")?;
-        if back != (Update { failure_action: back.failure_action, ..update }) {
-            service.report.warn(
-                rollback,
-                "is ignored: a rollback follows the earlier version's update_config",
-            );
-        }
-    }
-    let container = service.draft.get("container");
-    let is_exclusive = super::cluster::has_persistent_volume(container)
-        || items(&container["portMappings"]).any(|port| port["hostPort"] != 0);
-    if update.starts_first && is_exclusive {
-        service
-            .report
-            .warn(from, "stops first: a new instance needs the old one's host port or volume");
-        update.starts_first = false;
-    }
+    let update = Update::of(service, "update_config", &["pause", "continue", "rollback"])?;
+    let back = Update::of(service, "rollback_config", &["pause", "continue"])?;
+    let from = service.node.get("deploy.update_config").unwrap_or(service.node);
     let share = u8::from(update.starts_first);
     service.set(
         "upgradeStrategy",
         json!({"minimumHealthCapacity": share, "maximumOverCapacity": share}),
         from,
     );
-    let mut rollout = json!({"delay": spans::text(update.delay)});
-    if update.parallelism > 0 {
-        rollout["parallelism"] = update.parallelism.into();
-    } else if service.draft.get("global") == true {
-        // Global apps default to 1.
-        rollout["parallelism"] = i32::MAX.into();
-    }
+    let mut rollout = update.pace();
     if update.failure_action != "continue" {
         rollout["onFailure"] = update.failure_action.into();
-        rollout["maxFailureRatio"] = update.max_failure_ratio.into();
     }
+    rollout["rollback"] = back.pace();
+    rollout["rollback"]["order"] = ORDERS[usize::from(back.starts_first)].into();
     service.set("rollout", rollout, from);
     Ok(())
 }

@@ -16,6 +16,7 @@ mod yaml;
 
 mod deploy;
 mod names;
+mod networks;
 mod options;
 mod ports;
 mod service;

@@ -2,8 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::networks;
 use super::node::Node;
+use super::project::Project;
 use super::report::{Checked, Report};
+
+/// A port takes 32 virtual addresses, and one is the app's own.
+const ALIASES_MAX: usize = 31;
 
 /// A project's name from that of its folder, as Docker Compose makes it.
 pub(super) fn of_folder(folder: &str) -> String {
@@ -38,11 +43,28 @@ fn is_dns_name(name: &str) -> bool {
 pub(super) struct ServiceNames {
     /// The last part of its app's id.
     pub(super) segment: String,
+    /// The groups in which it looks up names.
+    pub(super) networks: BTreeSet<String>,
+    /// Its names in these, as `/GROUP/NAME`.
     pub(super) aliases: BTreeSet<String>,
     /// `NAME[:ALIAS]` of the apps that it links to.
     pub(super) links: BTreeSet<String>,
     /// The last parts of the ids of the apps that start before it.
     pub(super) dependencies: BTreeSet<String>,
+}
+
+impl ServiceNames {
+    /// Returns whether the service has that name now.
+    fn add_alias(&mut self, network: &str, alias: &str, at: &Node, report: &mut Report) -> bool {
+        let alias = alias.to_ascii_lowercase();
+        if !is_dns_name(&alias) {
+            let rule = "names have at most 63 letters, digits, - and _";
+            report.warn(at, format_args!("the name {alias:?} won't resolve: {rule}"));
+            return false;
+        }
+        self.aliases.insert(format!("{network}/{alias}"));
+        true
+    }
 }
 
 /// The names of the active services, by their keys in the file.
@@ -51,16 +73,30 @@ pub(super) struct Names<'a>(pub(super) BTreeMap<&'a str, ServiceNames>);
 
 impl<'a> Names<'a> {
     /// Leaves out services whose names are invalid.
-    pub(super) fn of(services: &[&'a (String, Node)], report: &mut Report) -> Self {
+    pub(super) fn of(
+        project: &Project,
+        services: &[&'a (String, Node)],
+        report: &mut Report,
+    ) -> Self {
         let mut names = Self::default();
         for (name, node) in services {
             report.check(names.add(name, node));
         }
-        for (name, node) in services {
-            if names.0.contains_key(name.as_str()) {
-                let aliases = names.add_own_aliases(name, node, report);
-                let references = names.add_references(name, node, report);
-                report.check(aliases.and(references));
+        let valid = Vec::from_iter(services.iter().filter(|it| names.0.contains_key(&*it.0)));
+        for (name, node) in &valid {
+            let joined = names.join_networks(project, name, node, report);
+            report.check(joined);
+        }
+        for (name, node) in &valid {
+            let references = names.add_references(name, node, report);
+            report.check(references);
+        }
+        for (name, node) in valid {
+            let own = names.service(name);
+            own.aliases.remove(&format!("{}/{}", project.id, own.segment));
+            if own.aliases.len() > ALIASES_MAX {
+                let why = format!("has more than {ALIASES_MAX} names in all its networks");
+                report.check::<()>(Err(node.message(why)));
             }
         }
         names
@@ -78,34 +114,24 @@ impl<'a> Names<'a> {
         Ok(())
     }
 
-    fn add_own_aliases(&mut self, name: &str, node: &Node, report: &mut Report) -> Checked {
-        self.add_alias(name, name, node, report);
-        let mut aliases = Vec::from_iter(node.get("container_name"));
-        for (_, network) in node.entries_at("networks")? {
-            aliases.extend(network.items_at("aliases")?);
-        }
-        for alias in aliases {
-            self.add_alias(name, alias.text()?, alias, report);
+    fn join_networks(
+        &mut self,
+        project: &Project,
+        name: &str,
+        node: &Node,
+        report: &mut Report,
+    ) -> Checked {
+        let own = self.service(name);
+        for (network, aliases) in networks::joined(project, node, report)? {
+            if !own.add_alias(&network, name, node, report) {
+                own.aliases.insert(format!("{network}/{}", own.segment));
+            }
+            for alias in aliases.iter().chain(node.get("container_name")) {
+                own.add_alias(&network, alias.text()?, alias, report);
+            }
+            own.networks.insert(network);
         }
         Ok(())
-    }
-
-    /// Returns whether the service has that name now.
-    fn add_alias(&mut self, service: &str, alias: &str, at: &Node, report: &mut Report) -> bool {
-        let alias = alias.to_ascii_lowercase();
-        match self.0.iter().find(|(_, names)| names.segment == alias) {
-            Some((owner, _)) if *owner == service => return true,
-            Some((owner, _)) => report.warn(at, format_args!("{alias} stays the name of {owner}")),
-            None if is_dns_name(&alias) => {
-                self.service(service).aliases.insert(alias);
-                return true;
-            }
-            None => {
-                let rule = "names have at most 63 letters, digits, - and _";
-                report.warn(at, format_args!("the name {alias:?} won't resolve: {rule}"));
-            }
-        }
-        false
     }
 
     fn add_references(&mut self, name: &str, node: &Node, report: &mut Report) -> Checked {
@@ -113,7 +139,12 @@ impl<'a> Names<'a> {
             let text = link.text()?;
             let (other, alias) = text.split_once(':').unwrap_or((text, text));
             let segment = self.segment_of(other, link)?;
-            let entry = match alias != other && self.add_alias(other, alias, link, report) {
+            let (own, theirs) = (&self.0[name].networks, &self.0[other].networks);
+            let Some(network) = own.intersection(theirs).chain(own).next().cloned() else {
+                continue;
+            };
+            let is_named = self.service(other).add_alias(&network, alias, link, report);
+            let entry = match is_named && alias != other {
                 true => format!("{segment}:{alias}"),
                 false => segment.clone(),
             };

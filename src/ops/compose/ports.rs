@@ -116,7 +116,7 @@ fn add(service: &mut Service<'_>, item: &Node, port: &Port<'_>) -> Checked {
 
 /// Each port has `VIP_0` already.
 fn set_virtual_addresses(service: &mut Service<'_>) -> Checked {
-    let Service { node, names, project, .. } = *service;
+    let Service { node, names, .. } = *service;
     let has_addresses = node.word_at("deploy.endpoint_mode", &["vip", "dnsrr"])? != Some("dnsrr");
     for mapping in service.container()["portMappings"].as_array_mut().into_iter().flatten() {
         let port = mapping["containerPort"].clone();
@@ -126,7 +126,7 @@ fn set_virtual_addresses(service: &mut Service<'_>) -> Checked {
             continue;
         }
         for (number, alias) in (1..).zip(&names.aliases) {
-            labels.insert(format!("VIP_{number}"), format!("{}/{alias}:{port}", project.id).into());
+            labels.insert(format!("VIP_{number}"), format!("{alias}:{port}").into());
         }
     }
     Ok(())

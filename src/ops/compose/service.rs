@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use meros_services::labels;
 use serde_json::{Value, json};
 
 use super::names::ServiceNames;
@@ -103,7 +104,11 @@ fn identity(service: &mut Service<'_>) -> Checked {
     service.label(SERVICE_LABEL, name);
     // Many images listen on `$HOST` and `$PORT`, which Marathon would set to the agent's.
     service.label("MEROS_ENV_PREFIX", "MARATHON_");
-    for (label, values) in [("MEROS_DNS_ALIASES", &names.aliases), ("MEROS_LINKS", &names.links)] {
+    for (label, values) in [
+        (labels::SEARCH, &names.networks),
+        (labels::ALIASES, &names.aliases),
+        ("MEROS_LINKS", &names.links),
+    ] {
         if !values.is_empty() {
             service.label(label, &Vec::from_iter(values.iter().map(String::as_str)).join(","));
         }

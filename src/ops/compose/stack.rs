@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::names::Names;
+use super::networks;
 use super::node::Node;
 use super::project::Project;
 use super::report::{Checked, Report};
@@ -47,7 +48,7 @@ impl Stack {
             "models",
         )?;
         let services = self.select(project)?;
-        let names = Names::of(&services, report);
+        let names = Names::of(project, &services, report);
         let services =
             Vec::from_iter(services.into_iter().filter(|(name, _)| names.0.contains_key(&**name)));
         let mut budget = Budget::default();
@@ -59,8 +60,8 @@ impl Stack {
         }
         let apps = Vec::from_iter(services.iter().map(|(_, node)| node).zip(&self.apps));
         check_ports(&apps, report);
-        check_cycles(&apps)?;
-        check_networks(project, &services, report)
+        networks::warn_of_separation(project, &names, report);
+        check_cycles(&apps)
     }
 
     /// Returns the active services.
@@ -153,54 +154,4 @@ fn check_cycles(apps: &[(&Node, &Draft)]) -> Checked {
             Some(_) => {}
         }
     }
-}
-
-/// All containers are on their agents' bridges, whatever networks they name.
-fn check_networks(project: &Project, services: &[&(String, Node)], report: &mut Report) -> Checked {
-    let mut memberships = BTreeSet::new();
-    for (_, node) in services.iter().filter(|(_, node)| node.get("network_mode").is_none()) {
-        let joined = node.entries_at("networks")?;
-        for (name, member) in joined {
-            let ignored = "ipv4_address ipv6_address link_local_ips mac_address priority gw_priority driver_opts interface_name";
-            report.keys(member, "aliases", ignored)?;
-            match project.root.get("networks").and_then(|all| all.entry(name)) {
-                Some(network) => check_network(network, report)?,
-                None if name == "default" => {}
-                None => return Err(member.message("isn't defined in the top-level 'networks'")),
-            }
-        }
-        let mut names = BTreeSet::from_iter(joined.iter().map(|(name, _)| name.as_str()));
-        if names.is_empty() {
-            project.root.get("networks.default").map_or(Ok(()), |it| check_network(it, report))?;
-            names.insert("default");
-        }
-        memberships.insert(names);
-    }
-    let separates = memberships.iter().any(|one| memberships.iter().any(|it| it.is_disjoint(one)));
-    if let Some(networks) = project.root.get("networks").filter(|_| separates) {
-        report
-            .warn(networks, "networks aren't separated: services that share none reach each other");
-    }
-    Ok(())
-}
-
-fn check_network(network: &Node, report: &mut Report) -> Checked {
-    let known = "name driver external internal attachable labels";
-    report.keys(network, known, "ipam driver_opts enable_ipv4 enable_ipv6")?;
-    if network.is_on("internal")? {
-        report.warn(network, "isn't internal: its containers can reach other networks");
-    }
-    if super::storage::is_external(network)? {
-        report
-            .warn(network, "isn't joined: names of services resolve only within their own project");
-    }
-    if let Some(driver) =
-        network.text_at("driver")?.filter(|it| !matches!(*it, "bridge" | "overlay"))
-    {
-        report.warn(
-            network,
-            format_args!("the driver {driver} is ignored: containers use their agent's bridge"),
-        );
-    }
-    Ok(())
 }

@@ -321,6 +321,7 @@ impl MarathonProcess {
 /// The apps that a change affects.
 fn changed(change: &RootChange) -> Vec<PathId> {
     match change {
+        RootChange::RestoreApp(put) => vec![put.spec.id.clone()],
         RootChange::PutApps(puts) | RootChange::PreviewApps(puts) => {
             puts.iter().map(|put| put.spec.id.clone()).collect()
         }

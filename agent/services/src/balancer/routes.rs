@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use meros_proto::services::Endpoint;
+use meros_services::Change;
 use meros_services::routes::{self, Frontend, Host, Protocol};
-use meros_services::{Change, Entry};
 
 use super::pool::{Backend, Pool};
 
@@ -15,7 +16,7 @@ pub(super) const ANY_PORT: u16 = 0;
 
 pub(super) struct Routes {
     /// The endpoints by their key and their port's index.
-    members: BTreeMap<Frontend, BTreeMap<(String, usize), Arc<Entry>>>,
+    members: BTreeMap<Frontend, BTreeMap<(String, usize), Arc<Endpoint>>>,
     here: IpAddr,
     service_port_groups: Vec<String>,
 }
@@ -29,7 +30,8 @@ impl Routes {
     pub(super) fn apply(&mut self, changes: &[Change]) -> BTreeSet<Frontend> {
         let mut changed = BTreeSet::new();
         for Change { before, after } in changes {
-            for (frontend, member) in before.iter().flat_map(|it| self.of(it)).collect::<Vec<_>>() {
+            let before = before.as_ref().map(|entry| self.of(&entry.endpoint()));
+            for (frontend, member) in before.unwrap_or_default() {
                 let members = self.members.entry(frontend.clone()).or_default();
                 members.remove(&member);
                 if members.is_empty() {
@@ -37,9 +39,9 @@ impl Routes {
                 }
                 changed.insert(frontend);
             }
-            let Some(entry) = after else { continue };
-            for (frontend, member) in self.of(entry) {
-                self.members.entry(frontend.clone()).or_default().insert(member, Arc::clone(entry));
+            let Some(task) = after.as_ref().map(|it| Arc::new(it.endpoint())) else { continue };
+            for (frontend, member) in self.of(&task) {
+                self.members.entry(frontend.clone()).or_default().insert(member, Arc::clone(&task));
                 changed.insert(frontend);
             }
         }
@@ -49,8 +51,7 @@ impl Routes {
     /// The usable backends; `None` if no task has the frontend.
     pub(super) fn pool(&self, frontend: &Frontend) -> Option<Pool> {
         let members = self.members.get(frontend)?.iter();
-        let members =
-            members.map(|((_, index), entry)| (&entry.endpoint, &entry.endpoint.ports[*index]));
+        let members = members.map(|((_, index), task)| (&**task, &task.ports[*index]));
         let usable = members.filter(|(task, port)| routes::is_usable(task, port));
         if frontend.port == ANY_PORT {
             let mut addresses =
@@ -79,8 +80,7 @@ impl Routes {
         self.members.range(first..).next().is_some_and(|(frontend, _)| frontend.host == *host)
     }
 
-    fn of(&self, entry: &Entry) -> Vec<(Frontend, (String, usize))> {
-        let task = &entry.endpoint;
+    fn of(&self, task: &Endpoint) -> Vec<(Frontend, (String, usize))> {
         let mut all = routes::of(task, &self.service_port_groups);
         if routes::is_local(task, self.here) && !task.container_addresses.is_empty() {
             let named = all.iter().filter(|(frontend, _)| matches!(frontend.host, Host::Named(_)));
@@ -98,8 +98,8 @@ fn any_port(host: Host) -> Frontend {
 
 #[cfg(test)]
 mod tests {
+    use meros_proto::services::Update;
     use meros_proto::services::endpoint::Readiness;
-    use meros_proto::services::{Endpoint, Update};
     use meros_services::Table;
 
     use super::*;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ipnet::Ipv4Net;
@@ -31,7 +30,8 @@ pub struct Resolver(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    is_claimed: AtomicBool,
+    /// Of the agent that serves.
+    directory: Mutex<Option<Arc<Directory>>>,
     sockets: Mutex<Option<Sockets>>,
 }
 
@@ -70,14 +70,23 @@ impl Resolver {
         self.on_bridge(gateway?)
     }
 
+    /// The address at which this host balances the service of this full name.
+    pub fn virtual_address(&self, name: &str) -> Option<Ipv4Addr> {
+        self.directory().as_ref()?.virtual_address(name)
+    }
+
     /// Whether the caller is the first of the agents that share it.
-    pub(crate) fn claim(&self) -> bool {
-        !self.0.is_claimed.swap(true, Ordering::Relaxed)
+    pub(crate) fn claim(&self, directory: &Arc<Directory>) -> bool {
+        Arc::ptr_eq(self.directory().get_or_insert_with(|| Arc::clone(directory)), directory)
     }
 
     pub(crate) fn release(&self) {
         *self.lock() = None;
-        self.0.is_claimed.store(false, Ordering::Relaxed);
+        *self.directory() = None;
+    }
+
+    fn directory(&self) -> MutexGuard<'_, Option<Arc<Directory>>> {
+        self.0.directory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Sockets>> {

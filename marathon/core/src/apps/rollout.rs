@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::{RunSpec, UpgradeStrategy};
+
 /// How an update proceeds. The default is Marathon's behaviour.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Rollout {
@@ -21,6 +23,18 @@ pub struct Rollout {
     pub steps: Vec<Share>,
     /// All new instances start beside the old ones, and take over when a user says so.
     pub blue_green: bool,
+    /// How a rollback to this version proceeds. Without it, undoing a deployment has no stages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<Box<Rollback>>,
+}
+
+/// What replaces an app's settings for updates during a rollback.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Rollback {
+    /// Only pace and limits: it has no steps, and a failure pauses it.
+    pub rollout: Rollout,
+    /// Instead of the app's.
+    pub upgrade: Option<UpgradeStrategy>,
 }
 
 /// A part of an app's instances.
@@ -30,6 +44,12 @@ pub enum Share {
     Count(u32),
     /// Rounded up.
     Percent(u8),
+}
+
+impl RunSpec {
+    pub(crate) fn rollback(&self) -> Option<&Rollback> {
+        self.rollout.as_ref()?.rollback.as_deref()
+    }
 }
 
 impl Share {

@@ -16,7 +16,7 @@ use crate::deployment::{DeploymentId, Plan};
 use crate::events::EventKind;
 use crate::groups::history::{Undo, replaced};
 use crate::groups::{Group, Root};
-use crate::input::{Expect, PutGroup, RootChange};
+use crate::input::{Expect, PutApp, PutGroup, RootChange};
 use crate::instances::InstanceId;
 use crate::output::{ChangeDone, ChangeError, PutDone};
 use crate::path_id::PathId;
@@ -44,7 +44,7 @@ pub(crate) struct Draft {
     pub(crate) undoes: Option<(DeploymentId, String)>,
     /// Instances that get the new version without being replaced.
     pub(crate) kept: Vec<InstanceId>,
-    /// Whether the stages of rollouts are skipped.
+    /// Whether it is a rollback.
     pub(crate) is_direct: bool,
     dry_run: bool,
 }
@@ -75,22 +75,10 @@ impl Draft {
     /// Applies a change, if what it expects is true.
     fn apply(&mut self, change: &RootChange) -> Result<(), ChangeError> {
         match change {
-            RootChange::PutApps(apps) => {
-                for put in apps {
-                    let id = &put.spec.id;
-                    match (self.root.apps.get(id), put.expect) {
-                        (Some(_), Expect::Absent) => {
-                            return Err(ChangeError::AppExists(id.clone()));
-                        }
-                        (None, Expect::Present | Expect::Version(_)) => {
-                            return Err(ChangeError::AppNotFound(id.clone()));
-                        }
-                        (Some(app), Expect::Version(version)) if app.version != version => {
-                            return Err(ChangeError::Raced(id.clone()));
-                        }
-                        _ => self.put_app(Arc::clone(&put.spec)),
-                    }
-                }
+            RootChange::PutApps(apps) => apps.iter().try_for_each(|put| self.put_expected(put))?,
+            RootChange::RestoreApp(put) => {
+                self.is_direct = put.spec.rollback().is_some();
+                self.put_expected(put)?;
             }
             RootChange::PreviewApps(apps) => {
                 self.dry_run = true;
@@ -114,6 +102,23 @@ impl Draft {
             }
         }
         Ok(())
+    }
+
+    fn put_expected(&mut self, put: &PutApp) -> Result<(), ChangeError> {
+        let id = &put.spec.id;
+        match (self.root.apps.get(id), put.expect) {
+            (Some(_), Expect::Absent) => Err(ChangeError::AppExists(id.clone())),
+            (None, Expect::Present | Expect::Version(_)) => {
+                Err(ChangeError::AppNotFound(id.clone()))
+            }
+            (Some(app), Expect::Version(version)) if app.version != version => {
+                Err(ChangeError::Raced(id.clone()))
+            }
+            _ => {
+                self.put_app(Arc::clone(&put.spec));
+                Ok(())
+            }
+        }
     }
 
     fn put_group(&mut self, put: &PutGroup) -> Result<(), ChangeError> {
@@ -347,6 +352,7 @@ impl Marathon {
 /// The group that events name for a change.
 fn group_of(change: &RootChange) -> PathId {
     let app = match change {
+        RootChange::RestoreApp(put) => &put.spec.id,
         RootChange::PutApps(apps) | RootChange::PreviewApps(apps) => match &apps[..] {
             [put] => &put.spec.id,
             _ => return PathId::root(),

@@ -63,7 +63,7 @@ impl Marathon {
             started: new.counted,
             resident: target.has_exclusive_volumes(),
         };
-        let bounds = Bounds::of(&target.upgrade, situation);
+        let bounds = Bounds::of(&stage.upgrade, situation);
         self.retire_old(
             now,
             target,

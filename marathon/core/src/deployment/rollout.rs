@@ -1,16 +1,16 @@
 //! Decides how far an update may go by its [`Rollout`], and when it pauses or is undone.
 //!
 //! Pauses and users' decisions are stored with the plan. Delays, the deadline and the count of failures
-//! begin anew after a failover, which can only make an update wait longer.
+//! begin anew after a failover, which can only make an update wait longer. A rollback then skips one delay.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use meros_proto::spans;
 use meros_proto::time::{Mono, Now};
 use serde::{Deserialize, Serialize};
 
 use super::{DeploymentId, Plan};
-use crate::apps::{Rollout, RunSpec};
+use crate::apps::{Rollout, RunSpec, UpgradeStrategy};
 use crate::instances::InstanceId;
 use crate::output::{ChangeDone, ChangeError};
 use crate::path_id::PathId;
@@ -26,7 +26,7 @@ pub struct Control {
     pub paused: BTreeMap<PathId, Pause>,
     /// How many steps of each app a user has approved.
     approved: BTreeMap<PathId, usize>,
-    /// A rollback has no stages, and is never rolled back itself.
+    /// It is a rollback: it follows the apps' settings for those, and is never rolled back itself.
     pub(crate) is_direct: bool,
 }
 
@@ -42,9 +42,10 @@ pub enum Pause {
 /// What was seen of an app's new instances.
 #[derive(Debug, Default)]
 pub(super) struct Observation {
+    has_begun: bool,
     proven: usize,
-    /// So many are proven at this time, unless some go down before.
-    pending: Option<(usize, Mono)>,
+    /// For each further one that is up, when it will be proven.
+    pending: VecDeque<Mono>,
     /// The most that were proven, and since when.
     best: Option<(usize, Mono)>,
     failed: BTreeSet<InstanceId>,
@@ -57,6 +58,7 @@ pub(super) struct Stage {
     pub(super) proven: usize,
     pub(super) new_max: usize,
     pub(super) old_min: usize,
+    pub(super) upgrade: UpgradeStrategy,
     /// The new ones start regardless of the maximum over-capacity.
     pub(super) is_beside_old: bool,
     pub(super) is_paused: bool,
@@ -68,17 +70,9 @@ impl Observation {
     }
 
     fn observe(&mut self, now: Mono, up: usize, policy: &Rollout) {
-        self.proven = if policy.delay.is_zero() { up } else { self.proven.min(up) };
-        self.pending = self
-            .pending
-            .map(|(count, at)| (count.min(up), at))
-            .filter(|(count, _)| *count > self.proven);
-        if let Some((count, _)) = self.pending.take_if(|(_, at)| *at <= now) {
-            self.proven = count;
-        }
-        if up > self.proven {
-            self.pending.get_or_insert((up, now + policy.delay));
-        }
+        self.proven = self.proven.min(up);
+        self.pending.resize(up - self.proven, now + policy.delay);
+        self.proven += self.pending.drain(..self.pending.partition_point(|at| *at <= now)).len();
         self.best = self.best.filter(|(best, _)| *best >= self.proven).or(Some((self.proven, now)));
     }
 
@@ -125,8 +119,17 @@ impl Marathon {
         out: &mut Out,
     ) -> Option<Stage> {
         let (app, plain, (old, new)) = (&target.id, Rollout::default(), self.tallies(target));
-        let policy = target.rollout.as_ref().filter(|_| !plan.control.is_direct).unwrap_or(&plain);
+        let (policy, upgrade) = match (plan.control.is_direct, target.rollback()) {
+            (false, _) => (target.rollout.as_ref().unwrap_or(&plain), None),
+            (true, Some(rollback)) => (&rollback.rollout, rollback.upgrade),
+            (true, None) => (&plain, None),
+        };
+        let upgrade = upgrade.unwrap_or(target.upgrade);
         let seen = self.deployments.observation(app)?;
+        // A rollback keeps the instances that were never replaced. They have proven themselves before.
+        if plan.control.is_direct && !std::mem::replace(&mut seen.has_begun, true) {
+            seen.proven = new.up;
+        }
         seen.observe(now.mono, new.up, policy);
         let (proven, pause, is_beside_old) =
             (seen.proven, plan.control.paused.get(app), plan.standby_version(app).is_some());
@@ -135,6 +138,7 @@ impl Marathon {
                 proven,
                 new_max: new.counted,
                 old_min: old.wanted,
+                upgrade,
                 is_beside_old,
                 is_paused: true,
             });
@@ -157,7 +161,7 @@ impl Marathon {
             return None;
         }
         if let Some(at) =
-            seen.deadline(policy).into_iter().chain(seen.pending.map(|(_, at)| at)).min()
+            seen.deadline(policy).into_iter().chain(seen.pending.front().copied()).min()
         {
             self.timers.set(Timer::Review(app.clone()), at);
         }
@@ -173,6 +177,7 @@ impl Marathon {
             proven,
             new_max,
             old_min,
+            upgrade,
             is_beside_old,
             is_paused: needs_approval || pause.is_some(),
         })

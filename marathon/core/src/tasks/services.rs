@@ -57,8 +57,8 @@ pub fn links(spec: &RunSpec) -> Result<Vec<(PathId, &str)>, String> {
         .collect()
 }
 
-/// Docker's variables for the named virtual addresses of linked apps. They hold names instead of
-/// addresses, which differ between hosts.
+/// Docker's variables for the environment and the virtual addresses of linked apps. The agent replaces
+/// a name by its address, which may differ between hosts.
 pub(crate) fn link_variables(
     spec: &RunSpec,
     root: &Root,
@@ -68,6 +68,9 @@ pub(crate) fn link_variables(
     for (id, alias) in links(spec).unwrap_or_default() {
         let prefix = escape(alias);
         variables.push((format!("{prefix}_NAME"), format!("{}/{alias}", spec.id)));
+        let env = root.apps.get(&id).into_iter().flat_map(|linked| &linked.env);
+        let env = env.filter(|(name, _)| !["HOME", "PATH"].contains(&name.as_str()));
+        variables.extend(env.map(|(name, value)| (format!("{prefix}_ENV_{name}"), value.clone())));
         let mut ports = BTreeMap::new();
         for port in root.apps.get(&id).into_iter().flat_map(|linked| linked.port_requests()) {
             let values = port.labels.iter().filter(|(key, _)| labels::is_virtual_address(key));
@@ -137,6 +140,7 @@ mod tests {
     fn a_link_gives_dockers_variables() {
         let mut db = labelled("/shop/db", &[]);
         db.ports[0].labels.insert("VIP_0".into(), "/shop/db:5432".into());
+        db.env = [("PATH", "/bin"), ("USER", "shop")].map(|(k, v)| (k.into(), v.into())).into();
         let mut root = Root::default();
         root.apps.insert(db.id.clone(), Arc::new(db));
         let web = labelled("/shop/web", &[(LINKS, "db:my-sql, /gone")]);
@@ -145,6 +149,7 @@ mod tests {
             .map(|(name, value)| format!("{name}={value}"));
         let expected = [
             "MY_SQL_NAME=/shop/web/my-sql",
+            "MY_SQL_ENV_USER=shop",
             "MY_SQL_PORT=tcp://db.shop.m.meros.internal:5432",
             "MY_SQL_PORT_5432_TCP_ADDR=db.shop.m.meros.internal",
             "MY_SQL_PORT_5432_TCP_PORT=5432",

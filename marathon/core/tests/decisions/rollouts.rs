@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use meros_marathon_core::apps::{Rollout, RunSpec, Share};
-use meros_marathon_core::input::Input;
+use meros_marathon_core::apps::{Rollback, Rollout, RunSpec, Share, UpgradeStrategy};
+use meros_marathon_core::input::{Expect, Input, PutApp, RootChange};
+use meros_proto::caller::Caller;
 use meros_proto::v1::TaskState;
 
 use crate::world::{World, app, task_of};
@@ -36,6 +37,43 @@ fn no_more_than_the_parallelism_are_replaced_within_one_delay() {
         [30, 60, 60, 60, 60].map(|seconds| after(&mut world, seconds)),
         [(4, 1), (3, 2), (2, 3), (1, 4), (0, 4)]
     );
+}
+
+#[test]
+fn a_rollback_has_its_own_pace_and_order() {
+    let rollback = Rollback {
+        rollout: Rollout {
+            parallelism: Some(2),
+            delay: Duration::from_secs(60),
+            ..Rollout::default()
+        },
+        upgrade: Some(UpgradeStrategy { minimum_health_capacity: 0.0, maximum_over_capacity: 0.0 }),
+    };
+    let mut world = updating(Rollout { rollback: Some(rollback.into()), ..Rollout::default() });
+    assert_eq!(after(&mut world, 30), (0, 4), "an update doesn't follow them");
+    let spec = world.running("/a")[0].spec.clone();
+    world.put(app("/a", 4)).unwrap();
+    world.run_until_deployed();
+    world.change(RootChange::RestoreApp(PutApp { spec, expect: Expect::Any }), false).unwrap();
+    assert_eq!([30, 60].map(|seconds| after(&mut world, seconds)), [(2, 2), (0, 4)]);
+    world.run_until_deployed();
+
+    let canaries = Rollout { steps: vec![Share::Count(3)], ..Rollout::default() };
+    world.put(RunSpec { rollout: Some(canaries), ..app("/a", 4) }).unwrap();
+    world.run_for(Duration::from_secs(30));
+    let id = world.view().deployments[0].plan.id.clone();
+    world.ask(|reply| Input::CancelDeployment {
+        caller: Caller::default(),
+        reply,
+        id,
+        force: false,
+    });
+    let restored = [30, 60].map(|seconds| {
+        world.run_for(Duration::from_secs(seconds));
+        let all = world.running("/a").into_iter();
+        all.filter(|it| it.spec.rollout.as_ref().is_some_and(|it| it.rollback.is_some())).count()
+    });
+    assert_eq!(restored, [3, 4]);
 }
 
 #[test]

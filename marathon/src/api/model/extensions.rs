@@ -6,7 +6,7 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use meros_marathon_core::apps::{Rollout, RunSpec, Share};
+use meros_marathon_core::apps::{Rollback, Rollout, RunSpec, Share, UpgradeStrategy};
 use meros_placement::Operator;
 use meros_proto::spans;
 use meros_service::http::ApiError;
@@ -63,24 +63,42 @@ fn of_label<T>(
 
 fn rollout(at: At<'_>) -> Option<Rollout> {
     let fields = at.fields()?;
+    let pace = pace(&fields);
+    Some(Rollout {
+        rolls_back: fields
+            .optional("onFailure", one_of(&[("pause", false), ("rollback", true)]))
+            .unwrap_or(false),
+        steps: fields.optional("steps", list(share)).unwrap_or_default(),
+        blue_green: fields.optional("blueGreen", boolean).unwrap_or(false),
+        rollback: fields.optional("rollback", rollback).map(Box::new),
+        ..pace
+    })
+}
+
+fn rollback(at: At<'_>) -> Option<Rollback> {
+    let fields = at.fields()?;
+    let share = fields.optional("order", one_of(&[("stop-first", 0.0), ("start-first", 1.0)]));
+    let strategy =
+        |share| UpgradeStrategy { minimum_health_capacity: share, maximum_over_capacity: share };
+    Some(Rollback { rollout: pace(&fields), upgrade: share.map(strategy) })
+}
+
+/// The fields that updates and rollbacks have in common.
+fn pace(fields: &Fields<'_>) -> Rollout {
     let progress_deadline =
         fields.optional("progressDeadline", span).filter(|span| !span.is_zero());
     let max_failure_ratio = fields.optional("maxFailureRatio", number(0.0, 1.0));
     let is_watched = progress_deadline.is_some() || max_failure_ratio.is_some();
-    Some(Rollout {
+    Rollout {
         progress_deadline,
         max_failure_ratio,
-        rolls_back: fields
-            .optional("onFailure", one_of(&[("pause", false), ("rollback", true)]))
-            .unwrap_or(false),
         parallelism: fields.optional("parallelism", integer(1, MAX_INT)).map(count),
         delay: fields
             .optional("delay", span)
             .or(is_watched.then_some(WATCHED_FOR))
             .unwrap_or_default(),
-        steps: fields.optional("steps", list(share)).unwrap_or_default(),
-        blue_green: fields.optional("blueGreen", boolean).unwrap_or(false),
-    })
+        ..Rollout::default()
+    }
 }
 
 fn span(at: At<'_>) -> Option<Duration> {
@@ -115,6 +133,7 @@ pub(crate) fn validate(spec: &RunSpec, faults: &mut Faults) {
     let is_single =
         spec.labels.get(crate::api::validate::SINGLE_INSTANCE).is_some_and(|it| it == "true");
     let runs_alone = spec.has_exclusive_volumes() || is_single;
+    let rollback = spec.rollout.as_ref().and_then(|it| it.rollback.as_ref()?.upgrade);
     let rules = [
         (
             spec.global && spec.instances > 1,
@@ -139,6 +158,11 @@ pub(crate) fn validate(spec: &RunSpec, faults: &mut Faults) {
         (
             blue_green.is_some() && (spec.global || runs_alone),
             "/rollout/blueGreen",
+            "two versions of this app can't run side by side",
+        ),
+        (
+            runs_alone && rollback.is_some_and(|it| it.maximum_over_capacity > 0.0),
+            "/rollout/rollback/order",
             "two versions of this app can't run side by side",
         ),
     ];

@@ -21,6 +21,7 @@ pub(super) fn validate(app: &RunSpec, faults: &mut Faults) {
                     Err("is a label of a port, not of the app".to_owned())
                 }
                 labels::ALIASES => labels::aliases(value).map(drop),
+                labels::SEARCH => labels::groups(value).map(drop),
                 LINKS => links(app).map(drop),
                 _ => labels::apply(&mut Port::default(), key, value),
             };

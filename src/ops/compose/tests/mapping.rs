@@ -12,7 +12,7 @@ services:
   a: {{image: x, {keys}}}
   my_db: {{image: y, expose: [5432], container_name: pg}}
   quiet: {{image: z, expose: []}}
-networks: {{front: , closed: {{internal: true}}}}
+networks: {{front: , closed: {{internal: true}}, shared: {{external: true}}, named: {{name: My.net}}}}
 volumes:
   data:
   old: {{external: true}}
@@ -23,16 +23,21 @@ configs: {{page: {{content: hi}}, file: {{file: f}}, outer: {{external: true}}}}
     map(&[("c.yaml", text.as_bytes()), ("f", b"\xff")])
 }
 
+fn default_rollback() -> Value {
+    json!({"parallelism": 1, "delay": "5secs", "maxFailureRatio": 0.0, "order": "stop-first"})
+}
+
 #[test]
 fn a_plain_service_has_swarm_s_defaults() {
     let wanted = json!({
         "id": "/s/a", "instances": 1, "cpus": 0.1, "mem": 128.0,
         "resourceLimits": {"cpus": "unlimited", "mem": "unlimited"},
-        "labels": {"MEROS_COMPOSE_SERVICE": "a", "MEROS_ENV_PREFIX": "MARATHON_"},
+        "labels": {"MEROS_COMPOSE_SERVICE": "a", "MEROS_ENV_PREFIX": "MARATHON_",
+            "MEROS_DNS_SEARCH": "/s_default", "MEROS_DNS_ALIASES": "/s_default/a"},
         "networks": [{"mode": "container/bridge"}],
         "container": {"type": "DOCKER", "docker": {"image": "x"}, "portMappings": []},
         "upgradeStrategy": {"minimumHealthCapacity": 0, "maximumOverCapacity": 0},
-        "rollout": {"parallelism": 1, "delay": "5secs", "onFailure": "pause", "maxFailureRatio": 0.0},
+        "rollout": {"parallelism": 1, "delay": "5secs", "onFailure": "pause", "maxFailureRatio": 0.0, "rollback": default_rollback()},
     });
     let mapped = service("x-note: 1, expose: []");
     mapped.assert_has("", &wanted);
@@ -63,13 +68,18 @@ fn keys_become_fields_of_the_app() {
         (
             update,
             "/rollout",
-            json!({"parallelism": 2, "delay": "10secs", "onFailure": "rollback", "maxFailureRatio": 0.5}),
+            json!({"parallelism": 2, "delay": "10secs", "onFailure": "rollback", "maxFailureRatio": 0.5, "rollback": default_rollback()}),
         ),
         (update, "/upgradeStrategy/minimumHealthCapacity", json!(1)),
         (
             "deploy: {update_config: {parallelism: 0, failure_action: continue}}",
             "/rollout",
-            json!({"delay": "0ns"}),
+            json!({"delay": "0ns", "rollback": default_rollback()}),
+        ),
+        (
+            "deploy: {rollback_config: {parallelism: 5, order: start-first, failure_action: continue, delay: 2s}}",
+            "/rollout/rollback",
+            json!({"parallelism": 5, "delay": "2secs", "order": "start-first"}),
         ),
         ("deploy: {restart_policy: {delay: 7s}}", "/backoffSeconds", json!(7)),
         (
@@ -140,8 +150,9 @@ fn keys_become_options_of_docker() {
 
 #[test]
 fn ports_get_virtual_addresses_and_only_public_ones_are_published() {
-    let (vip, published) =
-        (json!({"VIP_0": "/s/a:80"}), json!({"VIP_0": "/s/a:80", "MEROS_PUBLISH": "81"}));
+    let vip = json!({"VIP_0": "/s/a:80", "VIP_1": "/s_default/a:80"});
+    let mut published = vip.clone();
+    published["MEROS_PUBLISH"] = "81".into();
     for (keys, host_port, labels) in [
         ("expose: [80]", 0, &vip),
         ("ports: [80], expose: ['80/tcp']", 0, &vip),
@@ -168,9 +179,31 @@ fn a_service_answers_to_all_its_names() {
     let mapped = service("links: ['my_db:store', quiet]");
     mapped.assert_has("/labels/MEROS_LINKS", &json!("my-db:store,quiet"));
     let db = &mapped.group["apps"][1];
-    assert_eq!(db["labels"]["MEROS_DNS_ALIASES"], "my_db,pg,store");
-    let wanted = json!({"VIP_0": "/s/my-db:5432", "VIP_1": "/s/my_db:5432", "VIP_2": "/s/pg:5432", "VIP_3": "/s/store:5432"});
+    assert_eq!(
+        db["labels"]["MEROS_DNS_ALIASES"],
+        "/s_default/my_db,/s_default/pg,/s_default/store"
+    );
+    let wanted = json!({"VIP_0": "/s/my-db:5432", "VIP_1": "/s_default/my_db:5432", "VIP_2": "/s_default/pg:5432", "VIP_3": "/s_default/store:5432"});
     assert_eq!(db["container"]["portMappings"][0]["labels"], wanted);
+}
+
+#[test]
+fn names_belong_to_networks() {
+    for (keys, searches, answers) in [
+        (
+            "networks: {front: {aliases: [www]}, default: }",
+            "/s_default,/s_front",
+            json!("/s_default/a,/s_front/a,/s_front/www"),
+        ),
+        ("networks: [shared, named]", "/my-net,/shared", json!("/my-net/a,/shared/a")),
+        ("network_mode: bridge", "/s", Value::Null),
+    ] {
+        let mapped = service(keys);
+        mapped.assert_has("/labels/MEROS_DNS_SEARCH", &searches.into());
+        mapped.assert_has("/labels/MEROS_DNS_ALIASES", &answers);
+    }
+    let linked = service("network_mode: bridge, links: ['quiet:q']");
+    assert_eq!(linked.group["apps"][2]["labels"]["MEROS_DNS_ALIASES"], "/s/q,/s_default/quiet");
 }
 
 #[test]
@@ -203,14 +236,12 @@ fn what_works_differently_is_reported() {
         ("ports: [{target: 80, published: 80, mode: host}]", "--resources include port 80"),
         ("depends_on: [quiet]", "services.quiet: others depend on it, but it declares no port"),
         ("user: u", "services.a: declares no port"),
-        ("networks: [front]", "networks aren't separated"),
+        ("networks: [front]", "are no firewall"),
         ("networks: [closed]", "isn't internal"),
         ("networks: {front: {aliases: [a.b]}}", "won't resolve"),
-        ("container_name: quiet", "stays the name of quiet"),
         ("volumes: ['./d:/d']", "must exist on the agents"),
         ("volumes: ['data:/d']", "volumes.data: needs Docker"),
         ("volumes: ['kept:/k'], deploy: {update_config: {order: start-first}}", "stops first"),
-        ("deploy: {rollback_config: {parallelism: 5}}", "rollback_config: is ignored"),
         ("restart: no", "restarted whenever it ends"),
         ("command: a && b", "no shell runs it"),
         ("environment: ['N={{.Task.Slot}}']", "templates aren't expanded"),
@@ -245,6 +276,7 @@ fn what_cannot_work_is_refused() {
         ("depends_on: {quiet: {condition: service_completed_successfully}}", "apps never complete"),
         ("deploy: {mode: replicated-job}", "meros job run"),
         ("deploy: {mode: global, replicas: 2}", "one instance on each agent"),
+        ("deploy: {rollback_config: {failure_action: rollback}}", "pause"),
         ("deploy: {replicas: -1}", "not a whole number"),
         ("deploy: {placement: {constraints: [disk==ssd]}}", "unknown key"),
         ("mem_limit: 1m, mem_reservation: 2m", "greater than the limit"),
