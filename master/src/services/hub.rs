@@ -9,13 +9,14 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::subscribers::{Subscriber, SubscriberId, Subscribers};
+use super::subscribers::{HEARTBEAT_TURNS, Subscriber, SubscriberId, Subscribers};
 
 /// How often a source shows that it is alive.
 pub(super) const SOURCE_HEARTBEAT: Duration = Duration::from_secs(2);
 /// Without a source for this long, subscribers are sent elsewhere. It outlasts an election.
 pub(super) const SOURCE_TIMEOUT: Duration = Duration::from_secs(7);
-const HEARTBEAT: Duration = Duration::from_secs(4);
+/// Each subscriber has its turn every 4 s.
+const HEARTBEAT_TURN: Duration = Duration::from_millis(4_000 / HEARTBEAT_TURNS as u64);
 /// The pause after a batch, for each message in it: 200 ms with 10,000 subscribers. Changes that
 /// arrive meanwhile are coalesced.
 const PAUSE_PER_MESSAGE: Duration = Duration::from_micros(20);
@@ -77,7 +78,7 @@ async fn run(mut inbox: mpsc::Receiver<Order>) {
     });
     loop {
         let mut orders = Vec::new();
-        if timeout(SOURCE_HEARTBEAT / 2, inbox.recv_many(&mut orders, ORDERS_MAX)).await == Ok(0) {
+        if timeout(HEARTBEAT_TURN, inbox.recv_many(&mut orders, ORDERS_MAX)).await == Ok(0) {
             return;
         }
         // A whole table takes seconds to index.
@@ -107,7 +108,7 @@ impl State {
         // Changes first: what follows reads the table with them.
         let messages = self.subscribers.publish(applied);
         if self.last_update.is_none_or(|last| now - last > SOURCE_TIMEOUT) {
-            self.subscribers = Subscribers::default();
+            (self.subscribers, self.last_heartbeat) = (Subscribers::default(), now);
             self.waiting.retain(|(since, _)| now - *since < SOURCE_HEARTBEAT);
             return 0;
         }
@@ -120,9 +121,11 @@ impl State {
                 Order::Apply(_) => {}
             }
         }
-        if now - self.last_heartbeat >= HEARTBEAT {
-            self.last_heartbeat = now;
-            self.subscribers.heartbeat();
+        for _ in 0..HEARTBEAT_TURNS {
+            if now - self.last_heartbeat >= HEARTBEAT_TURN {
+                self.last_heartbeat += HEARTBEAT_TURN;
+                self.subscribers.heartbeat();
+            }
         }
         u32::try_from(messages).unwrap_or(u32::MAX)
     }

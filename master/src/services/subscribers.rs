@@ -7,11 +7,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use meros_proto::services::{Filter, Update, WatchRequest};
-use meros_services::{Applied, Change, Entry, NAMES_MAX, NameHash, Table, routes};
+use meros_services::{Applied, Change, Entry, NAMES_MAX, NameHash, Table};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 pub(super) type SubscriberId = u64;
+
+/// Heartbeats for all at once would hold a change up for as long as it takes to send it.
+pub(super) const HEARTBEAT_TURNS: u32 = 8;
 
 pub(super) struct Subscriber {
     /// Dropping it ends the stream.
@@ -34,6 +37,7 @@ pub(super) struct Subscribers {
     all: HashMap<SubscriberId, Subscription>,
     by_name: BTreeSet<(NameHash, SubscriberId)>,
     by_filter: HashMap<Filter, BTreeSet<SubscriberId>>,
+    turn: u32,
 }
 
 struct Subscription {
@@ -114,16 +118,19 @@ impl Subscribers {
         count
     }
 
+    /// Sends a heartbeat to the next of [`HEARTBEAT_TURNS`] parts of the subscribers.
     pub(super) fn heartbeat(&mut self) {
-        for id in Vec::from_iter(self.by_filter.values().flatten().copied()) {
+        self.turn = (self.turn + 1) % HEARTBEAT_TURNS;
+        let all = self.by_filter.values().flatten().copied();
+        let is_due = |id: &SubscriberId| id % u64::from(HEARTBEAT_TURNS) == u64::from(self.turn);
+        for id in Vec::from_iter(all.filter(is_due)) {
             self.deliver(id, Delivery::default());
         }
     }
 
     fn recipients(&self, entry: Option<&Entry>) -> BTreeSet<SubscriberId> {
         let Some(entry) = entry else { return BTreeSet::new() };
-        let endpoint = entry.endpoint();
-        let groups = self.by_filter.iter().filter(|(it, _)| routes::selects(it, &endpoint));
+        let groups = self.by_filter.iter().filter(|(it, _)| entry.matches(it));
         let of_name = |name: &NameHash| self.by_name.range((*name, 0)..=(*name, SubscriberId::MAX));
         let by_name = entry.names.iter().flat_map(of_name).map(|(_, id)| id);
         groups.flat_map(|(_, ids)| ids).chain(by_name).copied().collect()
@@ -222,7 +229,7 @@ mod tests {
         let slow = subscribe(&mut all, 1, true, &["a.mesos.".into()]);
         let names = Vec::from_iter((0..=NAMES_MAX).map(|number| format!("{number}.mesos.")));
         let greedy = subscribe(&mut all, 2, true, &names);
-        (0..3).for_each(|_| all.heartbeat());
+        (0..3 * HEARTBEAT_TURNS).for_each(|_| all.heartbeat());
         assert!(slow.is_closed() && greedy.is_closed());
         assert!(all.all.is_empty() && all.by_name.is_empty() && all.by_filter.is_empty());
     }

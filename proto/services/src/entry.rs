@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use meros_proto::services::Endpoint;
+use meros_proto::services::{Endpoint, Filter};
 use prost::Message;
 
-use crate::records;
+use crate::{records, routes};
 
 #[derive(Debug)]
 pub struct Entry {
     /// The key, and then the other fields in protobuf.
     bytes: Box<[u8]>,
-    key_length: usize,
+    key_length: u32,
+    is_routed: bool,
     /// Of all its DNS names, sorted.
     pub names: Box<[NameHash]>,
 }
@@ -28,18 +29,27 @@ impl Entry {
         let key = std::mem::take(&mut endpoint.key);
         Self {
             bytes: [key.as_bytes(), &endpoint.encode_to_vec()].concat().into(),
-            key_length: key.len(),
+            key_length: key.len() as u32,
+            is_routed: endpoint.ports.iter().any(routes::is_routed),
             names: names.into_iter().collect(),
         }
     }
 
     pub fn key(&self) -> &str {
-        str::from_utf8(&self.bytes[..self.key_length]).expect("it was a string")
+        str::from_utf8(&self.bytes[..self.key_length as usize]).expect("it was a string")
+    }
+
+    /// Whether a filter selects it, apart from names.
+    pub fn matches(&self, filter: &Filter) -> bool {
+        let groups = &filter.service_port_groups;
+        let is_served = || self.endpoint().ports.iter().any(|port| routes::serves(groups, port));
+        filter.all || (filter.routed && self.is_routed) || (!groups.is_empty() && is_served())
     }
 
     /// Decodes it, in about a microsecond.
     pub fn endpoint(&self) -> Endpoint {
-        let others = Endpoint::decode(&self.bytes[self.key_length..]).expect("we encoded it");
+        let others =
+            Endpoint::decode(&self.bytes[self.key_length as usize..]).expect("we encoded it");
         Endpoint { key: self.key().to_owned(), ..others }
     }
 }

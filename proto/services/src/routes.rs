@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use meros_proto::services::endpoint::Readiness;
-use meros_proto::services::{Endpoint, Filter, Port};
+use meros_proto::services::{Endpoint, Port};
 
 use crate::{names, records};
 
@@ -30,14 +30,6 @@ pub enum Host {
 pub enum Protocol {
     Tcp,
     Udp,
-}
-
-/// Whether a filter selects an endpoint, apart from names.
-pub fn selects(filter: &Filter, endpoint: &Endpoint) -> bool {
-    let is_selected = |port: &Port| {
-        (filter.routed && is_routed(port)) || serves(&filter.service_port_groups, port)
-    };
-    filter.all || endpoint.ports.iter().any(is_selected)
 }
 
 /// The frontends on a host that serves the service ports of `groups`, each with its port's index.
@@ -93,7 +85,7 @@ pub(crate) fn is_routed(port: &Port) -> bool {
     !(port.virtual_addresses.is_empty() && port.published_ports.is_empty())
 }
 
-fn serves(groups: &[String], port: &Port) -> bool {
+pub(crate) fn serves(groups: &[String], port: &Port) -> bool {
     port.service_port != 0
         && groups.iter().any(|group| group == "*" || port.service_port_groups.contains(group))
 }

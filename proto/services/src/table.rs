@@ -76,13 +76,15 @@ impl Table {
 
     /// The entries that a filter selects.
     pub fn selected<'a>(&'a self, filter: &Filter) -> Vec<&'a Arc<Entry>> {
-        let mut entries: Vec<_> =
-            match filter.all || filter.service_port_groups.iter().any(|it| it == "*") {
-                true => self.entries().collect(),
-                false => self.routed.iter().filter_map(|position| self.at(*position)).collect(),
-            };
-        entries.retain(|entry| filter.all || routes::selects(filter, &entry.endpoint()));
-        entries
+        let (groups, matches) =
+            (&filter.service_port_groups, |it: &&Arc<Entry>| it.matches(filter));
+        if filter.all || groups.iter().any(|it| it == "*") {
+            self.entries().filter(matches).collect()
+        } else if filter.routed || !groups.is_empty() {
+            self.routed.iter().filter_map(|position| self.at(*position)).filter(matches).collect()
+        } else {
+            Vec::new()
+        }
     }
 
     pub fn awaited_agents(&self) -> impl Iterator<Item = &String> {

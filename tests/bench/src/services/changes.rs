@@ -18,6 +18,7 @@ use crate::report::{Figure, Must, Report, milliseconds};
 use crate::statistics::percentile;
 
 const ADDITIONS: usize = 30;
+const FAN_OUTS: usize = 7;
 
 /// For each new service, the milliseconds until its name resolves and a request succeeds.
 pub(super) async fn additions(marathon: &Marathon, prefix: &str) -> anyhow::Result<Vec<f64>> {
@@ -53,7 +54,7 @@ pub(super) fn report(with_few: Vec<f64>, with_many: Vec<f64>, report: &mut Repor
     });
 }
 
-/// One new task that all subscribers watch, each on its own connection to the one master.
+/// New tasks, one at a time, that all subscribers watch, each on its own connection to the one master.
 pub(super) async fn fan_out(
     marathon: &Marathon,
     count: usize,
@@ -65,26 +66,35 @@ pub(super) async fn fan_out(
         let mut client = EndpointsClient::new(channel.map_err(anyhow::Error::msg)?);
         let request = WatchRequest {
             filter: Some(Filter::default()),
-            names: vec!["all.marathon.mesos.".into()],
+            names: (0..FAN_OUTS).map(|n| format!("all{n}.marathon.mesos.")).collect(),
         };
         let mut updates = client.watch(stream::iter([request])).await?.into_inner();
         updates.message().await?;
         anyhow::Ok(tokio::spawn(async move {
-            while updates.message().await?.context("the stream ended")?.endpoints.is_empty() {}
+            let mut times = Vec::new();
+            while times.len() < FAN_OUTS {
+                let update = updates.message().await?.context("the stream ended")?;
+                times.extend(update.endpoints.first().map(|_| now()));
+            }
             // Closing connections would compete with the other subscribers.
-            anyhow::Ok((now(), client, updates))
+            anyhow::Ok((times, client, updates))
         }))
     };
     let waiting: Vec<_> =
         stream::iter(0..count).map(subscribe).buffer_unordered(256).try_collect().await?;
-    marathon.call(Method::POST, "apps", &app("all", 0)).await?;
+    let mut starts = Vec::new();
+    for name in (0..FAN_OUTS).map(|n| format!("all{n}")) {
+        marathon.call(Method::POST, "apps", &app(&name, 0)).await?;
+        tokio::time::sleep(Duration::from_millis(1_300)).await;
+        starts.push(running_since(marathon, &name).await?);
+    }
     let mut received = Vec::new();
     for subscriber in waiting {
         received.push(subscriber.await??);
     }
-    let last = received.iter().map(|it| it.0).fold(0.0, f64::max);
-    let took = last - running_since(marathon, "all").await?;
-    report.add(Figure::alone("change_to_last_subscriber", "ms", vec![took]));
+    let last = |n: usize| received.iter().map(|it| it.0[n]).fold(0.0, f64::max);
+    let took = starts.iter().enumerate().map(|(n, start)| last(n) - start).collect();
+    report.add(Figure::alone("change_to_last_subscriber", "ms", took));
     Ok(())
 }
 
