@@ -18,7 +18,7 @@ mod subscription;
 mod balancer;
 mod dns;
 
-pub use balancer::run_nft;
+pub use balancer::{run_nft, turn_forwarding_on};
 pub use dns::Resolver;
 pub use flags::Flags;
 pub use run::{AgentContext, Services, start};

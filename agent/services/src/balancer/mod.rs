@@ -16,4 +16,4 @@ mod proxy;
 mod tools;
 
 pub(crate) use frontends::Balancer;
-pub use tools::run_nft;
+pub use tools::{run_nft, turn_forwarding_on};

@@ -43,10 +43,18 @@ pub fn run_nft(options: &[&str], script: &str) -> io::Result<()> {
 /// Lets balanced connections pass the host. Docker drops all other forwarded packets in a table of
 /// iptables, which no rule in ours can overrule.
 pub(super) fn allow_forwarding(table: &str) -> io::Result<()> {
-    const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
     if !forwarding_rule("--check", table) {
         forwarding_rule("--insert", table);
     }
+    turn_forwarding_on()
+}
+
+/// Writes only if it is off, since the setting is read-only in many containers.
+///
+/// # Errors
+/// It is off, and can't be changed.
+pub fn turn_forwarding_on() -> io::Result<()> {
+    const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
     match fs::read(FORWARDING)?.starts_with(b"1") {
         true => Ok(()),
         false => fs::write(FORWARDING, "1"),

@@ -6,7 +6,7 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
-use meros_agent_services::run_nft;
+use meros_agent_services::{run_nft, turn_forwarding_on};
 
 use crate::containerizer::request::PortMapping;
 use crate::containerizer::state::State;
@@ -60,7 +60,7 @@ impl Nat {
         run_nft(&[], &script)?;
         // For ports on 127.0.0.1. The chain `guard` keeps containers from using it to reach the host's loopback.
         fs::write(format!("/proc/sys/net/ipv4/conf/{bridge}/route_localnet"), "1")?;
-        fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
+        turn_forwarding_on()?;
         Ok(nat)
     }
 
