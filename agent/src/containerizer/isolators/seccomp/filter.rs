@@ -108,17 +108,43 @@ fn ranges(default: u32, mut rules: Vec<Vec<Rule>>) -> Vec<(u32, Vec<Instruction>
     ranges
 }
 
+/// Ranges with the same code share it, as far as a branch reaches.
 fn search(ranges: &[(u32, Vec<Instruction>)]) -> Vec<Instruction> {
-    if let [(_, only)] = ranges {
-        return only.clone();
+    let (mut codes, mut leaves) = (Vec::<(&[Instruction], usize)>::new(), Vec::new());
+    let mut end = ranges.len() - 1;
+    for (first, code) in ranges {
+        let at = codes.iter().find(|(known, _)| known == code).map_or(end, |(_, at)| *at);
+        if at == end {
+            codes.push((code, at));
+            end += code.len();
+        }
+        leaves.push((*first, at));
+    }
+    if leaves.iter().all(|(_, at)| *at <= u8::MAX.into()) {
+        let mut filter = Vec::new();
+        add_branches(&mut filter, &leaves);
+        filter.extend(codes.into_iter().flat_map(|(code, _)| code));
+        return filter;
     }
     let (low, high) = ranges.split_at(ranges.len() / 2);
     let (pivot, low) = (high[0].0, search(low));
-    let test = match u8::try_from(low.len()) {
-        Ok(length) => vec![branch(IF_AT_LEAST, pivot, length, 0)],
-        Err(_) => vec![branch(IF_AT_LEAST, pivot, 0, 1), statement(JUMP, low.len() as u32)],
-    };
+    let test = vec![branch(IF_AT_LEAST, pivot, 0, 1), statement(JUMP, low.len() as u32)];
     [test, low, search(high)].concat()
+}
+
+/// Adds one branch less than there are `leaves`: first numbers, with the positions of their code.
+fn add_branches(filter: &mut Vec<Instruction>, leaves: &[(u32, usize)]) {
+    if leaves.len() == 1 {
+        return;
+    }
+    let ((low, high), next) = (leaves.split_at(leaves.len() / 2), filter.len() + 1);
+    let skip = |half: &[(u32, usize)], branches_before| match half {
+        [(_, code)] => (code - next) as u8,
+        _ => branches_before as u8,
+    };
+    filter.push(branch(IF_AT_LEAST, high[0].0, skip(high, low.len() - 1), skip(low, 0)));
+    add_branches(filter, low);
+    add_branches(filter, high);
 }
 
 fn decide(rules: &[Rule], default: u32) -> Vec<Instruction> {
@@ -197,6 +223,17 @@ pub(super) mod tests {
                 IF_ABOVE => at += skip(register > value),
                 IF_AT_LEAST => at += skip(register >= value),
                 _ => return value,
+            }
+        }
+    }
+
+    #[test]
+    fn each_call_finds_its_own_rule_however_many_differ() {
+        for kinds in [1, 2, 7, 100, 1_000] {
+            let action = |number: u32| fail_with((number * number % kinds).cast_signed());
+            let filter = compile(ALLOW, |_, number| vec![(Vec::new(), action(number))]).unwrap();
+            for call in syscalls::Sysno::iter().map(|it| it.id()) {
+                assert_eq!(run(&filter, call.into(), 0), action(call.cast_unsigned()), "{kinds}");
             }
         }
     }
