@@ -30,6 +30,11 @@ async fn an_image_is_confined_by_default_and_by_its_options() {
             "grep -cE ' (/proc/sys|/sys|/etc/hosts) [a-z0-9]+ ro,' /proc/mounts; wc -c < /proc/timer_list",
             "3 0",
         ),
+        (
+            &[],
+            "ls /sys/firmware; mkdir /sys/firmware/a /sys/fs/cgroup/a 2>&1 | grep -c Read-only",
+            "2",
+        ),
         (&[], "unshare -U true 2>/dev/null || echo refused", "refused"),
         (&["security-opt=seccomp=unconfined"], "unshare -U echo allowed", "allowed"),
         (

@@ -101,6 +101,17 @@ async fn changes_to_the_image_count_against_the_disk_quota() {
     host.stop().await;
 }
 
+/// So many wait that the launcher reports them in batches.
+#[tokio::test]
+async fn each_container_of_a_burst_is_reported() {
+    let Some(host) = Host::start(&[]).await else { return };
+    let container = mesos("busybox");
+    let runs = (0..120).map(|number| host.run(&container, format!("echo {number}")));
+    let expected = Vec::from_iter((0..120).map(|number| number.to_string()));
+    assert_eq!(futures_util::future::join_all(runs).await, expected);
+    host.stop().await;
+}
+
 /// Eight containers start or stop together, so each kill meets them at different steps.
 #[tokio::test]
 async fn an_agent_or_launcher_killed_during_starts_and_stops_leaves_nothing() {

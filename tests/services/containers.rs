@@ -93,6 +93,9 @@ async fn pods_and_containers_in_the_hosts_network_use_short_names_too() {
     for app in ["/shop/client", "/shop/api"] {
         prints(&lan, app, "get api:8080", "pod").await;
     }
+    let script = "for file in hostname hosts resolv.conf; do touch /etc/$file 2>/dev/null && echo $file; done";
+    prints(&lan, "/shop/client", script, "resolv.conf").await;
+    prints(&lan, "/shop/api", script, "hostname hosts resolv.conf").await;
     lan.stop(&["overlayfs"]).await;
 }
 

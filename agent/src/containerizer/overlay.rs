@@ -54,6 +54,10 @@ pub(super) fn prepare(layers: &Path, lower: &[PathBuf], directory: &Path) -> io:
     })
 }
 
+pub(super) fn ensure_directory(path: &Path) -> io::Result<()> {
+    if path.is_dir() { Ok(()) } else { make_directory(path, 0o755) }
+}
+
 /// Whatever the agent's umask is.
 fn make_directory(path: &Path, mode: u32) -> io::Result<()> {
     fs::create_dir_all(path)?;

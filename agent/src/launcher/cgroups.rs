@@ -5,12 +5,15 @@
 use std::{
     ffi::OsStr,
     fs, io,
-    os::{fd::OwnedFd, unix::ffi::OsStrExt},
+    os::{
+        fd::{AsFd, BorrowedFd, OwnedFd},
+        unix::ffi::OsStrExt,
+    },
     path::{Path, PathBuf},
 };
 
 use rustix::{
-    fs::{Mode, OFlags},
+    fs::{CWD, Mode, OFlags},
     process::{Pid, Signal},
 };
 
@@ -45,11 +48,13 @@ pub(crate) struct Entrance {
 pub(crate) fn make(group: &Group) -> Result<Entrance, (String, io::Error)> {
     let dir = path(&group.dir);
     make_dir(dir).map_err(|error| (format!("make cgroup {}", dir.display()), error))?;
+    let not_opened = |error| (format!("open cgroup {}", dir.display()), error);
+    let opened = open(CWD, dir, OFlags::PATH | OFlags::DIRECTORY).map_err(not_opened)?;
     for (file, contents) in &group.settings {
-        let file = dir.join(path(file));
-        write(&file, contents).map_err(|error| (format!("write {}", file.display()), error))?;
+        write_at(opened.as_fd(), path(file), contents)
+            .map_err(|error| (format!("write {}", dir.join(path(file)).display()), error))?;
     }
-    open(dir).map_err(|error| (format!("open cgroup {}", dir.display()), error))
+    entrance(opened).map_err(not_opened)
 }
 
 fn make_dir(dir: &Path) -> io::Result<()> {
@@ -62,20 +67,32 @@ fn make_dir(dir: &Path) -> io::Result<()> {
 
 /// A process with one thread that moves itself by v1's `tasks` needs no lock on all processes of the
 /// host; by `cgroup.procs`, the only way in v2, it now and then waits 20 ms for one.
-fn open(dir: &Path) -> io::Result<Entrance> {
-    let open = |path: &Path, flags| rustix::fs::open(path, flags | OFlags::CLOEXEC, Mode::empty());
-    if let Ok(procs) = open(&dir.join("tasks"), OFlags::WRONLY) {
+fn entrance(dir: OwnedFd) -> io::Result<Entrance> {
+    if let Ok(procs) = open(dir.as_fd(), Path::new("tasks"), OFlags::WRONLY) {
         return Ok(Entrance { procs, dir: None });
     }
-    let procs = open(&dir.join("cgroup.procs"), OFlags::WRONLY)?;
-    let dir = open(dir, OFlags::PATH | OFlags::DIRECTORY)?;
+    let procs = open(dir.as_fd(), Path::new("cgroup.procs"), OFlags::WRONLY)?;
     Ok(Entrance { procs, dir: Some(dir) })
+}
+
+fn open(dir: BorrowedFd<'_>, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
+    Ok(rustix::fs::openat(dir, path, flags | OFlags::CLOEXEC, Mode::empty())?)
+}
+
+/// Reads a file of a few lines, which the kernel hands out at once.
+pub(super) fn read_short(file: &Path) -> io::Result<Vec<u8>> {
+    let mut buffer = [0; 1024];
+    let length = rustix::io::read(open(CWD, file, OFlags::RDONLY)?, &mut buffer)?;
+    Ok(buffer[..length].to_vec())
 }
 
 /// Writes to a file that must exist: files can't be created in these file systems.
 pub(crate) fn write(file: &Path, contents: &[u8]) -> io::Result<()> {
-    let file = rustix::fs::open(file, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())?;
-    rustix::io::write(file, contents)?;
+    write_at(CWD, file, contents)
+}
+
+fn write_at(dir: BorrowedFd<'_>, file: &Path, contents: &[u8]) -> io::Result<()> {
+    rustix::io::write(open(dir, file, OFlags::WRONLY)?, contents)?;
     Ok(())
 }
 

@@ -21,7 +21,7 @@ use rustix::thread::{
     ThreadNameSpaceType, move_into_link_name_space, move_into_thread_name_spaces,
 };
 
-use super::setup::{Child, Setup};
+use super::setup::{Child, Setup, SetupStep};
 use super::{clone, sys};
 
 /// The stacks for the children of one thread, which starts one task at a time.
@@ -37,6 +37,8 @@ impl Stack {
 pub(super) struct Plan<'a> {
     /// Writing to these joins a cgroup.
     pub(super) joins: &'a [&'a OwnedFd],
+    /// The same, but only before the cgroup namespace is created.
+    pub(super) late_joins: &'a [&'a OwnedFd],
     pub(super) sandbox: &'a CStr,
     /// The descriptors that become 0, 1 and 2. None of them has one of these numbers now.
     pub(super) stdio: [&'a OwnedFd; 3],
@@ -112,10 +114,7 @@ impl Plan<'_> {
 
     /// What needs the host's files, and is inherited.
     fn enter_cgroups_and_sandbox(&self) -> Progress {
-        at(
-            Step::Join,
-            self.joins.iter().try_for_each(|join| rustix::io::write(join, b"0").map(drop)),
-        )?;
+        join(self.joins)?;
         at(Step::Sandbox, rustix::process::chdir(self.sandbox))?;
         let Some(score) = self.oom_score else { return Ok(()) };
         let file = rustix::fs::open(c"/proc/self/oom_score_adj", OFlags::WRONLY, Mode::empty());
@@ -147,6 +146,9 @@ impl Plan<'_> {
         at(Step::Output, rustix::stdio::dup2_stderr(errors))?;
         let mut child = Child::new(self.parent, self.inner_user_namespace);
         for (index, step) in self.setup.steps.iter().enumerate() {
+            if matches!(step, SetupStep::CgroupNamespace) {
+                join(self.late_joins)?;
+            }
             at(Step::Setup(index), child.execute(step))?;
         }
         drop(child);
@@ -232,6 +234,10 @@ extern "C" fn child(stage: *mut libc::c_void) -> libc::c_int {
     }
     // SAFETY: ends this process without running anything that the parent registered.
     unsafe { libc::_exit(127) }
+}
+
+fn join(groups: &[&OwnedFd]) -> Progress {
+    at(Step::Join, groups.iter().try_for_each(|group| rustix::io::write(group, b"0").map(drop)))
 }
 
 fn at<T>(step: Step, result: Result<T>) -> Progress {

@@ -35,6 +35,9 @@ const END_PATIENCE: Duration = Duration::from_secs(10);
 const IDLE_PATIENCE: Duration = Duration::from_secs(5);
 /// How often the deadlines of starts are checked while there are any.
 const DEADLINE_TICK: Duration = Duration::from_millis(250);
+/// How long notices are collected while many starts wait. Agent, master and framework then handle
+/// them in batches, which leaves more of the host to the starts.
+const BATCH_DELAY: Duration = Duration::from_millis(50);
 /// After this many notices, and with nothing in progress, unused memory is returned to the system.
 const TRIM_AFTER: usize = 512;
 
@@ -58,6 +61,8 @@ pub(super) struct EventLoop {
     /// Once everything is to end: when to exit even if processes are left.
     end_by: Option<Instant>,
     said_ended: bool,
+    /// When the notices that are being collected are sent.
+    batch_until: Option<Instant>,
     /// Notices since memory was returned.
     untrimmed: usize,
 }
@@ -86,6 +91,7 @@ impl EventLoop {
             successor: None,
             end_by: None,
             said_ended: false,
+            batch_until: None,
             untrimmed: 0,
         })
     }
@@ -161,6 +167,7 @@ impl EventLoop {
             self.peers.next_expiry(),
             self.alone_until,
             self.end_by,
+            self.batch_until,
             tick,
         ];
         next.into_iter().flatten().min().map(|at| at.saturating_duration_since(now))
@@ -263,12 +270,16 @@ impl EventLoop {
     fn tell_agent(&mut self, now: Instant) {
         let notices = self.watch_new_memory();
         self.trim(notices.len());
+        if !notices.is_empty() && self.peers.is_flushed() {
+            self.batch_until = Some(now + BATCH_DELAY);
+        }
+        self.batch_until.take_if(|until| *until <= now || !self.tasks.workers.has_backlog());
         notices.iter().for_each(|notice| self.peers.send(notice));
         if self.end_by.is_some() && self.tasks.is_empty() && !self.said_ended {
             self.said_ended = true;
             self.peers.send(&Notice::Ended);
         }
-        if !self.peers.flush(&self.epoll) {
+        if self.batch_until.is_none() && !self.peers.flush(&self.epoll) {
             self.lose_agent(now);
         }
     }

@@ -83,7 +83,7 @@ fn set_up(options: Options) -> io::Result<EventLoop> {
             eprintln!("could not join the cgroup {}: {error}", own.display());
         }
     }
-    let common = Common { null: null()?, oom_score: protect_from_oom() };
+    let common = Common::new(null()?, protect_from_oom());
     let peers = Peers::new(take_listener()?);
     EventLoop::new(options, peers, Tasks::new(Workers::new(common)?))
 }
@@ -101,7 +101,7 @@ fn resume(mut options: Options, fd: i32) -> io::Result<EventLoop> {
     let now = Instant::now();
     let left = upgrade::take_watches(left)?;
     rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
-    let mut tasks = Tasks::new(Workers::new(Common { null: null()?, oom_score })?);
+    let mut tasks = Tasks::new(Workers::new(Common::new(null()?, oom_score))?);
     upgrade::resume(&mut tasks, left, queued, ends, now);
     let mut resumed = EventLoop::new(options, Peers::new(listener), tasks)?;
     resumed.resume(connection)?;

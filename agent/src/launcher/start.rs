@@ -18,7 +18,7 @@ use super::{
     cgroups,
     child::{Plan, Stack, Step},
     pidfd,
-    setup::{Setup, SetupStep},
+    setup::{DevicePrograms, Setup, SetupStep},
     wire::{Credentials, Start},
 };
 
@@ -34,6 +34,13 @@ pub(super) struct Common {
     pub(super) null: OwnedFd,
     /// The `oom_score_adj` of tasks, when the launcher's own was changed.
     pub(super) oom_score: Option<Vec<u8>>,
+    device_programs: DevicePrograms,
+}
+
+impl Common {
+    pub(super) fn new(null: OwnedFd, oom_score: Option<Vec<u8>>) -> Self {
+        Self { null, oom_score, device_programs: DevicePrograms::default() }
+    }
 }
 
 /// A program that was executed.
@@ -95,6 +102,12 @@ fn join_and_run(
     for group in &order.groups {
         groups.push(cgroups::make(group).map_err(|(step, error)| failure(step, &error))?);
     }
+    for step in &setup.steps {
+        if let SetupStep::RestrictDevices { cgroup, program } = step {
+            let attached = common.device_programs.attach(cgroup, program);
+            attached.map_err(|error| failure(step.to_string(), &error.into()))?;
+        }
+    }
     // There is only one v2 hierarchy, so that at most one group belongs to it.
     groups.sort_by_key(|group| group.dir.is_none());
     let birthplace = groups.first().and_then(|group| group.dir.as_ref());
@@ -106,8 +119,13 @@ fn join_and_run(
     let argv = pointers(&program.argv);
     let env = pointers(&program.env);
     let candidates = pointers(&program.candidates);
+    // Mounts take locks of the whole host, so they shouldn't run with the task's small share of the CPU.
+    let others = joins.get(usize::from(birthplace.is_some())..).unwrap_or_default();
+    let is_late = birthplace.is_some() && setup.steps.contains(&SetupStep::CgroupNamespace);
+    let (early, late) = others.split_at(if is_late { 0 } else { others.len() });
     let mut plan = Plan {
-        joins: joins.get(usize::from(birthplace.is_some())..).unwrap_or_default(),
+        joins: early,
+        late_joins: late,
         sandbox: &files.sandbox,
         stdio: [files.stdin.as_ref().unwrap_or(&common.null), &files.stdout, &files.stderr],
         oom_score: common.oom_score.as_deref(),
@@ -126,7 +144,7 @@ fn join_and_run(
     };
     match plan.spawn(stack, birthplace.map(AsFd::as_fd)) {
         Err(error) if error.kind() == io::ErrorKind::Unsupported => {
-            plan.joins = &joins;
+            (plan.joins, plan.late_joins) = (&joins, &[]);
             plan.spawn(stack, None)
         }
         outcome => outcome,

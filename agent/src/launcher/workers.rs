@@ -29,6 +29,8 @@ use super::{
 const THREADS: usize = 2;
 /// With this many stuck threads, no further one is replaced.
 const THREADS_MAX: usize = 16;
+/// See [`Workers::has_backlog`].
+const BACKLOG: usize = 32;
 /// Stack size for the calls above the child's own stack.
 const THREAD_STACK: usize = 256 << 10;
 
@@ -213,6 +215,13 @@ impl Workers {
         self.slots.iter().any(|slot| slot.pid.load(Ordering::SeqCst) == pid)
     }
 
+    /// Whether enough isolated containers wait to occupy the threads for tens of milliseconds.
+    pub(super) fn has_backlog(&self) -> bool {
+        let queue = lock(&self.shared.queue);
+        let isolated = queue.starts.iter().take(BACKLOG).filter(|start| start.setup.is_some());
+        !queue.paused && isolated.count() == BACKLOG
+    }
+
     /// Whether a job is queued or in progress.
     pub(super) fn is_busy(&self) -> bool {
         let queue = lock(&self.shared.queue);
@@ -313,7 +322,7 @@ enum Job {
 /// Reads the requested files, then removes the cgroups unless they contain processes.
 fn clean_up(clean: Clean) -> Done {
     let Clean { container, groups, reports } = clean;
-    let read = |file: &Vec<u8>| std::fs::read(cgroups::path(file)).unwrap_or_default();
+    let read = |file: &Vec<u8>| cgroups::read_short(cgroups::path(file)).unwrap_or_default();
     let reports = reports.iter().map(read).collect();
     for dir in &groups {
         let dir = cgroups::path(dir);

@@ -1,13 +1,17 @@
-//! The devices that a container with an image may open: by v1's controller, or by an eBPF program in v2.
+//! The devices that a container with an image may open: by an eBPF program on its v2 cgroup, or else by
+//! v1's controller, which costs a further cgroup.
 
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
+use std::sync::OnceLock;
 
 use super::isolator::{Container, Isolator, Plan, c_text};
-use crate::launcher::setup::{MountSource, SetupStep};
+use crate::launcher::setup::{DevicePrograms, MountSource, SetupStep};
 
-#[derive(Debug)]
-pub(super) struct Devices;
+#[derive(Debug, Default)]
+pub(super) struct Devices {
+    has_bpf: OnceLock<bool>,
+}
 
 /// `None` matches every number.
 struct Rule<'a> {
@@ -47,15 +51,14 @@ impl Isolator for Devices {
             plan.mount(MountSource::Host(c_text(host)?), &c_text(inside)?);
         }
         let id = container.spec.container.as_str();
-        if container.cgroups.version("devices").is_some() {
+        let (unified, program) = (container.cgroups.unified(id), program(&rules));
+        let has_bpf = || *self.has_bpf.get_or_init(|| DevicePrograms::can_load(&program));
+        if container.cgroups.version("devices").is_some() && !(unified.is_some() && has_bpf()) {
             let allowed = rules.iter().map(|rule| ("devices.allow", rule.text()));
             let settings = [("devices.deny", "a".to_owned())].into_iter().chain(allowed).collect();
             container.cgroups.limit(&mut plan.cgroups, id, "devices", settings)?;
-        } else if let Some(cgroup) = container.cgroups.unified(id) {
-            plan.setup.steps.push(SetupStep::RestrictDevices {
-                cgroup: c_text(cgroup)?,
-                program: program(&rules),
-            });
+        } else if let Some(cgroup) = unified {
+            plan.setup.steps.push(SetupStep::RestrictDevices { cgroup: c_text(cgroup)?, program });
         }
         Ok(())
     }

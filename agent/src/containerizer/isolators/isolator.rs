@@ -15,6 +15,7 @@ use rustix::mount::MountFlags;
 use super::cgroups::{Cgroups, Isolation};
 use crate::containerizer::config::ContainerizerConfig;
 use crate::containerizer::live::LiveContainer;
+use crate::containerizer::overlay;
 use crate::containerizer::process_user::ProcessUser;
 use crate::containerizer::request::Request;
 use crate::containerizer::spec::LaunchSpec;
@@ -87,6 +88,12 @@ pub(crate) struct Plan {
 impl Container<'_> {
     pub(super) fn parent_has(&self, namespace: i32) -> bool {
         self.parent.is_some_and(|(_, state)| state.has(namespace))
+    }
+
+    /// See [`overlay::SCAFFOLD`].
+    pub(super) fn scaffold(&self) -> Result<PathBuf, String> {
+        let store = self.store.ok_or("the image store is not open")?;
+        Ok(store.layers_directory().join(overlay::SCAFFOLD))
     }
 
     /// The sandbox as the container sees it.

@@ -23,7 +23,7 @@ pub(crate) fn all(
         Box::new(pid::Pid),
         Box::new(ipc::Ipc),
         Box::new(name_files::NameFiles),
-        Box::new(devices::Devices),
+        Box::new(devices::Devices::default()),
         Box::new(stdio::Stdio),
         Box::new(volumes::Volumes),
         Box::new(rlimits::Rlimits),

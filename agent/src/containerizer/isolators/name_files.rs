@@ -1,9 +1,12 @@
 //! The host name, `/etc/hosts` and `/etc/resolv.conf`. The containers of a pod share them.
 
+use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr};
-use std::os::unix::fs::{PermissionsExt, chown};
-use std::path::Path;
+use std::os::unix::fs::{PermissionsExt, fchown};
+use std::path::{Path, PathBuf};
 use std::{fs, io};
+
+use meros_images::small_file;
 
 use super::isolator::{Container, Isolator, Plan, c_text};
 use crate::containerizer::request::Network;
@@ -33,27 +36,36 @@ impl Isolator for NameFiles {
         }
         plan.state.name_files = container.parent.and_then(|(_, parent)| parent.name_files.clone());
         let server = name_server(container, plan);
-        if hostname.is_some()
-            || server.is_some()
-            || !request.hosts.is_empty()
-            || !request.resolver.is_empty()
-        {
-            write(container, plan, hostname, server)
+        let changes_hosts = hostname.is_some() || !request.hosts.is_empty();
+        let mut directory = plan.state.name_files.clone();
+        // Docker's containers may write to all three. Mesos's get the host's read-only.
+        let has_all = changes_hosts || request.is_docker || directory.is_some();
+        if changes_hosts || server.is_some() || !request.resolver.is_empty() {
+            write(container, plan, hostname, server, has_all)
                 .map_err(|error| format!("write its /etc/hosts and resolv.conf: {error}"))?;
-            plan.state.name_files = Some(container.directory.to_owned());
+            directory = Some(container.directory.to_owned());
+            plan.state.name_files.clone_from(&directory);
         }
-        let (own, has_image) = (plan.state.name_files.clone(), plan.state.has_image);
-        for name in FILES.iter().filter(|_| own.is_some() || has_image) {
+        let has_image = plan.state.has_image;
+        for name in FILES {
             let target = Path::new("/etc").join(name);
-            let source = own.as_ref().map_or(target.clone(), |directory| directory.join(name));
-            let mount = plan.mount(MountSource::Own(c_text(&source)?), &c_text(target)?);
+            let own = own_file(directory.as_deref(), name);
+            if own.is_none() && !has_image {
+                continue;
+            }
+            let source = own.as_ref().unwrap_or(&target);
+            let mount = plan.mount(MountSource::Own(c_text(source)?), &c_text(&target)?);
             mount.read_only = own.is_none();
-            if !has_image || !source.exists() {
+            if !has_image || (own.is_none() && !target.exists()) {
                 mount.missing_target = Missing::Skip;
             }
         }
         Ok(())
     }
+}
+
+fn own_file(directory: Option<&Path>, name: &str) -> Option<PathBuf> {
+    Some(directory?.join(name)).filter(|file| file.exists())
 }
 
 /// The agent's DNS server, unless the container names its own or has its parent's.
@@ -72,10 +84,15 @@ fn write(
     plan: &Plan,
     hostname: Option<&str>,
     server: Option<Ipv4Addr>,
+    has_all: bool,
 ) -> io::Result<()> {
-    let inherited = plan.state.name_files.as_deref().unwrap_or(Path::new("/etc"));
-    let [mut name, mut hosts, mut resolver] =
-        FILES.map(|file| meros_images::small_file::read(&inherited.join(file)).unwrap_or_default());
+    let is_own = |name: &str| has_all || name == "resolv.conf";
+    let inherited = |name| {
+        let of_parent = own_file(plan.state.name_files.as_deref(), name);
+        small_file::read(&of_parent.unwrap_or_else(|| Path::new("/etc").join(name))).ok()
+    };
+    let [mut name, mut hosts, mut resolver] = FILES
+        .map(|name| Some(name).filter(|it| is_own(it)).and_then(inherited).unwrap_or_default());
     if container.request.network != Network::Inherited {
         hosts = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback".to_owned();
         resolver = reachable(&resolver);
@@ -103,11 +120,12 @@ fn write(
         wanted.push(("nameserver", server.to_string()));
     }
     fs::create_dir_all(container.directory)?;
-    for (file, text) in FILES.iter().zip([name, hosts, replace(&resolver, &wanted)]) {
-        let file = container.directory.join(file);
-        fs::write(&file, text)?;
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o644))?;
-        chown(file, container.user.id_offset, container.user.id_offset)?;
+    let files = FILES.into_iter().zip([name, hosts, replace(&resolver, &wanted)]);
+    for (file, text) in files.filter(|(name, _)| is_own(name)) {
+        let mut file = fs::File::create(container.directory.join(file))?;
+        file.write_all(text.as_bytes())?;
+        file.set_permissions(fs::Permissions::from_mode(0o644))?;
+        container.user.id_offset.map_or(Ok(()), |id| fchown(file, Some(id), Some(id)))?;
     }
     Ok(())
 }

@@ -2,24 +2,26 @@
 
 use std::ffi::CStr;
 
-use super::isolator::{Container, Isolator, Plan, file_system};
+use super::isolator::{Container, Isolator, Plan, c_text, file_system};
 use super::privileges::Privileges;
 use crate::launcher::setup::{Missing, MountSource};
 
 /// Root could change the host through these without any capability.
 const READ_ONLY: [&CStr; 5] =
     [c"/proc/bus", c"/proc/fs", c"/proc/irq", c"/proc/sys", c"/proc/sysrq-trigger"];
-const MASKED: [&CStr; 12] = [
-    c"/proc/acpi",
-    c"/proc/asound",
+const MASKED_FILES: [&CStr; 7] = [
     c"/proc/kcore",
     c"/proc/keys",
     c"/proc/key-users",
     c"/proc/latency_stats",
     c"/proc/sched_debug",
-    c"/proc/scsi",
     c"/proc/timer_list",
     c"/proc/timer_stats",
+];
+const MASKED_DIRECTORIES: [&CStr; 5] = [
+    c"/proc/acpi",
+    c"/proc/asound",
+    c"/proc/scsi",
     c"/sys/firmware",
     c"/sys/devices/virtual/powercap",
 ];
@@ -48,9 +50,13 @@ impl Isolator for Pid {
             plan.mount(file_system(c"proc", c""), c"/proc");
         }
         if plan.state.has_image {
-            for (source, paths) in
-                [(MountSource::Target, &READ_ONLY[..]), (MountSource::Mask, &MASKED)]
-            {
+            // A tmpfs for each would take several times as long.
+            let empty = MountSource::Own(c_text(container.scaffold()?.join("proc"))?);
+            for (source, paths) in [
+                (MountSource::Target, &READ_ONLY[..]),
+                (MountSource::Mask, &MASKED_FILES),
+                (empty, &MASKED_DIRECTORIES),
+            ] {
                 for path in paths {
                     let mount = plan.mount(source.clone(), path);
                     (mount.missing_target, mount.read_only) = (Missing::Skip, true);

@@ -49,14 +49,22 @@ impl Isolator for RootFileSystem {
 
 /// Runtimes such as the JVM size themselves by the cgroups that they see.
 fn show_limits(container: &Container<'_>, plan: &mut Plan) -> Result<(), String> {
-    let isolation = std::mem::take(&mut plan.cgroups);
+    let (isolation, mut has_points) = (std::mem::take(&mut plan.cgroups), false);
     for (index, (cgroup, hierarchy)) in container.cgroups.with_limits(&isolation).enumerate() {
         if index == 0 {
-            plan.setup.steps.push(SetupStep::CgroupNamespace);
+            plan.restrictions.push(SetupStep::CgroupNamespace);
             plan.state.namespaces |= libc::CLONE_NEWCGROUP;
         }
-        if index == 0 && hierarchy != Path::new("/sys/fs/cgroup") {
-            plan.mount(file_system(c"tmpfs", c"mode=755,size=4k"), c"/sys/fs/cgroup");
+        // The mount points of v1 are the same for all containers.
+        if let Ok(name) = hierarchy.strip_prefix("/sys/fs/cgroup")
+            && !name.as_os_str().is_empty()
+        {
+            let points = container.scaffold()?.join("sys");
+            overlay::ensure_directory(&points.join(name))
+                .map_err(|error| format!("make a mount point for its cgroups: {error}"))?;
+            if !std::mem::replace(&mut has_points, true) {
+                plan.mount(MountSource::Own(c_text(points)?), c"/sys/fs/cgroup").read_only = true;
+            }
         }
         plan.mount(MountSource::Own(c_text(cgroup)?), &c_text(hierarchy)?).read_only = true;
     }

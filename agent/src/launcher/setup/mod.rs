@@ -2,14 +2,17 @@
 //!
 //! Isolators choose the `steps`, and the launcher only executes them: `mounts` builds the file system,
 //! `process` does the rest. The child shares the launcher's memory, so nothing there allocates or locks.
+//! Only `devices` runs before the child exists.
 //!
 //! All mounts are made in the container's own namespace, so the kernel removes them with its last process.
 
 mod steps;
 
+mod devices;
 mod mounts;
 mod process;
 
+pub(crate) use devices::DevicePrograms;
 pub(super) use mounts::read_only_view;
 pub(crate) use process::Child;
 pub(crate) use steps::{

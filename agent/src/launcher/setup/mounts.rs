@@ -62,6 +62,12 @@ impl Root {
     fn try_mount(&self, mount: &Mount, parent: Option<BorrowedFd<'_>>) -> Result<()> {
         let target = |is_directory| self.target(&mount.target, is_directory, mount.missing_target);
         let tree = match &mount.source {
+            // Nothing is cloned in vain.
+            MountSource::Own(path) if mount.missing_target == Missing::Skip => {
+                let target = target(false)?;
+                let tree = clone_tree(open(CWD, path, ResolveFlags::empty())?)?;
+                return bind(tree, mount.read_only, |_| Ok(target));
+            }
             MountSource::Own(path) => clone_tree(open(CWD, path, ResolveFlags::empty())?)?,
             MountSource::Host(path) => {
                 clone_tree(self.as_user(|| open(CWD, path, ResolveFlags::NO_MAGICLINKS))?)?
@@ -75,23 +81,25 @@ impl Root {
                 )?)?
             }
             MountSource::OfParent(path) => clone_tree_of(parent.ok_or(Errno::SRCH)?, path)?,
-            MountSource::Target => clone_tree(target(false)?)?,
+            MountSource::Target => {
+                let target = target(false)?;
+                return bind(clone_tree(&target)?, mount.read_only, |_| Ok(target));
+            }
             MountSource::FileSystem { kind, flags, options } => {
                 let mut flags = MountFlags::from_bits_retain(*flags);
                 flags.set(MountFlags::RDONLY, mount.read_only);
                 return mount_new(target(true)?, kind, flags, options);
             }
-            MountSource::Mask => match target(false)? {
-                target if is_directory(&target)? => {
+            MountSource::Mask => {
+                let target = target(false)?;
+                if is_directory(&target)? {
                     return mount_new(target, c"tmpfs", MountFlags::RDONLY, c"");
                 }
-                _ => clone_tree(open(CWD, c"/dev/null", ResolveFlags::empty())?)?,
-            },
+                let tree = clone_tree(open(CWD, c"/dev/null", ResolveFlags::empty())?)?;
+                return bind(tree, mount.read_only, |_| Ok(target));
+            }
         };
-        if mount.read_only {
-            make_read_only(&tree, libc::AT_RECURSIVE)?;
-        }
-        attach(&tree, target(is_directory(&tree)?)?)
+        bind(tree, mount.read_only, |tree| target(is_directory(tree)?))
     }
 
     /// A file is mounted over a link and not where that points: `/etc/resolv.conf` often dangles.
@@ -217,7 +225,7 @@ fn mount_new(target: OwnedFd, kind: &CStr, flags: MountFlags, options: &CStr) ->
     mount::mount(kind, c".", kind, flags, options)
 }
 
-fn clone_tree(source: OwnedFd) -> Result<OwnedFd> {
+fn clone_tree(source: impl AsFd) -> Result<OwnedFd> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_RECURSIVE
@@ -231,6 +239,17 @@ fn clone_tree_of(process: BorrowedFd<'_>, path: &CStr) -> Result<OwnedFd> {
     move_into_thread_name_spaces(process, ThreadNameSpaceType::MOUNT)?;
     let tree = open(CWD, path, ResolveFlags::NO_SYMLINKS).and_then(clone_tree);
     move_into_link_name_space(own.as_fd(), None).and(tree)
+}
+
+fn bind(
+    tree: OwnedFd,
+    read_only: bool,
+    target: impl FnOnce(&OwnedFd) -> Result<OwnedFd>,
+) -> Result<()> {
+    if read_only {
+        make_read_only(&tree, libc::AT_RECURSIVE)?;
+    }
+    attach(&tree, target(&tree)?)
 }
 
 fn attach(tree: &OwnedFd, target: OwnedFd) -> Result<()> {

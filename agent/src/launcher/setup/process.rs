@@ -50,7 +50,8 @@ impl<'a> Child<'a> {
             SetupStep::CgroupNamespace => unsafe {
                 thread::unshare_unsafe(thread::UnshareFlags::NEWCGROUP)
             },
-            SetupStep::RestrictDevices { cgroup, program } => restrict_devices(cgroup, program),
+            // Done before the child existed.
+            SetupStep::RestrictDevices { .. } => Ok(()),
             SetupStep::DetachMounts => mount::mount_change(
                 c"/",
                 MountPropagationFlags::REC | MountPropagationFlags::DOWNSTREAM,
@@ -179,36 +180,4 @@ fn load_filter(filter: &[Instruction]) -> Result<()> {
         libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program)
     })
     .map(drop)
-}
-
-#[expect(unsafe_code, reason = "bpf(2) has no safe wrapper among our dependencies")]
-fn restrict_devices(cgroup: &CStr, program: &[u64]) -> Result<()> {
-    const PROG_LOAD: i32 = 5;
-    const PROG_ATTACH: i32 = 8;
-    const PROG_TYPE_CGROUP_DEVICE: u32 = 15;
-    const CGROUP_DEVICE: i32 = 6;
-    const ALLOW_MULTI: i32 = 2;
-    #[repr(C)]
-    struct Load {
-        kind: u32,
-        length: u32,
-        instructions: u64,
-        license: u64,
-    }
-
-    let cgroup = fs::open(cgroup, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-    let load = Load {
-        kind: PROG_TYPE_CGROUP_DEVICE,
-        length: program.len() as u32,
-        instructions: program.as_ptr().expose_provenance() as u64,
-        license: c"Apache-2.0".as_ptr().expose_provenance() as u64,
-    };
-    // SAFETY: both arguments are prefixes of `union bpf_attr`, with their sizes. Exec closes the descriptor.
-    unsafe {
-        let loaded =
-            check(libc::syscall(libc::SYS_bpf, PROG_LOAD, &raw const load, size_of::<Load>()))?;
-        let attach = [cgroup.as_raw_fd(), loaded as i32, CGROUP_DEVICE, ALLOW_MULTI];
-        check(libc::syscall(libc::SYS_bpf, PROG_ATTACH, attach.as_ptr(), size_of_val(&attach)))
-            .map(drop)
-    }
 }
