@@ -1,5 +1,7 @@
 //! How a task finds others by name.
 
+use std::collections::HashMap;
+
 use meros_agent_services::Resolver;
 use meros_proto::v1;
 use meros_proto::v1::container_info::docker_info::Network;
@@ -18,17 +20,21 @@ pub(super) fn search_domains(task: &v1::TaskInfo, framework: &v1::FrameworkInfo)
 /// Puts this host's virtual addresses into the variables of links. A name that has none yet stays.
 pub(super) fn resolve_links(command: &mut v1::CommandInfo, resolver: &Resolver) {
     let Some(v1::Environment { variables }) = command.environment.as_mut() else { return };
-    for index in 0..variables.len() {
-        let Some(prefix) = variables[index].name().strip_suffix("_ADDR") else { continue };
-        let Some(alias) = prefix.rfind("_PORT_").map(|end| prefix[..end].to_owned()) else {
-            continue;
-        };
-        let (prefix, name) = (prefix.to_owned(), variables[index].value().to_owned());
-        let Some(address) = resolver.virtual_address(&format!("{name}.")) else { continue };
-        let related = [format!("{prefix}_ADDR"), format!("{alias}_PORT"), prefix];
-        for variable in variables.iter_mut().filter(|it| related.iter().any(|own| own == it.name()))
+    let mut replacements = HashMap::new();
+    for variable in variables.iter() {
+        if let Some(port) = variable.name().strip_suffix("_ADDR")
+            && let Some((alias, _)) = port.rsplit_once("_PORT_")
+            && let Some(address) = resolver.virtual_address(&format!("{}.", variable.value()))
         {
-            variable.value = Some(variable.value().replace(&name, &address.to_string()));
+            // `ALIAS_PORT` repeats the first port.
+            for name in [variable.name().to_owned(), port.to_owned(), format!("{alias}_PORT")] {
+                replacements.entry(name).or_insert_with(|| (variable.value().to_owned(), address));
+            }
+        }
+    }
+    for variable in variables {
+        if let Some((service, address)) = replacements.get(variable.name()) {
+            variable.value = Some(variable.value().replace(service, &address.to_string()));
         }
     }
 }

@@ -12,6 +12,8 @@ use crate::path_id::PathId;
 /// Of an app or pod: `APP[:ALIAS]`, separated by commas. A name without `/` is in its own group.
 pub const LINKS: &str = "MEROS_LINKS";
 const LINKS_MAX: usize = 64;
+/// Of each linked app's environment. Variables beyond it are left out.
+const ENV_BYTES_MAX: usize = 16 << 10;
 
 /// The labels for a spec's port at `index`, from its service port and the labels of marathon-lb.
 pub(super) fn port_labels(spec: &RunSpec, index: usize) -> BTreeMap<String, String> {
@@ -69,7 +71,13 @@ pub(crate) fn link_variables(
         let prefix = escape(alias);
         variables.push((format!("{prefix}_NAME"), format!("{}/{alias}", spec.id)));
         let env = root.apps.get(&id).into_iter().flat_map(|linked| &linked.env);
-        let env = env.filter(|(name, _)| !["HOME", "PATH"].contains(&name.as_str()));
+        let mut room = ENV_BYTES_MAX;
+        let env = env.filter(|(name, _)| !["HOME", "PATH"].contains(&name.as_str())).filter(
+            |(name, value)| {
+                let size = prefix.len() + name.len() + value.len();
+                room.checked_sub(size).map(|left| room = left).is_some()
+            },
+        );
         variables.extend(env.map(|(name, value)| (format!("{prefix}_ENV_{name}"), value.clone())));
         let mut ports = BTreeMap::new();
         for port in root.apps.get(&id).into_iter().flat_map(|linked| linked.port_requests()) {
@@ -141,6 +149,7 @@ mod tests {
         let mut db = labelled("/shop/db", &[]);
         db.ports[0].labels.insert("VIP_0".into(), "/shop/db:5432".into());
         db.env = [("PATH", "/bin"), ("USER", "shop")].map(|(k, v)| (k.into(), v.into())).into();
+        db.env.insert("LARGE".into(), "x".repeat(ENV_BYTES_MAX));
         let mut root = Root::default();
         root.apps.insert(db.id.clone(), Arc::new(db));
         let web = labelled("/shop/web", &[(LINKS, "db:my-sql, /gone")]);
