@@ -47,8 +47,11 @@ class Conversation:
 
     def nudge(self):
         """Makes the master send an event, so that the library processes the previous one."""
-        if self.client.streamId and self.client.frameworkId:
-            self.client.get_driver().reconcile([{"task_id": {"value": "nobody"}}])
+        client = self.client
+        if client.streamId and client.frameworkId:
+            # During a reconnection, get_driver() would keep the old stream's id for good.
+            driver = MesosClient.SchedulerDriver(client.mesos_url, client.frameworkId, client.streamId)
+            driver.reconcile([{"task_id": {"value": "nobody"}}])
 
     def status(self, task, state):
         while True:
