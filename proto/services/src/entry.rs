@@ -1,4 +1,4 @@
-//! An endpoint as a table keeps it: encoded, which takes a third of the memory.
+//! An endpoint as a table keeps it: encoded, to save memory.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -46,7 +46,7 @@ impl Entry {
         filter.all || (filter.routed && self.is_routed) || (!groups.is_empty() && is_served())
     }
 
-    /// Decodes it, in about a microsecond.
+    /// Decodes it.
     pub fn endpoint(&self) -> Endpoint {
         let others =
             Endpoint::decode(&self.bytes[self.key_length as usize..]).expect("we encoded it");
