@@ -226,7 +226,11 @@ async fn change_all(
     let restores = mode != Mode::Replace && matches!(wanted, [one] if one.body.version.is_some());
     let change = |view: &View| {
         let mut puts = puts(api, request, view, wanted, mode)?;
-        Ok(puts.pop_if(|_| restores).map_or(RootChange::PutApps(puts), RootChange::RestoreApp))
+        Ok(if restores {
+            RootChange::RestoreApp(puts.remove(0))
+        } else {
+            RootChange::PutApps(puts)
+        })
     };
     from_snapshot(api, request, change).await.inspect(|done| announce(api, request, done))
 }

@@ -29,7 +29,7 @@ pub const NETWORK_SCOPE: &str = "network-scope";
 
 const WEIGHT_MAX: u32 = 1_000;
 /// The most items of a list, and the most virtual addresses of a port.
-const ITEMS_MAX: usize = 32;
+pub const ITEMS_MAX: usize = 32;
 
 /// Applies a label to a port, if it is one of ours.
 ///

@@ -7,8 +7,8 @@ use super::node::Node;
 use super::project::Project;
 use super::report::{Checked, Report};
 
-/// A port takes 32 virtual addresses, and one is the app's own.
-const ALIASES_MAX: usize = 31;
+/// One of a port's virtual addresses is the app's own.
+const ALIASES_MAX: usize = meros_services::labels::ITEMS_MAX - 1;
 
 /// A project's name from that of its folder, as Docker Compose makes it.
 pub(super) fn of_folder(folder: &str) -> String {

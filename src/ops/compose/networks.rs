@@ -8,7 +8,7 @@ use super::names::Names;
 use super::node::Node;
 use super::project::Project;
 use super::report::{Checked, Report};
-use super::storage::is_external;
+use super::storage::docker_name;
 
 const MEMBER_KEYS_IGNORED: &str = "ipv4_address ipv6_address link_local_ips mac_address priority \
     gw_priority driver_opts interface_name";
@@ -36,16 +36,13 @@ pub(super) fn joined<'a>(
 
 /// Has Docker's name for the network, so that projects share the same networks as there.
 fn group(project: &Project, key: &str, at: &Node, report: &mut Report) -> Checked<String> {
-    let own = format!("{}_{key}", project.name);
-    let (name, at) = match project.root.get("networks").and_then(|all| all.entry(key)) {
-        Some(network) => {
-            check(network, report)?;
-            let given = network.text_at("name")?.or(network.text_at("external.name")?);
-            (given.unwrap_or(if is_external(network)? { key } else { &own }), network)
-        }
-        None if key == "default" => (&*own, at),
+    let network = project.root.get("networks").and_then(|all| all.entry(key));
+    match network {
+        Some(network) => check(network, report)?,
+        None if key == "default" => {}
         None => return Err(at.message("isn't defined in the top-level 'networks'")),
-    };
+    }
+    let (name, at) = (docker_name(project, key, network)?, network.unwrap_or(at));
     let label = name.to_ascii_lowercase().replace('.', "-");
     match is_valid(&label) {
         true => Ok(format!("/{label}")),

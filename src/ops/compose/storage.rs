@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 
 use super::node::{Node, switch};
-use super::project::read_bytes;
+use super::project::{Project, read_bytes};
 use super::report::Checked;
 use super::service::Service;
 use crate::ops::app::draft::push;
@@ -161,11 +161,7 @@ fn named(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
     if let Some(size) = volume.parse_at(SIZE, mebibytes)? {
         return persistent(service, mount, volume, size);
     }
-    let name = match volume.text_at("name")?.or(volume.text_at("external.name")?) {
-        Some(name) => name.to_owned(),
-        None if is_external(volume)? => key.to_owned(),
-        None => format!("{}_{key}", project.name),
-    };
+    let name = docker_name(project, key, Some(volume))?;
     let driver = volume.text_at("driver")?.unwrap_or("local");
     let options = volume.entries_at("driver_opts")?;
     if driver == "local" && options.is_empty() {
@@ -300,8 +296,25 @@ fn definition<'a>(
     })
 }
 
+/// Docker's name for a volume or network of the project.
+pub(super) fn docker_name(
+    project: &Project,
+    key: &str,
+    definition: Option<&Node>,
+) -> Checked<String> {
+    if let Some(node) = definition {
+        if let Some(name) = node.text_at("name")?.or(node.text_at("external.name")?) {
+            return Ok(name.to_owned());
+        }
+        if is_external(node)? {
+            return Ok(key.to_owned());
+        }
+    }
+    Ok(format!("{}_{key}", project.name))
+}
+
 /// `external: true`, or the older `external: {name: NAME}`.
-pub(super) fn is_external(node: &Node) -> Checked<bool> {
+fn is_external(node: &Node) -> Checked<bool> {
     node.get("external")
         .map_or(Ok(false), |it| if it.is_map() { Ok(true) } else { it.parse(switch) })
 }

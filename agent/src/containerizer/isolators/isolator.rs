@@ -90,10 +90,13 @@ impl Container<'_> {
         self.parent.is_some_and(|(_, state)| state.has(namespace))
     }
 
+    pub(super) fn open_store(&self) -> Result<&Store, &'static str> {
+        self.store.ok_or("the image store is not open")
+    }
+
     /// See [`overlay::SCAFFOLD`].
     pub(super) fn scaffold(&self) -> Result<PathBuf, String> {
-        let store = self.store.ok_or("the image store is not open")?;
-        Ok(store.layers_directory().join(overlay::SCAFFOLD))
+        Ok(self.open_store()?.layers_directory().join(overlay::SCAFFOLD))
     }
 
     /// The sandbox as the container sees it.

@@ -79,7 +79,7 @@ pub(super) fn mount_image(
     image: &Image,
     directory: &Path,
 ) -> Result<PathBuf, String> {
-    let store = container.store.ok_or("the image store is not open")?;
+    let store = container.open_store()?;
     let (root, layers) = (directory.join(overlay::UPPER), store.layers_directory());
     let step = || -> io::Result<SetupStep> {
         if store.format().overlay {

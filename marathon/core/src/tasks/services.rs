@@ -70,17 +70,17 @@ pub(crate) fn link_variables(
     for (id, alias) in links(spec).unwrap_or_default() {
         let prefix = escape(alias);
         variables.push((format!("{prefix}_NAME"), format!("{}/{alias}", spec.id)));
-        let env = root.apps.get(&id).into_iter().flat_map(|linked| &linked.env);
+        let Some(linked) = root.apps.get(&id) else { continue };
         let mut room = ENV_BYTES_MAX;
-        let env = env.filter(|(name, _)| !["HOME", "PATH"].contains(&name.as_str())).filter(
-            |(name, value)| {
-                let size = prefix.len() + name.len() + value.len();
-                room.checked_sub(size).map(|left| room = left).is_some()
-            },
-        );
-        variables.extend(env.map(|(name, value)| (format!("{prefix}_ENV_{name}"), value.clone())));
+        for (name, value) in &linked.env {
+            let size = prefix.len() + name.len() + value.len();
+            if size <= room && name != "HOME" && name != "PATH" {
+                room -= size;
+                variables.push((format!("{prefix}_ENV_{name}"), value.clone()));
+            }
+        }
         let mut ports = BTreeMap::new();
-        for port in root.apps.get(&id).into_iter().flat_map(|linked| linked.port_requests()) {
+        for port in linked.port_requests() {
             let values = port.labels.iter().filter(|(key, _)| labels::is_virtual_address(key));
             let Some(address) = values.map(|it| it.1).find_map(|it| labels::virtual_address(it))
             else {
