@@ -153,10 +153,11 @@ fn label_change(text: &str) -> Result<(String, Option<String>), &'static str> {
 
 async fn label(Order::Label { which, changes }: Order) -> Result<(), Failure> {
     let master = Api::master(which.master());
-    let id = drain::find(&master, which.agent()).await?.id;
+    let id = which.find(&master).await?.id;
     let body = serde_json::json!({"agent_id": id, "labels": BTreeMap::from_iter(changes)});
     master.call(meros_sdk::http::Method::POST, "/agents/labels", Some(&body)).await?;
-    outln!("{id}  {}", super::terminal::escape(&attributes(&drain::find(&master, &id).await?)));
+    let labelled = Agents::of(&master).await?.find(&id).map(attributes).unwrap_or_default();
+    outln!("{id}  {}", super::terminal::escape(&labelled));
     Ok(())
 }
 

@@ -2,13 +2,16 @@
 
 pub(super) mod apply;
 pub(super) mod change;
+pub(super) mod collision;
 mod definitions;
 pub(super) mod deployments;
 pub(super) mod draft;
 mod health;
+mod listening;
 mod mounts;
 pub(super) mod pods;
 pub(super) mod ports;
+pub(super) mod removal;
 mod rollback;
 mod run;
 mod settings;
@@ -27,7 +30,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::app_state::{AppState, items};
+use super::app_state::{AppState, items, text};
 use super::listing::Listing;
 use super::table::Table;
 use super::terminal::escape;
@@ -52,7 +55,7 @@ enum Verb {
     /// unless options say otherwise.
     #[command(after_long_help = "\
 Examples:
-  meros app run --name web --replicas 5 -p 80:80 nginx
+  meros app run --name web --replicas 5 -p 8000:80 nginx
   meros app run --name cache --constraint rack==r1 -m 1g redis redis-server --save ''
   meros app run --name clock --cmd 'while date; do sleep 1; done'")]
     Run(Box<run::Flags>),
@@ -62,7 +65,7 @@ Examples:
     #[command(after_long_help = "\
 Examples:
   meros app update web --image nginx:1.29 --parallelism 2
-  meros app update web --env LOG=debug --env-rm TRACE --publish-rm 8080
+  meros app update web --env LOG=debug --env-rm TRACE --publish-rm 80
   meros app update web -- nginx-debug -g 'daemon off;'")]
     Update(Box<update::Flags>),
     /// Create the apps and pods of JSON files, or change them where they exist
@@ -127,12 +130,10 @@ Examples:
         #[command(flatten)]
         change: Change,
     },
-    /// End all instances of an app and delete it, with its persistent volumes
+    /// End all instances of an app and delete it, with the data in its persistent volumes
     Remove {
         /// The app's id
         id: String,
-        #[command(flatten)]
-        confirmation: names::Confirmation,
         #[command(flatten)]
         change: Change,
     },
@@ -180,10 +181,11 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         }
         Verb::Restart { id, change } => post(&id, "/restart", change).await,
         Verb::Rebalance { id, change } => post(&id, "/rebalance", change).await,
-        Verb::Remove { id: wanted, confirmation, change } => {
-            let id = change.app_id(&wanted).await?;
-            confirmation.check(&definitions::absolute_id("/", &wanted), &id)?;
-            change.make(ChangeRequest::for_app(Method::DELETE, &id, None)).await
+        Verb::Remove { id: wanted, change } => {
+            let app = read_app(&Api::marathon(&change.cluster.marathon), &wanted).await?;
+            let id = text(&app["id"]);
+            change.confirmation.ask_or_refuse(&definitions::absolute_id("/", &wanted), id)?;
+            removal::remove(change, path(id), &app).await
         }
     }
 }
@@ -295,13 +297,12 @@ async fn read_app(marathon: &Api, wanted: &str) -> Result<Value, Failure> {
                 .await
                 .is_ok_and(|pod| pod.is_object())
             {
-                let hint = "`meros pods` shows it, `meros app deploy` changes it, `meros deployments rollback` undoes a change";
+                let hint = "`meros pods` shows it, `meros app deploy` changes it, `meros deployments rollback` undoes a change, `meros pods remove` removes it";
                 return Err(Failure::new(format!("{} is a pod", escape(wanted))).hint(hint));
             }
             let all = marathon.get::<AppList>("/v2/apps").await?.apps;
             let id = definitions::absolute_id("/", wanted);
             found = names::find(("app", "app list"), &id, all, |app| vec![&app.id])?;
-            errln!("{} means {}", escape(wanted), escape(&found.id));
             read(&found.id).await?
         }
         answer => answer?,
@@ -312,6 +313,9 @@ async fn read_app(marathon: &Api, wanted: &str) -> Result<Value, Failure> {
 /// The same with the app's entry in the launch queue.
 async fn find(marathon: &Api, wanted: &str) -> Result<AppState, Failure> {
     let app = read_app(marathon, wanted).await?;
+    if app["id"] != definitions::absolute_id("/", wanted) {
+        errln!("{} means {}", escape(wanted), escape(text(&app["id"])));
+    }
     let queue: Value = marathon.get("/v2/queue?embed=lastUnusedOffers").await?;
     let queued = items(&queue["queue"]).find(|item| item["app"]["id"] == app["id"]);
     Ok(AppState { queued: queued.cloned().unwrap_or_default(), app })

@@ -59,6 +59,16 @@ impl AppState {
         Some(self.serving().count() as u64) >= self.app["instances"].as_u64()
     }
 
+    /// Whether exactly the requested tasks exist and serve, so that a deployment has nothing left to do.
+    pub(super) fn is_settled(&self) -> bool {
+        let is_global = self.app["labels"]["MEROS_GLOBAL"] == "true";
+        // The status of a pod doesn't tell old instances from new ones.
+        self.app["versionInfo"].is_object()
+            && self.is_as_requested()
+            && self.reasons().is_empty()
+            && (is_global || self.app["instances"] == self.serving().count())
+    }
+
     /// Whether tasks of an earlier definition run that no deployment will replace.
     pub(super) fn is_outdated(&self) -> bool {
         let is_old = |task| !self.is_current(task) && task["state"] == "TASK_RUNNING";

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::agents::{Agent, Agents, State};
 use super::terminal::escape;
-use super::{Api, Cluster, Failure, number};
+use super::{Api, Cluster, Confirmation, Failure, names, number};
 
 /// How often the progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -36,13 +36,15 @@ pub(crate) struct Which {
     #[arg(value_name = "AGENT")]
     agent: String,
     #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
     cluster: Cluster,
 }
 
 /// Drains the agent, and waits until it is drained.
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.which.cluster.master);
-    let agent = find(&master, &flags.which.agent).await?;
+    let agent = flags.which.find(&master).await?;
     let mut drain = json!({ "agent_id": { "value": agent.id }, "mark_gone": flags.gone });
     if let Some(grace) = flags.grace {
         drain["max_grace_period"] =
@@ -60,7 +62,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
 /// Reactivates the agent.
 pub(crate) async fn reactivate(which: Which) -> Result<(), Failure> {
     let master = Api::master(&which.cluster.master);
-    let agent = find(&master, &which.agent).await?;
+    let agent = which.find(&master).await?;
     let order_of = json!({ "agent_id": { "value": agent.id } });
     order(&master, &json!({ "type": "REACTIVATE_AGENT", "reactivate_agent": order_of })).await?;
     outln!("agent {} on {} is offered again", agent.id, escape(&agent.hostname));
@@ -72,9 +74,10 @@ async fn order(master: &Api, call: &Value) -> Result<Value, Failure> {
 }
 
 impl Which {
-    /// The agent's id or host name.
-    pub(super) fn agent(&self) -> &str {
-        &self.agent
+    /// Finds the agent by its id, the end of its id, its host name or its address.
+    pub(super) async fn find(&self, master: &Api) -> Result<Agent, Failure> {
+        let all = Agents::of(master).await?.slaves;
+        names::find_to_change(("agent", "agents"), &self.agent, all, names_of, self.confirmation)
     }
 
     /// The master's address.
@@ -83,17 +86,9 @@ impl Which {
     }
 }
 
-/// Finds an agent by its id, the end of its id, its host name or its address.
-pub(super) async fn find(master: &Api, wanted: &str) -> Result<Agent, Failure> {
-    let all = Agents::of(master).await?.slaves;
-    super::names::find(("agent", "agents"), wanted, all, |agent| {
-        vec![
-            &agent.id,
-            agent.id.rsplit('-').next().unwrap_or_default(),
-            &agent.hostname,
-            agent.address(),
-        ]
-    })
+fn names_of(agent: &Agent) -> Vec<&str> {
+    let (end, address) = (agent.id.rsplit('-').next().unwrap_or_default(), agent.address());
+    vec![&agent.id, end, &agent.hostname, address]
 }
 
 /// Prints the resources in use whenever they change, until the agent is drained.

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use super::agents::Agents;
 use super::events::Records;
 use super::tasks::Tasks;
-use super::{Api, Cluster, Failure, logs};
+use super::{Api, Cluster, Confirmation, Failure, logs};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
@@ -35,6 +35,8 @@ pub(crate) struct Flags {
     #[arg(short, long)]
     user: Option<String>,
     #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
     cluster: Cluster,
 }
 
@@ -52,6 +54,8 @@ pub(crate) struct AttachFlags {
     #[arg(long)]
     sig_proxy: bool,
     #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
     cluster: Cluster,
 }
 
@@ -68,7 +72,7 @@ struct Remote {
 const DETACH_KEYS: [u8; 2] = [0x10, 0x11];
 
 pub(crate) async fn attach(flags: AttachFlags) -> Result<(), Failure> {
-    let (agent, id) = locate(&flags.cluster, &flags.task).await?;
+    let (agent, id) = locate(&flags.cluster, &flags.task, flags.confirmation).await?;
     let call =
         json!({"type": "ATTACH_CONTAINER_OUTPUT", "attach_container_output": {"container_id": id}});
     let input = if flags.interactive { read_input(true) } else { mpsc::channel(1).1 };
@@ -85,7 +89,7 @@ pub(crate) async fn attach(flags: AttachFlags) -> Result<(), Failure> {
 }
 
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
-    let (agent, parent) = locate(&flags.cluster, &flags.task).await?;
+    let (agent, parent) = locate(&flags.cluster, &flags.task, flags.confirmation).await?;
     let id = json!({"value": uuid::Uuid::new_v4().to_string(), "parent": parent});
     let command = json!({"shell": false, "value": flags.command[0], "arguments": flags.command, "user": flags.user});
     let mut launch = json!({"container_id": id, "command": command});
@@ -148,14 +152,26 @@ async fn exit_with_status(agent: &Api, id: &Value) -> Result<(), Failure> {
 }
 
 /// The task's agent and container.
-async fn locate(cluster: &Cluster, name: &str) -> Result<(Api, Value), Failure> {
+async fn locate(
+    cluster: &Cluster,
+    name: &str,
+    confirmation: Confirmation,
+) -> Result<(Api, Value), Failure> {
     let master = Api::master(&cluster.master);
     let tasks = logs::find(Tasks::of(&master).await?.tasks, name, false)
         .map_err(|failure| failure.hint("`meros tasks` lists them"))?;
     let agents = Agents::of(&master).await?;
     let mut running = tasks.iter().filter(|task| task.state == "TASK_RUNNING");
-    let found = running.find_map(|task| Some((agents.find(&task.slave_id)?, task.container()?)));
-    let (agent, container) = found.ok_or_else(|| Failure::new(format!("{name} isn't running")))?;
+    let found =
+        running.find_map(|task| Some((task, agents.find(&task.slave_id)?, task.container()?)));
+    let (task, agent, container) =
+        found.ok_or_else(|| Failure::new(format!("{name} isn't running")))?;
+    if let Some((app, _)) = task.id.split_once(".instance-") {
+        let wanted = super::tasks::in_task_id(name);
+        if app != wanted && app.contains(&*wanted) {
+            confirmation.change_by_short_name(name, &format!("/{}", app.replace('_', "/")))?;
+        }
+    }
     Ok((Api::agent(agent.address()).without_timeout(), container.clone()))
 }
 

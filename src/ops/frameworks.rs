@@ -6,9 +6,9 @@ use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::Confirmation;
 use super::agents::Agents;
 use super::listing::{Amounts, Listing, OrderOrList};
-use super::names::Confirmation;
 use super::table::Table;
 use super::terminal::escape;
 use super::{Api, Failure, elapsed, number};
@@ -89,7 +89,7 @@ async fn teardown(master: &Api, wanted: &str, confirmation: Confirmation) -> Res
     let found = find(&all, wanted)?;
     let (id, name) = (&found["id"], found["name"].as_str().unwrap_or_default());
     if id != wanted {
-        confirmation.check(wanted, name)?;
+        confirmation.ask_or_refuse(wanted, name)?;
     }
     let call = serde_json::json!({"type": "TEARDOWN", "teardown": {"framework_id": {"value": id}}});
     master.call(meros_sdk::http::Method::POST, "/api/v1", Some(&call)).await?;
@@ -97,10 +97,17 @@ async fn teardown(master: &Api, wanted: &str, confirmation: Confirmation) -> Res
     Ok(())
 }
 
-/// Resolves a framework's id or unique name to its id.
+/// Resolves the id or unique name of a framework that hasn't ended to its id.
 pub(super) async fn id_of(master: &Api, wanted: &str) -> Result<String, Failure> {
     let all: Value = master.get("/frameworks").await?;
-    Ok(find(&all, wanted)?["id"].as_str().unwrap_or_default().to_owned())
+    let found = find(&all, wanted)?;
+    let id = found["id"].as_str().unwrap_or_default();
+    if !super::app_state::items(&all["frameworks"]).any(|active| active["id"] == id) {
+        let name = found["name"].as_str().unwrap_or(id);
+        let hint = format!("`meros frameworks show {name}` shows what it ran");
+        return Err(Failure::new(format!("the framework {name} has ended")).hint(hint));
+    }
+    Ok(id.to_owned())
 }
 
 async fn show(wanted: &str, listing: &Listing) -> Result<(), Failure> {

@@ -51,6 +51,8 @@ pub(crate) struct Which {
     #[arg(value_name = "MASTER")]
     which: String,
     #[command(flatten)]
+    confirmation: super::Confirmation,
+    #[command(flatten)]
     cluster: Cluster,
 }
 
@@ -86,15 +88,20 @@ pub(crate) async fn order(order: Order) -> Result<(), Failure> {
         Order::RenewCa { cluster } => return renew_authority(&cluster).await,
         Order::Recover { master, others_are_lost } => return recover(&master, others_are_lost),
     };
-    let Which { which, cluster } = which;
+    let Which { which, confirmation, cluster } = which;
     let master = Api::master(&cluster.master);
     let all = master.get::<Masters>("/masters").await?.masters;
     let found =
-        super::names::find(("master", "masters"), &which, all, |it| vec![&it.id, &it.address])?;
+        super::names::find_to_change(("master", "masters"), &which, all, names_of, confirmation)?;
     let (path, body) = (format!("/masters/{path}"), json!({ "master": found.id }));
     master.call(Method::POST, &path, Some(&body)).await?;
     outln!("master {} {done}", found.address);
     Ok(())
+}
+
+fn names_of(master: &Master) -> Vec<&str> {
+    let host = master.address.rsplit_once(':').map(|(host, _)| host);
+    [&*master.id, &*master.address].into_iter().chain(host).collect()
 }
 
 async fn renew_authority(cluster: &Cluster) -> Result<(), Failure> {

@@ -7,6 +7,7 @@ mod app_state;
 mod backup;
 pub(crate) mod completion;
 mod compose;
+mod confirmation;
 mod constraints;
 pub(crate) mod context;
 mod debug;
@@ -47,6 +48,7 @@ use std::time::Duration;
 use clap::{ArgMatches, FromArgMatches, Subcommand};
 
 pub(crate) use api::Api;
+use confirmation::Confirmation;
 pub(crate) use failure::Failure;
 pub(crate) use format::Format;
 use listing::{Listing, OrderOrList};

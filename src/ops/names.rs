@@ -1,39 +1,11 @@
 //! Finds what a user means by an id, a name, or a unique beginning of one.
 
-use std::io::IsTerminal as _;
-
 use meros_proto::spelling::suggestion;
 
-use super::Failure;
-use super::terminal::escape;
+use super::{Confirmation, Failure};
 
-/// Protects removals by a short name: a repeated `remove web` must not hit `web-shop`.
-#[derive(Debug, Clone, Copy, clap::Args)]
-pub(crate) struct Confirmation {
-    /// Don't ask if only a part of the name was given
-    #[arg(short, long)]
-    yes: bool,
-}
-
-impl Confirmation {
-    /// Succeeds if `wanted` is the whole name `found`, or the user agrees.
-    pub(super) fn check(self, wanted: &str, found: &str) -> Result<(), Failure> {
-        if self.yes || wanted == found {
-            return Ok(());
-        }
-        let (wanted, found, mut answer) = (escape(wanted), escape(found), String::new());
-        if std::io::stdin().is_terminal() && std::io::stderr().is_terminal() {
-            errln!("remove {found}? [y/N]");
-            // No answer means no.
-            let _ = std::io::stdin().read_line(&mut answer);
-        }
-        if matches!(&*answer.trim().to_lowercase(), "y" | "yes") {
-            return Ok(());
-        }
-        Err(Failure::new(format!("nothing was removed: {wanted} is short for {found}"))
-            .hint("give the whole name, or --yes"))
-    }
-}
+/// So many characters of an id are not typed by accident.
+const ID_PREFIX_MIN: usize = 8;
 
 /// Finds the one of `all` that `wanted` names. `names` gives the id of each and then its other
 /// names. `kind` and `list`, the command that lists them, are for errors.
@@ -47,6 +19,30 @@ pub(super) fn find<T>(
     let at = position(kind, wanted, &named)
         .map_err(|what| Failure::new(what).hint(format!("`meros {list}` lists them")))?;
     Ok(all.swap_remove(at))
+}
+
+/// [`find`] for a command that changes what it finds: a short name needs a confirmation.
+pub(super) fn find_to_change<T>(
+    kind: (&str, &str),
+    wanted: &str,
+    all: Vec<T>,
+    names: impl Fn(&T) -> Vec<&str>,
+    confirmation: Confirmation,
+) -> Result<T, Failure> {
+    let found = find(kind, wanted, all, &names)?;
+    if let Some(name) = shortened(wanted, &names(&found)) {
+        confirmation.change_by_short_name(wanted, name)?;
+    }
+    Ok(found)
+}
+
+/// The one of `names` that `wanted` is short for. The first of them is a generated id.
+fn shortened<'a>(wanted: &str, names: &[&'a str]) -> Option<&'a str> {
+    let is_id = wanted.len() >= ID_PREFIX_MIN && names.first()?.starts_with(wanted);
+    if is_id || names.iter().any(|name| name.eq_ignore_ascii_case(wanted)) {
+        return None;
+    }
+    names.iter().copied().find(|name| is_prefix(wanted, name))
 }
 
 fn position(kind: &str, wanted: &str, named: &[Vec<&str>]) -> Result<usize, String> {
@@ -88,6 +84,20 @@ fn is_prefix(wanted: &str, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_is_short_unless_it_is_whole_or_much_of_an_id() {
+        let names = ["db3f09c2-77aa", "S1", "db-west"];
+        for (wanted, whole) in [
+            ("s1", None),
+            ("db-west", None),
+            ("db3f09c2", None),
+            ("db3", Some("db3f09c2-77aa")),
+            ("db-", Some("db-west")),
+        ] {
+            assert_eq!(shortened(wanted, &names), whole, "{wanted}");
+        }
+    }
 
     #[test]
     fn exact_names_come_before_unique_prefixes() {

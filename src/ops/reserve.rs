@@ -4,7 +4,7 @@ use meros_proto::resources::{Reservation, ReservationFormat, Resources, Role};
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
-use super::drain::{Which, find};
+use super::drain::Which;
 use super::{Api, Failure};
 
 /// Arguments of both verbs.
@@ -36,7 +36,7 @@ pub(crate) async fn unreserve(flags: Flags) -> Result<(), Failure> {
 
 async fn change(flags: &Flags, call: &str, field: &str, done: &str) -> Result<(), Failure> {
     let master = Api::master(flags.which.master());
-    let agent = find(&master, flags.which.agent()).await?;
+    let agent = flags.which.find(&master).await?;
     let order = json!({
         "agent_id": { "value": agent.id },
         "resources": reserved(&flags.resources, &flags.role, flags.principal.as_deref()),

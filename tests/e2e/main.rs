@@ -36,6 +36,7 @@ mod maintenance;
 mod placement;
 mod queue;
 mod readiness;
+mod removing;
 mod replace;
 mod restart;
 mod unreachable;

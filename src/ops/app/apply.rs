@@ -40,7 +40,12 @@ pub(crate) async fn run(Flags { files, dry_run, change, batch }: Flags) -> Resul
     for (path, apps) in &requests {
         let path =
             if path.starts_with("/v2/pods") { "/v2/preview/pods" } else { "/v2/preview/apps" };
-        changes.extend(preview(&marathon, path, &apps.to_body(), &|path| apps.locate(path)).await?);
+        match preview(&marathon, path, &apps.to_body(), &|path| apps.locate(path)).await {
+            Ok(found) => changes.extend(found),
+            Err(failure) => {
+                return Err(super::collision::explain(&marathon, failure, path, &apps.ids()).await);
+            }
+        }
         if dry_run {
             marathon.print_warnings(&|path| apps.locate(path));
         }

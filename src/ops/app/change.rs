@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::ops::app_state::text;
 use crate::ops::deployment::{Follower, Progress};
-use crate::ops::{Api, Cluster, Failure, Format};
+use crate::ops::{Api, Cluster, Confirmation, Failure, Format};
 
 /// Arguments of all verbs that change something.
 #[derive(Debug, Clone, clap::Args)]
@@ -25,6 +25,8 @@ pub(crate) struct Change {
     /// How long all tasks must stay up before the change counts as done
     #[arg(long, value_name = "TIME", value_parser = spans::parse, default_value = "2s")]
     monitor: Duration,
+    #[command(flatten)]
+    pub(crate) confirmation: Confirmation,
     #[command(flatten)]
     pub(crate) cluster: Cluster,
     #[command(flatten)]
@@ -51,10 +53,27 @@ impl ChangeRequest<'_> {
 }
 
 impl Change {
-    /// The whole id of the app that `wanted` names.
-    pub(crate) async fn app_id(&self, wanted: &str) -> Result<String, Failure> {
+    /// Reads the app that `wanted` names. A short name needs a confirmation.
+    pub(super) async fn app(&self, wanted: &str) -> Result<Value, Failure> {
         let app = super::read_app(&Api::marathon(&self.cluster.marathon), wanted).await?;
-        Ok(text(&app["id"]).to_owned())
+        if app["id"] != super::definitions::absolute_id("/", wanted) {
+            self.confirmation.change_by_short_name(wanted, text(&app["id"]))?;
+        }
+        Ok(app)
+    }
+
+    /// The whole id of that app.
+    pub(crate) async fn app_id(&self, wanted: &str) -> Result<String, Failure> {
+        Ok(text(&self.app(wanted).await?["id"]).to_owned())
+    }
+
+    /// Whether the apps run once [`Self::make`] has succeeded.
+    pub(super) fn waits(&self) -> bool {
+        !self.no_wait
+    }
+
+    pub(super) fn forced(self) -> Self {
+        Self { force: true, ..self }
     }
 
     pub(crate) fn unforced(self) -> Self {
@@ -74,7 +93,13 @@ impl Change {
         };
         let answer = marathon.deploy(method.clone(), &path, body.as_ref()).await;
         marathon.print_warnings(name_field);
-        let (ref id, answer) = answer.map_err(|failure| failure.name_fields(name_field))?;
+        let (ref id, answer) = match answer {
+            Ok(answer) => answer,
+            Err(failure) => {
+                let failure = failure.name_fields(name_field);
+                return Err(super::collision::explain(&marathon, failure, &path, &apps).await);
+            }
+        };
         if self.format.is_data() {
             self.format.print(&answer);
         }

@@ -8,7 +8,7 @@ use crate::ops::app_state::{items, text};
 use crate::ops::deployment::{RUNNING, state};
 use crate::ops::listing::{Listing, OrderOrList};
 use crate::ops::table::Table;
-use crate::ops::{Api, Cluster, Failure, names};
+use crate::ops::{Api, Cluster, Confirmation, Failure, names};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Order {
@@ -20,6 +20,8 @@ pub(crate) enum Order {
     Stop {
         /// The deployment's id, or one of its apps
         id: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
         #[command(flatten)]
         cluster: Cluster,
     },
@@ -38,9 +40,9 @@ pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
         None => return list(flags.listing).await,
         Some(Order::Resume(decision)) => (decision, Method::POST, "/resume"),
         Some(Order::Rollback(decision)) => (decision, Method::DELETE, ""),
-        Some(Order::Stop { id, cluster }) => {
+        Some(Order::Stop { id, confirmation, cluster }) => {
             let marathon = Api::marathon(&cluster.marathon);
-            let id = text(&find(&marathon, &id).await?["id"]).to_owned();
+            let id = text(&find(&marathon, &id, confirmation).await?["id"]).to_owned();
             marathon
                 .call(Method::DELETE, &format!("/v2/deployments/{id}?force=true"), None)
                 .await?;
@@ -48,7 +50,11 @@ pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
             return Ok(());
         }
     };
-    let deployment = find(&Api::marathon(&change.cluster.marathon), &id).await?;
+    let marathon = Api::marathon(&change.cluster.marathon);
+    let deployment = find(&marathon, &id, change.confirmation).await?;
+    if method == Method::DELETE {
+        super::removal::confirm_data_loss(&change, &created(&marathon, &deployment).await?)?;
+    }
     // Only apps that exist afterwards can be checked.
     let removing = if method == Method::DELETE { "StartApplication" } else { "StopApplication" };
     let actions = items(&deployment["steps"]).flat_map(|step| items(&step["actions"]));
@@ -65,8 +71,22 @@ pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
         .await
 }
 
-async fn find(marathon: &Api, wanted: &str) -> Result<Value, Failure> {
-    names::find(
+/// The definitions of the apps and pods that `deployment` creates, and undoing it removes.
+async fn created(marathon: &Api, deployment: &Value) -> Result<Vec<Value>, Failure> {
+    let mut definitions = Vec::new();
+    for action in items(&deployment["steps"]).flat_map(|step| items(&step["actions"])) {
+        let id = action["pod"].as_str().unwrap_or(text(&action["app"]));
+        definitions.push(match text(&action["action"]) {
+            "StartApplication" => marathon.get::<Value>(&super::path(id)).await?["app"].take(),
+            "StartPod" => marathon.get(&super::path_in("pods", id)).await?,
+            _ => continue,
+        });
+    }
+    Ok(definitions)
+}
+
+async fn find(marathon: &Api, wanted: &str, confirmation: Confirmation) -> Result<Value, Failure> {
+    names::find_to_change(
         ("deployment", "deployments"),
         wanted.trim_start_matches('/'),
         marathon.get(RUNNING).await?,
@@ -76,10 +96,11 @@ async fn find(marathon: &Api, wanted: &str) -> Result<Value, Failure> {
                 .chain(affected(one).map(|id| id.trim_start_matches('/')))
                 .collect()
         },
+        confirmation,
     )
 }
 
-fn affected(deployment: &Value) -> impl Iterator<Item = &str> {
+pub(super) fn affected(deployment: &Value) -> impl Iterator<Item = &str> {
     items(&deployment["affectedApps"]).chain(items(&deployment["affectedPods"])).map(text)
 }
 

@@ -1,9 +1,8 @@
 //! `meros pods`: lists and removes pods.
 
-use meros_sdk::http::Method;
 use serde_json::Value;
 
-use super::change::{Change, ChangeRequest};
+use super::change::Change;
 use crate::ops::app_state::{items, text};
 use crate::ops::listing::OrderOrList;
 use crate::ops::table::Table;
@@ -11,7 +10,7 @@ use crate::ops::{Api, Failure};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Order {
-    /// End all instances of a pod and delete it, with its volumes
+    /// End all instances of a pod and delete it, with the data in its persistent volumes
     Remove {
         /// The pod's id
         id: String,
@@ -22,12 +21,13 @@ pub(crate) enum Order {
 
 pub(crate) async fn run(OrderOrList { order, listing }: OrderOrList<Order>) -> Result<(), Failure> {
     if let Some(Order::Remove { id, change }) = order {
-        return change
-            .make(ChangeRequest {
-                path: super::path_in("pods", &id),
-                ..ChangeRequest::for_app(Method::DELETE, &id, None)
-            })
-            .await;
+        let path = super::path_in("pods", &id);
+        let pod: Value = Api::marathon(&change.cluster.marathon).get(&path).await?;
+        if !pod["id"].is_string() {
+            let what = format!("there is no pod {id}");
+            return Err(Failure::new(what).hint("`meros pods` lists them"));
+        }
+        return super::removal::remove(change, path, &pod).await;
     }
     let pods: Value = Api::marathon(&listing.cluster.marathon).get("/v2/pods/::status").await?;
     if listing.format.is_data() {

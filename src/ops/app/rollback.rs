@@ -14,7 +14,7 @@ pub(super) async fn run(id: &str, change: Change) -> Result<(), Failure> {
     let mut versions: Vec<&str> = items(&versions["versions"]).map(text).collect();
     versions.sort_unstable();
     let [.., previous, _] = versions[..] else {
-        let hint = format!("`meros app remove --force {id}` removes it");
+        let hint = format!("`meros app remove {id}` removes it");
         return Err(Failure::new(format!("{id} has no earlier version")).hint(hint));
     };
     // Undoing a deployment keeps the old instances that still run, but concerns all of its apps.

@@ -9,10 +9,14 @@ use super::definitions::absolute_id;
 use super::draft::Draft;
 use super::settings::Settings;
 use super::upgrade::{Order, strategy};
-use crate::ops::Failure;
+use crate::ops::app_state::items;
+use crate::ops::{Api, Failure};
 
 /// CPUs of an instance unless they are named: it is guaranteed no more, and may use what is idle.
 const CPUS: f64 = 0.1;
+
+/// The label with the prefix of Marathon's variables `HOST` and `PORT*`.
+const ENV_PREFIX: &str = "MEROS_ENV_PREFIX";
 
 /// A new app.
 #[derive(Debug, clap::Args)]
@@ -52,13 +56,20 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
         flags.change.format.print(&app);
         return Ok(());
     }
+    // Marathon gives an app without this field a port that the user didn't ask for.
+    let has_ports = !app["portDefinitions"].is_null() || !draft.has_host_network();
     let id = app["id"].as_str().unwrap_or_default().to_owned();
     let request = ChangeRequest {
         path: "/v2/apps".to_owned(),
         name_field: &|path| draft.option(path),
         ..ChangeRequest::for_app(Method::POST, &id, Some(app))
     };
+    let marathon = Api::marathon(&flags.change.cluster.marathon);
+    let waits = flags.change.waits();
     let made = flags.change.make(request).await;
+    if made.is_ok() && waits && has_ports {
+        super::listening::warn_of_closed_ports(&marathon, &id).await;
+    }
     made.map_err(|failure| {
         // The other reason for this status, a running deployment, has its own hint.
         match failure.has_status(StatusCode::CONFLICT) {
@@ -98,6 +109,7 @@ fn define(flags: &Flags) -> Result<Draft, Failure> {
     }
     set_network(&mut draft, flags.network.as_deref())?;
     flags.settings.apply(&mut draft)?;
+    keep_image_variables(&mut draft);
     if draft.get("upgradeStrategy").is_null() && has_fixed_port(&draft) {
         // A new instance can't take the port before the old one has left it.
         let instances = draft.get("instances").as_u64().unwrap_or(1);
@@ -126,6 +138,16 @@ fn set_network(draft: &mut Draft, network: Option<&str>) -> Result<(), Failure> 
     }
     draft.set("networks", vec![network], "--network");
     Ok(())
+}
+
+/// Many images listen on `$HOST` and `$PORT`, which Marathon would set to the agent's.
+fn keep_image_variables(draft: &mut Draft) {
+    // The container's port 0 is the agent's, which the program has to read from `$PORT`.
+    let needs_port =
+        items(&draft.get("container")["portMappings"]).any(|port| port["containerPort"] == 0);
+    if !draft.has_host_network() && !needs_port && draft.get("labels")[ENV_PREFIX].is_null() {
+        draft.edit("labels", "--label")[ENV_PREFIX] = "MARATHON_".into();
+    }
 }
 
 fn has_fixed_port(draft: &Draft) -> bool {
@@ -175,7 +197,7 @@ mod tests {
             "mem": 1024.0,
             "args": ["nginx", "-g", "--name=x"],
             "env": {"A": "b=c"},
-            "labels": {"l": ""},
+            "labels": {"l": "", "MEROS_ENV_PREFIX": "MARATHON_"},
             "constraints": [["rack", "IS", "r1"]],
             "networks": [{"mode": "container/bridge"}],
             "container": {
@@ -188,6 +210,20 @@ mod tests {
             },
         });
         assert_eq!(defined(line), Ok(wanted));
+    }
+
+    #[test]
+    fn an_image_keeps_its_own_port_and_host_unless_it_needs_the_agent_s() {
+        for (line, prefix) in [
+            ("x", Some("MARATHON_")),
+            ("--network blue -p 80 x", Some("MARATHON_")),
+            ("--label MEROS_ENV_PREFIX= x", Some("")),
+            ("-p 8000:0 x", None),
+            ("--network host x", None),
+            ("--name s --cmd sleep", None),
+        ] {
+            assert_eq!(defined(line).expect(line)["labels"][ENV_PREFIX].as_str(), prefix, "{line}");
+        }
     }
 
     #[test]

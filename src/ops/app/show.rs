@@ -76,6 +76,7 @@ pub(super) async fn run(marathon: &Api, id: &str, format: Format) -> Result<(), 
         format.print(&value);
         return Ok(());
     }
+    let volumes = super::removal::persistent_volumes(&value);
     let app: App =
         serde_json::from_value(value).map_err(|error| Failure::new(error.to_string()))?;
     let command = app.cmd.clone().unwrap_or_else(|| app.args.join(" "));
@@ -99,6 +100,9 @@ pub(super) async fn run(marathon: &Api, id: &str, format: Format) -> Result<(), 
         app.tasks_running,
         app.tasks_staged
     );
+    for volume in volumes {
+        outln!("volume     {}, persistent", escape(&volume));
+    }
     if !app.health_checks.is_empty() {
         outln!("health     {} healthy, {} unhealthy", app.tasks_healthy, app.tasks_unhealthy);
     }

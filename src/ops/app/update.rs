@@ -58,8 +58,10 @@ const RESET_FIELDS: [&str; 2] = ["executorResources", "resourceLimits"];
 
 /// Changes the app.
 pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
-    let marathon = Api::marathon(&flags.change.cluster.marathon);
-    let app = read_app(&marathon, &flags.id).await?;
+    let app = match flags.dry_run {
+        true => super::find(&Api::marathon(&flags.change.cluster.marathon), &flags.id).await?.app,
+        false => flags.change.app(&flags.id).await?,
+    };
     let id = app["id"].as_str().unwrap_or(&flags.id).to_owned();
     let mut draft = Draft::of(app);
     flags.apply(&mut draft)?;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::service::SERVICE_LABEL;
 use super::stack::Stack;
 use crate::ops::app::change::{Change, ChangeRequest};
-use crate::ops::app::{self, apply};
+use crate::ops::app::{self, apply, collision, removal};
 use crate::ops::app_state::{items, text};
 use crate::ops::{Api, Failure};
 
@@ -37,6 +37,12 @@ struct Removal<'a> {
 
 pub(super) async fn up(stack: &Stack, prune: bool, flags: ChangeFlags) -> Result<(), Failure> {
     let marathon = Api::marathon(&flags.change.cluster.marathon);
+    if let Some(kind) = collision::owner(&marathon, &stack.id).await {
+        let (name, id) = (kind.name(), &stack.id);
+        let what = format!("the {name} {id} exists, and the project needs a group of that name");
+        let hint = format!("choose another --project-name, or remove it with {}", kind.removal(id));
+        return Err(Failure::new(what).hint(hint));
+    }
     let (group, ids) = (read_group(&marathon, &stack.id).await?, stack.ids());
     let is_wanted = |app: &Value| ids.iter().any(|id| app["id"] == *id);
     if let Some(app) = items(&group["apps"]).find(|app| is_wanted(app) && service_of(app).is_none())
@@ -99,7 +105,8 @@ pub(super) async fn down(id: &str, flags: ChangeFlags) -> Result<(), Failure> {
     }
     let apps = removals.iter().map(|it| it.id.to_owned()).collect();
     let request = ChangeRequest::for_app(Method::DELETE, id, None);
-    flags.change.make(ChangeRequest { path: format!("/v2/groups{id}"), apps, ..request }).await
+    let request = ChangeRequest { path: format!("/v2/groups{id}"), apps, ..request };
+    flags.unlocking(&removals).await.make(request).await
 }
 
 impl ChangeFlags {
@@ -130,6 +137,11 @@ impl ChangeFlags {
         }
     }
 
+    async fn unlocking(&self, removals: &[Removal<'_>]) -> Change {
+        let ids = Vec::from_iter(removals.iter().map(|it| it.id));
+        removal::unlocking(self.change.clone(), &ids).await
+    }
+
     async fn remove(&self, removals: &[Removal<'_>]) -> Result<(), Failure> {
         for Removal { id, keeps_data } in removals {
             let request = match keeps_data {
@@ -140,7 +152,7 @@ impl ChangeFlags {
                 ),
                 false => ChangeRequest::for_app(Method::DELETE, id, None),
             };
-            self.change.clone().make(request).await?;
+            self.unlocking(removals).await.make(request).await?;
         }
         Ok(())
     }

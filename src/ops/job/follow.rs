@@ -49,6 +49,11 @@ pub(super) async fn wait(batch: &Api, master: &Api, run: &Value) -> Result<(), F
     };
     if is_array {
         errln!("{}", report::progress(&run));
+        errln!(
+            "`meros job logs {} {} --index N` prints a task's output",
+            text(&run["job"]),
+            run["id"]
+        );
     }
     if run["state"] == "succeeded" {
         return Ok(());

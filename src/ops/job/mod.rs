@@ -13,7 +13,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::app_state::items;
-use super::{Api, Failure, json_text, names};
+use super::{Api, Confirmation, Failure, json_text, names};
 
 /// Arguments of `meros job`.
 #[derive(Debug, clap::Args)]
@@ -85,23 +85,34 @@ enum Order {
         name: JobName,
         /// The run's number
         run: Option<u64>,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Start a new run with the arguments of a finished one
-    Retry(RunName),
+    Retry(Confirmed<RunName>),
     /// Start no more runs and tasks of a job; running tasks go on
-    Suspend(JobName),
+    Suspend(Confirmed<JobName>),
     /// Undo suspend
-    Resume(JobName),
+    Resume(Confirmed<JobName>),
     /// Delete a job and its history
     Remove {
         #[command(flatten)]
         name: JobName,
-        /// Also if it has active runs; they are stopped
+        /// Also if runs of it have started and not ended; they are stopped
         #[arg(long)]
         force: bool,
         #[command(flatten)]
-        confirmation: names::Confirmation,
+        confirmation: Confirmation,
     },
+}
+
+/// The arguments of a verb that changes a job.
+#[derive(Debug, clap::Args)]
+struct Confirmed<Name: clap::Args> {
+    #[command(flatten)]
+    name: Name,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Debug, clap::Args)]
@@ -125,10 +136,12 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
     let change = async |method, job: &str, suffix: &str, done: &str| {
         batch.call(method, &(job_path(job) + suffix), None).await.map(|_| outln!("{job} is {done}"))
     };
-    let mut typed = String::new();
     if let Some(job) = flags.order.job_mut() {
         let whole = whole_id(batch, job).await?;
-        typed = std::mem::replace(job, whole);
+        let typed = std::mem::replace(job, whole.clone());
+        if typed != whole {
+            flags.order.confirm(&typed, &whole)?;
+        }
     }
     match flags.order {
         Order::Run(flags) => run::run(batch, master, *flags).await,
@@ -142,31 +155,68 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
         Order::Logs { name, index, follow } => {
             follow::logs(batch, master, name.get(batch).await?, index, follow).await
         }
-        Order::Stop { name, run } => stop(batch, &name.job, run).await,
-        Order::Retry(name) => {
+        Order::Stop { name, run, .. } => stop(batch, &name.job, run).await,
+        Order::Retry(Confirmed { name, .. }) => {
             let path = run_path(&name.get(batch).await?["id"]) + "/retry";
             batch.call(Method::POST, &path, None).await.map(|run| outln!("started {}", title(&run)))
         }
-        Order::Suspend(name) => change(Method::POST, &name.job, "/suspend", "suspended").await,
-        Order::Resume(name) => change(Method::POST, &name.job, "/resume", "resumed").await,
-        Order::Remove { name, force, confirmation } => {
-            confirmation.check(&typed, &name.job)?;
-            change(Method::DELETE, &name.job, &format!("?force={force}"), "removed").await
+        Order::Suspend(Confirmed { name, .. }) => {
+            change(Method::POST, &name.job, "/suspend", "suspended").await
+        }
+        Order::Resume(Confirmed { name, .. }) => {
+            change(Method::POST, &name.job, "/resume", "resumed").await
+        }
+        Order::Remove { name, force, .. } => {
+            let force = force || only_waits(batch, &name.job).await?;
+            let removed =
+                change(Method::DELETE, &name.job, &format!("?force={force}"), "removed").await;
+            removed.map_err(|failure| match failure.has_status(StatusCode::CONFLICT) && !force {
+                true => failure.or_hint("wait for them, or stop them with --force"),
+                false => failure,
+            })
         }
     }
 }
 
 impl Order {
+    /// Says that `typed` is short for the job `whole`, and asks before that is changed.
+    fn confirm(&self, typed: &str, whole: &str) -> Result<(), Failure> {
+        match self {
+            Self::Remove { confirmation, .. } => confirmation.ask_or_refuse(typed, whole),
+            Self::Run(flags) => flags
+                .confirmation
+                .change_by_short_name(typed, whole)
+                .map_err(|it| it.hint("a command comes after --")),
+            Self::Stop { confirmation, .. }
+            | Self::Retry(Confirmed { confirmation, .. })
+            | Self::Suspend(Confirmed { confirmation, .. })
+            | Self::Resume(Confirmed { confirmation, .. }) => {
+                confirmation.change_by_short_name(typed, whole)
+            }
+            Self::Submit { .. }
+            | Self::List { .. }
+            | Self::Show { .. }
+            | Self::Why(_)
+            | Self::History { .. }
+            | Self::Logs { .. } => {
+                errln!("{typed} means {whole}");
+                Ok(())
+            }
+        }
+    }
+
     fn job_mut(&mut self) -> Option<&mut String> {
         match self {
             Self::Submit { .. } | Self::List { .. } => None,
             Self::Run(flags) => flags.job.as_mut(),
-            Self::Why(name) | Self::Logs { name, .. } | Self::Retry(name) => Some(&mut name.job),
+            Self::Why(name) | Self::Logs { name, .. } | Self::Retry(Confirmed { name, .. }) => {
+                Some(&mut name.job)
+            }
             Self::Show { name, .. }
             | Self::History { name, .. }
             | Self::Stop { name, .. }
-            | Self::Suspend(name)
-            | Self::Resume(name)
+            | Self::Suspend(Confirmed { name, .. })
+            | Self::Resume(Confirmed { name, .. })
             | Self::Remove { name, .. } => Some(&mut name.job),
         }
     }
@@ -181,9 +231,7 @@ async fn whole_id(batch: &Api, wanted: &str) -> Result<String, Failure> {
     // Ids are sorted, so those with this beginning come right after it.
     let page = report::page_after(batch, wanted).await?;
     let ids = items(&page["jobs"]).map(|job| text(&job["id"])).collect();
-    let id = names::find(("job", "job list"), wanted, ids, |id| vec![id])?;
-    errln!("{wanted} means {id}");
-    Ok(id)
+    names::find(("job", "job list"), wanted, ids, |id| vec![id])
 }
 
 impl RunName {
@@ -250,6 +298,20 @@ fn read_jobs(file: &Path) -> Result<Vec<Value>, Box<dyn std::error::Error>> {
         );
     }
     Ok(jobs)
+}
+
+/// Whether the job has active runs, and none of them has started a task. Such a run may wait for ever.
+async fn only_waits(batch: &Api, job: &str) -> Result<bool, Failure> {
+    let shown: Value = batch.get(&job_path(job)).await?;
+    let active = items(&shown["status"]["activeRuns"]);
+    let has_runs = active.len() > 0;
+    for id in active {
+        let run: Value = batch.get(&format!("{}?attempts=false", run_path(id))).await?;
+        if run["state"] != "waiting" {
+            return Ok(false);
+        }
+    }
+    Ok(has_runs)
 }
 
 async fn stop(batch: &Api, job: &str, only: Option<u64>) -> Result<(), Failure> {

@@ -1,19 +1,26 @@
 //! `meros job run`: starts a job, or makes one from a command.
 
+use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use super::{follow, job_path, run_path, title};
 use crate::ops::constraints::{Constraint, constraint};
-use crate::ops::{Api, Failure, units};
+use crate::ops::{Api, Confirmation, Failure, units};
 
 /// A job that was made from a command is deleted so long after its run.
 const KEPT: Duration = Duration::from_hours(24);
 /// A script travels in a variable, which Linux limits to 128 KiB.
 const SCRIPT_BYTES_MAX: u64 = 100_000;
+/// Files travel in the job's definition, which is limited to 256 KiB.
+const FILES_BYTES_MAX: u64 = 100_000;
 const RUN_SCRIPT: &str = r#"s=$MESOS_SANDBOX/script; printf %s "$JOB_SCRIPT" >"$s" && chmod +x "$s" && unset JOB_SCRIPT && exec "$s""#;
 /// As a shell reports SIGINT.
 const EXIT_INTERRUPTED: u8 = 130;
@@ -33,6 +40,8 @@ pub(super) struct Flags {
     #[arg(long, requires = "job")]
     token: Option<String>,
     #[command(flatten)]
+    pub(super) confirmation: Confirmation,
+    #[command(flatten)]
     settings: Settings,
 }
 
@@ -50,6 +59,9 @@ struct Settings {
     /// Set a variable
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<(String, String)>,
+    /// Send a local file into the sandbox of each task
+    #[arg(long, value_name = "FILE")]
+    file: Vec<PathBuf>,
     /// Where it may run: rack==r1, rack!=r1
     #[arg(long, value_parser = constraint)]
     constraint: Vec<Constraint>,
@@ -116,6 +128,7 @@ fn new_id(program: Option<&String>) -> String {
 fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> {
     let mut task = json!({
         "args": command,
+        "fetch": fetches(&settings.file)?,
         "cpus": settings.cpus,
         "mem": settings.memory,
         "env": Value::from_iter(settings.env),
@@ -140,6 +153,31 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
     }))
 }
 
+/// Entries of `fetch` that hold the files themselves.
+fn fetches(files: &[PathBuf]) -> Result<Vec<Value>, Failure> {
+    let (mut all, mut bytes_left) = (Vec::<Value>::new(), FILES_BYTES_MAX);
+    for path in files {
+        let failure = |why: &str| Failure::new(format!("--file {}: {why}", path.display()));
+        let mut content = Vec::new();
+        File::open(path)
+            .and_then(|file| file.take(bytes_left + 1).read_to_end(&mut content))
+            .map_err(|error| failure(&error.to_string()))?;
+        bytes_left = bytes_left.checked_sub(content.len() as u64).ok_or_else(|| {
+            failure(&format!("the files are larger than {FILES_BYTES_MAX} bytes"))
+                .hint("put large input into the image, or name its URL in `fetch` of a job's file")
+        })?;
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if matches!(&*name, "stdout" | "stderr" | "script")
+            || all.iter().any(|it| it["destPath"] == *name)
+        {
+            return Err(failure("the sandbox has another file of this name"));
+        }
+        let uri = format!("data:;base64,{}", STANDARD.encode(content));
+        all.push(json!({"uri": uri, "destPath": name, "extract": false}));
+    }
+    Ok(all)
+}
+
 fn script(path: &str) -> Result<String, Failure> {
     let failure = |why: String| {
         Failure::new(format!("{path}: {why}")).hint(
@@ -149,7 +187,7 @@ fn script(path: &str) -> Result<String, Failure> {
     if std::fs::metadata(path).is_ok_and(|file| file.len() > SCRIPT_BYTES_MAX) {
         return Err(failure(format!("larger than {SCRIPT_BYTES_MAX} bytes")));
     }
-    match meros_runtime::text_file::read(std::path::Path::new(path)) {
+    match meros_runtime::text_file::read(Path::new(path)) {
         Ok(text) if text.contains('\0') => Err(failure("not a text file".into())),
         Ok(text) => Ok(text.replace("\r\n", "\n")),
         Err(error) => Err(failure(error.to_string())),

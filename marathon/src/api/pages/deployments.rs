@@ -108,7 +108,7 @@ fn buttons(cx: &Context, plan: &Plan) -> Markup {
     let stop = Button::new("Stop", "DELETE", format!("{url}?force=true"))
         .warn(format!("Stop the deployment of {apps} where it is? The new definitions stay."));
     let undo = Button::new("Roll back", "DELETE", url)
-        .warn(format!("Undo the deployment of {apps}? Apps that it created are deleted."));
+        .warn(format!("Undo the deployment of {apps}? Apps that it created are deleted, with their persistent volumes."));
     html! {
         @if may(cx, Action::UpdateRunSpec, plan) {
             div.buttons { @if !plan.control.paused.is_empty() { (resume) } (undo) (stop) }
