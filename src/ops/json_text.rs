@@ -3,9 +3,9 @@
 //! [`parse`] blanks out what JSON doesn't have instead of removing it, so that the lines and columns of errors
 //! are those of the file.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
+use meros_runtime::relaxed_json::{self, without_extensions};
 use meros_runtime::text_file;
 use serde_json::Value;
 
@@ -45,84 +45,14 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Value>, JsonError> {
 pub(super) fn repeated_keys(bytes: &[u8]) -> Vec<String> {
     let text =
         without_extensions(&text_file::decode(bytes).unwrap_or_default()).unwrap_or_default();
-    let (mut objects, mut warnings) = (Vec::new(), Vec::new());
-    let (mut at, mut line, mut string) = (0, 1, "");
-    while let Some(byte) = text.as_bytes().get(at) {
-        match byte {
-            b'"' => {
-                string = &text[at..end_of_string(text.as_bytes(), at)];
-                at += string.len() - 1;
-            }
-            b'\n' => line += 1,
-            b'{' => objects.push(BTreeSet::new()),
-            b'}' => drop(objects.pop()),
-            b':' if objects.last_mut().is_some_and(|keys| !keys.insert(string)) => {
-                warnings.push(format!("line {line}: {string} is repeated; the last one counts"));
-            }
-            _ => {}
-        }
-        at += 1;
-    }
-    warnings
+    let warning = |(line, key)| format!("line {line}: {key} is repeated; the last one counts");
+    relaxed_json::repeated_keys(&text).into_iter().map(warning).collect()
 }
 
 /// serde_json's message without its position, which [`JsonError`] shows itself.
 fn message(error: &serde_json::Error) -> String {
     let text = error.to_string();
     text.rsplit_once(" at line ").map_or(text.as_str(), |(message, _)| message).to_owned()
-}
-
-/// Replaces comments (`//`, `#` and `/* */`) and trailing commas by as many spaces.
-///
-/// # Errors
-/// The line of a comment without an end.
-fn without_extensions(text: &str) -> Result<String, usize> {
-    let bytes = text.as_bytes();
-    let mut plain = bytes.to_vec();
-    // The last bytes outside of spaces and comments: a comma may only go if a value is before it.
-    let (mut last, mut before) = ((0, b'['), b'[');
-    let mut at = 0;
-    while let Some(byte) = bytes.get(at) {
-        let end = match (byte, bytes.get(at + 1)) {
-            (b'"', _) => end_of_string(bytes, at),
-            (b'#', _) | (b'/', Some(b'/')) => {
-                at + bytes[at..].iter().position(|byte| *byte == b'\n').unwrap_or(bytes.len() - at)
-            }
-            (b'/', Some(b'*')) => {
-                let end = text[at + 2..].find("*/");
-                let line = || bytes[..at].iter().filter(|byte| **byte == b'\n').count() + 1;
-                at + 2 + end.ok_or_else(line)? + 2
-            }
-            _ => at + 1,
-        };
-        if matches!(byte, b'/' | b'#') && end > at + 1 {
-            plain[at..end].iter_mut().filter(|byte| **byte != b'\n').for_each(|byte| *byte = b' ');
-        } else if !byte.is_ascii_whitespace() {
-            if matches!(byte, b']' | b'}')
-                && last.1 == b','
-                && !matches!(before, b'[' | b'{' | b',' | b':')
-            {
-                plain[last.0] = b' ';
-            }
-            (before, last) = (last.1, (at, *byte));
-        }
-        at = end;
-    }
-    // Only ASCII characters and whole comments were replaced.
-    Ok(String::from_utf8(plain).unwrap_or_else(|_| text.to_owned()))
-}
-
-/// The place after the string that begins at `start`.
-fn end_of_string(bytes: &[u8], start: usize) -> usize {
-    let mut at = start + 1;
-    while let Some(byte) = bytes.get(at) {
-        match byte {
-            b'"' => return at + 1,
-            b'\\' => at += 2,
-            _ => at += 1,
-        }
-    }
-    bytes.len()
 }
 
 impl fmt::Display for JsonError {

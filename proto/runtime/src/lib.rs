@@ -28,11 +28,13 @@ pub mod bytes;
 pub mod host_name;
 pub mod logging;
 pub mod metrics;
+pub mod relaxed_json;
 pub mod text_file;
 pub mod work_dir;
 
 pub mod client;
 pub mod files;
 pub mod http;
+pub mod revocation;
 pub mod server;
 pub mod tls;

@@ -30,6 +30,7 @@ use tower::{Service, ServiceExt};
 use tracing::{Instrument, debug, info_span, warn};
 
 use crate::http::browser::{BrowserPolicy, Verdict};
+use crate::revocation::Revocation;
 use crate::tls::Party;
 use crate::tls::accept::{Security, open};
 use crate::tls::framed::{self, FramedConnection};
@@ -125,8 +126,8 @@ impl Listener {
     }
 }
 
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
-type Answer = Response<UnsyncBoxBody<Bytes, BoxError>>;
+pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type Answer = Response<UnsyncBoxBody<Bytes, BoxError>>;
 type Served = BoxCloneService<Request<Incoming>, Answer, Infallible>;
 
 /// Serves `listener` until `shutdown`. Then requests in progress have three seconds to finish
@@ -329,7 +330,8 @@ fn protocol_options() -> auto::Builder<TokioExecutor> {
 }
 
 async fn answer(service: Served, request: Request<Incoming>) -> Result<Answer, Infallible> {
-    let mut answer = service.oneshot(request).await?;
+    let revocation = Revocation::of(request.headers());
+    let mut answer = revocation.guard(service.oneshot(request)).await?;
     answer.headers_mut().insert(SERVER, HeaderValue::from_static(SERVER_HEADER));
     Ok(answer)
 }

@@ -44,13 +44,17 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
 /// # Errors
 /// The file can't be read.
 pub fn value_or_file(value: &str) -> Result<String, String> {
-    let is_value = value.is_empty() || value.contains(['{', '[', ':', ' ', '\t', '\n']);
-    let path = match value.strip_prefix("file://") {
-        Some(path) => path,
-        None if is_value && !Path::new(value).is_file() => return Ok(value.to_owned()),
-        None => value,
-    };
+    let Some(path) = named_file(value) else { return Ok(value.to_owned()) };
     read(path).map_err(|error| format!("read {path}: {error}"))
+}
+
+/// The file that [`value_or_file`] reads; `None` if the flag has the value itself.
+pub fn named_file(value: &str) -> Option<&str> {
+    let is_path = ["/", "./", "../", "~/"].iter().any(|start| value.starts_with(start))
+        && !value.contains(['{', '\n']);
+    let is_value = value.is_empty() || value.contains(['{', '[', ':', ' ', '\t', '\n']);
+    let is_file = is_path || !is_value || Path::new(value).is_file();
+    value.strip_prefix("file://").or(is_file.then_some(value))
 }
 
 fn decode_utf8(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
@@ -90,6 +94,8 @@ mod tests {
         for name in ["Cargo.toml", "./Cargo.toml", "file://Cargo.toml"] {
             assert!(value_or_file(name).unwrap().starts_with("[package]"), "{name}");
         }
-        assert!(value_or_file("missing.json").unwrap_err().starts_with("read missing.json: "));
+        for name in ["missing.json", "/missing/my users"] {
+            assert!(value_or_file(name).unwrap_err().starts_with(&format!("read {name}: ")));
+        }
     }
 }
