@@ -4,12 +4,15 @@
 //! the caller and the object decides; if none matches, `permissive` does. SOME matches the listed
 //! names. ANY and NONE match everything: ANY permits it and NONE forbids it. An unauthenticated
 //! caller is matched only by ANY and NONE.
+//!
+//! Two actions have another default than `permissive`, because something else guards them: an agent
+//! with a certificate may register, and without `use_state` the store is open to all frameworks.
 
 use std::collections::BTreeMap;
 
-use meros_plugin_api::authz::{Action, Authorizer, Decision, Object};
+use meros_plugin_api::authz::{Action, Authorizer, CERTIFICATE_CLAIM, Decision, Object};
 use meros_proto::caller::Caller;
-use meros_proto::spelling::suggestion;
+use meros_proto::spelling::{closest, suggestion};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -100,6 +103,7 @@ const ACTIONS: &[(&str, &str)] = &[
     ("reactivate_agents", "agents"),
     ("mark_agents_gone", "agents"),
     ("label_agents", "agents"),
+    ("use_state", "namespaces"),
     // Marathon and the batch framework ask for these.
     ("create_apps", "ids"),
     ("update_apps", "ids"),
@@ -120,8 +124,18 @@ const ENDPOINTS: &[&str] = &[
     "/containers",
     "/files/debug",
     "/logging/toggle",
+    "/masters",
+    "/masters/%",
+    "/masters/backup",
+    "/masters/promote",
+    "/masters/remove",
+    "/masters/renew-ca",
+    "/masters/tokens",
+    "/masters/transfer",
     "/metrics/snapshot",
     "/monitor/statistics",
+    "/v1/hosts",
+    "/v1/services",
 ];
 
 impl Acls {
@@ -131,7 +145,10 @@ impl Acls {
     /// See [`AclError`].
     pub fn parse(text: &str) -> Result<Self, AclError> {
         let mut file: Map<String, Value> = serde_json::from_str(text).map_err(AclError::Json)?;
-        let permissive = match file.remove("permissive") {
+        let (mut entries, mut warnings) = (BTreeMap::new(), Vec::new());
+        let permissive = file.remove("permissive");
+        let permissive = permissive.or_else(|| misspelled_permissive(&mut file, &mut warnings));
+        let permissive = match permissive {
             None | Some(Value::Null) => true,
             Some(Value::Bool(permissive)) => permissive,
             Some(Value::String(word)) if word == "true" || word == "false" => word == "true",
@@ -140,7 +157,6 @@ impl Acls {
                 return Err(AclError::Entry { action: "permissive", why });
             }
         };
-        let (mut entries, mut warnings) = (BTreeMap::new(), Vec::new());
         for (name, list) in file {
             let known = ACTIONS.iter().find(|(action, _)| *action == name);
             let Some((action, objects)) = known else {
@@ -153,6 +169,9 @@ impl Acls {
                 .map_err(|why| AclError::Entry { action, why })?;
             entries.insert(*action, read);
         }
+        if permissive && entries.values().all(Vec::is_empty) {
+            warnings.push("there is no rule, so everybody may do everything".to_owned());
+        }
         Ok(Self { permissive, entries, warnings })
     }
 
@@ -161,21 +180,30 @@ impl Acls {
         &self.warnings
     }
 
-    fn permits(&self, action: &str, caller: Option<&str>, object: Option<&str>) -> bool {
+    /// What the first matching entry says, if there is one.
+    fn permits(&self, action: &str, caller: Option<&str>, object: Option<&str>) -> Option<bool> {
         let entries = self.entries.get(action).into_iter().flatten();
         let mut matching = entries
             .filter(|entry| entry.principals.matches(caller) && entry.objects.matches(object));
-        match matching.next() {
-            Some(entry) => entry.principals.permits(caller) && entry.objects.permits(object),
-            None => self.permissive,
-        }
+        let entry = matching.next()?;
+        Some(entry.principals.permits(caller) && entry.objects.permits(object))
+    }
+
+    fn permits_by_default(&self, caller: &Caller, action: Action) -> bool {
+        self.permissive
+            || match action {
+                Action::RegisterAgent => caller.claims.contains_key(CERTIFICATE_CLAIM),
+                // Files of Mesos and of earlier releases don't have this action.
+                Action::UseState => !self.entries.contains_key("use_state"),
+                _ => false,
+            }
     }
 }
 
 impl Authorizer for Acls {
     fn authorize(&self, caller: &Caller, action: Action, object: &Object<'_>) -> Decision {
-        // Actions without a name in the file can't be restricted.
-        let Some(name) = name_of(action) else { return Decision::Permit };
+        // No file could restrict an action without a name.
+        let Some(name) = name_of(action) else { return Decision::Refuse };
         let object = match object {
             Object::Framework { principal, .. } if action == Action::TeardownFramework => {
                 *principal
@@ -189,7 +217,8 @@ impl Authorizer for Acls {
             | Object::Principal(text) => Some(*text),
             _ => None,
         };
-        match self.permits(name, caller.principal.as_deref(), object) {
+        let permits = self.permits(name, caller.principal.as_deref(), object);
+        match permits.unwrap_or_else(|| self.permits_by_default(caller, action)) {
             true => Decision::Permit,
             false => Decision::Refuse,
         }
@@ -225,13 +254,26 @@ fn names(value: &str, one: &str) -> bool {
     }
 }
 
+/// Takes `"permisive": false` for what it means: ignoring it would permit everything without a rule.
+fn misspelled_permissive(
+    file: &mut Map<String, Value>,
+    warnings: &mut Vec<String>,
+) -> Option<Value> {
+    let (key, _) = file.iter().find(|(key, value)| {
+        closest(key, ["permissive"]).is_some() && (**value == false || **value == "false")
+    })?;
+    let key = key.clone();
+    warnings.push(format!("unknown key {key:?} is taken for 'permissive'"));
+    file.remove(&key)
+}
+
 fn read(list: Value, objects: &str, warnings: &mut Vec<String>) -> Result<Vec<Entry>, String> {
     let list: Vec<Map<String, Value>> =
         serde_json::from_value(list).map_err(|error| error.to_string())?;
     let entry = |mut entry: Map<String, Value>| {
         let mut take = |name: &str| {
             let named = entry.remove(name).ok_or_else(|| format!("an entry has no '{name}'"))?;
-            entity(named).map_err(|why| format!("{name}: {why}"))
+            entity(named, warnings).map_err(|why| format!("{name}: {why}"))
         };
         let (principals, named) = (take("principals")?, take(objects)?);
         let read = Entry { principals, objects: check_objects(objects, named)? };
@@ -260,15 +302,30 @@ fn check_objects(objects: &str, named: Entity) -> Result<Entity, String> {
     }
 }
 
-fn entity(value: Value) -> Result<Entity, String> {
+fn entity(value: Value, warnings: &mut Vec<String>) -> Result<Entity, String> {
     #[derive(Deserialize)]
     struct Form {
         r#type: Option<String>,
         #[serde(default)]
         values: Vec<String>,
+        #[serde(flatten)]
+        unknown: Map<String, Value>,
     }
     let form: Form = serde_json::from_value(value).map_err(|error| error.to_string())?;
+    for key in form.unknown.keys() {
+        // Without its type, NONE would be read as SOME, and permit what it was to forbid.
+        if form.r#type.is_none() && closest(key, ["type", "values"]).is_some() {
+            return Err(format!("unknown key {key:?}{}", suggestion(key, ["type", "values"])));
+        }
+        warnings.push(format!("unknown key {key:?} of an entry is ignored"));
+    }
+    for value in form.values.iter().filter(|value| value.ends_with("/*")) {
+        warnings.push(format!("{value:?} matches only itself: all below a name is NAME/%"));
+    }
     match form.r#type.map(|word| word.to_uppercase()).as_deref() {
+        Some("ANY") if !form.values.is_empty() => {
+            Err("ANY would permit all, not only the values: remove one of the two".to_owned())
+        }
         Some("ANY") => Ok(Entity::Any),
         Some("NONE") => Ok(Entity::None),
         None | Some("SOME") if !form.values.is_empty() => Ok(Entity::Some(form.values)),
@@ -326,6 +383,7 @@ fn name_of(action: Action) -> Option<&'static str> {
         Action::ViewStandaloneContainer => "view_standalone_containers",
         Action::PruneImages => "prune_images",
         Action::GetEndpoint => "get_endpoints",
+        Action::UseState => "use_state",
         Action::CreateRunSpec => "create_apps",
         Action::UpdateRunSpec => "update_apps",
         Action::DeleteRunSpec => "delete_apps",
@@ -418,6 +476,14 @@ mod tests {
     fn rules_without_effect_are_rejected() {
         for (text, error) in [
             ("[]", "expecting a JSON object"),
+            (
+                r#"{"run_tasks":[{"principals":{"type":"ANY","values":["a"]},"users":{"type":"ANY"}}]}"#,
+                "principals: ANY would permit all",
+            ),
+            (
+                r#"{"run_tasks":[{"principals":{"typ":"NONE","values":["a"]},"users":{"type":"ANY"}}]}"#,
+                "did you mean 'type'?",
+            ),
             (r#"{"permissive":"no"}"#, "'permissive': expecting true or false"),
             (r#"{"run_tasks":[{"principals":{"type":"ANY"}}]}"#, "an entry has no 'users'"),
             (r#"{"run_tasks":[{"principals":{},"users":{"type":"ANY"}}]}"#, "principals: nobody"),
@@ -448,5 +514,50 @@ mod tests {
             acls.warnings(),
             [r#"unknown key "run_task" is ignored; did you mean 'run_tasks'?"#]
         );
+    }
+
+    #[test]
+    fn a_misspelled_permissive_still_forbids() {
+        for key in ["permisive", "Permissive"] {
+            check(&format!(r#"{{"{key}": false}}"#), Some("ann"), "eng", false);
+        }
+    }
+
+    #[test]
+    fn agents_with_a_certificate_and_the_store_need_no_rule_but_follow_one() {
+        let claims = BTreeMap::from([(CERTIFICATE_CLAIM.to_owned(), "agent".to_owned())]);
+        let certified = Caller { claims, ..Caller::default() };
+        let ann = Caller { principal: Some("ann".to_owned()), ..Caller::default() };
+        let no_agents =
+            r#""register_agents":[{"principals":{"type":"NONE"},"agents":{"type":"ANY"}}]"#;
+        let bobs = r#""use_state":[{"principals":{"values":["bob"]},"namespaces":{"type":"ANY"}}]"#;
+        for (rules, caller, action, decision) in [
+            (bobs, &certified, Action::RegisterAgent, Decision::Permit),
+            (bobs, &Caller::default(), Action::RegisterAgent, Decision::Refuse),
+            (no_agents, &certified, Action::RegisterAgent, Decision::Refuse),
+            (no_agents, &ann, Action::UseState, Decision::Permit),
+            (bobs, &ann, Action::UseState, Decision::Refuse),
+        ] {
+            let acls = Acls::parse(&format!(r#"{{"permissive":false,{rules}}}"#)).expect(rules);
+            assert_eq!(
+                acls.authorize(caller, action, &Object::Any),
+                decision,
+                "{rules} {caller:?}"
+            );
+        }
+    }
+
+    /// `Action` is non-exhaustive, so the compiler doesn't notice a new one.
+    #[test]
+    fn every_action_has_a_name_that_files_can_use() {
+        let declared = include_str!("../../api/src/authz.rs");
+        let (_, variants) = declared.split_once("pub enum Action {").expect("the actions");
+        let variants = variants.lines().take_while(|line| *line != "}").map(str::trim);
+        let (_, named) = include_str!("acls.rs").split_once("fn name_of(").expect("the names");
+        for variant in variants.filter(|line| !line.starts_with("///") && !line.is_empty()) {
+            let arm = format!("Action::{} => \"", variant.trim_end_matches(','));
+            let name = named.split_once(&arm).and_then(|(_, rest)| rest.split('"').next());
+            assert!(ACTIONS.iter().any(|(known, _)| Some(*known) == name), "{variant}");
+        }
     }
 }

@@ -21,7 +21,8 @@ impl Basic {
         Self { credentials, realms: realms.into_iter().collect() }
     }
 
-    fn principal(&self, authorization: &str) -> Option<String> {
+    /// The principal that this `Authorization` header proves, in any realm.
+    pub fn principal(&self, authorization: &str) -> Option<String> {
         let (scheme, encoded) = authorization.split_once(' ')?;
         if !scheme.eq_ignore_ascii_case("basic") {
             return None;

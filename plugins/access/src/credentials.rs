@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use meros_proto::spelling::closest;
 use serde::Deserialize;
+use serde_json::Value;
 
 /// Secrets by principal. `Debug` omits the secrets.
 #[derive(Clone, Default)]
@@ -18,6 +20,9 @@ pub enum CredentialsError {
     /// In the older format, each line must have a principal and a secret.
     #[error("line {0} is not a principal, a space and a secret")]
     Line(usize),
+    /// Otherwise the empty password would be valid.
+    #[error("principal '{principal}' has no secret{hint}")]
+    NoSecret { principal: String, hint: String },
     /// A principal has two secrets.
     #[error("principal '{0}' has more than one secret")]
     Twice(String),
@@ -34,25 +39,44 @@ struct File {
 #[derive(Deserialize)]
 struct Credential {
     principal: String,
-    #[serde(default)]
-    secret: String,
+    secret: Option<String>,
+    #[serde(flatten)]
+    unknown: BTreeMap<String, Value>,
+}
+
+impl Credential {
+    fn into_pair(self) -> Result<(String, String), CredentialsError> {
+        if let Some(secret) = self.secret.filter(|secret| !secret.trim().is_empty()) {
+            return Ok((self.principal, secret));
+        }
+        // Any other key might be the secret itself.
+        let meant = |key: &&String| closest(key, ["secret", "password"]).is_some() && key.len() < 9;
+        let hint = self.unknown.keys().find(meant).map(|key| format!("; unknown key '{key}'"));
+        Err(CredentialsError::NoSecret {
+            principal: self.principal,
+            hint: hint.unwrap_or_default(),
+        })
+    }
 }
 
 impl Credentials {
-    /// Parses both of Mesos's formats: JSON, or lines with a principal and a secret.
+    /// Parses both of Mesos's formats: JSON, or lines with a principal and a secret. In the latter, `#` and `//` start a
+    /// comment where a line begins or after the secret.
     ///
     /// # Errors
     /// See [`CredentialsError`].
     pub fn parse(text: &str) -> Result<Self, CredentialsError> {
-        let pairs: Vec<(String, String)> = if text.trim_start().starts_with('{') {
+        let pairs: Vec<(String, String)> = if text.trim_start().starts_with(['{', '[']) {
             let file: File = serde_json::from_str(text)
                 .map_err(|error| CredentialsError::Json { line: error.line() })?;
-            file.credentials.into_iter().map(|one| (one.principal, one.secret)).collect()
+            file.credentials.into_iter().map(Credential::into_pair).collect::<Result<_, _>>()?
         } else {
-            let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
+            let is_comment = |text: &str| text.starts_with('#') || text.starts_with("//");
+            let lines = text.lines().map(str::trim).enumerate();
+            let lines = lines.filter(|(_, line)| !line.is_empty() && !is_comment(line));
             let pair = |(number, line): (usize, &str)| {
                 let mut words = line.split_whitespace().map(str::to_owned);
-                match (words.next(), words.next(), words.next()) {
+                match (words.next(), words.next(), words.next().filter(|it| !is_comment(it))) {
                     (Some(principal), Some(secret), None) => Ok((principal, secret)),
                     _ => Err(CredentialsError::Line(number + 1)),
                 }
@@ -61,7 +85,11 @@ impl Credentials {
         };
         let mut all = BTreeMap::new();
         for (principal, secret) in pairs {
-            if principal.is_empty() || principal.contains(':') {
+            if let Some((principal, _)) = principal.split_once(':') {
+                // What follows may be the secret.
+                return Err(CredentialsError::Principal(format!("{principal}:")));
+            }
+            if principal.is_empty() {
                 return Err(CredentialsError::Principal(principal));
             }
             if all.insert(principal.clone(), secret).is_some() {
@@ -69,6 +97,11 @@ impl Credentials {
             }
         }
         Ok(Self(all))
+    }
+
+    /// Whether nobody can authenticate.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// Whether the principal has this secret. Takes constant time.
@@ -111,9 +144,30 @@ mod tests {
             ("ann 1\nbob", CredentialsError::Line(2)),
             ("ann 1 2", CredentialsError::Line(1)),
             ("ann 1\nann 2", CredentialsError::Twice("ann".to_owned())),
-            ("a:b 1", CredentialsError::Principal("a:b".to_owned())),
+            ("a:b 1", CredentialsError::Principal("a:".to_owned())),
         ] {
             assert_eq!(Credentials::parse(text).expect_err(text), error);
         }
+    }
+
+    #[test]
+    fn a_principal_without_a_secret_is_refused() {
+        for (rest, error) in [
+            (r#","password":"s3cret""#, "principal 'ops' has no secret; unknown key 'password'"),
+            (r#","hunter2":"""#, "principal 'ops' has no secret"),
+            (r#","secret":"""#, "principal 'ops' has no secret"),
+            (r#","secret":null"#, "principal 'ops' has no secret"),
+            ("", "principal 'ops' has no secret"),
+        ] {
+            let text = format!(r#"{{"credentials":[{{"principal":"ops"{rest}}}]}}"#);
+            assert_eq!(Credentials::parse(&text).expect_err(&text).to_string(), error);
+        }
+    }
+
+    #[test]
+    fn a_comment_is_no_credential() {
+        let all = Credentials::parse("# operators\n#bob 2\n// eve\nann #1 # ours").expect("one");
+        assert_eq!(format!("{all:?}"), r#"Credentials(["ann"])"#);
+        assert!(all.verify("ann", "#1"));
     }
 }

@@ -1,6 +1,11 @@
 //! Authorisation: one question, asked before an input is sent to a core and when a view is filtered.
 
 use meros_proto::caller::Caller;
+use meros_proto::v1;
+
+/// The claim of a caller of [`Action::RegisterAgent`] that has a certificate of the cluster, which it got
+/// for a join token. Its value is `agent`.
+pub const CERTIFICATE_CLAIM: &str = "certificate";
 
 /// Answers whether a caller may do something to an object.
 ///
@@ -82,7 +87,7 @@ pub enum Action {
     AccessSandbox,
     /// `get_endpoints`: an endpoint that shows nothing of one object, such as metrics.
     GetEndpoint,
-    /// Ours: read and change a namespace of the state store, which is given as a path. That it is the
+    /// `use_state`: read and change a namespace of the state store, which is given as a path. That it is the
     /// caller's own is looked after by the store.
     UseState,
     /// Marathon: create, change, view or delete an app, a pod or a group.
@@ -165,6 +170,20 @@ pub enum Decision {
     Permit,
     /// It is refused: 403 for a call, left out of a view.
     Refuse,
+}
+
+/// Reduces the resources of roles that the caller may not view to their amounts: without roles, reservations
+/// and volumes. For objects that the caller may view, such as a task.
+pub fn hide_roles(resources: &mut [v1::Resource], may_view: impl Fn(&str) -> bool) {
+    for resource in resources {
+        let reserved = resource.reservations.iter().map(|reservation| reservation.role());
+        let allocated = resource.allocation_info.as_ref().map(|info| info.role());
+        let mut roles = reserved.chain(allocated).chain(resource.role.as_deref());
+        if !roles.all(|role| role == "*" || may_view(role)) {
+            let v1::Resource { name, r#type, scalar, ranges, set, .. } = std::mem::take(resource);
+            *resource = v1::Resource { name, r#type, scalar, ranges, set, ..Default::default() };
+        }
+    }
 }
 
 /// Permits everything: authorisation is off.
