@@ -45,6 +45,7 @@ mod api;
 #[path = "../tests/agent/small_disk.rs"]
 mod small_disk;
 
+pub use api::has_endpoint;
 pub use config::Config;
 pub use error::RunError;
 pub use flags::Flags;

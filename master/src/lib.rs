@@ -39,6 +39,7 @@ mod metrics;
 
 pub mod translate;
 
+pub use api::has_endpoint;
 pub use config::{Config, ConfigError};
 pub use flags::{Flags, Tls};
 pub use limits::{Percent, RateLimit};

@@ -354,13 +354,7 @@ impl Role {
     fn print_join_commands(&mut self) -> Result<(), RunError> {
         let trust = self.node.read_state(|registry| registry.state().trust().cloned());
         if let Some(trust) = trust.map_err(RunError::Failed)? {
-            let [master, agent] = trust::tokens(&trust);
-            let at = &self.address.internal;
-            println!("This cluster takes other hosts in. On each of them run one of:\n");
-            println!(
-                "    meros master --join {master}@{at}\n    meros agent --join {agent}@{at}\n"
-            );
-            println!("To run apps, start on any host: meros marathon --master {at}\n");
+            trust::print_join_commands(&trust, &self.address.internal);
             self.config.init = false;
         }
         Ok(())

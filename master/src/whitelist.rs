@@ -33,7 +33,8 @@ impl Whitelist {
         let text = tokio::task::spawn_blocking(|| meros_runtime::text_file::read(path)).await;
         let hosts = match text.unwrap_or_else(|error| Err(error.into())) {
             Ok(text) => {
-                let lines = text.lines().filter_map(|line| line.split('#').next());
+                let lines =
+                    text.lines().filter_map(|line| line.split('#').next()?.split("//").next());
                 let hosts =
                     lines.flat_map(|line| line.split([',', ';'])).flat_map(str::split_whitespace);
                 hosts.map(str::to_owned).collect()

@@ -250,6 +250,12 @@ const ENDPOINTS: &[&str] = &[
     "version",
 ];
 
+/// Whether an agent answers at `path`, so that a firewall rule for it has an effect.
+pub fn has_endpoint(path: &str) -> bool {
+    let path = plain(path, 1).join("/");
+    path == "metrics" || ENDPOINTS.contains(&path.as_str())
+}
+
 /// A path's parts without what makes no difference to the agent of this number.
 fn plain(path: &str, number: u32) -> Vec<String> {
     let mut parts: Vec<String> =

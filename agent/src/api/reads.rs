@@ -78,8 +78,11 @@ impl Reader<'_> {
 
     /// GET_EXECUTORS: those that tasks brought, and one for each command, as in Mesos.
     pub(super) fn executors(&self) -> GetExecutors {
-        let decoded = |encoded: &bytes::Bytes| get_executors::Executor {
-            executor_info: Some(wire::decode(Encoding::Protobuf, encoded).unwrap_or_default()),
+        let decoded = |encoded: &bytes::Bytes| {
+            let mut info: v1::ExecutorInfo =
+                wire::decode(Encoding::Protobuf, encoded).unwrap_or_default();
+            info.resources = self.viewer.with_roles_hidden(info.resources);
+            get_executors::Executor { executor_info: Some(info) }
         };
         let seen = |executor: &ExecutorSpec| {
             let sees = |framework: &FrameworkSpec| self.viewer.sees_executor(framework, executor);
@@ -202,7 +205,11 @@ impl Reader<'_> {
         let agent = self.view.agent.as_ref();
         let place = || place_of(&task.spec, &task.container);
         let statuses = task.updates.iter().map(|said| status(self.host, agent, place(), said));
-        let statuses: Vec<_> = statuses.map(|one| v1::TaskStatus { data: None, ..one }).collect();
+        let mut statuses: Vec<_> =
+            statuses.map(|one| v1::TaskStatus { data: None, ..one }).collect();
+        for limit in statuses.iter_mut().filter_map(|status| status.limitation.as_mut()) {
+            limit.resources = self.viewer.with_roles_hidden(std::mem::take(&mut limit.resources));
+        }
         v1::Task {
             name: info.name.clone(),
             task_id: Some((&task.spec.key.task).into()),
@@ -210,7 +217,9 @@ impl Reader<'_> {
             executor_id: Some((&executor_of(&task.spec)).into()),
             agent_id: info.agent_id.clone(),
             state: Some(task.state.into()),
-            resources: task.spec.resources.to_protos(ReservationFormat::Refined),
+            resources: self
+                .viewer
+                .with_roles_hidden(task.spec.resources.to_protos(ReservationFormat::Refined)),
             limits: info.limits,
             status_update_state: statuses.last().map(|last| last.state().into()),
             statuses,

@@ -4,7 +4,7 @@
 
 use meros_agent_core::executors::ExecutorSpec;
 use meros_agent_core::task::{FrameworkSpec, TaskSpec};
-use meros_plugin_api::authz::{Action, Authorizer, Decision, Object};
+use meros_plugin_api::authz::{Action, Authorizer, Decision, Object, hide_roles};
 use meros_proto::caller::Caller;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
@@ -48,6 +48,12 @@ impl<'a> Viewer<'a> {
 
     pub(super) fn sees_role(&self, role: &str) -> bool {
         self.may(Action::ViewRole, &Object::Role(role))
+    }
+
+    /// Leaves only the amounts of resources whose roles aren't visible.
+    pub(super) fn with_roles_hidden(&self, mut resources: Vec<v1::Resource>) -> Vec<v1::Resource> {
+        hide_roles(&mut resources, |role| self.sees_role(role));
+        resources
     }
 
     /// Whether the action is allowed on what runs as `user`; without one, as the framework's.

@@ -50,7 +50,7 @@ pub struct Flags {
 
     /// Isolation for all tasks: `namespaces/pid`, `namespaces/ipc`, `linux/nnp`, `disk/xfs`. Mesos's other names
     /// have no effect: tasks get what they ask for.
-    #[arg(long, env = "MEROS_ISOLATION", value_name = "NAME[,...]", value_delimiter = ',')]
+    #[arg(long, env = "MEROS_ISOLATION", value_name = "NAME[,...]", value_delimiter = ',', value_parser = isolator)]
     pub isolation: Vec<String>,
 
     /// The ContainerInfo of tasks and executors that have none.
@@ -155,7 +155,21 @@ pub(super) fn image_names(images: &[v1::Image]) -> Vec<ImageName> {
 }
 
 fn document<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    json::from_slice(text_file::value_or_file(text)?.as_bytes()).map_err(|error| error.to_string())
+    let text = meros_runtime::relaxed_json::unambiguous(&text_file::value_or_file(text)?)?;
+    json::from_slice(text.as_bytes()).map_err(|error| error.to_string())
+}
+
+/// Refuses a misspelling of an isolator that has an effect: tasks would silently run without it.
+fn isolator(name: &str) -> Result<String, String> {
+    const OURS: [&str; 4] = ["namespaces/pid", "namespaces/ipc", "linux/nnp", "disk/xfs"];
+    const ALIKE_IN_MESOS: [&str; 4] =
+        ["linux/capabilities", "linux/devices", "linux/seccomp", "disk/du"];
+    match meros_proto::spelling::closest(name.trim(), OURS.into_iter().chain(ALIKE_IN_MESOS)) {
+        Some(meant) if meant != name.trim() && OURS.contains(&meant) => {
+            Err(format!("there is no such isolator; did you mean '{meant}'?"))
+        }
+        _ => Ok(name.to_owned()),
+    }
 }
 
 fn network(text: &str) -> Result<(String, Option<Ipv4Net>), String> {

@@ -15,7 +15,6 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt, stream};
 use meros_master_core::registry::Trust;
 use meros_master_core::{AgentMessage, Input, LinkRef};
-use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::link::agent_link_server::AgentLink;
 use meros_proto::link::{FromAgent, FromMaster, from_agent, from_master};
@@ -139,7 +138,7 @@ enum SessionError {
         "it speaks protocol versions {min} to {max}, this master {PROTOCOL_MIN} to {PROTOCOL_MAX}"
     )]
     OtherProtocol { min: u32, max: u32 },
-    #[error("agents from there may not register")]
+    #[error("the master's ACLs refuse agents: `register_agents` must permit the principals ANY")]
     NotAuthorized,
     #[error(transparent)]
     InvalidMessage(#[from] InvalidMessage),
@@ -192,7 +191,7 @@ impl Session {
             }
             Some(_) => return Err(SessionError::NoHello),
         }
-        if !self.api.authorization.authorize(&self.caller, Action::RegisterAgent, Object::Any) {
+        if !self.api.authorization.admits_agent(&self.connection) {
             return Err(SessionError::NotAuthorized);
         }
         while let Some(message) = next(messages).await? {

@@ -46,7 +46,8 @@ impl Authentication {
     /// The response for a rejected request.
     pub(crate) fn authenticate(&self, request: &mut Request) -> Result<(), Box<Response>> {
         let path = canonical(&request.path);
-        if self.disabled.contains(path) {
+        let endpoint = if path.starts_with("/quota/") { "/quota" } else { path };
+        if self.disabled.contains(path) || self.disabled.contains(endpoint) {
             let message = format!("Endpoint '{}' is disabled", request.path);
             return Err(Box::new(respond::text(StatusCode::FORBIDDEN, message)));
         }

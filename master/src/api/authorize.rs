@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use meros_master_core::Operation;
-use meros_plugin_api::authz::{Action, Authorizer, Decision, Object};
+use meros_plugin_api::authz::{Action, Authorizer, CERTIFICATE_CLAIM, Decision, Object};
 use meros_proto::caller::Caller;
 use meros_proto::resources::Resource;
+use meros_runtime::server::Connection;
 
 #[derive(Clone)]
 pub(crate) struct Authorization(Arc<dyn Authorizer>);
@@ -18,6 +19,15 @@ impl Authorization {
 
     pub(crate) fn authorize(&self, caller: &Caller, action: Action, object: Object<'_>) -> bool {
         self.0.authorize(caller, action, &object) == Decision::Permit
+    }
+
+    /// Whether the peer of `connection` may act as an agent.
+    pub(crate) fn admits_agent(&self, connection: &Connection) -> bool {
+        let mut caller = Caller::anonymous(Some(connection.peer));
+        if connection.party.is_some() {
+            caller.claims.insert(CERTIFICATE_CLAIM.to_owned(), "agent".to_owned());
+        }
+        self.authorize(&caller, Action::RegisterAgent, Object::Any)
     }
 
     /// Whether there is no authorizer, so that checks can be skipped.

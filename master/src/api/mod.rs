@@ -47,4 +47,5 @@ mod malformed_calls;
 pub(crate) use authenticate::Authentication;
 pub(crate) use authorize::Authorization;
 pub(crate) use context::Api;
+pub use routes::has_endpoint;
 pub(crate) use routes::{METRICS, canonical, filter, is_read, json};

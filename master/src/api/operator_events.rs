@@ -13,11 +13,12 @@ use crate::api::reads;
 pub(crate) fn event(change: &Change, viewer: &Viewer<'_>) -> Event {
     match change {
         Change::TaskAdded { task, .. } => Event {
-            task_added: Some(event::TaskAdded { task: Some(reads::tasks::task(task)) }),
+            task_added: Some(event::TaskAdded { task: Some(reads::tasks::task(task, viewer)) }),
             ..of(Type::TaskAdded)
         },
         Change::TaskUpdated { task, status, .. } => {
-            let status = v1::TaskStatus { data: None, ..task_status(status) };
+            let mut status = v1::TaskStatus { data: None, ..task_status(status) };
+            viewer.hide_roles_in_status(&mut status);
             Event {
                 task_updated: Some(event::TaskUpdated {
                     framework_id: Some((&task.framework).into()),
@@ -38,12 +39,12 @@ pub(crate) fn event(change: &Change, viewer: &Viewer<'_>) -> Event {
             ..of(Type::AgentRemoved)
         },
         Change::FrameworkAdded(framework) => {
-            let framework = Some(reads::frameworks::framework(framework));
+            let framework = Some(reads::frameworks::framework(framework, viewer));
             let framework_added = Some(event::FrameworkAdded { framework });
             Event { framework_added, ..of(Type::FrameworkAdded) }
         }
         Change::FrameworkUpdated(framework) => {
-            let framework = Some(reads::frameworks::framework(framework));
+            let framework = Some(reads::frameworks::framework(framework, viewer));
             let framework_updated = Some(event::FrameworkUpdated { framework });
             Event { framework_updated, ..of(Type::FrameworkUpdated) }
         }
@@ -52,6 +53,16 @@ pub(crate) fn event(change: &Change, viewer: &Viewer<'_>) -> Event {
             let framework_removed = Some(event::FrameworkRemoved { framework_info });
             Event { framework_removed, ..of(Type::FrameworkRemoved) }
         }
+    }
+}
+
+/// Whether the viewer's [`event`] is the unfiltered one, which is encoded only once for all viewers.
+pub(crate) fn is_unfiltered(change: &Change, viewer: &Viewer<'_>) -> bool {
+    match change {
+        Change::TaskAdded { task, .. } | Change::TaskUpdated { task, .. } => {
+            viewer.sees_all_of(&task.resources)
+        }
+        _ => viewer.sees_everything(),
     }
 }
 

@@ -130,10 +130,9 @@ impl OperatorStream {
             };
             match next {
                 Ok(events) if may_see(&viewer, &events.change) => {
-                    let is_cut = matches!(events.change, Change::AgentAdded(_));
-                    let record = match is_cut && !viewer.sees_everything() {
-                        true => events.record_for(&viewer, self.encoding),
-                        false => events.record(self.encoding),
+                    let record = match operator_events::is_unfiltered(&events.change, &viewer) {
+                        true => events.record(self.encoding),
+                        false => events.record_for(&viewer, self.encoding),
                     };
                     self.write(record).await?;
                 }

@@ -121,6 +121,18 @@ pub(crate) fn canonical(path: &str) -> &str {
     endpoint_of(path, ENDPOINTS).or(path.strip_suffix(".json")).unwrap_or(path)
 }
 
+/// Whether a master answers at `path`, so that a firewall rule for it has an effect.
+pub fn has_endpoint(path: &str) -> bool {
+    let path = canonical(path);
+    ENDPOINTS.contains(&path)
+        || Resource::at(path).is_some()
+        || ["/agents/labels", "/masters", "/services", "/sign-in", "/why"].contains(&path)
+        || path.starts_with("/quota/")
+        || path.strip_prefix("/masters/").is_some_and(|order| {
+            ["backup", "promote", "remove", "renew-ca", "tokens", "transfer"].contains(&order)
+        })
+}
+
 /// An endpoint for `GET`.
 enum Resource {
     Health,

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use meros_plugin_api::authn::{Authenticated, Authenticator, Realm};
-use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::services::endpoints_server::{Endpoints, EndpointsServer};
 use meros_proto::services::{Filter, Update, WatchRequest};
@@ -111,7 +110,7 @@ impl EndpointService {
         if filter.agent {
             let lacks_certificate =
                 connection.party.is_none() && self.identities.borrow().is_some();
-            let may = self.authorization.authorize(&anonymous, Action::RegisterAgent, Object::Any);
+            let may = self.authorization.admits_agent(connection);
             return match may && !lacks_certificate && !filter.all {
                 true => Ok(None),
                 false => Err(Status::permission_denied("not permitted to subscribe as an agent")),

@@ -12,10 +12,12 @@
 
 mod authority;
 mod enrolment;
+mod join_commands;
 mod renewal;
 #[cfg(test)]
 pub(crate) mod tests;
 
 pub(crate) use authority::{create_authority, new_secrets, replacement, tokens};
 pub(crate) use enrolment::EnrolmentService;
+pub(crate) use join_commands::print_join_commands;
 pub(crate) use renewal::CertificateRenewer;

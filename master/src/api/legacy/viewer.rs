@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use meros_master_core::{FrameworkSpec, Task};
-use meros_plugin_api::authz::{Action, Object};
+use meros_plugin_api::authz::{Action, Object, hide_roles};
 use meros_proto::caller::Caller;
 use meros_proto::ids::FrameworkId;
 use meros_proto::resources::{Resource, Resources};
@@ -68,14 +68,35 @@ impl<'a> Viewer<'a> {
 
     /// Omits resources that are reserved for or allocated to roles which the viewer may not see.
     pub(crate) fn seen_of<'r>(&self, resources: &'r Resources) -> Cow<'r, Resources> {
-        let sees = |one: &&Resource| {
-            let reserved = one.reservations().iter().map(|reservation| &reservation.role);
-            reserved.chain(one.allocation_role()).all(|role| self.sees_role(role.as_str()))
-        };
-        match self.sees_everything() || resources.iter().all(|one| sees(&one)) {
+        match self.sees_all_of(resources) {
             true => Cow::Borrowed(resources),
-            false => Cow::Owned(resources.iter().filter(sees).cloned().collect()),
+            false => Cow::Owned(
+                resources.iter().filter(|one| self.sees_resource(one)).cloned().collect(),
+            ),
         }
+    }
+
+    pub(crate) fn sees_all_of(&self, resources: &Resources) -> bool {
+        self.sees_everything() || resources.iter().all(|one| self.sees_resource(one))
+    }
+
+    /// Leaves only the amounts of what [`Viewer::seen_of`] would omit.
+    pub(crate) fn hide_roles(&self, resources: &mut [v1::Resource]) {
+        if !self.sees_everything() {
+            hide_roles(resources, |role| self.sees_role(role));
+        }
+    }
+
+    /// The same for the limit that a task has exceeded, which may be that of a volume.
+    pub(crate) fn hide_roles_in_status(&self, status: &mut v1::TaskStatus) {
+        if let Some(limitation) = &mut status.limitation {
+            self.hide_roles(&mut limitation.resources);
+        }
+    }
+
+    fn sees_resource(&self, resource: &Resource) -> bool {
+        let reserved = resource.reservations().iter().map(|reservation| &reservation.role);
+        reserved.chain(resource.allocation_role()).all(|role| self.sees_role(role.as_str()))
     }
 
     /// As [`Viewer::seen_of`] for one resource message, in either reservation format.

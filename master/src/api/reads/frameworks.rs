@@ -14,19 +14,30 @@ pub(super) fn all(snapshot: &Snapshot, viewer: &Viewer<'_>) -> GetFrameworks {
     let completed = snapshot.completed_frameworks.iter().map(AsRef::as_ref);
     let live = snapshot.frameworks.iter().filter(seen).map(|one| {
         let pleas = snapshot.inverse_offers.get(&one.id).into_iter().flatten();
-        let inverse_offers = pleas.map(|offer| inverse_offer(offer)).collect();
-        get_frameworks::Framework { inverse_offers, ..framework(one) }
+        let mut inverse_offers: Vec<_> = pleas.map(|offer| inverse_offer(offer)).collect();
+        inverse_offers.iter_mut().for_each(|offer| viewer.hide_roles(&mut offer.resources));
+        get_frameworks::Framework { inverse_offers, ..framework(one, viewer) }
     });
     GetFrameworks {
         frameworks: live.collect(),
-        completed_frameworks: completed.filter(seen).map(framework).collect(),
+        completed_frameworks: completed.filter(seen).map(|one| framework(one, viewer)).collect(),
         recovered_frameworks: Vec::new(),
     }
 }
 
-/// A framework, without its outstanding inverse offers.
-pub(crate) fn framework(framework: &FrameworkView) -> get_frameworks::Framework {
-    let messages = |resources: &Resources| resources.to_protos(ReservationFormat::Refined);
+/// A framework, without its outstanding inverse offers and what it has of roles that the viewer may not see.
+pub(crate) fn framework(
+    framework: &FrameworkView,
+    viewer: &Viewer<'_>,
+) -> get_frameworks::Framework {
+    let messages =
+        |resources: &Resources| viewer.seen_of(resources).to_protos(ReservationFormat::Refined);
+    let offers = framework.offers.iter().filter(|one| viewer.sees_role(one.role.as_str()));
+    let offers = offers.map(|one| {
+        let mut offer = offer(one);
+        viewer.hide_roles(&mut offer.resources);
+        offer
+    });
     let constraints = framework.spec.constraints.message();
     get_frameworks::Framework {
         framework_info: Some(kept(&framework.spec.raw)),
@@ -36,7 +47,7 @@ pub(crate) fn framework(framework: &FrameworkView) -> get_frameworks::Framework 
         registered_time: Some(time_info(framework.registered)),
         reregistered_time: framework.reregistered.map(time_info),
         unregistered_time: framework.unregistered.map(time_info),
-        offers: framework.offers.iter().map(|one| offer(one)).collect(),
+        offers: offers.collect(),
         allocated_resources: messages(&framework.used),
         offered_resources: messages(&framework.offered),
         offer_constraints: (!constraints.role_constraints.is_empty()).then(|| constraints.clone()),

@@ -19,7 +19,9 @@ pub(super) fn all(snapshot: &Snapshot, viewer: &Viewer<'_>) -> GetOperations {
     });
     let all = seen.map(operation).filter(|one| {
         let resources = one.info.as_ref().map(resources_of).unwrap_or_default();
-        resources.iter().all(|resource| viewer.sees_message(resource))
+        let reserve = one.info.as_ref().and_then(|info| info.reserve.as_ref());
+        let source = reserve.into_iter().flat_map(|reserve| &reserve.source);
+        resources.iter().chain(source).all(|resource| viewer.sees_message(resource))
     });
     GetOperations { operations: all.collect() }
 }

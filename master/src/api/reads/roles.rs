@@ -8,11 +8,16 @@ use meros_proto::v1::master::response::{GetRoles, GetWeights};
 use crate::api::legacy::Viewer;
 
 pub(super) fn all(snapshot: &Snapshot, viewer: &Viewer<'_>) -> GetRoles {
-    let role = |role: &RoleView| v1::Role {
-        name: Some(role.role.to_string()),
-        weight: Some(role.weight),
-        frameworks: role.frameworks.iter().map(Into::into).collect(),
-        resources: role.allocated.to_protos(ReservationFormat::Refined),
+    let role = |role: &RoleView| {
+        // A role may use what is reserved for its ancestors.
+        let mut resources = role.allocated.to_protos(ReservationFormat::Refined);
+        viewer.hide_roles(&mut resources);
+        v1::Role {
+            name: Some(role.role.to_string()),
+            weight: Some(role.weight),
+            frameworks: role.frameworks.iter().map(Into::into).collect(),
+            resources,
+        }
     };
     GetRoles { roles: seen(snapshot, viewer).map(role).collect() }
 }

@@ -18,6 +18,7 @@ pub(super) fn all(snapshot: &Snapshot, viewer: &Viewer<'_>) -> GetTasks {
     let frameworks = snapshot.frameworks.iter().chain(completed);
     for framework in frameworks.filter(|one| viewer.sees_framework(&one.id, &one.spec)) {
         let seen = |task: &&Task| viewer.sees_task(&framework.spec, task);
+        let task = |one| task(one, viewer);
         let (live, over) = (framework.tasks.iter(), framework.completed_tasks.iter());
         let unreachable = framework.unreachable_tasks.values();
         tasks.tasks.extend(live.map(AsRef::as_ref).filter(seen).map(task));
@@ -42,7 +43,8 @@ pub(super) fn executors(snapshot: &Snapshot, viewer: &Viewer<'_>) -> GetExecutor
                 .entry((task.agent.clone(), task.framework.clone(), id.clone()))
                 .or_insert_with(|| {
                     let info: v1::TaskInfo = kept(&task.raw);
-                    let executor = info.executor.map(|executor| *executor).unwrap_or_default();
+                    let mut executor = info.executor.map(|executor| *executor).unwrap_or_default();
+                    viewer.hide_roles(&mut executor.resources);
                     get_executors::Executor {
                         executor_info: Some(v1::ExecutorInfo {
                             executor_id: Some(id.into()),
@@ -57,9 +59,14 @@ pub(super) fn executors(snapshot: &Snapshot, viewer: &Viewer<'_>) -> GetExecutor
     GetExecutors { executors: executors.into_values().collect(), orphan_executors: Vec::new() }
 }
 
-pub(crate) fn task(task: &Task) -> v1::Task {
+/// A task that the viewer may see, with only the amounts of resources whose roles it may not see.
+pub(crate) fn task(task: &Task, viewer: &Viewer<'_>) -> v1::Task {
     let info: v1::TaskInfo = kept(&task.raw);
     let user = info.command.or_else(|| info.executor?.command).and_then(|command| command.user);
+    let mut resources = task.resources.to_protos(ReservationFormat::Refined);
+    viewer.hide_roles(&mut resources);
+    let mut statuses: Vec<_> = task.statuses.iter().map(|one| status(task, one)).collect();
+    statuses.iter_mut().for_each(|status| viewer.hide_roles_in_status(status));
     v1::Task {
         name: Some(task.name.to_string()),
         task_id: Some((&task.id).into()),
@@ -67,9 +74,9 @@ pub(crate) fn task(task: &Task) -> v1::Task {
         executor_id: task.executor.as_ref().map(Into::into),
         agent_id: Some((&task.agent).into()),
         state: Some(task.state.into()),
-        resources: task.resources.to_protos(ReservationFormat::Refined),
+        resources,
         limits: info.limits,
-        statuses: task.statuses.iter().map(|one| status(task, one)).collect(),
+        statuses,
         status_update_state: task.statuses.last().map(|last| last.state().into()),
         labels: info.labels,
         discovery: info.discovery.map(|discovery| *discovery),

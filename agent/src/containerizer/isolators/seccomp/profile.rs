@@ -1,7 +1,12 @@
 //! Profiles in Docker's JSON format. `minKernel` counts as met.
 
+use std::collections::BTreeMap;
+
+use meros_proto::spelling::closest;
 use meros_proto::v1::capability_info::Capability;
+use meros_runtime::relaxed_json;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::filter::{self, ALLOW, Condition, fail_with};
 use crate::launcher::setup::Instruction;
@@ -12,6 +17,8 @@ struct Profile {
     default_action: String,
     default_errno_ret: Option<u16>,
     syscalls: Option<Vec<Entry>>,
+    #[serde(flatten)]
+    unknown: BTreeMap<String, IgnoredAny>,
 }
 
 #[derive(Deserialize)]
@@ -25,6 +32,8 @@ struct Entry {
     args: Option<Vec<Condition>>,
     includes: Option<Selector>,
     excludes: Option<Selector>,
+    #[serde(flatten)]
+    unknown: BTreeMap<String, IgnoredAny>,
 }
 
 #[derive(Default, Deserialize)]
@@ -35,7 +44,12 @@ struct Selector {
 }
 
 pub(super) fn compile(text: &str, capabilities: u64) -> Result<Vec<Instruction>, String> {
-    let profile: Profile = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let text = relaxed_json::unambiguous(text)?;
+    let profile: Profile = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+    refuse_misspelled(&profile.unknown, &["syscalls"])?;
+    for entry in profile.syscalls.iter().flatten() {
+        refuse_misspelled(&entry.unknown, &["names", "args", "includes", "excludes"])?;
+    }
     let mut rules = Vec::new();
     for entry in profile.syscalls.iter().flatten().filter(|entry| entry.applies(capabilities)) {
         let conditions = entry.args.clone().unwrap_or_default();
@@ -50,6 +64,14 @@ pub(super) fn compile(text: &str, capabilities: u64) -> Result<Vec<Instruction>,
             .filter(|(entry, _)| entry.names.iter().chain(&entry.name).any(|it| it == name));
         named.map(|(_, rule)| rule.clone()).collect()
     })
+}
+
+/// Profiles have keys that don't matter here. But without one of `keys`, a rule would be lost or permit more.
+fn refuse_misspelled(unknown: &BTreeMap<String, IgnoredAny>, keys: &[&str]) -> Result<(), String> {
+    match unknown.keys().find_map(|key| Some((key, closest(key, keys.iter().copied())?))) {
+        Some((key, meant)) => Err(format!("unknown key {key:?}; did you mean '{meant}'?")),
+        None => Ok(()),
+    }
 }
 
 impl Entry {
@@ -80,4 +102,24 @@ fn action(name: &str, errno: Option<u16>) -> Result<u32, String> {
         "SCMP_ACT_TRAP" => libc::SECCOMP_RET_TRAP,
         _ => return Err(format!("the action {name:?} is not supported")),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelled_key_is_refused_and_others_are_ignored() {
+        let profile = |syscalls: &str, names: &str| {
+            let rule =
+                format!(r#"{{"{names}": ["mount"], "action": "SCMP_ACT_ERRNO", "comment": ""}}"#);
+            let text = format!(
+                r#"{{"defaultAction": "SCMP_ACT_ALLOW", "archMap": [], "{syscalls}": [{rule},]}}"#
+            );
+            compile(&text, 0).err()
+        };
+        assert_eq!(profile("syscalls", "names"), None);
+        assert!(profile("syscals", "names").is_some_and(|it| it.ends_with("mean 'syscalls'?")));
+        assert!(profile("syscalls", "nmaes").is_some_and(|it| it.ends_with("mean 'names'?")));
+    }
 }
