@@ -114,6 +114,10 @@ fn credential(flags: &ServiceFlags) -> Result<Option<Credential>, ConfigError> {
     let secret = match &flags.mesos_authentication_secret_file {
         None => flags.mesos_authentication_secret.clone().unwrap_or_default(),
         Some(path) => meros_runtime::text_file::read(path)
+            .and_then(|secret| match secret.trim().is_empty() {
+                true => Err(std::io::Error::other("the file is empty")),
+                false => Ok(secret),
+            })
             .map_err(|error| ConfigError::Secret { path: path.clone(), error })?,
     };
     Ok(Some(Credential { principal, secret: secret.trim_end().to_owned() }))

@@ -14,6 +14,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::errors::ApiError;
 
+/// The only path that needs no credential.
+pub(super) const PUBLIC_PATH: &str = "/ping";
+
 /// Flags for access to the REST API.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct HttpFlags {
@@ -45,6 +48,9 @@ pub struct HttpFlags {
 
 fn credential(text: &str) -> Result<Credential, &'static str> {
     let (user, password) = text.split_once(':').ok_or("write it as USER:PASSWORD")?;
+    if password.trim().is_empty() {
+        return Err("the password is empty");
+    }
     Ok(Credential { principal: user.to_owned(), secret: password.to_owned() })
 }
 
@@ -79,7 +85,7 @@ impl Admission {
         path: &str,
         headers: &HeaderMap,
     ) -> Result<(Option<String>, SemaphorePermit<'_>), ApiError> {
-        let principal = if path == "/ping" { None } else { self.principal(headers)? };
+        let principal = if path == PUBLIC_PATH { None } else { self.principal(headers)? };
         Ok((principal, self.in_progress.try_acquire().map_err(|_| ApiError::overloaded())?))
     }
 

@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -11,7 +10,6 @@ use futures_util::Stream;
 use http::{HeaderMap, Method, StatusCode};
 use meros_plugin_api::authn::Authenticator;
 use meros_proto::caller::Caller;
-use meros_runtime::clock::Clock;
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::server::{self, Connection};
 use tokio::net::TcpListener;
@@ -21,8 +19,8 @@ use tracing::{debug, warn};
 use warp::Filter;
 use warp::reply::{Reply as _, Response};
 
-use super::admission::Admission;
-use super::audit::Entry;
+use super::admission::{Admission, PUBLIC_PATH};
+use super::audit::{AuditLog, Kind, Source};
 use super::errors::ApiError;
 use super::message::{Body, Reply, Request, read_body};
 use super::proxy::{self, Forwarded};
@@ -51,8 +49,7 @@ impl HttpServer {
         }
         let dispatcher = Arc::new(Dispatcher {
             admission,
-            audit_log: config.http.audit_log.clone(),
-            clock: Clock::start(),
+            audit_log: config.http.audit_log.clone().map(AuditLog::new),
             response: ResponseBuilder::new(names.leader_header, &leader_state.own),
             leader_state,
             names,
@@ -107,8 +104,7 @@ impl RequestHead {
 
 struct Dispatcher {
     admission: Admission,
-    audit_log: Option<PathBuf>,
-    clock: Clock,
+    audit_log: Option<Arc<AuditLog>>,
     response: ResponseBuilder,
     leader_state: Arc<LeaderState>,
     names: &'static Names,
@@ -125,21 +121,16 @@ impl Dispatcher {
         body: impl Stream<Item = Result<B, E>>,
     ) -> Response {
         let admitted = self.admission.admit(head.path.as_str(), &head.headers);
-        let forwarded_for = head.headers.get_all(proxy::FORWARDED_FOR);
-        let mut entry = self.audit_log.as_deref().map(|file| Entry {
-            file,
-            is_read: self.is_read(&head.method, head.path.as_str()),
-            time: self.clock.now().wall.to_string(),
-            principal: admitted.as_ref().ok().and_then(|(principal, _)| principal.clone()),
-            address: head.connection.peer.ip(),
-            forwarded_for: forwarded_for
-                .iter()
-                .filter_map(|it| Some(it.to_str().ok()?.to_owned()))
-                .collect(),
-            method: head.method.to_string(),
-            uri: head.uri(),
-            created: None,
-            status: None,
+        let mut entry = self.audit_log.as_ref().map(|log| {
+            let path = head.path.as_str();
+            let kind = match &admitted {
+                _ if self.is_read(&head.method, path) => Kind::Read,
+                Ok(_) if path != PUBLIC_PATH => Kind::Change,
+                _ => Kind::Refused,
+            };
+            let principal = admitted.as_ref().ok().and_then(|(principal, _)| principal.clone());
+            let source = Source { principal, address: Some(head.connection.peer.ip()) };
+            log.begin(kind, source, &head.method, head.uri(), &head.headers)
         });
         let response = match admitted {
             Ok((principal, _permit)) => {
@@ -152,9 +143,9 @@ impl Dispatcher {
                 .headers()
                 .get(http::header::LOCATION)
                 .filter(|_| response.status() == StatusCode::CREATED);
-            entry.created = location
+            entry.line.created = location
                 .and_then(|it| Some(http::Uri::try_from(it.as_bytes()).ok()?.path().to_owned()));
-            entry.status = Some(response.status().as_u16());
+            entry.line.status = Some(response.status().as_u16());
         }
         response
     }
