@@ -1,11 +1,19 @@
 //! Turns Mesos's flags for authentication and authorization into plugins.
+//!
+//! [`files`] reads what the flags name, and [`reload`] reads credentials and ACLs again when [`watch`] sees
+//! a change. A setting that is unusable, or that would have no effect, stops the start.
 
-use std::fs;
+mod files;
+mod reload;
+mod watch;
+
 use std::sync::Arc;
 
-use meros_access::{Acls, Basic, Credentials, Tokens, disabled_endpoints};
+use meros_access::{Basic, Tokens};
 use meros_plugin_api::Plugins;
 use meros_plugin_api::authn::Realm;
+
+use reload::Settings;
 
 /// A role's flags, where it logs, and who may use it.
 #[derive(Debug, clap::Args)]
@@ -63,16 +71,16 @@ pub(crate) struct AgentFlags {
     firewall_rules: Option<String>,
 
     /// Principals with their secrets for HTTP basic, as `{"credentials":[{"principal":..., "secret":...}]}`,
-    /// in a file.
+    /// in a file. Default: the master's variable MEROS_CREDENTIALS.
     #[arg(long, env = "MEROS_HTTP_CREDENTIALS", value_name = "PATH", hide_env_values = true)]
     http_credentials: Option<String>,
 
     /// Require credentials for reading /state, sandboxes and the like.
-    #[arg(long, env = "MEROS_AUTHENTICATE_HTTP_READONLY", requires = "http_credentials")]
+    #[arg(long, env = "MEROS_AUTHENTICATE_HTTP_READONLY")]
     authenticate_http_readonly: bool,
 
     /// Require credentials for changes and for the operator API.
-    #[arg(long, env = "MEROS_AUTHENTICATE_HTTP_READWRITE", requires = "http_credentials")]
+    #[arg(long, env = "MEROS_AUTHENTICATE_HTTP_READWRITE")]
     authenticate_http_readwrite: bool,
 
     /// Give executors tokens, and take calls only from those who have theirs.
@@ -85,17 +93,18 @@ pub(crate) struct AgentFlags {
 }
 
 /// The flags of Marathon or the batch framework, and who may use it.
-// The variables differ from the master's, so that an environment shared with it locks nobody out.
 #[derive(Debug, clap::Args)]
 pub(crate) struct FrameworkLine<R: clap::Args> {
     #[command(flatten)]
     role: R,
 
     /// Require HTTP basic authentication by one of these principals, except for /ping. A file like the master's.
+    /// Default: the master's variable MEROS_CREDENTIALS.
     #[arg(long, env = "MEROS_API_CREDENTIALS", value_name = "PATH", hide_env_values = true)]
     credentials: Option<String>,
 
-    /// Who may do what: ACLs like the master's in JSON, or a file that holds them.
+    /// Who may do what: ACLs like the master's in JSON, or a file that holds them. Default: the master's variable
+    /// MEROS_ACLS.
     #[arg(long, env = "MEROS_API_ACLS", value_name = "JSON|PATH")]
     acls: Option<String>,
 }
@@ -105,17 +114,16 @@ impl<R: clap::Args> FrameworkLine<R> {
     pub(crate) fn split(self) -> (R, impl FnOnce() -> Result<Plugins, String>) {
         let Self { role, credentials, acls } = self;
         (role, move || {
-            plugins(
-                (acls.as_deref(), None),
-                ("credentials", credentials.as_deref()),
-                &[(true, Realm::MasterReadWrite)],
-            )
+            let (credentials, acls) =
+                (or_variable(credentials, "MEROS_CREDENTIALS"), or_variable(acls, "MEROS_ACLS"));
+            let realms = [(true, Realm::MasterReadWrite)];
+            plugins(acls.as_deref(), ("credentials", credentials.as_deref()), &realms)
         })
     }
 }
 
 impl MasterFlags {
-    /// The plugins that keep to them.
+    /// The plugins that keep to them. Must be called in a Tokio runtime.
     ///
     /// # Errors
     /// What can't be read, in a line for the operator.
@@ -125,8 +133,10 @@ impl MasterFlags {
             (self.authenticate_http_readonly, Realm::MasterReadOnly),
             (self.authenticate_http_readwrite, Realm::MasterReadWrite),
         ];
-        let rules = (self.acls.as_deref(), self.firewall_rules.as_deref());
-        plugins(rules, ("credentials", self.credentials.as_deref()), &realms)
+        let disabled_endpoints =
+            files::firewall(self.firewall_rules.as_deref(), meros_master::has_endpoint)?;
+        let credentials = ("credentials", self.credentials.as_deref());
+        Ok(Plugins { disabled_endpoints, ..plugins(self.acls.as_deref(), credentials, &realms)? })
     }
 }
 
@@ -140,16 +150,23 @@ impl AgentFlags {
             (self.authenticate_http_readonly, Realm::AgentReadOnly),
             (self.authenticate_http_readwrite, Realm::AgentReadWrite),
         ];
-        let credentials = ("http-credentials", self.http_credentials.as_deref());
-        let rules = (self.acls.as_deref(), self.firewall_rules.as_deref());
-        let mut plugins = plugins(rules, credentials, &realms)?;
-        if let Some(key) = self.jwt_secret_key.as_ref().filter(|_| self.authenticate_http_executors)
-        {
-            let key = key_of(key)?;
-            if key.is_empty() {
-                return Err("--jwt-secret-key: an empty key keeps nobody out".to_owned());
+        let credentials = or_variable(self.http_credentials.clone(), "MEROS_CREDENTIALS");
+        if credentials.is_none() && realms.iter().any(|(is_asked, _)| *is_asked) {
+            return Err(
+                "--authenticate-http-readonly and -readwrite need --http-credentials".into()
+            );
+        }
+        let credentials = ("http-credentials", credentials.as_deref());
+        let mut plugins = plugins(self.acls.as_deref(), credentials, &realms)?;
+        plugins.disabled_endpoints =
+            files::firewall(self.firewall_rules.as_deref(), meros_agent::has_endpoint)?;
+        if let Some(key) = &self.jwt_secret_key {
+            if !self.authenticate_http_executors {
+                return Err("--jwt-secret-key has no effect without --authenticate-http-executors"
+                    .to_owned());
             }
-            let tokens = Arc::new(Tokens::new(key.as_bytes(), plugins.authenticator));
+            let key = files::key(key).map_err(|why| format!("--jwt-secret-key: {why}"))?;
+            let tokens = Arc::new(Tokens::new(&key, plugins.authenticator));
             plugins.secret_generator = Some(tokens.clone());
             plugins.authenticator = tokens;
         }
@@ -157,53 +174,42 @@ impl AgentFlags {
     }
 }
 
+/// A flag's value, or else the variable under which the master has that setting.
+fn or_variable(value: Option<String>, variable: &str) -> Option<String> {
+    value.or_else(|| Some(std::env::var_os(variable)?.to_string_lossy().into_owned()))
+}
+
 fn plugins(
-    (acls, firewall): (Option<&str>, Option<&str>),
-    (flag, credentials): (&str, Option<&str>),
+    acls: Option<&str>,
+    (flag, credentials): (&'static str, Option<&str>),
     realms: &[(bool, Realm)],
 ) -> Result<Plugins, String> {
-    let mut plugins = Plugins::default();
+    let (mut plugins, mut settings) = (Plugins::default(), Settings::default());
     if let Some(acls) = acls {
-        let acls =
-            Acls::parse(&text_of("acls", acls)?).map_err(|error| format!("--acls: {error}"))?;
-        for warning in acls.warnings() {
-            tracing::warn!("--acls: {warning}");
-        }
-        plugins.authorizer = Arc::new(acls);
-    }
-    if let Some(rules) = firewall {
-        let closed = disabled_endpoints(&text_of("firewall-rules", rules)?);
-        plugins.disabled_endpoints =
-            closed.map_err(|error| format!("--firewall-rules: {error}"))?;
+        plugins.authorizer = settings.add("acls", acls, files::acls, |_, _| {})?;
     }
     if let Some(credentials) = credentials {
-        let credentials = Credentials::parse(&text_of(flag, credentials)?)
-            .map_err(|error| format!("--{flag}: {error}"))?;
         let asked = realms.iter().filter(|(is_asked, _)| *is_asked).map(|(_, realm)| *realm);
-        plugins.authenticator = Arc::new(Basic::new(credentials, asked));
-    }
-    Ok(plugins)
-}
-
-/// What a flag says, or the file that it names. Of a `file://` the contents are here already.
-fn text_of(flag: &str, value: &str) -> Result<String, String> {
-    meros_runtime::text_file::value_or_file(value).map_err(|why| format!("--{flag}: {why}"))
-}
-
-/// The same for a key, which may be any word, and whose file is used byte for byte.
-fn key_of(value: &str) -> Result<String, String> {
-    match value.strip_prefix("file://").unwrap_or(value) {
-        path if path.starts_with(['/', '.']) || std::path::Path::new(path).is_file() => {
-            fs::read_to_string(path)
-                .map_err(|error| format!("--jwt-secret-key: read {path}: {error}"))
+        let asked: Vec<Realm> = asked.collect();
+        let is_unused = asked.is_empty();
+        let parse = move |text: &str| Ok(Basic::new(files::credentials(text)?, asked.clone()));
+        plugins.authenticator = settings.add(flag, credentials, parse, reload::revoke)?;
+        if is_unused {
+            return Err(format!(
+                "--{flag} has no effect, since no request needs a credential: \
+                 add --authenticate-http-readonly and --authenticate-http-readwrite"
+            ));
         }
-        text => Ok(text.to_owned()),
     }
+    settings.follow()?;
+    Ok(plugins)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
+
     use clap::Parser;
     use meros_plugin_api::authn::Authenticated;
 
@@ -218,8 +224,8 @@ mod tests {
         Line::try_parse_from(words).map_err(|error| error.to_string())?.flags.plugins()
     }
 
-    #[test]
-    fn credentials_are_asked_for_in_the_realms_that_flags_name() {
+    #[tokio::test]
+    async fn credentials_are_asked_for_in_the_realms_that_flags_name() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         fs::write(file.path(), "ann 1").expect("it is ours");
         let path = file.path().to_str().expect("it is text");
@@ -236,6 +242,13 @@ mod tests {
             (&["--authenticate-http-readonly"][..], "--credentials"),
             (&["--credentials", "/nonexistent/x"], "--credentials: read /nonexistent/x"),
             (&["--credentials", "ann a b"], "--credentials: line 1"),
+            (&["--credentials", "ann 1"], "--credentials has no effect"),
+            (&["--credentials", "/nonexistent/my users"], "--credentials: read /nonexistent/my"),
+            (&["--credentials", ""], "--credentials: it is empty"),
+            (&["--credentials", "# nobody yet"], "--credentials: it is empty"),
+            (&["--acls", " // {}"], "--acls: it is empty"),
+            (&["--acls", r#"{"run_tasks":[],"run_tasks":[]}"#], r#""run_tasks" is repeated"#),
+            (&["--firewall-rules", ""], "--firewall-rules: it is empty"),
             (&["--acls", "{\"run_tasks\":1}"], "--acls: 'run_tasks'"),
             (&["--acls", "/nonexistent/x"], "--acls: read /nonexistent/x"),
             (&["--firewall-rules", "{\"paths\":[]}"], "--firewall-rules: unknown field"),

@@ -13,12 +13,14 @@ mod containerizers;
 mod dev;
 mod file_limit;
 mod log_file;
+mod log_line;
 mod mesos_flags;
 mod ops;
 mod role;
 mod serve;
 mod signal;
 mod telemetry;
+mod variables;
 
 use std::process::ExitCode;
 
@@ -120,14 +122,25 @@ fn main() -> ExitCode {
             Err(failure) => return fail(EXIT_USAGE, failure),
         };
     }
+    let warnings = match is_client(&matches) {
+        true => Vec::new(),
+        false => match variables::check(&Cli::command(), &matches, variables::environment()) {
+            Ok(warnings) => warnings,
+            Err(refusal) => return fail(EXIT_NOT_STARTED, refusal),
+        },
+    };
+    let notes = role::Notes { infos: line.notes.clone(), warnings };
     match Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).verb {
-        Verb::Dev(flags) => dev::run(flags),
+        Verb::Dev(flags) => {
+            notes.warnings.iter().for_each(|warning| errln!("warning: {warning}"));
+            dev::run(flags)
+        }
         Verb::Master(master) => match *master {
             MasterLine { order: Some(order), .. } => ops::carry_out(ops::masters::order(order)),
             MasterLine { order: None, flags } => {
                 let log = flags.log.open("master");
                 let plugins = || flags.access.plugins();
-                role::run(flags.role, log, &line.notes, plugins, meros_master::run)
+                role::run(flags.role, log, &notes, plugins, meros_master::run)
             }
         },
         Verb::Agent(agent) => {
@@ -141,18 +154,18 @@ fn main() -> ExitCode {
                 let container_runtimes = containerizers::factories(named.as_deref(), &docker)?;
                 Ok(Plugins { container_runtimes, ..flags.access.plugins()? })
             };
-            role::run(flags.role, log, &line.notes, plugins, role::agent)
+            role::run(flags.role, log, &notes, plugins, role::agent)
         }
         Verb::Marathon(marathon) => {
             if let Some(order) = marathon.order {
                 return ops::carry_out(ops::app::transfer::order(order));
             }
             let (flags, plugins) = marathon.flags.split();
-            role::run(flags, Ok(None), &line.notes, plugins, meros_marathon::run)
+            role::run(flags, Ok(None), &notes, plugins, meros_marathon::run)
         }
         Verb::Batch(flags) => {
             let (flags, plugins) = flags.split();
-            role::run(flags, Ok(None), &line.notes, plugins, meros_batch::run)
+            role::run(flags, Ok(None), &notes, plugins, meros_batch::run)
         }
         Verb::Ops(_) => ops::run(&matches),
         Verb::Context(flags) => ops::context::run(flags),

@@ -6,17 +6,23 @@ use std::process::ExitCode;
 use meros_plugin_api::Plugins;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::log_file::LogFile;
 use crate::{EXIT_FAILED, EXIT_NOT_STARTED, fail, file_limit, signal, telemetry};
+
+/// What was found in a role's command line and environment before it had a log.
+pub(crate) struct Notes {
+    pub(crate) infos: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+}
 
 /// Runs a role to its end. `log` is the file of its log if it has one, `notes` are for it, `plugins` makes what
 /// the role is run with, `B` is what the role says once it is bound.
 pub(crate) fn run<F, C, B, E>(
     flags: F,
     log: Result<Option<LogFile>, String>,
-    notes: &[String],
+    notes: &Notes,
     plugins: impl FnOnce() -> Result<Plugins, String>,
     role: impl AsyncFnOnce(C, Plugins, CancellationToken, oneshot::Sender<B>) -> Result<(), E>,
 ) -> ExitCode
@@ -29,8 +35,11 @@ where
         Err(error) => return fail(EXIT_NOT_STARTED, error),
     };
     telemetry::start(telemetry::ROLE, log);
-    for note in notes {
+    for note in &notes.infos {
         info!("{note}");
+    }
+    for warning in &notes.warnings {
+        warn!("{warning}");
     }
     file_limit::raise();
     meros_agent::launcher::take_short_turns();
@@ -38,15 +47,16 @@ where
         Ok(config) => config,
         Err(error) => return fail(EXIT_NOT_STARTED, error),
     };
-    let plugins = match plugins() {
-        Ok(plugins) => plugins,
-        Err(error) => return fail(EXIT_NOT_STARTED, error),
-    };
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => return fail(EXIT_NOT_STARTED, error),
     };
     runtime.block_on(async {
+        // In the runtime, because files are watched from now on.
+        let plugins = match plugins() {
+            Ok(plugins) => plugins,
+            Err(error) => return fail(EXIT_NOT_STARTED, error),
+        };
         let shutdown = match signal::shutdown() {
             Ok(shutdown) => shutdown,
             Err(error) => return fail(EXIT_NOT_STARTED, error),

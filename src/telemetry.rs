@@ -12,6 +12,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, fmt, reload};
 
 use crate::log_file::LogFile;
+use crate::log_line::OneLine;
 
 /// The default level of a role.
 pub(crate) const ROLE: &str = "info";
@@ -68,7 +69,10 @@ impl Flags {
 /// Starts logging with the filter in `MEROS_LOG` (`debug`, `meros_master=trace,info` ...), or with `default`.
 pub(crate) fn start(default: &str, file: Option<LogFile>) {
     let chosen = std::env::var("MEROS_LOG").ok().filter(|chosen| !chosen.trim().is_empty());
-    let filter = chosen.and_then(|chosen| filter(&chosen).ok());
+    let (filter, invalid) = match chosen.map(|chosen| filter(&chosen)).transpose() {
+        Ok(filter) => (filter, None),
+        Err(error) => (None, Some(error)),
+    };
     let filter = filter.unwrap_or_else(|| EnvFilter::new(default));
     let as_started = filter.to_string();
     let (filter, adjusted) = reload::Layer::new(filter);
@@ -82,12 +86,21 @@ pub(crate) fn start(default: &str, file: Option<LogFile>) {
         let _ = adjusted.reload(EnvFilter::new(format!("{as_started}{more}")));
     });
     let lines = fmt::layer()
+        .fmt_fields(OneLine)
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())
         .with_target(false);
-    let file = file
-        .map(|file| fmt::layer().with_writer(Mutex::new(file)).with_ansi(false).with_target(false));
+    let file = file.map(|file| {
+        fmt::layer()
+            .fmt_fields(OneLine)
+            .with_writer(Mutex::new(file))
+            .with_ansi(false)
+            .with_target(false)
+    });
     tracing_subscriber::registry().with(filter).with(lines).with(file).init();
+    if let Some(error) = invalid {
+        tracing::warn!("MEROS_LOG is ignored: {error}");
+    }
 }
 
 /// Adds to what was chosen. Of two directives for one target, the later holds.

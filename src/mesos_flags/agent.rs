@@ -1,7 +1,7 @@
 //! The flags of Mesos's agent.
 
 use crate::mesos_flags::Fate::{Built, Idle, Refused};
-use crate::mesos_flags::Takes::{Switch, Value};
+use crate::mesos_flags::Takes::{Setting, Switch, Value};
 use crate::mesos_flags::{Flag, LOG, flag, renamed};
 
 const BASIC: &str = "HTTP basic is the built-in authentication";
@@ -12,7 +12,7 @@ const NO_PERF: &str = "perf isn't sampled";
 const NO_PROVIDERS: &str = "there are no resource providers yet";
 
 pub(super) const FLAGS: &[Flag] = &[
-    flag("acls", Value, Built),
+    flag("acls", Setting, Built),
     flag("advertise_ip", Value, Built),
     flag("advertise_port", Value, Built),
     flag("agent_features", Value, Idle("the agent always has all features")),
@@ -113,7 +113,7 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("fetcher_cache_dir", Value, Built),
     flag("fetcher_cache_size", Value, Built),
     flag("fetcher_stall_timeout", Value, Built),
-    flag("firewall_rules", Value, Built),
+    flag("firewall_rules", Setting, Built),
     flag("frameworks_home", Value, Built),
     flag("gc_delay", Value, Built),
     flag("gc_disk_headroom", Value, Built),
@@ -133,7 +133,7 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     flag("http_authenticators", Value, Idle(BASIC)),
     flag("http_command_executor", Switch, Idle("commands need no executor")),
-    flag("http_credentials", Value, Built),
+    flag("http_credentials", Setting, Built),
     flag("http_executor_domain_sockets", Switch, Built),
     flag("http_heartbeat_interval", Value, Idle("sessions have a heartbeat every 30 s")),
     flag("image_gc_config", Value, Built),
@@ -150,7 +150,7 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("ip6_discovery_command", Value, Idle(BRIDGES)),
     flag("ip_discovery_command", Value, Refused("say the address with --ip or --advertise_ip")),
     flag("isolation", Value, Built),
-    renamed("jwt_secret_key", "executor_secret_key", Value, Built),
+    renamed("jwt_secret_key", "executor_secret_key", Setting, Built),
     flag("launcher", Value, Idle("there is one launcher")),
     flag("launcher_dir", Value, Idle("the launcher is in the binary")),
     flag("lo_name", Value, Idle(BRIDGES)),

@@ -1,7 +1,7 @@
 //! The flags of Mesos's master.
 
 use crate::mesos_flags::Fate::{Built, Idle, Refused};
-use crate::mesos_flags::Takes::{File, Switch, Value};
+use crate::mesos_flags::Takes::{File, Setting, Switch, Value};
 use crate::mesos_flags::{Flag, LOG, flag, renamed};
 
 const NO_DRIVERS: &str = "there are no drivers to authenticate: HTTP has flags of its own";
@@ -9,7 +9,7 @@ const BASIC: &str = "HTTP basic is the built-in authentication";
 const NO_MODULES: &str = "modules of Mesos can't be loaded";
 
 pub(super) const FLAGS: &[Flag] = &[
-    flag("acls", Value, Built),
+    flag("acls", Setting, Built),
     flag("advertise_ip", Value, Built),
     flag("advertise_port", Value, Built),
     renamed("agent_ping_timeout", "slave_ping_timeout", Value, Built),
@@ -28,12 +28,12 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("authenticators", Value, Idle("there are no drivers to authenticate")),
     flag("authorizers", Value, Idle("ACLs are the built-in authorisation")),
     flag("cluster", Value, Built),
-    flag("credentials", Value, Built),
+    flag("credentials", Setting, Built),
     flag("domain", Value, Built),
     flag("external_log_file", Value, Built),
     flag("fair_sharing_excluded_resource_names", Value, Built),
     flag("filter_gpu_resources", Switch, Built),
-    flag("firewall_rules", Value, Built),
+    flag("firewall_rules", Setting, Built),
     flag("framework_sorter", Value, Built),
     flag("hooks", Value, Refused(NO_MODULES)),
     flag("hostname", Value, Built),

@@ -52,6 +52,8 @@ enum Takes {
     Value,
     /// The path of a file, which may begin with `file://`.
     File,
+    /// A value or `file://PATH`, which is passed on as it is: the role reads the file, also when it changes.
+    Setting,
 }
 
 /// What becomes of a flag that isn't ours. The texts complete "it ...".
@@ -150,7 +152,7 @@ impl Reading<'_> {
             let value = match (flag.takes, value) {
                 (_, Some(value)) => value,
                 (Takes::Switch, None) => is_on.to_string(),
-                (Takes::Value | Takes::File, None) => {
+                (Takes::Value | Takes::File | Takes::Setting, None) => {
                     let next = words.next().ok_or_else(|| format!("--{name} needs a value"))?;
                     next.into_string().map_err(|next| format!("--{name}: {next:?} is no text"))?
                 }
@@ -183,7 +185,8 @@ impl Reading<'_> {
                 value => value,
             };
             let key = self.key(flag.name);
-            let is_ours = variable(&format!("MEROS_{}", key.to_uppercase())).is_some();
+            let ours = own_flag(self.command, flag.name).and_then(|own| own.get_env()?.to_str());
+            let is_ours = ours.and_then(&variable).is_some();
             if let Some(value) = value
                 && !is_ours
                 && !self.given.contains(&key)
@@ -219,7 +222,7 @@ impl Reading<'_> {
         };
         let value = match (flag.takes, value.strip_prefix("file://")) {
             (Takes::File, Some(path)) => path.to_owned(),
-            (Takes::File, None) => value,
+            (Takes::File, None) | (Takes::Setting, _) => value,
             _ => held(name, value)?,
         };
         let name = name.replace('_', "-");

@@ -10,9 +10,13 @@ use crate::process::{Ended, Process};
 use crate::wait::until;
 
 /// Warnings that depend on the host and that a healthy cluster may log: limits that can't be
-/// enforced here.
-const ALLOWED: &[&str] =
-    &["tasks are not limited in ", "not running as root", "can't create namespaces"];
+/// enforced here. All processes get the registry of the tests, which only agents read.
+const ALLOWED: &[&str] = &[
+    "tasks are not limited in ",
+    "not running as root",
+    "can't create namespaces",
+    "MEROS_DOCKER_REGISTRY is ignored",
+];
 
 /// A cluster in one process.
 pub(crate) struct Dev {

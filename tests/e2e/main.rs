@@ -69,6 +69,7 @@ mod marathons;
 mod masters;
 mod reconcile;
 mod releases;
+mod security;
 mod state;
 mod tls;
 mod volumes;
