@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::Confirmation;
 use super::agents::Agents;
+use super::app_state::{items, text};
 use super::listing::{Amounts, Listing, OrderOrList};
 use super::table::Table;
 use super::terminal::escape;
@@ -100,14 +101,16 @@ async fn teardown(master: &Api, wanted: &str, confirmation: Confirmation) -> Res
 /// Resolves the id or unique name of a framework that hasn't ended to its id.
 pub(super) async fn id_of(master: &Api, wanted: &str) -> Result<String, Failure> {
     let all: Value = master.get("/frameworks").await?;
-    let found = find(&all, wanted)?;
-    let id = found["id"].as_str().unwrap_or_default();
-    if !super::app_state::items(&all["frameworks"]).any(|active| active["id"] == id) {
-        let name = found["name"].as_str().unwrap_or(id);
-        let hint = format!("`meros frameworks show {name}` shows what it ran");
-        return Err(Failure::new(format!("the framework {name} has ended")).hint(hint));
+    let id = find(&all, wanted).map(|found| text(&found["id"]));
+    let is_active =
+        |one: &Value| one["name"] == wanted || id.as_ref().is_ok_and(|id| one["id"] == *id);
+    // A framework that was run twice has its name twice among the ended ones.
+    let is_known = id.is_ok() || items(&all["completed_frameworks"]).any(|it| it["name"] == wanted);
+    if is_known && !items(&all["frameworks"]).any(is_active) {
+        return Err(Failure::new(format!("the framework {wanted} has ended"))
+            .hint("`meros tasks --all` lists what it ran"));
     }
-    Ok(id.to_owned())
+    id.map(str::to_owned)
 }
 
 async fn show(wanted: &str, listing: &Listing) -> Result<(), Failure> {
