@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 import unittest
+from functools import cache
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
@@ -33,6 +34,11 @@ ADDRESSES["master"] = os.environ["MASTER"]
 
 def meros(*words: str) -> str:
     return run("env", *(f"MEROS_{role.upper()}={address}" for role, address in ADDRESSES.items()), os.environ["MEROS"], *words)
+
+
+@cache
+def help_of(verbs: tuple[str, ...]) -> str:
+    return run(os.environ["MEROS"], *verbs, "--help")
 
 
 def check(value: object, file: str, *keys: str) -> None:
@@ -101,6 +107,21 @@ class Manual(unittest.TestCase):
                 if anchor:
                     headings = re.findall(r"(?m)^#+ (.*)", target.read_text().lower())
                     self.assertIn(anchor, [re.sub(r"[^\w -]", "", it).replace(" ", "-") for it in headings], page.name)
+
+    def test_commands_in_the_text_exist(self) -> None:
+        for page in [ROOT / "README.md", *ROOT.glob("docs/*.md")]:
+            for command in re.findall(r"`meros ([^`]+)`", page.read_text()):
+                with self.subTest(f"{page.name}: meros {command}"):
+                    verbs: tuple[str, ...] = ()
+                    for word in command.split():
+                        if not re.fullmatch(r"[a-z][a-z-]*", word) or "\nCommands:" not in help_of(verbs):
+                            break
+                        verbs += (word,)
+                    for option in re.findall(r"(?<!\S)--?[a-z][a-z-]*", command.split(" -- ")[0]):
+                        names = [option] if option.startswith("--") else [f"-{it}" for it in option[1:]]
+                        for name in names:
+                            self.assertIn(name, re.findall(r"--?[a-z][a-z-]*", help_of(verbs)))
+                    self.assertIn("Usage:", help_of(verbs))
 
     def test_every_field_of_an_app_is_described(self) -> None:
         table = (ROOT / "docs/status.md").read_text().split("| app field")[1].split("\n\n")[0]

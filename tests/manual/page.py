@@ -1,0 +1,154 @@
+"""Reads a page of the manual into steps. README.md beside this file describes the comments that a page can have."""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+SHELLS = {"sh", "bash", "shell", "console"}
+DATA = {"json", "yaml", "toml", "ini", "python", "rust", "text"}
+PART = re.compile(
+    r"^(?P<indent> *)```(?P<language>[^\n]*)\n(?P<block>.*?)^ *```$"
+    r"|^ *<!-- *(?P<directive>[\w-]*):?(?P<argument>.*?)-->"
+    r"|(?P<table>(?:^\|[^\n]*\n)+)",
+    re.MULTILINE | re.DOTALL,
+)
+HERE_DOCUMENT = re.compile(r"<<-? *['\"]?(\w+)")
+
+
+class PageError(Exception):
+    """The page is marked wrongly, or doesn't do what it shows."""
+
+    def __init__(self, line: int, message: str) -> None:
+        super().__init__(f"{line}: {message}")
+
+
+@dataclass
+class Command:
+    line: int
+    text: str
+    is_hidden: bool = False
+    # The output that the page shows, and patterns of its parts that differ in each run.
+    shown: list[str] = field(default_factory=list)
+    varying: list[str] = field(default_factory=list)
+
+
+@dataclass
+class File:
+    name: str
+    text: str
+
+
+@dataclass
+class Marks:
+    """The comments before a block or table."""
+
+    line: int = 0
+    is_table: bool = False
+    file: str = ""
+    skipped: list[str] = field(default_factory=list)
+    replaced: list[tuple[str, str]] = field(default_factory=list)
+    varying: list[str] = field(default_factory=list)
+
+    def add(self, line: int, directive: str, argument: str) -> None:
+        self.line = line
+        if directive == "table":
+            self.is_table = True
+        elif directive == "file" and argument:
+            self.file = argument
+        elif directive == "varies" and argument:
+            self.varying.append(argument)
+        elif directive == "replace" and (found := re.fullmatch(r"`(.+?)` with `(.*)`", argument)):
+            self.replaced.append((found[1], found[2]))
+        elif directive == "skip" and (found := re.fullmatch(r"(?:`(.+?)`:)? *([^` ].*)", argument, re.DOTALL)):
+            self.skipped.append(found[1] or "")
+        else:
+            raise PageError(line, f"the comment '{directive}' is unknown or incomplete; see tests/manual/README.md")
+
+    def apply(self, commands: list[Command]) -> list[Command]:
+        """Returns the commands that run. A mark that matches nothing is outdated."""
+        for part in self.skipped + [old for old, _ in self.replaced]:
+            if not any(part in command.text for command in commands):
+                raise PageError(self.line, f"no command of the next block or table has `{part}`")
+        kept = [command for command in commands if not any(part in command.text for part in self.skipped)]
+        for command in kept:
+            command.varying = self.varying
+            for old, new in self.replaced:
+                command.text = command.text.replace(old, new)
+        return kept
+
+
+def read(text: str) -> list[Command | File]:
+    steps: list[Command | File] = []
+    # The line of the last commands whose effect nothing has checked yet.
+    marks, unchecked = Marks(), 0
+    for part in PART.finditer(text):
+        line = text.count("\n", 0, part.start()) + 1
+        if part["directive"] in ("run", "check"):
+            steps += [Command(at, it, is_hidden=True) for at, it in split(line, part["argument"])]
+            unchecked = 0 if part["directive"] == "check" else unchecked
+        elif part["directive"] is not None:
+            marks.add(line, part["directive"], part["argument"].strip())
+        elif part["table"] and not marks.is_table:
+            if marks.line:
+                raise PageError(marks.line, "the commands of a table run only after <!-- table -->")
+        else:
+            if part["table"]:
+                commands = list(of_table(line, part["table"]))
+            else:
+                block = re.sub(rf"(?m)^{part['indent']}", "", part["block"])
+                steps += [File(marks.file, block)] if marks.file else []
+                commands = [] if marks.file else of_block(line, part["language"].strip(), block)
+            commands, marks = marks.apply(commands), Marks()
+            if commands:
+                require_check(unchecked)
+                unchecked = 0 if commands[-1].shown else line
+            steps += commands
+    require_check(unchecked)
+    if marks.line:
+        raise PageError(marks.line, "no block or table follows this comment")
+    return steps
+
+
+def require_check(line: int) -> None:
+    if line:
+        raise PageError(line, "show the output of these commands, or add <!-- check: ... --> or <!-- skip: REASON -->")
+
+
+def of_block(line: int, language: str, block: str) -> list[Command]:
+    if language not in SHELLS | DATA:
+        raise PageError(line, f"a block needs one of the languages {', '.join(sorted(SHELLS | DATA))}")
+    if language in SHELLS | {"text"} and re.search(r"(?m)^\$ ", block):
+        return list(of_session(line + 1, block))
+    if language in SHELLS:
+        return [Command(at, it) for at, it in split(line + 1, block)]
+    if language == "text" and re.match(r"(meros|curl|sudo|cargo) ", block):
+        raise PageError(line, "commands belong in a block of the language sh")
+    return []
+
+
+def of_session(first: int, block: str) -> Iterator[Command]:
+    """Reads commands behind `$ `, each followed by its output."""
+    for found in re.finditer(r"(?m)^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ ).*\n)*)", block):
+        shown = [it for it in found[2].splitlines() if it.strip()]
+        yield Command(first + block.count("\n", 0, found.start()), found[1], shown=shown)
+
+
+def of_table(first: int, table: str) -> Iterator[Command]:
+    for line, row in enumerate(table.splitlines(), first):
+        for command in re.findall(r"`(meros [^`]+)`", row):
+            yield Command(line, command.replace(r"\|", "|"))
+
+
+def split(first: int, script: str) -> Iterator[tuple[int, str]]:
+    """Splits a script into commands. Each is one line, with its continuations and its here-document."""
+    lines = enumerate(script.splitlines(), first)
+    for line, text in lines:
+        while text.endswith("\\"):
+            text += "\n" + next(lines, (0, ""))[1]
+        if document := HERE_DOCUMENT.search(text.replace("<<<", "")):
+            for _, more in lines:
+                text += "\n" + more
+                if more.strip() == document[1]:
+                    break
+        if text.strip() and not text.lstrip().startswith("#"):
+            yield line, text.strip()
