@@ -20,6 +20,7 @@ mod leadership;
 mod limits;
 mod run;
 mod standby;
+mod succession;
 
 mod identity;
 mod log;

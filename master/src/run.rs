@@ -193,7 +193,7 @@ async fn run_role(
         listener,
         current_handlers,
         always,
-        role.node.membership(),
+        role.node.clone(),
         BrowserPolicy::new(bound.address.ip(), &role.config.hostname),
         security,
         stop_serving.clone(),
@@ -343,7 +343,7 @@ impl Role {
                 }
             }
             RaftStatus::Leading { .. } => {}
-            RaftStatus::Following { leader } => drop(self.leader.send_replace(Some(leader))),
+            RaftStatus::Following { leader, .. } => drop(self.leader.send_replace(Some(leader))),
             RaftStatus::Electing => drop(self.leader.send_replace(None)),
             RaftStatus::Ended(why) => return Err(RunError::Failed(io::Error::other(why))),
         }

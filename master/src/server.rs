@@ -26,8 +26,9 @@ use warp::filters::BoxedFilter;
 use warp::reply::Response;
 
 use crate::api::canonical;
-use crate::log::raft::{MasterAddress, Membership};
+use crate::log::raft::{MasterAddress, Node, Registry};
 use crate::standby::LeaderAddress;
+use crate::succession;
 
 /// gRPC services that every master provides: Raft, enrolment, the endpoint table, and the state store,
 /// whose leader may be another master than the registry's.
@@ -64,12 +65,13 @@ pub(crate) async fn serve(
     listener: TcpListener,
     handlers: watch::Receiver<Handlers>,
     always: Routes,
-    membership: watch::Receiver<Membership>,
+    node: Node<Registry>,
     browsers: BrowserPolicy,
     security: Security,
     shutdown: CancellationToken,
 ) {
     let identities = security.identities.clone();
+    let (membership, status, stopping) = (node.membership(), node.status(), shutdown.clone());
     let service = tower::service_fn(move |request: Request<Incoming>| {
         let (mut handlers, always) = (handlers.clone(), always.clone());
         let has_certificates = identities.borrow().is_some();
@@ -77,7 +79,14 @@ pub(crate) async fn serve(
         // Only a cluster with certificates can have several masters.
         let masters =
             (is_framework && has_certificates).then(|| membership.borrow().addresses.join(","));
+        let opens_stream = is_subscribe(&request) || request.uri().path().starts_with(AGENTS);
+        let named_status = opens_stream.then(|| status.clone());
+        let succession = is_succession(&request).then(|| (status.clone(), stopping.clone()));
         let answer = async move {
+            if let Some((status, stopping)) = succession {
+                let query = request.uri().query().unwrap_or_default();
+                return Ok(succession::answer(status, query, &stopping).await.map(Either::Right));
+            }
             let grpc = match is_grpc(&request) {
                 false => {
                     if is_subscribe(&request) {
@@ -113,6 +122,9 @@ pub(crate) async fn serve(
         answer.map_ok(|mut answer| {
             if let Some(masters) = masters.and_then(|masters| masters.try_into().ok()) {
                 answer.headers_mut().insert(MASTERS_HEADER, masters);
+            }
+            if let Some(status) = named_status {
+                succession::name_term(&status.borrow(), answer.headers_mut());
             }
             answer
         })
@@ -172,6 +184,10 @@ fn is_subscribe<T>(request: &Request<T>) -> bool {
     request.method() == Method::POST
         && canonical(request.uri().path()) == "/api/v1/scheduler"
         && !request.headers().contains_key("mesos-stream-id")
+}
+
+fn is_succession<T>(request: &Request<T>) -> bool {
+    request.method() == Method::GET && request.uri().path() == meros_proto::succession::PATH
 }
 
 fn is_grpc(request: &Request<Incoming>) -> bool {

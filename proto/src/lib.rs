@@ -47,4 +47,5 @@ pub mod caller;
 pub mod machine;
 pub mod record;
 pub mod subscription;
+pub mod succession;
 pub mod versions;

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Uri;
-use meros_runtime::tls::connect::{MasterConnector, Sessions, open_channel, root_cause};
+use meros_runtime::tls::connect::{
+    MasterConnector, Sessions, open_channel, root_cause, set_options,
+};
 use meros_runtime::tls::identity::Identities;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
@@ -72,7 +74,7 @@ async fn connect_from(source: IpAddr, to: Uri) -> io::Result<TcpStream> {
     let _ = setsockopt(&socket, sockopt::IpBindAddressNoPort, &true);
     socket.bind(SocketAddr::new(source, 0))?;
     let stream = socket.connect(address).await?;
-    stream.set_nodelay(true)?;
+    set_options(&stream)?;
     Ok(stream)
 }
 

@@ -26,6 +26,8 @@ pub struct Masters {
     authority: watch::Sender<String>,
     /// What [`Self::all`] returns, for those who follow it.
     known: watch::Sender<Vec<String>>,
+    /// What a master has said since this process started.
+    members: watch::Sender<Vec<String>>,
 }
 
 impl Masters {
@@ -91,7 +93,11 @@ impl Masters {
 
     /// A master says who all are.
     pub fn say(&mut self, masters: Vec<String>) {
-        if masters.is_empty() || masters == self.said {
+        if masters.is_empty() {
+            return;
+        }
+        self.members.send_if_modified(|old| std::mem::replace(old, masters.clone()) != masters);
+        if masters == self.said {
             return;
         }
         if let Some(file) = &self.file
@@ -107,6 +113,11 @@ impl Masters {
     pub(crate) fn follow(&self) -> watch::Receiver<Vec<String>> {
         self.known.send_replace(self.all().cloned().collect());
         self.known.subscribe()
+    }
+
+    /// The masters that the leader names, now and from now on.
+    pub(super) fn members(&self) -> watch::Receiver<Vec<String>> {
+        self.members.subscribe()
     }
 
     /// A master says from which authority certificates are to be.

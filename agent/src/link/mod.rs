@@ -5,12 +5,14 @@
 //! to whom, and when to try again.
 //!
 //! Start at [`Link`]. One stream is a [`session`], the words are in [`translate`], the waits in
-//! [`backoff`], where it comes from in [`dial`], where to go in [`masters`].
+//! [`backoff`], where it comes from in [`dial`], where to go in [`masters`]. [`succession`] ends a
+//! stream to a leader that was replaced.
 
 mod backoff;
 mod dial;
 mod masters;
 mod session;
+mod succession;
 pub mod translate;
 
 use std::sync::Arc;
@@ -153,8 +155,16 @@ impl Link {
         if inbox.send(Input::LinkUp { session: number }).await.is_err() {
             return Ended::Asked;
         }
-        let Self { host, orders, overflow, masters, .. } = self;
-        let ended = session.carry(host, inbox, orders, overflow, masters, done).await;
+        let Self { host, orders, overflow, masters, dialling, .. } = self;
+        let (term, members) = (session.term, masters.members());
+        let replaced = async {
+            succession::replaced(master, term?, members, dialling).await;
+            Some(())
+        };
+        let ended = tokio::select! {
+            ended = session.carry(host, inbox, orders, overflow, masters, done) => ended,
+            Some(()) = replaced => session.lost("another master leads".to_owned()),
+        };
         if inbox.send(Input::LinkDown { session: number }).await.is_err() {
             return Ended::Asked;
         }

@@ -7,7 +7,7 @@ use meros_agent_core::effect::ToMaster;
 use meros_agent_core::input::FromMaster;
 use meros_proto::link::agent_link_client::AgentLinkClient;
 use meros_proto::link::{self, from_master};
-use meros_proto::versions;
+use meros_proto::{succession, versions};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -74,6 +74,8 @@ impl From<tonic::Status> for NotOpened {
 #[derive(Debug)]
 pub(super) struct Session {
     number: u64,
+    /// The term in which the master leads. Masters before 0.3.0 name none.
+    pub(super) term: Option<u64>,
     to_master: mpsc::Sender<link::FromAgent>,
     from_master: Streaming<link::FromMaster>,
     registered: bool,
@@ -114,6 +116,8 @@ impl Session {
             .max_decoding_message_size(MESSAGE_MAX)
             .connect(request)
             .await?;
+        let term = answer.metadata().get(succession::TERM_HEADER);
+        let term = term.and_then(|term| term.to_str().ok()?.parse().ok());
         let mut from_master = answer.into_inner();
         let first = from_master.message().await?;
         match first.and_then(|first| first.message) {
@@ -130,6 +134,7 @@ impl Session {
                 }
                 Ok(Self {
                     number,
+                    term,
                     to_master,
                     from_master,
                     registered: false,
@@ -246,7 +251,7 @@ impl Session {
         while let Ok(Some(_)) = self.from_master.message().await {}
     }
 
-    fn lost(&self, why: String) -> Ended {
+    pub(super) fn lost(&self, why: String) -> Ended {
         if self.leaving {
             return Ended::Asked;
         }

@@ -28,7 +28,7 @@ pub(crate) async fn follow_leader(
     loop {
         let current = status.borrow_and_update().clone();
         let following = async {
-            let RaftStatus::Following { leader } = current else {
+            let RaftStatus::Following { leader, .. } = current else {
                 return std::future::pending().await;
             };
             loop {

@@ -125,7 +125,7 @@ impl StoreHandle {
     /// The address of the store's leader, unless this master leads.
     pub(super) fn leader(&self) -> Option<String> {
         match &*self.node.status().borrow() {
-            RaftStatus::Following { leader } => Some(leader.internal.clone()),
+            RaftStatus::Following { leader, .. } => Some(leader.internal.clone()),
             _ => None,
         }
     }

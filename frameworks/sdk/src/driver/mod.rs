@@ -22,6 +22,7 @@ mod call_sender;
 mod calls;
 mod runtime;
 mod subscription;
+mod succession;
 
 pub use address::{Address, AddressError};
 pub use calls::{Calls, Link, SendError, launch_operation};

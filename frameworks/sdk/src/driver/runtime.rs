@@ -14,7 +14,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::Instrument;
 
-use super::address::AddressError;
+use super::address::{Address, AddressError};
 use super::call_sender::CallSender;
 use super::calls::{Calls, Link, Shared};
 use super::discovery::DiscoveredMasters;
@@ -92,6 +92,7 @@ impl Driver {
             scheduler: uuid::Uuid::new_v4().as_u64_pair().1,
             machine,
             clock,
+            configured: options.addresses()?,
             options,
             discovered,
             authorization,
@@ -138,6 +139,7 @@ struct Runtime {
     machine: Machine,
     clock: Clock,
     options: Options,
+    configured: Vec<Address>,
     discovered: DiscoveredMasters,
     authorization: Option<String>,
     inbox: mpsc::Sender<Input>,
@@ -213,6 +215,7 @@ impl Runtime {
                         within,
                         encoding: self.options.encoding,
                         authorization: self.authorization.clone(),
+                        configured: self.configured.clone(),
                         discovered: self.discovered.clone(),
                     },
                     self.inbox.clone(),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use meros_proto::recordio;
 use meros_proto::subscription;
+use meros_proto::succession::TERM_HEADER;
 use meros_proto::v1::scheduler;
 use meros_proto::versions::MASTERS_HEADER;
 use meros_proto::wire::{self, Encoding};
@@ -12,6 +13,7 @@ use tokio::sync::mpsc;
 use super::address::Address;
 use super::discovery::DiscoveredMasters;
 use super::machine::Input;
+use super::succession;
 use crate::http::{HttpClient, Limits, Method, StatusCode, Streaming};
 
 /// The path of the scheduler API.
@@ -29,6 +31,7 @@ pub(super) struct Attempt {
     pub(super) within: Duration,
     pub(super) encoding: Encoding,
     pub(super) authorization: Option<String>,
+    pub(super) configured: Vec<Address>,
     pub(super) discovered: DiscoveredMasters,
 }
 
@@ -58,7 +61,18 @@ pub(super) async fn subscribe(attempt: Attempt, inbox: mpsc::Sender<Input>) {
             if inbox.send(Input::Opened { attempt: number, stream_id }).await.is_err() {
                 return;
             }
-            match read(number, attempt.encoding, stream, &inbox).await {
+            // Masters of Mesos and those before 0.3.0 name no term.
+            let term = stream.header(TERM_HEADER).and_then(|term| term.parse().ok());
+            let Attempt { master, configured, discovered, .. } = &attempt;
+            let replaced = async {
+                succession::replaced(master, term?, configured, discovered).await;
+                Some(())
+            };
+            let ended = tokio::select! {
+                ended = read(number, attempt.encoding, stream, &inbox) => ended,
+                Some(()) = replaced => Some("another master leads".to_owned()),
+            };
+            match ended {
                 Some(why) => Input::Closed { attempt: number, why },
                 None => return,
             }

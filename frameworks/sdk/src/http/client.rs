@@ -50,9 +50,11 @@ impl Limits {
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
         connector.set_connect_timeout(Some(self.connect));
-        // Detects vanished servers while a stream is silent.
-        connector.set_keepalive(Some(Duration::from_secs(30)));
-        connector.set_keepalive_interval(Some(Duration::from_secs(10)));
+        // While a stream is silent, this detects a host that has restarted within seconds, and one
+        // that has vanished after two minutes.
+        connector.set_keepalive(Some(Duration::from_secs(3)));
+        connector.set_keepalive_interval(Some(Duration::from_secs(3)));
+        connector.set_keepalive_retries(Some(40));
         connector
     }
 }

@@ -362,7 +362,7 @@ impl<M: StateMachine> Driver<M> {
             (Role::Follower, Some(leader)) => {
                 let reported = self.peers_info.get(&leader.id).map(|peer| peer.address.clone());
                 let leader = reported.unwrap_or_else(|| MasterAddress::new(leader.address, ""));
-                RaftStatus::Following { leader }
+                RaftStatus::Following { leader, term }
             }
             _ => RaftStatus::Electing,
         };

@@ -45,6 +45,7 @@ pub(crate) enum RaftStatus {
     Electing,
     Following {
         leader: MasterAddress,
+        term: u64,
     },
     /// This member leads and has applied all committed entries.
     Leading {
@@ -52,6 +53,16 @@ pub(crate) enum RaftStatus {
     },
     /// The member has stopped for this reason.
     Ended(String),
+}
+
+impl RaftStatus {
+    /// The term of the leader, if one is known.
+    pub(crate) fn term(&self) -> Option<u64> {
+        match self {
+            Self::Following { term, .. } | Self::Leading { term } => Some(*term),
+            Self::Electing | Self::Ended(_) => None,
+        }
+    }
 }
 
 /// A master's addresses, both as `host:port`.

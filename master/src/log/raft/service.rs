@@ -89,7 +89,7 @@ impl RaftLink for RaftService {
         let status = self.registry.status().borrow().clone();
         match status {
             RaftStatus::Leading { .. } => {}
-            RaftStatus::Following { leader } => {
+            RaftStatus::Following { leader, .. } => {
                 return Ok(Response::new(JoinReply { leader: leader.internal }));
             }
             RaftStatus::Electing => {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::rt::TokioIo;
+use rustix::net::sockopt;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -100,7 +101,7 @@ impl MasterConnector {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
             let millis = u32::try_from(within.as_millis()).unwrap_or(u32::MAX);
-            rustix::net::sockopt::set_tcp_user_timeout(&stream, millis)?;
+            sockopt::set_tcp_user_timeout(&stream, millis)?;
             let connector = TlsConnector::from(Arc::new(config));
             connector.connect(Party::Master.server_name(), stream).await
         };
@@ -134,7 +135,7 @@ impl MasterConnector {
                 // A URI contains IPv6 addresses in brackets.
                 let host = to.host().unwrap_or_default().trim_matches(['[', ']']);
                 let stream = TcpStream::connect((host, to.port_u16().unwrap_or(80))).await?;
-                stream.set_nodelay(true)?;
+                set_options(&stream)?;
                 connector.handshake(stream).await
             }
         });
@@ -143,6 +144,23 @@ impl MasterConnector {
             Err(_) => Err(format!("no connection within {within:?}")),
         }
     }
+}
+
+/// Sets the options of a connection to a master.
+///
+/// A host that has restarted resets its old connections only when a packet arrives, so the kernel
+/// sends one every few seconds. It gives a silent host up later than the streams' own timeouts do.
+///
+/// # Errors
+/// The kernel refused an option.
+pub fn set_options(stream: &TcpStream) -> io::Result<()> {
+    const PROBE_INTERVAL: Duration = Duration::from_secs(3);
+    const PROBES_MAX: u32 = 127;
+    stream.set_nodelay(true)?;
+    sockopt::set_tcp_keepidle(stream, PROBE_INTERVAL)?;
+    sockopt::set_tcp_keepintvl(stream, PROBE_INTERVAL)?;
+    sockopt::set_tcp_keepcnt(stream, PROBES_MAX)?;
+    Ok(sockopt::set_socket_keepalive(stream, true)?)
 }
 
 /// Opens a gRPC channel. Boxed and not generic, so that the HTTP/2 client is compiled once.
