@@ -130,7 +130,7 @@ impl Election {
                 }
             }
             if is_taken {
-                // A watch notices neither a host that vanished nor masters that joined; a new request does.
+                // A watch doesn't notice masters that joined; a new request does.
                 match timeout(self.ttl, self.store.watch(&self.office, revision).next()).await {
                     Err(_) | Ok(Ok(_) | Err(StateError::OutOfReach(_))) => continue,
                     Ok(Err(error)) => return Err(error),

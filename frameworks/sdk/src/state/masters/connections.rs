@@ -11,6 +11,10 @@ use crate::driver::{Address, AddressError, DiscoveredMasters};
 use crate::http::tls::{self, InnerProtocol};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A master that answers no HTTP/2 ping is left: its calls and watches fail, and are repeated at the
+/// next one. A master that only waits for its disk answers pings.
+const PING_INTERVAL: Duration = Duration::from_millis(500);
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct Connections {
@@ -53,6 +57,8 @@ fn channel(address: &Address) -> Result<Channel, AddressError> {
     let malformed = |_| AddressError::Malformed(address.to_string());
     let endpoint = Endpoint::from_shared(address.url("")).map_err(malformed)?;
     let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
+    let endpoint =
+        endpoint.http2_keep_alive_interval(PING_INTERVAL).keep_alive_timeout(PING_TIMEOUT);
     if !address.is_secure() {
         return Ok(endpoint.connect_lazy());
     }
