@@ -14,6 +14,8 @@ const ELECTION_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// How long the leader may take to let us connect, and to begin its answer.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a leader may still take for an answer after it was replaced.
+const LAST_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Which process answers requests.
 #[derive(Clone)]
@@ -56,6 +58,17 @@ impl LeaderState {
         let leadership =
             other.map_or(Leadership::Electing, |leader| Leadership::Following(leader.into()));
         self.leadership.send_replace(leadership);
+    }
+
+    /// Returns a moment after `leader` has stopped leading: one that abdicates still finishes its answers.
+    pub(crate) async fn replaced(&self, leader: &str) {
+        let is_replaced = |leadership: &Leadership| match leadership {
+            Leadership::Following(current) => **current != *leader,
+            Leadership::Leading(..) | Leadership::Electing => true,
+        };
+        // Can't fail: this has the sender.
+        let _ = self.leadership.subscribe().wait_for(is_replaced).await;
+        tokio::time::sleep(LAST_ANSWER_TIMEOUT).await;
     }
 
     /// The current leader. Waits for an election, within a limit.

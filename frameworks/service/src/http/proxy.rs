@@ -79,13 +79,18 @@ pub(super) async fn forward(
         .filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)))
         .collect();
     sent.extend([(names.via_header, &*own), (FORWARDED_FOR, &*peer)]);
-    let answer = leader_state.client.stream(method, &url, &sent, body).await.map_err(|error| {
+    let is_safe = method.is_safe();
+    let answer = tokio::select! {
+        answer = leader_state.client.stream(method, &url, &sent, body) => answer,
+        // Clients repeat a request that found no leader, so only reads may get that answer.
+        () = leader_state.replaced(leader) => {
+            return Err(if is_safe { no_leader() } else { timed_out() });
+        }
+    };
+    let answer = answer.map_err(|error| {
         debug!(%error, "the leader did not answer");
         match error {
-            HttpError::TimedOut { .. } => ApiError::Message(
-                StatusCode::GATEWAY_TIMEOUT,
-                "Connection to leader timed out.".to_owned(),
-            ),
+            HttpError::TimedOut { .. } => timed_out(),
             HttpError::Connect { .. } => bad_gateway("Connection to leader refused."),
             _ => bad_gateway("Failed to successfully establish a connection to the leader."),
         }
@@ -121,6 +126,10 @@ fn redirect(url: &str) -> Response {
         response.headers_mut().insert(LOCATION, url);
     }
     response
+}
+
+fn timed_out() -> ApiError {
+    ApiError::Message(StatusCode::GATEWAY_TIMEOUT, "Connection to leader timed out.".to_owned())
 }
 
 fn bad_gateway(message: &str) -> ApiError {
