@@ -44,6 +44,15 @@ enum Role {
     Batch,
 }
 
+impl Role {
+    fn probe_path(self) -> &'static str {
+        match self {
+            Self::Master | Self::Agent => "/health",
+            Self::Marathon | Self::Batch => "/ping",
+        }
+    }
+}
+
 impl Api {
     pub(crate) fn master(address: &str) -> Self {
         Self::at(Role::Master, address)
@@ -100,7 +109,7 @@ impl Api {
             Role::Batch => meros_batch::PORT,
         };
         Self {
-            servers: Servers::new(address, port),
+            servers: Servers::new(address, port, role.probe_path()),
             role,
             warnings: RefCell::default(),
             authorization,
@@ -161,6 +170,15 @@ impl Api {
             .send_once(&Request { method: Method::GET, path, headers, body: String::new() })
             .await
             .ok()
+    }
+
+    /// Waits for `read` of a stream. `None`: the stream's server has gone silent, and there is another one.
+    pub(super) async fn unless_silent<T>(&self, read: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            read = read => Some(read),
+            () = self.servers.silenced() => None,
+        }
     }
 
     fn keep_warnings(&self, headers: &HeaderMap) {

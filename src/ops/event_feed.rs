@@ -86,7 +86,7 @@ async fn follow(
         Source::Batch => of_batch,
     };
     loop {
-        while let Some(event) = stream.next().await {
+        while let Some(event) = api.unless_silent(stream.next()).await.flatten() {
             let is_wanted = |it: &Summary<'_>| {
                 it.1.contains(&flags.filter) || tasks::id_matches(&it.1, &flags.filter)
             };

@@ -1,7 +1,11 @@
 //! Finds the server of a role that can answer: tries each given address, follows redirects to the
 //! leader, and waits for an election.
+//!
+//! A change that was sent to a silent server can't be repeated, because it may still take effect.
+//! So where there is a choice, a server first has to answer a probe.
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use meros_runtime::host_name;
@@ -10,6 +14,9 @@ use meros_sdk::http::{HttpClient, HttpError, Limits, Method, Response, StatusCod
 /// Longer than Marathon's default `--leader-timeout`.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A server that has answered within this time isn't probed.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const REDIRECTS_MAX: usize = 3;
 const REFUSAL_BYTES_MAX: usize = 16 << 20;
 
@@ -26,6 +33,17 @@ pub(super) struct Servers {
     http: HttpClient,
     /// `SCHEME://HOST:PORT` of each; the one that answered last comes first.
     bases: RefCell<Vec<String>>,
+    /// A path that the role answers without work or a credential.
+    probe_path: &'static str,
+    /// The server that answered last, and when.
+    heard: RefCell<Option<(String, Instant)>>,
+}
+
+/// Whether a server has to answer a probe before it gets a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Probing {
+    First,
+    Never,
 }
 
 pub(super) struct Request<'a> {
@@ -45,13 +63,18 @@ pub(super) enum SendError {
 
 impl Servers {
     /// `addresses` are separated by commas; `port` is for those without one.
-    pub(super) fn new(addresses: &str, port: u16) -> Self {
+    pub(super) fn new(addresses: &str, port: u16, probe_path: &'static str) -> Self {
         let base = |address: &str| {
             let address = host_name::with_port(address.trim().trim_end_matches('/'), port);
             if address.contains("://") { address } else { format!("http://{address}") }
         };
         let bases = addresses.trim_matches([',', ' ']).split(',').map(base).collect();
-        Self { http: HttpClient::new(), bases: RefCell::new(bases) }
+        Self {
+            http: HttpClient::new(),
+            bases: RefCell::new(bases),
+            probe_path,
+            heard: RefCell::default(),
+        }
     }
 
     /// Waits for answers for as long as the connection lasts.
@@ -81,8 +104,18 @@ impl Servers {
     /// The same without waiting for an election.
     pub(super) async fn send_once(&self, request: &Request<'_>) -> Result<Streaming, SendError> {
         let bases = self.bases.borrow().clone();
+        let probing = if bases.len() > 1 { Probing::First } else { Probing::Never };
+        let mut turns = VecDeque::from_iter(bases.into_iter().map(|base| (base, probing)));
         let mut failure: Option<SendError> = None;
-        for base in bases {
+        while let Some((base, probing)) = turns.pop_front() {
+            if probing == Probing::First && self.probe(&base).await.is_err() {
+                // It may only be slow, so it is asked after all others.
+                turns.push_back((base, Probing::Never));
+                continue;
+            }
+            if probing == Probing::Never && failure.as_ref().is_some_and(SendError::is_election) {
+                break;
+            }
             let error = match self.send_to(base, request).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
@@ -97,6 +130,36 @@ impl Servers {
             failure = failure.filter(SendError::is_election).or(Some(error));
         }
         Err(failure.expect("splitting a text gives at least one address"))
+    }
+
+    /// Returns when the server that answered last has gone silent, if there is another one.
+    pub(super) async fn silenced(&self) {
+        let base = self.current();
+        if self.bases.borrow().len() == 1 {
+            return std::future::pending().await;
+        }
+        loop {
+            tokio::time::sleep(PROBE_TIMEOUT).await;
+            if self.probe(&base).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Fails if the server is silent. The request itself reports other failures.
+    async fn probe(&self, base: &str) -> Result<(), HttpError> {
+        let is_recent =
+            |(last, at): &(String, Instant)| last == base && at.elapsed() < PROBE_INTERVAL;
+        if self.heard.borrow().as_ref().is_some_and(is_recent) {
+            return Ok(());
+        }
+        let url = format!("{base}{}", self.probe_path);
+        if tokio::time::timeout(PROBE_TIMEOUT, self.http.get(&url)).await.is_ok() {
+            return Ok(());
+        }
+        self.bases.borrow_mut().sort_by_key(|other| other == base);
+        let authority = base.split_once("//").map_or(base, |(_, authority)| authority).to_owned();
+        Err(HttpError::TimedOut { authority, within: PROBE_TIMEOUT })
     }
 
     async fn send_to(
@@ -117,11 +180,13 @@ impl Servers {
             if answer.status.is_success() {
                 let mut bases = self.bases.borrow_mut();
                 bases.retain(|other| *other != base);
+                self.heard.replace(Some((base.clone(), Instant::now())));
                 bases.insert(0, base);
                 return Ok(answer);
             }
             match leader_in(&answer, &base, path) {
                 Some(leader) if redirects < REDIRECTS_MAX => {
+                    self.probe(&leader).await.map_err(SendError::LeaderUnreachable)?;
                     (base, redirects) = (leader, redirects + 1);
                 }
                 _ => {

@@ -33,8 +33,8 @@ pub(super) async fn repeat(
         if let (None, Some(source)) = (&changes, &source) {
             changes = source.events("/ui/changes").await;
         }
-        let is_reported = match &mut changes {
-            Some(stream) => next_change(stream).await,
+        let is_reported = match changes.as_mut().zip(source.as_ref()) {
+            Some((stream, source)) => source.unless_silent(next_change(stream)).await == Some(true),
             None => false,
         };
         if !is_reported {

@@ -7,6 +7,7 @@ use meros_sdk::http::Method;
 use rustix::process::Signal;
 use serde_json::json;
 
+use crate::app_waiting::check;
 use crate::cluster::{AWAY, Role, Roles, registered};
 use crate::http::{Api, list, text};
 use crate::leftovers::processes_of_task;
@@ -255,5 +256,30 @@ async fn marathons_of_one_name_elect_one_leader_and_a_restart_takes_over_at_once
     let again = start("127.0.0.11", "0").await;
     leader(&again.api, "").await;
     again.stop().await;
+    roles.stop().await;
+}
+
+#[tokio::test]
+async fn a_request_that_a_standby_forwards_to_a_silent_marathon_ends_with_its_leadership() {
+    let roles = Roles::start(1).await;
+    let silent = roles.marathon_with(&["--leader-timeout", "2000"]).await;
+    leader(&silent.api, "").await;
+    let standby = roles.marathon_with(&["--leader-timeout", "2000"]).await;
+    deploy(&standby.api, &sleeper("/app", 1)).await;
+
+    silent.process.signal(Signal::STOP);
+    let all = format!("{},{}", silent.address(), standby.address());
+    let line = ["app", "scale", "/app", "2", "--marathon", &all];
+    let mut scaling = Process::start(&roles.home, &line);
+    let (read, change) = tokio::join!(
+        standby.api.send(Method::GET, "/v2/apps", ""),
+        standby.api.send(Method::POST, "/v2/apps", sleeper("/other", 0)),
+    );
+    // Only the read may be repeated without a look.
+    assert_eq!((read.status, change.status), (502, 504), "{read:?} {change:?}");
+    check(&scaling.ended().await, 0, &["done"]);
+    running(&standby.api, "app", 2).await;
+    silent.process.signal(Signal::KILL);
+    standby.stop().await;
     roles.stop().await;
 }

@@ -6,10 +6,12 @@ use meros_sdk::http::Method;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use crate::app_waiting::check;
 use crate::cluster::{RECOVERY_TIMEOUT, Role, registered};
 use crate::home::Home;
 use crate::http::{list, text};
 use crate::marathon::{deploy, deployed, ids, running, sleeper};
+use crate::marathons;
 use crate::process::Process;
 use crate::scheduler::{Scheduler, user};
 use crate::wait::until;
@@ -353,4 +355,53 @@ async fn hosts_without_a_valid_token_are_refused() {
     assert_eq!(list(&master.api.get("/slaves").await["slaves"]).len(), 0);
     stranger.stop_allowing(crate::cluster::AWAY).await;
     master.stop_allowing(&["invalid join token"]).await;
+}
+
+/// A paused process keeps its connections and accepts new ones. `tests/production` drops packets instead.
+#[tokio::test]
+async fn agents_frameworks_and_commands_leave_a_silent_leader_for_its_successor() {
+    let home = Home::new();
+    let Masters { all: mut masters, for_agents, .. } = three(&home).await;
+    let silent = masters.remove(leader(&masters).await);
+    let line = ["--join", &for_agents, "--work-dir", "agent", "--hostname", "127.0.0.1"];
+    let more = ["--recovery-timeout", RECOVERY_TIMEOUT, "--resources", "cpus:4;mem:2048"];
+    let mut agent = Role::start(&home, "agent", &[&line[..], &more].concat()).await;
+    // Each knows only the leader, and has to learn the others.
+    let first = silent.address();
+    let mut marathon =
+        Role::start(&home, "marathon", &["--master", &first, "--work-dir", "m"]).await;
+    let mut batch = Role::start(&home, "batch", &["--master", &first, "--work-dir", "b"]).await;
+    marathons::leader(&marathon.api, "").await;
+    let kept = ids(&deploy(&marathon.api, &sleeper("/kept", 1)).await);
+    let all = format!("{first},{},{}", masters[0].address(), masters[1].address());
+    let variables = [
+        ("MEROS_MASTER", &*all),
+        ("MEROS_MARATHON", &marathon.address()),
+        ("MEROS_BATCH", &batch.address()),
+    ];
+    let start = |line: &[&str]| Process::start_with(&home, line, &variables);
+    check(&start(&["job", "run", "--", "echo", "before"]).ended().await, 0, &["before"]);
+    let mut events = start(&["events", "--from", "master"]);
+    events.logs("listening to").await;
+
+    silent.process.signal(Signal::STOP);
+    let mut change = start(&["weights", "set", "a=2"]);
+    for role in [&mut agent, &mut marathon, &mut batch] {
+        role.process.logs("another master leads").await;
+    }
+    check(&change.ended().await, 0, &[]);
+    let successor = &masters[leader(&masters).await];
+    assert_eq!(successor.api.get("/weights").await[0]["weight"], 2.0);
+    registered(&successor.api, 1).await;
+    events.logs(" again").await;
+    deploy(&marathon.api, &sleeper("/new", 1)).await;
+    check(&start(&["job", "run", "--", "echo", "after"]).ended().await, 0, &["after"]);
+
+    // The former leader resumes, and for a moment believes that it leads. Nobody returns to it.
+    silent.process.signal(Signal::CONT);
+    masters.push(silent);
+    leader(&masters).await;
+    assert_eq!(ids(&running(&marathon.api, "kept", 1).await), kept);
+    assert_eq!(agent.process.stderr().matches("lost the master").count(), 1);
+    agent.process.left().await;
 }
