@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use meros_master_raft::RequestError;
@@ -46,6 +46,9 @@ const RAFT_MESSAGE_BYTES_MAX: usize = 256 << 20;
 
 /// The file with this master's certificate and key.
 const IDENTITY: &str = "identity.pem";
+
+/// How long the start waits for this master's first certificate.
+const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a master could not start or had to stop. Each message is one line for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -176,6 +179,12 @@ async fn run_role(
     };
     // A single master leads already, so it shouldn't be reachable before it can answer.
     role.apply_status().await?;
+    if role.node.read_state(|registry| registry.trust().borrow().is_some()).unwrap_or(false) {
+        // Hosts may join as soon as the tokens are printed. The renewer reports a failure.
+        let mut identities = role.identities.clone();
+        let _ =
+            tokio::time::timeout(CERTIFICATE_TIMEOUT, identities.wait_for(Option::is_some)).await;
+    }
 
     let stop_serving = CancellationToken::new();
     let members = RaftService::new(role.node.clone(), store.node(), stop_serving.clone());
@@ -373,13 +382,12 @@ impl Role {
 /// Explains why a master finds no leader after its start. The others don't contact a removed
 /// member, so it may not know of its removal.
 async fn warn_without_leader(node: Node<Registry>) {
-    tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+    tokio::time::sleep(Duration::from_secs(10)).await;
     let is_member = node.membership().borrow().votes.contains_key(&node.id());
     let mut status = node.status();
     let elected = status.wait_for(|status| !matches!(status, RaftStatus::Electing));
     // An election that happens to be under way ends in this time.
-    if !is_member || tokio::time::timeout(std::time::Duration::from_secs(5), elected).await.is_err()
-    {
+    if !is_member || tokio::time::timeout(Duration::from_secs(5), elected).await.is_err() {
         warn!(
             "no leader: either most masters can't be reached, or this one was removed (see `meros \
              masters`); a removed master joins again with --join and an empty work directory"
