@@ -1,0 +1,180 @@
+"""One cluster goes through all faults, under load. After each it must serve again, with nothing lost.
+
+The seconds without service are printed. The bounds here only tell a quick reaction from a long timeout, so that a
+busy machine passes. MEROS_KEEP=1 keeps the folder with the logs.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import sys
+import tempfile
+import time
+import unittest
+from pathlib import Path
+
+from cluster import MASTER, Cluster, wait_for
+from hosts import Lan
+from load import REDIS, WEB, Load, deploy
+
+# Less than the timeouts of pings and heartbeats, which are 30 s and more.
+QUICKLY = 20
+
+
+class Faults(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        folder = Path(tempfile.mkdtemp(prefix="meros-production-"))
+        if not os.environ.get("MEROS_KEEP"):
+            cls.addClassCleanup(shutil.rmtree, folder)
+        lan = Lan(folder)
+        cls.addClassCleanup(lan.close)
+        cls.cluster = Cluster(lan)
+        try:
+            cls.cluster.set_up()
+            deploy(cls.cluster)
+            cls.load = Load(cls.cluster)
+            cls.addClassCleanup(cls.load.stop)
+            cls.load.wait_until_served()
+        except BaseException:
+            cls.print_logs()
+            raise
+
+    @classmethod
+    def print_logs(cls):
+        for host in cls.cluster.hosts:
+            for name, log in host.logs().items():
+                print(f"== {name}", *log.splitlines()[-25:], sep="\n", file=sys.stderr)
+
+    def run(self, result):
+        failed = len(result.failures) + len(result.errors)
+        super().run(result)
+        if len(result.failures) + len(result.errors) > failed:
+            self.print_logs()
+            # Later faults would meet a broken cluster.
+            result.stop()
+
+    def setUp(self):
+        self.web, self.redis = self.cluster.tasks(WEB), self.cluster.tasks(REDIS)
+        (self.database_host,) = self.redis.values()
+        self.other_agent = next(host for host in self.cluster.agents if host is not self.database_host)
+        self.began = time.monotonic()
+
+    def report(self, figure):
+        print(f"\n    {figure}", end="", flush=True, file=sys.stderr)
+
+    def recover(self):
+        self.cluster.wait_until_whole()
+        wait_for("all instances", lambda: [len(self.cluster.tasks(app)) for app in (WEB, REDIS)] == [3, 1])
+        self.load.wait_until_served()
+        for name, client in self.load.clients.items():
+            if failures := client.failures(self.began):
+                self.report(f"{name}: {len(failures)} failed, the last after {client.outage(self.began):.1f} s")
+        self.report(f"kept: {self.load.check_acknowledged()} ")
+        for host in self.cluster.hosts:
+            for name, log in host.logs().items():
+                self.assertNotIn("panicked", log, name)
+
+    def assert_stack_undisturbed(self):
+        self.assertEqual(self.load.web.failures(self.began), [])
+        self.assertEqual(self.load.redis.failures(self.began), [])
+        self.assertEqual((self.cluster.tasks(WEB), self.cluster.tasks(REDIS)), (self.web, self.redis))
+
+    def assert_all_follow_the_successor_of(self, silent):
+        def successor():
+            summary = self.cluster.ask_any(MASTER, "GET", "/state-summary")
+            return summary and self.cluster.host(summary["hostname"]) is not silent
+
+        wait_for("an election", successor, QUICKLY)
+        elected = time.monotonic()
+        self.report(f"election: {elected - self.began:.1f} s after the fault")
+        for who, follows in (
+            ("agents", lambda: self.cluster.active("slaves") == 3),
+            ("a command", lambda: self.cluster.meros("agents")),
+        ):
+            wait_for(who, follows, QUICKLY)
+            self.report(f"{who}: {time.monotonic() - elected:.1f} s after the election")
+
+    def test_a_killed_leader_disturbs_no_task(self):
+        leader, marathon = self.cluster.leader(), self.cluster.marathon_leader()
+        leader.kill("master")
+        marathon.kill("marathon")
+        for host in self.cluster.servers:
+            host.kill("batch")
+        self.recover()
+        self.assert_stack_undisturbed()
+
+    def test_killed_agents_and_launchers_disturb_no_task(self):
+        self.database_host.kill("agent")
+        self.other_agent.run("read -r pid _ </var/lib/meros/agent/launcher.pid; kill -KILL $pid")
+        self.other_agent.kill("agent")
+        # The master must see them leave and return.
+        time.sleep(2)
+        self.recover()
+        self.assert_stack_undisturbed()
+
+    def test_all_leave_a_leader_that_is_cut_off(self):
+        # Marathon's leader stays, so that it has to follow instead of being replaced.
+        silent = next(host for host in self.cluster.servers if host is not self.cluster.marathon_leader())
+        if self.cluster.leader() is not silent:
+            self.cluster.meros("master", "transfer", f"{silent.address}:{MASTER}")
+            self.cluster.wait_until_whole()
+        self.began = time.monotonic()
+        silent.cut_off()
+        self.assert_all_follow_the_successor_of(silent)
+        self.cluster.meros("app", "run", "--name", "late", "--cmd", "sleep 1000")
+        self.report(f"a new app is deployed: {time.monotonic() - self.began:.1f} s after the fault")
+        self.assertLess(time.monotonic() - self.began, QUICKLY + 5)
+        self.cluster.meros("app", "remove", "/late")
+        silent.reconnect()
+        self.recover()
+        self.assert_stack_undisturbed()
+
+    def test_a_server_with_all_leaders_loses_power(self):
+        server = self.cluster.marathon_leader()
+        if self.cluster.leader() is not server:
+            self.cluster.meros("master", "transfer", f"{server.address}:{MASTER}")
+            self.cluster.wait_until_whole()
+        self.began = time.monotonic()
+        server.switch_off()
+        self.assert_all_follow_the_successor_of(server)
+        self.load.marathon.wait_until_served("another Marathon")
+        server.switch_on()
+        self.recover()
+        self.assert_stack_undisturbed()
+
+    def test_requests_avoid_an_agent_that_is_cut_off(self):
+        self.other_agent.cut_off()
+        self.load.web.wait_until_served("the other instances", seconds=3)
+        self.assertLess(self.load.web.outage(self.began), QUICKLY)
+        self.other_agent.reconnect()
+        self.recover()
+        # Silence this short replaces no task.
+        self.assertEqual((self.cluster.tasks(WEB), self.cluster.tasks(REDIS)), (self.web, self.redis))
+
+    def test_the_database_returns_with_its_data_after_a_power_failure_of_its_host(self):
+        self.database_host.switch_off()
+        self.database_host.switch_on()
+        self.recover()
+        self.assertEqual(list(self.cluster.tasks(REDIS).values()), [self.database_host])
+        self.assertNotEqual(self.cluster.tasks(REDIS), self.redis)
+
+    def test_everything_returns_after_a_power_failure_of_all_hosts(self):
+        for host in self.cluster.hosts:
+            host.switch_off()
+        for host in reversed(self.cluster.hosts):
+            host.switch_on()
+        self.recover()
+
+    def test_full_disks_on_the_leader_and_an_agent_disturb_no_task(self):
+        full = (self.cluster.leader(), self.other_agent)
+        for host in full:
+            host.fill_disk()
+        # nginx logs each request, and the clients' changes reach the leader's disk.
+        time.sleep(8)
+        self.load.marathon.wait_until_served("changes beside a full disk")
+        for host in full:
+            host.free_disk()
+        self.recover()
+        self.assert_stack_undisturbed()
