@@ -7,6 +7,7 @@ use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use super::agents::{Agent, Agents, State};
+use super::app_state::items;
 use super::terminal::escape;
 use super::{Api, Cluster, Confirmation, Failure, names, number};
 
@@ -45,6 +46,9 @@ pub(crate) struct Which {
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.which.cluster.master);
     let agent = flags.which.find(&master).await?;
+    if flags.gone {
+        confirm_data_loss(&master, &agent, flags.which.confirmation).await?;
+    }
     let mut drain = json!({ "agent_id": { "value": agent.id }, "mark_gone": flags.gone });
     if let Some(grace) = flags.grace {
         drain["max_grace_period"] =
@@ -57,6 +61,27 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     } else {
         crate::output::with_progress("draining", follow(&master, &agent.id, flags.gone)).await
     }
+}
+
+/// Asks before an agent with persistent volumes is marked as gone.
+async fn confirm_data_loss(
+    master: &Api,
+    agent: &Agent,
+    confirmation: Confirmation,
+) -> Result<(), Failure> {
+    let answer: Value = master.get(&format!("/slaves?slave_id={}", agent.id)).await?;
+    let by_role = answer["slaves"][0]["reserved_resources_full"].as_object();
+    let reserved = by_role.into_iter().flat_map(|roles| roles.values()).flat_map(items);
+    let volumes =
+        Vec::from_iter(reserved.filter_map(|it| it["disk"]["persistence"]["id"].as_str()));
+    if volumes.is_empty() {
+        return Ok(());
+    }
+    let (host, volumes) = (&agent.hostname, volumes.join(", "));
+    let concern =
+        format!("--gone gives up the data in the persistent volumes on {host}: {volumes}");
+    let answer = confirmation.ask_or_warn(&concern);
+    answer.map_err(|failure| failure.hint("without --gone, their tasks wait for the agent"))
 }
 
 /// Reactivates the agent.

@@ -83,6 +83,8 @@ async fn data_is_deleted_only_after_a_question_or_with_a_warning() {
     dev.marathon.post("/v2/pods", &pod).await.expect(201);
     dev.marathon.post("/v2/apps", &unhealthy).await.expect(201);
     check(&run(&dev, "app show shop/db").await, 0, &["data (5 MiB), persistent"]);
+    until_stored(&dev, "db", 1).await;
+    check(&typing(&dev, "n", "drain --gone S0").await, 1, &["gives up the data", "shop_db#data"]);
 
     for (name, verb, is_typed) in [
         ("db", "app remove", false),
