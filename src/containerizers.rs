@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use meros_plugin_api::container_runtime::RuntimeFactory;
 use meros_proto::containers::RuntimeKind;
-use tracing::info;
+use rustix::fs::{Access, AtFlags, CWD};
+use tracing::{info, warn};
 
-/// The runtimes that `named` lists. Without such a list there is Docker if its daemon's socket exists; the daemon
-/// itself may come later.
+/// The runtimes that `named` lists. Without such a list there is Docker if its daemon's socket exists and may be
+/// opened; the daemon itself may come later.
 ///
 /// # Errors
 /// What is wrong with a flag, in a line for the operator.
@@ -17,11 +18,29 @@ pub(crate) fn factories(
     docker: &meros_docker::Flags,
 ) -> Result<Vec<Arc<dyn RuntimeFactory>>, String> {
     let socket = docker.socket();
+    if let Some(why) = refusal(&socket).filter(|_| has_docker(named, &socket)) {
+        if named.is_none() {
+            warn!("images run without Docker, because {why}");
+            return Ok(Vec::new());
+        }
+        warn!("Docker containers can't start, because {why}");
+    }
     if !has_docker(named, &socket) {
         return Ok(Vec::new());
     }
     info!(socket = %socket.display(), "Docker containers run on the daemon behind this socket");
     Ok(vec![docker.factory()?])
+}
+
+/// Why this process may not connect to the socket, with the remedy. Connecting would start a daemon on demand.
+pub(crate) fn refusal(socket: &Path) -> Option<String> {
+    let access = rustix::fs::accessat(CWD, socket, Access::WRITE_OK, AtFlags::EACCESS);
+    (access == Err(rustix::io::Errno::ACCESS)).then(|| {
+        format!(
+            "this user may not open {}: to use Docker, join the group docker and log in again",
+            socket.display()
+        )
+    })
 }
 
 fn has_docker(named: Option<&[RuntimeKind]>, socket: &Path) -> bool {

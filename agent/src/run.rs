@@ -34,6 +34,7 @@ use crate::executor::socket;
 use crate::executor::streams::Streams;
 use crate::fetcher::Fetcher;
 use crate::health::{self, Checker};
+use crate::host_probes::SEE_DOCTOR;
 use crate::link::{Dialling, Link, Masters};
 use crate::log::AgentLog;
 use crate::mailbox::Mailbox;
@@ -118,6 +119,7 @@ async fn run_role(
         executor_reregistration: config.executor_reregistration,
         resources: host.resources.clone(),
         runtimes: kinds,
+        without_namespaces: Privileges::obstacle().map(|why| format!("{why} {SEE_DOCTOR}")),
         ..meros_agent_core::Config::default()
     };
     let core = Agent::recover(core_config, random::seed(), records);

@@ -34,7 +34,7 @@ pub(super) struct Plan {
     /// More words of Marathon's command line.
     marathon_words: Vec<String>,
     /// Removed at the end.
-    _temporary: Option<TempDir>,
+    temporary: Option<TempDir>,
 }
 
 impl Plan {
@@ -68,8 +68,17 @@ impl Plan {
             batch_port,
             container_runtimes,
             marathon_words: flags.marathon.words,
-            _temporary: temporary,
+            temporary,
         })
+    }
+}
+
+impl Drop for Plan {
+    fn drop(&mut self) {
+        if let Some(directory) = &self.temporary {
+            // What can't be removed is left to the system's cleaning of temporary files.
+            let _ = meros_agent::remove_tree(directory.path());
+        }
     }
 }
 

@@ -102,11 +102,11 @@ fn container_runtimes(apps: &Definitions) -> Result<Vec<Arc<dyn RuntimeFactory>>
     let docker = cluster::flags(&[("--docker-remove-delay", "0secs".to_owned())])?;
     let runtimes = containerizers::factories(None, &docker).map_err(Failure::new)?;
     let has_docker = runtimes.iter().any(|runtime| runtime.kind() == RuntimeKind::Docker);
-    match apps.docker_app() {
-        Some(app) if !has_docker && !meros_agent::runs_images() => Err(Failure::new(format!(
-            "{app} has an image, and this user has neither namespaces nor a Docker daemon"
+    match (apps.docker_app(), meros_agent::host_probes::without_namespaces()) {
+        (Some(app), Some(why)) if !has_docker => Err(Failure::new(format!(
+            "{app} has an image, but this user has no Docker daemon to use, and {why}"
         ))
-        .hint("run it as root, or start Docker; DOCKER_HOST=unix://PATH names another socket")),
+        .hint("`meros doctor` checks this host; DOCKER_HOST=unix://PATH names another socket")),
         _ => Ok(runtimes),
     }
 }

@@ -3,8 +3,10 @@
 //! Events only make this prompt: without them, as during a failover, Marathon is asked every second.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
+use meros_agent::host_probes::SEE_DOCTOR;
 use serde_json::Value;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -209,6 +211,7 @@ impl Follower {
         };
         if self.apps.contains(text(&event["appId"])) {
             self.say_status(&event);
+            check_host(&event)?;
         }
         Ok(Some(event))
     }
@@ -255,6 +258,19 @@ impl Follower {
         if self.progress == Progress::Shown {
             outln!("{line}");
         }
+    }
+}
+
+/// Fails if a task can't run on the cluster's only host. Elsewhere, another agent may still run it.
+fn check_host(event: &Value) -> Result<(), Failure> {
+    let is_only_host = text(&event["host"]).parse().is_ok_and(|it: IpAddr| it.is_loopback());
+    match text(&event["message"]).strip_suffix(SEE_DOCTOR).filter(|_| is_only_host) {
+        Some(why) => {
+            let app = escape(text(&event["appId"]));
+            Err(Failure::new(format!("{app} can't run: {}", escape(why.trim_end())))
+                .hint(format!("Marathon keeps trying until `meros app remove {app}`")))
+        }
+        None => Ok(()),
     }
 }
 

@@ -147,6 +147,12 @@ async fn images_ports_exec_and_pods_work_without_root() {
 }
 
 #[tokio::test]
+async fn the_same_works_with_subordinate_ids() {
+    let host = Host::start_rootless_with(crate::host::RANGE, &[]).await;
+    check_user_namespace(host, "0 65534 1 1 300000 65535").await;
+}
+
+#[tokio::test]
 async fn a_remapped_root_is_another_user_on_the_host() {
     check_user_namespace(Host::start(&["--userns-remap=200000"]).await, "0 200000 65536").await;
 }

@@ -16,6 +16,7 @@ use crate::process::Process;
 use crate::{leaks, leftovers};
 
 const NOBODY: u32 = 65_534;
+pub(crate) const RANGE: &str = "nobody:300000:65536\n";
 /// The host's own address, beside loopback.
 pub(crate) const ADDRESS: &str = "198.51.100.1";
 
@@ -43,6 +44,14 @@ pub(crate) fn enter() -> Option<Home> {
     fs::set_permissions(home.path(), fs::Permissions::from_mode(0o755)).expect("it is ours");
     Image::busybox().save(&home, "busybox");
     Some(home)
+}
+
+/// Only for the test's mount namespace.
+pub(crate) fn set_subordinate_ids(home: &Home, ranges: &str) {
+    let file = home.write("subid", ranges);
+    shell(&format!(
+        "for it in /etc/sub[ug]id; do umount -q $it || true; [ ! -e $it ] || mount --bind {file} $it; done"
+    ));
 }
 
 #[track_caller]
@@ -89,7 +98,13 @@ impl Host {
     }
 
     pub(crate) async fn start_rootless() -> Option<Self> {
+        Self::start_rootless_with("", &[]).await
+    }
+
+    /// `ranges`: the contents of `/etc/subuid` and `/etc/subgid`.
+    pub(crate) async fn start_rootless_with(ranges: &str, flags: &[&str]) -> Option<Self> {
         let home = enter()?;
+        set_subordinate_ids(&home, ranges);
         let (program, work_dir) = (home.join("meros"), home.join("agent"));
         shell(&format!("mkdir {work_dir}; cp {} {program}", env!("CARGO_BIN_EXE_meros")));
         chown(work_dir, Some(NOBODY), Some(NOBODY)).expect("we are root");
@@ -98,7 +113,7 @@ impl Host {
             Self::start_by(
                 home,
                 &["setpriv", "--reuid", &id, "--regid", &id, "--clear-groups", &program],
-                &[],
+                flags,
             )
             .await,
         )

@@ -43,6 +43,18 @@ impl Layer {
         self.entry(EntryType::Regular, name, 0o755, data.as_ref())
     }
 
+    /// A directory that only its owner may enter.
+    pub(crate) fn private_directory(self, name: &str, owner: u64) -> Self {
+        let mut layer = self.entry(EntryType::Directory, name, 0o700, b"");
+        let start = layer.0.len() - 512;
+        let mut header = Header::from_byte_slice(&layer.0[start..]).clone();
+        header.set_uid(owner);
+        header.set_gid(owner);
+        header.set_cksum();
+        layer.0[start..].copy_from_slice(header.as_bytes());
+        layer
+    }
+
     pub(crate) fn symlink(self, name: &str, target: &str) -> Self {
         self.entry(EntryType::Symlink, name, 0o777, target.as_bytes())
     }

@@ -30,4 +30,5 @@ mod apps;
 mod bad_images;
 mod confinement;
 mod faults;
+mod hosts;
 mod pulls;

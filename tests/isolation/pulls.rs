@@ -66,6 +66,11 @@ async fn layers_are_stacked_without_root() {
 }
 
 #[tokio::test]
+async fn layers_are_stacked_with_subordinate_ids() {
+    check_layers(Host::start_rootless_with(crate::host::RANGE, &[]).await).await;
+}
+
+#[tokio::test]
 async fn an_image_gives_the_defaults_of_its_process() {
     let Some(host) = Host::start(&[]).await else { return };
     let process = json!({

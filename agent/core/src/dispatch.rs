@@ -54,6 +54,8 @@ pub struct Config {
     pub resources: Resources,
     /// The container runtimes that the agent has.
     pub runtimes: BTreeSet<RuntimeKind>,
+    /// Why the built-in runtime can't create namespaces, with the remedy.
+    pub without_namespaces: Option<String>,
 }
 
 impl Default for Config {
@@ -68,6 +70,7 @@ impl Default for Config {
             completed_max: 1_000,
             resources: Resources::new(),
             runtimes: BTreeSet::from([RuntimeKind::Mesos]),
+            without_namespaces: None,
         }
     }
 }
@@ -115,7 +118,7 @@ impl Agent {
             holdings: Holdings::new(config.resources.clone()),
             lent: Resources::new(),
             operations: BTreeMap::new(),
-            runtimes: Runtimes::new(&config.runtimes),
+            runtimes: Runtimes::new(&config.runtimes, config.without_namespaces.clone()),
             config,
             id: None,
             boot_id: None,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meros_proto::containers::{Capabilities, RuntimeKind};
+use meros_proto::containers::{Capabilities, Feature, RuntimeKind};
 
 use crate::needs::{Needs, unsupported};
 
@@ -11,13 +11,18 @@ use crate::needs::{Needs, unsupported};
 pub(crate) struct Runtimes {
     /// What each can do; `None` until it has said so.
     capabilities: BTreeMap<RuntimeKind, Option<Capabilities>>,
+    /// Why the built-in one has no images, mounts and networks.
+    without_namespaces: Option<String>,
 }
 
 impl Runtimes {
     /// The built-in runtime has no features beyond plain commands until it reports some.
-    pub(crate) fn new(kinds: &BTreeSet<RuntimeKind>) -> Self {
+    pub(crate) fn new(kinds: &BTreeSet<RuntimeKind>, without_namespaces: Option<String>) -> Self {
         let initially = |kind| (kind == RuntimeKind::Mesos).then(Capabilities::default);
-        Self { capabilities: kinds.iter().map(|kind| (*kind, initially(*kind))).collect() }
+        Self {
+            capabilities: kinds.iter().map(|kind| (*kind, initially(*kind))).collect(),
+            without_namespaces,
+        }
     }
 
     /// Takes in what a runtime can do from now on. A runtime that the agent doesn't have is ignored.
@@ -30,14 +35,24 @@ impl Runtimes {
     /// Why a task with these needs can't run here, for its framework. A runtime that hasn't said what it can
     /// do, since its daemon is away, decides itself.
     pub(crate) fn refusal(&self, needs: &Needs) -> Option<String> {
-        match self.capabilities.get(&needs.runtime) {
-            None => Some(missing(needs.runtime).to_owned()),
-            Some(None) => None,
-            Some(Some(capabilities)) => {
-                let lacking = needs.features.iter().find(|feature| !capabilities.has(**feature));
-                lacking.map(|feature| unsupported(&feature.to_string()))
-            }
-        }
+        let Some(capabilities) = self.capabilities.get(&needs.runtime) else {
+            return Some(match (needs.runtime, &self.without_namespaces) {
+                (RuntimeKind::Docker, Some(why)) => {
+                    format!(
+                        "This agent can't run images: it has no Docker daemon to use, and {why}"
+                    )
+                }
+                (kind, _) => missing(kind).to_owned(),
+            });
+        };
+        let capabilities = capabilities.as_ref()?;
+        let lacking = needs.features.iter().find(|feature| !capabilities.has(**feature))?;
+        let needs_namespaces = needs.runtime == RuntimeKind::Mesos
+            && !matches!(lacking, Feature::Gpus | Feature::VolumeDrivers);
+        Some(match self.without_namespaces.as_ref().filter(|_| needs_namespaces) {
+            Some(why) => format!("This agent can't provide {lacking}, because {why}"),
+            None => unsupported(&lacking.to_string()),
+        })
     }
 }
 
@@ -57,14 +72,13 @@ fn missing(kind: RuntimeKind) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use meros_proto::containers::Feature;
 
     #[test]
     fn a_task_is_refused_for_a_missing_runtime_or_for_the_first_feature_that_its_runtime_lacks() {
         let both = BTreeSet::from([RuntimeKind::Mesos, RuntimeKind::Docker]);
         let needs = |runtime, features: &[Feature]| Needs { runtime, features: features.to_vec() };
         let bridged = needs(RuntimeKind::Docker, &[Feature::Images, Feature::Networks]);
-        let mut runtimes = Runtimes::new(&both);
+        let mut runtimes = Runtimes::new(&both, None);
         assert_eq!(runtimes.refusal(&bridged), None, "its daemon may be away");
         runtimes.update(RuntimeKind::Docker, Capabilities([Feature::Images].into()));
         let refusal = runtimes.refusal(&bridged);
@@ -74,9 +88,14 @@ mod tests {
             runtimes.refusal(&image).is_some() && runtimes.refusal(&Needs::default()).is_none()
         );
 
-        let mut plain = Runtimes::new(&BTreeSet::from([RuntimeKind::Mesos]));
+        let mut plain = Runtimes::new(&BTreeSet::from([RuntimeKind::Mesos]), None);
         plain.update(RuntimeKind::Docker, Capabilities([Feature::Images].into()));
         let refusal = plain.refusal(&bridged).expect("there is no such runtime");
         assert!(refusal.contains("--containerizers=mesos,docker"), "{refusal}");
+
+        let confined = Runtimes::new(&[RuntimeKind::Mesos].into(), Some("the cause".to_owned()));
+        let gpus = needs(RuntimeKind::Mesos, &[Feature::Gpus]);
+        let has_cause = |needs| confined.refusal(needs).is_some_and(|it| it.ends_with("the cause"));
+        assert_eq!([&bridged, &image, &gpus].map(has_cause), [true, true, false]);
     }
 }

@@ -52,7 +52,8 @@ impl Image {
         find_user(text, &self.read("etc/passwd"), &self.read("etc/group"))
     }
 
-    fn read(&self, path: &str) -> String {
+    /// The beginning of a file as text; empty if there is none. Blocks.
+    pub fn read(&self, path: &str) -> String {
         let open = |layer: &PathBuf| tree::open_in(layer, path.as_ref(), OFlags::NONBLOCK).ok();
         let mut bytes = Vec::new();
         if let Some(file) = self.layers.iter().rev().find_map(open) {

@@ -22,6 +22,7 @@ mod registry_auth;
 mod budget;
 mod decompress;
 mod digest;
+pub mod owner;
 pub mod small_file;
 pub mod tree;
 mod unpack;

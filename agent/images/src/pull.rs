@@ -175,7 +175,7 @@ impl Puller {
             fs::rename(root, &image.layers[index])
         };
         for (index, _lock) in missing {
-            unpack(index).map_err(|error| {
+            crate::owner::act(|| unpack(index)).map_err(|error| {
                 io::Error::new(error.kind(), format!("layer {}: {error}", index + 1))
             })?;
         }

@@ -72,7 +72,11 @@ impl Store {
         format: LayerFormat,
     ) -> io::Result<Arc<Self>> {
         let backend = if format.overlay { "overlay" } else { "copy" };
-        let owner = format.id_offset.map_or("rootless".to_owned(), |id| id.to_string());
+        let owner = match (format.id_offset, format.subordinate_ids) {
+            (Some(id), _) => id.to_string(),
+            (None, Some((uid, gid))) => format!("rootless-{uid}-{gid}"),
+            (None, None) => "rootless".to_owned(),
+        };
         let directory = directory.join(format!("v1-{backend}-{owner}"));
         tree::remove(&directory.join(STAGING))?;
         for name in [CONFIGS, LAYERS, DOWNLOADS, STAGING] {
@@ -117,9 +121,17 @@ impl Store {
         self.puller.directory.join(LAYERS)
     }
 
-    /// The image that an earlier agent started a container from.
+    /// The image that an earlier agent started a container from, perhaps with another format. Blocks.
     pub fn by_id(&self, id: &Digest) -> Option<Arc<Image>> {
-        self.index().images.get(id).cloned()
+        if let Some(image) = self.index().images.get(id) {
+            return Some(Arc::clone(image));
+        }
+        let mut formats = fs::read_dir(self.puller.directory.parent()?).ok()?.flatten();
+        formats.find_map(|format| {
+            let config = fs::read(format.path().join(CONFIGS).join(id.hex())).ok()?;
+            let config = ImageConfig::parse(&config).ok()?;
+            Some(Arc::new(Image::new(id.clone(), config, &format.path().join(LAYERS))))
+        })
     }
 
     /// The image, if the request needs no pull.

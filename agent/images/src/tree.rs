@@ -29,7 +29,7 @@ pub(crate) fn open_in(root: &Path, path: &Path, flags: OFlags) -> io::Result<Fil
     }
 }
 
-/// Removes a file or tree, also directories that their owner has no permission for.
+/// Removes a file or tree, also directories that their owner has no permission for, and files of subordinate ids.
 ///
 /// # Errors
 /// Something is left.
@@ -43,6 +43,10 @@ pub fn remove(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
         removed => return removed,
     }
+    crate::owner::act(|| remove_protected(path))
+}
+
+fn remove_protected(path: &Path) -> io::Result<()> {
     let mut directories = vec![path.to_owned()];
     while let Some(directory) = directories.pop() {
         fs::set_permissions(&directory, Permissions::from_mode(0o700))?;

@@ -29,8 +29,10 @@ const MAPPED_IDS: u32 = 65_536;
 pub struct LayerFormat {
     /// Deletions are marked for overlayfs. Otherwise they stay `.wh.` files, for [`tree::copy_layer`].
     pub overlay: bool,
-    /// Added to the ids of owners. `None`: the agent isn't root, and owns all files.
+    /// Added to the ids of owners. `None`: the agent isn't root.
     pub id_offset: Option<u32>,
+    /// Without root: the host's user and group id of the owner 1. `None`: the agent owns all files.
+    pub subordinate_ids: Option<(u32, u32)>,
 }
 
 pub(crate) struct Unpacker<'a> {
@@ -204,6 +206,10 @@ impl Unpacker<'_> {
             };
             lchown(path, Some(shift(uid)?), Some(shift(gid)?))?;
         } else {
+            if self.format.subordinate_ids.is_some() {
+                let mapped = |id| u32::try_from(id).ok().filter(|id| *id < MAPPED_IDS);
+                lchown(path, mapped(uid), mapped(gid))?;
+            }
             // The agent has to fill, copy and remove them.
             required = if path.symlink_metadata()?.is_dir() { 0o700 } else { 0o400 };
         }

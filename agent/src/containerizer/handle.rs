@@ -45,12 +45,8 @@ impl Containerizer {
         let (actor, found) = Actor::start(config, received, events).await?;
         let (cgroups, provisioner) =
             (Arc::clone(&actor.base.cgroups), Arc::clone(&actor.base.provisioner));
-        let notices = cgroups
-            .notices()
-            .iter()
-            .cloned()
-            .chain(Privileges::get().notice().map(str::to_owned))
-            .collect();
+        let notices =
+            cgroups.notices().iter().cloned().chain(Privileges::get().notices()).collect();
         tokio::spawn(actor.run());
         Ok((Self { requests, notices, provisioner, cgroups }, found, reported))
     }

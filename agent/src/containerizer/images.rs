@@ -80,6 +80,7 @@ impl Images {
                 && self.has_overlay()?,
             id_offset: (Privileges::get() == Privileges::Root)
                 .then(|| flags.userns_remap.unwrap_or(0)),
+            subordinate_ids: Privileges::get().subordinate_ids().map(|ids| ids.first),
         };
         let store =
             Store::open(&std::path::absolute(&self.directory)?, flags.image_settings(), format)?;

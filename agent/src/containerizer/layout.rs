@@ -1,5 +1,10 @@
 //! Makes a container's sandbox, with links to its volumes. Blocks.
 
+use std::fs::{File, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+
+use rustix::fs::{Mode, OFlags};
+
 use super::process_user::{ROOT, Users, describe};
 use super::request::shared_directories;
 use super::spec::LaunchSpec;
@@ -43,6 +48,19 @@ pub(super) fn make(spec: &LaunchSpec, owner: Option<(u32, u32)>) -> Result<(), S
     links(spec).iter().try_for_each(|volume| {
         volumes::link(sandbox, volume, owner).map_err(|error| failed(volume, error))
     })
+}
+
+/// Lets a user with a subordinate id write. The sandbox stays the agent's, which keeps the output there.
+pub(super) fn share(spec: &LaunchSpec, (uid, gid): (u32, u32)) -> Result<(), String> {
+    let share = || {
+        let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let sandbox = File::from(rustix::fs::open(&spec.sandbox, flags, Mode::empty())?);
+        fchown(&sandbox, None, Some(gid))?;
+        sandbox.set_permissions(Permissions::from_mode(sandbox.metadata()?.mode() | 0o070))?;
+        spec.volumes.iter().try_for_each(|volume| volumes::give(volume, Some((uid, gid))))
+    };
+    meros_images::owner::act(share)
+        .map_err(|error| format!("give the sandbox and volumes to user {uid}: {error}"))
 }
 
 /// Containers of type DOCKER have only mounts.

@@ -42,6 +42,7 @@ mod orphans;
 
 mod cleaner;
 mod command;
+mod entrypoint;
 mod images;
 mod instance;
 mod layout;

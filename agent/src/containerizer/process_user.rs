@@ -7,8 +7,10 @@ use std::collections::HashMap;
 
 use meros_images::{Image, ImageUser};
 
+use super::isolators::{Privileges, subordinate_ids};
 use super::request::Request;
 use super::spec::LaunchSpec;
+use super::state::State;
 use super::user::{self, User, UserError};
 use crate::launcher::wire::Credentials;
 
@@ -21,7 +23,34 @@ pub(crate) struct ProcessUser {
     /// The task may have whatever the agent has.
     pub(super) is_privileged: bool,
     pub(super) id_offset: Option<u32>,
+    pub(super) mapping: Mapping,
     pub(super) home: Option<String>,
+}
+
+/// Which users a container with an image has.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Mapping {
+    /// Those of the host, perhaps with an offset.
+    #[default]
+    Host,
+    /// The agent's user as root, and its subordinate ids.
+    Subordinate,
+    /// The agent's user as root, and no other.
+    SingleUser,
+}
+
+impl Mapping {
+    /// A nested container stays in the user namespace of `parent`, which an earlier agent may have created.
+    pub(super) fn of(parent: Option<(i32, &State)>) -> Self {
+        if rustix::process::geteuid().is_root() {
+            return Self::Host;
+        }
+        let has_more = match parent.filter(|(_, state)| state.has(libc::CLONE_NEWUSER)) {
+            Some((pid, _)) => subordinate_ids::are_mapped_for(pid),
+            None => Privileges::get().subordinate_ids().is_some(),
+        };
+        if has_more { Self::Subordinate } else { Self::SingleUser }
+    }
 }
 
 /// The host's users of one batch of launches, each looked up once.
@@ -36,31 +65,38 @@ impl Users {
         request: &Request,
         image: Option<&Image>,
         id_offset: Option<u32>,
+        mapping: Mapping,
     ) -> Result<ProcessUser, String> {
-        if !rustix::process::geteuid().is_root() {
-            return Ok(ProcessUser {
-                is_privileged: true,
-                home: image.map(|_| "/root".to_owned()),
-                ..ProcessUser::default()
+        // With Docker, the task's user only owns the sandbox.
+        let of_command = spec.command.user.as_deref().filter(|_| !request.is_docker);
+        if mapping != Mapping::Host {
+            let user = image.filter(|_| mapping == Mapping::Subordinate).map(|image| {
+                // A task may name a user of the host, which has no meaning here.
+                let of_command = of_command.filter(|name| image.user(name).is_ok());
+                image.user(name_in_image(spec, request, image, of_command))
             });
+            // Root keeps the groups of the agent's user, which may give access to volumes.
+            let user = user.transpose()?.filter(|user| user.uid != 0).map_or_else(
+                || ProcessUser {
+                    home: image.map(|_| "/root".to_owned()),
+                    ..ProcessUser::default()
+                },
+                of_image,
+            );
+            return Ok(ProcessUser { is_privileged: true, mapping, ..user });
         }
         let of_exec = spec.exec().and_then(|exec| exec.user.as_deref());
         let is_privileged = spec.user.as_deref().is_none_or(|name| name == ROOT);
         if let Some(image) = image.filter(|_| is_privileged || id_offset.is_some()) {
-            // With Docker, the task's user only owns the sandbox.
-            let of_command = spec.command.user.as_deref().filter(|_| !request.is_docker);
-            let name = of_exec
-                .or(request.user.as_deref())
-                .or(of_command)
-                .or(image.process.user.as_deref());
-            return Ok(ProcessUser {
-                is_privileged,
-                id_offset,
-                ..of_image(image.user(name.unwrap_or(ROOT))?)
-            });
+            let name = name_in_image(spec, request, image, of_command);
+            return Ok(ProcessUser { is_privileged, id_offset, ..of_image(image.user(name)?) });
         }
         if request.user.is_some() {
-            return Err("only tasks of root can have the option user".to_owned());
+            return Err(format!(
+                "only tasks of root can have the option user, and this one's user is {}: set \"user\": \"root\" \
+                 in its definition, or --userns-remap on the agent",
+                spec.user.as_deref().unwrap_or(ROOT)
+            ));
         }
         let Some(name) = of_exec.or(spec.user.as_deref()).filter(|name| *name != ROOT) else {
             return Ok(ProcessUser { is_privileged, ..ProcessUser::default() });
@@ -87,11 +123,13 @@ impl Users {
 }
 
 impl ProcessUser {
+    /// `None` also for subordinate ids, to which the agent can't simply give files.
     pub(super) fn on_host(&self) -> Option<Credentials> {
         // Ids beyond the namespace's fail when the process takes them.
         let shift =
             |id: &u32| self.id_offset.map_or(*id, |offset| offset + id.min(&u16::MAX.into()));
-        let Credentials { uid, gid, groups } = self.credentials.as_ref()?;
+        let Credentials { uid, gid, groups } =
+            self.credentials.as_ref().filter(|_| self.mapping == Mapping::Host)?;
         Some(Credentials {
             uid: shift(uid),
             gid: shift(gid),
@@ -103,6 +141,26 @@ impl ProcessUser {
     pub(super) fn owner(&self) -> Option<(u32, u32)> {
         self.on_host().map(|user| (user.uid, user.gid)).filter(|(uid, _)| *uid != 0)
     }
+
+    /// The same for subordinate ids, as [`meros_images::owner::act`] needs them.
+    pub(super) fn subordinate_owner(&self) -> Option<(u32, u32)> {
+        let user = self.credentials.as_ref().filter(|_| self.mapping == Mapping::Subordinate);
+        user.map(|user| (user.uid, user.gid))
+    }
+}
+
+fn name_in_image<'a>(
+    spec: &'a LaunchSpec,
+    request: &'a Request,
+    image: &'a Image,
+    of_command: Option<&'a str>,
+) -> &'a str {
+    let of_exec = spec.exec().and_then(|exec| exec.user.as_deref());
+    of_exec
+        .or(request.user.as_deref())
+        .or(of_command)
+        .or(image.process.user.as_deref())
+        .unwrap_or(ROOT)
 }
 
 fn of_image(ImageUser { uid, gid, groups, home }: ImageUser) -> ProcessUser {

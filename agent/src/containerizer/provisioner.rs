@@ -17,13 +17,14 @@ use tracing::warn;
 
 use super::config::{ContainerizerConfig, StartError};
 use super::images::Images;
-use super::isolators::{self, Cgroups, Container, Isolator, Plan, Sharing};
+use super::isolators::{self, Cgroups, Container, Isolator, Plan, Privileges, Sharing};
 use super::live::{LiveContainer, LiveContainers, Provision};
-use super::process_user::Users;
+use super::process_user::{Mapping, Users};
 use super::request::{self, Request};
 use super::spec::{LaunchSpec, Nesting};
 use super::state::State;
-use super::{command, layout, program};
+use super::{command, entrypoint, layout, program};
+use crate::host_probes::SEE_DOCTOR;
 use crate::launcher::setup::Setup;
 use crate::launcher::wire::Start;
 use crate::sandbox::paths;
@@ -116,6 +117,7 @@ impl Provisioner {
             .split_at_checked(has_image.into())
             .ok_or("its image is not in this agent's store")?;
         let image = image.first().map(|image| &**image);
+        let parent = parent.map(|(pid, parent)| (pid, &parent.state));
         let container = Container {
             config: &self.config,
             cgroups: &self.cgroups,
@@ -123,10 +125,10 @@ impl Provisioner {
             spec,
             request,
             live,
-            parent: parent.map(|(pid, parent)| (pid, &parent.state)),
+            parent,
             image,
             volume_images,
-            user: &users.choose(spec, request, image, id_offset)?,
+            user: &users.choose(spec, request, image, id_offset, Mapping::of(parent))?,
             directory: &self.directory.join(spec.container.as_str()),
         };
         let mut plan = Plan::default();
@@ -161,7 +163,11 @@ impl Provisioner {
         plan.state.stop_signal = request.stop_signal.or(of_image).filter(|it| *it != libc::SIGTERM);
         match is_exec {
             true => plan.share_namespaces(container, !0),
-            false => layout::make(spec, container.user.owner())?,
+            false => {
+                layout::make(spec, container.user.owner())?;
+                let owner = container.user.subordinate_owner();
+                owner.map_or(Ok(()), |owner| layout::share(spec, owner))?;
+            }
         }
         self.isolators
             .iter()
@@ -173,6 +179,15 @@ impl Provisioner {
         let spec = container.spec;
         let mut setup = plan.take_setup(container)?;
         let command = command_of(container, setup.as_deref_mut())?;
+        if let (Some(image), Some(why)) = (container.image, Privileges::get().single_user())
+            && spec.exec().is_none()
+            && !command.shell()
+            && entrypoint::needs_second_user(image, &command.arguments)
+        {
+            return Err(format!(
+                "the image's start script needs another user than root, but {why}, and restart the agent {SEE_DOCTOR}"
+            ));
+        }
         let mark = format!("{}/{}", self.cgroups.instance(), spec.container);
         let program =
             program::program(&command, &command::environment(container, &plan.state), &mark)

@@ -28,6 +28,19 @@ pub(super) const STACK_WORDS: usize = 8192;
 pub(crate) unsafe fn in_helper_process<T>(
     work: impl Fn() -> rustix::io::Result<T>,
 ) -> io::Result<T> {
+    // SAFETY: the caller's promise.
+    unsafe { in_helper_process_on(&mut vec![0; STACK_WORDS], work) }
+}
+
+/// The same on the caller's stack.
+///
+/// # Safety
+/// `work` fits the stack and doesn't unwind. If it allocates or locks, no signal may end it.
+#[expect(unsafe_code, reason = "a child that shares our memory")]
+pub(crate) unsafe fn in_helper_process_on<T>(
+    stack: &mut [u128],
+    mut work: impl FnMut() -> rustix::io::Result<T>,
+) -> io::Result<T> {
     extern "C" fn helper(run: *mut libc::c_void) -> libc::c_int {
         // SAFETY: the closure below, whose thread is suspended until this process has ended.
         unsafe {
@@ -37,17 +50,9 @@ pub(crate) unsafe fn in_helper_process<T>(
     }
     let mut result = Err(rustix::io::Errno::INTR);
     let mut run: &mut dyn FnMut() = &mut || result = work();
-    let mut stack = vec![0; STACK_WORDS];
     // SAFETY: the caller's promise.
     let pid = unsafe {
-        vfork(
-            &mut stack,
-            libc::CLONE_FILES,
-            None,
-            helper,
-            (&raw mut run).cast(),
-            &AtomicI32::new(0),
-        )?
+        vfork(stack, libc::CLONE_FILES, None, helper, (&raw mut run).cast(), &AtomicI32::new(0))?
     };
     let pid = rustix::process::Pid::from_raw(pid);
     rustix::io::retry_on_intr(|| {

@@ -213,7 +213,7 @@ fn age(sandbox: &Path) -> Option<Duration> {
 
 /// Deletes a sandbox, and the directories above it that hold nothing else.
 fn delete(sandbox: &Path) -> io::Result<()> {
-    fs::remove_dir_all(sandbox)?;
+    meros_images::tree::remove(sandbox)?;
     debug!(sandbox = %sandbox.display(), "deleted an old sandbox");
     let Some(runs) = sandbox.parent() else { return Ok(()) };
     let latest = runs.join("latest");

@@ -111,6 +111,10 @@ pub(super) fn go_slowly() {
 /// What `du -s` prints: blocks that are taken, of a file with several names once, and nothing behind links.
 /// What goes meanwhile, or can't be looked into, isn't counted.
 pub(super) fn size_of(directory: &Path) -> u64 {
+    meros_images::owner::act(|| Ok(count_bytes(directory))).unwrap_or_default()
+}
+
+fn count_bytes(directory: &Path) -> u64 {
     let (mut blocks, mut linked, mut open) = (0, HashSet::new(), vec![directory.to_owned()]);
     while let Some(directory) = open.pop() {
         blocks += fs::symlink_metadata(&directory).map_or(0, |found| found.blocks());

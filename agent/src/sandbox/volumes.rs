@@ -116,7 +116,7 @@ pub fn destroy(work_dir: &Path, volume: &Resource) -> io::Result<()> {
         let doomed = volumes.join(DOOMED);
         fs::create_dir_all(&doomed)?;
         let doomed = doomed.join(name);
-        fs::rename(&directory, &doomed)?;
+        meros_images::owner::act(|| fs::rename(&directory, &doomed))?;
         delete(doomed);
         return Ok(());
     }
@@ -125,7 +125,7 @@ pub fn destroy(work_dir: &Path, volume: &Resource) -> io::Result<()> {
     for entry in held.into_iter().filter(|entry| entry.path() != doomed) {
         let place = doomed.join(&name);
         fs::create_dir_all(&place)?;
-        fs::rename(entry.path(), place.join(entry.file_name()))?;
+        meros_images::owner::act(|| fs::rename(entry.path(), place.join(entry.file_name())))?;
     }
     delete(doomed);
     Ok(())
@@ -139,7 +139,7 @@ fn is_mount(volume: &Resource) -> bool {
 /// Deletes a directory on a thread of its own, since it may hold a lot.
 fn delete(directory: PathBuf) {
     thread::spawn(move || {
-        if let Err(error) = fs::remove_dir_all(&directory)
+        if let Err(error) = meros_images::tree::remove(&directory)
             && error.kind() != io::ErrorKind::NotFound
         {
             let error = &error as &dyn std::error::Error;

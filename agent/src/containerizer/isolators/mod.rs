@@ -5,7 +5,9 @@
 
 mod isolator;
 mod list;
+mod obstacle;
 mod privileges;
+pub(super) mod subordinate_ids;
 
 mod cgroup_limits;
 mod cgroups;

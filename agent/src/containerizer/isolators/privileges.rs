@@ -2,63 +2,72 @@
 
 use std::ffi::CString;
 use std::sync::LazyLock;
+use std::{fs, io};
 
 use meros_proto::containers::{Capabilities, Feature};
 use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
 use rustix::process::{getegid, geteuid};
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 
+use super::obstacle;
+use super::subordinate_ids::SubordinateIds;
 use crate::launcher::clone::in_helper_process;
 use crate::launcher::setup::{Child, Missing, Mount, MountSource, SetupStep};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Privileges {
     Root,
-    /// Namespaces inside a user namespace with a single user.
+    /// Namespaces inside a user namespace.
     Rootless,
     NoNamespaces,
 }
 
+/// The error says why there are no namespaces.
+static FOUND: LazyLock<Result<Privileges, String>> = LazyLock::new(|| {
+    // A read-only mount needs the newest calls that are used.
+    let mount = Mount {
+        source: MountSource::Target,
+        target: c"/dev/null".into(),
+        missing_target: Missing::Fail,
+        read_only: true,
+    };
+    let is_root = geteuid().is_root();
+    if let Err(error) = attempt(&[SetupStep::SelectRoot(c"/".into()), SetupStep::Mount(mount)]) {
+        let setting = |name: &str| fs::read_to_string(format!("/proc/sys/{name}")).ok();
+        return Err(obstacle::explain(Errno::from_io_error(&error), is_root, setting));
+    }
+    if is_root {
+        return Ok(Privileges::Root);
+    }
+    // From here on, files that earlier containers left can be removed.
+    let _ = SubordinateIds::get();
+    Ok(Privileges::Rootless)
+});
+
 impl Privileges {
     pub(crate) fn get() -> Self {
-        static FOUND: LazyLock<Privileges> = LazyLock::new(|| {
-            // A read-only mount needs the newest calls that are used.
-            let mount = Mount {
-                source: MountSource::Target,
-                target: c"/dev/null".into(),
-                missing_target: Missing::Fail,
-                read_only: true,
-            };
-            match Privileges::allow(&[SetupStep::SelectRoot(c"/".into()), SetupStep::Mount(mount)])
-            {
-                true if geteuid().is_root() => Privileges::Root,
-                true => Privileges::Rootless,
-                false => Privileges::NoNamespaces,
-            }
-        });
-        *FOUND
+        FOUND.as_ref().map_or(Self::NoNamespaces, |found| *found)
+    }
+
+    /// Why there are no namespaces, with the remedy.
+    pub(crate) fn obstacle() -> Option<&'static str> {
+        FOUND.as_ref().err().map(String::as_str)
+    }
+
+    /// The further users of an agent without root, if it has any.
+    pub(crate) fn subordinate_ids(self) -> Option<&'static SubordinateIds> {
+        (self == Self::Rootless).then(|| SubordinateIds::get().ok())?
+    }
+
+    /// Why containers have only the user root, with the remedy.
+    pub(crate) fn single_user(self) -> Option<&'static str> {
+        (self == Self::Rootless).then(|| SubordinateIds::get().err())?
     }
 
     /// Tries steps in a mount namespace that ends with them.
-    #[expect(unsafe_code, reason = "a helper process that shares our memory")]
     pub(crate) fn allow(steps: &[SetupStep]) -> bool {
-        let maps = id_maps("self", geteuid().as_raw(), getegid().as_raw(), 1);
-        // SAFETY: steps only call the kernel, and descriptors stay shared.
-        let tried = unsafe {
-            in_helper_process(|| {
-                if !geteuid().is_root() {
-                    unshare_unsafe(UnshareFlags::NEWUSER)?;
-                    write_id_maps(&maps)?;
-                }
-                unshare_unsafe(UnshareFlags::NEWNS)?;
-                let mut child = Child::default();
-                [SetupStep::DetachMounts]
-                    .iter()
-                    .chain(steps)
-                    .try_for_each(|step| child.execute(step))
-            })
-        };
-        tried.is_ok()
+        attempt(steps).is_ok()
     }
 
     /// What tasks may ask of the built-in runtime.
@@ -79,16 +88,35 @@ impl Privileges {
     }
 
     /// For the operator.
-    pub(crate) fn notice(self) -> Option<&'static str> {
-        match self {
-            Self::Root => None,
-            Self::Rootless => Some(
-                "not running as root: images have a single user, and bridged containers can only answer on their published TCP ports",
-            ),
-            Self::NoNamespaces => Some(
-                "can't create namespaces, or Linux is older than 5.12: only Docker containers can have images, mounts and networks",
-            ),
-        }
+    pub(crate) fn notices(self) -> impl Iterator<Item = String> {
+        let rootless = (self == Self::Rootless).then(|| {
+            "not running as root: bridged containers can only answer on their published TCP ports"
+                .to_owned()
+        });
+        let single_user = self.single_user().map(|why| {
+            format!("not running as root: images such as redis and postgres can't switch users, because {why}")
+        });
+        let no_namespaces = Self::obstacle().map(|why| {
+            format!("can't create namespaces, so only Docker containers can have images, mounts and networks: {why}")
+        });
+        [rootless, single_user, no_namespaces].into_iter().flatten()
+    }
+}
+
+#[expect(unsafe_code, reason = "a helper process that shares our memory")]
+fn attempt(steps: &[SetupStep]) -> io::Result<()> {
+    let maps = id_maps("self", geteuid().as_raw(), getegid().as_raw(), 1);
+    // SAFETY: steps only call the kernel, and descriptors stay shared.
+    unsafe {
+        in_helper_process(|| {
+            if !geteuid().is_root() {
+                unshare_unsafe(UnshareFlags::NEWUSER)?;
+                write_id_maps(&maps)?;
+            }
+            unshare_unsafe(UnshareFlags::NEWNS)?;
+            let mut child = Child::default();
+            [SetupStep::DetachMounts].iter().chain(steps).try_for_each(|step| child.execute(step))
+        })
     }
 }
 

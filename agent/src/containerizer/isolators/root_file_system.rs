@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 
-use meros_images::{Image, tree};
+use meros_images::{Image, owner, tree};
 use rustix::mount::MountFlags;
 
 use super::isolator::{Container, Isolator, Plan, c_text, file_system};
@@ -88,10 +88,12 @@ pub(super) fn mount_image(
             return Ok(step);
         }
         fs::create_dir_all(directory)?;
-        [&layers.join(overlay::SCAFFOLD)]
-            .into_iter()
-            .chain(&image.layers)
-            .try_for_each(|layer| tree::copy_layer(layer, &root))?;
+        owner::act(|| {
+            [&layers.join(overlay::SCAFFOLD)]
+                .into_iter()
+                .chain(&image.layers)
+                .try_for_each(|layer| tree::copy_layer(layer, &root))
+        })?;
         c_text(&root).map(SetupStep::BindOntoItself).map_err(io::Error::other)
     };
     plan.mounts.push(step().map_err(|error| format!("prepare the image's file system: {error}"))?);

@@ -22,10 +22,24 @@ pub(super) struct UserNamespace(Option<OwnedFd>);
 
 impl UserNamespace {
     pub(super) fn new(config: &ContainerizerConfig) -> Result<Self, String> {
-        let created = match (Privileges::get(), config.flags.userns_remap) {
-            (Privileges::Root, Some(offset)) => create(offset, offset, 1 << 16),
+        let map = |uid, gid, count| {
+            create(|pid| Ok(write_id_maps(&id_maps(&pid.to_string(), uid, gid, count))?))
+        };
+        let privileges = Privileges::get();
+        let created = match (privileges, config.flags.userns_remap) {
+            (Privileges::Root, Some(offset)) => map(offset, offset, 1 << 16).map_err(|error| {
+                io::Error::other(format!(
+                    "{error}; --userns-remap needs user.max_user_namespaces above 0, and the ids from {offset} on"
+                ))
+            }),
+            (_, Some(_)) if geteuid().is_root() => {
+                return Err(format!("--userns-remap: {}", Privileges::obstacle().unwrap_or_default()));
+            }
             (_, Some(_)) => return Err("--userns-remap needs root".to_owned()),
-            (Privileges::Rootless, None) => create(geteuid().as_raw(), getegid().as_raw(), 1),
+            (Privileges::Rootless, None) => match privileges.subordinate_ids() {
+                Some(ids) => ids.namespace.try_clone(),
+                None => map(geteuid().as_raw(), getegid().as_raw(), 1),
+            },
             (_, None) => return Ok(Self(None)),
         };
         created
@@ -60,13 +74,13 @@ impl Isolator for UserNamespace {
 
 /// Ids can be mapped only while a process is in the namespace, and from outside.
 #[expect(unsafe_code, reason = "a step between fork and exec")]
-fn create(uid: u32, gid: u32, count: u32) -> io::Result<OwnedFd> {
+pub(super) fn create(map: impl FnOnce(u32) -> io::Result<()>) -> io::Result<OwnedFd> {
     let mut command = Command::new("/bin/sh");
     command.args(["-c", "read line"]).stdin(Stdio::piped());
     // SAFETY: one system call, which leaves descriptors as they are.
     unsafe { command.pre_exec(|| Ok(unshare_unsafe(UnshareFlags::NEWUSER)?)) };
     let mut holder = command.spawn()?;
-    let mapped = write_id_maps(&id_maps(&holder.id().to_string(), uid, gid, count));
+    let mapped = map(holder.id());
     let namespace = File::open(format!("/proc/{}/ns/user", holder.id()));
     holder.wait()?;
     mapped?;

@@ -6,6 +6,7 @@
 use std::io;
 use std::path::{Component, Path};
 
+use meros_images::owner;
 use rustix::mount::MountFlags;
 
 use super::isolator::{Container, Isolator, Plan, c_text};
@@ -35,7 +36,7 @@ impl Isolator for Volumes {
                 }
                 unlink(&container.spec.sandbox, link).map_err(failed)?;
             }
-            create_source(container, volume).map_err(failed)?;
+            owner::act(|| create_source(container, volume)).map_err(failed)?;
             let source = match &volume.source {
                 VolumeSource::Host(path) => MountSource::Host(c_text(path)?),
                 VolumeSource::Beneath { base, path } => MountSource::Beneath {
@@ -76,7 +77,7 @@ fn create_source(container: &Container<'_>, volume: &Volume) -> io::Result<()> {
             "without an image, an absolute container path must exist on the host",
         ));
     }
-    let owner = container.user.owner();
+    let owner = container.user.owner().or(container.user.subordinate_owner());
     match &volume.source {
         VolumeSource::Beneath { base, path }
             if base.join(path).symlink_metadata().is_ok_and(|it| it.is_file()) =>

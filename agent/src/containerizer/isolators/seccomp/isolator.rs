@@ -8,6 +8,7 @@ use super::{built_in, filter, profile};
 use crate::containerizer::config::ContainerizerConfig;
 use crate::containerizer::isolators::isolator::{Container, Isolator, Plan};
 use crate::containerizer::live::lock;
+use crate::containerizer::process_user::Mapping;
 use crate::launcher::setup::{Instruction, SetupStep};
 use crate::sandbox::paths::within;
 
@@ -77,7 +78,7 @@ impl Isolator for Seccomp {
                 .or(container.config.flags.seccomp_profile_name.as_deref())
                 .or(container.image.filter(|_| filter::IS_SUPPORTED).map(|_| DEFAULT)),
         };
-        if container.image.is_some() && plan.state.has(libc::CLONE_NEWUSER) {
+        if container.image.is_some() && container.user.mapping == Mapping::SingleUser {
             plan.filters.push(SetupStep::Seccomp(built_in::single_user()?));
         }
         if let Some(name) = name {

@@ -1,0 +1,25 @@
+//! What an agent in this process could do on this host, found by the probes of its start. All of them block.
+//!
+//! Each text has the cause and the remedy.
+
+use crate::containerizer::{Cgroups, Privileges};
+
+/// Ends the message of a task that failed because of how the host is set up.
+pub const SEE_DOCTOR: &str = "(`meros doctor` checks the host)";
+
+/// Why the built-in runtime can't run images.
+pub fn without_namespaces() -> Option<&'static str> {
+    Privileges::obstacle()
+}
+
+/// Why containers of the built-in runtime have only the user root.
+pub fn single_user() -> Option<&'static str> {
+    Privileges::get().single_user()
+}
+
+/// What cgroups can't limit. Creates empty cgroups, and removes them again.
+pub fn cgroup_notices() -> Vec<String> {
+    let cgroups = Cgroups::detect(format!("probe-{}", std::process::id()), true, false);
+    cgroups.withdraw();
+    cgroups.notices().to_vec()
+}
