@@ -190,6 +190,9 @@ pub enum Recover {
     Reconnect,
     /// The agent ends them, and then itself. It never speaks to a master.
     Cleanup,
+    /// The same when the host shuts down: each task gets its own grace period, and the next agent keeps the id and
+    /// reports the ends.
+    Stop,
 }
 
 impl fmt::Display for Recover {
@@ -197,6 +200,7 @@ impl fmt::Display for Recover {
         f.write_str(match self {
             Self::Reconnect => "reconnect",
             Self::Cleanup => "cleanup",
+            Self::Stop => "stop",
         })
     }
 }

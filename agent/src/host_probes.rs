@@ -2,7 +2,9 @@
 //!
 //! Each text has the cause and the remedy.
 
-use crate::containerizer::{Cgroups, Privileges};
+use std::path::PathBuf;
+
+use crate::containerizer::{Cgroups, ContainerizerConfig, Privileges};
 
 /// Ends the message of a task that failed because of how the host is set up.
 pub const SEE_DOCTOR: &str = "(`meros doctor` checks the host)";
@@ -19,7 +21,18 @@ pub fn single_user() -> Option<&'static str> {
 
 /// What cgroups can't limit. Creates empty cgroups, and removes them again.
 pub fn cgroup_notices() -> Vec<String> {
-    let cgroups = Cgroups::detect(format!("probe-{}", std::process::id()), true, false);
+    let name = format!("probe-{}", std::process::id());
+    let defaults = ContainerizerConfig::new(PathBuf::new(), PathBuf::new(), name.clone());
+    let cgroups = Cgroups::detect(name, &defaults);
     cgroups.withdraw();
     cgroups.notices().to_vec()
+}
+
+/// Has `nft` and the kernel check a rule for address translation, without adding it.
+///
+/// # Errors
+/// What is missing.
+pub fn nftables() -> std::io::Result<()> {
+    let chain = "chain probe { type nat hook postrouting priority 100; masquerade; }";
+    meros_agent_services::run_nft(&["--check"], &format!("table ip meros-probe {{ {chain}; }}\n"))
 }

@@ -94,7 +94,7 @@ async fn run_role(
     let (mut log, mut records) = AgentLog::open(&work_dir.file(work_dir::LOG))?;
     let described = work_dir.file(work_dir::DESCRIPTION);
     // To end what another agent left, this one needn't be like it.
-    let cleans_up = config.recover == Recover::Cleanup;
+    let cleans_up = config.recover != Recover::Reconnect;
     if !cleans_up {
         reconfigure::admit(config.reconfiguration, &described, &host, &mut log, &mut records)?;
     }
@@ -246,7 +246,8 @@ async fn run_role(
     let (link_done, api_done) = (CancellationToken::new(), CancellationToken::new());
     if cleans_up {
         link_done.cancel();
-        let _ = inbox.send(Input::CleanUp).await;
+        let keeps_id = config.recover == Recover::Stop;
+        let _ = inbox.send(if keeps_id { Input::StopForHost } else { Input::CleanUp }).await;
     }
     let background_done = CancellationToken::new();
     let observer = tokio::spawn(effects::observe(

@@ -10,12 +10,13 @@ use tokio::net::TcpStream;
 use crate::home::Home;
 use crate::host::{Host, RANGE, assert_contains, docker, enter, mesos, set_subordinate_ids, shell};
 use crate::image::{Image, Layer};
+use crate::marathon::deploy;
 use crate::process::{Ended, Process};
 use crate::wait::until;
 
-const AS_NOBODY: &str = "setpriv --reuid 65534 --regid 65534 --clear-groups";
+pub(crate) const AS_NOBODY: &str = "setpriv --reuid 65534 --regid 65534 --clear-groups";
 /// Uses up the only user namespace that it allows, for an ordinary user.
-const WITHOUT_USER_NAMESPACES: &str = "unshare --user --map-root-user sh -c \
+pub(crate) const WITHOUT_USER_NAMESPACES: &str = "unshare --user --map-root-user sh -c \
     'echo 1 >/proc/sys/user/max_user_namespaces; exec unshare --map-user=1000 --map-group=1000 \"$@\"' sh";
 
 /// A home with the program and the images where every user can read them, and a Docker socket that only root can
@@ -27,18 +28,24 @@ fn prepare(ranges: &str) -> Option<(Home, UnixListener)> {
     };
     let home = enter()?;
     set_subordinate_ids(&home, ranges);
+    share_program(&home);
     let socket = UnixListener::bind(home.join("docker.sock")).expect("a new path");
     shell(&format!(
-        "cd {}; chmod 660 docker.sock; chmod 1777 tmp; touch meros; mount --bind {} meros
+        "cd {}; chmod 660 docker.sock; chmod 1777 tmp
         for it in nginx redis postgres; do touch $it.tar; mount --bind {images}/$it.tar $it.tar; done",
         home.path().display(),
-        env!("CARGO_BIN_EXE_meros"),
     ));
     Some((home, socket))
 }
 
+/// Mounts the program in the home, where every user can run it.
+pub(crate) fn share_program(home: &Home) {
+    let file = home.write("meros", "");
+    shell(&format!("mount --bind {} {file}", env!("CARGO_BIN_EXE_meros")));
+}
+
 /// Runs `meros ARGUMENTS` behind a wrapper.
-fn start(home: &Home, wrapper: &str, socket: &str, arguments: &str) -> Process {
+pub(crate) fn start(home: &Home, wrapper: &str, socket: &str, arguments: &str) -> Process {
     let line =
         format!("exec env DOCKER_HOST=unix://$PWD/{socket} {wrapper} $PWD/meros {arguments}");
     Process::start_program(home, "sh".as_ref(), &["-c", &line])
@@ -168,4 +175,61 @@ async fn with_subordinate_ids_an_image_has_its_user_and_owners() {
         .await;
         host.stop().await;
     }
+}
+
+#[tokio::test]
+async fn a_task_with_a_subordinate_id_is_found_after_the_death_of_agent_and_launcher() {
+    let Some(mut host) = Host::start_rootless_with(RANGE, &[]).await else { return };
+    let marathon = host.framework("marathon").await;
+    let container = docker("busybox", &["user=guest"]);
+    deploy(&marathon, &json!({"id": "/app", "cpus": 0.1, "mem": 32, "container": container})).await;
+    let identity = "meros exec app -- sh -c 'id -u; cut -d\\  -f22 /proc/1/stat'";
+    let before = host.cli(identity).await;
+    assert!(before.starts_with("1000 "), "{before}");
+    host.kill_agent().await;
+    shell(&format!("read pid _ <{} || true; kill -9 $pid", host.home.join("agent/launcher.pid")));
+    host.restart_agent().await;
+    until("the same process", async || {
+        Some(host.cli(identity).await).filter(|it| *it != before).map_or(Ok(()), Err)
+    })
+    .await;
+    host.stop().await;
+}
+
+#[tokio::test]
+async fn a_stop_for_the_host_gives_apps_and_pods_their_signal_and_grace_period() {
+    let Some(mut host) = Host::start(&[]).await else { return };
+    let marathon = host.framework("marathon").await;
+    Image::busybox().process(json!({"StopSignal": "SIGINT"})).save(&host.home, "saver");
+    let script = "trap 'sleep 6; touch $MESOS_SANDBOX/saved; exit' INT; touch $MESOS_SANDBOX/ready; \
+                  while :; do sleep 0.1; done";
+    let app = json!({
+        "id": "/app", "cpus": 0.1, "mem": 32, "cmd": script, "taskKillGracePeriodSeconds": 60,
+        "container": {"type": "MESOS", "docker": {"image": "saver"}},
+    });
+    let pod = json!({"id": "/pod", "containers": [{
+        "name": "one", "image": {"kind": "DOCKER", "id": "saver"}, "exec": {"command": {"shell": script}},
+        "resources": {"cpus": 0.1, "mem": 32}, "lifecycle": {"killGracePeriodSeconds": 60},
+    }]});
+    marathon.post("/v2/apps", &app).await.expect(201);
+    marathon.post("/v2/pods", &pod).await.expect(201);
+    let work_dir = host.home.join("agent");
+    let count = |name| shell(&format!("find {work_dir}/slaves -name {name} | wc -l"));
+    let until_ready = async |wanted: &str| {
+        until("the tasks", async || {
+            Some(count("ready")).filter(|it| it != wanted).map_or(Ok(()), Err)
+        })
+        .await;
+    };
+    until_ready("2").await;
+    host.kill_agent().await;
+
+    let ended =
+        cli(&host.home, &format!("agent --master 127.0.0.1 --work-dir {work_dir} --recover stop"))
+            .await;
+    assert_eq!((ended.code, &*count("saved")), (Some(0), "2"), "{ended:?}");
+    host.restart_agent().await;
+    until_ready("4").await;
+    assert_eq!(shell(&format!("ls {work_dir}/slaves | grep -cv latest")), "1", "it kept its id");
+    host.stop().await;
 }

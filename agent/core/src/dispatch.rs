@@ -246,6 +246,7 @@ impl Core for Agent {
                 self.over_disk(now, &container, used_bytes, out);
             }
             Input::Stop => self.stop(now, out),
+            Input::StopForHost => self.leave(now, Leaving::with_host(), out),
             Input::CleanUp => self.leave(now, Leaving::cleaning_up(), out),
             Input::View { caller: _, reply } => {
                 out.effect(Effect::Reply(reply, Box::new(self.view())));

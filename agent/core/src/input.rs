@@ -87,6 +87,8 @@ pub enum Input {
     Stop,
     /// End all that an earlier life left, and stop. The next life is that of a new agent.
     CleanUp,
+    /// The host shuts down: ends all tasks, each within its own grace period. The agent keeps its id.
+    StopForHost,
     /// A container takes up more of the disk than it asked for.
     OverDisk {
         /// Which.

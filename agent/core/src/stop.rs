@@ -39,6 +39,8 @@ enum Manner {
     SentAway(String),
     /// It only ends what another agent left. It never registers, and what starts here next is a new agent.
     CleaningUp,
+    /// The host shuts down. It stays in the master's books, and the next start reports how its tasks ended.
+    WithHost,
 }
 
 impl Leaving {
@@ -67,6 +69,11 @@ impl Leaving {
         Self::by(Manner::CleaningUp)
     }
 
+    /// Because the host shuts down.
+    pub(crate) fn with_host() -> Self {
+        Self::by(Manner::WithHost)
+    }
+
     fn by(manner: Manner) -> Self {
         Self { manner, farewell: None, others: None, stopped: false }
     }
@@ -88,6 +95,12 @@ impl Agent {
             Manner::InOrder => {}
             Manner::CleaningUp => {
                 info(out, format!("ending {} tasks of an earlier agent", self.containers.len()));
+            }
+            Manner::WithHost => {
+                info(
+                    out,
+                    format!("ending {} tasks, each within its grace period", self.containers.len()),
+                );
             }
             Manner::AfterError(reason) => {
                 warn(out, format!("ending {} tasks: {reason}", self.containers.len()));
@@ -113,8 +126,22 @@ impl Agent {
         }
         let live: Vec<TaskKey> = self.containers.values().cloned().collect();
         for key in live {
-            self.stop_task(now, &key, Why::Killed, self.config.shutdown_grace, out);
+            let grace = self.grace_at_shutdown([&key], self.config.shutdown_grace);
+            self.stop_task(now, &key, Why::Killed, grace, out);
         }
+    }
+
+    /// The time that these tasks get to end: `usual`, or their longest grace period if the host shuts down.
+    pub(crate) fn grace_at_shutdown<'a>(
+        &self,
+        keys: impl IntoIterator<Item = &'a TaskKey>,
+        usual: Duration,
+    ) -> Duration {
+        if !self.leaving.as_ref().is_some_and(|it| matches!(it.manner, Manner::WithHost)) {
+            return usual;
+        }
+        let tasks = keys.into_iter().filter_map(|key| self.tasks.get(key));
+        tasks.map(|task| task.spec.kill_grace).fold(usual, Duration::max)
     }
 
     /// Whether goodbye was said.
@@ -129,9 +156,10 @@ impl Agent {
     /// Whether containers are left running: a runtime whose daemon is away may never end them, and the next start
     /// takes them up.
     fn gives_up_others(&mut self, now: Now) -> bool {
-        let Some(leaving) = &mut self.leaving else { return false };
-        if let Manner::LeavingOthers(_) = leaving.manner {
-            return true;
+        match &self.leaving {
+            None => return false,
+            Some(Leaving { manner: Manner::LeavingOthers(_), .. }) => return true,
+            Some(_) => {}
         }
         let of_tasks = self.containers.values().filter_map(|key| self.tasks.get(key));
         let of_executors = self.executors.iter().map(|(_, executor)| executor.spec.runtime);
@@ -139,8 +167,9 @@ impl Agent {
         if runtimes.any(|runtime| runtime == RuntimeKind::Mesos) {
             return false;
         }
-        let until =
-            *leaving.others.get_or_insert(now.mono + self.config.shutdown_grace + OTHERS_PATIENCE);
+        let grace = self.grace_at_shutdown(self.containers.values(), self.config.shutdown_grace);
+        let Some(leaving) = &mut self.leaving else { return false };
+        let until = *leaving.others.get_or_insert(now.mono + grace + OTHERS_PATIENCE);
         if now.mono < until {
             self.timers.set(until, Timer::Farewell);
             return false;
@@ -178,6 +207,7 @@ impl Agent {
                 }
                 Ok(())
             }
+            Manner::WithHost => Ok(()),
             Manner::SentAway(_) | Manner::CleaningUp => {
                 out.persist(Record::Left);
                 Ok(())

@@ -57,7 +57,7 @@ impl Base {
     pub(super) fn of(config: ContainerizerConfig) -> Result<Self, StartError> {
         let config = instance::absolute(config)?;
         let instance = instance::instance_name(&config)?;
-        let cgroups = Cgroups::detect(instance.clone(), config.cgroups, config.cfs_quota);
+        let cgroups = Cgroups::detect(instance.clone(), &config);
         let mark = format!("{instance}/").into();
         let cgroups = Arc::new(cgroups);
         let provisioner = Provisioner::new(config.clone(), Arc::clone(&cgroups))

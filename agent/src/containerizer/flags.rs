@@ -65,6 +65,10 @@ pub struct Flags {
     #[arg(long, env = "MEROS_USERNS_REMAP", value_name = "ID", value_parser = clap::value_parser!(u32).range(65_536..4_000_000_000))]
     pub userns_remap: Option<u32>,
 
+    /// Keep tasks in the cgroup that systemd delegates to the package's unit tasks-of-meros.service.
+    #[arg(long, env = "MEROS_SYSTEMD_CGROUP")]
+    pub systemd_cgroup: bool,
+
     /// The capabilities of tasks that name none, as {"capabilities":["NET_RAW"]}.
     #[arg(long, env = "MEROS_EFFECTIVE_CAPABILITIES", value_name = "JSON", value_parser = document::<v1::CapabilityInfo>)]
     pub effective_capabilities: Option<v1::CapabilityInfo>,

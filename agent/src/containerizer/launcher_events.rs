@@ -79,6 +79,9 @@ impl Actor {
         };
         let live = self.base.provisioner.live.get_or_add(id, LiveContainer::default());
         live.provision.get().inspect(|it| lock(&it.until_started).clear());
+        if !live.is_private {
+            self.base.cgroups.changed();
+        }
         match progress {
             Continue(pid) => _ = live.pid.set(pid),
             Break(end) => {

@@ -234,6 +234,7 @@ impl Provisioner {
 
     pub(super) fn update(&self, id: &ContainerId, limits: &Limits) {
         self.cgroups.resize(id.as_str(), limits);
+        self.cgroups.changed();
         if let Some(state) = self.live.get(id).as_ref().and_then(|live| live.state()) {
             self.isolators.iter().for_each(|isolator| isolator.update(state, limits));
         }

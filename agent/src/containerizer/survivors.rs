@@ -7,7 +7,10 @@ use std::{collections::BTreeMap, os::fd::AsFd, time::Duration};
 
 use meros_proto::ids::ContainerId;
 
-use super::{held_process::HeldProcess, isolators::Cgroups};
+use super::{
+    held_process::HeldProcess,
+    isolators::{Cgroups, subordinate_ids},
+};
 use crate::launcher::{pidfd, tree};
 
 /// The main process of a task that was found.
@@ -25,7 +28,7 @@ pub(super) fn find(
     is_wanted: impl Fn(&str) -> bool,
 ) -> Vec<Survivor> {
     let mut processes: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for (pid, task) in tree::marked(mark) {
+    for (pid, task) in tree::marked(mark, subordinate_ids::environment_of) {
         if let Ok(task) = String::from_utf8(task) {
             processes.entry(task).or_default().push(pid);
         }

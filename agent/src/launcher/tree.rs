@@ -40,9 +40,14 @@ pub(crate) fn descendants(root: i32) -> Vec<i32> {
 }
 
 /// Every process of the host whose environment has a variable that begins so, and the rest of it.
-pub(crate) fn marked(beginning: &[u8]) -> Vec<(i32, Vec<u8>)> {
+///
+/// `unreadable` provides the environment of a process whose file we may not open.
+pub(crate) fn marked(
+    beginning: &[u8],
+    unreadable: fn(i32) -> Option<Vec<u8>>,
+) -> Vec<(i32, Vec<u8>)> {
     let rest_of = |pid: i32| {
-        let env = environment(pid)?;
+        let env = environment(pid).or_else(|| unreadable(pid))?;
         let mut variables = env.split(|byte| *byte == 0);
         variables.find_map(|variable| variable.strip_prefix(beginning)).map(<[u8]>::to_vec)
     };
@@ -171,7 +176,7 @@ mod tests {
         {
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
-        assert_eq!(marked(b"MEROS_TREE_TEST=one/"), [(pid, b"two".to_vec())]);
+        assert_eq!(marked(b"MEROS_TREE_TEST=one/", |_| None), [(pid, b"two".to_vec())]);
         assert!(is_marked(pid, b"MEROS_TREE_TEST=one/two"));
         assert!(!is_marked(pid, b"MEROS_TREE_TEST=one/"));
         assert!(!is_marked(pid, b""));

@@ -30,11 +30,11 @@ impl Agent {
         why: Reason,
         out: &mut Out,
     ) {
+        let grace = self.grace_of_executor(key);
         let Some(executor) = self.executors.get_mut(key).filter(|one| !one.is_ending()) else {
             return;
         };
         info(out, format!("ending executor {key}"));
-        let grace = executor.spec.shutdown_grace.unwrap_or(self.config.executor_grace);
         let kill_at = executor.stream.map(|_| now.mono + grace);
         executor.stage = Stage::Ending { why, kill_at };
         out.persist(Record::ExecutorEnding(key.clone()));
@@ -51,6 +51,12 @@ impl Agent {
         }
     }
 
+    fn grace_of_executor(&self, key: &ExecutorKey) -> Duration {
+        let Some(executor) = self.executors.get(key) else { return Duration::ZERO };
+        let own = executor.spec.shutdown_grace.unwrap_or(self.config.executor_grace);
+        self.grace_at_shutdown(executor.tasks.iter(), own)
+    }
+
     /// Ends the tasks of a default executor, which goes with the last of them. Each has its own grace, and
     /// none more than the executor.
     pub(super) fn end_hosted(&mut self, now: Now, key: &ExecutorKey, out: &mut Out) {
@@ -58,7 +64,7 @@ impl Agent {
         if executor.tasks.is_empty() {
             return self.close(key, out);
         }
-        let most = executor.spec.shutdown_grace.unwrap_or(self.config.executor_grace);
+        let most = self.grace_of_executor(key);
         let tasks: Vec<TaskKey> = executor.tasks.iter().cloned().collect();
         for key in tasks {
             let Some(task) = self.tasks.get(&key) else { continue };

@@ -199,6 +199,24 @@ fn who_cleans_up_ends_what_was_left_and_makes_room_for_a_new_agent() {
 }
 
 #[test]
+fn at_a_shutdown_of_the_host_a_task_has_its_own_grace_and_the_next_agent_reports_its_end() {
+    let policy = v1::KillPolicy { grace_period: Some(span(60 * SECOND)) };
+    let mut bench = Bench::registered();
+    let (_, container) = bench.started(v1::TaskInfo { kill_policy: Some(policy), ..task("t") });
+    let mut last =
+        Bench::recovered(bench.log, vec![(container.clone(), Found::Running { pid: 42 })]);
+    last.tell(Input::StopForHost);
+    assert_eq!((last.kills(), last.stopped()), (vec![60 * SECOND], None));
+    last.exit(&container, Exit::Code(0));
+    assert_eq!(last.stopped(), Some(Ok(())));
+    let mut next = Bench::restarted(last.log);
+    assert!(next.agent.records().iter().any(|record| matches!(record, Record::Admitted(_))));
+    next.register(1);
+    let heard = next.acknowledge_all();
+    assert_eq!(heard.last().map(|last| last.update.status.state), Some(TaskKilled));
+}
+
+#[test]
 fn an_agent_without_a_master_keeps_what_it_owes_for_its_next_start() {
     let mut bench = Bench::registered();
     let (_, container) = bench.started(task("t"));

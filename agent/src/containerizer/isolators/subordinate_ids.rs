@@ -2,17 +2,24 @@
 //!
 //! Root of a container is the agent's user, and ids 1 to 65535 are the beginning of the ranges, as in Podman.
 
+use std::ffi::CString;
+use std::io::Read;
 use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
 use std::sync::LazyLock;
 use std::{fs, io, ptr, slice};
 
+use rustix::fs::{Mode, OFlags};
 use rustix::process::{Signal, getegid, geteuid, set_parent_process_death_signal};
-use rustix::thread::move_into_link_name_space;
+use rustix::thread::{
+    ThreadNameSpaceType, move_into_link_name_space, move_into_thread_name_spaces,
+};
 
-use super::user_namespace;
-use crate::launcher::clone::in_helper_process_on;
+use super::{Privileges, user_namespace};
+use crate::launcher::clone::{in_helper_process, in_helper_process_on};
+use crate::launcher::pidfd;
 
 const COUNT: u32 = 65_535;
 /// Removal recurses as deep as a container has nested its directories. Only what is used takes memory.
@@ -60,6 +67,24 @@ impl SubordinateIds {
 /// Whether the user namespace of a running process has more users than root.
 pub(crate) fn are_mapped_for(pid: i32) -> bool {
     fs::read_to_string(format!("/proc/{pid}/uid_map")).is_ok_and(|map| map.lines().count() > 1)
+}
+
+/// The environment of a process that has one of the subordinate ids, and which the agent's user can't read.
+#[expect(unsafe_code, reason = "a helper process that shares our memory")]
+pub(crate) fn environment_of(pid: i32) -> Option<Vec<u8>> {
+    let first = Privileges::get().subordinate_ids()?.first.0;
+    let path = format!("/proc/{pid}/environ");
+    fs::metadata(&path).ok()?.uid().checked_sub(first).filter(|id| *id < COUNT)?;
+    let (process, path) = (pidfd::open(pid).ok()?, CString::new(path).ok()?);
+    // Its own namespace, which may be that of an earlier agent.
+    let open = || {
+        move_into_thread_name_spaces(process.as_fd(), ThreadNameSpaceType::USER)?;
+        rustix::fs::open(&*path, OFlags::CLOEXEC, Mode::empty())
+    };
+    // SAFETY: two system calls.
+    let mut file = fs::File::from(unsafe { in_helper_process(open) }.ok()?);
+    let mut environment = Vec::new();
+    file.read_to_end(&mut environment).ok().map(|_| environment)
 }
 
 /// The start of the user's first range that is large enough.

@@ -110,9 +110,9 @@ fn shares(cpus: f64, are_revocable: bool) -> u64 {
     ((cpus * each).round() as u64).clamp(SHARES_MIN, SHARES_MAX)
 }
 
-/// The v2 weight, 1 to 10000, that stands in the same place of its range as the shares in theirs.
+/// As in systemd, a CPU has the default weight of 100. Proportional from 0.01 to 100 CPUs.
 fn weight(shares: u64) -> u64 {
-    1 + (shares - SHARES_MIN) * 9_999 / (SHARES_MAX - SHARES_MIN)
+    ((shares as f64 * 100.0 / SHARES_PER_CPU).round() as u64).clamp(1, 10_000)
 }
 
 #[cfg(test)]
@@ -121,19 +121,22 @@ mod tests {
     use crate::containerizer::isolators::cgroups::statistics::tests::dir_with;
 
     fn set(version: Version, cpus: f64, quota: bool) -> Vec<(&'static str, String)> {
-        let controller = Cpu { hierarchy: Hierarchy { version, mount: "/c".into() }, quota };
+        let controller = Cpu { hierarchy: Hierarchy::at(version, "/c"), quota };
         let limits = Limits { cpus: Some(cpus), ..Limits::default() };
         controller.settings(&limits).expect("it has CPUs")
     }
 
     #[test]
-    fn a_cpu_is_1024_shares_and_the_same_part_of_a_weight() {
+    fn a_cpu_is_1024_shares_or_a_weight_of_100() {
         for (cpus, shares, weight) in [
-            (1.0, "1024", "39"),
-            (0.1, "102", "4"),
+            (1.0, "1024", "100"),
+            (0.1, "102", "10"),
+            (0.05, "51", "5"),
+            (0.02, "20", "2"),
+            (0.01, "10", "1"),
             (0.0, "2", "1"),
             (0.001, "2", "1"),
-            (4.0, "4096", "157"),
+            (4.0, "4096", "400"),
             (1e9, "262144", "10000"),
         ] {
             assert_eq!(set(Version::V1, cpus, false), [("cpu.shares", shares.to_owned())]);
@@ -143,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_revocable_cpu_is_hardly_any_share_and_as_much_of_a_ceiling() {
-        let hierarchy = Hierarchy { version: Version::V1, mount: "/c".into() };
+        let hierarchy = Hierarchy::at(Version::V1, "/c");
         let limits = Limits { cpus: Some(2.0), cpus_are_revocable: true, ..Limits::default() };
         let found = Cpu { hierarchy, quota: true }.settings(&limits).expect("it has CPUs");
         let expected = ["20", "100000", "200000"];
@@ -162,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_ceiling_of_its_own_comes_before_the_agents() {
-        let hierarchy = Hierarchy { version: Version::V2, mount: "/c".into() };
+        let hierarchy = Hierarchy::at(Version::V2, "/c");
         for (cpus_max, quota, ceiling) in [
             (Some(2.0), false, Some("200000 100000")),
             (Some(2.0), true, Some("200000 100000")),

@@ -5,6 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use super::on_demand;
 use crate::launcher::cgroups;
 
 /// The two interfaces that Linux has had.
@@ -19,13 +20,24 @@ pub(crate) enum Version {
 pub(super) struct Hierarchy {
     pub(super) version: Version,
     pub(super) mount: PathBuf,
+    /// The cgroup below which the agent makes its own.
+    pub(super) root: PathBuf,
+}
+
+#[cfg(test)]
+impl Hierarchy {
+    pub(super) fn at(version: Version, mount: &str) -> Self {
+        Self { version, mount: mount.into(), root: mount.into() }
+    }
 }
 
 /// A mounted cgroup file system.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Mount {
     version: Version,
-    path: PathBuf,
+    pub(super) path: PathBuf,
+    /// See [`Hierarchy::root`].
+    pub(super) root: PathBuf,
     /// The mount's own options: in v1 the controllers, or `name=systemd`.
     options: Vec<String>,
 }
@@ -45,7 +57,7 @@ pub(super) fn mounts(mountinfo: &str) -> Vec<Mount> {
         let path = PathBuf::from(unescape(path));
         let options = after.nth(1).unwrap_or_default().split(',').map(str::to_owned).collect();
         found.retain(|mount| mount.path != path);
-        found.push(Mount { version, path, options });
+        found.push(Mount { version, root: path.clone(), path, options });
     }
     found
 }
@@ -98,17 +110,17 @@ pub(super) fn controller(
     if hierarchy.version == Version::V1 {
         return Ok(hierarchy);
     }
-    delegate(&hierarchy.mount, controller, instance).map_err(|error| {
+    delegate(&hierarchy.root, controller, instance).map_err(|error| {
         format!("the {controller} controller can't be handed down the cgroup v2 tree: {error}")
     })?;
     Ok(hierarchy)
 }
 
 /// Lets groups below our instance's have a v2 controller.
-fn delegate(mount: &Path, controller: &str, instance: &str) -> io::Result<()> {
-    let instance = cgroups::instance_dir(mount, instance);
-    let top = instance.parent().unwrap_or(mount);
-    for dir in [mount, top, &instance] {
+fn delegate(root: &Path, controller: &str, instance: &str) -> io::Result<()> {
+    let instance = cgroups::instance_dir(root, instance);
+    let top = instance.parent().unwrap_or(root);
+    for dir in [root, top, &instance] {
         cgroups::write(&dir.join("cgroup.subtree_control"), format!("+{controller}").as_bytes())?;
     }
     Ok(())
@@ -117,15 +129,17 @@ fn delegate(mount: &Path, controller: &str, instance: &str) -> io::Result<()> {
 /// Where a task's processes are held together: best in the v2 tree, which kills all of a group in
 /// one step; else in a v1 hierarchy, best the freezer's.
 pub(super) fn tracking(mounts: &[Mount], instance: &str) -> Result<Hierarchy, String> {
-    let v2 = mounts.iter().filter(|mount| mount.version == Version::V2);
-    for mount in v2 {
-        if let Ok(hierarchy) = usable(mount, instance)
-            && cgroups::instance_dir(&mount.path, instance).join("cgroup.kill").exists()
+    let mut fallback = Err("no cgroup hierarchy is mounted".to_owned());
+    for mount in mounts.iter().filter(|mount| mount.version == Version::V2) {
+        let found = usable(mount, instance);
+        if found.is_ok()
+            && cgroups::instance_dir(&mount.root, instance).join("cgroup.kill").exists()
         {
-            return Ok(hierarchy);
+            return found;
         }
+        // Before Linux 5.14, its processes are killed one by one.
+        fallback = fallback.or(found);
     }
-    let mut why = "no cgroup hierarchy is mounted".to_owned();
     for controller in ["freezer", "pids", "cpu", "memory"] {
         let Some(mount) = mounts.iter().find(|mount| {
             mount.version == Version::V1 && mount.options.iter().any(|option| option == controller)
@@ -134,23 +148,30 @@ pub(super) fn tracking(mounts: &[Mount], instance: &str) -> Result<Hierarchy, St
         };
         match usable(mount, instance) {
             Ok(hierarchy) => return Ok(hierarchy),
-            Err(error) => why = error,
+            Err(error) => fallback = fallback.or(Err(error)),
         }
     }
-    Err(why)
+    fallback
 }
 
 /// The hierarchy by which systemd knows what belongs to which service.
 pub(super) fn service_manager(mounts: &[Mount]) -> Option<PathBuf> {
     let named = |mount: &&Mount| mount.options.iter().any(|option| option == "name=systemd");
-    mounts.iter().find(named).map(|mount| mount.path.clone())
+    mounts.iter().find(named).map(|mount| mount.root.clone())
 }
 
 /// Makes the instance's group, to see whether one can.
 fn usable(mount: &Mount, instance: &str) -> Result<Hierarchy, String> {
-    let dir = cgroups::instance_dir(&mount.path, instance);
-    match fs::create_dir_all(&dir) {
-        Ok(()) => Ok(Hierarchy { version: mount.version, mount: mount.path.clone() }),
+    let dir = cgroups::instance_dir(&mount.root, instance);
+    // A unit's own process is in its cgroup.
+    let is_unit = mount.version == Version::V2 && mount.root != mount.path;
+    let vacated = if is_unit { on_demand::vacate(&mount.root) } else { Ok(()) };
+    match vacated.and_then(|()| fs::create_dir_all(&dir)) {
+        Ok(()) => Ok(Hierarchy {
+            version: mount.version,
+            mount: mount.path.clone(),
+            root: mount.root.clone(),
+        }),
         Err(error) => Err(format!("can't make the cgroup {}: {error}", dir.display())),
     }
 }
@@ -196,10 +217,18 @@ mod tests {
     }
 
     #[test]
+    fn a_v2_tree_without_cgroup_kill_still_holds_processes() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let line = format!("1 2 0:3 / {} rw - cgroup2 cgroup2 rw", dir.path().display());
+        assert_eq!(tracking(&mounts(&line), "i").map(|it| it.version), Ok(Version::V2));
+    }
+
+    #[test]
     fn a_controller_is_used_only_where_groups_can_be_made() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mount = |options: &str, path: PathBuf| Mount {
             version: Version::V1,
+            root: path.clone(),
             path,
             options: options.split(',').map(str::to_owned).collect(),
         };

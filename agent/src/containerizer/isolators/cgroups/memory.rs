@@ -44,15 +44,14 @@ impl Controller for Memory {
 
     fn settings(&self, limits: &Limits) -> Option<Settings> {
         let (hard, soft) = match self.0.version {
-            Version::V1 => (LIMIT_V1, "memory.soft_limit_in_bytes"),
-            Version::V2 => (LIMIT_V2, "memory.low"),
+            Version::V1 => (LIMIT_V1, ("memory.soft_limit_in_bytes", limits.mem_soft_bytes)),
+            // Else memory would be taken first from the tasks that can't burst.
+            Version::V2 => (LIMIT_V2, ("memory.low", limits.mem_soft_bytes.or(limits.mem_bytes))),
         };
         let setting =
             |(file, bytes): (_, Option<u64>)| Some((file, bytes?.max(LIMIT_MIN).to_string()));
-        let mut settings: Settings = [(hard, limits.mem_bytes), (soft, limits.mem_soft_bytes)]
-            .into_iter()
-            .filter_map(setting)
-            .collect();
+        let mut settings: Settings =
+            [(hard, limits.mem_bytes), soft].into_iter().filter_map(setting).collect();
         settings.first()?;
         // The whole task goes when one of its processes has to. In v1 the launcher sees to it.
         settings
@@ -127,7 +126,7 @@ mod tests {
     use crate::containerizer::isolators::cgroups::statistics::tests::dir_with;
 
     fn controller(version: Version) -> Memory {
-        Memory(Hierarchy { version, mount: "/m".into() })
+        Memory(Hierarchy::at(version, "/m"))
     }
 
     #[test]
@@ -140,6 +139,7 @@ mod tests {
         assert_eq!(set(Version::V1, 64 << 20), [limit(64 << 20)]);
         assert_eq!(set(Version::V1, 1), [limit(32 << 20)]);
         assert_eq!(set(Version::V2, 64 << 20)[0], ("memory.max", (64_u64 << 20).to_string()));
+        assert_eq!(set(Version::V2, 64 << 20)[1], ("memory.low", (64_u64 << 20).to_string()));
         assert_eq!(controller(Version::V1).settings(&Limits::default()), None);
     }
 

@@ -5,7 +5,8 @@
 //! Other isolators add controllers `on_demand`.
 //!
 //! `hierarchy` finds out which controllers can be used, per controller: a host may have some in v1
-//! hierarchies, some in the v2 tree, and some not at all.
+//! hierarchies, some in the v2 tree, and some not at all. `systemd` says where in them the agent's groups
+//! are, and `totals` sets the groups above the containers.
 
 mod controller;
 mod set;
@@ -18,6 +19,8 @@ mod processes;
 mod hierarchy;
 mod statistics;
 mod sweep;
+mod systemd;
+mod totals;
 
 pub(crate) use controller::Outcome;
 pub(super) use hierarchy::Version;

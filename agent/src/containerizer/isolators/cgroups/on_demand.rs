@@ -51,11 +51,17 @@ pub(super) fn enable(
     }
     enable(hierarchy, top, parent, controller)?;
     if !top.starts_with(parent) {
-        fs::create_dir_all(parent.join(LEAF))?;
-        for pid in fs::read_to_string(parent.join("cgroup.procs"))?.lines() {
-            // It may have ended. If it stays, the write below fails.
-            let _ = cgroups::write(&parent.join(LEAF).join("cgroup.procs"), pid.as_bytes());
-        }
+        vacate(parent)?;
     }
     cgroups::write(&file, format!("+{controller}").as_bytes())
+}
+
+/// Moves the processes of a cgroup into a leaf below it: in v2, a group with processes hands down no controller.
+pub(super) fn vacate(group: &Path) -> io::Result<()> {
+    fs::create_dir_all(group.join(LEAF))?;
+    for pid in fs::read_to_string(group.join("cgroup.procs"))?.lines() {
+        // It may have ended. If it stays, enabling the controller fails.
+        let _ = cgroups::write(&group.join(LEAF).join("cgroup.procs"), pid.as_bytes());
+    }
+    Ok(())
 }

@@ -31,7 +31,7 @@ impl Processes {
 
     /// The containers that have a cgroup below `instance`, with the processes in it.
     pub(super) fn tracked(&self, instance: &str) -> Vec<(String, Vec<i32>)> {
-        let dir: PathBuf = cgroups::instance_dir(&self.0.mount, instance);
+        let dir: PathBuf = cgroups::instance_dir(&self.0.root, instance);
         let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
         let groups = entries.filter_map(Result::ok).filter(|entry| {
             entry.file_type().is_ok_and(|kind| kind.is_dir()) && entry.file_name() != LAUNCHER_GROUP

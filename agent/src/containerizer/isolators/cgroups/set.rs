@@ -17,10 +17,11 @@ use super::{
     memory::Memory,
     on_demand::{self, OnDemand},
     processes::{self, Processes},
-    sweep,
+    sweep, systemd,
+    totals::Totals,
 };
 use crate::{
-    containerizer::{WaitStatus, isolators::network},
+    containerizer::{ContainerizerConfig, WaitStatus, isolators::network},
     launcher::{cgroups, event_loop::LAUNCHER_GROUP, wire::Group},
 };
 
@@ -33,8 +34,9 @@ pub(crate) struct Cgroups {
     /// All others, in the order in which the launcher carries out what they ask for.
     others: Vec<Box<dyn Controller>>,
     on_demand: OnDemand,
-    /// The mount points in which the launcher, and each task that needs it, has a group.
+    /// The roots of the hierarchies in which the launcher, and each task that needs it, has a group.
     mounts: Vec<PathBuf>,
+    totals: Option<Totals>,
     notices: Vec<String>,
 }
 
@@ -67,9 +69,7 @@ pub(crate) struct Remains {
 
 impl Cgroups {
     /// Looks at the host, and makes the agent's own groups where it can. Blocks.
-    ///
-    /// `wanted`: whether cgroups are to be used at all. `quota`: whether CPUs are a ceiling too.
-    pub(crate) fn detect(instance: String, wanted: bool, quota: bool) -> Self {
+    pub(crate) fn detect(instance: String, config: &ContainerizerConfig) -> Self {
         let mut found = Self::none(instance);
         if !rustix::process::geteuid().is_root() {
             found.notices.push(
@@ -77,13 +77,16 @@ impl Cgroups {
                  user whatever user they ask for"
                     .to_owned(),
             );
-        } else if !wanted {
+        } else if !config.cgroups {
             found
                 .notices
                 .push("cgroups are off: tasks are not limited in CPU and memory".to_owned());
         } else {
             let mountinfo = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-            found.use_mounts(&hierarchy::mounts(&mountinfo), quota);
+            let mut mounts = hierarchy::mounts(&mountinfo);
+            let placed = systemd::place(&mut mounts, &found.instance, config.flags.systemd_cgroup);
+            found.notices.extend(placed.err());
+            found.use_mounts(&mounts, config.cfs_quota);
         }
         found
     }
@@ -95,6 +98,7 @@ impl Cgroups {
             others: Vec::new(),
             on_demand: OnDemand::default(),
             mounts: Vec::new(),
+            totals: None,
             notices: Vec::new(),
         }
     }
@@ -108,8 +112,15 @@ impl Cgroups {
         }
         self.add(Cpu::detect(&setup));
         self.add(Memory::detect(&setup));
+        let mut limiting = self.others.iter().filter_map(|it| it.hierarchy());
+        match limiting.find(|it| it.version == Version::V2).map(|it| Totals::start(it, &instance)) {
+            Some(Err(error)) => {
+                self.notices.push(format!("{error}: the memory of tasks is not protected"));
+            }
+            started => self.totals = started.and_then(Result::ok),
+        }
         self.on_demand = OnDemand::detect(mounts, &instance);
-        let used: Vec<PathBuf> = self.hierarchies().map(|it| it.mount.clone()).collect();
+        let used: Vec<PathBuf> = self.hierarchies().map(|it| it.root.clone()).collect();
         for mount in used.into_iter().chain(hierarchy::service_manager(mounts)) {
             if !self.mounts.contains(&mount) {
                 self.mounts.push(mount);
@@ -253,6 +264,11 @@ impl Cgroups {
         }
     }
 
+    /// Takes note that a container was started, found, resized or removed.
+    pub(crate) fn changed(&self) {
+        self.totals.iter().for_each(Totals::changed);
+    }
+
     /// What the files of [`Isolation::reports`] say of a container that ended so.
     pub(crate) fn outcome(&self, status: WaitStatus, reports: &[Vec<u8>]) -> Outcome {
         // Only memory has reports so far, and only of containers that it limits.
@@ -330,7 +346,7 @@ impl Cgroups {
     }
 
     fn top(&self, hierarchy: &Hierarchy) -> PathBuf {
-        cgroups::instance_dir(&hierarchy.mount, &self.instance)
+        cgroups::instance_dir(&hierarchy.root, &self.instance)
     }
 
     fn group_dir(&self, hierarchy: &Hierarchy, container: &str) -> PathBuf {
@@ -368,7 +384,7 @@ mod tests {
     use super::*;
 
     fn controllers(tracking: &str, cpu: (Version, &str), memory: (Version, &str)) -> Cgroups {
-        let at = |(version, mount): (Version, &str)| Hierarchy { version, mount: mount.into() };
+        let at = |(version, mount): (Version, &str)| Hierarchy::at(version, mount);
         Cgroups {
             processes: Some(Processes(at((Version::V2, tracking)))),
             others: vec![
@@ -402,7 +418,7 @@ mod tests {
         let v2 = controllers("/u", (Version::V2, "/u"), (Version::V2, "/u"));
         let isolation = v2.isolate("c", &LIMITS, Sharing::Own);
         assert_eq!(dirs(&isolation), ["/u/meros/a-1/c"]);
-        assert_eq!(isolation.groups[0].settings.len(), 3);
+        assert_eq!(isolation.groups[0].settings.len(), 4);
         assert_eq!(isolation.oom_watch, None);
     }
 

@@ -10,6 +10,7 @@ use std::{
 
 use rustix::process::{Pid, Signal};
 
+use crate::containerizer::isolators::subordinate_ids;
 use crate::launcher::{
     cgroups::{self, Removal},
     tree,
@@ -28,7 +29,7 @@ pub(super) fn sweep(
     is_kept: &dyn Fn(&[u8]) -> bool,
 ) {
     for _ in 0..ROUNDS {
-        let mut marked = tree::marked(mark);
+        let mut marked = tree::marked(mark, subordinate_ids::environment_of);
         marked.retain(|(_, task)| !is_kept(task));
         for pid in marked.iter().filter_map(|(pid, _)| Pid::from_raw(*pid)) {
             let _ = rustix::process::kill_process(pid, Signal::KILL);
