@@ -11,6 +11,7 @@ mod output;
 mod access;
 mod containerizers;
 mod dev;
+mod doctor;
 mod file_limit;
 mod log_file;
 mod log_line;
@@ -57,6 +58,8 @@ enum Verb {
     Batch(Box<access::FrameworkLine<meros_batch::Flags>>),
     #[command(flatten)]
     Ops(ops::Verb),
+    /// Check this host: what won't work, and how to fix it
+    Doctor(doctor::Flags),
     /// List, save or choose the clusters that commands go to
     Context(ops::context::Flags),
     /// Print the script with which a shell completes commands and names
@@ -168,6 +171,7 @@ fn main() -> ExitCode {
             role::run(flags, Ok(None), &notes, plugins, meros_batch::run)
         }
         Verb::Ops(_) => ops::run(&matches),
+        Verb::Doctor(flags) => doctor::run(&flags),
         Verb::Context(flags) => ops::context::run(flags),
         Verb::Completions(flags) => ops::carry_out(async { ops::completion::print_script(&flags) }),
         Verb::Man { folder } => match std::fs::create_dir_all(&folder)

@@ -98,8 +98,7 @@ pub(crate) fn run(flags: Flags) -> ExitCode {
 /// # Errors
 /// An app needs Docker and there is none: Marathon would try to start it forever.
 fn container_runtimes(apps: &Definitions) -> Result<Vec<Arc<dyn RuntimeFactory>>, Failure> {
-    // Ended containers are removed at once, since no agent is left to do so later.
-    let docker = cluster::flags(&[("--docker-remove-delay", "0secs".to_owned())])?;
+    let docker = docker_flags()?;
     let runtimes = containerizers::factories(None, &docker).map_err(Failure::new)?;
     let has_docker = runtimes.iter().any(|runtime| runtime.kind() == RuntimeKind::Docker);
     match (apps.docker_app(), meros_agent::host_probes::without_namespaces()) {
@@ -109,6 +108,12 @@ fn container_runtimes(apps: &Definitions) -> Result<Vec<Arc<dyn RuntimeFactory>>
         .hint("`meros doctor` checks this host; DOCKER_HOST=unix://PATH names another socket")),
         _ => Ok(runtimes),
     }
+}
+
+/// Docker's settings, from the environment.
+pub(crate) fn docker_flags() -> Result<meros_docker::Flags, Failure> {
+    // Ended containers are removed at once, since no agent is left to do so later.
+    cluster::flags(&[("--docker-remove-delay", "0secs".to_owned())])
 }
 
 /// Prints the addresses, deploys the apps, and waits for the signal.

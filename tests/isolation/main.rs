@@ -29,6 +29,7 @@ mod access;
 mod apps;
 mod bad_images;
 mod confinement;
+mod doctor;
 mod faults;
 mod hosts;
 mod pulls;
