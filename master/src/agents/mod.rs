@@ -36,6 +36,9 @@ use crate::metrics::Counter;
 /// Timeout for the agent's Hello.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long the stream of an agent that the ACLs refuse stays open.
+const REFUSAL_DELIVERY: Duration = Duration::from_secs(1);
+
 /// Timeout for a slow agent to notice that its link is closed.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -164,6 +167,12 @@ impl Session {
         match end {
             Ok(()) | Err(SessionError::Stopping) => debug!("link ended"),
             Err(SessionError::Stream(error)) => info!(%error, "lost an agent's link"),
+            Err(error @ SessionError::NotAuthorized) => {
+                self.reject(&error);
+                // The agent is still sending. If that failed now, it would log it instead of the reason.
+                let rest = async { while let Ok(Some(_)) = messages.message().await {} };
+                let _ = tokio::time::timeout(REFUSAL_DELIVERY, rest).await;
+            }
             Err(error) => self.reject(&error),
         }
         self.api.connections.remove_link(self.link);
