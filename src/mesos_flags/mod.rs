@@ -13,6 +13,7 @@ mod agent;
 mod chronos;
 mod marathon;
 mod master;
+mod secrets;
 #[cfg(test)]
 mod tests;
 
@@ -98,6 +99,7 @@ pub(crate) fn translate(
         Reading { table, command, given: BTreeSet::new(), translated: Translated::default() };
     reading.take_line(arguments.into_iter())?;
     reading.take_variables(variable)?;
+    secrets::check(command, &reading.translated.arguments)?;
     Ok(reading.translated)
 }
 

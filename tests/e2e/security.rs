@@ -255,6 +255,8 @@ async fn a_mistake_in_a_security_setting_stops_the_start() {
         ("agent --authenticate-http-executors --jwt-secret-key blank", "an empty key"),
         ("agent --jwt-secret-key users", "has no effect"),
         ("agent --isolation linux/seccomp,namespace/pid", "did you mean 'namespaces/pid'?"),
+        ("marathon --http-credentials s3cret", "write it as USER:PASSWORD"),
+        ("master --join meros1.x.master.s3cret", "it has the form TOKEN@HOST:PORT"),
         ("marathon --http-credentials ops:", "the password is empty"),
     ] {
         let mut line =

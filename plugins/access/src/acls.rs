@@ -322,6 +322,9 @@ fn entity(value: Value, warnings: &mut Vec<String>) -> Result<Entity, String> {
     for value in form.values.iter().filter(|value| value.ends_with("/*")) {
         warnings.push(format!("{value:?} matches only itself: all below a name is NAME/%"));
     }
+    for value in form.values.iter().filter(|value| value.trim() != *value) {
+        warnings.push(format!("{value:?} begins or ends with a space, which names must match"));
+    }
     match form.r#type.map(|word| word.to_uppercase()).as_deref() {
         Some("ANY") if !form.values.is_empty() => {
             Err("ANY would permit all, not only the values: remove one of the two".to_owned())
@@ -559,5 +562,14 @@ mod tests {
             let name = named.split_once(&arm).and_then(|(_, rest)| rest.split('"').next());
             assert!(ACTIONS.iter().any(|(known, _)| Some(*known) == name), "{variant}");
         }
+    }
+
+    #[test]
+    fn values_that_match_less_than_they_seem_to_are_warned_of() {
+        let text =
+            r#"{"view_apps":[{"principals":{"values":["bob "]},"ids":{"values":["/a/*"]}}]}"#;
+        let acls = Acls::parse(text).expect("valid ACLs");
+        let [space, star] = acls.warnings() else { panic!("{acls:?}") };
+        assert!(space.contains("a space") && star.contains("NAME/%"), "{acls:?}");
     }
 }
