@@ -6,6 +6,8 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use meros_runtime::private;
+
 /// How many rotated files are kept, as `NAME.1` to `NAME.4`.
 const OLDER: u32 = 4;
 
@@ -29,21 +31,24 @@ impl LogFile {
         }
         let file = append(&path)?;
         let bytes = file.metadata()?.len();
-        Ok(Self { path, file, bytes, bytes_max })
+        let log = Self { path, file, bytes, bytes_max };
+        (0..=OLDER).for_each(|number| private::restrict(&log.older(number)));
+        Ok(log)
+    }
+
+    /// The file that was rotated `number` times.
+    fn older(&self, number: u32) -> PathBuf {
+        let mut name = self.path.clone().into_os_string();
+        if number > 0 {
+            name.push(format!(".{number}"));
+        }
+        name.into()
     }
 
     /// Renames the current file and its predecessors, and creates a new one.
     fn rotate(&mut self) -> io::Result<()> {
-        let older = |number: u32| match number {
-            0 => self.path.clone(),
-            number => {
-                let mut name = self.path.clone().into_os_string();
-                name.push(format!(".{number}"));
-                name.into()
-            }
-        };
         for number in (0..OLDER).rev() {
-            match fs::rename(older(number), older(number + 1)) {
+            match fs::rename(self.older(number), self.older(number + 1)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }
@@ -55,7 +60,7 @@ impl LogFile {
 }
 
 fn append(path: &Path) -> io::Result<File> {
-    File::options().create(true).append(true).open(path)
+    private::options().create(true).append(true).open(path)
 }
 
 impl Write for LogFile {

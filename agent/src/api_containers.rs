@@ -212,7 +212,7 @@ impl ApiContainers {
     }
 
     async fn save(&self, id: &ContainerId, record: Record) -> io::Result<()> {
-        tokio::fs::create_dir_all(&self.directory).await?;
+        tokio::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory).await?;
         let file = self.directory.join(file_name(id));
         spawn_blocking(move || whole_file::replace(&file, &serde_json::to_vec(&record)?, 0o600))
             .await?

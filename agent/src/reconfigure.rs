@@ -170,7 +170,7 @@ fn remember(file: &Path, info: &v1::AgentInfo) -> io::Result<()> {
     if std::fs::read(file).is_ok_and(|held| held == encoded) {
         return Ok(());
     }
-    whole_file::replace(file, &encoded, 0o644)
+    whole_file::replace(file, &encoded, 0o600)
 }
 
 #[cfg(test)]

@@ -1,8 +1,13 @@
 //! Where things lie in the agent's work directory.
 
+use std::os::unix::fs::lchown;
 use std::path::Path;
 
+use meros_runtime::private;
 use meros_runtime::work_dir::{WorkDir, WorkDirError};
+
+use crate::sandbox::access::PASSABLE;
+use crate::sandbox::paths::NESTED;
 
 /// The directory in it below which all sandboxes lie, under the name that Mesos gave it.
 pub(crate) const SANDBOXES: &str = "slaves";
@@ -22,9 +27,26 @@ pub(crate) const MASTERS: &str = "masters";
 /// The file in it with the endpoints for DNS and load balancing.
 pub(crate) const ENDPOINTS: &str = "endpoints";
 
-/// Takes the directory, and makes the one for the sandboxes in it.
+/// What releases before 0.3.0 left open to other users, apart from sandboxes and volumes.
+const FORMERLY_OPEN: [&str; 8] = [
+    LOG,
+    DESCRIPTION,
+    MASTERS,
+    "launcher.pid",
+    "launcher.instance",
+    "api-containers-v1",
+    "fetched",
+    "volumes/.destroyed",
+];
+
+/// Takes the directory, and makes the one for the sandboxes in it. Tasks of any user pass both.
 pub(crate) fn take(path: &Path) -> Result<WorkDir, WorkDirError> {
+    // If this fails, taking it does too, and says why.
+    let _ = private::make_folder_with_mode(path, 0o755);
     let work_dir = WorkDir::take(path)?;
-    work_dir.make_folder(SANDBOXES)?;
+    work_dir.make_folder(SANDBOXES, PASSABLE)?;
+    FORMERLY_OPEN.iter().for_each(|name| private::restrict(&work_dir.file(name)));
+    // Its owner could let others in: earlier releases gave it to the user of the first container.
+    let _ = lchown(work_dir.file(NESTED), Some(rustix::process::geteuid().as_raw()), None);
     Ok(work_dir)
 }

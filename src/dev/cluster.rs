@@ -1,7 +1,9 @@
 //! The roles of `meros dev`, started in order and stopped in reverse order.
 
 use std::error::Error;
+use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -59,6 +61,11 @@ impl Plan {
                 })?;
                 (dir.path().to_owned(), Some(dir))
             }
+        };
+        // Tasks of other users must reach their sandboxes, whatever the umask. The roles report errors.
+        let _ = match &temporary {
+            Some(_) => fs::set_permissions(&work_dir, fs::Permissions::from_mode(0o711)),
+            None => meros_runtime::private::make_folder_with_mode(&work_dir, 0o755),
         };
         Ok(Self {
             agents: flags.agents,

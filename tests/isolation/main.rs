@@ -31,5 +31,6 @@ mod bad_images;
 mod confinement;
 mod doctor;
 mod faults;
+mod files;
 mod hosts;
 mod pulls;

@@ -34,7 +34,7 @@ pub(super) fn instance_name(config: &ContainerizerConfig) -> Result<String, Star
     let name: String =
         config.name.chars().map(|c| if is_plain(c) { c } else { '-' }).take(64).collect();
     let instance = format!("{name}{digest}");
-    fs::write(&file, &instance).map_err(failed)?;
+    meros_runtime::private::write(&file, &instance).map_err(failed)?;
     Ok(instance)
 }
 

@@ -7,13 +7,15 @@ use rustix::fs::{Mode, OFlags};
 
 use super::process_user::{ROOT, Users, describe};
 use super::request::shared_directories;
-use super::spec::LaunchSpec;
+use super::spec::{LaunchSpec, Nesting};
 use super::user::UserError;
 use crate::launcher::wire::Credentials;
+use crate::sandbox::access::{TaskAccess, Way};
 use crate::sandbox::paths;
 use crate::sandbox::volumes::{self, VolumeLink};
 
-const NOBODY: u32 = 65_534;
+/// An id that distributions give to no user.
+const UNUSED_ID: u32 = 65_533;
 
 /// Makes the sandbox ahead of the launch, and returns its owner; `None` for the agent's own user.
 ///
@@ -25,25 +27,47 @@ pub(crate) fn lay_out(spec: &LaunchSpec) -> Result<Option<Credentials>, String> 
     let user = match name.map(|name| Users::default().find(name)) {
         // The image may have it, but isn't pulled yet.
         Some(Err(UserError::Unknown(_))) if spec.has_mesos_image() => {
-            Some(Credentials { uid: NOBODY, gid: NOBODY, groups: Vec::new() })
+            Some(Credentials { uid: UNUSED_ID, gid: UNUSED_ID, groups: Vec::new() })
         }
         found => found.transpose().map_err(describe)?,
     };
-    make(spec, user.as_ref().map(|user| (user.uid, user.gid))).map(|()| user)
+    // The fetcher has the user's rights.
+    let way = if user.is_some() { Way::Path } else { way_of(spec) };
+    make_for(spec, user.as_ref().map(|user| (user.uid, user.gid)), way).map(|()| user)
 }
 
 pub(super) fn make(spec: &LaunchSpec, owner: Option<(u32, u32)>) -> Result<(), String> {
+    make_for(spec, owner, way_of(spec))
+}
+
+fn way_of(spec: &LaunchSpec) -> Way {
+    if spec.has_mesos_image() || is_docker(spec) { Way::Mount } else { Way::Path }
+}
+
+fn make_for(spec: &LaunchSpec, owner: Option<(u32, u32)>, way: Way) -> Result<(), String> {
     let sandbox = &spec.sandbox;
     if sandbox.is_relative() {
         return Err(format!("the sandbox {} is not absolute", sandbox.display()));
     }
-    paths::make(sandbox, owner)
+    let access = TaskAccess { user: owner.map(|(uid, _)| uid), way };
+    let (outermost, _) = paths::split(sandbox, &spec.container);
+    let make = if outermost == sandbox { paths::make } else { paths::make_nested };
+    make(sandbox, owner)
+        .and_then(|()| access.grant_sandbox(outermost))
         .map_err(|error| format!("make the sandbox {}: {error}", sandbox.display()))?;
     let failed = |volume: &VolumeLink, error| {
         format!("put a persistent volume at {}: {error}", volume.container_path.display())
     };
     for volume in &spec.volumes {
-        volumes::give(volume, owner).map_err(|error| failed(volume, error))?;
+        volumes::give(volume, owner)
+            .and_then(|()| access.grant_volume(&volume.directory))
+            .map_err(|error| failed(volume, error))?;
+    }
+    if let Nesting::Child { parent_volumes } = &spec.nesting {
+        // It may reach them through its parent's sandbox.
+        for volume in parent_volumes {
+            access.grant_volume(&volume.directory).map_err(|error| failed(volume, error))?;
+        }
     }
     links(spec).iter().try_for_each(|volume| {
         volumes::link(sandbox, volume, owner).map_err(|error| failed(volume, error))
@@ -65,11 +89,14 @@ pub(super) fn share(spec: &LaunchSpec, (uid, gid): (u32, u32)) -> Result<(), Str
 
 /// Containers of type DOCKER have only mounts.
 pub(super) fn links(spec: &LaunchSpec) -> Vec<VolumeLink> {
-    let is_docker = spec
-        .info
-        .as_ref()
-        .is_some_and(|it| it.r#type() == meros_proto::v1::container_info::Type::Docker);
-    let persistent =
-        spec.volumes.iter().filter(|volume| !is_docker && volume.container_path.is_relative());
+    let persistent = spec
+        .volumes
+        .iter()
+        .filter(|volume| !is_docker(spec) && volume.container_path.is_relative());
     persistent.cloned().chain(shared_directories(spec)).collect()
+}
+
+fn is_docker(spec: &LaunchSpec) -> bool {
+    let kind = spec.info.as_ref().map(|it| it.r#type());
+    kind == Some(meros_proto::v1::container_info::Type::Docker)
 }

@@ -19,6 +19,7 @@ use super::{limits, names};
 use crate::config::LaunchSettings;
 use crate::containerizer::{LaunchSpec, Nesting, Privileges};
 use crate::host::Host;
+use crate::sandbox::access::{TaskAccess, Way};
 use crate::sandbox::{paths, volumes};
 
 /// The longest wait between two attempts of an executor to reach its agent again.
@@ -110,7 +111,11 @@ pub(crate) fn link_volumes(work_dir: &Path, update: &UpdateExecutor) -> io::Resu
     }
     let there = fs::metadata(&sandbox)?;
     let owner = Some((there.uid(), there.gid()));
-    new.try_for_each(|volume| volumes::link(&sandbox, volume, owner))
+    let access = TaskAccess { user: Some(there.uid()).filter(|uid| *uid != 0), way: Way::Path };
+    new.try_for_each(|volume| {
+        volumes::link(&sandbox, volume, owner)?;
+        access.grant_volume(&volume.directory)
+    })
 }
 
 /// Tasks with containers of their own mount their volumes themselves, so their executor gets only links.

@@ -65,6 +65,7 @@ impl Cache {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => fs::create_dir_all(&directory)?,
         }
+        meros_runtime::private::restrict(&directory);
         let (bytes, entries) = (Arc::default(), Mutex::default());
         Ok(Self { directory, bytes_max, bytes, entries })
     }

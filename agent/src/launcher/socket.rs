@@ -82,7 +82,7 @@ pub(super) fn notes_this_process(work_dir: &Path) -> bool {
 /// Writes the pid file, for agents that find that the socket doesn't answer.
 pub(super) fn note_process(work_dir: &Path, pid: i32) -> io::Result<()> {
     let started = tree::started_at(pid).unwrap_or(0);
-    fs::write(work_dir.join(PID_FILE), format!("{pid} {started}\n"))
+    meros_runtime::private::write(&work_dir.join(PID_FILE), format!("{pid} {started}\n"))
 }
 
 #[cfg(test)]

@@ -101,7 +101,7 @@ impl Masters {
             return;
         }
         if let Some(file) = &self.file
-            && let Err(error) = fs::write(file, masters.join("\n"))
+            && let Err(error) = meros_runtime::private::write(file, masters.join("\n"))
         {
             warn!(%error, file = %file.display(), "could not write down where the masters are");
         }

@@ -82,8 +82,11 @@ impl Directory {
     }
 
     pub(crate) fn remove(&self, name: &OsStr) -> io::Result<()> {
-        let number = std::os::fd::AsRawFd::as_raw_fd(&self.0);
-        meros_images::tree::remove(&Path::new(&format!("/proc/self/fd/{number}")).join(name))
+        meros_images::tree::remove(&self.path().join(name))
+    }
+
+    fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&self.0)).into()
     }
 
     fn target_of(&self, name: &OsStr) -> io::Result<PathBuf> {
@@ -130,6 +133,10 @@ impl Directory {
         match FileType::from_raw_mode(about.st_mode) {
             FileType::Directory => {
                 let found = Self(found);
+                if is_new && about.st_mode & 0o755 != 0o755 {
+                    // The agent's umask must not keep a container's other users out.
+                    rustix::fs::chmod(found.path(), Mode::from(0o755))?;
+                }
                 found.give(make.flatten().filter(|_| is_new)).map(|()| found)
             }
             FileType::Symlink if is_trusted(about.st_uid) => {

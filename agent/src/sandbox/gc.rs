@@ -1,16 +1,16 @@
 //! Deletes old sandboxes (Mesos: garbage collection of executor directories).
 //!
-//! A sandbox stays for `--gc_delay` after its container's end, for less the fuller the disk is. When that was
+//! A sandbox stays for `--gc_delay` after its container's end, for less the fuller the disk is, in blocks or
+//! in inodes. Beyond `--gc-max-sandboxes`, the oldest go at once. When a container ended
 //! is the time of its directory's last change: at each look, directories in use are marked as changed just now.
 //! So nothing has to be remembered over a restart, and an agent that was away doesn't count the time twice.
 
 use std::collections::BTreeSet;
-use std::fs::{self, DirEntry};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
+use std::{fs, io};
 
 use meros_proto::spans;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW};
@@ -19,9 +19,11 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use super::look::{aside, view};
+use super::{access, paths};
 use crate::flag_value::{ConfigError, span};
 use crate::mailbox::Mailbox;
-use crate::work_dir::SANDBOXES;
+
+const SANDBOXES_MAX: usize = 10_000;
 
 /// How long sandboxes stay. Names are Mesos's.
 #[derive(Debug, Clone, clap::Args)]
@@ -36,6 +38,10 @@ pub struct Flags {
     #[arg(long, env = "MEROS_GC_DISK_HEADROOM", value_name = "PART", default_value_t = 0.1)]
     pub gc_disk_headroom: f64,
 
+    /// How many sandboxes of ended tasks are kept; the oldest go first.
+    #[arg(long, env = "MEROS_GC_MAX_SANDBOXES", value_name = "COUNT", default_value_t = SANDBOXES_MAX)]
+    pub gc_max_sandboxes: usize,
+
     /// How often the disk is looked at, as `1mins`.
     #[arg(long, env = "MEROS_DISK_WATCH_INTERVAL", value_name = "TIME", default_value = "1mins")]
     pub disk_watch_interval: String,
@@ -48,6 +54,8 @@ pub struct Settings {
     pub delay: Duration,
     /// The part of the disk that is to stay free.
     pub headroom: f64,
+    /// How many sandboxes of ended containers stay at most.
+    pub sandboxes_max: usize,
     /// Between two looks at the disk.
     pub interval: Duration,
 }
@@ -55,7 +63,7 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         let (delay, interval) = (Duration::from_secs(7 * 24 * 3600), Duration::from_secs(60));
-        Self { delay, headroom: 0.1, interval }
+        Self { delay, headroom: 0.1, sandboxes_max: SANDBOXES_MAX, interval }
     }
 }
 
@@ -67,6 +75,7 @@ impl TryFrom<Flags> for Settings {
         Ok(Self {
             delay: span("gc-delay", &flags.gc_delay)?,
             headroom: flags.gc_disk_headroom.clamp(0.0, 1.0),
+            sandboxes_max: flags.gc_max_sandboxes,
             interval: interval.max(Duration::from_millis(1)),
         })
     }
@@ -118,6 +127,8 @@ pub(crate) async fn run(
     inbox: Mailbox,
     done: CancellationToken,
 ) {
+    let all = work_dir.clone();
+    done.run_until_cancelled(aside("old sandboxes", move || access::close_sandboxes(&all))).await;
     let mut looks = tokio::time::interval(settings.interval);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -129,7 +140,8 @@ pub(crate) async fn run(
             let (live, settings) = (live(&inbox).await?, settings.clone());
             let metrics = Arc::clone(&metrics);
             aside("old sandboxes", move || {
-                sweep(&metrics, sandboxes, &live, settings.delay_at(used(&disk)));
+                let stays = settings.delay_at(used(&disk));
+                sweep(&metrics, sandboxes, &live, stays, settings.sandboxes_max);
             })
             .await
         };
@@ -149,52 +161,50 @@ async fn live(inbox: &Mailbox) -> Option<BTreeSet<String>> {
     Some(of_tasks.chain(of_executors).map(|container| container.to_string()).collect())
 }
 
-/// The part of the disk that is used; none if it doesn't say.
+/// The part of the disk's blocks or of its inodes that is used, whichever is greater; none if it doesn't say.
 fn used(work_dir: &Path) -> f64 {
-    match rustix::fs::statvfs(work_dir) {
-        Ok(disk) if disk.f_blocks > 0 => 1.0 - disk.f_bavail as f64 / disk.f_blocks as f64,
-        _ => 0.0,
-    }
+    let Ok(disk) = rustix::fs::statvfs(work_dir) else { return 0.0 };
+    let part = |free: u64, all: u64| if all > 0 { 1.0 - free as f64 / all as f64 } else { 0.0 };
+    part(disk.f_bavail, disk.f_blocks).max(part(disk.f_favail, disk.f_files))
 }
 
 /// All sandboxes, of earlier ids of the agent too.
 fn runs_in(work_dir: &Path) -> Vec<PathBuf> {
-    let below = |folder: PathBuf| folders(&folder).map(|entry| entry.path()).collect::<Vec<_>>();
-    let agents = below(work_dir.join(SANDBOXES)).into_iter();
-    let frameworks = agents.flat_map(|agent| below(agent.join("frameworks")));
-    let executors = frameworks.flat_map(|framework| below(framework.join("executors")));
-    executors.flat_map(|executor| below(executor.join("runs"))).collect()
+    paths::run_folders(work_dir).flat_map(|runs| paths::directories(&runs)).collect()
 }
 
-fn folders(folder: &Path) -> impl Iterator<Item = DirEntry> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
-}
-
-/// Deletes those of `sandboxes` that ended `stays` ago, and marks those that are `live`.
-fn sweep(metrics: &GcMetrics, sandboxes: Vec<PathBuf>, live: &BTreeSet<String>, stays: Duration) {
-    let mut pending = 0;
-    for sandbox in sandboxes {
-        let container = sandbox.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        let done = match live.contains(container) {
-            true => mark(&sandbox),
-            false if age(&sandbox).is_some_and(|age| age >= stays) => {
-                let result = delete(&sandbox);
-                let count = if result.is_ok() { &metrics.deleted } else { &metrics.failed };
-                count.fetch_add(1, Relaxed);
-                result
-            }
-            false => {
-                pending += 1;
-                Ok(())
-            }
-        };
-        if let Err(error) = done {
+/// Marks those of `sandboxes` that are `live`. Of the others, keeps the newest `kept_max` that ended
+/// less than `stays` ago.
+fn sweep(
+    metrics: &GcMetrics,
+    sandboxes: Vec<PathBuf>,
+    live: &BTreeSet<String>,
+    stays: Duration,
+    kept_max: usize,
+) {
+    let report = |sandbox: &Path, result: io::Result<()>| {
+        if let Err(error) = result {
             let error = &error as &dyn std::error::Error;
             warn!(error, sandbox = %sandbox.display(), "could not look after a sandbox");
         }
+    };
+    let mut ended = Vec::new();
+    for sandbox in sandboxes {
+        let container = sandbox.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        match live.contains(container) {
+            true => report(&sandbox, mark(&sandbox)),
+            false => ended.push((age(&sandbox), sandbox)),
+        }
     }
-    metrics.pending.store(pending, Relaxed);
+    ended.sort_unstable();
+    let kept = ended.partition_point(|(age, _)| age.is_none_or(|age| age < stays)).min(kept_max);
+    for (_, sandbox) in ended[kept..].iter().rev() {
+        let result = delete(sandbox);
+        let count = if result.is_ok() { &metrics.deleted } else { &metrics.failed };
+        count.fetch_add(1, Relaxed);
+        report(sandbox, result);
+    }
+    metrics.pending.store(kept as u64, Relaxed);
     metrics.age_max_secs.store(stays.as_secs(), Relaxed);
 }
 
@@ -258,15 +268,30 @@ mod tests {
         };
         let hour = Duration::from_secs(3_600);
         let metrics = GcMetrics::default();
-        sweep(&metrics, runs_in(work.path()), &BTreeSet::new(), hour);
+        sweep(&metrics, runs_in(work.path()), &BTreeSet::new(), hour, 9);
         assert_eq!(left(), ["c1", "c2", "c3", "c4"]);
         let live = BTreeSet::from(["c2".to_owned(), "c3".to_owned()]);
-        sweep(&metrics, runs_in(work.path()), &live, Duration::ZERO);
+        sweep(&metrics, runs_in(work.path()), &live, Duration::ZERO, 9);
         assert_eq!(left(), ["c2", "c3"]);
         assert!(!at("slaves/a").exists() && !at(&format!("{newer}/two/runs/latest")).is_symlink());
-        sweep(&metrics, runs_in(work.path()), &BTreeSet::new(), Duration::ZERO);
+        sweep(&metrics, runs_in(work.path()), &BTreeSet::new(), Duration::ZERO, 9);
         assert!(matches!(metrics.numbers().map(|(_, value)| value), [(2..), 0, 0, 0]));
         assert!(left().is_empty() && at("slaves").is_dir() && !at("slaves/b").exists());
+    }
+
+    #[test]
+    fn beyond_their_limit_the_oldest_ended_sandboxes_go() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let runs = work.path().join("slaves/a/frameworks/f/executors/e/runs");
+        let names = ["live", "b", "d", "a", "c"];
+        for (name, minutes) in names.into_iter().zip([50, 40, 30, 20, 10]) {
+            fs::create_dir_all(runs.join(name)).expect("writable");
+            let ended = SystemTime::now() - Duration::from_mins(minutes);
+            fs::File::open(runs.join(name)).and_then(|it| it.set_modified(ended)).expect("ours");
+        }
+        let live = BTreeSet::from(["live".to_owned()]);
+        sweep(&GcMetrics::default(), runs_in(work.path()), &live, Duration::from_hours(1), 2);
+        assert_eq!(names.map(|name| runs.join(name).exists()), [true, false, false, true, true]);
     }
 
     #[test]
@@ -283,8 +308,9 @@ mod tests {
             vec![sandbox.clone()],
             &BTreeSet::from(["c".to_owned()]),
             hour,
+            9,
         );
-        sweep(&GcMetrics::default(), vec![sandbox.clone()], &BTreeSet::new(), hour);
+        sweep(&GcMetrics::default(), vec![sandbox.clone()], &BTreeSet::new(), hour, 9);
         assert!(sandbox.exists(), "it ended a moment ago");
     }
 }

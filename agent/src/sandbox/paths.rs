@@ -6,19 +6,21 @@
 
 use std::{
     fs, io,
-    os::unix::fs::{DirBuilderExt, symlink},
+    os::unix::fs::symlink,
     path::{Component, Path, PathBuf},
 };
 
 use meros_proto::ids::{AgentId, ContainerId, ExecutorId, FrameworkId};
 
+use super::access::make_behind_gate;
 use super::directory::Directory;
+use crate::work_dir::SANDBOXES;
 
 /// The name of the link to an executor's newest run.
 const LATEST: &str = "latest";
 
-/// Holds the sandboxes of containers that are in another.
-const NESTED: &str = "containers";
+/// Holds the sandboxes of containers that are in another; in the work directory, of standalone ones.
+pub(crate) const NESTED: &str = "containers";
 
 /// The directory of one executor, below which its runs lie.
 pub fn executor_dir(
@@ -45,6 +47,20 @@ pub fn run_dir(
     container: &ContainerId,
 ) -> PathBuf {
     executor_dir(work_dir, agent, framework, executor).join("runs").join(container.as_str())
+}
+
+/// The folders `runs` of all executors, of earlier ids of the agent too.
+pub(crate) fn run_folders(work_dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let agents = directories(&work_dir.join(SANDBOXES));
+    let frameworks = agents.flat_map(|agent| directories(&agent.join("frameworks")));
+    let executors = frameworks.flat_map(|framework| directories(&framework.join("executors")));
+    executors.map(|executor| executor.join("runs"))
+}
+
+/// The directories in a folder, without links.
+pub(crate) fn directories(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir())).map(|it| it.path())
 }
 
 /// The sandbox of a container nested in another, whose sandbox is `outer`.
@@ -89,32 +105,23 @@ pub fn virtual_latest(framework: &FrameworkId, executor: &ExecutorId) -> String 
     format!("/framework/{framework}/executor/{executor}/latest")
 }
 
-/// Makes a sandbox, if it isn't there, and points its `latest` link to it.
+/// Makes the sandbox of a nested container, if it isn't there, and gives it to `owner` (uid, gid).
+pub(crate) fn make_nested(sandbox: &Path, owner: Option<(u32, u32)>) -> io::Result<()> {
+    // The directories above it are a task's.
+    let outer = parent_dir(sandbox);
+    let below = sandbox.strip_prefix(outer).unwrap_or(sandbox);
+    Directory::open(outer)?.make_beneath(below, owner)?.give(owner)
+}
+
+/// Makes an outermost sandbox, if it isn't there, and points its `latest` link to it.
 ///
 /// `owner` (uid, gid) gets the sandbox, not the directories above it.
 ///
 /// # Errors
 /// What the system said; a part of the tree may then exist.
 pub fn make(sandbox: &Path, owner: Option<(u32, u32)>) -> io::Result<()> {
-    if let Some(outer) = sandbox.parent().filter(|above| above.ends_with(NESTED))
-        && let Some(outer) = outer.parent()
-        && let Ok(below) = sandbox.strip_prefix(outer)
-    {
-        // The directories above it are a task's.
-        return Directory::open(outer)?.make_beneath(below, owner)?.give(owner);
-    }
-    match fs::create_dir(sandbox) {
-        Ok(()) => {}
-        // The usual case is one missing level, the run; then two, its executor.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let mut all = fs::DirBuilder::new();
-            let mut make = || all.recursive(true).mode(0o755).create(sandbox);
-            // Empty ones that old sandboxes left may be deleted at this moment.
-            make().or_else(|_| make())?;
-        }
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && sandbox.is_dir() => {}
-        Err(error) => return Err(error),
-    }
+    // Empty folders that old sandboxes left may be deleted at this moment.
+    make_behind_gate(sandbox).or_else(|_| make_behind_gate(sandbox))?;
     if let Some((uid, gid)) = owner {
         std::os::unix::fs::lchown(sandbox, Some(uid), Some(gid))?;
     }

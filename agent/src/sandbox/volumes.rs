@@ -14,10 +14,12 @@ use std::{
 
 use meros_agent_core::operations::Mark;
 use meros_proto::resources::{DiskKind, Resource, Resources};
+use meros_runtime::private;
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use rustix::io::Errno;
 use tracing::warn;
 
+use super::access;
 use super::directory::Directory;
 
 /// The attribute of a volume's directory that holds its mark.
@@ -84,13 +86,20 @@ pub fn links(work_dir: &Path, resources: &Resources) -> Vec<VolumeLink> {
 pub fn create(work_dir: &Path, volume: &Resource, mark: &Mark) -> io::Result<()> {
     destroy(work_dir, volume)?;
     let directory = directory(work_dir, volume);
-    fs::create_dir_all(&directory)?;
+    make(volume, &directory)?;
     match setxattr(&directory, MARK, mark, XattrFlags::empty()) {
         // Of a mount the directory stays: its mark must not be older than what is in it.
         Ok(()) => File::open(&directory)?.sync_all(),
         // Without attributes it counts as the newer one.
         Err(Errno::NOTSUP | Errno::PERM) => Ok(()),
         Err(error) => Err(error.into()),
+    }
+}
+
+fn make(volume: &Resource, directory: &Path) -> io::Result<()> {
+    match is_mount(volume) {
+        true => fs::create_dir_all(directory),
+        false => access::make_behind_gate(directory),
     }
 }
 
@@ -114,7 +123,7 @@ pub fn destroy(work_dir: &Path, volume: &Resource) -> io::Result<()> {
     if !is_mount(volume) {
         let volumes = directory.ancestors().nth(3).expect("it is volumes/roles/ROLE/ID");
         let doomed = volumes.join(DOOMED);
-        fs::create_dir_all(&doomed)?;
+        private::make_folder(&doomed)?;
         let doomed = doomed.join(name);
         meros_images::owner::act(|| fs::rename(&directory, &doomed))?;
         delete(doomed);
@@ -124,7 +133,7 @@ pub fn destroy(work_dir: &Path, volume: &Resource) -> io::Result<()> {
     let doomed = directory.join(DOOMED);
     for entry in held.into_iter().filter(|entry| entry.path() != doomed) {
         let place = doomed.join(&name);
-        fs::create_dir_all(&place)?;
+        private::make_folder(&place)?;
         meros_images::owner::act(|| fs::rename(entry.path(), place.join(entry.file_name())))?;
     }
     delete(doomed);
@@ -168,12 +177,14 @@ pub fn settle(
     // Deleting runs in the background, so the folder must stay: more is moved into it meanwhile.
     let doomed = fs::read_dir(work_dir.join("volumes").join(DOOMED));
     doomed.into_iter().flatten().flatten().for_each(|entry| delete(entry.path()));
+    let shared = volumes.iter().map(|(volume, _)| volume.is_shared());
+    access::close_volumes(work_dir, &Vec::from_iter(kept.iter().cloned().zip(shared)));
     for ((volume, mark), directory) in volumes.iter().zip(kept) {
         match mark {
             Some(mark) if !directory.exists() || is_older(&directory, mark) => {
                 create(work_dir, volume, mark)?;
             }
-            _ => fs::create_dir_all(directory)?,
+            _ => make(volume, &directory)?,
         }
     }
     Ok(())

@@ -120,3 +120,38 @@ async fn an_agent_whose_reserve_is_used_up_too_stops_and_its_tasks_run_on() {
     assert_eq!(master.end_of(&id).await.state(), TaskState::TaskKilled);
     host.leave(&mut master).await;
 }
+
+#[tokio::test]
+async fn a_disk_without_inodes_is_full_until_old_sandboxes_are_deleted() {
+    let Some(disk) = SmallDisk::mount() else { return };
+    let outside = tempfile::tempdir().expect("a temporary directory");
+    let mut master = Master::start().await;
+    let mut config = config(&outside, master.address);
+    config.work_dir = disk.path().join("agent");
+    config.gc.interval = Duration::from_millis(20);
+    let host = Host::start(config).await;
+    master.admit().await;
+    // It takes all inodes and no blocks, and ends when it is told to.
+    let (full, go) = (outside.path().join("full"), outside.path().join("go"));
+    let fills = format!(
+        "n=0; while touch $n 2>/dev/null; do n=$((n+1)); done; echo > {}; until [ -e {} ]; do sleep 0.05; done",
+        full.display(),
+        go.display()
+    );
+    master.run(shell("fills", &fills)).await;
+    master.until(TaskState::TaskRunning).await;
+    lines_of(&full, 1).await;
+    until_the_reserve(&mut master).await;
+    assert_eq!(host.get("/metrics/snapshot").await.json()[GAUGE], 1.0);
+
+    std::fs::write(&go, "").expect("there is room elsewhere");
+    assert_eq!(master.end_of("fills").await.state(), TaskState::TaskFinished);
+    let deadline = Instant::now() + PATIENCE;
+    while host.get("/metrics/snapshot").await.json()[GAUGE] != 0.0 {
+        assert!(Instant::now() < deadline, "the sandbox was never deleted");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    master.run(shell("again", "true")).await;
+    assert_eq!(master.end_of("again").await.state(), TaskState::TaskFinished);
+    host.leave(&mut master).await;
+}

@@ -8,6 +8,7 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use meros_runtime::private;
 use meros_runtime::work_dir::{WorkDir, WorkDirError};
 use meros_runtime::{host_name, whole_file};
 use meros_sdk::driver::{Address, DiscoveredMasters};
@@ -62,7 +63,7 @@ impl CandidateFiles {
 
     fn write(&self, name: &str, text: &str) {
         let Some(file) = self.folder.as_ref().map(|folder| folder.file(name)) else { return };
-        if let Err(error) = whole_file::replace(&file, text.as_bytes(), 0o644) {
+        if let Err(error) = whole_file::replace(&file, text.as_bytes(), 0o600) {
             warn!(%error, file = %file.display(), "could not write a file for the next start");
         }
     }
@@ -79,7 +80,7 @@ fn lock_folder(work_dir: &Path) -> Result<WorkDir, WorkDirError> {
     loop {
         match WorkDir::take(&work_dir.join(format!("process-{number}"))) {
             Err(WorkDirError::InUse(_)) => number += 1,
-            result => return result,
+            result => return result.inspect(|folder| private::restrict(folder.path())),
         }
     }
 }

@@ -115,6 +115,7 @@ impl StoreDatabase {
         let opened: Result<Database, DatabaseError> =
             builder.set_cache_size(CACHE_BYTES).create(path);
         let database = opened.map_err(|error| database_error(path, "open", error))?;
+        meros_runtime::private::restrict(path);
         let database = Self { path: path.to_owned(), database };
         database.prepare()?;
         Ok(database)

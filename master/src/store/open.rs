@@ -10,6 +10,7 @@ use bytes::Bytes;
 use meros_master_raft::PersistedState;
 use meros_master_store::Limits;
 use meros_proto::raft::Member;
+use meros_runtime::private;
 use meros_runtime::whole_file;
 use meros_runtime::work_dir::WorkDir;
 use tokio::sync::oneshot;
@@ -46,7 +47,7 @@ pub(crate) fn open(
     let saved = raft::saved(&folder, STORE)?;
     let id = registry.id();
     if saved.as_ref().is_none_or(|saved| saved.member != id) {
-        fs::create_dir_all(&folder).map_err(StoreError::io(&folder))?;
+        private::make_folder(&folder).map_err(StoreError::io(&folder))?;
         if registry.sole_member_term().is_some() {
             let member = Member { id, address: info.address.internal.clone() };
             begin(&folder, member, &saved.unwrap_or_default(), limits.clone())?;
@@ -75,8 +76,8 @@ pub(crate) fn restore(work_dir: &WorkDir, chunks: &[&[u8]]) -> Result<(), StoreE
         return Err(StoreError::io(&folder)(std::io::ErrorKind::AlreadyExists.into()));
     }
     let path = folder.join(DATABASE);
-    fs::create_dir_all(&folder)
-        .and_then(|()| fs::write(&path, ""))
+    private::make_folder(&folder)
+        .and_then(|()| private::write(&path, ""))
         .map_err(StoreError::io(&path))?;
     let database = StoreDatabase::open(&path)?;
     for chunk in chunks {

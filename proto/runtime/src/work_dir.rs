@@ -1,8 +1,11 @@
 //! A role's work directory, which only one process can use at a time.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File, Permissions, TryLockError};
 use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+
+use crate::private;
 
 /// A locked work directory.
 ///
@@ -32,7 +35,9 @@ impl WorkDir {
         fs::create_dir_all(path).map_err(unusable)?;
         // Paths in it are passed to other processes, whose current directory may differ.
         let absolute = path.canonicalize().map_err(unusable)?;
-        let lock = File::options()
+        // Any user who can open it can take the lock.
+        private::restrict(&absolute.join("lock"));
+        let lock = private::options()
             .create(true)
             .truncate(false)
             .write(true)
@@ -54,13 +59,15 @@ impl WorkDir {
         self.path.join(name)
     }
 
-    /// Creates a folder in it if needed.
+    /// Creates a folder in it if needed, and sets its mode.
     ///
     /// # Errors
     /// [`WorkDirError::Unusable`].
-    pub fn make_folder(&self, name: &str) -> Result<(), WorkDirError> {
+    pub fn make_folder(&self, name: &str, mode: u32) -> Result<(), WorkDirError> {
         let path = self.file(name);
-        fs::create_dir_all(&path).map_err(|error| WorkDirError::Unusable { path, error })
+        fs::create_dir_all(&path)
+            .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(mode)))
+            .map_err(|error| WorkDirError::Unusable { path, error })
     }
 }
 
@@ -112,7 +119,7 @@ mod tests {
         std::os::unix::fs::symlink(&real, &link).expect("it is new");
         let held = WorkDir::take(&link).expect("it is free");
         assert_eq!(held.path(), real.canonicalize().expect("it is there"));
-        held.make_folder("a/b").expect("it can be written");
+        held.make_folder("a/b", 0o700).expect("it can be written");
         assert!(real.join("a/b").is_dir());
     }
 }

@@ -4,6 +4,8 @@
 //! previous state. Its header contains the format, the kind of state and the writer's version.
 //! Files of another kind or a newer format are rejected. Only one process can open it at a time.
 
+use std::fs::{OpenOptions, Permissions};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -34,7 +36,7 @@ pub struct File {
 }
 
 impl File {
-    /// Opens the file at `path`, or creates it and its parent folders.
+    /// Opens the file at `path`, or creates it and its parent folders. Only its owner can read it.
     ///
     /// `kind` names the program that owns the state, such as "marathon". Files of another kind are
     /// rejected.
@@ -51,9 +53,13 @@ impl File {
                 source,
             })?;
         }
+        // If this fails, opening the database does too, and says why.
+        let _ = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
         let database = Database::create(&path).map_err(|error| not_opened(&path, kind, error))?;
         let store = Self { path, database };
         store.check_header(kind)?;
+        // Earlier releases left the mode to the umask. Some file systems have no permissions.
+        let _ = std::fs::set_permissions(&store.path, Permissions::from_mode(0o600));
         Ok(store)
     }
 

@@ -8,10 +8,14 @@
 
 use std::path::{Path, PathBuf};
 
+use meros_runtime::private;
 use meros_sdk::state::{StateError, Transaction};
 use tracing::{info, warn};
 
 use super::{FILE, Rows};
+
+/// The extension of the file once the masters have its rows.
+const MOVED: &str = "redb.moved";
 
 /// The row that names the layout.
 pub(super) const LAYOUT: &str = "layout";
@@ -48,6 +52,7 @@ impl Rows {
         kind: &str,
     ) -> Result<(), SchemaError> {
         let file = work_dir.join(FILE);
+        [&file, &file.with_extension(MOVED)].into_iter().for_each(|it| private::restrict(it));
         let Some(layout) = self.store.get(LAYOUT)? else { return self.begin(&file, kind) };
         let text = String::from_utf8_lossy(&layout.value).into_owned();
         match text.parse::<u32>() {
@@ -77,7 +82,7 @@ impl Rows {
         }
         if is_there {
             // Nobody is to take an old state for the newest one.
-            let aside = file.with_extension("redb.moved");
+            let aside = file.with_extension(MOVED);
             std::fs::rename(file, aside)
                 .map_err(|error| SchemaError::Rename { path: file.to_owned(), error })?;
         }

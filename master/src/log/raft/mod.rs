@@ -76,6 +76,7 @@ pub(crate) fn open(
     info: MemberInfo,
     joins: bool,
 ) -> Result<(Node<Registry>, JoinHandle<()>), LogError> {
+    meros_runtime::private::restrict(&work_dir.file(GROUPS));
     let folder = folder(work_dir, REGISTRY);
     if !storage::MemberStorage::exists_in(&folder) {
         let id = new_member_id();

@@ -4,7 +4,6 @@
 //! that the snapshot includes already, which is harmless. The header of both files names the group,
 //! so that one group can't open another's files.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -57,7 +56,7 @@ impl MemberStorage {
         saved: &PersistedState,
     ) -> Result<(), StorageError> {
         let io = |error| StorageError::Io { path: folder.to_owned(), error };
-        fs::create_dir_all(folder).map_err(io)?;
+        meros_runtime::private::make_folder(folder).map_err(io)?;
         if saved.snapshot.index > 0 {
             Snapshots::of(folder, group, 0).write(&saved.snapshot).map_err(io)?;
         }

@@ -70,6 +70,7 @@ impl<R: Record> LogFile<R> {
         };
         let id = header::read(path, name, &bytes)?;
         let held = batch::read(path, &bytes, id)?;
+        crate::private::restrict(path);
         let contents = Contents {
             files: Files::open(path).map_err(&io)?,
             id,

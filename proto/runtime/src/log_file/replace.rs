@@ -68,7 +68,7 @@ impl Fresh {
         records: &[R],
     ) -> io::Result<(Self, Contents)> {
         let fresh = Self { path: name_of(path), placed: false };
-        File::create(&fresh.path)?;
+        crate::private::write(&fresh.path, "")?;
         let files = Files::open(&fresh.path)?;
         let id = uuid::Uuid::new_v4().as_u64_pair().0;
         let (mut bytes, mut sequence) = (Vec::new(), 1);

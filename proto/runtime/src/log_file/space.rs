@@ -24,6 +24,8 @@ use tracing::{info, warn};
 
 /// How long to wait before a disk that refused is asked again.
 const AGAIN: Duration = Duration::from_secs(1);
+/// With fewer free inodes the disk counts as full; on a small one, with less than a twentieth.
+const INODES_MIN: u64 = 1024;
 const ZEROS: &[u8] = &[0; 64 << 10];
 
 /// How much of the disk a log takes ahead of need, in bytes.
@@ -117,7 +119,7 @@ impl Filled {
         let shared = Arc::clone(&self.shared);
         let mut state = shared.lock();
         if state.refused.is_none()
-            && let Err(error) = shared.look()
+            && let Err(error) = shared.look().flatten()
         {
             shared.refuse(&mut state, error);
             self.start(&mut state);
@@ -186,11 +188,17 @@ impl Shared {
         self.changed.wait(state).expect("nobody panics while holding it")
     }
 
-    /// Whether the disk has anything left to speak of.
-    fn look(&self) -> io::Result<()> {
+    /// Whether the disk has blocks left to speak of, and if so, inodes.
+    fn look(&self) -> io::Result<io::Result<()>> {
         let disk = rustix::fs::fstatvfs(&self.file)?;
         let left = disk.f_bavail.saturating_mul(disk.f_frsize);
-        if left < self.scarce { Err(rustix::io::Errno::NOSPC.into()) } else { Ok(()) }
+        if left < self.scarce {
+            return Err(rustix::io::Errno::NOSPC.into());
+        }
+        Ok(match disk.f_favail < INODES_MIN.min(disk.f_files / 20) {
+            true => Err(io::Error::new(io::ErrorKind::StorageFull, "no inodes are left")),
+            false => Ok(()),
+        })
     }
 
     /// Fills until there is as much as is wanted, and the disk isn't full.
@@ -199,10 +207,14 @@ impl Shared {
         while !state.closed && (state.filled < state.wanted || state.refused.is_some()) {
             let (from, to) = (state.filled, state.wanted.max(state.filled));
             drop(state);
-            let result = self.look().and_then(|()| fill(&self.file, from, to));
+            // The log itself can grow without inodes.
+            let result = self.look().and_then(|inodes| fill(&self.file, from, to).map(|()| inodes));
             state = self.lock();
-            match result {
-                Ok(()) => self.grow(&mut state, to),
+            if result.is_ok() {
+                state.filled = to;
+            }
+            match result.flatten() {
+                Ok(()) => self.grown(&mut state),
                 Err(error) => {
                     self.refuse(&mut state, error);
                     let waited = self.changed.wait_timeout_while(state, AGAIN, |s| !s.closed);
@@ -213,8 +225,7 @@ impl Shared {
         state.filling = false;
     }
 
-    fn grow(&self, state: &mut State, to: u64) {
-        state.filled = to;
+    fn grown(&self, state: &mut State) {
         if state.filled >= state.wanted && state.refused.take().is_some() {
             info!("the disk has room for the log again");
             self.room.send_replace(Room::Plenty);
