@@ -1,14 +1,16 @@
 //! `meros logs`: a task's output, read from its sandbox on the agent.
 
+mod line_times;
+mod sandbox_file;
+
 use std::io::Write;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use meros_proto::ids::ContainerId;
-use meros_sdk::http::{Method, StatusCode};
-use serde_json::json;
+use meros_proto::time::Timestamp;
 
+use self::line_times::LineTimes;
+use self::sandbox_file::SandboxFile;
 use super::agents::Agents;
 use super::tasks::{Task, Tasks, id_matches, in_task_id};
 use super::{Api, Cluster, Failure};
@@ -27,6 +29,15 @@ pub(crate) struct Flags {
     /// Print standard error instead of standard output
     #[arg(long)]
     stderr: bool,
+    /// Print only what arrived in this span (10m), or from this time on (2030-01-31T09:00:00Z)
+    #[arg(long, value_name = "TIME", value_parser = line_times::since)]
+    since: Option<Timestamp>,
+    /// Print only the last lines of each task
+    #[arg(short = 'n', long, value_name = "LINES")]
+    tail: Option<u64>,
+    /// Print before each line when it arrived, in UTC
+    #[arg(short, long)]
+    timestamps: bool,
     #[command(flatten)]
     cluster: Cluster,
 }
@@ -43,6 +54,9 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let are_several = tasks.len() > 1;
     let outputs = tasks.into_iter().map(|task| Output::of(task, &agents, name, are_several));
     let mut outputs = outputs.collect::<Result<Vec<_>, _>>()?;
+    for output in &mut outputs {
+        output.select(&flags).await?;
+    }
     print_all(&master, &mut outputs, flags.follow).await?;
     if !flags.stderr && outputs.iter().all(|output| output.offset == 0) {
         errln!("standard output is empty; --stderr prints standard error");
@@ -79,10 +93,10 @@ pub(super) struct Output {
     /// Where it goes instead of standard output. The command goes on if that is closed.
     copy_to: Option<Box<dyn Write>>,
     task: String,
-    has_ended: bool,
-    agent: Api,
-    path: String,
-    offset: usize,
+    file: SandboxFile,
+    offset: u64,
+    /// Put before each line, if they are asked for.
+    times: Option<LineTimes>,
     /// Put before each line, if several tasks are shown.
     prefix: Option<String>,
     /// The beginning of a line whose end hasn't been written yet. Without a prefix nothing waits here.
@@ -109,42 +123,70 @@ impl Output {
             .map(|id| id.nested_path())
             .unwrap_or_default();
         Ok(Self {
-            agent: Api::agent(agent.address()),
-            path: format!("/framework/{framework}/executor/{executor}/latest{nested}/{name}"),
+            file: SandboxFile {
+                agent: Api::agent(agent.address()).into(),
+                path: format!("/framework/{framework}/executor/{executor}/latest{nested}/{name}"),
+                // The file of a container is created when it writes something.
+                may_be_missing: !task.has_ended(),
+            },
             offset: 0,
+            times: None,
             copy_to: None,
-            has_ended: task.has_ended(),
             prefix: is_named.then(|| format!("{} | ", short_name(&task.id))),
             line: Vec::new(),
             task: task.id,
         })
     }
 
-    /// Prints what was added since the last call. Uses READ_FILE, since `/files/read` would convert binary output to
-    /// text.
+    /// Applies `--since`, `--tail` and `--timestamps`.
+    async fn select(&mut self, flags: &Flags) -> Result<(), Failure> {
+        let needs_times = flags.since.is_some() || flags.timestamps;
+        if !needs_times && flags.tail.is_none() {
+            return Ok(());
+        }
+        let size = self.file.read(0, Some(0)).await?.size;
+        if let Some(lines) = flags.tail {
+            self.offset = self.file.start_of_lines(size, lines).await?;
+        }
+        if !needs_times {
+            return Ok(());
+        }
+        let mut recorded = LineTimes::of(&self.file);
+        recorded.update().await?;
+        if recorded.times.is_empty() && size > 0 {
+            errln!(
+                "the output of {} has no recorded times, and is printed without regard to them",
+                self.task
+            );
+        } else if let Some(since) = flags.since {
+            let first = match recorded.times.first_since(since) {
+                Some(first) => self.file.start_of_lines(first + 1, 1).await?,
+                None => size,
+            };
+            self.offset = self.offset.max(first);
+        }
+        self.times = flags.timestamps.then_some(recorded);
+        Ok(())
+    }
+
+    /// Prints what was added since the last call.
     pub(super) async fn print_new(&mut self) -> Result<(), Failure> {
         loop {
-            let read = json!({ "path": self.path, "offset": self.offset });
-            let call = json!({ "type": "READ_FILE", "read_file": read });
-            let answer = match self.agent.call(Method::POST, "/api/v1", Some(&call)).await {
-                // The file of a container is created when it writes something.
-                Err(failure) if !self.has_ended && failure.has_status(StatusCode::NOT_FOUND) => {
-                    return Ok(());
-                }
-                answer => answer?,
-            };
+            let (offset, piece) = (self.offset, self.file.read(self.offset, None).await?);
             // The file was rotated.
-            if answer["read_file"]["size"].as_u64().is_some_and(|size| size < self.offset as u64) {
+            if piece.size < offset {
                 self.offset = 0;
+                self.times.iter_mut().for_each(LineTimes::forget);
                 continue;
             }
-            let data = answer["read_file"]["data"].as_str().unwrap_or_default();
-            let data = STANDARD.decode(data);
-            let data = data.map_err(|error| Failure::new(format!("decode the output: {error}")))?;
-            if data.is_empty() {
+            if piece.data.is_empty() {
                 return Ok(());
             }
-            self.offset += data.len();
+            self.offset += piece.data.len() as u64;
+            let data = match &mut self.times {
+                Some(times) => times.update().await.map(|()| times.stamp(offset, &piece.data))?,
+                None => piece.data,
+            };
             let data = self.with_prefix(data);
             match &mut self.copy_to {
                 Some(stream) => _ = write(stream, &data)?,
@@ -278,10 +320,13 @@ mod tests {
         assert_eq!((short_name(id), short_name("job")), ("web.1c4b19db".into(), "job".into()));
         let mut output = Output {
             task: id.to_owned(),
-            has_ended: false,
-            agent: Api::agent("127.0.0.1:9"),
-            path: String::new(),
+            file: SandboxFile {
+                agent: Api::agent("127.0.0.1:9").into(),
+                path: String::new(),
+                may_be_missing: true,
+            },
             offset: 0,
+            times: None,
             copy_to: None,
             prefix: Some("a | ".to_owned()),
             line: Vec::new(),

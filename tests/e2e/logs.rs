@@ -1,8 +1,12 @@
 //! `meros logs` prints the output of a task.
 
-use serde_json::json;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use meros_proto::time::Timestamp;
+use serde_json::{Value, json};
 
 use crate::cluster::Dev;
+use crate::http::text;
 use crate::marathon::{deploy, deployed, ids, sleeper};
 use crate::process::Process;
 use crate::wait::until;
@@ -79,4 +83,79 @@ async fn an_ambiguous_task_name_lists_the_candidates() {
         assert!(ended.stderr.contains(part), "no {part:?} in {}", ended.stderr);
     }
     dev.stop().await;
+}
+
+/// The task writes 20,000 lines, and two more once the file `gate` is in its sandbox.
+async fn check_times_and_tail(dev: Dev, container: Value) {
+    let mut app = sleeper("/talker", 1);
+    app["container"] = container;
+    app["cmd"] = json!(
+        "seq 20000; until [ -e $MESOS_SANDBOX/gate ]; do sleep 0.05; done; echo late >/dev/stdout; printf last; exec sleep 1000"
+    );
+    deploy(&dev.marathon, &app).await;
+    let printed = async |flags: &[&str]| {
+        let ended = dev.verb(&[&["logs", "talker"], flags].concat()).await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+        ended.stdout
+    };
+    let ends_with = async |last: &str| {
+        until(last, async || match printed(&["--tail", "1"]).await {
+            line if line == last => Ok(()),
+            line => Err(line),
+        })
+        .await;
+    };
+    ends_with("20000\n").await;
+    // Times have a resolution of 10 ms, and are printed in milliseconds.
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    let now = || {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
+        Timestamp::from_millis(now.as_millis() as u64).to_string()
+    };
+    let between = now();
+    let state = dev.agents[0].get("/state").await;
+    let sandbox = text(&state["frameworks"][0]["executors"][0]["directory"]);
+    std::fs::write(format!("{sandbox}/gate"), "").expect("writable");
+    ends_with("last").await;
+
+    let from = |first: u32| {
+        (first..=20_000).map(|it| format!("{it}\n")).collect::<String>() + "late\nlast"
+    };
+    for (flags, expected) in [
+        (&["--since", &between][..], from(20_001)),
+        (&["--since", &between, "--tail", "5"], from(20_001)),
+        (&["--since", "1h"], from(1)),
+        (&["--since", "2200-01-01T00:00:00Z"], String::new()),
+        (&["-n", "0"], String::new()),
+        (&["-n", "15002"], from(5_001)),
+        (&["-n", "99999"], from(1)),
+    ] {
+        assert!(printed(flags).await == expected, "{flags:?}");
+    }
+    let stamped = printed(&["--timestamps", "--tail", "3"]).await;
+    let (times, lines): (Vec<_>, Vec<_>) =
+        stamped.lines().filter_map(|it| it.split_once(' ')).unzip();
+    assert_eq!(lines, ["20000", "late", "last"]);
+    assert!([times[0], &between, times[1], times[2], &now()].is_sorted(), "{stamped}");
+
+    // As with a task of 0.2.0.
+    std::fs::remove_file(format!("{sandbox}/.stdout.times-v1")).expect("it exists");
+    let ended = dev.verb(&["logs", "talker", "--since", &between]).await;
+    assert!(
+        ended.stdout == from(1) && ended.stderr.contains("no recorded times"),
+        "{}",
+        ended.stderr
+    );
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn lines_are_selected_by_time_and_number() {
+    check_times_and_tail(Dev::start(&["--agents", "1"]).await, Value::Null).await;
+}
+
+#[tokio::test]
+async fn lines_of_a_docker_container_are_selected_by_time_and_number() {
+    let Some(dev) = crate::app_docker::with_docker().await else { return };
+    check_times_and_tail(dev, json!({"docker": {"image": "busybox"}})).await;
 }

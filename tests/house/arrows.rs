@@ -18,7 +18,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-plugin-api", &["meros-proto"]),
     ("meros-access", &["meros-plugin-api", "meros-proto"]),
     ("meros-images", &["meros-runtime"]),
-    ("meros-docker", &["meros-images", "meros-plugin-api", "meros-proto"]),
+    ("meros-docker", &["meros-images", "meros-plugin-api", "meros-proto", "meros-runtime"]),
     ("meros-master-core", &["meros-proto"]),
     ("meros-master-store", &["meros-proto"]),
     ("meros-master-raft", &["meros-proto"]),

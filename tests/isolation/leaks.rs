@@ -24,6 +24,7 @@ fn find(home: &Home, agent: i32, cgroups: &[PathBuf]) -> Vec<String> {
     let launcher = launcher.split_whitespace().next().expect("a number");
     let work_dir = home.path().join("agent");
     let mut paths = entries(work_dir.join("provisions"));
+    paths.extend(entries(work_dir.join("output-v1")));
     paths.extend(
         entries(work_dir.join("images")).iter().flat_map(|store| entries(store.join("staging"))),
     );
@@ -69,6 +70,7 @@ fn descriptors(pid: &str) -> Vec<String> {
         "inotify",
         "/cgroup",
         "/std",
+        "/output-v1/",
         "/images/",
         "/provisions",
     ];

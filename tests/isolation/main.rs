@@ -33,4 +33,5 @@ mod doctor;
 mod faults;
 mod files;
 mod hosts;
+mod output;
 mod pulls;

@@ -116,7 +116,7 @@ impl Actor {
         let (base, connected, survivors) = started.map_err(|error| unanswered(&error))??;
         let ConnectedLauncher { attached, told, orders } = connected;
         let launcher = Launcher::new(attached).map_err(|error| unanswered(&error))?;
-        let orphans = Orphans::new(base.cgroups.clone(), base.mark.clone());
+        let orphans = Orphans::new(base.cgroups.clone(), base.mark.clone(), &base.config.work_dir);
         let cleaner =
             Cleaner::start(Arc::clone(&base.provisioner)).map_err(|error| unanswered(&error))?;
         let mut actor = Self {

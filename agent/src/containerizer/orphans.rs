@@ -1,6 +1,6 @@
 //! Follows the tasks whose launcher died, each to its end.
 
-use std::{collections::HashMap, os::fd::AsFd, sync::Arc, time::Duration};
+use std::{collections::HashMap, os::fd::AsFd, path::Path, sync::Arc, time::Duration};
 
 use meros_proto::ids::ContainerId;
 use rustix::process::Signal;
@@ -12,12 +12,15 @@ use tokio::{
 use tracing::error;
 
 use super::{event::WaitStatus, held_process::HeldProcess, isolators::Cgroups, orphan::Orphan};
-use crate::launcher::{pidfd, watch::EndWatch};
+use crate::launcher::{output::Pipes, pidfd, watch::EndWatch};
 
 /// After SIGKILL it is sent again so often: to what was forked meanwhile.
 const AGAIN: Duration = Duration::from_secs(1);
 /// Where the kernel can't report an exit, it is polled for so often.
 const LOOK: Duration = Duration::from_millis(200);
+/// How often, and how long, the launcher is checked for having copied a task's last output.
+const OUTPUT_LOOK: Duration = Duration::from_millis(5);
+const OUTPUT_PATIENCE: Duration = Duration::from_secs(3);
 /// So many are cleared up after at a time: without cgroups each has to look at the whole host.
 const CLEARING_MAX: usize = 4;
 
@@ -31,6 +34,7 @@ pub(super) struct Orphans {
     kills: HashMap<ContainerId, watch::Sender<Option<Instant>>>,
     followed: JoinSet<Ended>,
     clearing: Arc<Semaphore>,
+    pipes: Pipes,
 }
 
 /// One that ended, and of which nothing is left.
@@ -43,13 +47,14 @@ pub(super) struct Ended {
 }
 
 impl Orphans {
-    pub(super) fn new(cgroups: Arc<Cgroups>, mark: Arc<str>) -> Self {
+    pub(super) fn new(cgroups: Arc<Cgroups>, mark: Arc<str>, work_dir: &Path) -> Self {
         Self {
             cgroups,
             mark,
             kills: HashMap::new(),
             followed: JoinSet::new(),
             clearing: Arc::new(Semaphore::new(CLEARING_MAX)),
+            pipes: Pipes::in_dir(work_dir),
         }
     }
 
@@ -68,7 +73,12 @@ impl Orphans {
         let orphan = Orphan::new(container.clone(), pid, process, &self.cgroups, &self.mark);
         let (kill, killed) = watch::channel(kill_at);
         self.kills.insert(container, kill);
-        self.followed.spawn(follow(Arc::new(orphan), killed, Arc::clone(&self.clearing)));
+        let (clearing, pipes) = (Arc::clone(&self.clearing), self.pipes.clone());
+        self.followed.spawn(async move {
+            let ended = follow(Arc::new(orphan), killed, clearing).await;
+            wait_for_output(&pipes, &ended.container).await;
+            ended
+        });
     }
 
     /// SIGTERM now, SIGKILL after the grace. A later call may shorten it.
@@ -162,6 +172,14 @@ async fn wait_for_grace(orphan: &Arc<Orphan>, kill_at: &watch::Receiver<Option<I
             Ok(true) => tokio::time::sleep(LOOK).await,
             Ok(false) | Err(_) => return,
         }
+    }
+}
+
+/// The new launcher copies the task's output, and has no notice for it.
+async fn wait_for_output(pipes: &Pipes, container: &ContainerId) {
+    let until = Instant::now() + OUTPUT_PATIENCE;
+    while pipes.has(container.as_str()) && Instant::now() < until {
+        tokio::time::sleep(OUTPUT_LOOK).await;
     }
 }
 

@@ -23,7 +23,7 @@ use super::{
     orphan::Orphan,
     survivors::{self, Survivor},
 };
-use crate::launcher::{client::Launcher, wire::Notice};
+use crate::launcher::{client::Launcher, output::Pipes, wire::Notice};
 
 /// So many launchers may be lost within [`LOSSES_SPAN`].
 const LOSSES_MAX: usize = 5;
@@ -41,6 +41,8 @@ impl Actor {
     /// When none can be had, or each dies at once.
     pub(super) async fn reconnect(&mut self, lost: io::Error) -> Result<(), StartError> {
         warn!(error = &lost as &dyn std::error::Error, "launcher lost");
+        // For the output of tasks that end before the next launcher runs.
+        let _pipes = Pipes::in_dir(&self.base.config.work_dir).hold();
         let now = Instant::now();
         self.losses.retain(|at| now.duration_since(*at) < LOSSES_SPAN);
         self.losses.push_back(now);

@@ -102,17 +102,16 @@ impl Tasks {
             return;
         }
         self.in_grace.remove(name);
-        if task.traces.has_groups() {
+        let left = match task.traces.has_groups() {
+            true => Vec::new(),
+            false => self.strays(main.pid, &task.traces.marker(name)),
+        };
+        if left.is_empty() {
             self.workers.clean(Clean {
                 container: name.as_ref().to_owned(),
                 groups: task.traces.groups(name),
                 reports: task.traces.reports(name),
             });
-            return;
-        }
-        let left = self.strays(main.pid, &task.traces.marker(name));
-        if left.is_empty() {
-            self.gone(name, Vec::new());
             return;
         }
         send(&left, Signal::KILL);

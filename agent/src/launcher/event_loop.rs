@@ -33,7 +33,7 @@ const END_GRACE: Duration = Duration::from_secs(3);
 const END_PATIENCE: Duration = Duration::from_secs(10);
 /// How long the launcher waits for an agent when it has no tasks and no results.
 const IDLE_PATIENCE: Duration = Duration::from_secs(5);
-/// How often the deadlines of starts are checked while there are any.
+/// How often the deadlines of starts are checked while there are any, and output while ending.
 const DEADLINE_TICK: Duration = Duration::from_millis(250);
 /// How long notices are collected while many starts wait. Agent, master and framework then handle
 /// them in batches, which leaves more of the host to the starts.
@@ -150,7 +150,8 @@ impl EventLoop {
             }
             self.hand_over(now);
             self.tell_agent(now);
-            let is_done = self.tasks.is_empty() && self.peers.is_flushed();
+            let is_done =
+                self.tasks.is_empty() && self.peers.is_flushed() && !self.awaits_output(now);
             if self.end_by.is_some_and(|by| is_done || by <= now) {
                 self.go();
                 return Ok(());
@@ -158,10 +159,18 @@ impl EventLoop {
         }
     }
 
+    /// Whether the launcher is ending, while tasks of a dead launcher use their grace period: the
+    /// agent ends those, and their last output is still to be copied.
+    fn awaits_output(&self, now: Instant) -> bool {
+        self.end_by.is_some_and(|by| now + END_PATIENCE < by)
+            && self.tasks.is_empty()
+            && self.tasks.outputs().has_unfinished()
+    }
+
     /// The longest time to wait for an event.
     fn timeout(&self) -> Option<Duration> {
         let now = Instant::now();
-        let tick = self.tasks.is_starting().then(|| now + DEADLINE_TICK);
+        let tick = (self.tasks.is_starting() || self.end_by.is_some()).then(|| now + DEADLINE_TICK);
         let next = [
             self.tasks.next_timer(),
             self.peers.next_expiry(),
@@ -213,7 +222,9 @@ impl EventLoop {
 
     fn lose_agent(&mut self, now: Instant) {
         if self.end_by.is_none() {
-            let keeps_nothing = self.tasks.is_empty() && self.tasks.ends.is_empty();
+            let keeps_nothing = self.tasks.is_empty()
+                && self.tasks.ends.is_empty()
+                && !self.tasks.outputs().has_unfinished();
             let patience = if keeps_nothing { IDLE_PATIENCE } else { Duration::MAX };
             self.alone_until = Some(now + self.options.recovery_timeout.min(patience));
         }
@@ -316,6 +327,7 @@ impl EventLoop {
 
     /// Removes what the launcher created: files, and the cgroups that are empty.
     fn go(&self) {
+        self.tasks.outputs().close();
         if !self.tasks.is_empty() {
             eprintln!("gave up on tasks that did not end");
         }

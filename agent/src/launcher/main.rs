@@ -19,6 +19,7 @@ use super::{
     event_loop::{self, EventLoop},
     executable,
     options::{Options, Request},
+    output::Outputs,
     peers::Peers,
     start::Common,
     state_file::{self, State},
@@ -83,7 +84,7 @@ fn set_up(options: Options) -> io::Result<EventLoop> {
             eprintln!("could not join the cgroup {}: {error}", own.display());
         }
     }
-    let common = Common::new(null()?, protect_from_oom());
+    let common = Common::new(null()?, protect_from_oom(), Outputs::start(&options.work_dir)?);
     let peers = Peers::new(take_listener()?);
     EventLoop::new(options, peers, Tasks::new(Workers::new(common)?))
 }
@@ -94,14 +95,18 @@ fn resume(mut options: Options, fd: i32) -> io::Result<EventLoop> {
     sys::hold_signals();
     options.resume = None;
     // Before anything is opened: each descriptor has to have the number that the state names.
-    let State { oom_score, listener, agent, tasks: left, queued, ends } = upgrade::read_state(fd)?;
+    let State { oom_score, listener, agent, tasks: left, queued, ends, pipes } =
+        upgrade::read_state(fd)?;
     let listener = UnixListener::from(upgrade::take(listener)?);
     let stream = UnixStream::from(upgrade::take(agent.stream)?);
     let connection = Connection::resume(stream, agent.hello, &agent.unread, agent.unsent)?;
     let now = Instant::now();
     let left = upgrade::take_watches(left)?;
+    let pipes = pipes.into_iter().map(upgrade::take).collect::<io::Result<Vec<_>>>()?;
     rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
-    let mut tasks = Tasks::new(Workers::new(Common::new(null()?, oom_score))?);
+    let outputs = Outputs::start(&options.work_dir)?;
+    drop(pipes);
+    let mut tasks = Tasks::new(Workers::new(Common::new(null()?, oom_score, outputs))?);
     upgrade::resume(&mut tasks, left, queued, ends, now);
     let mut resumed = EventLoop::new(options, Peers::new(listener), tasks)?;
     resumed.resume(connection)?;

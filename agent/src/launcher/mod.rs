@@ -13,6 +13,7 @@
 //! `setup` makes it a container) on the
 //! threads of `workers`; `reap` reaps them; `tree` finds the descendants of a process; `pidfd`
 //! identifies a process and its exit status; `cgroups` creates, empties and removes control groups.
+//! `output` copies what tasks write to their sandboxes.
 //! `upgrade` lets another build replace the program, which takes over by a `state_file`.
 //! `executable` keeps containers from changing the program's file.
 //!
@@ -30,6 +31,14 @@
 //! and agents ask the kernel's scheduler for short time slices, so that a task that just started
 //! doesn't delay the message about it.
 
+/// Replaces the standard macro, which panics when the launcher's log is on a full disk.
+macro_rules! eprintln {
+    ($($line:tt)*) => {{
+        use std::io::Write as _;
+        let _ = writeln!(std::io::stderr(), $($line)*);
+    }};
+}
+
 pub(crate) mod attach;
 pub(crate) mod client;
 pub(crate) mod socket;
@@ -39,6 +48,7 @@ pub(crate) mod wire;
 
 pub(crate) mod build;
 pub(crate) mod cgroups;
+pub(crate) mod output;
 pub(crate) mod pidfd;
 pub(crate) mod tree;
 

@@ -8,7 +8,10 @@ use std::{
     os::fd::{AsFd, AsRawFd, OwnedFd},
     path::Path,
     ptr,
-    sync::atomic::{AtomicI32, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicI32, Ordering},
+    },
     time::Duration,
 };
 
@@ -17,6 +20,7 @@ use rustix::fs::{Mode, OFlags};
 use super::{
     cgroups,
     child::{Plan, Stack, Step},
+    output::Outputs,
     pidfd,
     setup::{DevicePrograms, Setup, SetupStep},
     wire::{Credentials, Start},
@@ -34,12 +38,13 @@ pub(super) struct Common {
     pub(super) null: OwnedFd,
     /// The `oom_score_adj` of tasks, when the launcher's own was changed.
     pub(super) oom_score: Option<Vec<u8>>,
+    pub(super) outputs: Arc<Outputs>,
     device_programs: DevicePrograms,
 }
 
 impl Common {
-    pub(super) fn new(null: OwnedFd, oom_score: Option<Vec<u8>>) -> Self {
-        Self { null, oom_score, device_programs: DevicePrograms::default() }
+    pub(super) fn new(null: OwnedFd, oom_score: Option<Vec<u8>>, outputs: Arc<Outputs>) -> Self {
+        Self { null, oom_score, outputs, device_programs: DevicePrograms::default() }
     }
 }
 
@@ -73,7 +78,7 @@ pub(super) fn start(
     let program = Program::of(order)?;
     let plain = switch_user(order.user.as_ref());
     let setup = order.setup.as_deref().unwrap_or(&plain);
-    let files = Files::open(order, setup)?;
+    let files = Files::open(order, setup, &common.outputs)?;
     let started = join_and_run(order, setup, common, &program, &files, stack, pid);
     if started.is_err() {
         remove_groups(order);
@@ -234,7 +239,7 @@ struct Files {
 }
 
 impl Files {
-    fn open(order: &Start, setup: &Setup) -> Result<Self, Failure> {
+    fn open(order: &Start, setup: &Setup, outputs: &Outputs) -> Result<Self, Failure> {
         let sandbox = cgroups::path(&order.sandbox);
         let open_log = |name: &str| {
             let path = sandbox.join(name);
@@ -263,10 +268,19 @@ impl Files {
             let found = pidfd::open_same(parent.pid, parent.identity).ok().flatten();
             found.ok_or(Failure { step: "its parent container has ended".to_owned(), errno: 0 })
         });
+        let [stdout, stderr] = match (stdout.transpose()?, stderr.transpose()?) {
+            (Some(stdout), Some(stderr)) => [stdout, stderr],
+            (stdout, stderr) => {
+                let files = [open_log("stdout")?, open_log("stderr")?];
+                let pipes = outputs.open(&order.container, sandbox, files);
+                let [out, err] = pipes.map_err(|it| failure("create pipes for its output", &it))?;
+                [stdout.unwrap_or(out), stderr.unwrap_or(err)]
+            }
+        };
         Ok(Self {
             stdin: stdin.transpose()?,
-            stdout: stdout.unwrap_or_else(|| open_log("stdout"))?,
-            stderr: stderr.unwrap_or_else(|| open_log("stderr"))?,
+            stdout,
+            stderr,
             parent: parent.transpose()?,
             outer_user_namespace: namespace(&setup.outer_user_namespace)?,
             inner_user_namespace: namespace(&setup.inner_user_namespace)?,

@@ -24,13 +24,14 @@ use super::{
     wire::{End, Hello, Notice, Order, Start},
 };
 
-/// The format that this build writes.
-pub(crate) const FORMAT: u32 = 1;
+/// The format that this build writes. Format 2 adds the pipes of tasks' output, which a build
+/// that reads only format 1 would not empty.
+pub(crate) const FORMAT: u32 = 2;
 const MAGIC: [u8; 8] = *b"MEROSLST";
 
 /// Whether this build reads a format.
 pub(super) fn can_read(format: u32) -> bool {
-    format == FORMAT
+    (1..=FORMAT).contains(&format)
 }
 
 /// All state of a launcher that can't be found out from the system.
@@ -45,6 +46,8 @@ pub(super) struct State {
     pub(super) queued: Vec<Start>,
     /// The results that no agent has confirmed, the oldest first.
     pub(super) ends: Vec<(String, Outcome)>,
+    /// They stay open until the next program has opened them by their names.
+    pub(super) pipes: Vec<RawFd>,
 }
 
 /// The stream to the agent.
@@ -84,7 +87,7 @@ pub(super) enum StageState {
 pub(super) enum StateError {
     #[error("these bytes are no launcher's state")]
     NoState,
-    #[error("the state has format {format}, written by {writer}; this build reads {FORMAT}")]
+    #[error("the state has format {format}, written by {writer}; this build reads up to {FORMAT}")]
     Format { format: u32, writer: String },
     #[error("the state is damaged: its checksum doesn't match")]
     Checksum,
@@ -115,7 +118,7 @@ impl State {
         if crc32c::crc32c(&fields) != checksum {
             return Err(StateError::Checksum);
         }
-        Ok(Self::read(&mut Reader(&fields))?)
+        Ok(Self::read(&mut Reader(&fields), format)?)
     }
 
     fn write(&self, w: &mut Writer<'_>) {
@@ -133,9 +136,10 @@ impl State {
         w.list(&self.ends, |w, (name, outcome)| {
             w.message(|out| outcome.clone().notice(name.clone()).encode(out));
         });
+        w.list(&self.pipes, |w, fd| w.i32(*fd));
     }
 
-    fn read(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn read(r: &mut Reader<'_>, format: u32) -> Result<Self, WireError> {
         Ok(Self {
             oom_score: r.option(Reader::bytes)?,
             listener: r.i32()?,
@@ -155,6 +159,7 @@ impl State {
             })?,
             ends: r
                 .list(|r| Outcome::of(Notice::decode(&r.bytes()?)?).ok_or(WireError::Invalid))?,
+            pipes: if format == 1 { Vec::new() } else { r.list(Reader::i32)? },
         })
     }
 }
@@ -281,14 +286,10 @@ mod tests {
         (
             (option::of(any::<Vec<u8>>()), any::<i32>(), agents),
             (vec(tasks(), 0..4), vec(samples::starts(), 0..3), vec(outcomes(), 0..4)),
+            vec(any::<i32>(), 0..4),
         )
-            .prop_map(|((oom_score, listener, agent), (tasks, queued, ends))| State {
-                oom_score,
-                listener,
-                agent,
-                tasks,
-                queued,
-                ends,
+            .prop_map(|((oom_score, listener, agent), (tasks, queued, ends), pipes)| {
+                State { oom_score, listener, agent, tasks, queued, ends, pipes }
             })
     }
 
@@ -315,7 +316,7 @@ mod tests {
         #[test]
         fn any_bytes_are_a_state_or_an_error(bytes in any::<Vec<u8>>()) {
             let _ = State::decode(&bytes);
-            let _ = State::read(&mut Reader(&bytes));
+            let _ = State::read(&mut Reader(&bytes), FORMAT);
         }
     }
 
@@ -344,7 +345,7 @@ mod tests {
     fn another_format_is_refused_with_its_writer() {
         let mut bytes = b"MEROSLST\x09\0\0\0\x05\0\0\09.9.9".to_vec();
         let error = State::decode(&bytes).expect_err("from the future").to_string();
-        assert_eq!(error, "the state has format 9, written by 9.9.9; this build reads 1");
+        assert_eq!(error, "the state has format 9, written by 9.9.9; this build reads up to 2");
         bytes[0] = b'X';
         assert_eq!(State::decode(&bytes), Err(StateError::NoState));
         assert!(can_read(FORMAT) && !can_read(FORMAT + 1));

@@ -24,6 +24,7 @@ use rustix::process::{Pid, Signal};
 
 use super::{
     ends::{Ends, Outcome},
+    output::Outputs,
     start::{Failure, Started},
     traces::{Layouts, Traces},
     wire::{End, Notice, Start},
@@ -112,6 +113,10 @@ impl Tasks {
     /// What is readable when [`take_done`](Self::take_done) has something to take.
     pub(super) fn wake(&self) -> BorrowedFd<'_> {
         self.workers.wake()
+    }
+
+    pub(super) fn outputs(&self) -> &Outputs {
+        &self.workers.common().outputs
     }
 
     /// The changes since the last call.
@@ -323,7 +328,7 @@ impl Tasks {
         self.settle(name, now);
     }
 
-    pub(super) fn gone(&mut self, container: &str, reports: Vec<Vec<u8>>) {
+    fn gone(&mut self, container: &str, reports: Vec<Vec<u8>>) {
         let Some(task) = self.tasks.remove(container) else { return };
         if let Stage::Ending { end, .. } = task.stage
             && !task.given_up

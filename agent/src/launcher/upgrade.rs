@@ -66,11 +66,11 @@ pub(super) fn hand_over(
         tasks: tasks.tasks.iter().map(|(name, task)| task_state(name, task, now)).collect(),
         queued: tasks.workers.queued(),
         ends: tasks.ends.all().map(|(name, outcome)| (name.to_owned(), outcome.clone())).collect(),
+        pipes: tasks.outputs().hand_over(),
     };
-    match execute(successor, options, &state, peers, tasks) {
-        Ok(never) => match never {},
-        Err(error) => error,
-    }
+    let Err(error) = execute(successor, options, &state, peers, tasks);
+    tasks.outputs().go_on();
+    error
 }
 
 fn execute(

@@ -103,7 +103,7 @@ pub(crate) struct Start {
     pub(crate) argv: Vec<Vec<u8>>,
     /// Its environment, `NAME=value` each.
     pub(crate) env: Vec<Vec<u8>>,
-    /// Working directory; `stdout` and `stderr` are appended to in it.
+    /// Working directory; output is appended to `stdout` and `stderr` in it.
     pub(crate) sandbox: Vec<u8>,
     /// The user to run as; the launcher's own user if not given.
     pub(crate) user: Option<Credentials>,

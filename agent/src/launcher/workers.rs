@@ -50,7 +50,8 @@ pub(super) enum Done {
     Started { container: String, started: Started },
     /// A start failed; `pid` is the child if one was created, or 0.
     Failed { container: String, failure: Failure, pid: i32 },
-    /// The cgroups of a task are removed; `reports` has the contents of the requested files.
+    /// The cgroups of a task are removed, and its output is in its sandbox; `reports` has the
+    /// contents of the requested files.
     Cleaned { container: String, reports: Vec<Vec<u8>> },
     /// The cgroups still contain processes.
     Busy { container: String },
@@ -262,7 +263,7 @@ impl Shared {
         let mut stack = Stack::new();
         while !slot.replaced.load(Ordering::SeqCst) {
             let done = match self.next(slot) {
-                Job::Clean(clean) => clean_up(clean),
+                Job::Clean(clean) => clean_up(clean, &self.common),
                 Job::Start(order) => {
                     let outcome = start::start(&order, &self.common, &mut stack, &slot.pid);
                     let container = order.container;
@@ -319,8 +320,9 @@ enum Job {
     Clean(Clean),
 }
 
-/// Reads the requested files, then removes the cgroups unless they contain processes.
-fn clean_up(clean: Clean) -> Done {
+/// Reads the requested files, then removes the cgroups unless they contain processes, and copies
+/// the rest of the output.
+fn clean_up(clean: Clean, common: &Common) -> Done {
     let Clean { container, groups, reports } = clean;
     let read = |file: &Vec<u8>| cgroups::read_short(cgroups::path(file)).unwrap_or_default();
     let reports = reports.iter().map(read).collect();
@@ -334,10 +336,11 @@ fn clean_up(clean: Clean) -> Done {
             Err(error) => eprintln!("could not remove the cgroup {}: {error}", dir.display()),
         }
     }
+    common.outputs.finish(&container);
     Done::Cleaned { container, reports }
 }
 
 /// None of our code panics while it holds one of these locks, and their contents stay valid.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,6 +1,6 @@
 //! Rotates `stdout` and `stderr` while tasks write to them.
 //!
-//! Tasks write to the files themselves, so their output costs no process and doesn't depend on the agent.
+//! Readers have the files open, and so have tasks with a terminal and those of releases before 0.3.0.
 //! A file therefore can't be renamed. Its beginning is copied and then cut off, which on ext4 and XFS loses
 //! nothing. Sizes are checked at intervals, since a notification for each write would cost more.
 
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use meros_agent_core::view::View;
-use meros_runtime::bytes;
+use meros_runtime::{bytes, task_output};
 use rustix::fs::{FallocateFlags, fallocate};
 use tracing::debug;
 
@@ -96,8 +96,16 @@ fn rotate(path: &Path, bytes_max: u64, files: u8) -> io::Result<()> {
     let mut rotated = File::create_new(numbered(1))?;
     fchown(&rotated, Some(metadata.uid()), Some(metadata.gid()))?;
     io::copy(&mut (&log).take(length), &mut rotated)?;
-    fallocate(&log, FallocateFlags::COLLAPSE_RANGE, 0, length).or_else(|_| {
-        io::copy(&mut (&mut log).take(bytes_max + metadata.blksize()), &mut rotated)?;
-        log.set_len(0)
-    })
+    let removed = match fallocate(&log, FallocateFlags::COLLAPSE_RANGE, 0, length) {
+        Ok(()) => length,
+        Err(_) => {
+            let more =
+                io::copy(&mut (&mut log).take(bytes_max + metadata.blksize()), &mut rotated)?;
+            log.set_len(0)?;
+            length + more
+        }
+    };
+    let (Some(sandbox), Some(stream)) = (path.parent(), path.file_name()) else { return Ok(()) };
+    let sandbox = task_output::open_sandbox(&sandbox.canonicalize()?)?;
+    task_output::shift_times(&sandbox, &stream.to_string_lossy(), removed)
 }

@@ -6,6 +6,7 @@ mod fixture;
 mod kill;
 mod launch;
 mod launcher_death;
+mod output;
 mod peers;
 mod recover;
 mod upgrade;

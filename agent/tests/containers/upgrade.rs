@@ -24,7 +24,7 @@ fn executable(pid: i32) -> u64 {
     fs::metadata(format!("/proc/{pid}/exe")).expect("it runs").ino()
 }
 
-async fn upgraded(launcher: i32, exe: &PathBuf) {
+pub(crate) async fn upgraded(launcher: i32, exe: &PathBuf) {
     let wanted = fs::metadata(exe).expect("it was copied").ino();
     eventually(|| (executable(launcher) == wanted).then_some(())).await;
 }

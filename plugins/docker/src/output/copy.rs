@@ -4,6 +4,9 @@ use std::path::{Path, PathBuf};
 
 use futures_util::{Stream, StreamExt};
 use meros_plugin_api::container_runtime::Output;
+use meros_proto::time::Timestamp;
+use meros_runtime::clock::Clock;
+use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use super::files::Files;
@@ -19,41 +22,29 @@ pub(crate) async fn copy<E>(sandbox: &Path, output: impl Stream<Item = Result<Ou
         .take_while(|piece| std::future::ready(piece.is_ok()))
         .filter_map(async |piece| piece.ok());
     let mut batches = Box::pin(pieces).ready_chunks(PIECES_MAX);
-    let mut files = Target::Closed(sandbox.to_owned());
+    // Not opened yet: many containers write nothing.
+    let mut target = Target { sandbox: sandbox.to_owned(), files: None, is_dropping: false };
     while let Some(batch) = batches.next().await {
-        files = files.append(batch).await;
+        let time = Clock::start().now().wall;
+        let Ok(after) = spawn_blocking(move || target.append(&batch, time)).await else { return };
+        target = after;
     }
 }
 
-enum Target {
-    /// Not opened yet: many containers write nothing.
-    Closed(PathBuf),
-    Open(Files),
-    Failed,
+struct Target {
+    sandbox: PathBuf,
+    files: Option<Files>,
+    is_dropping: bool,
 }
 
 impl Target {
-    async fn append(self, batch: Vec<Output>) -> Self {
-        if matches!(self, Self::Failed) {
-            return self;
+    /// Tries again after a failure: a full disk may have room by now.
+    fn append(mut self, batch: &[Output], time: Timestamp) -> Self {
+        let files = self.files.take().map_or_else(|| Files::open(&self.sandbox), Ok);
+        let written = files.and_then(|files| self.files.insert(files).append(batch, time));
+        if let (Err(error), false) = (&written, self.is_dropping) {
+            warn!(%error, "the container's output can't be written to its sandbox and is dropped");
         }
-        let write = move || {
-            let mut files = match self {
-                Self::Closed(sandbox) => Files::open(&sandbox)?,
-                Self::Open(files) => files,
-                Self::Failed => return Ok(Self::Failed),
-            };
-            files.append(&batch).map(|()| Self::Open(files))
-        };
-        match tokio::task::spawn_blocking(write)
-            .await
-            .unwrap_or_else(|panic| Err(std::io::Error::other(panic)))
-        {
-            Ok(target) => target,
-            Err(error) => {
-                warn!(%error, "the container's output can't be written to its sandbox and is dropped");
-                Self::Failed
-            }
-        }
+        Self { is_dropping: written.is_err(), ..self }
     }
 }

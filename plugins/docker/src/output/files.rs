@@ -1,14 +1,13 @@
 //! The files `stdout` and `stderr` of a sandbox.
-//!
-//! The task can replace them, so that links aren't followed and only regular files are written.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use meros_plugin_api::container_runtime::Output;
 use meros_proto::time::Timestamp;
+use meros_runtime::task_output::{OutputFile, STREAMS};
 use tracing::warn;
 
 /// So much of a file's end is compared with what the daemon has kept.
@@ -24,11 +23,12 @@ pub(crate) async fn create(sandbox: &Path) {
     }
 }
 
-/// Both files, open.
+/// Both files.
 #[derive(Debug)]
 pub(super) struct Files {
-    pub(super) stdout: File,
-    pub(super) stderr: File,
+    sandbox: File,
+    stdout: OutputFile,
+    stderr: OutputFile,
 }
 
 /// The end of a file, and when it was written.
@@ -39,12 +39,23 @@ pub(super) struct Tail {
 }
 
 impl Files {
+    /// Creates the files if they are missing.
     pub(super) fn open(sandbox: &Path) -> io::Result<Self> {
-        Ok(Self { stdout: open(sandbox, "stdout")?, stderr: open(sandbox, "stderr")? })
+        let [stdout, stderr] = STREAMS.map(OutputFile::new);
+        let sandbox = File::open(sandbox)?;
+        stdout.open(&sandbox)?;
+        stderr.open(&sandbox)?;
+        Ok(Self { sandbox, stdout, stderr })
     }
 
-    /// Appends pieces, with one write for each file.
-    pub(super) fn append(&mut self, pieces: &[Output]) -> io::Result<()> {
+    /// The ends of standard output and standard error.
+    pub(super) fn tails(&self) -> io::Result<(Tail, Tail)> {
+        let of = |file: &OutputFile| tail(&mut file.open(&self.sandbox)?);
+        Ok((of(&self.stdout)?, of(&self.stderr)?))
+    }
+
+    /// Appends pieces that arrived at `time`, with one write for each file.
+    pub(super) fn append(&mut self, pieces: &[Output], time: Timestamp) -> io::Result<()> {
         let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
         for piece in pieces {
             match piece {
@@ -52,36 +63,13 @@ impl Files {
                 Output::Stderr(bytes) => stderr.extend_from_slice(bytes),
             }
         }
-        self.stdout.write_all(&stdout)?;
-        self.stderr.write_all(&stderr)
+        let written = self.stdout.append(&self.sandbox, &stdout, time);
+        written.and(self.stderr.append(&self.sandbox, &stderr, time))
     }
-}
-
-fn open(sandbox: &Path, name: &str) -> io::Result<File> {
-    let flags = rustix::fs::OFlags::NOFOLLOW | rustix::fs::OFlags::NONBLOCK;
-    let flags = i32::try_from(flags.bits()).map_err(io::Error::other)?;
-    let path = sandbox.join(name);
-    let is_new = !path.exists();
-    let file = OpenOptions::new()
-        .read(true)
-        .append(true)
-        .create(true)
-        .mode(0o644)
-        .custom_flags(flags)
-        .open(&path)?;
-    if !file.metadata()?.is_file() {
-        return Err(io::Error::other(format!("{name} is not a file")));
-    }
-    if is_new {
-        // It belongs to the sandbox's owner. Without root, everything belongs to the agent's user.
-        let owner = sandbox.metadata()?;
-        let _ = fchown(&file, Some(owner.uid()), Some(owner.gid()));
-    }
-    Ok(file)
 }
 
 /// Reads the end of a file.
-pub(super) fn tail(file: &mut File) -> io::Result<Tail> {
+fn tail(file: &mut File) -> io::Result<Tail> {
     let metadata = file.metadata()?;
     if metadata.len() == 0 {
         // It was made just now, perhaps, and nothing was written.
@@ -110,7 +98,9 @@ mod tests {
             Output::Stderr("b\n".into()),
             Output::Stdout("c\n".into()),
         ];
-        Files::open(sandbox.path()).and_then(|mut files| files.append(&pieces)).expect("files");
+        Files::open(sandbox.path())
+            .and_then(|mut files| files.append(&pieces, Timestamp::default()))
+            .expect("files");
         let read = |name: &str| std::fs::read_to_string(sandbox.path().join(name)).expect(name);
         assert_eq!(
             (read("stdout"), read("stderr")),

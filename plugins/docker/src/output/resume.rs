@@ -11,7 +11,7 @@ use meros_proto::time::Timestamp;
 use tracing::warn;
 
 use super::copy;
-use super::files::{Files, Tail, tail};
+use super::files::Files;
 use super::splice::{Kept, overlap};
 use crate::daemon::{Daemon, Frames};
 
@@ -70,18 +70,22 @@ pub(crate) async fn resume(
 async fn catch_up(daemon: &Daemon, name: &str, sandbox: &Path) -> Result<Both<Kept>, String> {
     let path = sandbox.to_owned();
     let open = move || {
-        let mut files = Files::open(&path)?;
-        Ok::<_, std::io::Error>((tail(&mut files.stdout)?, tail(&mut files.stderr)?, files))
+        let files = Files::open(&path)?;
+        Ok::<_, std::io::Error>((files.tails()?, files))
     };
-    let (stdout, stderr, mut files) = blocking(open).await?;
+    let ((stdout, stderr), mut files) = blocking(open).await?;
     let oldest = stdout.written.min(stderr.written) - MARGIN;
     let kept = read(daemon, name, oldest).await?;
     let append = move || {
-        let rest = |kept: &Kept, tail: &Tail| {
-            Bytes::copy_from_slice(&kept.bytes[kept.first_new(&tail.bytes, tail.written)..])
-        };
-        let (stdout, stderr) = (rest(&kept.stdout, &stdout), rest(&kept.stderr, &stderr));
-        files.append(&[Output::Stdout(stdout), Output::Stderr(stderr)]).map(|()| kept)
+        for (kept, tail, stream) in [
+            (&kept.stdout, stdout, Output::Stdout as fn(Bytes) -> Output),
+            (&kept.stderr, stderr, Output::Stderr),
+        ] {
+            for (time, bytes) in kept.runs_from(kept.first_new(&tail.bytes, tail.written)) {
+                files.append(&[stream(Bytes::copy_from_slice(bytes))], time)?;
+            }
+        }
+        Ok(kept)
     };
     blocking(append).await
 }

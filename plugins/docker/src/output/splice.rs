@@ -23,6 +23,15 @@ impl Kept {
         self.bytes.extend_from_slice(bytes);
     }
 
+    /// The bytes from `first` on, in runs that each came within one millisecond.
+    pub(super) fn runs_from(&self, first: usize) -> impl Iterator<Item = (Timestamp, &[u8])> {
+        let runs =
+            || self.pieces.chunk_by(|a, b| a.1.as_millis() == b.1.as_millis()).map(|run| run[0]);
+        let ends = runs().skip(1).map(|(start, _)| start).chain([self.bytes.len()]);
+        let new = runs().zip(ends).filter(move |(_, end)| *end > first);
+        new.map(move |((start, at), end)| (at, &self.bytes[start.max(first)..end]))
+    }
+
     /// How many bytes came at `since` or later.
     pub(super) fn bytes_since(&self, since: Timestamp) -> usize {
         let first = self.pieces.partition_point(|(_, at)| *at < since);
@@ -111,6 +120,13 @@ mod tests {
                 "{file:?} {kept_lines:?}"
             );
         }
+    }
+
+    #[test]
+    fn what_is_new_keeps_its_times() {
+        let kept = kept(&[(1, "a\n"), (2, "b\n"), (2, "c\n"), (9, "d\n")]);
+        let runs = Vec::from_iter(kept.runs_from(3).map(|(at, bytes)| (at.as_millis(), bytes)));
+        assert_eq!(runs, [(2, &b"\nc\n"[..]), (9, b"d\n")]);
     }
 
     #[test]
