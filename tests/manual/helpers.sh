@@ -33,7 +33,7 @@ task = next(it for it in json.load(sys.stdin)["tasks"] if it["state"] == "TASK_R
 print("%s:%d" % (task["host"], task["ports"][0]) if sys.argv[1] == "address" else task[sys.argv[1]])' "$2"
 }
 
-# stop ROLE|all: stops the servers of a role. Agents end their tasks.
+# stop ROLE|all [SIGNAL]: stops the servers of a role. Without a signal, agents end their tasks.
 stop() {
     local roles=$1 role file pid
     [ "$roles" != all ] || roles="dev batch marathon agent master"
@@ -42,7 +42,7 @@ stop() {
             [ -e "$file" ] || continue
             pid=$(<"$file")
             rm "$file"
-            kill "-$([ "$role" = agent ] && echo USR1 || echo TERM)" "$pid" 2>/dev/null
+            kill "-${2:-$([ "$role" = agent ] && echo USR1 || echo TERM)}" "$pid" 2>/dev/null
             eventually has_ended "$pid" || return
         done
     done
