@@ -119,14 +119,13 @@ async fn dev_and_what_commands_save_from_it_are_private() {
     dev.says("agent 1   ").await;
     let marathon = Api::at("127.0.0.1:8080");
     let volume = json!({"id": "pod", "volumes": [{"name": "shared"}], "containers": [
-        container("a", "daemon", "echo a > $MESOS_SANDBOX/shared/a"),
-        container("b", "bin", "until cat $MESOS_SANDBOX/shared/a; do sleep 0.1; done 2>/dev/null"),
+        container("a", "daemon"), container("b", "bin"),
     ]});
     marathon.post("/v2/pods", &volume).await.expect(201);
     until("output of the pod", async || {
         let files = format!("{work_dir}/agent-1/slaves/*/frameworks/*/executors/*/runs/latest");
         let said = shell(&format!("cat {files}/containers/*/std* || true"));
-        if said == "a" { Ok(()) } else { Err(said) }
+        if said == "a a" { Ok(()) } else { Err(said) }
     })
     .await;
     shell(&format!(
@@ -142,7 +141,9 @@ async fn dev_and_what_commands_save_from_it_are_private() {
     assert_eq!(dev.terminated().await.code, Some(0));
 }
 
-fn container(name: &str, user: &str, script: &str) -> Value {
+/// The volume belongs to the user of the container that starts first. That one writes, and both read.
+fn container(name: &str, user: &str) -> Value {
+    let script = "f=$MESOS_SANDBOX/shared/a; exec 2>/dev/null; echo a > $f; until grep a $f; do sleep 0.1; done";
     json!({
         "name": name, "user": user, "resources": {"cpus": 0.1, "mem": 32},
         "exec": {"command": {"shell": format!("{script}; exec sleep 600")}},
