@@ -23,7 +23,11 @@ impl Samples {
         let entries =
             fs::read_dir(formats.expect("the repository has it")).expect("it is readable");
         let folders = entries.map(|entry| entry.expect("it is readable").path());
-        let all: Vec<Self> = folders.filter(|path| path.is_dir()).map(Self::in_folder).collect();
+        // Until its release, a folder has only single files, which their own tests read.
+        let all: Vec<Self> = folders
+            .filter(|path| path.join("expected.json").exists())
+            .map(Self::in_folder)
+            .collect();
         assert!(!all.is_empty(), "there are no samples");
         all
     }

@@ -41,3 +41,11 @@ fn the_state_of_a_launcher_of_any_release_is_read_completely() {
         assert_eq!(state.queued, []);
     }
 }
+
+#[test]
+fn a_state_of_format_2_has_two_pipes_for_each_running_task() {
+    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/formats/0.3.0/launcher-state");
+    let state = State::decode(&fs::read(sample).expect("it is there")).expect("a state of ours");
+    assert!(state.tasks.len() >= 5, "{:?}", state.tasks);
+    assert_eq!(BTreeSet::from_iter(&state.pipes).len(), 2 * state.tasks.len());
+}
