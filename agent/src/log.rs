@@ -6,10 +6,13 @@
 //!
 //! A batch that only says what was heard isn't worth a sync: it is kept back until one is needed.
 
+mod private_ports;
+
 use std::io;
 use std::path::Path;
 
 use meros_agent_core::{Agent, Config, Record};
+use meros_agent_services::PrivatePorts;
 use meros_runtime::durable::Durable;
 use meros_runtime::log_file::{LogFile, OpenError, Room};
 use tokio::sync::watch;
@@ -33,6 +36,7 @@ pub(crate) struct AgentLog {
     late: Vec<Record>,
     /// Records that the reader has not read.
     unread: Vec<Record>,
+    private_ports: PrivatePorts,
 }
 
 impl AgentLog {
@@ -41,12 +45,18 @@ impl AgentLog {
         let (file, records) = LogFile::open(path, NAME)?;
         // It draws nothing: any seed will do.
         let reader = Agent::recover(Config::default(), [0; 32], records.clone());
-        let mut log =
-            Self { file, reader, surplus: records.len(), late: Vec::new(), unread: Vec::new() };
+        let (late, unread, private_ports) = Default::default();
+        let mut log = Self { file, reader, surplus: records.len(), late, unread, private_ports };
         if !records.is_empty() {
             log.shorten();
         }
         Ok((log, records))
+    }
+
+    /// Assigns the ports of the tasks in `recovered`, and from now on those of each task before it starts.
+    pub(crate) fn assign_ports(&mut self, private_ports: &PrivatePorts, recovered: &[Record]) {
+        self.private_ports = private_ports.clone();
+        private_ports::assign(private_ports, recovered);
     }
 
     /// Follows whether the disk gives the log what it needs.
@@ -75,6 +85,7 @@ impl Durable for AgentLog {
     type Record = Record;
 
     fn commit(&mut self, records: Vec<Record>) -> io::Result<()> {
+        private_ports::assign(&self.private_ports, &records);
         self.surplus += records.len();
         self.unread.extend(records.iter().cloned());
         let can_wait = records.iter().all(Record::may_be_late) && self.late.len() < LATE_MAX;

@@ -99,6 +99,8 @@ async fn run_role(
         reconfigure::admit(config.reconfiguration, &described, &host, &mut log, &mut records)?;
     }
 
+    log.assign_ports(config.resolver.private_ports(), &records);
+
     let names = [config.hostname.clone(), host.address.ip().to_string()];
     let identity = work_dir.file(work_dir::IDENTITY);
     let join = config.join.as_ref().filter(|_| !cleans_up);

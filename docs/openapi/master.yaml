@@ -128,6 +128,16 @@ paths:
                 required: [services]
                 properties:
                   services: {type: array, items: {$ref: '#/components/schemas/Service'}}
+                  balancing_agents: {type: integer, description: How many agents report that they have a load balancer}
+                  balancers:
+                    type: array
+                    description: The first 100 of them
+                    items:
+                      type: object
+                      properties:
+                        agent_id: {type: string}
+                        agent: {type: string, description: "IP:PORT"}
+                        publish_address: {type: string, description: "A loopback address, or 0.0.0.0 for all of the host's"}
         default: {$ref: '#/components/responses/Error'}
   /metrics:
     get:
@@ -162,6 +172,16 @@ components:
         host: {type: string, description: "A service's name, an IPv4 address, or * for the agents' own addresses"}
         port: {type: integer}
         protocol: {enum: [tcp, udp]}
+        failed_agents: {type: integer, description: How many agents couldn't open it}
+        failures:
+          type: array
+          description: The first 100 of them
+          items:
+            type: object
+            properties:
+              agent_id: {type: string}
+              agent: {type: string, description: "IP:PORT"}
+              cause: {type: string}
         backends:
           type: array
           items:
@@ -173,6 +193,7 @@ components:
               agent_id: {type: string}
               address: {type: [string, 'null']}
               ready: {type: boolean}
+              suspect: {type: boolean, description: Its agent is silent}
               weight: {type: integer}
               groups: {type: [array, 'null'], items: {type: string}, description: The groups of a service port; null for other ports}
     Master:

@@ -11,7 +11,8 @@ use meros_runtime::whole_file;
 use prost::Message;
 use tracing::warn;
 
-const VERSION: u32 = 1;
+/// Version 2 added `Port.loopback_ports` and `Endpoint.suspect`.
+const VERSION: u32 = 2;
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Checkpoint {
@@ -31,8 +32,9 @@ impl Checkpoint {
     }
 
     pub(crate) fn read(path: &Path) -> Option<Self> {
-        let checkpoint =
-            Self::decode(&*fs::read(path).ok()?).ok().filter(|it| it.version == VERSION);
+        let checkpoint = Self::decode(&*fs::read(path).ok()?)
+            .ok()
+            .filter(|it| (1..=VERSION).contains(&it.version));
         if checkpoint.is_none() {
             warn!(file = %path.display(), "ignoring saved endpoints that are damaged or of a later release");
         }
@@ -60,10 +62,22 @@ mod tests {
     }
 
     #[test]
+    fn the_sample_of_version_2_is_read() {
+        let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/formats/0.3.0/endpoints");
+        let checkpoint = Checkpoint::read(sample.as_ref()).expect("it is readable");
+        assert_eq!(checkpoint.encode_to_vec(), fs::read(sample).expect("it exists"));
+        let table = checkpoint.table.expect("it has a table");
+        let task = table.endpoints.iter().find(|it| it.name == "web").expect("the app's task");
+        assert_eq!((checkpoint.version, &task.ports[0].loopback_ports[..]), (2, &[8_011][..]));
+    }
+
+    #[test]
     fn a_damaged_or_later_file_is_ignored() {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        let later =
-            Checkpoint { version: 2, ..Checkpoint::new(Update::default(), BTreeMap::new()) };
+        let later = Checkpoint {
+            version: VERSION + 1,
+            ..Checkpoint::new(Update::default(), BTreeMap::new())
+        };
         for bytes in [later.encode_to_vec(), b"\xff\xff".to_vec(), Vec::new()] {
             fs::write(&file, bytes).expect("it is ours");
             assert_eq!(Checkpoint::read(file.path()), None);

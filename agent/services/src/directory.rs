@@ -11,7 +11,7 @@ use std::time::Duration;
 use meros_proto::services::Update;
 use meros_proto::services::endpoint::Readiness;
 use meros_services::records::{self, Data};
-use meros_services::{Change, NameHash, Table, names};
+use meros_services::{Change, NameHash, Table, names, routes};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -19,6 +19,8 @@ use crate::checkpoint::Checkpoint;
 
 /// More don't fit into a DNS message.
 const ENDPOINTS_MAX: usize = 4_000;
+/// The name of all agents. Its answer is complete, because it says who may use private ports.
+pub(crate) const AGENTS: &str = "slave.mesos.";
 /// How long a lookup waits for the master. Resolvers give up after 5 s.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this time without a master, lookups don't wait for one.
@@ -113,6 +115,11 @@ impl Directory {
         *self.generation.borrow()
     }
 
+    /// Is told of each change of answers.
+    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
+        self.generation.subscribe()
+    }
+
     pub(crate) fn apply(&self, mut update: Update) -> Vec<Change> {
         let (mut state, now) = (self.lock(), Instant::now());
         let (names, is_reset) = (std::mem::take(&mut update.names), update.reset);
@@ -186,7 +193,9 @@ impl State {
     /// `None`: the name has a virtual address that isn't served yet.
     fn answer(&self, name: &str, here: IpAddr) -> Option<Answer> {
         let (mut answer, mut virtual_addresses) = (Answer::default(), BTreeSet::new());
-        for entry in self.table.named(NameHash::of(name)).take(ENDPOINTS_MAX) {
+        let (mut instances, most) =
+            (Vec::new(), if name == AGENTS { usize::MAX } else { ENDPOINTS_MAX });
+        for entry in self.table.named(NameHash::of(name)).take(most) {
             let endpoint = entry.endpoint();
             let all = records::of(&endpoint);
             for record in all.iter().filter(|record| record.name == name) {
@@ -207,12 +216,20 @@ impl State {
                         virtual_addresses.insert(IpAddr::from(*self.addresses.get(service)?));
                     }
                     Data::Instance if endpoint.readiness() == Readiness::Ready => {
-                        answer.addresses.extend(records::instance_addresses(&endpoint, here));
+                        let addresses =
+                            Vec::from_iter(records::instance_addresses(&endpoint, here));
+                        instances.push((addresses, routes::is_suspect(&endpoint, here)));
                     }
                     Data::Virtual(_) | Data::Instance => {}
                 }
             }
         }
+        // Peers find each other by `tasks.NAME`, and decide themselves who is alive.
+        let suspects = instances.iter().filter(|(_, is_suspect)| *is_suspect).count();
+        if !name.starts_with("tasks.") && routes::can_spare(suspects, instances.len()) {
+            instances.retain(|(_, is_suspect)| !is_suspect);
+        }
+        answer.addresses.extend(instances.into_iter().flat_map(|(addresses, _)| addresses));
         if !virtual_addresses.is_empty() {
             (answer.addresses, answer.is_virtual) = (virtual_addresses, true);
         }
@@ -282,6 +299,20 @@ pub(crate) mod tests {
         directory.apply(Update { removed: vec!["t1".into()], ..Update::default() });
         assert_eq!(addresses(directory.look_up("web.fw.mesos.").await).unwrap(), ["192.0.2.2"]);
         assert!(wanted.is_empty());
+    }
+
+    #[test]
+    fn a_services_name_avoids_suspects_while_half_remain_and_the_names_of_peers_stay() {
+        let names = [SERVICE, "tasks.web.fw.meros.internal.", "web.fw.mesos."].map(String::from);
+        // This host is the first.
+        for (suspects, left) in [(&[3, 4][..], 2), (&[2, 3, 4], 4), (&[1, 2], 3)] {
+            let (directory, _wanted) = Directory::new(HERE, false);
+            let task = |host| Endpoint { suspect: suspects.contains(&host), ..task(host) };
+            let endpoints = (1..=4).map(task).collect();
+            directory.apply(Update { endpoints, names: names.to_vec(), ..Update::default() });
+            let counts = names.each_ref().map(|name| addresses(directory.get(name)).unwrap().len());
+            assert_eq!(counts, [left, 4, 4], "{suspects:?}");
+        }
     }
 
     #[test]

@@ -60,6 +60,10 @@ pub struct Flags {
     )]
     pub service_port_groups: Vec<String>,
 
+    /// Who may connect to tasks' private ports, beside the hosts of agents and masters.
+    #[arg(long, env = "MEROS_PRIVATE_PORT_CLIENTS", value_name = "SUBNET[,...]", value_delimiter = ',', value_parser = clients)]
+    pub private_port_clients: Vec<Ipv4Net>,
+
     /// Unused addresses for the names of VIP labels. The proxy uses 127.128.0.0/9 instead.
     #[arg(long, env = "MEROS_VIRTUAL_IP_RANGE", value_name = "SUBNET", default_value = "240.0.0.0/5", value_parser = range)]
     pub virtual_ip_range: Ipv4Net,
@@ -115,6 +119,13 @@ fn upstream(text: &str) -> Result<Upstream, String> {
     Ok(Upstream { zone, server })
 }
 
+fn clients(text: &str) -> Result<Ipv4Net, String> {
+    let subnet = text.trim().parse().or_else(|_| text.trim().parse().map(|it: Ipv4Addr| it.into()));
+    let subnet: Ipv4Net =
+        subnet.map_err(|_| "expecting an IPv4 address or subnet, as in 10.0.0.0/8")?;
+    Ok(subnet.trunc())
+}
+
 fn range(text: &str) -> Result<Ipv4Net, String> {
     let range =
         text.trim().parse::<Ipv4Net>().ok().filter(|it| (4..=20).contains(&it.prefix_len()));
@@ -148,6 +159,7 @@ pub(crate) mod tests {
             ("--dns-address 0.0.0.0", "127.0.0.0/8"),
             ("--dns-upstream dns.example", "as in 10.0.0.2"),
             ("--dns-domain a..b", "not a domain name"),
+            ("--private-port-clients lb.example", "as in 10.0.0.0/8"),
             ("--virtual-ip-range 10.0.0.0/30", "/4 to /20"),
         ] {
             assert!(parse(line).unwrap_err().contains(says), "{line}");

@@ -2,9 +2,10 @@
 //!
 //! Start at [`start`]. A `subscription` receives endpoints from a master: those with routes, and
 //! those whose names were asked for. They go into the `directory`, from which `dns` answers, and to
-//! the `balancer`. A `checkpoint` carries them over a restart.
+//! the `balancer`. A `checkpoint` carries them over a restart. The `heartbeat` goes the other way.
+//! `forwarding` and `private_ports` keep other hosts from what isn't published.
 //!
-//! It knows nothing of the agent's own tasks, so it also serves while the agent isn't registered.
+//! Of the agent's own tasks it knows only the private ports, so it also serves while the agent isn't registered.
 
 #![allow(missing_docs, reason = "only the crates of this workspace use it")]
 
@@ -13,12 +14,18 @@ mod run;
 
 mod checkpoint;
 mod directory;
+mod heartbeat;
 mod subscription;
 
 mod balancer;
 mod dns;
 
-pub use balancer::{run_nft, turn_forwarding_on};
+mod forwarding;
+mod private_ports;
+
+pub use balancer::run_nft;
 pub use dns::Resolver;
 pub use flags::Flags;
+pub use forwarding::{release_forwarding, turn_forwarding_on};
+pub use private_ports::PrivatePorts;
 pub use run::{AgentContext, Services, start};

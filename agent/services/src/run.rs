@@ -1,7 +1,7 @@
 //! Starts and stops the parts, and applies the masters' updates to them.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,10 +16,12 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::balancer::Balancer;
+use crate::balancer::probes::{self, Backends};
 use crate::checkpoint::Checkpoint;
 use crate::directory::Directory;
 use crate::dns::{self, Resolver};
 use crate::flags::{Flags, LoadBalancer};
+use crate::heartbeat::Heartbeats;
 use crate::subscription::{self, Masters};
 
 /// How long after a change the checkpoint is written, and ports that were in use are tried again.
@@ -48,6 +50,7 @@ pub struct Services {
     stopping: CancellationToken,
     applying: JoinHandle<Option<Box<Applier>>>,
     resolver: Resolver,
+    heartbeats: Heartbeats,
 }
 
 /// Owns what changes with the endpoints. All its methods may block.
@@ -56,15 +59,31 @@ struct Applier {
     balancer: Option<Balancer>,
     checkpoint: PathBuf,
     has_unsaved_changes: bool,
+    /// A busy disk must not hold changes of routes up.
+    saving: Option<JoinHandle<()>>,
+    heartbeats: Heartbeats,
+    /// For the probes.
+    doubtful: watch::Sender<Backends>,
 }
 
-/// `None` if the flags turn everything off, or another agent of this process serves.
+enum Step {
+    Apply(Vec<Update>),
+    /// The probes have found other backends failing.
+    Avoid(Backends),
+    KeepUp,
+}
+
+/// `None` if another agent of this process serves. If the flags turn everything off, no master is asked
+/// until a task has a private port.
 pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
     let balances = flags.load_balancer != LoadBalancer::None;
     let (directory, wanted_names) = Directory::new(agent.address.ip(), balances);
-    if (flags.no_dns && !balances) || !agent.resolver.claim(&directory) {
+    if !agent.resolver.claim(&directory) {
         return None;
     }
+    let heartbeats = Heartbeats::new(agent.address, balances.then_some(agent.publish_address));
+    let (own_heartbeats, (doubtful, to_probe)) =
+        (heartbeats.clone(), watch::channel(Backends::new()));
     let own_directory = Arc::clone(&directory);
     let restore = move || {
         let mut applier = Box::new(Applier {
@@ -72,8 +91,13 @@ pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
             balancer: balances.then(|| Balancer::new(&flags, &agent)),
             checkpoint: agent.checkpoint.clone(),
             has_unsaved_changes: false,
+            saving: None,
+            heartbeats: own_heartbeats,
+            doubtful,
         });
+        agent.resolver.private_ports().open(agent.address, &flags.private_port_clients);
         applier.restore();
+        applier.report();
         (applier, flags, agent)
     };
     let (applier, flags, agent) = spawn_blocking(restore).await.ok()?;
@@ -84,23 +108,48 @@ pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
     let service_port_groups = if balances { flags.service_port_groups.clone() } else { Vec::new() };
     let filter = Filter { routed: balances, service_port_groups, agent: true, all: false };
     let (updates, received) = mpsc::channel(UPDATES_MAX);
-    let subscribing =
-        subscription::run(masters.clone(), filter, Arc::clone(&directory), wanted_names, updates);
-    tokio::spawn(stopping.clone().run_until_cancelled_owned(subscribing));
+    let subscribing = subscription::run(
+        masters.clone(),
+        filter,
+        Arc::clone(&directory),
+        wanted_names,
+        updates,
+        heartbeats.clone(),
+    );
+    let (private_ports, is_idle) =
+        (agent.resolver.private_ports().clone(), flags.no_dns && !balances);
+    let following = private_ports.clone().follow_members(Arc::clone(&directory));
+    let (failing, probed) = watch::channel(Backends::new());
+    tokio::spawn(stopping.clone().run_until_cancelled_owned(async move {
+        if is_idle {
+            private_ports.until_any().await;
+        }
+        tokio::join!(subscribing, following, probes::run(to_probe, failing));
+    }));
     if !flags.no_dns {
         dns::start(flags, &agent, directory, masters, stopping.clone()).await;
     }
-    let applying = tokio::spawn(apply_all(applier, received));
-    Some(Services { stopping, applying, resolver: agent.resolver })
+    let applying = tokio::spawn(apply_all(applier, received, probed));
+    Some(Services { stopping, applying, resolver: agent.resolver, heartbeats })
 }
 
 impl Services {
     /// Stops serving. Unless the agent `is_leaving` for good, the kernel keeps forwarding.
     pub async fn stop(mut self, is_leaving: bool) {
+        if !is_leaving {
+            self.heartbeats.announce_restart().await;
+        }
         self.stopping.cancel();
-        if let Ok(Some(applier)) = (&mut self.applying).await {
+        if let Ok(Some(mut applier)) = (&mut self.applying).await {
             // An error is a panic, which was printed.
+            if let Some(saving) = applier.saving.take() {
+                let _ = saving.await;
+            }
             let _ = spawn_blocking(move || applier.finish(is_leaving)).await;
+        }
+        if is_leaving {
+            let private_ports = self.resolver.private_ports().clone();
+            let _ = spawn_blocking(move || private_ports.close()).await;
         }
     }
 }
@@ -116,25 +165,28 @@ impl Drop for Services {
 async fn apply_all(
     mut applier: Box<Applier>,
     mut received: mpsc::Receiver<Update>,
+    mut failing: watch::Receiver<Backends>,
 ) -> Option<Box<Applier>> {
     let mut upkeep = None;
     loop {
         upkeep = upkeep.or_else(|| applier.needs_upkeep().then(|| Instant::now() + UPKEEP_DELAY));
         let mut updates = Vec::new();
-        let is_due = tokio::select! {
+        let step = tokio::select! {
             count = received.recv_many(&mut updates, UPDATES_MAX) => match count {
                 0 => return Some(applier),
-                _ => false,
+                _ => Step::Apply(updates),
             },
-            () = sleep_until(upkeep.unwrap_or_else(Instant::now)), if upkeep.is_some() => true,
+            Ok(()) = failing.changed() => Step::Avoid(failing.borrow_and_update().clone()),
+            () = sleep_until(upkeep.unwrap_or_else(Instant::now)), if upkeep.is_some() => Step::KeepUp,
         };
-        upkeep = upkeep.filter(|_| !is_due);
+        upkeep = upkeep.filter(|_| !matches!(step, Step::KeepUp));
         let step = move || {
-            if is_due {
-                applier.keep_up();
-            } else {
-                applier.apply(updates);
+            match step {
+                Step::Apply(updates) => applier.apply(updates),
+                Step::Avoid(failing) => applier.avoid(failing),
+                Step::KeepUp => applier.keep_up(),
             }
+            applier.report();
             applier
         };
         applier = spawn_blocking(step).await.ok()?;
@@ -164,20 +216,30 @@ impl Applier {
         }
     }
 
+    fn avoid(&mut self, failing: Backends) {
+        if let Some(balancer) = &mut self.balancer {
+            balancer.set_failing(failing);
+        }
+    }
+
+    fn report(&self) {
+        let Some(balancer) = &self.balancer else { return };
+        self.heartbeats.set_failed(balancer.failures());
+        self.doubtful
+            .send_if_modified(|known| std::mem::replace(known, balancer.doubtful()) != *known);
+    }
+
     fn needs_upkeep(&self) -> bool {
         self.has_unsaved_changes || self.balancer.as_ref().is_some_and(Balancer::has_failures)
     }
 
     fn keep_up(&mut self) {
         self.balancer.iter_mut().for_each(Balancer::retry);
-        self.save();
-    }
-
-    fn save(&mut self) {
-        if std::mem::take(&mut self.has_unsaved_changes)
-            && let Err(error) = self.directory.checkpoint().write(&self.checkpoint)
+        if self.saving.as_ref().is_none_or(JoinHandle::is_finished)
+            && std::mem::take(&mut self.has_unsaved_changes)
         {
-            warn!(%error, "could not save the endpoints; after a restart they come from a master");
+            let (directory, path) = (Arc::clone(&self.directory), self.checkpoint.clone());
+            self.saving = Some(spawn_blocking(move || save(&directory, &path)));
         }
     }
 
@@ -186,7 +248,14 @@ impl Applier {
         match is_leaving {
             // There may be none.
             true => _ = std::fs::remove_file(&self.checkpoint),
-            false => self.save(),
+            false if self.has_unsaved_changes => save(&self.directory, &self.checkpoint),
+            false => {}
         }
+    }
+}
+
+fn save(directory: &Directory, path: &Path) {
+    if let Err(error) = directory.checkpoint().write(path) {
+        warn!(%error, "could not save the endpoints; after a restart they come from a master");
     }
 }

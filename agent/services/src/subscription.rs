@@ -18,6 +18,7 @@ use tonic::{Code, Status, Streaming};
 use tracing::info;
 
 use crate::directory::Directory;
+use crate::heartbeat::Heartbeats;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Masters send a heartbeat at least every 5 s.
@@ -47,7 +48,8 @@ impl Masters {
         credential: Option<AsciiMetadataValue>,
     ) -> Result<Vec<Endpoint>, Status> {
         let filter = Some(Filter { all: true, ..Filter::default() });
-        let session = self.open(&WatchRequest { filter, names: Vec::new() }, credential).await?;
+        let session =
+            self.open(&WatchRequest { filter, ..WatchRequest::default() }, credential).await?;
         Ok(session.first.endpoints)
     }
 
@@ -101,6 +103,7 @@ pub(crate) async fn run(
     directory: Arc<Directory>,
     mut wanted: mpsc::Receiver<String>,
     updates: mpsc::Sender<Update>,
+    heartbeats: Heartbeats,
 ) {
     let (mut pause, mut is_reported) = (RETRY_MIN, false);
     loop {
@@ -110,6 +113,10 @@ pub(crate) async fn run(
                 info!("receiving the endpoint table");
                 (pause, is_reported) = (RETRY_MIN, false);
                 directory.set_connected(true);
+                let _beating = session
+                    .first
+                    .takes_heartbeats
+                    .then(|| heartbeats.send_over(session.requests.clone()));
                 let failure = follow(session, request, &directory, &mut wanted, &updates).await;
                 directory.set_connected(false);
                 failure
@@ -131,7 +138,8 @@ pub(crate) async fn run(
 
 /// Leaves room for new names: those that weren't looked up for the longest time are dropped.
 fn start_over(filter: &Filter, directory: &Directory) -> WatchRequest {
-    WatchRequest { filter: Some(filter.clone()), names: directory.recent_names(NAMES_MAX / 2) }
+    let names = directory.recent_names(NAMES_MAX / 2);
+    WatchRequest { filter: Some(filter.clone()), names, ..WatchRequest::default() }
 }
 
 /// Returns why the stream ended.

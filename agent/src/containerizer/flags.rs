@@ -61,6 +61,10 @@ pub struct Flags {
     #[arg(long, env = "MEROS_CONTAINER_NETWORKS", value_name = "NAME[=SUBNET][,...]", value_delimiter = ',', value_parser = network)]
     pub container_networks: Vec<(String, Option<Ipv4Net>)>,
 
+    /// The networks whose containers other hosts may reach by a route to their subnet; `none` closes all [default: all but `mesos-bridge`].
+    #[arg(long, env = "MEROS_ROUTED_NETWORKS", value_name = "NAME[,...]", value_delimiter = ',')]
+    pub routed_networks: Option<Vec<String>>,
+
     /// Run images in a user namespace, in which ids 0 to 65535 are the host's from this one on.
     #[arg(long, env = "MEROS_USERNS_REMAP", value_name = "ID", value_parser = clap::value_parser!(u32).range(65_536..4_000_000_000))]
     pub userns_remap: Option<u32>,

@@ -36,7 +36,7 @@ pub(crate) fn prepare(
         task: key.task.clone(),
         command: spec.command,
         info: names::with_resolver(
-            *info.container.unwrap_or_default(),
+            closed(*info.container.unwrap_or_default(), host, settings),
             &settings.resolver,
             &spec.search_domains,
         ),
@@ -76,7 +76,7 @@ pub(crate) fn prepare_executor(
         task: TaskId::parse(key.executor.as_str()).map_err(|it| it.to_string())?,
         command: spec.command,
         info: names::with_resolver(
-            *info.container.unwrap_or_default(),
+            closed(*info.container.unwrap_or_default(), host, settings),
             &settings.resolver,
             &spec.search_domains,
         ),
@@ -88,6 +88,29 @@ pub(crate) fn prepare_executor(
         user: None,
         kill_grace: launch.executor.shutdown_grace.unwrap_or(settings.shutdown_grace),
     })
+}
+
+/// Closes a container's private ports. Without nftables, an agent on loopback has Docker listen only there.
+fn closed(
+    mut info: v1::ContainerInfo,
+    host: &Host,
+    settings: &LaunchSettings,
+) -> v1::ContainerInfo {
+    let (private_ports, ip) = (settings.resolver.private_ports(), host.address.ip());
+    let is_open = private_ports.enforce().is_err();
+    if let Some(docker) =
+        info.docker.as_mut().filter(|_| is_open && ip.is_loopback() && ip.is_ipv4())
+    {
+        let is_private = |port: u32| u16::try_from(port).is_ok_and(|it| private_ports.contains(it));
+        for port in docker.port_mappings.extract_if(.., |it| is_private(it.host_port())) {
+            let protocol = port.protocol.as_deref().unwrap_or("tcp");
+            let value = format!("{ip}:{}:{}/{protocol}", port.host_port(), port.container_port());
+            docker
+                .parameters
+                .push(v1::Parameter { key: Some("publish".into()), value: Some(value) });
+        }
+    }
+    info
 }
 
 fn persistent(

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use meros_proto::services::endpoint::Readiness;
 use meros_services::Entry;
+use meros_services::liveness::Report;
 use meros_services::routes::{self, Frontend};
 use serde_json::{Value, json};
 use warp::reply::Response;
@@ -16,6 +17,9 @@ use crate::api::respond::Rejection;
 use crate::api::{Api, is_read, json, respond, views};
 use crate::services::EndpointViewer;
 
+/// The most agents that a list in the answer names.
+const NAMED_MAX: usize = 100;
+
 pub(crate) async fn answer(api: &Api, request: Request) -> Response {
     if !is_read(&request.method) {
         return Rejection::method("GET", &request.method).into_response();
@@ -24,7 +28,9 @@ pub(crate) async fn answer(api: &Api, request: Request) -> Response {
         EndpointViewer { caller: request.caller.clone(), authorization: api.authorization.clone() };
     let rendered = match api.endpoints.list().await {
         Some(entries) => {
-            views::run_at_low_priority(move || render(&entries, &viewer).to_string()).await
+            let reports = api.endpoints.reports().await;
+            views::run_at_low_priority(move || render(&entries, &reports, &viewer).to_string())
+                .await
         }
         None => None,
     };
@@ -34,7 +40,7 @@ pub(crate) async fn answer(api: &Api, request: Request) -> Response {
     }
 }
 
-fn render(entries: &[Arc<Entry>], viewer: &EndpointViewer) -> Value {
+fn render(entries: &[Arc<Entry>], reports: &[Report], viewer: &EndpointViewer) -> Value {
     let mut services = BTreeMap::<Frontend, Vec<Value>>::new();
     let all_groups = ["*".to_owned()];
     let tasks = entries.iter().map(|entry| entry.endpoint());
@@ -52,18 +58,36 @@ fn render(entries: &[Arc<Entry>], viewer: &EndpointViewer) -> Value {
                 "agent_id": task.agent_id,
                 "address": routes::backend(task, port, None),
                 "ready": task.readiness() == Readiness::Ready,
+                "suspect": task.suspect,
                 "weight": port.weight,
                 "groups": is_service_port.then_some(&port.service_port_groups),
             }));
         }
     }
+    let is_balancer = |it: &&Report| !it.is_suspect && !it.heartbeat.publish_address.is_empty();
+    let balancers = Vec::from_iter(reports.iter().filter(is_balancer));
+    let mut failures = BTreeMap::<&str, Vec<(&Report, &str)>>::new();
+    for report in &balancers {
+        for failed in &report.heartbeat.failed {
+            failures.entry(&failed.frontend).or_default().push((report, &failed.cause));
+        }
+    }
+    let failure = |(report, cause): &(&Report, &str)| json!({"agent_id": report.agent, "agent": report.address, "cause": cause});
     let service = |(frontend, backends): (Frontend, Vec<Value>)| {
+        let failed = failures.get(&*frontend.to_string()).map_or(&[][..], Vec::as_slice);
         json!({
             "host": frontend.host.to_string(),
             "port": frontend.port,
             "protocol": frontend.protocol.to_string(),
             "backends": backends,
+            "failed_agents": failed.len(),
+            "failures": Value::from_iter(failed.iter().take(NAMED_MAX).map(failure)),
         })
     };
-    json!({"services": Value::from_iter(services.into_iter().map(service))})
+    let balancer = |it: &&Report| json!({"agent_id": it.agent, "agent": it.address, "publish_address": it.heartbeat.publish_address});
+    json!({
+        "services": Value::from_iter(services.into_iter().map(service)),
+        "balancing_agents": balancers.len(),
+        "balancers": Value::from_iter(balancers.iter().take(NAMED_MAX).map(balancer)),
+    })
 }

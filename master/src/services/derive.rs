@@ -9,7 +9,9 @@ use meros_proto::ids::{AgentId, FrameworkId, TaskId};
 use meros_proto::services::endpoint::Kind;
 use meros_proto::services::{Endpoint, Update};
 use meros_proto::task_state::is_terminal;
+use meros_proto::time::Timestamp;
 use meros_proto::v1::{self, TaskState};
+use meros_services::liveness::{AGENT_KEY, MASTER_KEY};
 use meros_services::readiness::Report;
 use meros_services::records::LEADER;
 use meros_services::task::RunningTask;
@@ -23,7 +25,8 @@ type TaskKey = (FrameworkId, TaskId);
 
 #[derive(Default)]
 pub(super) struct Deriver {
-    agents: HashMap<AgentId, IpAddr>,
+    /// Each with the time of its latest registration.
+    agents: HashMap<AgentId, (IpAddr, Timestamp)>,
     frameworks: HashMap<FrameworkId, Arc<FrameworkSpec>>,
     /// Tasks in TASK_RUNNING.
     running: BTreeMap<TaskKey, Arc<Task>>,
@@ -63,7 +66,7 @@ impl Deriver {
             Change::AgentAdded(agent) => self.put_agent(agent),
             Change::AgentRemoved(agent) => {
                 self.agents.remove(agent);
-                self.others.insert(format!("agent/{agent}"), None);
+                self.others.insert(format!("{AGENT_KEY}{agent}"), None);
             }
             Change::AgentSettled(agent) => self.next.settled_agents.push(agent.to_string()),
             Change::FrameworkAdded(view) | Change::FrameworkUpdated(view) => {
@@ -96,7 +99,7 @@ impl Deriver {
         let all =
             BTreeSet::from_iter(members.iter().filter_map(|it| it.parse().ok()).chain([leader]));
         let endpoint = |(position, address): (usize, SocketAddr)| Endpoint {
-            key: format!("master/{address}"),
+            key: format!("{MASTER_KEY}{address}"),
             kind: Kind::Master.into(),
             id: position.to_string(),
             name: if address == leader { LEADER.to_owned() } else { String::new() },
@@ -160,12 +163,18 @@ impl Deriver {
 
     fn put_agent(&mut self, agent: &AgentView) {
         let Some(ip) = agent.spec.ip() else { return };
-        if self.agents.insert(agent.id.clone(), ip).is_some_and(|before| before != ip) {
+        let registration = (ip, agent.reregistered.unwrap_or(agent.registered));
+        let before = self.agents.insert(agent.id.clone(), registration);
+        // The hub takes an agent's endpoint for a sign of life, which a new label isn't.
+        if before == Some(registration) {
+            return;
+        }
+        if before.is_some_and(|(before, _)| before != ip) {
             let moved = self.running.iter().filter(|(_, task)| task.agent == agent.id);
             self.changed_tasks.extend(moved.map(|(key, _)| key.clone()));
         }
         let endpoint = Endpoint {
-            key: format!("agent/{}", agent.id),
+            key: format!("{AGENT_KEY}{}", agent.id),
             kind: Kind::Agent.into(),
             id: agent.id.to_string(),
             agent_id: agent.id.to_string(),
@@ -202,7 +211,7 @@ impl Deriver {
             id: task.id.to_string(),
             name: task.name.to_string(),
             agent_id: task.agent.to_string(),
-            host_addresses: vec![self.agents.get(&task.agent)?.to_string()],
+            host_addresses: vec![self.agents.get(&task.agent)?.0.to_string()],
             user: user.unwrap_or(&framework.user).to_owned(),
             ..of_framework(&key.0, framework)
         };

@@ -14,8 +14,10 @@ use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
 
 use super::derive::Deriver;
+use super::heartbeats::HeartbeatOrder;
 use super::hub::{Hub, Order, SOURCE_HEARTBEAT};
 use crate::connections::Connections;
 use crate::log::raft::Membership;
@@ -62,6 +64,9 @@ impl Feed {
     /// Runs until the core has stopped.
     pub(crate) async fn run(mut self, mut reports: ReportQueue) {
         self.hub.wanted.cancelled().await;
+        let (ended, pages) = (CancellationToken::new(), self.connections.changes.clone());
+        let _leading = ended.clone().drop_guard();
+        self.hub.send(Order::Heartbeats(HeartbeatOrder::Lead { ended, pages })).await;
         let watcher = self.connections.own_watcher();
         let mut deriver = Box::<Deriver>::default();
         // A feed that fell behind starts again from a snapshot.

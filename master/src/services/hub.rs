@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_proto::services::{Update, WatchRequest};
+use meros_services::liveness::Report;
 use meros_services::{Entry, Table};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::heartbeats::{Arrivals, HeartbeatOrder, Heartbeats};
 use super::subscribers::{HEARTBEAT_TURNS, Subscriber, SubscriberId, Subscribers};
 
 /// How often a source shows that it is alive.
@@ -17,6 +19,8 @@ pub(super) const SOURCE_HEARTBEAT: Duration = Duration::from_secs(2);
 pub(super) const SOURCE_TIMEOUT: Duration = Duration::from_secs(7);
 /// Each subscriber has its turn every 4 s.
 const HEARTBEAT_TURN: Duration = Duration::from_millis(4_000 / HEARTBEAT_TURNS as u64);
+/// The longest that agents' heartbeats wait for the hub.
+const TURN_MAX: Duration = Duration::from_millis(250);
 /// The pause after a batch, for each message in it: 200 ms with 10,000 subscribers. Changes that
 /// arrive meanwhile are coalesced.
 const PAUSE_PER_MESSAGE: Duration = Duration::from_micros(20);
@@ -28,6 +32,7 @@ pub(crate) struct Hub {
     orders: mpsc::Sender<Order>,
     /// Cancelled by the first reader. Until then a leader derives nothing.
     pub(super) wanted: CancellationToken,
+    pub(super) arrivals: Arrivals,
 }
 
 pub(super) enum Order {
@@ -36,11 +41,14 @@ pub(super) enum Order {
     Request(SubscriberId, WatchRequest),
     Unsubscribe(SubscriberId),
     List(oneshot::Sender<Vec<Arc<Entry>>>),
+    Heartbeats(HeartbeatOrder),
+    Reports(oneshot::Sender<Vec<Report>>),
 }
 
 struct State {
     table: Table,
     subscribers: Subscribers,
+    heartbeats: Heartbeats,
     /// Orders of readers that wait for a source.
     waiting: Vec<(Instant, Order)>,
     last_update: Option<Instant>,
@@ -51,7 +59,11 @@ impl Hub {
     /// The hub serves until the future is dropped, which ends all streams.
     pub(crate) fn new() -> (Self, impl Future<Output = ()>) {
         let (orders, inbox) = mpsc::channel(ORDERS_MAX);
-        (Self { orders, wanted: CancellationToken::new() }, run(inbox))
+        let arrivals = Arrivals::default();
+        (
+            Self { orders, wanted: CancellationToken::new(), arrivals: arrivals.clone() },
+            run(inbox, arrivals),
+        )
     }
 
     /// All endpoints; `None` while this master has no current table.
@@ -62,23 +74,33 @@ impl Hub {
         entries.await.ok()
     }
 
+    /// The latest heartbeats of all agents; none unless this master leads.
+    pub(crate) async fn reports(&self) -> Vec<Report> {
+        let (reply, reports) = oneshot::channel();
+        self.send(Order::Reports(reply)).await;
+        reports.await.unwrap_or_default()
+    }
+
     pub(super) async fn send(&self, order: Order) {
         // Fails only while the role stops.
         let _ = self.orders.send(order).await;
     }
 }
 
-async fn run(mut inbox: mpsc::Receiver<Order>) {
+async fn run(mut inbox: mpsc::Receiver<Order>, arrivals: Arrivals) {
     let mut state = Box::new(State {
         table: Table::default(),
         subscribers: Subscribers::default(),
+        heartbeats: Heartbeats::new(arrivals),
         waiting: Vec::new(),
         last_update: None,
         last_heartbeat: Instant::now(),
     });
     loop {
         let mut orders = Vec::new();
-        if timeout(HEARTBEAT_TURN, inbox.recv_many(&mut orders, ORDERS_MAX)).await == Ok(0) {
+        if timeout(HEARTBEAT_TURN.min(TURN_MAX), inbox.recv_many(&mut orders, ORDERS_MAX)).await
+            == Ok(0)
+        {
             return;
         }
         // A whole table takes seconds to index.
@@ -96,15 +118,23 @@ impl State {
     fn handle(&mut self, orders: Vec<Order>) -> u32 {
         let now = Instant::now();
         let mut applied = Vec::new();
+        self.heartbeats.begin_turn(now);
         for order in orders {
             match order {
                 Order::Apply(update) => {
                     self.last_update = Some(now);
-                    applied.push(self.table.apply(update));
+                    applied.push(self.heartbeats.apply(update, &mut self.table));
+                }
+                Order::Heartbeats(order) => self.heartbeats.handle(order, &self.table),
+                Order::Reports(reply) => _ = reply.send(self.heartbeats.reports()),
+                Order::Unsubscribe(id) => {
+                    self.heartbeats.unsubscribed(id);
+                    self.waiting.push((now, order));
                 }
                 order => self.waiting.push((now, order)),
             }
         }
+        applied.extend(self.heartbeats.end_turn(&mut self.table));
         // Changes first: what follows reads the table with them.
         let messages = self.subscribers.publish(applied);
         if self.last_update.is_none_or(|last| now - last > SOURCE_TIMEOUT) {
@@ -118,7 +148,7 @@ impl State {
                 Order::Request(id, request) => self.subscribers.request(id, request, &self.table),
                 Order::Unsubscribe(id) => self.subscribers.remove(id),
                 Order::List(reply) => _ = reply.send(self.table.entries().cloned().collect()),
-                Order::Apply(_) => {}
+                Order::Apply(_) | Order::Heartbeats(_) | Order::Reports(_) => {}
             }
         }
         for _ in 0..HEARTBEAT_TURNS {

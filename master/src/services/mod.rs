@@ -4,7 +4,10 @@
 //! ([`service`]). On the leader a [`feed`] fills it, which [`derive`]s endpoints from the core's
 //! changes. A standby [`relay`]s the leader's table. So agents spread over all masters, and a
 //! standby that comes to lead has the endpoints of agents that haven't reported to it yet.
+//!
+//! Agents' [`heartbeats`] take the opposite way, and the leader marks the endpoints of silent hosts.
 
+mod heartbeats;
 mod hub;
 mod subscribers;
 

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use meros_proto::services::endpoints_client::EndpointsClient;
 use meros_proto::services::{Filter, WatchRequest};
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::identity::Identities;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
+use tokio_stream::wrappers::ReceiverStream;
 use tracing::debug;
 
+use super::heartbeats::HeartbeatOrder;
 use super::hub::{Hub, Order, SOURCE_TIMEOUT};
 use crate::log::raft::RaftStatus;
 
@@ -18,6 +19,8 @@ use crate::log::raft::RaftStatus;
 const RETRY: Duration = Duration::from_millis(500);
 /// A whole table may take this long to be derived and sent.
 const FIRST_UPDATE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Batches of heartbeats that may wait for the leader.
+const REQUESTS_MAX: usize = 64;
 
 /// Copies the table of whichever other master leads. Never returns.
 pub(crate) async fn follow_leader(
@@ -53,8 +56,10 @@ async fn copy(
     let channel = connector.connect(leader, SOURCE_TIMEOUT).await?;
     let mut client = EndpointsClient::new(channel).max_decoding_message_size(usize::MAX);
     let filter = Some(Filter { all: true, ..Filter::default() });
-    let requests =
-        stream::iter([WatchRequest { filter, names: Vec::new() }]).chain(stream::pending());
+    let (to_leader, requests) = mpsc::channel(REQUESTS_MAX);
+    let first = WatchRequest { filter, relays_heartbeats: true, ..WatchRequest::default() };
+    to_leader.try_send(first).expect("the queue is new");
+    let requests = ReceiverStream::new(requests);
     let opened =
         timeout(SOURCE_TIMEOUT, client.watch(requests)).await.map_err(|it| it.to_string())?;
     let mut updates = opened.map_err(|status| status.to_string())?.into_inner();
@@ -63,6 +68,9 @@ async fn copy(
         let next = timeout(limit, updates.message()).await.map_err(|it| it.to_string())?;
         let update = next.map_err(|status| status.to_string())?.ok_or("the stream ended")?;
         hub.wanted.cancel();
+        if update.takes_heartbeats {
+            hub.send(Order::Heartbeats(HeartbeatOrder::Follow(to_leader.clone()))).await;
+        }
         hub.send(Order::Apply(update)).await;
         limit = SOURCE_TIMEOUT;
     }

@@ -19,6 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::heartbeats::HeartbeatOrder;
 use super::hub::{Hub, Order};
 use super::subscribers::{Delivery, Subscriber, SubscriberId};
 use super::viewer::EndpointViewer;
@@ -38,6 +39,14 @@ pub(crate) struct EndpointService {
     authorization: Authorization,
     identities: Identities,
     last_id: AtomicU64,
+}
+
+/// Where requests come from.
+struct Source {
+    hub: Hub,
+    id: SubscriberId,
+    admitted: Filter,
+    is_standby: bool,
 }
 
 pub(crate) fn service(
@@ -77,9 +86,18 @@ impl Endpoints for EndpointService {
         let ((queue, deliveries), exceeded) = (mpsc::channel(QUEUE_MAX), CancellationToken::new());
         self.hub.wanted.cancel();
         self.hub.send(Order::Subscribe(id, Subscriber { queue, exceeded: exceeded.clone() })).await;
-        self.hub.send(Order::Request(id, first)).await;
+        let is_standby = connection.party == Some(Party::Master) && filter.all;
+        if is_standby {
+            let (host, passes_heartbeats) =
+                (connection.peer.ip().to_canonical(), first.relays_heartbeats);
+            self.hub
+                .send(Order::Heartbeats(HeartbeatOrder::AddRelay { id, host, passes_heartbeats }))
+                .await;
+        }
+        let source = Source { hub: self.hub.clone(), id, admitted: filter, is_standby };
+        source.pass_on(first).await;
         let ended = CancellationToken::new();
-        tokio::spawn(forward(self.hub.clone(), id, filter, requests, ended.clone()));
+        tokio::spawn(forward(source, requests, ended.clone()));
 
         let guard = ended.drop_guard();
         let updates =
@@ -129,25 +147,36 @@ impl EndpointService {
     }
 }
 
+impl Source {
+    /// Only agents and standbys have heartbeats.
+    async fn pass_on(&self, mut request: WatchRequest) {
+        let (hub, id) = (&self.hub, self.id);
+        let mut heartbeats = std::mem::take(&mut request.heartbeats);
+        let is_heartbeat = request.relays_heartbeats || !heartbeats.is_empty();
+        if self.is_standby && request.relays_heartbeats {
+            hub.send(Order::Heartbeats(HeartbeatOrder::Relayed(id, heartbeats))).await;
+        } else if let Some(own) = heartbeats.pop().filter(|_| self.admitted.agent) {
+            hub.arrivals.put(id, own);
+        }
+        if !is_heartbeat || request.filter.is_some() || !request.names.is_empty() {
+            hub.send(Order::Request(id, request)).await;
+        }
+    }
+}
+
 /// Passes further requests on until the stream of updates has `ended`. A client may close its side.
-async fn forward(
-    hub: Hub,
-    id: SubscriberId,
-    admitted: Filter,
-    mut requests: Streaming<WatchRequest>,
-    ended: CancellationToken,
-) {
+async fn forward(source: Source, mut requests: Streaming<WatchRequest>, ended: CancellationToken) {
     let forwarding = async {
         while let Ok(Some(request)) = requests.message().await {
-            if request.filter.as_ref().is_some_and(|filter| *filter != admitted) {
+            if request.filter.as_ref().is_some_and(|filter| *filter != source.admitted) {
                 return;
             }
-            hub.send(Order::Request(id, request)).await;
+            source.pass_on(request).await;
         }
         std::future::pending::<()>().await;
     };
     ended.run_until_cancelled(forwarding).await;
-    hub.send(Order::Unsubscribe(id)).await;
+    source.hub.send(Order::Unsubscribe(source.id)).await;
 }
 
 fn render(

@@ -65,7 +65,7 @@ impl Subscribers {
         }
         let Some(subscription) = self.all.get_mut(&id) else { return };
         if let Some(filter) = request.filter {
-            delivery.update.reset = true;
+            (delivery.update.reset, delivery.update.takes_heartbeats) = (true, true);
             delivery.update.awaited_agents = table.awaited_agents().cloned().collect();
             selected.extend(table.selected(&filter).into_iter().map(|entry| (entry.key(), entry)));
             self.by_filter.entry(filter.clone()).or_default().insert(id);
@@ -188,7 +188,11 @@ mod tests {
         let (queue, mut deliveries) = mpsc::channel(2);
         all.add(id, Subscriber { queue, exceeded: CancellationToken::new() });
         let filter = Some(Filter { routed, ..Filter::default() });
-        all.request(id, WatchRequest { filter, names: names.into() }, &Table::default());
+        all.request(
+            id,
+            WatchRequest { filter, names: names.into(), ..WatchRequest::default() },
+            &Table::default(),
+        );
         assert_eq!(
             deliveries.try_recv().is_ok_and(|first| first.update.reset),
             names.len() <= NAMES_MAX

@@ -40,7 +40,7 @@ async fn only_agents_subscribe_without_a_credential_and_never_to_everything() {
         (vec![None], "right", Err(Code::InvalidArgument)),
     ] {
         let requests =
-            filters.iter().map(|it| WatchRequest { filter: it.clone(), names: Vec::new() });
+            filters.iter().map(|it| WatchRequest { filter: it.clone(), ..WatchRequest::default() });
         let mut request = tonic::Request::new(stream::iter(Vec::from_iter(requests)));
         request.metadata_mut().insert("authorization", credential.parse().expect("ASCII"));
         let last_update = async {

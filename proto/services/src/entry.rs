@@ -14,6 +14,8 @@ pub struct Entry {
     bytes: Box<[u8]>,
     key_length: u32,
     is_routed: bool,
+    /// Of its agent's id.
+    pub(crate) agent: NameHash,
     /// Of all its DNS names, sorted.
     pub names: Box<[NameHash]>,
 }
@@ -31,6 +33,7 @@ impl Entry {
             bytes: [key.as_bytes(), &endpoint.encode_to_vec()].concat().into(),
             key_length: key.len() as u32,
             is_routed: endpoint.ports.iter().any(routes::is_routed),
+            agent: NameHash::of(&endpoint.agent_id),
             names: names.into_iter().collect(),
         }
     }

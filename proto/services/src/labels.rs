@@ -8,6 +8,10 @@ use crate::names;
 
 /// Of a port: ports that lead to it from every agent, separated by commas.
 pub const PUBLISH: &str = "MEROS_PUBLISH";
+/// Of a port: the same, but only on each agent's 127.0.0.1.
+pub const PUBLISH_LOCAL: &str = "MEROS_PUBLISH_LOCAL";
+/// Of a port: with `true`, only the cluster's hosts reach the port that the task has of its agent.
+pub const PRIVATE: &str = "MEROS_PRIVATE";
 /// Of a port: the port that leads to it from the agents that serve one of its groups.
 pub const SERVICE_PORT: &str = "MEROS_SERVICE_PORT";
 /// Of a port: those groups, separated by commas.
@@ -39,6 +43,7 @@ pub fn apply(port: &mut Port, key: &str, value: &str) -> Result<(), String> {
     let value = value.trim();
     match (key, value) {
         (PUBLISH, _) => port.published_ports = list(value, port_number)?,
+        (PUBLISH_LOCAL, _) => port.loopback_ports = list(value, port_number)?,
         (SERVICE_PORT, _) => port.service_port = port_number(value)?,
         (SERVICE_PORT_GROUPS, _) => port.service_port_groups = list(value, |it| Ok(it.into()))?,
         (WEIGHT, _) => {
@@ -48,7 +53,9 @@ pub fn apply(port: &mut Port, key: &str, value: &str) -> Result<(), String> {
         (AFFINITY, "client" | "none") => port.client_affinity = value == "client",
         (AFFINITY, _) => return Err("must be client or none".to_owned()),
         (PREFER_LOCAL, "true" | "false") => port.prefer_local = value == "true",
-        (PREFER_LOCAL, _) => return Err("must be true or false".to_owned()),
+        // The task's agent reads it, before the task has an endpoint.
+        (PRIVATE, "true" | "false") => {}
+        (PREFER_LOCAL | PRIVATE, _) => return Err("must be true or false".to_owned()),
         // DC/OS ignores what it can't read, and so definitions contain such labels.
         _ if is_virtual_address(key) && port.virtual_addresses.len() < ITEMS_MAX => {
             port.virtual_addresses.extend(virtual_address(value));
@@ -153,6 +160,8 @@ mod tests {
             (WEIGHT, "1001", "0 to 1000"),
             (AFFINITY, "cookie", "client or none"),
             (PREFER_LOCAL, "yes", "true or false"),
+            (PRIVATE, "yes", "true or false"),
+            (PUBLISH_LOCAL, "0", "is not a port"),
         ] {
             let mut port = Port::default();
             assert!(apply(&mut port, key, value).unwrap_err().contains(says), "{key}");

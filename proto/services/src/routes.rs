@@ -24,6 +24,8 @@ pub enum Host {
     Address(Ipv4Addr),
     /// The agent's own addresses.
     Agent,
+    /// The agent's 127.0.0.1.
+    Loopback,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +44,8 @@ pub fn of(endpoint: &Endpoint, groups: &[String]) -> Vec<(Frontend, usize)> {
         });
         let service_port = serves(groups, port).then_some(&port.service_port);
         let own = port.published_ports.iter().chain(service_port).map(|it| (Host::Agent, *it));
-        for (host, number) in virtual_addresses.chain(own) {
+        let local = port.loopback_ports.iter().map(|it| (Host::Loopback, *it));
+        for (host, number) in virtual_addresses.chain(own).chain(local) {
             let Ok(number @ 1..) = u16::try_from(number) else { continue };
             routes.extend(Protocol::of(port).iter().map(|protocol| {
                 (Frontend { host: host.clone(), port: number, protocol: *protocol }, index)
@@ -80,9 +83,22 @@ pub fn is_local(endpoint: &Endpoint, here: IpAddr) -> bool {
     records::is_on(endpoint, here)
 }
 
+/// Whether clients on the host `here` have reason to avoid a task. They know that their own host is alive.
+pub fn is_suspect(endpoint: &Endpoint, here: IpAddr) -> bool {
+    endpoint.suspect && !is_local(endpoint, here)
+}
+
+/// Whether a service can do without its suspect tasks: at least half of all remain. Otherwise the silence
+/// is as likely the masters' trouble, and the rest might not bear the load.
+pub fn can_spare(suspects: usize, all: usize) -> bool {
+    2 * suspects <= all
+}
+
 /// Whether every agent has a route to a port.
 pub(crate) fn is_routed(port: &Port) -> bool {
-    !(port.virtual_addresses.is_empty() && port.published_ports.is_empty())
+    !(port.virtual_addresses.is_empty()
+        && port.published_ports.is_empty()
+        && port.loopback_ports.is_empty())
 }
 
 pub(crate) fn serves(groups: &[String], port: &Port) -> bool {
@@ -114,6 +130,7 @@ impl fmt::Display for Host {
             Self::Named(name) => f.write_str(name.trim_end_matches('.')),
             Self::Address(address) => address.fmt(f),
             Self::Agent => f.write_str("*"),
+            Self::Loopback => Ipv4Addr::LOCALHOST.fmt(f),
         }
     }
 }

@@ -24,6 +24,7 @@ pub struct Table {
     vacant: Vec<u32>,
     by_key: Index,
     by_name: Index,
+    by_agent: Index,
     /// Entries with a route, unless only hosts that serve all service ports have it.
     routed: BTreeSet<u32>,
     /// Agents that the source hasn't heard from, with the keys that it hasn't confirmed.
@@ -62,6 +63,19 @@ impl Table {
             applied.settled_agents.push(agent);
         }
         applied
+    }
+
+    /// Edits the endpoints of an agent and of its tasks. That doesn't confirm them.
+    pub fn amend(&mut self, agent: &str, edit: impl Fn(&mut Endpoint)) -> Applied {
+        let entries = positions(&self.by_agent, NameHash::of(agent)).filter_map(|it| self.at(it));
+        let endpoints = entries.map(|entry| entry.endpoint()).filter(|it| it.agent_id == agent);
+        let edited = Vec::from_iter(endpoints.filter_map(|before| {
+            let mut after = before.clone();
+            edit(&mut after);
+            (after != before).then_some(after)
+        }));
+        let changes = edited.into_iter().map(|endpoint| self.replace(endpoint)).collect();
+        Applied { changes, ..Applied::default() }
     }
 
     /// In no particular order.
@@ -123,6 +137,10 @@ impl Table {
                 return None;
             }
         }
+        Some(self.replace(endpoint))
+    }
+
+    fn replace(&mut self, endpoint: Endpoint) -> Change {
         let before = self.remove(&endpoint.key).and_then(|change| change.before);
         let position = self.vacant.pop().unwrap_or_else(|| {
             self.entries.push(None);
@@ -134,9 +152,10 @@ impl Table {
         }
         let entry = Arc::new(Entry::new(endpoint));
         self.by_key.insert((NameHash::of(entry.key()), position));
+        self.by_agent.insert((entry.agent, position));
         self.by_name.extend(entry.names.iter().map(|name| (*name, position)));
         self.entries[position as usize] = Some(Arc::clone(&entry));
-        Some(Change { before, after: Some(entry) })
+        Change { before, after: Some(entry) }
     }
 
     fn remove(&mut self, key: &str) -> Option<Change> {
@@ -145,6 +164,7 @@ impl Table {
         self.vacant.push(position);
         self.routed.remove(&position);
         self.by_key.remove(&(NameHash::of(key), position));
+        self.by_agent.remove(&(entry.agent, position));
         for name in &entry.names {
             self.by_name.remove(&(*name, position));
         }
@@ -202,6 +222,18 @@ mod tests {
             ..Update::default()
         });
         assert_eq!((keys(&table), applied.changes.len()), (["t2"].into(), 1));
+    }
+
+    #[test]
+    fn amending_changes_one_agents_endpoints_and_confirms_none() {
+        let mut table = Table::default();
+        table.apply(reset(vec![task(1, 1), task(2, 2), task(3, 2)], &[]));
+        table.apply(reset(vec![task(1, 1)], &["c-S2"]));
+        let counts = [(); 2].map(|()| table.amend("c-S2", |it| it.suspect = true).changes.len());
+        assert_eq!(counts, [2, 0]);
+        assert!(table.entries().all(|it| it.endpoint().suspect == (it.key() != "t1")));
+        table.apply(Update { settled_agents: vec!["c-S2".into()], ..Update::default() });
+        assert_eq!((keys(&table), table.by_agent.len()), (["t1"].into(), 1));
     }
 
     #[test]

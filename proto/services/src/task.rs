@@ -84,6 +84,7 @@ impl RunningTask<'_> {
         // A port that the task doesn't own could be the published one itself, and form a loop.
         if own.host_port != 0 && !self.ports.has(own.host_port.into()) {
             (own.published_ports, own.service_port) = (Vec::new(), 0);
+            own.loopback_ports.clear();
         }
         own
     }
@@ -148,6 +149,15 @@ impl RunningTask<'_> {
     fn networks(&self) -> impl Iterator<Item = &v1::NetworkInfo> {
         self.status.container_status.iter().flat_map(|it| &it.network_infos)
     }
+}
+
+/// The numbers of a task's ports with the label [`labels::PRIVATE`]. A mistyped value counts as `true`.
+pub fn private_ports(info: &v1::TaskInfo) -> impl Iterator<Item = u16> {
+    let ports = info.discovery.iter().flat_map(|it| &it.ports).flat_map(|it| &it.ports);
+    let is_private = |port: &&v1::Port| {
+        label(&port.labels, labels::PRIVATE).is_some_and(|it| it.trim() != "false")
+    };
+    ports.filter(is_private).filter_map(|port| u16::try_from(port.number()).ok())
 }
 
 fn pairs(labels: &Option<v1::Labels>) -> impl Iterator<Item = (&str, &str)> {

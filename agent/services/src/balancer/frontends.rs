@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use ipnet::Ipv4Net;
 use meros_proto::resources::Ranges;
+use meros_proto::services::FailedFrontend;
 use meros_services::Change;
+use meros_services::liveness::FAILED_MAX;
 use meros_services::routes::{Frontend, Host};
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -15,6 +17,7 @@ use tracing::{info, warn};
 use super::addresses::VirtualAddresses;
 use super::nftables::{Destination, Nftables};
 use super::pool::Pool;
+use super::probes::Backends;
 use super::proxy::Proxy;
 use super::routes::{ANY_PORT, Routes};
 use crate::flags::{Flags, LoadBalancer};
@@ -28,8 +31,8 @@ pub(crate) struct Balancer {
     addresses: VirtualAddresses,
     kernel: Option<Nftables>,
     proxies: BTreeMap<Frontend, Proxy>,
-    /// Frontends that couldn't be opened, and are tried again.
-    failed: BTreeSet<Frontend>,
+    /// Frontends that couldn't be opened, and why. They are tried again.
+    failed: BTreeMap<Frontend, String>,
 
     here: IpAddr,
     publish_address: Ipv4Addr,
@@ -62,7 +65,7 @@ impl Balancer {
             addresses: VirtualAddresses::new(range),
             kernel,
             proxies: BTreeMap::new(),
-            failed: BTreeSet::new(),
+            failed: BTreeMap::new(),
             here: agent.address.ip(),
             publish_address: agent.publish_address,
             offered_ports: agent.offered_ports.clone(),
@@ -95,12 +98,51 @@ impl Balancer {
     }
 
     pub(crate) fn retry(&mut self) {
-        self.update(self.failed.clone());
-        self.kernel.iter_mut().filter(|it| it.is_in_charge()).for_each(Nftables::commit);
+        self.refresh(self.failed.keys().cloned().collect());
+    }
+
+    /// What this host doesn't serve. Ports come before virtual addresses, for the case that not all fit.
+    pub(crate) fn failures(&self) -> Vec<FailedFrontend> {
+        let of_kernel =
+            self.kernel.as_ref().and_then(Nftables::failure).into_iter().flat_map(|cause| {
+                // The proxy that holds a port serves it, too.
+                let is_virtual =
+                    |it: &&Frontend| it.port != ANY_PORT && !self.proxies.contains_key(it);
+                let others = self.routes.frontends().filter(is_virtual);
+                others
+                    .filter(|it| !self.failed.contains_key(it))
+                    .map(move |frontend| (frontend, cause))
+            });
+        let all = self
+            .failed
+            .iter()
+            .rev()
+            .map(|(frontend, cause)| (frontend, cause.as_str()))
+            .chain(of_kernel);
+        let failure = |(frontend, cause): (&Frontend, &str)| FailedFrontend {
+            frontend: frontend.to_string(),
+            cause: cause.to_owned(),
+        };
+        all.take(FAILED_MAX).map(failure).collect()
+    }
+
+    /// The suspect backends that this host should try to connect to.
+    pub(crate) fn doubtful(&self) -> Backends {
+        self.routes.doubtful()
+    }
+
+    pub(crate) fn set_failing(&mut self, failing: Backends) {
+        let frontends = self.routes.set_failing(failing);
+        self.refresh(frontends);
     }
 
     pub(crate) fn stop(self, is_leaving: bool) {
         self.kernel.iter().filter(|it| is_leaving || it.is_unused()).for_each(Nftables::remove);
+    }
+
+    fn refresh(&mut self, frontends: BTreeSet<Frontend>) {
+        self.update(frontends);
+        self.kernel.iter_mut().filter(|it| it.is_in_charge()).for_each(Nftables::commit);
     }
 
     fn update(&mut self, frontends: BTreeSet<Frontend>) -> AddressChanges {
@@ -120,16 +162,18 @@ impl Balancer {
                     Some(*address).filter(|it| !self.addresses.range().contains(it))
                 }
                 Host::Agent => Some(self.publish_address),
+                Host::Loopback => Some(Ipv4Addr::LOCALHOST),
             };
             let opened = pool.map(|pool| self.open(frontend, address, pool));
             if !matches!(opened, Some(Ok(()))) {
                 self.close(frontend, address);
             }
             match opened {
-                Some(Err(error)) if self.failed.insert(frontend.clone()) => {
-                    warn!(%frontend, %error, "not balancing a port on this host; trying again");
+                Some(Err(error)) => {
+                    if self.failed.insert(frontend.clone(), cause(&error)).is_none() {
+                        warn!(%frontend, %error, "not balancing a port on this host; trying again");
+                    }
                 }
-                Some(Err(_)) => {}
                 Some(Ok(())) | None => _ = self.failed.remove(frontend),
             }
         }
@@ -155,7 +199,7 @@ impl Balancer {
             io::Error::other("--virtual-ip-range contains the given address, or is used up")
         })?;
         let is_proxied = match frontend.host {
-            Host::Agent if self.offered_ports.has(frontend.port.into()) => {
+            Host::Agent | Host::Loopback if self.offered_ports.has(frontend.port.into()) => {
                 return Err(io::Error::other("the agent offers this port to frameworks"));
             }
             Host::Address(_) if self.is_reserved(address) => {
@@ -165,7 +209,7 @@ impl Balancer {
                 return Err(io::Error::other("only nftables can serve a given address"));
             }
             // The socket keeps other programs from the port, and tells whether one has it.
-            Host::Agent => true,
+            Host::Agent | Host::Loopback => true,
             _ => self.kernel.is_none() && frontend.port != ANY_PORT,
         };
         match self.proxies.get(frontend) {
@@ -207,5 +251,16 @@ impl Balancer {
         let is_master =
             |master: &String| master.parse().is_ok_and(|it: SocketAddr| it.ip() == address);
         self.here == address || self.masters.borrow().iter().any(is_master)
+    }
+}
+
+/// Why a frontend can't be opened, for users.
+fn cause(error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => "another program listens on the port".to_owned(),
+        io::ErrorKind::PermissionDenied => {
+            "the agent isn't root, and can't open ports below 1024".to_owned()
+        }
+        _ => error.to_string(),
     }
 }

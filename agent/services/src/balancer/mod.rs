@@ -3,12 +3,13 @@
 //! Start at [`Balancer`]. `routes` knows the tasks behind each frontend, and a `pool` how connections
 //! are divided among them. `addresses` gives each service name an address. `nftables` lets the kernel
 //! forward, also while the agent is away. A `proxy` holds each published port, and forwards what the
-//! kernel doesn't.
+//! kernel doesn't. `probes` tell dead tasks from those that are only suspect.
 
 mod frontends;
 
 mod addresses;
 mod pool;
+pub(crate) mod probes;
 mod routes;
 
 mod nftables;
@@ -16,4 +17,4 @@ mod proxy;
 mod tools;
 
 pub(crate) use frontends::Balancer;
-pub use tools::{run_nft, turn_forwarding_on};
+pub use tools::run_nft;

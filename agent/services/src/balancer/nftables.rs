@@ -12,11 +12,13 @@ use std::sync::Arc;
 
 use ipnet::Ipv4Net;
 use meros_services::routes::Protocol;
+use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
 use super::pool::Pool;
 use super::routes::ANY_PORT;
 use super::tools::{self, MARK, run_nft};
+use crate::forwarding::from_containers;
 
 /// Devices that lead only to containers of this host. A name like Docker's `br-*` may also be the LAN's.
 const BRIDGES: [&str; 2] = ["meros*", "docker0"];
@@ -100,6 +102,11 @@ impl Nftables {
         self.status == Status::Failed
     }
 
+    /// Why the kernel lacks the current rules, for users.
+    pub(super) fn failure(&self) -> Option<&'static str> {
+        self.has_failed().then_some("nftables refused the rules; see the agent's log")
+    }
+
     /// Takes effect with the next commit. `None` removes the destination.
     pub(super) fn set(&mut self, destination: Destination, pool: Option<Arc<Pool>>) {
         let before = match &pool {
@@ -131,11 +138,19 @@ impl Nftables {
         if !is_updated {
             self.status = self.replace();
         }
+        let mut gone = BTreeSet::new();
         for (destination, old) in before.iter().filter(|it| it.0.protocol == Protocol::Udp) {
             let kept = self.pools.get(destination).map(|pool| BTreeSet::from_iter(&pool.slots));
             let old = BTreeSet::from_iter(old.iter().flat_map(|pool| &pool.slots));
-            old.difference(&kept.unwrap_or_default())
-                .for_each(|it| tools::forget_udp_flows(destination.port, **it));
+            gone.extend(
+                old.difference(&kept.unwrap_or_default()).map(|it| (destination.port, **it)),
+            );
+        }
+        if !gone.is_empty() {
+            // Each call reads the kernel's whole table of connections, and the next change must not wait for that.
+            spawn_blocking(|| {
+                gone.into_iter().for_each(|(port, backend)| tools::forget_udp_flows(port, backend));
+            });
         }
     }
 
@@ -232,7 +247,7 @@ impl Nftables {
                 reject += &format!("{key} @{chain} goto refuse\n");
             }
         }
-        let from_containers =
+        let of_containers =
             BRIDGES.map(|bridge| format!("iifname \"{bridge}\" masquerade\n")).concat();
         let to_containers = BRIDGES.map(|bridge| format!("oifname \"{bridge}\" accept\n")).concat();
         let from_here = if self.here.is_ipv4() {
@@ -240,8 +255,10 @@ impl Nftables {
         } else {
             String::new()
         };
+        let is_local = from_containers(self.here.ip());
         // Priority -110 comes before the rules for containers' host ports. The client's address is kept
         // wherever the replies pass this host anyway. What is still virtual after NAT has no backend.
+        // Other hosts could route the range of named addresses here, and reach what isn't published.
         format!(
             "add table {table}
             delete table {table}
@@ -252,12 +269,16 @@ impl Nftables {
                     {dispatch}
                     ip daddr {range} {mark} dnat to ip daddr map @containers
                 }}
-                chain incoming {{ type nat hook prerouting priority -110; jump dispatch; }}
+                chain incoming {{
+                    type nat hook prerouting priority -110
+                    ip daddr != {range} goto dispatch
+                    {is_local} goto dispatch
+                }}
                 chain own {{ type nat hook output priority -110; jump dispatch; }}
                 chain outgoing {{
                     type nat hook postrouting priority 90
                     ct mark & {MARK} == 0 accept
-                    {from_containers}{to_containers}{from_here}
+                    {of_containers}{to_containers}{from_here}
                     oifname != \"lo\" masquerade
                 }}
                 chain refuse {{ meta l4proto tcp reject with tcp reset; reject; }}

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use meros_proto::services::Endpoint;
+use meros_proto::services::{Endpoint, Port};
 use meros_services::Change;
 use meros_services::routes::{self, Frontend, Host, Protocol};
 
 use super::pool::{Backend, Pool};
+use super::probes::Backends;
 
 /// Stands for all ports of a named address that no task declares. They lead to a container on this
 /// host, since Compose files rarely list the ports that services use among each other.
@@ -19,11 +20,19 @@ pub(super) struct Routes {
     members: BTreeMap<Frontend, BTreeMap<(String, usize), Arc<Endpoint>>>,
     here: IpAddr,
     service_port_groups: Vec<String>,
+    /// The suspect backends that frontends can't spare.
+    doubtful: BTreeMap<Frontend, Vec<SocketAddr>>,
+    /// Those of them that this host can't connect to.
+    failing: Backends,
 }
+
+/// A backend, its port, and its task.
+type Member<'a> = (Backend<'a>, &'a Port, &'a Endpoint);
 
 impl Routes {
     pub(super) fn new(here: IpAddr, service_port_groups: Vec<String>) -> Self {
-        Self { members: BTreeMap::new(), here, service_port_groups }
+        let (doubtful, failing) = Default::default();
+        Self { members: BTreeMap::new(), here, service_port_groups, doubtful, failing }
     }
 
     /// Returns the frontends whose tasks changed.
@@ -49,7 +58,8 @@ impl Routes {
     }
 
     /// The usable backends; `None` if no task has the frontend.
-    pub(super) fn pool(&self, frontend: &Frontend) -> Option<Pool> {
+    pub(super) fn pool(&mut self, frontend: &Frontend) -> Option<Pool> {
+        self.doubtful.remove(frontend);
         let members = self.members.get(frontend)?.iter();
         let members = members.map(|((_, index), task)| (&**task, &task.ports[*index]));
         let usable = members.filter(|(task, port)| routes::is_usable(task, port));
@@ -61,18 +71,46 @@ impl Routes {
         }
         let mut reachable = Vec::from_iter(usable.filter_map(|(task, port)| {
             let address = routes::backend(task, port, Some(self.here))?;
-            Some((
-                Backend { key: &task.key, address, weight: port.weight },
-                port,
-                routes::is_local(task, self.here),
-            ))
+            Some((Backend { key: &task.key, address, weight: port.weight }, port, task))
         }));
-        if reachable.iter().any(|(_, port, is_local)| port.prefer_local && *is_local) {
-            reachable.retain(|(.., is_local)| *is_local);
+        let is_local = |(.., task): &Member<'_>| routes::is_local(task, self.here);
+        if reachable.iter().any(|member| member.1.prefer_local && is_local(member)) {
+            reachable.retain(is_local);
+        }
+        let is_suspect = |(.., task): &Member<'_>| routes::is_suspect(task, self.here);
+        let suspects =
+            Vec::from_iter(reachable.iter().filter(|it| is_suspect(it)).map(|it| it.0.address));
+        if routes::can_spare(suspects.len(), reachable.len()) {
+            reachable.retain(|member| !is_suspect(member));
+        } else if reachable.len() > 1 {
+            let answers = |it: &Member<'_>| {
+                !is_suspect(it) || !self.failing.contains(&(it.0.address, frontend.protocol))
+            };
+            if reachable.iter().any(answers) {
+                reachable.retain(answers);
+            }
+            self.doubtful.insert(frontend.clone(), suspects);
         }
         let has_affinity = reachable.iter().any(|(_, port, _)| port.client_affinity);
         let backends = Vec::from_iter(reachable.into_iter().map(|(backend, ..)| backend));
         Some(if has_affinity { Pool::with_affinity(&backends) } else { Pool::weighted(&backends) })
+    }
+
+    /// The backends whose use depends on [`Self::set_failing`].
+    pub(super) fn doubtful(&self) -> Backends {
+        let all = self.doubtful.iter();
+        all.flat_map(|(frontend, backends)| backends.iter().map(|it| (*it, frontend.protocol)))
+            .collect()
+    }
+
+    /// Returns the frontends whose pools may have changed.
+    pub(super) fn set_failing(&mut self, failing: Backends) -> BTreeSet<Frontend> {
+        self.failing = failing;
+        self.doubtful.keys().cloned().collect()
+    }
+
+    pub(super) fn frontends(&self) -> impl Iterator<Item = &Frontend> {
+        self.members.keys()
     }
 
     pub(super) fn has_host(&self, host: &Host) -> bool {
@@ -104,6 +142,34 @@ mod tests {
 
     use super::*;
     use crate::directory::tests::{HERE, SERVICE, task};
+
+    #[test]
+    fn suspects_are_avoided_while_half_remain_or_when_connections_to_them_fail() {
+        let frontend =
+            Frontend { host: Host::Named(SERVICE.into()), port: 80, protocol: Protocol::Tcp };
+        let at = |host: &u8| SocketAddr::from(([192, 0, 2, *host], 31_000));
+        // This host is the first.
+        let cases: [[&[u8]; 5]; 7] = [
+            [&[2, 3], &[3], &[], &[], &[2]],
+            [&[1, 2], &[1], &[], &[], &[1, 2]],
+            [&[2, 3, 4], &[3, 4], &[], &[3, 4], &[2, 3, 4]],
+            [&[2, 3, 4], &[3, 4], &[2, 4], &[3, 4], &[2, 3]],
+            [&[2, 3], &[2, 3], &[3], &[2, 3], &[2]],
+            [&[2, 3], &[2, 3], &[2, 3], &[2, 3], &[2, 3]],
+            [&[2], &[2], &[2], &[], &[2]],
+        ];
+        for case @ [hosts, suspects, failing, probed, used] in cases {
+            let (mut table, mut routes) = (Table::default(), Routes::new(HERE, Vec::new()));
+            let task = |host: &u8| Endpoint { suspect: suspects.contains(host), ..task(*host) };
+            let endpoints = hosts.iter().map(task).collect();
+            routes.apply(&table.apply(Update { endpoints, ..Update::default() }).changes);
+            let backends = |hosts: &[u8]| hosts.iter().map(|it| (at(it), Protocol::Tcp)).collect();
+            routes.set_failing(backends(failing));
+            let slots = routes.pool(&frontend).unwrap().slots;
+            assert_eq!(slots, Vec::from_iter(used.iter().map(at)), "{case:?}");
+            assert_eq!(routes.doubtful(), backends(probed), "{case:?}");
+        }
+    }
 
     #[test]
     fn a_pool_has_the_ready_tasks_that_its_options_allow() {

@@ -1,10 +1,11 @@
 //! The host's programs for packet rules: `nft`, and `iptables` and `conntrack` where they exist.
 //! Everything here blocks.
 
-use std::fs;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
+
+use crate::forwarding::{release_forwarding, turn_forwarding_on};
 
 /// The bit of the connection mark that balanced connections have.
 pub(super) const MARK: &str = "0x2000";
@@ -49,21 +50,10 @@ pub(super) fn allow_forwarding(table: &str) -> io::Result<()> {
     turn_forwarding_on()
 }
 
-/// Writes only if it is off, since the setting is read-only in many containers.
-///
-/// # Errors
-/// It is off, and can't be changed.
-pub fn turn_forwarding_on() -> io::Result<()> {
-    const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
-    match fs::read(FORWARDING)?.starts_with(b"1") {
-        true => Ok(()),
-        false => fs::write(FORWARDING, "1"),
-    }
-}
-
-/// Removes the rule of iptables. The host keeps forwarding, since others may rely on it by now.
+/// Undoes [`allow_forwarding`], once the table is gone.
 pub(super) fn revoke_forwarding(table: &str) {
     forwarding_rule("--delete", table);
+    release_forwarding();
 }
 
 /// Makes the kernel choose a backend again for the UDP flows that went to one that is gone.

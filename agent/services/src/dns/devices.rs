@@ -41,8 +41,16 @@ pub(super) fn subnets(is_wanted: impl Fn(&str) -> bool) -> impl Iterator<Item = 
     })
 }
 
+/// The device that has an address.
+pub(crate) fn with_address(address: IpAddr) -> Option<String> {
+    let has_it = |it: &nix::ifaddrs::InterfaceAddress| {
+        it.address.and_then(|it| Some(it.as_sockaddr_in()?.ip())).is_some_and(|it| it == address)
+    };
+    Some(nix::ifaddrs::getifaddrs().ok()?.find(has_it)?.interface_name)
+}
+
 /// Bridges with other names may lead to other hosts.
-fn is_docker_network(device: &str) -> bool {
+pub(crate) fn is_docker_network(device: &str) -> bool {
     let id = device.strip_prefix("br-").unwrap_or_default();
     id.len() == 12 && id.bytes().all(|digit| digit.is_ascii_hexdigit())
 }

@@ -5,7 +5,7 @@
 
 mod resolver;
 
-mod devices;
+pub(crate) mod devices;
 mod forwarder;
 mod listener;
 mod zones;

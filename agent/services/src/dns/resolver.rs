@@ -17,6 +17,7 @@ use super::listener::{self, Server};
 use super::zones::Zones;
 use crate::directory::Directory;
 use crate::flags::{DnsForTasks, Flags};
+use crate::private_ports::PrivatePorts;
 use crate::run::AgentContext;
 use crate::subscription::Masters;
 
@@ -33,6 +34,7 @@ struct Shared {
     /// Of the agent that serves.
     directory: Mutex<Option<Arc<Directory>>>,
     sockets: Mutex<Option<Sockets>>,
+    private_ports: PrivatePorts,
 }
 
 struct Sockets {
@@ -73,6 +75,11 @@ impl Resolver {
     /// The address at which this host balances the service of this full name.
     pub fn virtual_address(&self, name: &str) -> Option<Ipv4Addr> {
         self.directory().as_ref()?.virtual_address(name)
+    }
+
+    /// Those of all agents that share it.
+    pub fn private_ports(&self) -> &PrivatePorts {
+        &self.0.private_ports
     }
 
     /// Whether the caller is the first of the agents that share it.

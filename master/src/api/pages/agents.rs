@@ -10,7 +10,7 @@ use meros_web::{Page, cells, facts, show};
 use serde_json::json;
 
 use super::context::{Context, framework_link, operator_call, short_id, size};
-use super::tasks;
+use super::{ports, tasks};
 
 const STATES: &[&str] = &[
     "active",
@@ -118,6 +118,7 @@ pub(super) fn show(cx: &Context) -> Page {
             registered.is_none_or(|it| !it.connected) && may(Action::MarkAgentGone),
             call("Mark as gone", "mark_agent_gone").warn(gone),
         )
+        .with(ports::of_agent(cx, id))
         .with(show::list(registered.map(|agent| summary(cx, agent))))
         .with(tasks::rows(
             cx,

@@ -8,6 +8,7 @@ use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::ids::{AgentId, TaskId};
 use meros_proto::resources::Resources;
+use meros_services::liveness::Report;
 use meros_web::{Button, Link, Search, Table, show};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
@@ -42,6 +43,11 @@ impl Context {
     /// Asks the core for what the snapshot lacks. Blocks the page's thread.
     pub(super) fn ask(&self, input: impl FnOnce(ReplyTo) -> Input) -> Option<Answer> {
         self.runtime.block_on(self.api.ask(false, input)).ok()
+    }
+
+    /// The agents' latest heartbeats. Blocks the page's thread.
+    pub(super) fn reports(&self) -> Vec<Report> {
+        self.runtime.block_on(self.api.endpoints.reports())
     }
 
     /// The id of the object that the page is about.

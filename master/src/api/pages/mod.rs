@@ -8,6 +8,7 @@ mod frameworks;
 mod maintenance;
 mod masters;
 mod overview;
+mod ports;
 mod roles;
 mod sandbox;
 mod tasks;

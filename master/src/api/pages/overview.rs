@@ -9,7 +9,7 @@ use meros_proto::v1::TaskState;
 use meros_web::{Link, Page, cells, show, url};
 
 use super::context::Context;
-use super::{agents, frameworks, tasks};
+use super::{agents, frameworks, ports, tasks};
 
 const FAILURES_SHOWN: usize = 5;
 
@@ -41,6 +41,7 @@ pub(super) fn show(cx: &Context) -> Page {
                 }
             }
         })
+        .with(ports::of_cluster(cx))
         .with(html! { div.cards { @for card in cards { (card) } } })
         .with(frameworks::rows(cx, frameworks::table(cx), current.collect()))
         .with(failures(cx))

@@ -92,6 +92,9 @@ pub(super) fn show(cx: &Context) -> Page {
     Page::within("Tasks", name(task))
         .state(&show::task_state(task.state))
         .script("task.js")
+        .with(show::list(
+            is_running.then(|| super::ports::of_task(cx, task, &info, &framework.spec.name)),
+        ))
         .with(facts![
             ("Framework", framework_link(framework)),
             ("Agent", cx.agent_link(&task.agent)),

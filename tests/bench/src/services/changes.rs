@@ -67,6 +67,7 @@ pub(super) async fn fan_out(
         let request = WatchRequest {
             filter: Some(Filter::default()),
             names: (0..FAN_OUTS).map(|n| format!("all{n}.marathon.mesos.")).collect(),
+            ..WatchRequest::default()
         };
         let mut updates = client.watch(stream::iter([request])).await?.into_inner();
         updates.message().await?;

@@ -7,11 +7,12 @@ use std::net::Ipv4Addr;
 use std::os::fd::{AsFd, OwnedFd};
 
 use ipnet::Ipv4Net;
+use meros_agent_services::release_forwarding;
 use meros_images::Digest;
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 use tracing::{info, warn};
 
-use super::nat::Nat;
+use super::nat::{Access, Nat};
 use super::netlink::Netlink;
 use crate::containerizer::request::PortMapping;
 use crate::containerizer::state::State;
@@ -26,7 +27,7 @@ pub(super) struct Bridge {
     /// Of the device and of the nftables table.
     name: String,
     subnet: Option<Ipv4Net>,
-    publish_address: Ipv4Addr,
+    access: Access,
     /// The device's own address and its index, once it exists.
     device: Option<(Ipv4Net, u32)>,
     nat: Option<Nat>,
@@ -47,14 +48,14 @@ impl Bridge {
         instance: &str,
         network: &str,
         subnet: Option<Ipv4Net>,
-        publish_address: Ipv4Addr,
+        access: Access,
     ) -> Self {
         let name =
             format!("meros{}", &Digest::of(format!("{instance}/{network}").as_bytes()).hex()[..10]);
         Self {
             name,
             subnet,
-            publish_address,
+            access,
             device: None,
             nat: None,
             used: BTreeSet::new(),
@@ -90,6 +91,10 @@ impl Bridge {
         self.device.map(|(gateway, _)| gateway)
     }
 
+    pub(super) fn has_nat(&self) -> bool {
+        self.nat.is_some()
+    }
+
     /// False if the kernel can't forward the ports.
     pub(super) fn publish(&mut self, address: Ipv4Addr, ports: &[PortMapping]) -> io::Result<bool> {
         self.nat.as_mut().map_or(Ok(false), |nat| nat.publish(address, ports).map(|()| true))
@@ -110,7 +115,9 @@ impl Bridge {
         let Ok(index) = nix::net::if_::if_nametoindex(&*self.name) else { return Ok(()) };
         (self.device, self.nat) = (None, None);
         Nat::remove(&self.name);
-        Netlink::open()?.delete_link(index)
+        Netlink::open()?.delete_link(index)?;
+        release_forwarding();
+        Ok(())
     }
 
     /// Completes what exists.
@@ -129,7 +136,7 @@ impl Bridge {
             .or_else(|_| netlink.add_bridge(&self.name, gateway.addr()))?;
         netlink.add_address(index, gateway)?;
         host.unlock()?;
-        self.nat = Nat::create(&self.name, subnet, self.publish_address, members)
+        self.nat = Nat::create(&self.name, subnet, self.access, members)
             .inspect_err(|error| warn!(%error, "no NAT: bridged containers reach only this host, and the agent forwards their ports"))
             .ok();
         info!(bridge = self.name, %subnet, "container network ready");

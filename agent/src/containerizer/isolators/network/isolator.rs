@@ -9,6 +9,7 @@ use meros_agent_services::Resolver;
 use tracing::warn;
 
 use super::bridge::Bridge;
+use super::nat::Access;
 use super::proxy::PortProxy;
 use crate::containerizer::config::ContainerizerConfig;
 use crate::containerizer::isolators::isolator::{Container, Isolator, Plan};
@@ -32,7 +33,13 @@ impl Networks {
             .into_iter()
             .chain(config.flags.container_networks.clone());
         let bridges = all.map(|(name, subnet)| {
-            (name.clone(), Mutex::new(Bridge::new(instance, &name, subnet, publish_address)))
+            let is_routed = match &config.flags.routed_networks {
+                Some(routed) => routed.contains(&name),
+                // Other hosts are given the addresses of containers on all but this one.
+                None => name != Network::DEFAULT_BRIDGE,
+            };
+            let access = Access { publish_address, is_routed };
+            (name.clone(), Mutex::new(Bridge::new(instance, &name, subnet, access)))
         });
         Self { bridges: bridges.collect(), publish_address, resolver: config.resolver.clone() }
     }
@@ -53,6 +60,11 @@ impl Networks {
             let endpoint = bridge.allocate(wanted)?;
             (plan.state.bridge, plan.state.address) =
                 (Some(name.to_owned()), Some(endpoint.address.addr()));
+            // Without nftables there is no NAT either, and the proxy checks its clients.
+            if let (Err(error), true) = (self.resolver.private_ports().enforce(), bridge.has_nat())
+            {
+                return Err(io::Error::other(format!("close private ports: {error}")));
+            }
             plan.state.is_proxied = !bridge.publish(endpoint.address.addr(), &plan.state.ports)?;
             plan.name_server = bridge.gateway().and_then(|it| self.resolver.on_bridge(it));
             drop(bridge);
@@ -76,12 +88,10 @@ impl Networks {
             }
             let proxy =
                 PortProxy::bind((self.publish_address, *host).into(), Arc::clone(live), *container);
+            let proxy = proxy
+                .map_err(|error| io::Error::other(format!("listen on port {host}: {error}")))?;
             // It ends with the container.
-            tokio::spawn(
-                proxy
-                    .map_err(|error| io::Error::other(format!("listen on port {host}: {error}")))?
-                    .run(),
-            );
+            tokio::spawn(proxy.guarded_by(self.resolver.private_ports().clone()).run());
         }
         Ok(())
     }

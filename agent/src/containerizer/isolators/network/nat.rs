@@ -11,6 +11,15 @@ use meros_agent_services::{run_nft, turn_forwarding_on};
 use crate::containerizer::request::PortMapping;
 use crate::containerizer::state::State;
 
+/// How other hosts reach the containers of a bridge.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Access {
+    /// Where their ports are published.
+    pub(super) publish_address: Ipv4Addr,
+    /// Whether hosts with a route to the subnet reach all of their ports.
+    pub(super) is_routed: bool,
+}
+
 #[derive(Debug)]
 pub(super) struct Nat {
     table: String,
@@ -23,7 +32,7 @@ impl Nat {
     pub(super) fn create(
         bridge: &str,
         subnet: Ipv4Net,
-        publish_address: Ipv4Addr,
+        Access { publish_address, is_routed }: Access,
         members: &[&State],
     ) -> io::Result<Self> {
         let local = match publish_address {
@@ -31,6 +40,7 @@ impl Nat {
             address => format!("ip daddr {address}"),
         };
         let forward = format!("{local} dnat ip to meta l4proto . th dport map @ports");
+        let unasked = if is_routed { "accept" } else { "drop" };
         let mut script = format!(
             "add table ip {bridge}
             delete table ip {bridge}
@@ -40,6 +50,15 @@ impl Nat {
                     type filter hook prerouting priority -300
                     iifname {bridge} ip daddr 127.0.0.0/8 drop
                     iifname {bridge} ip saddr 127.0.0.0/8 drop
+                }}
+                chain forwarded {{
+                    type filter hook forward priority 10
+                    oifname != {bridge} accept
+                    ct state established,related accept
+                    ct status dnat accept
+                    iifname \"meros*\" accept
+                    iifname docker0 accept
+                    {unasked}
                 }}
                 chain incoming {{ type nat hook prerouting priority -100; ip daddr != 127.0.0.0/8 {forward}; }}
                 chain own {{ type nat hook output priority -100; {forward}; }}

@@ -6,6 +6,7 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_agent_services::PrivatePorts;
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use rustix::thread::{ThreadNameSpaceType, move_into_thread_name_spaces};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -23,6 +24,7 @@ pub(crate) struct PortProxy {
     listener: TcpListener,
     container: Arc<LiveContainer>,
     port: u16,
+    private_ports: PrivatePorts,
 }
 
 impl PortProxy {
@@ -33,7 +35,13 @@ impl PortProxy {
     ) -> io::Result<Self> {
         let listener = std::net::TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
-        Ok(Self { listener: TcpListener::from_std(listener)?, container, port })
+        let (listener, private_ports) = (TcpListener::from_std(listener)?, PrivatePorts::default());
+        Ok(Self { listener, container, port, private_ports })
+    }
+
+    /// Closes the connections of strangers if its port is a private one.
+    pub(super) fn guarded_by(self, private_ports: PrivatePorts) -> Self {
+        Self { private_ports, ..self }
     }
 
     pub(crate) fn address(&self) -> io::Result<SocketAddr> {
@@ -43,11 +51,13 @@ impl PortProxy {
     /// Returns when the container has ended.
     pub(crate) async fn run(self) {
         let mut connections = JoinSet::new();
+        let Ok(own) = self.address() else { return };
         loop {
             tokio::select! {
                 _ = self.container.end.wait() => return connections.detach_all(),
                 Some(_) = connections.join_next() => {}
                 accepted = self.listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
+                    Ok((_, peer)) if !self.private_ports.admits(own.port(), peer.ip()) => {}
                     Ok((client, _)) => _ = connections.spawn(forward(client, Arc::clone(&self.container), self.port)),
                     Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
                 },

@@ -1,0 +1,148 @@
+//! Turns IP forwarding on without making the host a router. Everything here blocks.
+//!
+//! A host that forwarded before is left alone. Otherwise one nftables table, which all agents of the host
+//! share, drops what neither comes from containers, nor is an answer, nor was translated.
+//!
+//! That Meros turned forwarding on is noted in the kernel's [`NOTE`]. It lasts exactly as long as the setting,
+//! unlike a file or the table.
+
+use std::fs::{self, File};
+use std::io;
+use std::net::IpAddr;
+use std::process::{Command, Stdio};
+
+use tracing::info;
+
+use crate::balancer::run_nft;
+use crate::dns::devices;
+
+const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
+const DEVICE_SETTINGS: &str = "/proc/sys/net/ipv4/conf";
+/// A number without a meaning to the kernel. Ours is [`OURS`] plus the highest index of a device at the time.
+const NOTE: &str = "/proc/sys/net/ipv4/conf/lo/tag";
+const OURS: u32 = 0x4d00_0000;
+const INDEX_MASK: u32 = 0x00ff_ffff;
+const TABLE: &str = "ip meros_forwarding";
+/// How the bridges of Meros, Docker, Podman, CNI, libvirt, LXC, LXD and Incus begin.
+const GUEST_BRIDGES: [&str; 8] =
+    ["meros", "docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr"];
+
+/// Call it after creating the table that needs forwarding. Writes only if it is off, since the setting is
+/// read-only in many containers.
+///
+/// # Errors
+/// It is off, and can't be changed or guarded.
+pub fn turn_forwarding_on() -> io::Result<()> {
+    let _turn = take_turn()?;
+    let (is_on, devices) = (is_on(FORWARDING), devices()?);
+    let forwards =
+        |(_, name): &(u32, String)| self::is_on(&format!("{DEVICE_SETTINGS}/{name}/forwarding"));
+    let newest = match noted() {
+        None if is_on => return Ok(()),
+        None if devices.iter().any(forwards) => return fs::write(FORWARDING, "1"),
+        Some(newest) if is_on => newest,
+        _ => devices.iter().map(|(index, _)| *index).max().unwrap_or(0).min(INDEX_MASK),
+    };
+    if !is_on || run_nft(&["--check"], &format!("flush chain {TABLE} forwarded\n")).is_err() {
+        let older = devices.iter().filter(|(index, _)| *index <= newest).map(|(_, name)| &**name);
+        run_nft(&[], &guard(older.filter(|name| !is_for_guests(name) && !is_veth(name))))?;
+    }
+    if !is_on {
+        fs::write(NOTE, (OURS | newest).to_string())?;
+        fs::write(FORWARDING, "1")?;
+        info!(table = TABLE, "turned IP forwarding on, only for containers and published ports");
+    }
+    Ok(())
+}
+
+/// Call it after removing such a table. Turns forwarding off again if Meros turned it on, unless another
+/// agent, or a program that has come since, may rely on it.
+pub fn release_forwarding() {
+    let (Ok(_turn), Some(newest), Ok(devices)) = (take_turn(), noted(), devices()) else { return };
+    let may_rely =
+        |(index, name): &(u32, String)| is_for_guests(name) || (*index > newest && !is_veth(name));
+    if devices.iter().any(may_rely) || may_have_balancer() {
+        return;
+    }
+    if fs::write(FORWARDING, "0").and_then(|()| fs::write(NOTE, "0")).is_ok() {
+        // Somebody may have flushed it.
+        let _ = run_nft(&[], &format!("delete table {TABLE}\n"));
+    }
+}
+
+/// Matches packets of this host's containers: from a bridge, unless that has the agent's address `here`.
+pub(crate) fn from_containers(here: IpAddr) -> String {
+    // An address's label may be `DEVICE:ALIAS`.
+    let own = devices::with_address(here).and_then(|label| quoted(label.split(':').next()?));
+    format!(
+        "meta iifkind \"bridge\"{}",
+        own.map(|it| format!(" iifname != {it}")).unwrap_or_default()
+    )
+}
+
+/// `closed` are devices that may lead to other hosts. A bridge that is created later is taken for one of guests.
+fn guard<'a>(closed: impl Iterator<Item = &'a str>) -> String {
+    let closed = Vec::from_iter(closed.filter_map(quoted));
+    let pairs = Vec::from_iter(closed.iter().map(|name| format!("{name} . {name}"))).join(", ");
+    let closed = closed.join(", ");
+    // With br_netfilter, frames that only cross a bridge pass this hook, too. The table of each of our bridges
+    // decides who reaches its containers.
+    format!(
+        "add table {TABLE}
+        delete table {TABLE}
+        table {TABLE} {{
+            chain forwarded {{
+                type filter hook forward priority 10; policy drop
+                ct state established,related accept
+                ct status dnat accept
+                meta iifkind \"bridge\" iifname != {{ {closed} }} accept
+                meta iifkind \"bridge\" iifname . oifname {{ {pairs} }} accept
+                oifname \"meros*\" accept
+            }}
+        }}\n"
+    )
+}
+
+/// `None` if nft can't read the name.
+fn quoted(device: &str) -> Option<String> {
+    (!device.contains(['"', '\\', '*'])).then(|| format!("\"{device}\""))
+}
+
+fn is_for_guests(device: &str) -> bool {
+    GUEST_BRIDGES.iter().any(|start| device.starts_with(start))
+        || devices::is_docker_network(device)
+}
+
+/// The host's end of a container's link. It stays for a moment after its container.
+fn is_veth(device: &str) -> bool {
+    device.starts_with("veth")
+}
+
+fn may_have_balancer() -> bool {
+    let listed = Command::new("nft").args(["list", "tables"]).stdin(Stdio::null()).output();
+    !listed.is_ok_and(|it| {
+        it.status.success() && !String::from_utf8_lossy(&it.stdout).contains("meros_services")
+    })
+}
+
+fn noted() -> Option<u32> {
+    let number: u32 = fs::read_to_string(NOTE).ok()?.trim().parse().ok()?;
+    (number & !INDEX_MASK == OURS).then_some(number & INDEX_MASK)
+}
+
+fn is_on(setting: &str) -> bool {
+    fs::read(setting).is_ok_and(|value| value.starts_with(b"1"))
+}
+
+/// Indexes and names. The kernel counts indexes up.
+fn devices() -> io::Result<Vec<(u32, String)>> {
+    let all = nix::net::if_::if_nameindex()?;
+    Ok(all.iter().map(|it| (it.index(), it.name().to_string_lossy().into_owned())).collect())
+}
+
+/// Agents of one host take turns until the file is dropped.
+fn take_turn() -> io::Result<File> {
+    let namespace = File::open("/proc/thread-self/ns/net")?;
+    namespace.lock()?;
+    Ok(namespace)
+}
