@@ -11,6 +11,7 @@ mod listening;
 mod mounts;
 pub(super) mod pods;
 pub(super) mod ports;
+mod published;
 pub(super) mod removal;
 mod rollback;
 mod run;
@@ -170,7 +171,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
             show::run(&Api::marathon(&cluster.marathon), &id, format).await
         }
         Verb::Why { id, listing: Listing { cluster, format, .. } } => {
-            why::run(&Api::marathon(&cluster.marathon), &id, format).await
+            why::run(&cluster, &id, format).await
         }
         Verb::Rollback { id, change } => rollback::run(&change.app_id(&id).await?, change).await,
         Verb::Scale { id, instances, change } => {

@@ -1,39 +1,111 @@
 //! `meros services`: the virtual addresses, published ports and service ports, with their tasks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
 use super::app_state::{items, text};
 use super::listing::Listing;
 use super::table::Table;
+use super::tasks::in_task_id;
+use super::terminal::escape;
 use super::{Api, Failure};
+
+/// The most agents that a line names for one cause.
+const NAMED_MAX: usize = 5;
+
+/// The master's answer to `/services`. Earlier releases have no reports of agents in it.
+pub(super) struct Services(Value);
+
+impl Services {
+    pub(super) async fn read(master: &Api) -> Result<Self, Failure> {
+        master.get("/services").await.map(Self)
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Value> {
+        items(&self.0["services"])
+    }
+
+    /// The first of the agents that have a load balancer.
+    pub(super) fn balancers(&self) -> impl Iterator<Item = &Value> {
+        items(&self.0["balancers"])
+    }
+
+    pub(super) fn is_open_nowhere(&self, service: &Value) -> bool {
+        service["failed_agents"] != 0 && self.open_on(service) == Some(0)
+    }
+
+    /// What is wrong with the ports and virtual addresses of an app or pod.
+    pub(super) fn problems_of(&self, app: &str) -> Vec<String> {
+        let mut lines = Vec::new();
+        for service in self.all().filter(|service| leads_to(service, app)) {
+            lines.extend(problem(service));
+            let others = items(&service["backends"]).filter(|it| !is_of(it, app));
+            let others = list(others.map(|backend| text(&backend["name"])));
+            if !others.is_empty() {
+                lines.push(format!("{} also leads to tasks of {others}", address(service)));
+            }
+        }
+        lines
+    }
+
+    fn open_on(&self, service: &Value) -> Option<u64> {
+        Some(
+            self.0["balancing_agents"].as_u64()?.saturating_sub(service["failed_agents"].as_u64()?),
+        )
+    }
+}
+
+/// Whether tasks of an app or pod are behind a service.
+pub(super) fn leads_to(service: &Value, app: &str) -> bool {
+    items(&service["backends"]).any(|backend| is_of(backend, app))
+}
+
+/// Names the agents that couldn't open a service, and why.
+pub(super) fn problem(service: &Value) -> Option<String> {
+    let mut agents = BTreeMap::<&str, Vec<&str>>::new();
+    for failure in items(&service["failures"]) {
+        let host = text(&failure["agent"]).rsplit_once(':').map_or("", |(host, _)| host);
+        agents.entry(text(&failure["cause"])).or_default().push(host);
+    }
+    let named: usize = agents.values().map(|hosts| hosts.len().min(NAMED_MAX)).sum();
+    let causes = agents
+        .iter()
+        .map(|(cause, hosts)| format!("{}: {cause}", list(hosts.iter().copied().take(NAMED_MAX))));
+    let mut line =
+        format!("{} isn't open on {}", address(service), Vec::from_iter(causes).join("; on "));
+    match service["failed_agents"].as_u64()?.saturating_sub(named as u64) {
+        0 => {}
+        more => line += &format!("; nor on {more} more"),
+    }
+    (named > 0).then_some(line)
+}
 
 /// Prints the list.
 pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
-    let answer = Api::master(&listing.cluster.master).get::<Value>("/services").await?;
+    let services = Services::read(&Api::master(&listing.cluster.master)).await?;
     if listing.format.is_data() {
-        listing.format.print(&answer["services"]);
+        listing.format.print(&services.0["services"]);
         return Ok(());
     }
     let mut table =
         Table::new(&["ADDRESS", "ON", "READY", "TASKS"]).wide(listing.format, &["BACKENDS"]);
-    for service in items(&answer["services"]) {
+    for service in services.all() {
         let backends = || items(&service["backends"]);
-        let ready = || backends().filter(|backend| backend["ready"] == true);
+        let ready =
+            || backends().filter(|backend| backend["ready"] == true && backend["suspect"] != true);
         let groups = list(backends().flat_map(|backend| items(&backend["groups"])).map(text));
         let agents = match backends().all(|backend| backend["groups"].is_array()) {
             true if groups.is_empty() => "group *".to_owned(),
             true => format!("group {groups}"),
-            false => "all agents".to_owned(),
+            false if services.is_open_nowhere(service) => "no agent".to_owned(),
+            false => match (services.open_on(service), service["failed_agents"].as_u64()) {
+                (Some(open), Some(failed @ 1..)) => format!("{open} of {} agents", open + failed),
+                _ => "all agents".to_owned(),
+            },
         };
         table.row(vec![
-            format!(
-                "{}:{}/{}",
-                text(&service["host"]),
-                service["port"],
-                text(&service["protocol"])
-            ),
+            address(service),
             agents,
             format!("{}/{}", ready().count(), backends().count()),
             list(backends().map(|backend| text(&backend["name"]))),
@@ -41,7 +113,19 @@ pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
         ]);
     }
     table.print("no services: no running task has a VIP label, a published port or a service port");
+    for line in services.all().filter_map(problem) {
+        errln!("warning: {}", escape(&line));
+    }
     Ok(())
+}
+
+fn address(service: &Value) -> String {
+    format!("{}:{}/{}", text(&service["host"]), service["port"], text(&service["protocol"]))
+}
+
+fn is_of(backend: &Value, app: &str) -> bool {
+    let rest = text(&backend["task_id"]).strip_prefix(&in_task_id(app));
+    rest.is_some_and(|rest| rest.starts_with(".instance-"))
 }
 
 fn list<'a>(items: impl Iterator<Item = &'a str>) -> String {

@@ -6,6 +6,7 @@ use meros_proto::spans;
 use meros_sdk::http::Method;
 use serde_json::Value;
 
+use super::published::{PublishedPorts, REPORT_DELAY};
 use crate::ops::app_state::text;
 use crate::ops::deployment::{Follower, Progress};
 use crate::ops::{Api, Cluster, Confirmation, Failure, Format};
@@ -86,6 +87,15 @@ impl Change {
         // Always sent, since DELETE defaults to true.
         let path =
             format!("{path}{}force={}", if path.contains('?') { '&' } else { '?' }, self.force);
+        let is_removal = method == Method::DELETE && !path.starts_with("/v2/deployments");
+        let (kept, sent) =
+            (if is_removal { &[][..] } else { &apps }, body.as_ref().unwrap_or(&Value::Null));
+        let ports = PublishedPorts::of(&self.cluster, kept, sent, self.confirmation).await?;
+        match ports.check_free(&marathon).await {
+            // The program that has the port may be about to be stopped.
+            Err(failure) if self.no_wait => errln!("warning: {failure}"),
+            result => result?,
+        }
         let shown = if self.format.is_data() { Progress::Silent } else { Progress::Shown };
         let follower = match self.no_wait {
             true => None,
@@ -111,20 +121,35 @@ impl Change {
         };
         let waiting = async {
             if !follower.follow(&marathon, id).await? {
-                return Ok(());
+                return Ok(false);
             }
-            let is_removal = method == Method::DELETE && !path.starts_with("/v2/deployments");
             if !is_removal {
                 follower.verify(&marathon, text(&answer["version"]), self.monitor).await?;
             }
-            follower.say_done(id);
-            Ok(())
+            if !ports.is_empty() {
+                tokio::time::sleep(REPORT_DELAY.saturating_sub(self.monitor)).await;
+            }
+            Ok(true)
+        };
+        let waiting = async {
+            tokio::select! {
+                result = waiting => result,
+                failure = ports.until_failure() => Err(failure),
+            }
         };
         let limit = self.timeout.unwrap_or(Duration::MAX);
         let result =
             tokio::time::timeout(limit, crate::output::with_progress("deploying", waiting)).await;
-        result.map_err(|_| {
+        let is_done = result.map_err(|_| {
             follower.giving_up(&format!("not as requested after {}", spans::text(limit)))
-        })?
+        })??;
+        if is_done {
+            let addresses = crate::output::with_progress("checking ports", ports.verify()).await?;
+            follower.say_done(id);
+            for line in addresses.iter().filter(|_| !self.format.is_data()) {
+                outln!("{line}");
+            }
+        }
+        Ok(())
     }
 }

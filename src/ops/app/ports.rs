@@ -3,14 +3,13 @@
 use std::fmt;
 use std::ops::RangeInclusive;
 
+use meros_services::labels::{PRIVATE, PUBLISH, PUBLISH_LOCAL};
 use serde_json::{Value, json};
 
 use super::draft::{Draft, push};
 use crate::ops::Failure;
 use crate::ops::app_state::{items, text};
 
-/// The label of a port that lists the ports on which all agents answer for it.
-pub(crate) const PUBLISH: &str = "MEROS_PUBLISH";
 /// The ports that agents offer to frameworks by default, and therefore don't publish.
 pub(crate) const OFFERED: RangeInclusive<u16> = 31_000..=32_000;
 /// Each port of a range takes a port of the agent and a service port.
@@ -40,9 +39,11 @@ enum Mode {
     Ingress,
     /// On the agent of each instance.
     Host,
+    /// On the 127.0.0.1 of all agents. Without a published port, only for the cluster's own hosts.
+    Private,
 }
 
-/// Parses `[HOST:]TARGET[/PROTOCOL]` or `published=HOST,target=TARGET,protocol=PROTOCOL,mode=MODE`.
+/// Parses `[[127.0.0.1:]HOST:]TARGET[/PROTOCOL]` or `published=HOST,target=TARGET,protocol=PROTOCOL,mode=MODE`.
 ///
 /// # Errors
 /// Neither of these, or something that can't be done.
@@ -54,14 +55,20 @@ pub(crate) fn published(text: &str) -> Result<Published, String> {
 fn short(text: &str) -> Result<Vec<Port>, String> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     let protocol = protocol_of(protocol)?;
+    let (ports, mode) = match ports.strip_prefix("127.0.0.1:") {
+        Some(rest) if rest.contains(':') => (rest, Some(Mode::Private)),
+        _ => (ports, None),
+    };
     let (host, target) = match ports.rsplit_once(':') {
         None => (None, ports),
         Some((host, _)) if host.contains(':') => {
-            return Err("an address can't be chosen: use HOST_PORT:PORT".to_owned());
+            return Err(
+                "an address can't be chosen, except 127.0.0.1: use HOST_PORT:PORT".to_owned()
+            );
         }
         Some((host, target)) => (Some(host), target),
     };
-    pair(host.filter(|host| !host.is_empty()), target, protocol, None)
+    pair(host.filter(|host| !host.is_empty()), target, protocol, mode)
 }
 
 fn long(text: &str) -> Result<Vec<Port>, String> {
@@ -144,6 +151,12 @@ impl Published {
         Ok(())
     }
 
+    /// The same ports, closed to hosts outside the cluster.
+    pub(crate) fn private(mut self) -> Self {
+        self.ports.iter_mut().for_each(|port| port.mode = Some(Mode::Private));
+        self
+    }
+
     /// Adds the ports to an app that has a network of its own, because of `option`.
     pub(crate) fn add_mappings(&self, draft: &mut Draft, option: &str) -> Result<(), String> {
         self.ports.iter().try_for_each(|port| port.add_mapping(draft, option))
@@ -152,7 +165,16 @@ impl Published {
 
 /// The ports on which all agents answer for a port mapping.
 pub(crate) fn ingress_ports(mapping: &Value) -> impl Iterator<Item = &str> {
-    text(&mapping["labels"][PUBLISH]).split(',').map(str::trim).filter(|port| !port.is_empty())
+    listed(mapping, PUBLISH)
+}
+
+/// The same for their 127.0.0.1.
+pub(crate) fn local_ports(mapping: &Value) -> impl Iterator<Item = &str> {
+    listed(mapping, PUBLISH_LOCAL)
+}
+
+fn listed<'a>(mapping: &'a Value, label: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    text(&mapping["labels"][label]).split(',').map(str::trim).filter(|port| !port.is_empty())
 }
 
 fn has_protocol(mapping: &Value, protocol: &str) -> bool {
@@ -184,10 +206,20 @@ impl Port {
         if target != 0 && mapping["labels"]["VIP_0"].is_null() {
             mapping["labels"]["VIP_0"] = address.into();
         }
+        // A port is private as long as nothing asks for a public one.
+        let is_private = mode == Some(Mode::Private);
+        if is_private && known.is_none() {
+            mapping["labels"][PRIVATE] = "true".into();
+        } else if let Some(labels) =
+            mapping.get_mut("labels").and_then(Value::as_object_mut).filter(|_| !is_private)
+        {
+            labels.remove(PRIVATE);
+        }
         if let Some(port) = ingress.map(|port| port.to_string()) {
-            let others = ingress_ports(mapping).filter(|other| *other != port);
+            let label = if is_private { PUBLISH_LOCAL } else { PUBLISH };
+            let others = listed(mapping, label).filter(|other| *other != port);
             let all = Vec::from_iter(others.chain([&*port])).join(",");
-            mapping["labels"][PUBLISH] = all.into();
+            mapping["labels"][label] = all.into();
         }
         draft.name(format!("/container/portMappings({index})"), option);
         Ok(())
@@ -204,7 +236,7 @@ impl Port {
         let takes_it = |one: &&Value| {
             one["containerPort"] != self.target
                 && has_protocol(one, self.protocol)
-                && ingress_ports(one).any(|other| other.parse() == Ok(port))
+                && ingress_ports(one).chain(local_ports(one)).any(|other| other.parse() == Ok(port))
         };
         match items(mappings).find(takes_it) {
             Some(other) => Err(format!("{port} already leads to port {}", other["containerPort"])),
@@ -215,9 +247,10 @@ impl Port {
     /// Asks for a port of the agent, whose network the app uses.
     fn add_definition(self, draft: &mut Draft, option: &str) -> Result<(), Failure> {
         let Self { target, host, protocol, mode } = self;
-        if mode == Some(Mode::Ingress) {
+        if let Some(mode @ (Mode::Ingress | Mode::Private)) = mode {
+            let what = if mode == Mode::Ingress { "mode=ingress" } else { "an address" };
             return Err(Failure::new(format!(
-                "{option}: mode=ingress needs a container with a network of its own"
+                "{option}: {what} needs a container with a network of its own"
             )));
         }
         if host.is_some_and(|host| host != target && target != 0) {
@@ -313,6 +346,16 @@ mod tests {
     }
 
     #[test]
+    fn a_port_for_loopback_is_private_unless_it_is_also_public() {
+        let labels = |options| bridge(options).expect("valid")[0]["labels"].clone();
+        let local = json!({"VIP_0": "/a/b:80", PRIVATE: "true", PUBLISH_LOCAL: "81"});
+        assert_eq!(labels(&["127.0.0.1:81:80"]), local);
+        let both = json!({"VIP_0": "/a/b:80", PUBLISH: "82", PUBLISH_LOCAL: "81"});
+        assert_eq!(labels(&["127.0.0.1:81:80", "82:80"]), both);
+        assert_eq!(labels(&["82:80", "127.0.0.1:81:80"]), both);
+    }
+
+    #[test]
     fn an_ingress_port_that_agents_would_not_publish_is_refused() {
         for (options, says) in [
             (&["31000:80"][..], "use mode=host"),
@@ -339,6 +382,7 @@ mod tests {
             ("80:8080", "can't be mapped"),
             ("0", "either fixed ports or any"),
             ("target=80,mode=ingress", "a network of its own"),
+            ("127.0.0.1:80:80", "a network of its own"),
         ] {
             let published = published(option).expect(option);
             let error = published.add_to(&mut draft).expect_err(option).to_string();
@@ -351,7 +395,7 @@ mod tests {
         for (text, says) in [
             ("70000", "is not a port"),
             ("80:", "is not a port"),
-            ("127.0.0.1:80:80", "an address can't be chosen"),
+            ("192.0.2.1:80:80", "an address can't be chosen"),
             ("80/sctp", "protocol \"sctp\""),
             ("80-81:90", "same length"),
             ("9-8", "is empty"),

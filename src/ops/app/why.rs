@@ -3,18 +3,32 @@
 use serde_json::{Value, json};
 
 use crate::ops::app_state::{AppState, items, text};
+use crate::ops::services::Services;
 use crate::ops::table::Table;
 use crate::ops::terminal::escape;
-use crate::ops::{Api, Failure, Format, number, waiting};
+use crate::ops::{Api, Cluster, Failure, Format, number, waiting};
 
-pub(super) async fn run(marathon: &Api, id: &str, format: Format) -> Result<(), Failure> {
-    let state = super::find(marathon, id).await?;
+pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(), Failure> {
+    let state = super::find(&Api::marathon(&cluster.marathon), id).await?;
     let AppState { app, queued } = &state;
+    let has_ports = items(&app["container"]["portMappings"])
+        .chain(items(&app["portDefinitions"]))
+        .next()
+        .is_some();
+    let port_problems = match has_ports && items(&app["tasks"]).next().is_some() {
+        // The command also works without a master.
+        true => Services::read(&Api::master(&cluster.master))
+            .await
+            .map(|all| all.problems_of(state.id()))
+            .unwrap_or_default(),
+        false => Vec::new(),
+    };
     if format.is_data() {
         format.print(&json!({
             "id": state.id(),
             "asRequested": state.is_as_requested(),
             "reasons": state.reasons(),
+            "portProblems": port_problems,
             "delay": queued["delay"],
             "lastUnusedOffers": queued["lastUnusedOffers"],
             "lastTaskFailure": app["lastTaskFailure"],
@@ -22,7 +36,7 @@ pub(super) async fn run(marathon: &Api, id: &str, format: Format) -> Result<(), 
         return Ok(());
     }
     outln!("{}: {} of {} instances are up", state.id(), state.serving().count(), app["instances"]);
-    for reason in state.reasons() {
+    for reason in state.reasons().into_iter().chain(port_problems) {
         outln!("  {}", escape(&reason));
     }
     if queued["delay"]["overdue"] == false {

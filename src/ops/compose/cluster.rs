@@ -28,6 +28,16 @@ pub(super) struct ChangeFlags {
     change: Change,
 }
 
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(super) struct UpFlags {
+    /// Remove services that are no longer in the files
+    #[arg(long, visible_alias = "remove-orphans")]
+    prune: bool,
+    /// Also restart services whose only change is that a port becomes private
+    #[arg(long)]
+    close_ports: bool,
+}
+
 /// An app that is no longer wanted.
 struct Removal<'a> {
     id: &'a str,
@@ -35,7 +45,11 @@ struct Removal<'a> {
     keeps_data: bool,
 }
 
-pub(super) async fn up(stack: &Stack, prune: bool, flags: ChangeFlags) -> Result<(), Failure> {
+pub(super) async fn up(
+    stack: &Stack,
+    UpFlags { prune, close_ports }: UpFlags,
+    flags: ChangeFlags,
+) -> Result<(), Failure> {
     let marathon = Api::marathon(&flags.change.cluster.marathon);
     if let Some(kind) = collision::owner(&marathon, &stack.id).await {
         let (name, id) = (kind.name(), &stack.id);
@@ -60,7 +74,12 @@ pub(super) async fn up(stack: &Stack, prune: bool, flags: ChangeFlags) -> Result
         }
     }
 
-    let (body, locate) = (stack.definitions(), |path: &str| stack.locate(path));
+    let (mut body, locate) = (stack.definitions(), |path: &str| stack.locate(path));
+    if !close_ports {
+        // A client of its own, whose warnings aren't printed a second time.
+        super::open_ports::keep(&Api::marathon(&flags.change.cluster.marathon), &group, &mut body)
+            .await;
+    }
     let changes = apply::preview(&marathon, "/v2/preview/apps", &body, &locate).await?;
     flags.print(&removals, changes);
     if flags.dry_run {

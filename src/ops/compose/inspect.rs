@@ -1,15 +1,20 @@
 //! `ps` and `logs`: the tasks of a project.
 
+use std::collections::BTreeSet;
+
+use meros_services::labels::PRIVATE;
 use serde_json::Value;
 
 use super::cluster::{read_group, service_of};
 use crate::ops::agents::Agents;
-use crate::ops::app::ports::ingress_ports;
+use crate::ops::app::ports::{ingress_ports, local_ports};
 use crate::ops::app_state::{items, text};
 use crate::ops::listing::Listing;
 use crate::ops::logs::{self, Output, short_name};
+use crate::ops::services::Services;
 use crate::ops::table::Table;
 use crate::ops::tasks::{Tasks, in_task_id};
+use crate::ops::terminal::escape;
 use crate::ops::{Api, Cluster, Failure};
 
 #[derive(Debug, clap::Args)]
@@ -55,6 +60,14 @@ pub(super) async fn ps(id: &str, Listing { cluster, format, .. }: Listing) -> Re
         }
     }
     table.print(&format!("{id} has no services; `meros compose up` starts them"));
+    // The command also works without a master.
+    if let Ok(all) = Services::read(&Api::master(&cluster.master)).await {
+        for problem in
+            BTreeSet::from_iter(apps.iter().flat_map(|app| all.problems_of(text(&app["id"]))))
+        {
+            errln!("warning: {}", escape(&problem));
+        }
+    }
     Ok(())
 }
 
@@ -67,15 +80,23 @@ fn health(app: &Value, task: &Value) -> &'static str {
     }
 }
 
-/// `*:8080->80/tcp` on all agents, or else `31005->80/tcp` on the task's.
+/// `*:8080->80/tcp` on all agents, or else `31005->80/tcp` on the task's; `80/tcp` for a private port.
 fn ports(app: &Value, task: &Value) -> String {
     let mappings = items(&app["container"]["portMappings"]).zip(items(&task["ports"]));
     let shown = mappings.map(|(mapping, host_port)| {
-        let from = match Vec::from_iter(ingress_ports(mapping)).join(",") {
-            ingress if ingress.is_empty() => host_port.to_string(),
-            ingress => format!("*:{ingress}"),
+        let lists = [
+            ("*", Vec::from_iter(ingress_ports(mapping))),
+            ("127.0.0.1", local_ports(mapping).collect()),
+        ];
+        let lists = lists.iter().filter(|(_, ports)| !ports.is_empty());
+        let from = match Vec::from_iter(
+            lists.map(|(host, ports)| format!("{host}:{}", ports.join(","))),
+        ) {
+            published if !published.is_empty() => format!("{}->", published.join(",")),
+            _ if mapping["labels"][PRIVATE] == "true" => String::new(),
+            _ => format!("{host_port}->"),
         };
-        format!("{from}->{}/{}", mapping["containerPort"], text(&mapping["protocol"]))
+        format!("{from}{}/{}", mapping["containerPort"], text(&mapping["protocol"]))
     });
     Vec::from_iter(shown).join(", ")
 }

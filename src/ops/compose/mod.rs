@@ -17,6 +17,7 @@ mod yaml;
 mod deploy;
 mod names;
 mod networks;
+mod open_ports;
 mod options;
 mod ports;
 mod service;
@@ -70,9 +71,8 @@ Examples:
     Up {
         #[command(flatten)]
         files: Files,
-        /// Remove services that are no longer in the files
-        #[arg(long, visible_alias = "remove-orphans")]
-        prune: bool,
+        #[command(flatten)]
+        up: cluster::UpFlags,
         #[command(flatten)]
         flags: cluster::ChangeFlags,
     },
@@ -124,7 +124,7 @@ pub(crate) async fn run(Flags { file, project, strict, verb }: Flags) -> Result<
         report.finish(strict).map(|()| stack)
     };
     match verb {
-        Verb::Up { files, prune, flags } => cluster::up(&stack(files)?, prune, flags).await,
+        Verb::Up { files, up, flags } => cluster::up(&stack(files)?, up, flags).await,
         Verb::Down { files, flags } => cluster::down(&id(files)?, flags).await,
         Verb::Ps { files, listing } => inspect::ps(&id(files)?, listing).await,
         Verb::Logs { files, flags } => {

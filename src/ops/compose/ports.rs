@@ -1,6 +1,6 @@
 //! A service's network and ports.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::json;
 
@@ -20,6 +20,8 @@ struct Port<'a> {
     target: &'a str,
     protocol: &'a str,
     mode: &'a str,
+    /// Hosts outside the cluster must not reach it.
+    is_private: bool,
 }
 
 pub(super) fn map(service: &mut Service<'_>) -> Checked {
@@ -40,7 +42,7 @@ pub(super) fn map(service: &mut Service<'_>) -> Checked {
         service.report.check(added);
     }
     for item in node.items_at("expose")? {
-        let port = short(item.text()?);
+        let port = Port { is_private: true, ..short(item.text()?) };
         if !port.published.is_empty() {
             return Err(item.message("takes only the container's port; 'ports' publishes one"));
         }
@@ -56,20 +58,27 @@ fn publish(service: &mut Service<'_>, item: &Node) -> Checked {
         false => short(item.text()?),
     };
     let address = port.address.trim_matches(['[', ']']);
-    let is_public = match address.parse::<IpAddr>() {
-        Ok(address) => address.is_unspecified(),
-        Err(_) if address.is_empty() => true,
+    let address = match address.parse::<IpAddr>() {
+        Ok(address) => address,
+        Err(_) if address.is_empty() => Ipv4Addr::UNSPECIFIED.into(),
         Err(_) => return Err(item.message(format_args!("{address:?} is not an IP address"))),
     };
-    if !is_public {
-        let why =
-            "Like every declared port, it is open on a random port of its agent, at all addresses";
-        service.report.warn(
-            item,
-            format_args!("isn't published, because it can't be limited to {address}. {why}"),
-        );
+    port.is_private = !address.is_unspecified();
+    let is_offered =
+        port.published.split('-').any(|it| it.parse().is_ok_and(|it| OFFERED.contains(&it)));
+    if port.is_private && (!address.is_loopback() || is_offered) {
+        let why = match address.is_loopback() {
+            true => "agents keep this port for tasks".to_owned(),
+            false => format!("it can't be limited to {address}"),
+        };
+        service
+            .report
+            .warn(item, format_args!("isn't published, because {why}; other services reach it"));
         port.published = "";
+    } else if port.is_private && address != Ipv4Addr::LOCALHOST {
+        service.report.warn(item, format_args!("is published on 127.0.0.1 instead of {address}"));
     }
+    port.mode = if port.is_private && port.mode == "host" { "ingress" } else { port.mode };
     let first = port.published.split('-').next().and_then(|port| port.parse().ok());
     if let Some(first) = first.filter(|it| port.mode == "host" && *it != 0 && !OFFERED.contains(it))
     {
@@ -84,7 +93,7 @@ fn short(text: &str) -> Port<'_> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     let mut parts = ports.rsplitn(3, ':');
     let [target, published, address] = [(); 3].map(|()| parts.next().unwrap_or_default());
-    Port { address, published, target, protocol, mode: "ingress" }
+    Port { address, published, target, protocol, mode: "ingress", is_private: false }
 }
 
 fn long<'a>(service: &mut Service<'_>, item: &'a Node) -> Checked<Port<'a>> {
@@ -95,6 +104,7 @@ fn long<'a>(service: &mut Service<'_>, item: &'a Node) -> Checked<Port<'a>> {
         target: item.required("target")?.text()?,
         protocol: item.text_at("protocol")?.unwrap_or("tcp"),
         mode: item.text_at("mode")?.unwrap_or("ingress"),
+        is_private: false,
     })
 }
 
@@ -110,7 +120,8 @@ fn add(service: &mut Service<'_>, item: &Node, port: &Port<'_>) -> Checked {
     if !port.published.is_empty() {
         text.push_str(&format!(",published={}", port.published));
     }
-    let added = published(&text).and_then(|it| it.add_mappings(&mut service.draft, &item.place()));
+    let ports = published(&text).map(|it| if port.is_private { it.private() } else { it });
+    let added = ports.and_then(|it| it.add_mappings(&mut service.draft, &item.place()));
     added.map_err(|why| item.message(why))
 }
 

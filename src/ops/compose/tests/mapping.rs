@@ -153,15 +153,22 @@ fn ports_get_virtual_addresses_and_only_public_ones_are_published() {
     let vip = json!({"VIP_0": "/s/a:80", "VIP_1": "/s_default/a:80"});
     let mut published = vip.clone();
     published["MEROS_PUBLISH"] = "81".into();
+    let mut private = vip.clone();
+    private["MEROS_PRIVATE"] = "true".into();
+    let mut local = private.clone();
+    local["MEROS_PUBLISH_LOCAL"] = "81".into();
     for (keys, host_port, labels) in [
-        ("expose: [80]", 0, &vip),
+        ("expose: [80]", 0, &private),
+        ("ports: ['127.0.0.1::80']", 0, &private),
+        ("ports: ['127.0.0.1:31000:80']", 0, &private),
+        ("ports: [{target: 80, published: 81, host_ip: 127.0.0.1, mode: host}]", 0, &local),
         ("ports: [80], expose: ['80/tcp']", 0, &vip),
         ("ports: ['81:80']", 0, &published),
         ("ports: ['0.0.0.0:81:80']", 0, &published),
         ("ports: [{target: 80, published: '81'}]", 0, &published),
-        ("ports: ['127.0.0.1:81:80']", 0, &vip),
-        ("ports: ['[::1]:81:80']", 0, &vip),
-        ("ports: [{target: 80, published: 81, host_ip: 192.0.2.1, mode: host}]", 0, &vip),
+        ("ports: ['127.0.0.1:81:80']", 0, &local),
+        ("ports: ['[::1]:81:80']", 0, &local),
+        ("ports: [{target: 80, published: 81, host_ip: 192.0.2.1, mode: host}]", 0, &private),
         ("ports: [{target: 80, published: 31080, mode: host}]", 31_080, &vip),
         (
             "ports: ['81:80', '82:80'], deploy: {endpoint_mode: dnsrr}",
@@ -183,7 +190,7 @@ fn a_service_answers_to_all_its_names() {
         db["labels"]["MEROS_DNS_ALIASES"],
         "/s_default/my_db,/s_default/pg,/s_default/store"
     );
-    let wanted = json!({"VIP_0": "/s/my-db:5432", "VIP_1": "/s_default/my_db:5432", "VIP_2": "/s_default/pg:5432", "VIP_3": "/s_default/store:5432"});
+    let wanted = json!({"MEROS_PRIVATE": "true", "VIP_0": "/s/my-db:5432", "VIP_1": "/s_default/my_db:5432", "VIP_2": "/s_default/pg:5432", "VIP_3": "/s_default/store:5432"});
     assert_eq!(db["container"]["portMappings"][0]["labels"], wanted);
 }
 
@@ -232,7 +239,8 @@ fn what_works_differently_is_reported() {
         ("build: .", "c.yaml:3: services.a.build: is ignored"),
         ("post_start: []", "post_start: is ignored"),
         ("user: $NONE", "the variable NONE is not set"),
-        ("ports: ['127.0.0.1:81:80']", "isn't published"),
+        ("ports: ['192.0.2.1:81:80']", "isn't published"),
+        ("ports: ['[::1]:81:80']", "is published on 127.0.0.1 instead"),
         ("ports: [{target: 80, published: 80, mode: host}]", "--resources include port 80"),
         ("depends_on: [quiet]", "services.quiet: others depend on it, but it declares no port"),
         ("user: u", "services.a: declares no port"),
