@@ -14,7 +14,7 @@ use crate::wait::until;
 
 const PROXY: &str = "--load-balancer proxy";
 
-fn on_host(mut app: Value, host: Ipv4Addr) -> Value {
+pub(crate) fn on_host(mut app: Value, host: Ipv4Addr) -> Value {
     app["constraints"] = json!([["hostname", "IS", host.to_string()]]);
     app
 }

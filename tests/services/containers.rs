@@ -12,7 +12,7 @@ use crate::marathon::{deploy, deployed};
 use crate::wait::until;
 
 /// Serves its own id on port 80, and on 81, which it doesn't declare.
-fn server(id: &str, host: Ipv4Addr, labels: &Value) -> Value {
+pub(crate) fn server(id: &str, host: Ipv4Addr, labels: &Value) -> Value {
     json!({
         "id": id, "cpus": 0.1, "mem": 32, "labels": labels, "env": {"OWNER": id}, "taskKillGracePeriodSeconds": 1,
         "cmd": "echo $MARATHON_APP_ID > /tmp/index.html; httpd -p 81 -h /tmp; exec httpd -f -h /tmp",
@@ -26,7 +26,7 @@ fn server(id: &str, host: Ipv4Addr, labels: &Value) -> Value {
 }
 
 /// Waits until a script in an app's container prints `expected`.
-async fn prints(lan: &Lan, app: &str, script: &str, expected: &str) {
+pub(crate) async fn prints(lan: &Lan, app: &str, script: &str, expected: &str) {
     until(&format!("{script} to print {expected}"), async || {
         let get = "get() { timeout 3 wget -Y off -qO- \"http://$1/\"; }";
         let output = lan.cli(&format!("exec {app} -- sh -c '{get}; {script}'")).await;

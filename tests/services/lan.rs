@@ -28,6 +28,7 @@ pub(crate) struct Lan {
     pub(crate) masters: Vec<Member>,
     docker: Option<DockerDaemon>,
     pub(crate) hosts: Vec<Host>,
+    pub(crate) strangers: Vec<Host>,
     pub(crate) home: Home,
 }
 
@@ -55,6 +56,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) has_standbys: bool,
     /// The first agent's host runs a Docker daemon.
     pub(crate) has_docker: bool,
+    /// How many further hosts have no agent.
+    pub(crate) strangers: u8,
     pub(crate) master_flags: &'a str,
     pub(crate) agent_flags: &'a str,
 }
@@ -78,6 +81,9 @@ impl Lan {
         fs::set_permissions(home.path(), fs::Permissions::from_mode(0o755)).expect("it is ours");
         Image::busybox().save(&home, "busybox");
         let hosts = Vec::from_iter((1..=plan.agents).map(|number| Host::add(&home, number)));
+
+        let strangers =
+            Vec::from_iter((1..=plan.strangers).map(|number| Host::add(&home, 100 + number)));
 
         let meros = env!("CARGO_BIN_EXE_meros");
         let master = |number: u8, more: &str| {
@@ -127,7 +133,7 @@ impl Lan {
             home.join("marathon")
         );
         let marathon = Member::start(&home, line).await.role;
-        Some(Self { marathon, agents, masters, docker, hosts, home })
+        Some(Self { marathon, agents, masters, docker, hosts, strangers, home })
     }
 
     /// An app of `backend.py` whose port has these labels, and that Marathon checks.
@@ -204,7 +210,7 @@ impl DockerDaemon {
             home.join("docker"),
             env!("CARGO_MANIFEST_DIR")
         );
-        host.shell(&format!("{command} busybox"));
+        host.shell(&format!("echo 1 > /proc/sys/net/ipv4/ip_forward; {command} busybox"));
         Self { host: host.clone(), command }
     }
 }
@@ -227,10 +233,31 @@ impl Host {
         ));
         shell(&format!("ip link set wire{number} master lan up"));
         host.shell(&format!(
-            "ip link set lo up; ip link set eth0 up; ip address add {}/24 dev eth0; ip route add default via {HUB}",
+            "echo 0 > /proc/sys/net/ipv4/ip_forward
+            ip link set lo up; ip link set eth0 up; ip address add {}/24 dev eth0; ip route add default via {HUB}",
             host.address
         ));
         host
+    }
+
+    /// Adds a host that is connected only to this one: `SUBNET.2` behind `device`, which has `SUBNET.1`.
+    pub(crate) fn attach(&self, home: &Home, device: &str, subnet: &str, is_bridge: bool) -> Self {
+        let namespace = home.write(&format!("behind-{}-{device}", self.address), "");
+        let other = Self { address: format!("{subnet}.2").parse().expect("an address"), namespace };
+        shell(&format!("unshare --net={} true", other.namespace));
+        let wire = if is_bridge { format!("veth-{device}") } else { device.to_owned() };
+        self.shell(&format!(
+            "nsenter --net={} ip link add eth0 type veth peer name {wire} netns $$",
+            other.namespace
+        ));
+        if is_bridge {
+            self.shell(&format!(
+                "ip link add {device} type bridge; ip link set {wire} master {device} up"
+            ));
+        }
+        self.shell(&format!("ip address add {subnet}.1/24 dev {device}; ip link set {device} up"));
+        other.shell(&format!("ip link set eth0 up; ip address add {subnet}.2/24 dev eth0; ip route add default via {subnet}.1"));
+        other
     }
 
     /// Runs `work` on a thread in this host's network.

@@ -28,5 +28,9 @@ mod upstream;
 
 mod balancing;
 mod containers;
+mod dead_host;
 mod faults;
+mod forwarding;
 mod names;
+mod private_ports;
+mod taken_ports;

@@ -104,6 +104,7 @@ async fn lists_leave_out_the_tasks_that_acls_hide_while_agents_still_serve_them(
         http_get(&lan.hosts[0], "/v1/enumerate"),
         json!({"frameworks": [{"name": "marathon", "tasks": []}]})
     );
-    assert_eq!(lan.leader().await.get("/services").await, json!({"services": []}));
+    let listed = lan.leader().await.get("/services").await;
+    assert!(listed["services"] == json!([]) && !listed.to_string().contains("web"), "{listed}");
     lan.stop(&[]).await;
 }

@@ -1,0 +1,116 @@
+//! Ports that a Compose file keeps private answer within the cluster, and nowhere else.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use serde_json::{Value, json};
+
+use crate::containers::prints;
+use crate::forwarding::{is_closed, is_open};
+use crate::http::text;
+use crate::lan::{Host, Lan, Plan};
+use crate::marathon::{deployed, ids, running};
+
+/// A service on a host, with further `keys`.
+fn service(host: &Host, mut keys: Value) -> Value {
+    keys["image"] = "busybox".into();
+    keys["command"] =
+        json!(["sh", "-c", "echo $$MARATHON_APP_ID > /tmp/index.html; exec httpd -f -h /tmp"]);
+    keys["stop_grace_period"] = "1s".into();
+    keys["deploy"] =
+        json!({"placement": {"constraints": [format!("node.hostname=={}", host.address)]}});
+    keys
+}
+
+fn write(lan: &Lan, services: &Value) -> String {
+    lan.home.write("compose.yaml", json!({"name": "shop", "services": services}).to_string())
+}
+
+/// The port that an app's task has of its agent.
+async fn host_port(lan: &Lan, app: &str) -> SocketAddr {
+    let task = running(&lan.marathon.api, app, 1).await.remove(0);
+    format!("{}:{}", text(&task["host"]), task["ports"][0]).parse().unwrap()
+}
+
+#[tokio::test]
+async fn exposed_and_loopback_ports_are_closed_to_hosts_outside_the_cluster() {
+    let has_docker = std::env::var_os("MEROS_TEST_DOCKER").is_some();
+    let agent_flags = "--private-port-clients 198.51.100.112";
+    let plan = Plan { agents: 2, strangers: 2, has_docker, agent_flags, ..Plan::default() };
+    let Some(mut lan) = Lan::start(plan).await else { return };
+    let [first, second, stranger, friend] =
+        [&lan.hosts[0], &lan.hosts[1], &lan.strangers[0], &lan.strangers[1]].map(Host::clone);
+    let services = json!({
+        "db": service(&first, json!({"expose": [80]})),
+        "admin": service(&second, json!({"ports": ["127.0.0.1:8011:80"]})),
+        "public": service(&second, json!({"ports": ["80"]})),
+    });
+    let file = write(&lan, &services);
+    let output = lan.cli(&format!("compose up --monitor 0s {file}")).await;
+    assert!(output.contains(" done in "), "{output}");
+    let [db, admin] = [host_port(&lan, "/shop/db").await, host_port(&lan, "/shop/admin").await];
+    let public = host_port(&lan, "/shop/public").await;
+
+    prints(&lan, "/shop/admin", "get db", "/shop/db").await;
+    let check = async |lan: &Lan| {
+        prints(lan, "/shop/public", "get db; get admin", "/shop/db /shop/admin").await;
+        is_open(&stranger, public).await;
+        for (host, private) in [(&first, admin), (&second, db)] {
+            is_open(host, (Ipv4Addr::LOCALHOST, 8_011)).await;
+            assert_eq!(
+                host.shell("busybox wget -Y off -qO- http://127.0.0.1:8011/"),
+                "/shop/admin"
+            );
+            is_open(&friend, private).await;
+            is_closed(&stranger, private);
+            is_closed(&stranger, (host.address, 8_011));
+        }
+    };
+    check(&lan).await;
+    let shown = lan.cli(&format!("compose ps {file}")).await;
+    assert!(
+        shown.contains(" 127.0.0.1:8011->80/tcp")
+            && shown.contains(&format!("{} 80/tcp", first.address)),
+        "{shown}"
+    );
+
+    lan.agents[1].kill().await;
+    is_closed(&stranger, admin);
+    second.shell("nft flush ruleset");
+    lan.agents[1].start_again(&lan.home).await;
+    check(&lan).await;
+    lan.stop(&["overlayfs", "is no task's"]).await;
+}
+
+#[tokio::test]
+async fn an_unchanged_file_restarts_no_service_that_an_earlier_release_left_open() {
+    let Some(lan) = Lan::start(Plan { agents: 1, strangers: 1, ..Plan::default() }).await else {
+        return;
+    };
+    let (marathon, stranger) = (&lan.marathon.api, &lan.strangers[0]);
+    // The definition that `expose` had.
+    let file = write(&lan, &json!({"db": service(&lan.hosts[0], json!({"ports": ["80"]}))}));
+    lan.cli(&format!("compose up --monitor 0s {file}")).await;
+    let before = ids(&running(marathon, "/shop/db", 1).await);
+
+    write(&lan, &json!({"db": service(&lan.hosts[0], json!({"expose": [80]}))}));
+    let output = lan.cli(&format!("compose up --monitor 0s {file}")).await;
+    assert!(
+        output.contains("private ports of /shop/db are open") && output.contains("no differences"),
+        "{output}"
+    );
+    assert_eq!(ids(&running(marathon, "/shop/db", 1).await), before);
+    is_open(stranger, host_port(&lan, "/shop/db").await).await;
+
+    lan.cli(&format!("compose up --monitor 0s --close-ports {file}")).await;
+    let private = host_port(&lan, "/shop/db").await;
+    is_open(&lan.hosts[0], private).await;
+    is_closed(stranger, private);
+
+    // The next task that gets the port is public.
+    deployed(marathon, &marathon.delete("/v2/apps/shop/db").await).await;
+    let mut app = crate::containers::server("/next", lan.hosts[0].address, &json!({}));
+    app["container"]["portMappings"][0]["hostPort"] = private.port().into();
+    crate::marathon::deploy(marathon, &app).await;
+    is_open(stranger, private).await;
+    lan.stop(&["overlayfs"]).await;
+}
