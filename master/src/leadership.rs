@@ -91,6 +91,7 @@ impl Leadership {
         let authorization = Authorization::new(Arc::clone(&plugins.authorizer));
         let (views, rendering) = Views::start(ViewSource {
             masters: node.clone(),
+            store_usage: store.usage(),
             inbox: runner.inbox(),
             connections: Arc::clone(&connections),
             identity: Arc::clone(&identity),

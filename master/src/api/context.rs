@@ -123,8 +123,10 @@ pub(crate) mod tests {
         let connections = Arc::new(Connections::new(Arc::clone(&counters)));
         let authorization = Authorization::new(Arc::new(PermitAll));
         let masters = crate::log::raft::tests::single_member();
+        let store = crate::store::tests::single_member();
         let (views, _) = Views::start(ViewSource {
             masters: masters.clone(),
+            store_usage: store.usage(),
             inbox: runner.inbox(),
             connections: Arc::clone(&connections),
             identity: Arc::clone(&identity),
@@ -147,7 +149,7 @@ pub(crate) mod tests {
             views,
             pattern_limits,
             masters,
-            store: crate::store::tests::single_member(),
+            store,
             readiness: Reports::new(Hub::new().0).0,
             endpoints: Hub::new().0,
             tasks,

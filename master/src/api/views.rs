@@ -12,7 +12,7 @@ use meros_master_core::{Answer, Input, Snapshot};
 use meros_proto::caller::Caller;
 use meros_runtime::inbox::Inbox;
 use meros_runtime::runner::RunnerMetrics;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 
 use crate::api::Authorization;
@@ -52,6 +52,7 @@ pub(crate) struct Views {
 /// What the rendering thread needs.
 pub(crate) struct ViewSource {
     pub(crate) masters: Node<Registry>,
+    pub(crate) store_usage: watch::Receiver<meros_master_store::Usage>,
     pub(crate) inbox: Inbox<Input>,
     pub(crate) connections: Arc<Connections>,
     pub(crate) identity: Arc<Identity>,

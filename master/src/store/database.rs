@@ -48,8 +48,9 @@ pub(super) const REVISION: &str = "revision";
 
 /// Format 1: the tables above.
 const FORMAT: u64 = 1;
-/// Kept small, because the operating system caches the file, too.
-const CACHE_BYTES: usize = 64 << 20;
+/// Every page that is written stays here until the cache is full, so a master that only appends
+/// grows by this much. Kept small, because the operating system caches the file, too.
+const CACHE_BYTES: usize = 8 << 20;
 
 /// Why the state store can't run. Each message is one line for the operator.
 #[derive(Debug, thiserror::Error)]

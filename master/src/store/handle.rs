@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meros_master_raft::RequestError;
-use meros_master_store::{LeaseId, Limits, Op, Refused};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use meros_master_store::{LeaseId, Limits, Op, Refused, Usage};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::database_transfer;
 use super::state_machine::StoreStateMachine;
@@ -120,6 +120,11 @@ impl StoreHandle {
             Ok(chunks)
         };
         tokio::task::spawn_blocking(copy).await?
+    }
+
+    /// The size of this master's replica, as it changes.
+    pub(crate) fn usage(&self) -> watch::Receiver<Usage> {
+        self.shared.usage.subscribe()
     }
 
     /// The address of the store's leader, unless this master leads.

@@ -40,7 +40,8 @@ impl StoreStateMachine {
 }
 
 impl StateMachine for StoreStateMachine {
-    const LOG_BYTES: usize = 32 << 20;
+    /// The log is also in memory until it is truncated.
+    const LOG_BYTES: usize = 16 << 20;
 
     fn apply(&mut self, committed: Vec<Committed>) -> Result<(), String> {
         self.send(WorkerInput::Committed(committed));

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use meros_master_raft::Committed;
-use meros_master_store::{Deadlines, LeaseId, LeaseMode, Op, Refused, State};
+use meros_master_store::{Deadlines, LeaseId, LeaseMode, Op, Refused, State, Usage};
 use meros_proto::time::Mono;
 use meros_runtime::clock::Clock;
 use tokio::sync::{oneshot, watch};
@@ -63,6 +63,7 @@ pub(super) struct Shared {
     /// database.
     answered: AtomicU64,
     leader_term: AtomicU64,
+    pub(super) usage: watch::Sender<Usage>,
     /// A database received from another master.
     received: Mutex<Option<ReceivedDatabase>>,
 }
@@ -75,6 +76,7 @@ impl Shared {
             applied: watch::Sender::new(replica.applied()),
             answered: AtomicU64::new(0),
             leader_term: AtomicU64::new(0),
+            usage: watch::Sender::new(replica.state().usage()),
             received: Mutex::new(None),
         }
     }
@@ -202,6 +204,7 @@ impl StoreWorker {
                 let mut database =
                     self.shared.database.write().unwrap_or_else(PoisonError::into_inner);
                 *database = self.replica.database();
+                self.shared.usage.send_replace(self.replica.state().usage());
                 self.shared.applied.send_replace(self.replica.applied());
             }
             WorkerInput::Sync(done) => {
@@ -215,6 +218,7 @@ impl StoreWorker {
 
     fn apply(&mut self, committed: Vec<Committed>) -> Result<(), StoreError> {
         let mut applied = self.replica.apply(committed)?;
+        self.shared.usage.send_replace(self.replica.state().usage());
         let now = self.clock.now().mono;
         if let Some(leader) = &mut self.leader {
             // The entry is durable in the Raft log, so callers needn't wait for the database.

@@ -45,6 +45,7 @@ mod write;
 pub use deadlines::Deadlines;
 pub use lease::LeaseId;
 pub use limits::Limits;
+pub use namespace::Usage;
 pub use op::{Change, Commit, LeaseMode, Op, Precondition};
 pub use recover::StoredRecord;
 pub use refused::Refused;

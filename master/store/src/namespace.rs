@@ -58,7 +58,40 @@ pub(crate) struct ChangedRow {
     pub(crate) deleted: bool,
 }
 
+/// What the store holds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// Size of all current keys and values.
+    pub bytes: u64,
+    /// The transactions that are still readable. Each has an entry in memory.
+    pub history_revisions: u64,
+    /// Size of the versions that are only in the history. Their values are on disk.
+    pub history_bytes: u64,
+}
+
+impl Usage {
+    pub(crate) fn of<'a>(namespaces: impl IntoIterator<Item = &'a Namespace>) -> Self {
+        let none = Self::default();
+        namespaces.into_iter().fold(none, |sum, it| sum.replacing(none, it.usage()))
+    }
+
+    /// A sum after one of its parts has changed from `old` to `new`.
+    pub(crate) fn replacing(self, old: Self, new: Self) -> Self {
+        Self {
+            bytes: self.bytes - old.bytes + new.bytes,
+            history_revisions: self.history_revisions - old.history_revisions
+                + new.history_revisions,
+            history_bytes: self.history_bytes - old.history_bytes + new.history_bytes,
+        }
+    }
+}
+
 impl Namespace {
+    pub(crate) fn usage(&self) -> Usage {
+        let history_revisions = self.history.len() as u64;
+        Usage { bytes: self.bytes, history_revisions, history_bytes: self.history_bytes }
+    }
+
     /// The size after these changes.
     pub(crate) fn bytes_after(&self, new_rows: &NewRows) -> u64 {
         new_rows.iter().fold(self.bytes, |bytes, (key, row)| {
@@ -78,6 +111,8 @@ impl Namespace {
         self.bytes = self.bytes_after(&new_rows);
         let mut changed = Vec::with_capacity(new_rows.len());
         for (key, new) in new_rows {
+            // The history shares the row's key instead of keeping a copy for each change.
+            let key = self.rows.get_key_value(&key).map_or(key, |(known, _)| Arc::clone(known));
             let deleted = new.is_none();
             let before = match &new {
                 Some(NewRow { value, lease }) => {

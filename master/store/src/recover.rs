@@ -88,6 +88,7 @@ impl State {
                 }
             }
         }
+        state.usage = crate::Usage::of(state.namespaces.values());
         state
     }
 }

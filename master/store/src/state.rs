@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::lease::Lease;
-use crate::namespace::{Namespace, NewRow, NewRows};
+use crate::namespace::{Namespace, NewRow, NewRows, Usage};
 use crate::{Change, Commit, LeaseId, LeaseMode, Limits, Op, Refused, Write};
 
 /// All namespaces and leases, without the values of rows. Only [`State::apply`] changes it.
@@ -16,6 +16,8 @@ pub struct State {
     pub(crate) revision: u64,
     pub(crate) namespaces: BTreeMap<Arc<str>, Namespace>,
     pub(crate) leases: BTreeMap<LeaseId, Lease>,
+    /// The sum over all namespaces.
+    pub(crate) usage: Usage,
 }
 
 impl State {
@@ -65,6 +67,7 @@ impl State {
             namespace.compact(name, &no_history, writes);
             writes.push(namespace_write(name, namespace));
         }
+        self.usage = Usage::of(self.namespaces.values());
     }
 
     /// Checks that `principal` may use the namespace. Without authentication, everyone may use
@@ -96,6 +99,11 @@ impl State {
     /// The last revision; 0: none.
     pub fn revision(&self) -> u64 {
         self.revision
+    }
+
+    /// The size of all namespaces together.
+    pub fn usage(&self) -> Usage {
+        self.usage
     }
 
     pub fn limits(&self) -> &Limits {
@@ -212,10 +220,12 @@ impl State {
             }
         }
         self.revision += 1;
+        let before = namespace.usage();
         namespace.change(name, (self.revision, id), new_rows, writes);
         if namespace.compact(name, &self.limits, writes) {
             writes.push(namespace_write(name, namespace));
         }
+        self.usage = self.usage.replacing(before, namespace.usage());
         self.revision
     }
 }

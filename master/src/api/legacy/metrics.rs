@@ -61,6 +61,10 @@ pub(crate) fn numbers(snapshot: &Snapshot, source: &ViewSource) -> Numbers {
         source.masters.read_state(|it| it.size()).unwrap_or(0) as f64,
     );
     put("registrar/log/ensemble_size", source.masters.membership().borrow().votes.len() as f64);
+    let store = *source.store_usage.borrow();
+    put("state_store/size_bytes", store.bytes as f64);
+    put("state_store/history_revisions", store.history_revisions as f64);
+    put("state_store/history_size_bytes", store.history_bytes as f64);
     agents(snapshot, &mut put);
     frameworks(snapshot, &mut put);
     tasks(snapshot, &mut put);

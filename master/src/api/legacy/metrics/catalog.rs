@@ -398,4 +398,15 @@ pub(super) const METRICS: &[Metric] = &[
     ),
     Metric::new("registrar/log/recovered", Gauge, "1 once the registry was read."),
     Metric::new("registrar/log/ensemble_size", Gauge, "Masters that keep the registry."),
+    Metric::new("state_store/size_bytes", Gauge, "Size of the frameworks' keys and values."),
+    Metric::new(
+        "state_store/history_revisions",
+        Gauge,
+        "Transactions in the state store's history. Each takes about 200 bytes of memory.",
+    ),
+    Metric::new(
+        "state_store/history_size_bytes",
+        Gauge,
+        "Size of the replaced rows in the state store's history, which are on disk.",
+    ),
 ];
