@@ -6,9 +6,9 @@
 //! to it that all that are in work together take no more than that either.
 //!
 //! That limit is one of memory, not of growth: whatever was accepted is no larger in the other encoding,
-//! nor is a part of it. Strings and bytes are about as large in memory as on the wire: only messages are
-//! counted, also those that lie within others. What is broken is let pass: its reader knows best what to
-//! say of it.
+//! nor is a part of it. Messages are counted, also those that lie within others, and a fixed amount for
+//! each string, whose content is as large in memory as on the wire. What is broken is let pass: its
+//! reader knows best what to say of it.
 
 use std::cell::Cell;
 use std::fmt;
@@ -16,6 +16,7 @@ use std::fmt;
 use prost::encoding::decode_varint;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
+use crate::json::Census;
 use crate::wire::Encoding;
 
 /// What the messages of one body may take: more than 100,000 tasks do.
@@ -24,6 +25,8 @@ pub const BYTES_MAX: usize = 1 << 30;
 const LIGHT: usize = 1 << 20;
 /// No message takes more by itself.
 const MESSAGE_MAX: usize = 8 << 10;
+/// What a string takes without its content.
+const TEXT_BYTES: usize = size_of::<String>();
 /// As deep as readers follow.
 pub(crate) const DEPTH_MAX: u32 = 100;
 
@@ -61,15 +64,18 @@ pub trait Shaped {
 /// What the messages in a body take in memory, in bytes: 0 if that can't be much, `None` if it is more than
 /// [`BYTES_MAX`].
 pub fn weight<T: Shaped>(encoding: Encoding, body: &[u8]) -> Option<usize> {
-    let messages_max = match encoding {
-        Encoding::Protobuf => body.len() / 2 + 1,
-        Encoding::Json => body.iter().filter(|byte| **byte == b'{').count(),
+    let (messages_max, json_texts) = match encoding {
+        Encoding::Protobuf => (body.len() / 2 + 1, 0),
+        Encoding::Json => {
+            let Census { objects, commas, .. } = Census::of(body);
+            (objects, commas.saturating_sub(objects) * TEXT_BYTES)
+        }
     };
-    if messages_max <= LIGHT / MESSAGE_MAX {
+    if messages_max <= LIGHT / MESSAGE_MAX && json_texts < LIGHT {
         return Some(0);
     }
     let shape = T::SHAPE;
-    let budget = Budget(Cell::new(Some(BYTES_MAX)));
+    let budget = Budget(Cell::new(BYTES_MAX.checked_sub(json_texts)));
     match encoding {
         Encoding::Protobuf => budget.walk(shape, body, DEPTH_MAX),
         Encoding::Json => {
@@ -86,14 +92,14 @@ pub fn weight<T: Shaped>(encoding: Encoding, body: &[u8]) -> Option<usize> {
 struct Budget(Cell<Option<usize>>);
 
 impl Budget {
-    /// Takes what one message needs; whether there was enough.
-    fn take(&self, shape: &Shape) -> bool {
-        self.0.set(self.0.get().and_then(|left| left.checked_sub(shape.bytes)));
+    /// Takes what one message or string needs; whether there was enough.
+    fn take(&self, bytes: usize) -> bool {
+        self.0.set(self.0.get().and_then(|left| left.checked_sub(bytes)));
         self.0.get().is_some()
     }
 
     fn walk(&self, shape: &Shape, mut rest: &[u8], depth: u32) {
-        if !self.take(shape) || depth == 0 {
+        if !self.take(shape.bytes) || depth == 0 {
             return;
         }
         while let Some((number, content)) = next_field(&mut rest) {
@@ -101,9 +107,11 @@ impl Budget {
             let field = shape.messages.iter().find(|field| field.number == number);
             if let Some(field) = field {
                 self.walk((field.shape)(), content, depth - 1);
-                if self.0.get().is_none() {
-                    return;
-                }
+            } else if shape.texts.contains(&number) {
+                self.take(TEXT_BYTES);
+            }
+            if self.0.get().is_none() {
+                return;
             }
         }
     }
@@ -126,6 +134,8 @@ pub(crate) fn next_field<'a>(rest: &mut &'a [u8]) -> Option<(u32, Option<&'a [u8
             *rest = after;
             return Some((field, Some(content)));
         }
+        // The start and the end of a group. Readers skip it, and go on after it.
+        3 | 4 => 0,
         5 => 4,
         _ => return None,
     };
@@ -156,7 +166,7 @@ impl<'de> Visitor<'de> for Within<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
-        if !self.budget.take(self.shape) {
+        if !self.budget.take(self.shape.bytes) {
             return Err(serde::de::Error::custom("too much"));
         }
         while let Some(shape) = fields.next_key_seed(FieldOf(self.shape))? {
@@ -290,6 +300,26 @@ mod tests {
                 assert_eq!(weight(BYTES_MAX / size + 1), None, "{encoding}");
             }
         }
+    }
+
+    #[test]
+    fn empty_strings_have_a_weight() {
+        let revive = call::Revive { roles: vec![String::new(); 100_000] };
+        let call = Call { revive: Some(revive), ..Default::default() };
+        for encoding in ENCODINGS {
+            let weight = weight::<Call>(encoding, &encode(encoding, &call)).expect("it is a call");
+            assert!(weight > 99_000 * size_of::<String>(), "{weight}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_group_hides_nothing_after_it() {
+        let crowd = encode(Encoding::Protobuf, &accept(vec![offer::Operation::default(); 1_000]));
+        // Field 100, as an empty group.
+        let body = [&[0xa3, 0x06, 0xa4, 0x06], &crowd[..]].concat();
+        assert!(<Call as prost::Message>::decode(&body[..]).is_ok());
+        let weight = weight::<Call>(Encoding::Protobuf, &body).expect("it is a call");
+        assert!(weight > 1_000 * size_of::<offer::Operation>(), "{weight}");
     }
 
     /// A body with the last and innermost of its messages, which is empty, so many times.

@@ -58,7 +58,7 @@ pub enum DecodeError {
     #[error("Missing required fields: {}", .0.join(", "))]
     Missing(Vec<String>),
     /// So many messages that reading them would take more memory than any call needs.
-    #[error("too many messages")]
+    #[error("too many messages for a body of this size")]
     TooMuch,
 }
 

@@ -73,7 +73,7 @@ pub(crate) async fn label(api: &Api, mut request: Request) -> Response {
     if request.method != http::Method::POST {
         return Rejection::method("POST", &request.method).into_response();
     }
-    match request.take_body().await.map(|body| serde_json::from_slice(&body)) {
+    match request.take_short_body().await.map(|body| serde_json::from_slice(&body)) {
         Ok(Ok(Body { agent_id, labels })) => {
             send(
                 api,

@@ -23,9 +23,12 @@ pub(crate) fn subscribed(
     };
     let info = call.framework_info.as_ref().expect("a call without it was refused");
     let spec = FrameworkSpec::from_proto(info, &call.suppressed_roles)
-        .and_then(|spec| spec.constrained(call.offer_constraints.as_ref(), api.pattern_limits))
         .map_err(|error| error.to_string())
-        .and_then(|spec| permitted(api, caller, spec));
+        .and_then(|spec| permitted(api, caller, spec))
+        .and_then(|spec| {
+            spec.constrained(call.offer_constraints.as_ref(), api.pattern_limits)
+                .map_err(|error| error.to_string())
+        });
     (id, spec)
 }
 
@@ -36,11 +39,13 @@ pub(crate) fn updated(
     call: &call::UpdateFramework,
 ) -> Result<FrameworkSpec, Refusal> {
     let info = call.framework_info.as_ref().expect("a call without it was refused");
-    let spec = FrameworkSpec::from_proto(info, &call.suppressed_roles)
-        .and_then(|spec| spec.constrained(call.offer_constraints.as_ref(), api.pattern_limits))
-        .map_err(|why| Refusal::Invalid(format!("'UpdateFramework' call is not valid: {why}")))?;
+    let invalid = |why| Refusal::Invalid(format!("'UpdateFramework' call is not valid: {why}"));
+    let spec = FrameworkSpec::from_proto(info, &call.suppressed_roles).map_err(invalid)?;
     let principal = spec.principal.clone().or_else(|| caller.principal.clone());
-    permitted(api, caller, FrameworkSpec { principal, ..spec }).map_err(Refusal::Forbidden)
+    permitted(api, caller, FrameworkSpec { principal, ..spec })
+        .map_err(Refusal::Forbidden)?
+        .constrained(call.offer_constraints.as_ref(), api.pattern_limits)
+        .map_err(invalid)
 }
 
 fn permitted(api: &Api, caller: &Caller, spec: FrameworkSpec) -> Result<FrameworkSpec, String> {

@@ -16,7 +16,7 @@ use meros_proto::v1;
 use meros_proto::v1::allocator::{InverseOfferStatus, inverse_offer_status};
 use meros_proto::v1::maintenance::{ClusterStatus, Schedule, cluster_status};
 use meros_proto::wire::Encoding;
-use meros_runtime::http::{CallError, MemoryPermit, decode_call};
+use meros_runtime::http::{CallError, MemoryPermit, check_list, decode_call};
 use warp::reply::Response;
 
 use crate::api::convert::time_info;
@@ -111,15 +111,19 @@ async fn send(
 
 async fn read_schedule(request: &mut Request) -> Result<(Schedule, MemoryPermit), Rejection> {
     let body = request.take_body().await?;
-    decode_call(Encoding::Json, &body).map_err(|error| match error {
+    let (schedule, permit) = decode_call(Encoding::Json, &body).map_err(|error| match error {
         CallError::Busy => Rejection::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         CallError::Unreadable(error) => unreadable("the schedule", &error),
-    })
+    })?;
+    super::call_limits::schedule(&schedule)?;
+    Ok((schedule, permit))
 }
 
 async fn read_machines(request: &mut Request) -> Result<Vec<v1::MachineId>, Rejection> {
     let body = request.take_body().await?;
-    serde_json::from_slice(&body).map_err(|error| unreadable("the list of machines", &error))
+    let what = "the list of machines";
+    check_list::<v1::MachineId>(&body).map_err(|error| unreadable(what, &error))?;
+    serde_json::from_slice(&body).map_err(|error| unreadable(what, &error))
 }
 
 fn unreadable(what: &str, error: &dyn std::fmt::Display) -> Rejection {

@@ -94,7 +94,7 @@ pub(crate) async fn answer(api: &Api, path: &str, mut request: Request) -> Respo
     if path == "/masters/renew-ca" {
         return renew_authority(api, &request).await;
     }
-    let body = match request.take_body().await {
+    let body = match request.take_short_body().await {
         Ok(body) => body,
         Err(rejection) => return rejection.into_response(),
     };

@@ -10,6 +10,7 @@ mod routes;
 pub(crate) mod request;
 pub(crate) mod respond;
 
+mod call_limits;
 pub(crate) mod calls;
 pub(crate) mod convert;
 mod framework_spec;

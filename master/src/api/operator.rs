@@ -171,6 +171,7 @@ async fn receive(request: &mut Request) -> Result<(Call, Encoding, MemoryPermit)
     let encoding = scheduler::encoding(&request.headers)?;
     let body = request.take_body().await?;
     let (call, permit) = scheduler::read::<Call>(encoding, &body)?;
+    super::call_limits::operator(&call)?;
     if call.r#type.is_none() {
         return Err(invalid("Expecting 'type' to be present"));
     }

@@ -21,7 +21,7 @@ use crate::api::{Api, respond, scheduler};
 /// Handles `POST /quota` and `DELETE /quota/ROLE`. `GET /quota` is a view.
 pub(crate) async fn answer(api: &Arc<Api>, role: Option<&str>, mut request: Request) -> Response {
     let order = match (&request.method, role) {
-        (&Method::POST, None) => match request.take_body().await {
+        (&Method::POST, None) => match request.take_short_body().await {
             Ok(body) => serde_json::from_slice(&body)
                 .map_err(|error| format!("Failed to parse set quota request JSON: {error}"))
                 .and_then(|request| set(&request)),

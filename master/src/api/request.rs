@@ -18,6 +18,9 @@ use crate::api::respond::Rejection;
 /// The largest accepted body. A call that launches thousands of tasks is well below it.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
+/// The same for forms and short orders, whose parsers take many times their size.
+const SHORT_BODY_BYTES_MAX: usize = 256 << 10;
+
 /// Timeout for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -73,14 +76,26 @@ impl Request {
     /// # Errors
     /// 413: too large. 503: too many bodies in memory. 408: too slow. 400: the connection broke.
     pub(crate) async fn take_body(&mut self) -> Result<Bytes, Rejection> {
-        let reading = read_body(&self.headers, &mut self.body, BODY_BYTES_MAX);
+        self.take_body_up_to(BODY_BYTES_MAX).await
+    }
+
+    /// Reads a form or a short order.
+    ///
+    /// # Errors
+    /// As [`Self::take_body`].
+    pub(crate) async fn take_short_body(&mut self) -> Result<Bytes, Rejection> {
+        self.take_body_up_to(SHORT_BODY_BYTES_MAX).await
+    }
+
+    async fn take_body_up_to(&mut self, bytes_max: usize) -> Result<Bytes, Rejection> {
+        let reading = read_body(&self.headers, &mut self.body, bytes_max);
         match tokio::time::timeout(BODY_TIMEOUT, reading).await {
             // A byte order mark, from `curl -d @FILE`. No protobuf message begins with these bytes.
             Ok(Ok(body)) if body.starts_with(b"\xef\xbb\xbf") => Ok(body.slice(3..)),
             Ok(Ok(body)) => Ok(body),
             Ok(Err(BodyError::TooLarge(_))) => Err(Rejection::new(
                 StatusCode::PAYLOAD_TOO_LARGE,
-                format!("The body is larger than {BODY_BYTES_MAX} bytes"),
+                format!("The body is larger than {bytes_max} bytes"),
             )),
             Ok(Err(error @ BodyError::Busy)) => {
                 Err(Rejection::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))

@@ -13,7 +13,8 @@ use meros_proto::v1::master::Call;
 use meros_proto::v1::master::call::Type;
 use meros_proto::v1::offer::operation::{GrowVolume, Reserve, ShrinkVolume};
 use meros_proto::wire::{self, Encoding};
-use meros_runtime::http::Query;
+use meros_runtime::http::{Query, check_list};
+use serde_json::value::RawValue;
 use warp::reply::Response;
 
 use crate::api::request::Request;
@@ -25,7 +26,7 @@ pub(crate) async fn answer(api: &Arc<Api>, path: &str, mut request: Request) -> 
     if request.method != Method::POST {
         return Rejection::method("POST", &request.method).into_response();
     }
-    let body = match request.take_body().await {
+    let body = match request.take_short_body().await {
         Ok(body) => body,
         Err(rejection) => return rejection.into_response(),
     };
@@ -60,13 +61,12 @@ fn read(path: &str, form: &Query) -> Result<(String, Operation), String> {
 }
 
 fn resources(text: &str) -> Result<Vec<v1::Resource>, String> {
-    let list: Vec<serde_json::Value> =
-        serde_json::from_str(text).map_err(|error| error.to_string())?;
-    let one = |value: &serde_json::Value| {
-        wire::decode(Encoding::Json, value.to_string().as_bytes())
-            .map_err(|error| error.to_string())
+    let list: Vec<&RawValue> = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let one = |json: &RawValue| {
+        wire::decode(Encoding::Json, json.get().as_bytes()).map_err(|error| error.to_string())
     };
-    list.iter().map(one).collect()
+    check_list::<v1::Resource>(text.as_bytes()).map_err(|error| error.to_string())?;
+    list.into_iter().map(one).collect()
 }
 
 /// Returns the agent and operation of an operator API call, or `None` if the call isn't one of

@@ -16,7 +16,7 @@ use meros_proto::v1::scheduler as v1;
 use meros_proto::wire::{Encoding, Wire};
 use meros_proto::{recordio, subscription};
 use meros_runtime::http::media::{self, ContentType};
-use meros_runtime::http::{CallError, MemoryPermit, decode_call};
+use meros_runtime::http::{Allowance, CallError, MemoryPermit, decode_call_within};
 use meros_services::readiness::{self, Report};
 use warp::reply::{Reply, Response};
 
@@ -108,7 +108,11 @@ async fn receive(
     }
     let encoding = encoding(&request.headers)?;
     let body = request.take_body().await?;
-    let (call, permit) = read::<v1::Call>(encoding, &body)?;
+    let is_subscribed =
+        api.subscriptions.is_subscribed(request.headers.get(STREAM_ID), &request.caller);
+    let allowance = if is_subscribed { Allowance::Launches } else { Allowance::Ordinary };
+    let (call, permit) = read_within::<v1::Call>(allowance, encoding, &body)?;
+    super::call_limits::scheduler(&call)?;
     let report = call.request.as_ref().map(readiness::from_request).unwrap_or_default();
     let answers_with_stream =
         matches!(call.r#type(), v1::call::Type::Subscribe | v1::call::Type::ReconcileOperations);
@@ -140,7 +144,15 @@ pub(crate) fn read<T: Wire + Shaped>(
     encoding: Encoding,
     body: &[u8],
 ) -> Result<(T, MemoryPermit), Rejection> {
-    decode_call(encoding, body).map_err(|error| match error {
+    read_within(Allowance::Ordinary, encoding, body)
+}
+
+fn read_within<T: Wire + Shaped>(
+    allowance: Allowance,
+    encoding: Encoding,
+    body: &[u8],
+) -> Result<(T, MemoryPermit), Rejection> {
+    decode_call_within(allowance, encoding, body).map_err(|error| match error {
         CallError::Busy => Rejection::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         CallError::Unreadable(error) => {
             Rejection::new(StatusCode::BAD_REQUEST, media::unparsable(encoding, &error))

@@ -56,6 +56,12 @@ impl Subscriptions {
         find(&all, id).is_some_and(|subscription| !subscription.may_run)
     }
 
+    /// Whether any framework is subscribed through the stream, with the caller's principal.
+    pub(crate) fn is_subscribed(&self, id: Option<&HeaderValue>, caller: &Caller) -> bool {
+        find(&self.lock(), id)
+            .is_some_and(|it| it.framework.is_some() && it.principal == caller.principal)
+    }
+
     /// Returns the stream of a call if the framework is subscribed through it with the same
     /// principal.
     pub(crate) fn subscribed(

@@ -19,7 +19,7 @@ pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
     if request.method != Method::POST {
         return Rejection::method("POST", &request.method).into_response();
     }
-    let body = match request.take_body().await {
+    let body = match request.take_short_body().await {
         Ok(body) => body,
         Err(rejection) => return rejection.into_response(),
     };

@@ -26,12 +26,15 @@ pub(crate) async fn update(api: &Arc<Api>, mut request: Request) -> Response {
     if request.method != Method::PUT {
         return Rejection::method("GET, PUT", &request.method).into_response();
     }
-    let body = match request.take_body().await {
+    let body = match request.take_short_body().await {
         Ok(body) => body,
         Err(rejection) => return rejection.into_response(),
     };
     match serde_json::from_slice::<Vec<Weight>>(&body) {
         Ok(weights) => {
+            if let Err(refusal) = super::call_limits::roles(weights.iter().map(|it| &*it.role)) {
+                return refusal.into_response();
+            }
             let weights = weights.into_iter().map(|weight| (weight.role, weight.weight)).collect();
             set(api, &request.caller, weights).await
         }

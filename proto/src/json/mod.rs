@@ -10,12 +10,15 @@
 //! One difference: an infinite or undefined double is written as a string (`"Infinity"`), which
 //! every JSON parser reads and Mesos itself accepts, where Mesos writes a bare word.
 
+mod census;
 pub(crate) mod decode;
 pub(crate) mod encode;
 pub(crate) mod names;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+pub use census::Census;
 
 /// The message as JSON text.
 pub fn to_vec<T: Serialize>(message: &T) -> Vec<u8> {

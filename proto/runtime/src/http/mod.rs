@@ -15,7 +15,7 @@ mod query;
 
 pub use accept::{accepts_gzip, members};
 pub use body::{BodyError, read_body};
-pub use call::{CallError, MemoryPermit, decode_call};
+pub use call::{Allowance, CallError, MemoryPermit, check_list, decode_call, decode_call_within};
 pub use endpoint::endpoint_of;
 pub use gzip::gzip;
 pub use jsonp::jsonp;
