@@ -8,7 +8,10 @@ use meros_batch_core::{Answer, Batch, Input, Job, Refusal};
 use meros_plugin_api::authz::Action;
 use meros_runtime::inbox::{Inbox, Refused};
 use meros_service::http::{ApiError, Reply, Request};
+use meros_service::json::VALUES_FREE;
 use meros_service::{PendingReplies, Term};
+use serde::Deserialize;
+use serde_json::Value;
 
 use crate::config::Config;
 use crate::master::MasterClient;
@@ -56,6 +59,14 @@ pub(crate) struct Api {
     pub(crate) term: Arc<Term>,
     pub(crate) config: Config,
     pub(crate) master: Arc<MasterClient>,
+}
+
+/// How a body names its job.
+#[derive(Default, Deserialize)]
+pub(crate) struct Names {
+    pub(crate) id: Option<String>,
+    /// In Chronos.
+    pub(crate) name: Option<String>,
 }
 
 /// One request, with access to the core.
@@ -123,8 +134,7 @@ impl Context<'_> {
 
     /// Takes the body `{"statusCode": N}` as the result of a task's work.
     pub(crate) async fn report_result(self, through: Dialect, task: &str) -> Outcome<()> {
-        let code =
-            self.request.json()?["statusCode"].as_i64().and_then(|code| i32::try_from(code).ok());
+        let code = self.json()?["statusCode"].as_i64().and_then(|code| i32::try_from(code).ok());
         let code =
             code.ok_or(Refusal::invalid("/statusCode", "must be a whole number; 0 is success"))?;
         self.with_task(through, task, move |batch, task| Ok(batch.report_result(task, code)?)).await
@@ -165,6 +175,16 @@ impl Context<'_> {
     /// For a request that creates or replaces a job.
     pub(crate) fn authorize_put(self, id: &str) -> Result<(), ApiError> {
         self.authorize(Action::CreateRunSpec, id).and(self.authorize(Action::UpdateRunSpec, id))
+    }
+
+    /// The body. A definition is small, but may come with the history that a client has read.
+    pub(crate) fn json(self) -> Result<Value, ApiError> {
+        self.request.json_within(VALUES_FREE)
+    }
+
+    /// The ids in the body, to authorize a request before the rest is read.
+    pub(crate) fn names(self) -> Names {
+        self.request.json_within(VALUES_FREE).unwrap_or_default()
     }
 
     /// A whole number in the query.

@@ -23,7 +23,8 @@ pub(crate) fn read<T: DeserializeOwned>(document: Value) -> Result<T, Refusal> {
             }
             _ => (path, without_type_names(&message)),
         };
-        Refusal::Invalid { path, message }
+        // Both quote the document.
+        Refusal::invalid(&format!("{path:.1000}"), &format!("{message:.1000}"))
     })
 }
 

@@ -6,24 +6,41 @@
 //! instances. So it never refuses a rack for being one too many, which the documentation doesn't
 //! say either, and an app without a number needs no other rule than one with.
 
-use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
 use regex::Regex;
 
 use crate::agent::number_text;
-use crate::{Constraint, Operator};
+use crate::{Constraint, Operator, Pattern, PatternBudget};
+
+/// A compiled value of LIKE or UNLIKE.
+pub trait Matcher {
+    /// Whether all of `text` matches.
+    fn matches(&self, text: &str) -> bool;
+}
+
+impl Matcher for Pattern {
+    fn matches(&self, text: &str) -> bool {
+        self.is_match(text)
+    }
+}
+
+impl Matcher for &Regex {
+    fn matches(&self, text: &str) -> bool {
+        self.is_match(text)
+    }
+}
 
 /// An [`Operator`] with its parsed value. `P` is an owned or a borrowed pattern.
 #[derive(Debug)]
-pub enum Condition<P = Regex> {
+pub enum Condition<P = Pattern> {
     /// No other instance has the value.
     Unique,
     /// The value is this one, or else that of the first instance.
     Cluster(Option<String>),
     /// Instances are spread over at least so many values.
     GroupBy(usize),
-    /// The value matches. `None`: the pattern is invalid, and no value passes.
+    /// The value matches. `None`: the pattern is invalid or too complex, and no value passes.
     Like(Option<P>),
     /// The value doesn't match, or is missing. `None`: as for `Like`.
     Unlike(Option<P>),
@@ -34,22 +51,22 @@ pub enum Condition<P = Regex> {
 }
 
 impl Condition {
-    pub(crate) fn of(constraint: &Constraint) -> Self {
+    pub(crate) fn of(constraint: &Constraint, budget: &mut PatternBudget) -> Self {
         let text = constraint.value.as_deref().unwrap_or_default();
         let number = || text.parse().unwrap_or(0);
         match constraint.operator {
             Operator::Unique => Self::Unique,
             Operator::Cluster => Self::Cluster((!text.is_empty()).then(|| text.to_owned())),
             Operator::GroupBy => Self::GroupBy(number()),
-            Operator::Like => Self::Like(pattern(text).ok()),
-            Operator::Unlike => Self::Unlike(pattern(text).ok()),
+            Operator::Like => Self::Like(budget.compile(text).ok()),
+            Operator::Unlike => Self::Unlike(budget.compile(text).ok()),
             Operator::MaxPer => Self::MaxPer(number()),
             Operator::Is => Self::is(text),
         }
     }
 }
 
-impl<P: Borrow<Regex>> Condition<P> {
+impl<P: Matcher> Condition<P> {
     /// `IS text`. Numbers are compared as attributes write them, so `0.80` is `0.8`.
     pub fn is(text: &str) -> Self {
         Self::Is(match text.parse::<f64>() {
@@ -74,19 +91,15 @@ impl<P: Borrow<Regex>> Condition<P> {
                 0 => true,
                 count => others.counts.len() >= *groups && count == others.least(),
             },
-            Self::Like(pattern) => {
-                pattern.as_ref().is_some_and(|like| like.borrow().is_match(offered))
-            }
-            Self::Unlike(pattern) => {
-                pattern.as_ref().is_some_and(|like| !like.borrow().is_match(offered))
-            }
+            Self::Like(pattern) => pattern.as_ref().is_some_and(|like| like.matches(offered)),
+            Self::Unlike(pattern) => pattern.as_ref().is_some_and(|like| !like.matches(offered)),
             Self::MaxPer(most) => others.count(offered) < *most,
             Self::Is(value) => value == offered,
         }
     }
 }
 
-/// The pattern of LIKE and UNLIKE: it has to match the whole text.
+/// A pattern that has to match the whole text. Users' input needs a [`PatternBudget`] instead.
 ///
 /// # Errors
 /// When the text is no regular expression of this release. What Java knows beyond that (looking

@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The constraints of one app, pod or job: each is checked for each offer.
+pub const CONSTRAINTS_MAX: usize = 100;
+
 /// A placement constraint.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Constraint {

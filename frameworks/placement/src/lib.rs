@@ -10,14 +10,16 @@ mod agent;
 mod condition;
 mod constraint;
 mod offer;
+mod pattern;
 mod ports;
 mod resources;
 mod rules;
 
 pub use agent::{Agent, ranges_text};
-pub use condition::{Condition, ValueCounts, pattern};
-pub use constraint::{Constraint, Operator};
+pub use condition::{Condition, Matcher, ValueCounts, pattern};
+pub use constraint::{CONSTRAINTS_MAX, Constraint, Operator};
 pub use offer::{BadOffer, Maintenance, Offer};
+pub use pattern::{PATTERN_BYTES_MAX, Pattern, PatternBudget, PatternError};
 pub use ports::HostPort;
 pub use resources::{INSTANCE_LABEL, ResourceNeeds, Shortage, TakenResources, select};
 pub use rules::{Neighbours, Rules};

@@ -1,6 +1,6 @@
 //! All constraints of an app or a job, prepared for many offers.
 
-use crate::{Agent, Condition, Constraint, ValueCounts};
+use crate::{Agent, Condition, Constraint, PatternBudget, ValueCounts};
 
 /// An app's constraints, prepared for many offers.
 #[derive(Debug)]
@@ -26,9 +26,10 @@ pub struct Neighbours {
 impl Rules {
     /// Parses `constraints`.
     pub fn of(constraints: &[Constraint]) -> Self {
+        let mut budget = PatternBudget::stored();
         let rule = |constraint: &Constraint| Rule {
             field: constraint.field.clone(),
-            condition: Condition::of(constraint),
+            condition: Condition::of(constraint, &mut budget),
         };
         let remote = |constraint: &Constraint| matches!(&*constraint.field, "@region" | "@zone");
         Self {

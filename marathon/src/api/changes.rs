@@ -28,7 +28,7 @@ use super::model::app_view::AppView;
 use super::model::deployment_view::{DeploymentResult, Identified};
 use super::model::event_view;
 use super::normalise::AppDefaults;
-use super::{ids, normalise};
+use super::{early_access, ids, limits, normalise};
 
 /// Names the deployment that a request started.
 pub(crate) const DEPLOYMENT_ID: http::HeaderName =
@@ -56,7 +56,10 @@ impl Mode {
 
 /// POST `/v2/apps`
 pub(crate) async fn create(api: &Api, request: &Request) -> Result<Reply, ApiError> {
-    let body = read(&request.json()?, &request.warnings, named_app)?;
+    if let Some(id) = early_access::id_in_body(request, "/") {
+        api.term.gate.check(&request.caller, Action::CreateRunSpec, &id)?;
+    }
+    let body = read_body(request, named_app)?;
     let id = ids::absolute(body.id.as_deref().unwrap_or_default(), "/");
     api.term.gate.check(&request.caller, Action::CreateRunSpec, &id)?;
     let done = from_snapshot(api, request, |view| {
@@ -137,15 +140,37 @@ pub(crate) fn deployed(status: StatusCode, done: &ChangeDone) -> Reply {
         .with_header(DEPLOYMENT_ID, done.deployment.as_str())
 }
 
-/// Reads a body, or returns all errors in its shape. Sets `warnings` to its ignored keys.
+/// Reads the body of `request`, or returns the errors in its shape. Warns of its ignored keys.
+pub(crate) fn read_body<T>(
+    request: &Request,
+    read: impl FnOnce(At<'_>) -> Option<T>,
+) -> Result<T, ApiError> {
+    read_sized(&request.json()?, request.body.len(), &request.warnings, read)
+}
+
+/// The same for a small document. Sets `warnings` to its ignored keys.
 pub(crate) fn read<T>(
     body: &serde_json::Value,
     warnings: &OnceLock<Vec<String>>,
     read: impl FnOnce(At<'_>) -> Option<T>,
 ) -> Result<T, ApiError> {
-    let findings = RefCell::default();
+    read_sized(body, 0, warnings, read)
+}
+
+fn read_sized<T>(
+    body: &serde_json::Value,
+    bytes: usize,
+    warnings: &OnceLock<Vec<String>>,
+    read: impl FnOnce(At<'_>) -> Option<T>,
+) -> Result<T, ApiError> {
+    let findings = RefCell::new(Findings::for_size(bytes));
     let value = read(At::root(body, &findings));
-    let Findings { faults, broken, asked } = findings.into_inner();
+    if findings.borrow().is_too_costly() {
+        return Err(ApiError::too_large(
+            "The request has too many items or patterns for its size: send less at once.",
+        ));
+    }
+    let Findings { faults, broken, asked, .. } = findings.into_inner();
     warnings.get_or_init(|| asked.warnings(body, HARMLESS_KEYS));
     match (value, faults) {
         (_, faults) if faults.is_empty() && !broken.is_empty() => Err(ApiError::NotValid(broken)),
@@ -160,7 +185,8 @@ pub(crate) fn force(request: &Request) -> bool {
 }
 
 async fn change_one(api: &Api, request: &Request, id: &str, mode: Mode) -> Result<Reply, ApiError> {
-    let body = read(&request.json()?, &request.warnings, app)?;
+    early_access::check(api, request, id)?;
+    let body = read_body(request, app)?;
     let wanted = [RequestedApp { id: id.to_owned(), body, prefix: String::new() }];
     let done = change_all(api, request, &wanted, mode).await?;
     let created = done.apps.first().is_some_and(|put| put.created);
@@ -172,26 +198,29 @@ async fn change_one(api: &Api, request: &Request, id: &str, mode: Mode) -> Resul
 }
 
 async fn change_many(api: &Api, request: &Request, mode: Mode) -> Result<Reply, ApiError> {
-    let wanted = requested(read(&request.json()?, &request.warnings, list(named_app))?)?;
+    early_access::check_body(api, request)?;
+    let wanted = requested(read_body(request, list(named_app))?)?;
     Ok(deployed(StatusCode::OK, &change_all(api, request, &wanted, mode).await?))
 }
 
 /// Plans to create or replace one app or a list of them.
 pub(super) async fn preview(api: &Api, request: &Request) -> Result<ChangeDone, ApiError> {
-    let json = request.json()?;
-    let wanted = if json.is_array() {
-        requested(read(&json, &request.warnings, list(named_app))?)?
-    } else {
-        let mut one = requested(vec![read(&json, &request.warnings, named_app)?])?;
-        one[0].prefix.clear();
-        one
-    };
+    early_access::check_body(api, request)?;
+    let (is_list, bodies) = read_body(request, |at| match at.value().is_array() {
+        true => Some((true, list(named_app)(at)?)),
+        false => Some((false, vec![named_app(at)?])),
+    })?;
+    let mut wanted = requested(bodies)?;
+    if !is_list {
+        wanted[0].prefix.clear();
+    }
     let change =
         |view: &View| puts(api, request, view, &wanted, Mode::Replace).map(RootChange::PreviewApps);
     from_snapshot(api, request, change).await
 }
 
 fn requested(bodies: Vec<AppBody>) -> Result<Vec<RequestedApp>, ApiError> {
+    limits::definitions(bodies.len())?;
     let wanted: Vec<_> = bodies
         .into_iter()
         .enumerate()
@@ -294,6 +323,9 @@ fn puts(
             Ok(put) => puts.push(put),
             Err(ApiError::NotValid(found)) => faults.absorb(&wanted.prefix, found),
             Err(error) => return Err(error),
+        }
+        if faults.is_full() {
+            break;
         }
     }
     if faults.is_empty() { Ok(puts) } else { Err(ApiError::NotValid(faults)) }

@@ -18,6 +18,9 @@ const RESERVED: [&str; 5] = ["restart", "tasks", "versions", ".", ".."];
 /// Without the first slash. The ids of tasks contain it, and name folders.
 const LENGTH_MAX: usize = 190;
 
+/// The memory that a new group takes, in all its forms until it is stored.
+pub(crate) const GROUP_COST: usize = 2 << 10;
+
 static SEGMENT_FULL: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(
         r"^(?:(?:(?:[a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])\.)*(?:[a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])|\.|\.\.)$",
@@ -37,6 +40,8 @@ pub(crate) fn in_json(at: At<'_>) -> Option<String> {
     if id.is_empty() {
         at.fault::<()>("error.minLength");
     }
+    // Each segment may be a new group. The first few are mostly shared with other apps.
+    at.costs(GROUP_COST * id.matches('/').skip(3).take(LENGTH_MAX).count());
     if IN_JSON.is_match(&id) { Some(id) } else { at.explained("error.pattern", ALLOWED) }
 }
 
@@ -77,6 +82,11 @@ pub(crate) fn is_child(id: &PathId, group: &PathId) -> bool {
     !id.is_root() && parent(id.as_str()) == group.as_str()
 }
 
+/// Whether the absolute `id` isn't too long.
+pub(crate) fn fits(id: &str) -> bool {
+    id.len() <= LENGTH_MAX + 1
+}
+
 /// Notes what is wrong with the absolute id of an app, under `path`.
 pub(crate) fn check(id: &str, path: &str, faults: &mut Faults) {
     if id == "/" {
@@ -85,8 +95,9 @@ pub(crate) fn check(id: &str, path: &str, faults: &mut Faults) {
         return;
     }
     // Also limits how deep groups nest.
-    if id.len() > LENGTH_MAX + 1 {
+    if !fits(id) {
         faults.add(path, format!("must not be longer than {LENGTH_MAX} characters"));
+        return;
     }
     let segments: Vec<_> = id.split('/').skip(1).collect();
     if segments.iter().any(|segment| !SEGMENT_FULL.is_match(segment)) {

@@ -14,7 +14,7 @@ use regex::Regex;
 use serde::Serialize;
 
 use super::apps::known_app;
-use super::changes::{deployed, force, read};
+use super::changes::{deployed, force, read_body};
 use super::context::Api;
 use super::model::task_view::TaskView;
 
@@ -74,7 +74,7 @@ pub(crate) async fn one(
 /// POST `/v2/tasks/delete`
 pub(crate) async fn many(api: &Api, request: &Request) -> Result<Reply, ApiError> {
     let mode = mode(request)?;
-    let names = read(&request.json()?, &request.warnings, task_ids)?;
+    let names = read_body(request, task_ids)?;
     let mut tasks = Vec::with_capacity(names.len());
     for name in names {
         let task = TaskId::parse(&name).ok().filter(|_| TASK_ID.is_match(&name));

@@ -25,8 +25,11 @@ mod preview;
 mod queue;
 mod tasks;
 
+mod early_access;
 mod embed;
+mod hints;
 mod ids;
+mod limits;
 pub(crate) mod model;
 mod normalise;
 mod selector;

@@ -91,7 +91,8 @@ pub(crate) fn blank(
     faults: &mut Faults,
 ) -> RunSpec {
     ids::check(id, "/id", faults);
-    let id = PathId::parse(id).unwrap_or_else(|_| PathId::root());
+    // Relative dependencies would each copy an id that is too long.
+    let id = PathId::parse(id).ok().filter(|_| ids::fits(id)).unwrap_or_else(PathId::root);
     let reserved_for = existing.filter(|old| old.is_resident()).map(|old| &*old.role);
     let mut spec = RunSpec::new(id.clone(), reserved_for.unwrap_or(defaults.roles(&id)[0]));
     if volumes.iter().any(|volume| !matches!(volume.source, VolumeSource::Host(_))) {

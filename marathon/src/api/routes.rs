@@ -13,13 +13,13 @@ use meros_service::http::{ApiError, Reply, Request};
 
 use super::context::Api;
 use super::{
-    apps, changes, deployments, events, groups, ids, info, kills, logging, metrics, pages, pods,
-    preview, queue, tasks,
+    apps, changes, deployments, events, groups, hints, ids, info, kills, logging, metrics, pages,
+    pods, preview, queue, tasks,
 };
 
 impl Handler for Api {
     fn handle(self: Arc<Self>, request: Request) -> BoxFuture<'static, Result<Reply, ApiError>> {
-        Box::pin(async move { route(&self, request).await })
+        Box::pin(async move { route(&self, request).await.map_err(hints::explained) })
     }
 }
 
@@ -29,6 +29,9 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
     let segments = request.segments.clone();
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
     let get = method == Method::GET;
+    if !method.is_safe() {
+        refuse_ambiguous_switches(&method, &segments, &request)?;
+    }
     match segments.as_slice() {
         _ if meros_service::pages::is_page(&request) => pages::answer(api, &request).await,
         ["v2", "preview", kind] if method == Method::POST => {
@@ -71,6 +74,30 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         | ["v2", "queue", _, .., "delay"] => Err(method_not_allowed(&method)),
         _ => Err(unknown_path(&request)),
     }
+}
+
+/// A switch that was misread would make a change that the client wanted to avoid.
+fn refuse_ambiguous_switches(
+    method: &Method,
+    path: &[&str],
+    request: &Request,
+) -> Result<(), ApiError> {
+    let is_boolean = |text: &str| ["true", "false"].iter().any(|it| text.eq_ignore_ascii_case(it));
+    for name in ["dryRun", "partialUpdate"] {
+        if !request.query.all(name).all(is_boolean) {
+            return Err(ApiError::bad_request(format!("{name} must be true or false")));
+        }
+    }
+    let has_dry_run = matches!(
+        (method.as_str(), path),
+        ("PUT", ["v2", "groups", ..]) | ("PUT" | "POST", ["v2", "pods" | "preview", ..])
+    );
+    if request.query.flag("dryRun", false) && !has_dry_run {
+        return Err(ApiError::bad_request(
+            "This request has no dry run, and changed nothing. POST /v2/preview/apps shows a change.",
+        ));
+    }
+    Ok(())
 }
 
 /// `/v2/apps` and everything below.

@@ -9,6 +9,7 @@ use meros_marathon_core::apps::{Limit, RunSpec, UnreachableStrategy};
 use meros_marathon_core::health::{CheckKind, CheckPort, HealthCheckKind};
 use meros_service::json::Faults;
 
+use super::limits;
 use super::model::{extensions, fetch};
 use super::normalise::AppDefaults;
 
@@ -29,6 +30,7 @@ pub(crate) fn app(
     existing: Option<&RunSpec>,
     faults: &mut Faults,
 ) {
+    limits::check(app, existing, faults);
     environment(app, faults);
     accepted_roles(app, faults);
     role(app, defaults, existing, faults);
@@ -123,11 +125,16 @@ fn accepted_roles(app: &RunSpec, faults: &mut Faults) {
     if accepted.is_empty() {
         faults.add("/acceptedResourceRoles", "must not be empty");
     }
-    if accepted.iter().any(|role| role != "*" && *role != app.role) {
+    if let Some(other) = accepted.iter().find(|role| *role != "*" && **role != app.role) {
         faults.add(
             "/acceptedResourceRoles",
             format!("acceptedResourceRoles can only contain * and {}", app.role),
         );
+        let hint = match app.role.as_str() {
+            "*" => format!("remove the field, or start Marathon with --mesos-role {other}"),
+            _ => format!("remove the field, or give the app the role {other}"),
+        };
+        faults.explain("/acceptedResourceRoles", &hint);
     }
 }
 

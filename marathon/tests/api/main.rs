@@ -33,6 +33,7 @@ macro_rules! transcripts {
 }
 
 transcripts! {
+    ambiguous_requests_remove_nothing_and_refusals_name_place_and_remedy: "ambiguous.txt",
     apps_are_created_changed_listed_and_deleted: "apps.txt",
     mistakes_are_answered_as_the_contract_says: "mistakes.txt",
     deployments_lock_their_apps_and_can_be_cancelled: "deployments.txt",

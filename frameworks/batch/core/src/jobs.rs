@@ -87,7 +87,7 @@ impl Batch {
 
     /// Whether [`Batch::put_job`] would take `spec`.
     pub fn check_job(&self, spec: &JobSpec) -> Result<(), Refusal> {
-        validate::job(spec, self.now())?;
+        validate::job(spec, self.jobs.get(&spec.id).map(|old| &*old.spec), self.now())?;
         if let Some(old) = self.jobs.get(&spec.id).filter(|old| old.spec.api != spec.api) {
             return Err(Refusal::Conflict(format!(
                 "job '{}' belongs to the {:?} API",

@@ -7,7 +7,7 @@ use meros_proto::v1::container_info::docker_info::Network;
 
 use crate::calendar::iso_text;
 use crate::run::{Attempt, RunInfo};
-use crate::spec::{Dialect, Docker, ExternalVolume, Parameter, VolumeMode};
+use crate::spec::{Dialect, Docker, ExternalVolume, JobSpec, Parameter, VolumeMode};
 
 pub(crate) fn task_info(
     run: &RunInfo,
@@ -62,23 +62,33 @@ fn use_executor(task: &mut v1::TaskInfo, executor: &str) {
     }));
 }
 
-fn command(run: &RunInfo) -> v1::CommandInfo {
-    let (task, more) = (&run.spec.task, &run.parameters.args);
+/// The shell's line or the program, and the arguments, in a run with the arguments `more`.
+pub(crate) fn command_line(spec: &JobSpec, more: &[String]) -> (Option<String>, Vec<String>) {
+    let task = &spec.task;
     // In Chronos the arguments of a run replace the job's, and the shell interprets them.
-    let is_chronos = run.spec.api == Dialect::Chronos;
-    let mut arguments =
-        if is_chronos && !more.is_empty() { more.clone() } else { [&task.args[..], more].concat() };
-    let shell = task.shell && task.cmd.is_some();
+    let is_chronos = spec.api == Dialect::Chronos;
+    let mut arguments = if is_chronos && !more.is_empty() {
+        more.to_vec()
+    } else {
+        [&task.args[..], more].concat()
+    };
     let value = match &task.cmd {
-        Some(cmd) if shell => {
-            Some(arguments.drain(..).fold(cmd.clone(), |line, word| match is_chronos {
-                true => format!("{line} {word}"),
-                false => format!("{} '{}'", line.trim_end(), word.replace('\'', r"'\''")),
-            }))
-        }
+        Some(cmd) if task.shell => Some(arguments.drain(..).fold(cmd.clone(), |mut line, word| {
+            if is_chronos {
+                return line + " " + &word;
+            }
+            line.truncate(line.trim_end().len());
+            line + " '" + &word.replace('\'', r"'\''") + "'"
+        })),
         None if task.docker.is_none() => arguments.first().cloned(),
         program => program.clone(),
     };
+    (value, arguments)
+}
+
+fn command(run: &RunInfo) -> v1::CommandInfo {
+    let task = &run.spec.task;
+    let (value, arguments) = command_line(&run.spec, &run.parameters.args);
     let uris = task.fetch.iter().map(|fetch| v1::command_info::Uri {
         value: Some(fetch.uri.clone()),
         executable: Some(fetch.executable),
@@ -87,7 +97,7 @@ fn command(run: &RunInfo) -> v1::CommandInfo {
         output_file: fetch.dest_path.clone(),
     });
     v1::CommandInfo {
-        shell: Some(shell),
+        shell: Some(task.shell && task.cmd.is_some()),
         value,
         arguments,
         uris: uris.collect(),

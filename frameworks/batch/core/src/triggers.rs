@@ -24,6 +24,9 @@ impl Batch {
     ) -> Result<(RunId, bool), Refusal> {
         let job = self.job(id)?;
         validate::size(&parameters, "/args")?;
+        if !parameters.args.is_empty() {
+            validate::process(&job.spec, &parameters.args)?;
+        }
         let has_token = |run: &&RunId| self.runs[*run].info.parameters.token == parameters.token;
         if parameters.token.is_some()
             && let Some(run) = job.active.iter().chain(&job.history).find(has_token)

@@ -3,8 +3,12 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use meros_placement::{CONSTRAINTS_MAX, PATTERN_BYTES_MAX, PatternBudget, PatternError};
+use meros_service_core::{Oversized, check_process};
+
 use crate::calendar::Calendar;
 use crate::spec::{Dialect, JobSpec, Template};
+use crate::task_info::command_line;
 use crate::{Millis, Refusal};
 
 /// Leaves room for the numbers in a task's id.
@@ -15,7 +19,8 @@ const RECIPIENTS_MAX: usize = 32;
 const SCHEDULES_MAX: usize = 16;
 const SECONDS: RangeInclusive<f64> = 0.0..=3e9;
 
-pub(crate) fn job(spec: &JobSpec, now: Millis) -> Result<(), Refusal> {
+/// `old` is the definition that `spec` replaces.
+pub(crate) fn job(spec: &JobSpec, old: Option<&JobSpec>, now: Millis) -> Result<(), Refusal> {
     let signs = if spec.api == Dialect::Chronos { "._- #" } else { "._-" };
     let is_name = spec.id.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c));
     let is_name = is_name && !spec.id.trim_matches('.').is_empty() && spec.id.len() <= ID_BYTES_MAX;
@@ -56,6 +61,13 @@ pub(crate) fn job(spec: &JobSpec, now: Millis) -> Result<(), Refusal> {
         "/notify",
         &format!("at most {RECIPIENTS_MAX} recipients"),
     )?;
+    // A stored job may be older than these limits.
+    if old.is_none_or(|old| old.task.constraints != task.constraints) {
+        constraints(spec)?;
+    }
+    if old.is_none_or(|old| process_of(&old.task) != process_of(task)) {
+        process(spec, &[])?;
+    }
     template(task)?;
     schedules(spec, now)
 }
@@ -96,20 +108,54 @@ fn template(task: &Template) -> Result<(), Refusal> {
         "/task/env",
         "a name must not be empty or contain =",
     )?;
-    for (index, [_, operator, value]) in task.constraints.iter().enumerate() {
+    Ok(())
+}
+
+fn constraints(spec: &JobSpec) -> Result<(), Refusal> {
+    // Chronos's UNLIKE is stored as two constraints.
+    let most = CONSTRAINTS_MAX * if spec.api == Dialect::Chronos { 2 } else { 1 };
+    Refusal::unless(
+        spec.task.constraints.len() <= most,
+        "/task/constraints",
+        &format!("must not have more than {CONSTRAINTS_MAX} items"),
+    )?;
+    let mut budget = PatternBudget::new(PATTERN_BYTES_MAX);
+    for (index, [_, operator, value]) in spec.task.constraints.iter().enumerate() {
         let path = format!("/task/constraints({index})");
         Refusal::unless(
             matches!(&**operator, "IS" | "LIKE" | "UNLIKE"),
             &path,
             "the operator must be IS, LIKE or UNLIKE",
         )?;
-        Refusal::unless(
-            operator == "IS" || meros_placement::pattern(value).is_ok(),
-            &path,
-            "the value is no regular expression",
-        )?;
+        let message = match (operator != "IS").then(|| budget.compile(value)) {
+            Some(Err(PatternError::Syntax(_))) => "the value is no regular expression",
+            Some(Err(PatternError::TooComplex)) => "the patterns up to this one are too complex",
+            Some(Ok(_)) | None => continue,
+        };
+        return Err(Refusal::invalid(&path, message));
     }
     Ok(())
+}
+
+fn process_of(task: &Template) -> impl PartialEq {
+    (&task.cmd, &task.args, &task.env, task.shell, &task.executor)
+}
+
+/// Whether a task of `spec` can be started, in a run with the arguments `more`.
+pub(crate) fn process(spec: &JobSpec, more: &[String]) -> Result<(), Refusal> {
+    let (program, arguments) = command_line(spec, more);
+    // An executor gets the command as data.
+    let words = program.iter().chain(&arguments).filter(|_| spec.task.executor.is_none());
+    check_process(words, &spec.task.env).map_err(|error| {
+        let path = match error {
+            Oversized::Argument if !more.is_empty() => "/args".to_owned(),
+            Oversized::Argument if spec.task.args.is_empty() => "/task/cmd".to_owned(),
+            Oversized::Argument => "/task/args".to_owned(),
+            Oversized::Variable(name) => format!("/task/env/{name}"),
+            Oversized::Total => "/task/env".to_owned(),
+        };
+        Refusal::Invalid { path, message: error.to_string() }
+    })
 }
 
 fn schedules(spec: &JobSpec, now: Millis) -> Result<(), Refusal> {

@@ -9,6 +9,7 @@ use meros_batch_core::spec::{
 };
 use meros_batch_core::{Job, JobState, Refusal};
 use meros_proto::time::Timestamp;
+use meros_service::json::parse;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -125,7 +126,7 @@ impl ChronosJob {
         let paths = SCALARS.iter().chain(&["container/forcePullImage"]);
         for path in paths {
             if let Some(value) = body.pointer_mut(&format!("/{path}"))
-                && let Some(Ok(unquoted)) = value.as_str().map(serde_json::from_str)
+                && let Some(Ok(unquoted)) = value.as_str().map(|text| parse(text, 0))
             {
                 *value = unquoted;
             }

@@ -65,6 +65,11 @@ pub(crate) fn error(failure: Failure) -> ApiError {
                 "/task" | "/task/cmd" => "command",
                 "/schedules(0)" => "schedule",
                 "/after/jobs" => "parents",
+                "/notify" => "owner",
+                "/task/args" => "arguments",
+                env if env.starts_with("/task/env") => "environmentVariables",
+                rule if rule.starts_with("/task/constraints") => "constraints",
+                docker if docker.starts_with("/task/docker") => "container",
                 other => other.trim_start_matches("/task/").trim_start_matches('/'),
             };
             (StatusCode::BAD_REQUEST, format!("{field}: {message}"))
@@ -81,7 +86,8 @@ pub(crate) fn error(failure: Failure) -> ApiError {
 }
 
 async fn put(cx: Context<'_>, version: Version, is_dependent: bool) -> Outcome<()> {
-    let job = ChronosJob::read(cx.request.json()?, version, &cx.api.config.chronos)?;
+    cx.names().name.iter().try_for_each(|name| cx.authorize_put(name))?;
+    let job = ChronosJob::read(cx.json()?, version, &cx.api.config.chronos)?;
     let spec = job.to_spec(is_dependent, &cx.api.config.chronos)?;
     cx.authorize_put(&spec.id)?;
     // Chronos took any text as the owner.
@@ -146,9 +152,8 @@ async fn purge(cx: Context<'_>) -> Outcome<()> {
 
 async fn progress(cx: Context<'_>, name: &str, task: &str) -> Outcome<()> {
     const KEY: &str = "numAdditionalElementsProcessed";
-    let more = cx.request.json()?[KEY]
-        .as_u64()
-        .ok_or(Refusal::invalid(KEY, "must be a whole number from 0"))?;
+    let more =
+        cx.json()?[KEY].as_u64().ok_or(Refusal::invalid(KEY, "must be a whole number from 0"))?;
     let name = name.to_owned();
     cx.with_task(Chronos, task, move |batch, task| {
         Refusal::unless(

@@ -138,8 +138,9 @@ impl MetronomeJob {
         if let Some(fields) = body.as_object_mut() {
             fields.retain(|key, _| !EMBEDDED.contains(&&**key));
         }
+        refuse_secrets(&body["run"])?;
         let mut job: Self = document::read(body)?;
-        check_id(&job.id)?;
+        check_id(&job.id, "/id")?;
         Refusal::unless(
             job.schedules.len() <= 1,
             "/schedules",
@@ -275,16 +276,25 @@ impl RunSpec {
 
 impl MetronomeSchedule {
     pub(super) fn add_to(self, spec: &mut JobSpec) -> Result<(), Refusal> {
-        check_id(&self.id)?;
+        check_id(&self.id, "/schedules(0)/id")?;
         let deadline = match self.starting_deadline_seconds {
             0 => 900,
             seconds => seconds,
         };
-        Refusal::unless(deadline >= 60, "/startingDeadlineSeconds", "must be at least 60")?;
+        Refusal::unless(
+            deadline >= 60,
+            "/schedules(0)/startingDeadlineSeconds",
+            "must be at least 60",
+        )?;
         spec.overlap = match &*self.concurrency_policy {
             "" | "ALLOW" => Overlap::Allow,
             "FORBID" => Overlap::Forbid,
-            _ => return Err(Refusal::invalid("/concurrencyPolicy", "must be ALLOW or FORBID")),
+            _ => {
+                return Err(Refusal::invalid(
+                    "/schedules(0)/concurrencyPolicy",
+                    "must be ALLOW or FORBID",
+                ));
+            }
         };
         spec.schedules.push(Schedule {
             id: self.id,
@@ -299,7 +309,17 @@ impl MetronomeSchedule {
     }
 }
 
-fn check_id(id: &str) -> Result<(), Refusal> {
+/// Volumes and variables can name a secret in Metronome.
+fn refuse_secrets(run: &Value) -> Result<(), Refusal> {
+    let names_one = |item: &Value| item["secret"].as_str().is_some_and(|name| !name.is_empty());
+    let volume = run["volumes"].as_array().and_then(|all| all.iter().position(names_one));
+    let variable = run["env"].as_object().and_then(|all| all.iter().find(|it| names_one(it.1)));
+    let path = volume.map(|index| format!("/run/volumes({index})/secret"));
+    let path = path.or(variable.map(|(name, _)| format!("/run/env/{name}")));
+    path.map_or(Ok(()), |path| refuse_unsupported(&[(&path, true)]))
+}
+
+fn check_id(id: &str, path: &str) -> Result<(), Refusal> {
     let is_label = |label: &str| {
         !label.is_empty()
             && label.trim_matches('-') == label
@@ -307,7 +327,7 @@ fn check_id(id: &str) -> Result<(), Refusal> {
     };
     Refusal::unless(
         id.split('.').all(is_label),
-        "/id",
+        path,
         "must be a-z and 0-9, with - or . between them, such as prod.db-backup",
     )
 }

@@ -17,6 +17,18 @@ use crate::document;
 use job::{MetronomeJob, MetronomeSchedule};
 use views::{Embed, JobInfo};
 
+/// Where Metronome's job has the fields of the core's definition. The first match counts.
+const PLACES: &[(&str, &str)] = &[
+    ("/task/constraints", "/run/placement/constraints"),
+    ("/task/fetch", "/run/artifacts"),
+    ("/task/docker/volumes", "/run/volumes"),
+    ("/task/killGraceSeconds", "/run/taskKillGracePeriodSeconds"),
+    ("/task", "/run"),
+    ("/retry/withinSeconds", "/run/restart/activeDeadlineSeconds"),
+    ("/retry/maxDelaySeconds", "/run/maxLaunchDelay"),
+    ("/schedules(0)/startWithinSeconds", "/schedules(0)/startingDeadlineSeconds"),
+];
+
 pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outcome {
     let body = match (method, path) {
         ("GET", ["v1", "jobs"]) => return list(cx).await,
@@ -39,9 +51,11 @@ pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outco
             schedule.filter(|schedule| schedule["id"] == *name).ok_or_else(|| no_schedule(name))?
         }
         ("POST", ["v1", "jobs", id, "schedules"]) => {
-            replace_schedule(cx, id, None, Some(cx.request.json()?)).await?
+            cx.authorize(UpdateRunSpec, id)?;
+            replace_schedule(cx, id, None, Some(cx.json()?)).await?
         }
         ("PUT", ["v1", "jobs", id, "schedules", name]) => {
+            cx.authorize(UpdateRunSpec, id)?;
             replace_schedule(cx, id, Some(name), Some(body_with_id(cx, name)?)).await?
         }
         ("DELETE", ["v1", "jobs", id, "schedules", name]) => {
@@ -75,10 +89,13 @@ pub(crate) fn error(failure: Failure) -> ApiError {
         Failure::Refused(Refusal::NoJob(id)) => {
             ApiError::Body(StatusCode::NOT_FOUND, json!({"id": id, "message": "Job not found"}))
         }
-        Failure::Refused(Refusal::Invalid { path, message }) => match path.strip_prefix("/task") {
-            Some(rest) => ApiError::invalid(&format!("/run{rest}"), message),
-            None if path == "/after/jobs" => ApiError::unprocessable(message),
-            None => ApiError::invalid(&path, message),
+        Failure::Refused(Refusal::Invalid { path, message }) => match path.as_str() {
+            "/after/jobs" => ApiError::unprocessable(message),
+            path => {
+                let moved =
+                    |(from, to): &(&str, &str)| Some(format!("{to}{}", path.strip_prefix(from)?));
+                ApiError::invalid(PLACES.iter().find_map(moved).as_deref().unwrap_or(path), message)
+            }
         },
         other => other.into(),
     }
@@ -115,7 +132,8 @@ async fn show(cx: Context<'_>, id: &str, embed: Embed) -> Outcome<Value> {
 }
 
 async fn create(cx: Context<'_>) -> Outcome<Value> {
-    let (spec, document) = MetronomeJob::read(cx.request.json()?)?;
+    cx.names().id.iter().try_for_each(|id| cx.authorize(CreateRunSpec, id))?;
+    let (spec, document) = MetronomeJob::read(cx.json()?)?;
     cx.authorize(CreateRunSpec, &spec.id)?;
     let info = cx.ask(move |batch| match batch.job(&spec.id) {
         Ok(_) => Err(Refusal::Conflict("Job with this id already exists".into()).into()),
@@ -125,6 +143,7 @@ async fn create(cx: Context<'_>) -> Outcome<Value> {
 }
 
 async fn update(cx: Context<'_>, id: &str, with_schedules: bool) -> Outcome<Value> {
+    cx.authorize(UpdateRunSpec, id)?;
     let (mut spec, document) = MetronomeJob::read(body_with_id(cx, id)?)?;
     let info = cx.with_job(Metronome, UpdateRunSpec, id, move |batch, id| {
         let old = &batch.job(id)?.spec;
@@ -179,7 +198,19 @@ async fn replace_schedule(
         new.map_or(Ok(()), |new| new.add_to(&mut spec))?;
         put(batch, spec, &document)
     });
-    Ok(info.await?.to_json()["schedules"].get(0).cloned().unwrap_or_default())
+    let info = info.await.map_err(within_schedule)?;
+    Ok(info.to_json()["schedules"].get(0).cloned().unwrap_or_default())
+}
+
+/// For requests whose body is the schedule alone.
+fn within_schedule(failure: Failure) -> Failure {
+    let Failure::Refused(Refusal::Invalid { path, message }) = failure else { return failure };
+    let path = match path.strip_prefix("/schedules(0)") {
+        Some("/startWithinSeconds") => "/startingDeadlineSeconds",
+        Some(field) => field,
+        None => &path,
+    };
+    Refusal::invalid(path, &message).into()
 }
 
 fn start(batch: &mut Batch, id: &str) -> Outcome<Value> {
@@ -210,7 +241,7 @@ fn active_run<'a>(batch: &'a Batch, job: &str, id: &str) -> Outcome<&'a Run> {
 
 /// The id in the path wins over the body's.
 fn body_with_id(cx: Context<'_>, id: &str) -> Outcome<Value> {
-    let mut body = cx.request.json()?;
+    let mut body = cx.json()?;
     if body.is_object() {
         body["id"] = json!(id);
     }

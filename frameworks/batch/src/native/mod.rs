@@ -46,7 +46,10 @@ pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outco
         ("POST", ["jobs", id, "runs"]) if cx.request.body.is_empty() => {
             start(cx, id, Parameters::default()).await
         }
-        ("POST", ["jobs", id, "runs"]) => start(cx, id, document::read(cx.request.json()?)?).await,
+        ("POST", ["jobs", id, "runs"]) => {
+            cx.authorize(UpdateRunSpec, id)?;
+            start(cx, id, document::read(cx.json()?)?).await
+        }
         (_, ["runs", id, rest @ ..]) => {
             route_run(cx, method, id.parse().map_err(|_| cx.unknown_route())?, rest).await
         }
@@ -119,7 +122,7 @@ async fn show(cx: Context<'_>, id: &str) -> Outcome {
 
 /// The job in the request's body.
 fn definition(cx: Context<'_>) -> Outcome<JobSpec> {
-    let mut body = cx.request.json()?;
+    let mut body = cx.json()?;
     // What GET has returned may be sent back.
     if let Some(fields) = body.as_object_mut() {
         fields.remove("status");
@@ -132,6 +135,7 @@ fn definition(cx: Context<'_>) -> Outcome<JobSpec> {
 
 /// Checks a job, and shows what PUT would change. `planned` names parents that will exist by then.
 async fn preview(cx: Context<'_>) -> Outcome {
+    cx.names().id.iter().try_for_each(|id| cx.authorize_put(id))?;
     let mut spec = definition(cx)?;
     cx.authorize_put(&spec.id).and(cx.authorize(ViewRunSpec, &spec.id))?;
     let (id, after) = (spec.id.clone(), Some(document::tidy(json!(spec))));

@@ -2,6 +2,7 @@
 
 mod authorization;
 mod documents;
+mod places;
 
 use std::net::TcpListener;
 

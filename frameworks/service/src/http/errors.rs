@@ -39,6 +39,11 @@ impl ApiError {
         Self::Message(StatusCode::NOT_FOUND, message.into())
     }
 
+    /// 413 with a message.
+    pub fn too_large(message: impl Into<String>) -> Self {
+        Self::Message(StatusCode::PAYLOAD_TOO_LARGE, message.into())
+    }
+
     /// 422 with a message only.
     pub fn unprocessable(message: impl Into<String>) -> Self {
         Self::Message(StatusCode::UNPROCESSABLE_ENTITY, message.into())

@@ -11,8 +11,10 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use meros_proto::caller::Caller;
 use meros_runtime::http::{self as shell_http, BodyError, Query, percent_decoded};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::errors::ApiError;
+use crate::json::{self, ParseError};
 
 /// The longest body that is read: far beyond any app, far below what would hurt.
 const BODY_BYTES_MAX: usize = 16 << 20;
@@ -66,12 +68,29 @@ impl Request {
     /// The body as JSON.
     ///
     /// # Errors
-    /// 400 "Invalid JSON" with the parser's text.
+    /// As [`Self::json_within`].
     pub fn json(&self) -> Result<serde_json::Value, ApiError> {
+        self.json_within(json::values_max(self.body.len()))
+    }
+
+    /// The fields of the body that `T` has, such as an id to authorize. Allocates nothing for the
+    /// others. `None`: the body doesn't fit, which its reader will report.
+    pub fn peek<T: DeserializeOwned>(&self) -> Option<T> {
+        self.json_within(json::values_max(self.body.len())).ok()
+    }
+
+    /// The body as JSON with a limited number of values.
+    ///
+    /// # Errors
+    /// 400 "Invalid JSON" with the parser's text; 413 when it has more values.
+    pub fn json_within<T: DeserializeOwned>(&self, values_max: usize) -> Result<T, ApiError> {
         let not_json = |error: &dyn Display| ApiError::NotJson(error.to_string());
         let text =
             meros_runtime::text_file::decode(&self.body).map_err(|error| not_json(&error))?;
-        serde_json::from_str(&text).map_err(|error| not_json(&error))
+        json::parse(&text, values_max).map_err(|error| match error {
+            ParseError::Invalid(error) => not_json(&error),
+            error => ApiError::too_large(format!("The request body has {error}.")),
+        })
     }
 
     /// Whether the client names `media_type` among those it takes.
@@ -102,10 +121,9 @@ pub(super) async fn read_body<B: Buf, E: Display>(
     body: impl Stream<Item = Result<B, E>>,
 ) -> Result<Bytes, ApiError> {
     shell_http::read_body(headers, body, BODY_BYTES_MAX).await.map_err(|error| match error {
-        BodyError::TooLarge(max) => ApiError::Message(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            format!("The request body is longer than {max} bytes."),
-        ),
+        BodyError::TooLarge(max) => {
+            ApiError::too_large(format!("The request body is longer than {max} bytes."))
+        }
         BodyError::Busy => ApiError::overloaded(),
         BodyError::Broken(why) => ApiError::bad_request(why),
     })

@@ -18,7 +18,9 @@ pub struct AskedKeys(HashMap<*const Map<String, Value>, Vec<&'static str>>);
 
 impl AskedKeys {
     pub(super) fn add(&mut self, object: &Map<String, Value>, key: &'static str) {
-        self.0.entry(object).or_default().push(key);
+        if !object.is_empty() {
+            self.0.entry(object).or_default().push(key);
+        }
     }
 
     /// `PATH: TEXT` for the first ignored keys of `document` except `harmless` ones, in printable ASCII.

@@ -7,7 +7,11 @@
 //! value isn't theirs.
 //!
 //! `null` equals absent, everywhere. Unknown fields only cause warnings.
+//!
+//! Reading is bounded: it ends after [`FAULTS_MAX`] faults, or when what was read would take more
+//! memory than the document's size justifies.
 
+mod bounded;
 mod ignored_keys;
 mod natural;
 
@@ -17,13 +21,28 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+pub use bounded::{ParseError, VALUES_FREE, parse, values_max};
 pub use ignored_keys::AskedKeys;
 pub use natural::natural;
 
 /// The greatest whole number of Marathon's schema.
 pub const MAX_INT: i64 = i32::MAX as i64;
 
-/// The validation errors of a document: messages by path.
+/// The faults of a document that are reported.
+pub const FAULTS_MAX: usize = 100;
+/// Paths and messages quote the document, and are cut to this length.
+const FAULT_BYTES_MAX: usize = 2 << 10;
+
+/// The memory that the content of any document may take, in all its forms until it is stored.
+const COST_FREE: usize = 16 << 20;
+/// What it may take in addition for each byte of the document.
+const COST_PER_BYTE: usize = 12;
+/// The cost of an element of a list or an entry of a map.
+const ITEM_COST: usize = 400;
+/// The cost of each byte of a string.
+const TEXT_COST: usize = 8;
+
+/// The validation errors of a document: messages by path, up to [`FAULTS_MAX`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Faults {
     messages: BTreeMap<String, BTreeSet<String>>,
@@ -40,18 +59,48 @@ pub struct Findings {
     pub broken: Faults,
     /// The keys that were read.
     pub asked: AskedKeys,
+    /// The estimated memory for what was read.
+    cost: usize,
+    document_bytes: usize,
+}
+
+impl Findings {
+    /// For a document of this size.
+    pub fn for_size(document_bytes: usize) -> Self {
+        Self { document_bytes, ..Self::default() }
+    }
+
+    /// Whether reading was given up, because the content would take too much memory.
+    pub fn is_too_costly(&self) -> bool {
+        self.cost > COST_FREE + COST_PER_BYTE * self.document_bytes
+    }
+
+    /// Counts one more element or entry. Returns whether to read it.
+    fn admit_item(&mut self) -> bool {
+        self.cost += ITEM_COST;
+        !self.is_too_costly() && !self.faults.is_full()
+    }
 }
 
 impl Faults {
     /// Notes `message` for `path` (`/cpus`, `/constraints(0)`, `/`), once.
     pub fn add(&mut self, path: &str, message: impl Into<String>) {
         let path = if path.is_empty() { "/" } else { path };
-        self.messages.entry(path.to_owned()).or_default().insert(message.into());
+        if !self.is_full() {
+            self.messages.entry(cut(path).into()).or_default().insert(cut(&message.into()).into());
+        }
+    }
+
+    /// Whether further faults are left out.
+    pub fn is_full(&self) -> bool {
+        self.messages.values().map(BTreeSet::len).sum::<usize>() >= FAULTS_MAX
     }
 
     /// Says what is allowed at `path`.
     pub fn explain(&mut self, path: &str, hint: &str) {
-        self.hints.insert(path.to_owned(), hint.to_owned());
+        if self.hints.len() < FAULTS_MAX {
+            self.hints.insert(cut(path).into(), cut(hint).into());
+        }
     }
 
     /// What is allowed at `path`.
@@ -88,14 +137,17 @@ impl Faults {
 
     /// Takes over what was found under another root: `prefix` goes before each path.
     pub fn absorb(&mut self, prefix: &str, other: Self) {
-        self.hints
-            .extend(other.hints.into_iter().map(|(path, hint)| (format!("{prefix}{path}"), hint)));
+        other.hints.iter().for_each(|(path, hint)| self.explain(&format!("{prefix}{path}"), hint));
         for (path, messages) in other.messages {
             let path = if path == "/" { prefix.to_owned() } else { format!("{prefix}{path}") };
-            let path = if path.is_empty() { "/".to_owned() } else { path };
-            self.messages.entry(path).or_default().extend(messages);
+            messages.into_iter().for_each(|message| self.add(&path, message));
         }
     }
+}
+
+fn cut(text: &str) -> &str {
+    let end = (0..=text.len().min(FAULT_BYTES_MAX)).rfind(|end| text.is_char_boundary(*end));
+    &text[..end.unwrap_or(0)]
 }
 
 /// A place in a document: the value there, its path, and where faults are noted.
@@ -115,6 +167,11 @@ impl<'a> At<'a> {
     /// The value itself, as it was sent.
     pub fn value(&self) -> &'a Value {
         self.value
+    }
+
+    /// Notes that the value here will take `bytes` of memory, beyond its items and strings.
+    pub fn costs(&self, bytes: usize) {
+        self.findings.borrow_mut().cost += bytes;
     }
 
     /// Notes that the value here has the right shape, but breaks a rule.
@@ -155,15 +212,16 @@ impl<'a> At<'a> {
         }
     }
 
-    /// The elements of the array here.
-    pub fn elements(&self) -> Option<Vec<At<'a>>> {
+    /// The elements of the array here, until reading is given up.
+    fn elements(&self) -> Option<impl Iterator<Item = At<'a>>> {
         let Value::Array(items) = self.value else { return self.fault("error.expected.jsarray") };
         let at = |(index, value)| At {
             value,
             path: format!("{}({index})", self.path),
             findings: self.findings,
         };
-        Some(items.iter().enumerate().map(at).collect())
+        let admitted = items.iter().take_while(|_| self.findings.borrow_mut().admit_item());
+        Some(admitted.enumerate().map(at))
     }
 }
 
@@ -211,16 +269,29 @@ impl<'a> Fields<'a> {
         None
     }
 
-    /// Every entry with its key, for maps; null values are left out.
+    /// Every entry with its key, for maps; null values are left out. Ends when reading is given up.
     pub fn entries(&self) -> impl Iterator<Item = (&'a str, At<'a>)> {
-        self.map.keys().filter_map(|key| Some((key.as_str(), self.entry(key)?)))
+        let admitted = self.map.keys().take_while(|_| self.findings.borrow_mut().admit_item());
+        admitted.filter_map(|key| {
+            let at = self.entry(key)?;
+            at.costs(TEXT_COST * key.len());
+            Some((key.as_str(), at))
+        })
+    }
+
+    /// The names of the fields that aren't null.
+    pub fn names(&self) -> impl Iterator<Item = &'a str> {
+        self.map.iter().filter(|(_, value)| !value.is_null()).map(|(name, _)| name.as_str())
     }
 }
 
 /// Any string.
 pub fn text(at: At<'_>) -> Option<String> {
     match at.value() {
-        Value::String(text) => Some(text.clone()),
+        Value::String(text) => {
+            at.costs(TEXT_COST * text.len());
+            Some(text.clone())
+        }
         _ => at.fault("error.expected.jsstring"),
     }
 }
@@ -290,9 +361,19 @@ pub fn one_of<T: Copy>(words: &'static [(&'static str, T)]) -> impl Fn(At<'_>) -
 /// An array of what `item` reads.
 pub fn list<T>(item: impl Fn(At<'_>) -> Option<T>) -> impl Fn(At<'_>) -> Option<Vec<T>> {
     move |at| {
-        let elements = at.elements()?;
-        let read: Vec<_> = elements.into_iter().map(&item).collect();
+        let read: Vec<_> = at.elements()?.map(&item).collect();
         read.into_iter().collect()
+    }
+}
+
+/// What `read` reads, which takes `bytes` of memory beyond its items and strings.
+pub fn costing<T>(
+    bytes: usize,
+    read: impl Fn(At<'_>) -> Option<T>,
+) -> impl Fn(At<'_>) -> Option<T> {
+    move |at| {
+        at.costs(bytes);
+        read(at)
     }
 }
 
@@ -347,6 +428,24 @@ mod tests {
         check("1", boolean, Err(&[("/", "error.expected.jsboolean")]));
         check("\"b\"", one_of(&[("a", 1), ("b", 2)]), Ok(2));
         check("\"c\"", one_of(&[("a", 1)]), Err(&[("/", "error.unknown.enum.literal")]));
+    }
+
+    #[test]
+    fn reading_ends_after_many_faults_or_at_the_cost_limit() {
+        for (item, faults, is_too_costly) in
+            [(Value::from(0), FAULTS_MAX, false), (Value::from(""), 0, true)]
+        {
+            let (document, calls) = (Value::from(vec![item; 100_000]), std::cell::Cell::new(0));
+            let findings = RefCell::default();
+            list(|at| {
+                calls.set(calls.get() + 1);
+                text(at)
+            })(At::root(&document, &findings));
+            let findings = findings.into_inner();
+            assert!(calls.get() <= COST_FREE / ITEM_COST, "{calls:?}");
+            assert_eq!(findings.faults.iter().count(), faults);
+            assert_eq!(findings.is_too_costly(), is_too_costly);
+        }
     }
 
     #[test]

@@ -276,6 +276,7 @@ impl Marathon {
         draft.assign_service_ports(&self.root, self.config.service_ports.clone())?;
         let version = self.versions.next(now.wall);
         draft.stamp(&self.root, version);
+        validate::dependency_pairs(&self.root, &draft.root).map_err(ChangeError::Invalid)?;
         validate::root(&draft.root).map_err(ChangeError::Invalid)?;
         for spec in draft.put.iter().filter_map(|(id, _)| draft.root.apps.get(id)) {
             self.root

@@ -10,6 +10,36 @@ use crate::path_id::PathId;
 /// The longest safe id of an app: its task ids must not be longer than a file name.
 const SAFE_ID_MAX: usize = 190;
 
+/// The pairs of an app and one that it depends on. A group stands for all its apps.
+const DEPENDENCY_PAIRS_MAX: usize = 250_000;
+
+/// Refuses dependencies that would take too much memory to order, unless `old` has as many.
+pub(super) fn dependency_pairs(old: &Root, new: &Root) -> Result<(), Vec<Violation>> {
+    let count = pairs(new);
+    if count <= DEPENDENCY_PAIRS_MAX || count <= pairs(old) {
+        return Ok(());
+    }
+    let message = format!(
+        "would make {count} pairs of an app and one that it waits for: at most \
+         {DEPENDENCY_PAIRS_MAX}. Depend on single apps instead of large groups"
+    );
+    Err(vec![Violation::new("/dependencies", message)])
+}
+
+fn pairs(root: &Root) -> usize {
+    let mut sizes = BTreeMap::new();
+    let mut size = |id| {
+        *sizes.entry(id).or_insert_with(|| match root.apps.contains_key(id) {
+            true => 1,
+            false => root.apps_within(id).count(),
+        })
+    };
+    let of_apps: usize = root.apps.values().flat_map(|app| &app.dependencies).map(&mut size).sum();
+    let of_groups =
+        root.groups.iter().flat_map(|(id, it)| it.dependencies.iter().map(move |on| (id, on)));
+    of_apps + of_groups.map(|(group, on)| size(group) * size(on)).sum::<usize>()
+}
+
 /// Validates the rules that concern all apps together.
 pub(super) fn root(root: &Root) -> Result<(), Vec<Violation>> {
     let mut violations = Vec::new();

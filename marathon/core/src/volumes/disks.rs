@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use meros_placement::{Operator, pattern};
+use meros_placement::{Operator, PatternBudget};
 use meros_proto::resources::{
     Disk, DiskKind, DiskSource, Name, Resource, Resources, Scalar, Value,
 };
@@ -40,6 +40,7 @@ fn suits(disk: &Resource, volume: &PersistentVolume) -> bool {
     };
     let sizes = Scalar::from(volume.size)..=volume.max_size.map_or(Scalar::MAX, Scalar::from);
     let path = source.and_then(|it| it.root.as_deref()).unwrap_or_default();
+    let mut budget = PatternBudget::stored();
     *disk.name() == Name::Disk
         && disk.is_unreserved()
         && !disk.is_revocable()
@@ -47,7 +48,7 @@ fn suits(disk: &Resource, volume: &PersistentVolume) -> bool {
         && source.and_then(|it| it.profile.as_deref()) == volume.profile.as_deref()
         && disk.as_scalar().is_some_and(|size| sizes.contains(&size))
         && volume.constraints.iter().all(|rule| {
-            pattern(rule.value.as_deref().unwrap_or_default()).is_ok_and(|it| it.is_match(path))
+            budget.compile(rule.pattern().unwrap_or_default()).is_ok_and(|it| it.is_match(path))
                 == (rule.operator == Operator::Like)
         })
 }

@@ -12,15 +12,15 @@ use serde_json::json;
 
 use super::known_group;
 use super::update::{self, GroupBody};
-use crate::api::changes::{deployed, from_snapshot, read};
+use crate::api::changes::{deployed, from_snapshot, read_body};
 use crate::api::context::Api;
-use crate::api::ids;
 use crate::api::model::deployment_view::StepView;
 use crate::api::normalise::AppDefaults;
+use crate::api::{early_access, ids, limits};
 
 /// POST `/v2/groups/{id}`
 pub(crate) async fn create(api: &Api, request: &Request, base: &str) -> Result<Reply, ApiError> {
-    let (id, body) = named(request, base)?;
+    let (id, body) = named(api, request, base)?;
     let done = change(api, request, &id, |view| {
         let conflict = |message| Err(ApiError::Message(StatusCode::CONFLICT, message));
         if view.root.groups.contains_key(&id) {
@@ -53,16 +53,48 @@ pub(crate) async fn replace(
     base: &str,
     dry_run: bool,
 ) -> Result<ChangeDone, ApiError> {
-    let (id, body) = named(request, base)?;
+    let (id, body) = named(api, request, base)?;
     let wanted = |view: &View| {
-        Ok(PutGroup { dry_run, ..update::wanted(view, &id, &body, AppDefaults::of(&api.config))? })
+        let put = update::wanted(view, &id, &body, AppDefaults::of(&api.config))?;
+        refuse_ambiguous_removal(view, base, &body, &put)?;
+        Ok(PutGroup { dry_run, ..put })
     };
     change(api, request, &id, wanted).await
 }
 
+/// A request that can be read in two ways must not remove anything.
+fn refuse_ambiguous_removal(
+    view: &View,
+    base: &str,
+    body: &GroupBody,
+    put: &PutGroup,
+) -> Result<(), ApiError> {
+    let is_elsewhere =
+        PathId::parse(base).is_ok_and(|base| put.id != base && !put.id.is_within(&base));
+    let (path, message, hint) = if body.may_be_a_rollback() {
+        let hint = "leave out the empty lists to roll back, or 'version' to remove all members";
+        ("/version", "not allowed in conjunction with other properties.".to_owned(), hint)
+    } else if is_elsewhere {
+        let hint = "this would remove members of another group than the one in the URL";
+        ("/id", format!("Identifier is not child of '{base}'"), hint)
+    } else {
+        return Ok(());
+    };
+    if view.root.apps_within(&put.id).all(|app| put.apps.contains_key(&app.id))
+        && view.root.groups_within(&put.id).all(|(id, _)| put.groups.contains_key(id))
+    {
+        return Ok(());
+    }
+    let mut faults = Faults::default();
+    faults.add(path, message);
+    faults.explain(path, hint);
+    Err(ApiError::NotValid(faults))
+}
+
 /// PATCH `/v2/groups/{id}`
 pub(crate) async fn patch(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
-    let body = read(&request.json()?, &request.warnings, update::settings)?;
+    early_access::check(api, request, id)?;
+    let body = read_body(request, update::settings)?;
     let id = Some(checked(id)?).filter(|id| id.segments().count() == 1);
     let id = id.ok_or_else(|| ApiError::invalid("/", "Path needs to be top-level"))?;
     change(api, request, &id, |view| {
@@ -85,8 +117,11 @@ pub(crate) async fn delete(api: &Api, request: &Request, id: &str) -> Result<Rep
 }
 
 /// The body, and the group that it and the path name together.
-fn named(request: &Request, base: &str) -> Result<(PathId, GroupBody), ApiError> {
-    let body = read(&request.json()?, &request.warnings, update::group)?;
+fn named(api: &Api, request: &Request, base: &str) -> Result<(PathId, GroupBody), ApiError> {
+    let id = early_access::id_in_body(request, base);
+    early_access::check(api, request, id.as_deref().unwrap_or(base))?;
+    let body = read_body(request, update::group)?;
+    limits::definitions(body.members())?;
     let id = ids::absolute(body.id.as_deref().unwrap_or_default(), base);
     Ok((checked(&id)?, body))
 }

@@ -26,6 +26,8 @@ pub(super) struct GroupBody {
     enforce_role: Option<bool>,
     scale_by: Option<f64>,
     version: Option<String>,
+    /// Whether it has a `version` beside lists of members, which isn't one to go back to.
+    has_ignored_version: bool,
 }
 
 pub(super) fn group(at: At<'_>) -> Option<GroupBody> {
@@ -52,11 +54,13 @@ pub(super) fn group(at: At<'_>) -> Option<GroupBody> {
         enforce_role: fields.optional("enforceRole", boolean),
         scale_by: fields.optional("scaleBy", number(0.0, f64::MAX)),
         version: fields.optional("version", text).filter(|_| !was_read),
+        has_ignored_version: was_read && fields.at("version").is_some(),
     })
 }
 
 fn nested_group(at: At<'_>) -> Option<GroupBody> {
     at.fields()?.required("id", nonempty_text);
+    at.costs(ids::GROUP_COST / 2);
     let body = group(at.clone())?;
     if body.scale_by.is_some() || body.version.is_some() {
         at.breaks("'version' and 'scaleBy' are only allowed at the top of the body");
@@ -105,6 +109,17 @@ pub(super) fn wanted(
 }
 
 impl GroupBody {
+    /// The number of apps and groups in it, at any depth.
+    pub(super) fn members(&self) -> usize {
+        let nested: usize = self.groups.iter().flatten().map(|group| 1 + group.members()).sum();
+        self.apps.as_ref().map_or(0, Vec::len) + nested
+    }
+
+    /// Clients that write empty lists for absent ones send this to go back to a version.
+    pub(super) fn may_be_a_rollback(&self) -> bool {
+        self.has_ignored_version && self.members() == 0
+    }
+
     fn names_apps(&self) -> bool {
         self.apps.is_some() || self.groups.iter().flatten().any(Self::names_apps)
     }

@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use meros_marathon_core::apps::{ExecutorResources, Fetch, Limit, PortDefinition, ResourceLimits};
 use meros_marathon_core::health::ReadinessCheck;
 use meros_service::json::{
-    At, Fields, MAX_INT, boolean, integer, list, map, nonempty_text, number, text,
+    At, Fields, MAX_INT, boolean, costing, integer, list, map, nonempty_text, number, text,
 };
 use serde_json::Value;
 
 use super::check::{CheckBody, check};
 use super::container::{ContainerBody, container};
 use super::extensions::{self, Extensions};
-use super::fetch::fetch;
+use super::fetch::{FETCH_COST, fetch};
 use super::health_check::{HealthCheckBody, health_check};
 use super::literal::one_of;
 use super::network::{IpAddressBody, NetworkBody, ip_address, network};
@@ -172,6 +172,7 @@ pub(crate) fn named_app(at: At<'_>) -> Option<AppBody> {
 /// Reads an app that the path may name instead.
 pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
     let fields = at.fields()?;
+    at.costs(size_of::<AppBody>());
     let (env, secret_env) = env(&fields);
     let mut unsupported = unsupported::asked_for(&fields);
     unsupported.extend(secret_env);
@@ -193,7 +194,7 @@ pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
         constraints: fields.optional("constraints", list(constraint)),
         dependencies: fields.optional("dependencies", list(ids::in_json)),
         fetch: fields.optional("fetch", list(fetch)),
-        uris: fields.optional("uris", list(text)),
+        uris: fields.optional("uris", list(costing(FETCH_COST, text))),
         backoff_seconds: fields.optional("backoffSeconds", integer(0, MAX_INT)),
         backoff_factor: fields.optional("backoffFactor", number(1.0, f64::MAX)),
         max_launch_delay_seconds: fields.optional("maxLaunchDelaySeconds", integer(0, MAX_INT)),
@@ -217,8 +218,8 @@ pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
         readiness_checks: fields.optional("readinessChecks", list(readiness_check)),
         version: fields.optional("version", text),
         has_more_than_version: fields
-            .entries()
-            .any(|(name, _)| name != "id" && name != "version" && KNOWN.contains(&name)),
+            .names()
+            .any(|name| name != "id" && name != "version" && KNOWN.contains(&name)),
         unsupported,
     })
 }
@@ -298,6 +299,7 @@ fn executor(at: At<'_>) -> Option<String> {
 
 fn constraint(at: At<'_>) -> Option<Vec<String>> {
     let parts = list(text)(at.clone())?;
+    at.costs(super::constraint::cost(&parts));
     match parts.len() {
         0 | 1 => at.fault("error.minLength"),
         2 | 3 => Some(parts),

@@ -1,6 +1,8 @@
 //! Constraints: `["rack", "GROUP_BY", "3"]`, read and shown.
 
-use meros_placement::{Constraint, Operator, pattern};
+use std::collections::HashSet;
+
+use meros_placement::{Constraint, Operator, Pattern};
 use meros_service::json::Faults;
 use serde::ser::SerializeSeq;
 use serde::{Serialize, Serializer};
@@ -31,14 +33,25 @@ impl Serialize for ConstraintView<'_> {
 /// Reads all of an app's, each once; those that break a rule are noted under `/constraints(N)`.
 pub(crate) fn parse_all(given: &[Vec<String>], faults: &mut Faults) -> Vec<Constraint> {
     let mut constraints = Vec::with_capacity(given.len());
+    let mut seen = HashSet::new();
     for (index, parts) in given.iter().enumerate() {
         match parse(parts) {
-            Ok(constraint) if constraints.contains(&constraint) => {}
+            Ok(constraint) if !seen.insert(constraint.clone()) => {}
             Ok(constraint) => constraints.push(constraint),
             Err(why) => faults.add(&format!("/constraints({index})"), why),
         }
     }
     constraints
+}
+
+/// The memory that a constraint takes while its app waits for offers.
+pub(crate) fn cost(parts: &[String]) -> usize {
+    match parts {
+        [_, operator, value] if operator.to_ascii_uppercase().ends_with("LIKE") => {
+            Pattern::cost(value)
+        }
+        _ => 0,
+    }
 }
 
 pub(crate) fn parse(parts: &[String]) -> Result<Constraint, String> {
@@ -76,14 +89,8 @@ fn check_value(operator: Operator, value: Option<&str>) -> Result<(), String> {
         (Operator::GroupBy, _) => Err(format!("{name} may only have a number as value")),
         (Operator::MaxPer, Some(value)) if number(value) => Ok(()),
         (Operator::MaxPer, _) => Err(format!("{name} needs a number as value")),
-        (Operator::Like | Operator::Unlike, Some(text)) => match pattern(text) {
-            Ok(_) => Ok(()),
-            Err(error) => {
-                let why = error.to_string();
-                let why = why.lines().last().unwrap_or_default().trim_start_matches("error: ");
-                Err(format!("'{text}' is not a valid regular expression: {why}"))
-            }
-        },
+        (Operator::Like | Operator::Unlike, Some(text)) => Pattern::check_syntax(text)
+            .map_err(|why| format!("'{text:.200}' is not a valid regular expression: {why}")),
         (Operator::Like | Operator::Unlike, None) => {
             Err(format!("{name} needs a regular expression as value"))
         }

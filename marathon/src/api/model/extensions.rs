@@ -11,7 +11,7 @@ use meros_placement::Operator;
 use meros_proto::spans;
 use meros_service::http::ApiError;
 use meros_service::json::{
-    At, Faults, Fields, MAX_INT, boolean, count, integer, list, number, one_of,
+    At, Faults, Fields, MAX_INT, boolean, count, integer, list, number, one_of, parse,
 };
 
 use super::unsupported::unless_empty;
@@ -21,6 +21,9 @@ const ROLLOUT: &str = "MEROS_ROLLOUT";
 const GLOBAL: &str = "MEROS_GLOBAL";
 /// A task without health checks is up as soon as it runs, so it needs time in which it can fail.
 const WATCHED_FOR: Duration = Duration::from_secs(5);
+
+/// Far more than a rollout has.
+const LABEL_VALUES_MAX: usize = 1_000;
 
 /// Labels to set, or without a value to remove.
 pub(crate) type Extensions = Vec<(&'static str, Option<String>)>;
@@ -50,7 +53,7 @@ fn of_label<T>(
     faults: &mut Faults,
 ) -> Option<T> {
     let (text, path) = (spec.labels.get(label)?, format!("/labels/{label}"));
-    let value = serde_json::from_str(text)
+    let value = parse(text, LABEL_VALUES_MAX)
         .map_err(|error| faults.add(&path, format!("must be JSON: {error}")))
         .ok()?;
     match changes::read(&value, &OnceLock::new(), read) {

@@ -13,9 +13,13 @@ const DATA_LENGTH_MAX: usize = 1_400_000;
 const ARCHIVES: [&str; 9] =
     [".tar", ".tar.gz", ".tar.bz2", ".tar.xz", ".gz", ".tgz", ".tbz2", ".txz", ".zip"];
 
+/// A URI alone becomes a whole entry.
+pub(crate) const FETCH_COST: usize = 600;
+
 /// Reads one of `fetch`; what is absent takes its default.
 pub(crate) fn fetch(at: At<'_>) -> Option<Fetch> {
     let fields = at.fields()?;
+    at.costs(FETCH_COST);
     Some(Fetch {
         uri: fields.required("uri", uri)?,
         extract: fields.optional("extract", boolean).unwrap_or(true),

@@ -102,7 +102,8 @@ pub(crate) fn complete_all(given: Vec<HealthCheckBody>, faults: &mut Faults) -> 
     for (index, body) in given.into_iter().enumerate() {
         let path = format!("/healthChecks({index})");
         if let Some(check) = complete(body, &path, faults)
-            && !checks.contains(&check)
+            // More are refused anyway, and comparing them all would take long.
+            && !checks.iter().take(crate::api::limits::HEALTH_CHECKS_MAX).any(|it| *it == check)
         {
             checks.push(check);
         }

@@ -17,7 +17,9 @@ pub(crate) fn persistent(at: At<'_>) -> Option<PersistentVolume> {
     let fields = at.fields()?;
     let profile = fields.optional("profileName", nonempty_text);
     let constraint = |at: At<'_>| {
-        constraint::parse(&list(text)(at.clone())?).map_err(|why| at.breaks(&why)).ok()
+        let parts = list(text)(at.clone())?;
+        at.costs(constraint::cost(&parts));
+        constraint::parse(&parts).map_err(|why| at.breaks(&why)).ok()
     };
     Some(PersistentVolume {
         disk: fields.optional("type", one_of(DISKS)).unwrap_or(if profile.is_some() {

@@ -15,14 +15,19 @@ const PROTOCOLS: &[(&str, Protocol)] = &[
     ("tcp,udp", Protocol::UdpTcp),
 ];
 
+/// A number alone becomes a whole definition.
+const PORT_COST: usize = 400;
+
 /// A port number; 0 means any.
 pub(crate) fn number(at: At<'_>) -> Option<u16> {
+    at.costs(PORT_COST);
     integer(0, 65_535)(at).and_then(|port| u16::try_from(port).ok())
 }
 
 /// Reads one of `portDefinitions`.
 pub(crate) fn port_definition(at: At<'_>) -> Option<PortDefinition> {
     let fields = at.fields()?;
+    at.costs(PORT_COST);
     Some(PortDefinition {
         port: fields.optional("port", number).unwrap_or(0),
         protocol: fields.optional("protocol", one_of(PROTOCOLS)).unwrap_or_default(),
@@ -39,6 +44,7 @@ pub(crate) fn numbered(port: u16) -> PortDefinition {
 /// Reads one of `portMappings`.
 pub(crate) fn port_mapping(at: At<'_>) -> Option<PortMapping> {
     let fields = at.fields()?;
+    at.costs(PORT_COST);
     Some(PortMapping {
         container_port: fields.optional("containerPort", number).unwrap_or(0),
         host_port: fields.optional("hostPort", number),

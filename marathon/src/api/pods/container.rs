@@ -11,7 +11,8 @@ use meros_marathon_core::health::{
 };
 use meros_marathon_core::path_id::PathId;
 use meros_service::json::{
-    At, Fields, MAX_INT, boolean, count, integer, list, map, nonempty_text, number, seconds, text,
+    At, Fields, MAX_INT, boolean, costing, count, integer, list, map, nonempty_text, number,
+    seconds, text,
 };
 use serde_json::{Value, json};
 
@@ -25,10 +26,17 @@ use crate::api::model::network::NetworkMode;
 use crate::api::model::port;
 use crate::api::model::unsupported::{NOT_SUPPORTED, unless_empty};
 
+/// The memory for an object of a pod, which is kept both parsed and as a JSON tree.
+pub(super) const PART_COST: usize = 6 << 10;
+
+const COPY_COST: usize = 600;
+
 /// Reads one of `containers`. Its task lacks what it inherits from the pod.
 pub(super) fn container(at: At<'_>, mode: NetworkMode) -> Option<(PodContainer, Value)> {
     let fields = at.fields()?;
-    let endpoints = fields.optional("endpoints", list(|at| endpoint(at, mode))).unwrap_or_default();
+    let endpoints = fields
+        .optional("endpoints", list(costing(PART_COST, |at| endpoint(at, mode))))
+        .unwrap_or_default();
     let mut image = fields.optional("image", image);
     if let Some(image) = &mut image {
         image.override_entrypoint = at.value()["exec"]["overrideEntrypoint"] == true;
@@ -44,8 +52,13 @@ pub(super) fn container(at: At<'_>, mode: NetworkMode) -> Option<(PodContainer, 
     };
     let engine = image.clone().map_or(Engine::Mesos, Engine::MesosImage);
     let name = fields.required("name", name);
-    let mounts = fields.optional("volumeMounts", list(mount)).unwrap_or_default();
+    let mounts =
+        fields.optional("volumeMounts", list(costing(PART_COST, mount))).unwrap_or_default();
     let grace = |at: At<'_>| at.fields()?.optional("killGracePeriodSeconds", span);
+    // Variables and labels are kept twice as well.
+    for part in ["environment", "labels"] {
+        at.costs(COPY_COST * at.value()[part].as_object().map_or(0, serde_json::Map::len));
+    }
     let mut task = RunSpec {
         ports: on_host.into_iter().map(definition).collect(),
         container: Some(Container { engine, port_mappings, ipc, seccomp, volumes: Vec::new() }),
@@ -55,7 +68,7 @@ pub(super) fn container(at: At<'_>, mode: NetworkMode) -> Option<(PodContainer, 
         env: fields.optional("environment", environment).unwrap_or_default(),
         labels: fields.optional("labels", map(text)).unwrap_or_default(),
         user: fields.optional("user", nonempty_text),
-        fetch: fields.optional("artifacts", list(fetch)).unwrap_or_default(),
+        fetch: fields.optional("artifacts", list(costing(PART_COST, fetch))).unwrap_or_default(),
         kill_grace: fields.optional("lifecycle", grace),
         ..RunSpec::new(PathId::root(), "*")
     };
@@ -204,17 +217,17 @@ fn endpoint(at: At<'_>, mode: NetworkMode) -> Option<PortMapping> {
     {
         at.breaks("containerPort is required when using container-mode networking");
     }
-    // Marathon takes any name, such as `http`. All but `udp` are carried by TCP.
-    let given = fields.optional("protocol", list(name)).unwrap_or_default();
+    // Marathon takes any text, such as `HTTP`. All but `udp` are carried by TCP.
+    let given = fields.optional("protocol", list(text)).unwrap_or_default();
     if BTreeSet::from_iter(&given).len() < given.len() {
         fields
             .at("protocol")?
             .breaks("Duplicate protocols within the same endpoint are not allowed");
     }
-    let protocol = match (given.iter().any(|it| it == "udp"), given.len()) {
-        (false, _) => Protocol::Tcp,
-        (true, 1) => Protocol::Udp,
-        (true, _) => Protocol::UdpTcp,
+    let protocol = match given.iter().filter(|it| it.eq_ignore_ascii_case("udp")).count() {
+        0 => Protocol::Tcp,
+        udp if udp == given.len() => Protocol::Udp,
+        _ => Protocol::UdpTcp,
     };
     Some(PortMapping {
         container_port,

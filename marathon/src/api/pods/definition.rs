@@ -7,11 +7,11 @@ use meros_marathon_core::apps::{
 };
 use meros_service::http::ApiError;
 use meros_service::json::{
-    At, Faults, Fields, MAX_INT, boolean, integer, list, map, nonempty_text, number, text,
+    At, Faults, Fields, MAX_INT, boolean, costing, integer, list, map, nonempty_text, number, text,
 };
 use serde_json::{Value, json};
 
-use super::container::{container, environment, name, refuse, span};
+use super::container::{PART_COST, container, environment, name, refuse, span};
 use super::pruned;
 use crate::api::model::app::{self, AppBody};
 use crate::api::model::app_view::{
@@ -21,20 +21,33 @@ use crate::api::model::container::{LinuxInfo, linux_info};
 use crate::api::model::literal::one_of;
 use crate::api::model::network::{NetworkBody, NetworkMode, NetworkView, network};
 use crate::api::model::persistent_volume::{self, PersistentView, persistent};
-use crate::api::model::{extensions, fetch};
+use crate::api::model::{self, extensions, fetch};
 use crate::api::normalise::{self, AppDefaults};
-use crate::api::{ids, validate};
+use crate::api::{ids, limits, validate};
 
 /// Each has a copy of the pod's environment and labels.
 const CONTAINERS_MAX: usize = 64;
 /// Where a pod has the fields of an app.
 const PLACES: &[(&str, &str)] = &[
-    ("/container/portMappings", "/endpoints"),
+    ("/container/portMappings", "/containers"),
+    ("/portDefinitions", "/containers"),
+    ("/container/volumes", "/volumes"),
+    ("/env", "/environment"),
     ("/instances", "/scaling/instances"),
     ("/constraints", "/scheduling/placement/constraints"),
     ("/acceptedResourceRoles", "/scheduling/placement/acceptedResourceRoles"),
     ("/upgradeStrategy", "/scheduling/upgrade"),
     ("/unreachableStrategy", "/scheduling/unreachableStrategy"),
+];
+
+/// Where a container of a pod has them.
+const CONTAINER_PLACES: &[(&str, &str)] = &[
+    ("/container/portMappings", "/endpoints"),
+    ("/portDefinitions", "/endpoints"),
+    ("/fetch", "/artifacts"),
+    ("/env", "/environment"),
+    ("/cmd", "/exec/command/shell"),
+    ("/args", "/exec/command/argv"),
 ];
 
 /// A pod as a client sends it.
@@ -86,7 +99,7 @@ pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
         .unwrap_or_default();
     let (id, containers) = (
         fields.required("id", ids::in_json),
-        fields.required("containers", list(|at| container(at, mode))),
+        fields.required("containers", list(costing(4 * PART_COST, |at| container(at, mode)))),
     );
     match containers.as_ref().map_or(1, Vec::len) {
         0 => fields.at("containers")?.fault("error.minLength")?,
@@ -100,7 +113,7 @@ pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
         networks,
         ipc: linux.ipc,
         backoff,
-        volumes: fields.optional("volumes", list(volume)).unwrap_or_default(),
+        volumes: fields.optional("volumes", list(costing(PART_COST, volume))).unwrap_or_default(),
         shares_cgroups: fields.optional("legacySharedCgroups", boolean),
         id: ids::absolute(&id?, "/"),
         containers: containers?,
@@ -139,7 +152,9 @@ fn constraint(at: At<'_>) -> Option<Vec<String>> {
         fields.required("operator", text),
         fields.optional("value", text),
     ];
-    Some(parts.into_iter().flatten().collect())
+    let parts: Vec<_> = parts.into_iter().flatten().collect();
+    at.costs(model::constraint::cost(&parts));
+    Some(parts)
 }
 
 fn volume(at: At<'_>) -> Option<PodVolume> {
@@ -179,6 +194,7 @@ impl PodBody {
             normalise::networking::networking(self.networks.clone(), defaults, &mut found)
                 .unwrap_or_default();
         let (mut containers, shown): (Vec<_>, Vec<_>) = self.containers.iter().cloned().unzip();
+        limits::inheritance(&spec, &containers, existing)?;
         containers.iter_mut().for_each(|container| inherit(&mut container.task, &spec));
         let hosts: BTreeMap<_, _> =
             self.volumes.iter().filter_map(|it| Some((&it.name, it.host.as_deref()?))).collect();
@@ -207,12 +223,12 @@ impl PodBody {
             limits_containers: self.shares_cgroups != Some(true),
         });
         validate::app(&spec, defaults, existing, &mut found);
-        let mut faults = found.moved(PLACES);
-        self.validate(&spec, &mut faults);
+        let mut faults = moved_to_endpoints(found, &spec).moved(PLACES);
+        self.validate(&spec, existing, &mut faults);
         if faults.is_empty() { Ok(spec) } else { Err(ApiError::NotValid(faults)) }
     }
 
-    fn validate(&self, spec: &RunSpec, faults: &mut Faults) {
+    fn validate(&self, spec: &RunSpec, existing: Option<&RunSpec>, faults: &mut Faults) {
         let containers = spec.containers();
         let rules = [
             (
@@ -274,9 +290,10 @@ impl PodBody {
             });
         }
         let declared: BTreeSet<_> = self.volumes.iter().map(|it| &it.name).collect();
-        for (index, PodContainer { task, mounts, .. }) in containers.iter().enumerate() {
+        for (index, PodContainer { name, task, mounts }) in containers.iter().enumerate() {
             let mut found = Faults::default();
-
+            let old = existing.and_then(|pod| pod.containers().iter().find(|it| it.name == *name));
+            limits::check(task, old.map(|it| &it.task), &mut found);
             fetch::validate(&task.fetch, &mut found);
             validate::resource_limits(task, &mut found);
 
@@ -285,10 +302,25 @@ impl PodBody {
             {
                 found.add(&format!("/volumeMounts({index})/name"), "must name a volume of the pod");
             }
-            faults
-                .absorb(&format!("/containers({index})"), found.moved(&[("/fetch", "/artifacts")]));
+            faults.absorb(&format!("/containers({index})"), found.moved(CONTAINER_PLACES));
         }
     }
+}
+
+/// A pod's ports are those of all its containers in a row. Names each by its place in the body.
+fn moved_to_endpoints(faults: Faults, pod: &RunSpec) -> Faults {
+    if faults.is_empty() {
+        return faults;
+    }
+    let endpoints = pod.containers().iter().enumerate().flat_map(|(index, container)| {
+        let count = container.task.port_names().count();
+        (0..count).map(move |nth| format!("/containers({index})/endpoints({nth})"))
+    });
+    let list =
+        if pod.networking.is_host() { "/portDefinitions" } else { "/container/portMappings" };
+    let places: Vec<_> =
+        endpoints.enumerate().map(|(nth, place)| (format!("{list}({nth})"), place)).collect();
+    faults.moved(&Vec::from_iter(places.iter().map(|(from, to)| (&**from, &**to))))
 }
 
 fn inherit(task: &mut RunSpec, pod: &RunSpec) {

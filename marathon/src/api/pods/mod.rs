@@ -23,12 +23,12 @@ use meros_service::json::{list, text};
 use serde_json::{Value, json};
 
 use super::apps::sees;
-use super::changes::{DEPLOYMENT_ID, from_snapshot, read};
+use super::changes::{DEPLOYMENT_ID, from_snapshot, read_body};
 use super::context::Api;
-use super::ids;
 use super::model::deployment_view::StepView;
 use super::normalise::AppDefaults;
 use super::routes::method_not_allowed;
+use super::{early_access, ids};
 
 /// Answers a request for `path` below `/v2/pods`. `::` separates a pod's id from what is below it.
 pub(super) async fn route(
@@ -49,7 +49,8 @@ pub(super) async fn route(
         ("PUT", _, ("", "")) => put(api, &request, Some(id)).await,
         ("DELETE", _, ("", "")) => delete(api, &request, id).await,
         ("DELETE", _, ("instances", "")) => {
-            let names = read(&request.json()?, &request.warnings, list(text))?;
+            api.term.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
+            let names = read_body(&request, list(text))?;
             Ok(Reply::ok(&kill(api, &request, id, &names).await?))
         }
         ("DELETE", _, ("instances", name)) => {
@@ -115,7 +116,8 @@ async fn one(
 
 /// Creates the pod of the body, or replaces the one that the path names.
 async fn put(api: &Api, request: &Request, in_path: Option<&str>) -> Result<Reply, ApiError> {
-    let body = read(&request.json()?, &request.warnings, definition::pod)?;
+    early_access::check_body(api, request)?;
+    let body = read_body(request, definition::pod)?;
     let id = &*body.id;
     if let Some(other) = in_path.filter(|other| *other != id) {
         return Err(ApiError::bad_request(format!(
@@ -154,7 +156,8 @@ async fn put(api: &Api, request: &Request, in_path: Option<&str>) -> Result<Repl
 
 /// Plans to create or replace a pod.
 pub(super) async fn preview(api: &Api, request: &Request) -> Result<ChangeDone, ApiError> {
-    let body = read(&request.json()?, &request.warnings, definition::pod)?;
+    early_access::check_body(api, request)?;
+    let body = read_body(request, definition::pod)?;
     from_snapshot(api, request, |view| {
         Ok(RootChange::PreviewApps(vec![requested(api, request, view, &body)?]))
     })

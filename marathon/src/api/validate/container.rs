@@ -31,18 +31,17 @@ pub(super) fn container(app: &RunSpec, faults: &mut Faults) {
 
 fn port_mappings(app: &RunSpec, faults: &mut Faults) {
     let networks = app.networking.containers();
+    let listed = Vec::from_iter(networks.iter().map(|network| &*network.name)).join(", ");
+    let known: BTreeSet<_> = networks.iter().map(|network| &*network.name).collect();
     let mut names = BTreeSet::new();
     for (index, mapping) in app.port_mappings().iter().enumerate() {
         let path = format!("/container/portMappings({index})");
         if mapping.name.as_ref().is_some_and(|name| !names.insert(name)) {
             faults.add("/container/portMappings", "Port names must be unique.");
         }
-        for name in &mapping.networks {
-            if !networks.iter().any(|network| network.name == *name) {
-                let known: Vec<_> = networks.iter().map(|network| &*network.name).collect();
-                let message = format!("got {name}, expected one of: {}", known.join(", "));
-                faults.add(&format!("{path}/networkNames"), message);
-            }
+        for name in mapping.networks.iter().filter(|name| !known.contains(name.as_str())) {
+            let message = format!("got {name}, expected one of: {listed:.1000}");
+            faults.add(&format!("{path}/networkNames"), message);
         }
         if networks.len() > 1 && mapping.host_port.is_some() && mapping.networks.len() != 1 {
             faults.add(

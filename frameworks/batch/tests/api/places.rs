@@ -1,0 +1,56 @@
+//! A refusal names the place in the body that was sent, and a missing feature as such.
+
+use meros_plugin_api::Plugins;
+use serde_json::{Value, json};
+
+use crate::Server;
+
+#[test]
+fn metronomes_refusals_name_the_place_in_the_body() {
+    let server = Server::start(Plugins::default());
+    let job = |field: &str, value: Value| {
+        let mut job =
+            json!({"id": "j", "run": {"cpus": 0.1, "mem": 32, "ucr": {"image": {"id": "x"}}}});
+        job["run"][field] = value;
+        job
+    };
+    let refusal = |request: &str, body: &Value| {
+        let (status, answer) = server.call(request, body);
+        assert_eq!(status, 422, "{body}: {answer}");
+        let detail = &answer["details"][0];
+        format!("{}: {}", detail["path"].as_str().unwrap(), detail["errors"][0].as_str().unwrap())
+    };
+    let pattern = json!({"attribute": "a", "operator": "LIKE", "value": "("});
+    for (field, value, begin) in [
+        (
+            "volumes",
+            json!([{"containerPath": "/s", "secret": "s"}]),
+            "volumes(0)/secret: is not sup",
+        ),
+        ("env", json!({"A": {"secret": "s"}}), "env/A: is not supported"),
+        ("placement", json!({"constraints": [pattern]}), "placement/constraints(0):"),
+        ("artifacts", json!([{"uri": ""}]), "artifacts:"),
+        ("taskKillGracePeriodSeconds", json!(-1), "taskKillGracePeriodSeconds:"),
+    ] {
+        let said = refusal("POST /v1/jobs", &job(field, value));
+        assert!(said.starts_with(&format!("/run/{begin}")), "{said}");
+    }
+
+    let mut valid = job("cmd", json!("true"));
+    assert_eq!(server.call("POST /v1/jobs", &valid).0, 201);
+    for (field, value) in [
+        ("startingDeadlineSeconds", json!(30)),
+        ("concurrencyPolicy", json!("X")),
+        ("id", json!("A")),
+    ] {
+        let mut schedule = json!({"id": "aa", "cron": "0 0 * * *"});
+        schedule[field] = value;
+        let said = refusal("POST /v1/jobs/j/schedules", &schedule);
+        assert!(said.starts_with(&format!("/{field}:")), "{said}");
+        valid["schedules"] = json!([schedule]);
+        let said = refusal("PUT /v0/scheduled-jobs/j", &valid);
+        assert!(said.starts_with(&format!("/schedules(0)/{field}:")), "{said}");
+    }
+    let said = refusal("POST /v1/jobs/j/schedules", &json!({"id": "aa", "cron": "never"}));
+    assert!(said.starts_with("/:"), "{said}");
+}
