@@ -78,3 +78,4 @@ mod bad_apps;
 mod bad_calls;
 mod floods;
 mod garbage;
+mod limits;
