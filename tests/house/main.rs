@@ -4,4 +4,5 @@
 //! The rules are in `ARCHITECTURE.md`, sections "Crates" and "Pure cores and I/O".
 
 mod arrows;
+mod limits;
 mod sources;
