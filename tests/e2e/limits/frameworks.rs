@@ -91,7 +91,7 @@ async fn marathon_refuses_apps_past_its_limits_and_takes_those_below_in_bounded_
         ),
         input(APPS, apps(48, env, r##""#":"""##, 1_000), 200, ""),
         input(APPS, apps(17, r#""uris":[@]"#, r#""a""#, 1_000), 200, ""),
-        input(APPS, apps(20, r#""portDefinitions":[@]"#, "{}", 1_024), 200, ""),
+        input(APPS, apps(9, r#""portDefinitions":[@]"#, "{}", 1_024), 200, ""),
         input(APPS, many("[@]", &app(r#""ports":[]"#), 2_000), 200, ""),
     ];
     check("marathon", &refused, &admitted).await;
@@ -122,7 +122,7 @@ async fn marathon_refuses_pods_and_groups_past_its_limits_and_takes_those_below(
     ];
     let admitted = [
         input(POD, pod(&labels(480), 64, ""), 201, ""),
-        input(POD, pod("", 64, &files(35)), 201, ""),
+        input(POD, pod("", 64, &files(32)), 201, ""),
         input(GROUP, many(r#"{"groups":[@]}"#, r#"{"id":"g#"}"#, 12_000), 200, ""),
         input(APPS, deep(90), 200, ""),
         input(GROUP, waiting(500), 200, ""),

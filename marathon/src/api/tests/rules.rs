@@ -112,7 +112,7 @@ fn a_pod_is_refused_with_the_path_of_its_fault() {
         /containers(1)/endpoints(0)/hostPort | 80 | host ports | /
         /containers(1)/endpoints(0)/containerPort | 80 | host networking
         /containers(1)/endpoints(0)/protocol | ["tcp", "tcp"] | Duplicate
-        /containers(1)/endpoints(0)/protocol | ["a b"] | error.pattern | /containers(1)/endpoints(0)/protocol(0)
+        /containers(1)/endpoints(0)/protocol | [1] | error.expected.jsstring | /containers(1)/endpoints(0)/protocol(0)
         /containers(1)/check/tcp/endpoint | "x" | must name an endpoint
         /containers(0)/healthCheck | {} | exactly one
         /containers(0)/healthCheck/timeoutSeconds | 60 | less than | /containers(0)/healthCheck
