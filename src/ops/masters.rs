@@ -124,7 +124,11 @@ async fn tokens(change: bool, cluster: &Cluster, format: Format) -> Result<(), F
         serde_json::from_value(answer).map_err(|error| Failure::new(error.to_string()))?;
     outln!("On each host that is to join, run one of:\n");
     outln!("    meros master --join {master}\n    meros agent --join {agent}\n");
-    outln!("To run apps, start on any host: meros marathon --master {}", api.address());
+    // The address that this command used may be on loopback.
+    let used = api.address();
+    let scheme = if used.starts_with("https://") { "https://" } else { "" };
+    let address = master.rsplit_once('@').map_or(used, |(_, at)| format!("{scheme}{at}"));
+    outln!("To run apps, start on any host: meros marathon --master {address}");
     Ok(())
 }
 
