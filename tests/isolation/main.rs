@@ -26,6 +26,7 @@ mod leaks;
 mod registry;
 
 mod access;
+mod app_run;
 mod apps;
 mod bad_images;
 mod confinement;
