@@ -84,7 +84,7 @@ impl<U: Message + Default + 'static> Decoder for CountingDecoder<U> {
 fn parts_with_lists<U: 'static>() -> Option<&'static [u32]> {
     let requests: [(TypeId, &'static [u32]); 4] = [
         (TypeId::of::<state::CommitRequest>(), &[]),
-        (TypeId::of::<services::WatchRequest>(), &[1]),
+        (TypeId::of::<services::WatchRequest>(), &[1, 3]),
         (TypeId::of::<trust::EnrolRequest>(), &[1, 4]),
         (TypeId::of::<trust::RenewRequest>(), &[1]),
     ];

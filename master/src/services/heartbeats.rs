@@ -18,8 +18,8 @@ use super::subscribers::SubscriberId;
 
 /// Of each text in a heartbeat. A frontend's name may be a whole domain name.
 const TEXT_BYTES_MAX: usize = 300;
-/// A request to the leader is full at this size, far below what the leader takes.
-const BATCH_BYTES: usize = 256 << 10;
+/// A request to the leader is full at this size, which keeps it below the limit of fields in a request.
+const BATCH_BYTES: usize = 64 << 10;
 
 /// The latest heartbeat of each subscriber. They wait here for the hub's next turn, so that 10,000 a second
 /// don't wake it.
