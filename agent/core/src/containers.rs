@@ -193,9 +193,9 @@ impl Agent {
                 over_disk(now, &task.spec.resources)
             }
             (Phase::Stopping { .. }, None) if !task.has_run() => killed_during_launch(now),
-            // As Mesos's Docker executor has it.
+            // As Mesos's Docker executor has it. But a job that a reboot interrupts hasn't succeeded.
             (Phase::Stopping { stop: Stop { why: Why::Killed, .. }, .. }, None)
-                if is_docker(task) && exit.is_success() =>
+                if is_docker(task) && exit.is_success() && !self.is_host_stopping() =>
             {
                 by_itself(now, task, exit)
             }

@@ -137,11 +137,15 @@ impl Agent {
         keys: impl IntoIterator<Item = &'a TaskKey>,
         usual: Duration,
     ) -> Duration {
-        if !self.leaving.as_ref().is_some_and(|it| matches!(it.manner, Manner::WithHost)) {
+        if !self.is_host_stopping() {
             return usual;
         }
         let tasks = keys.into_iter().filter_map(|key| self.tasks.get(key));
         tasks.map(|task| task.spec.kill_grace).fold(usual, Duration::max)
+    }
+
+    pub(crate) fn is_host_stopping(&self) -> bool {
+        self.leaving.as_ref().is_some_and(|it| matches!(it.manner, Manner::WithHost))
     }
 
     /// Whether goodbye was said.

@@ -56,6 +56,18 @@ fn a_container_that_can_not_be_asked_after_stays_what_it_was_until_its_runtime_r
 }
 
 #[test]
+fn a_container_that_exits_with_0_at_a_shutdown_of_the_host_has_not_finished() {
+    let mut bench = Bench::registered();
+    let (_, container) = bench.started(docker("t"));
+    bench.acknowledge_all();
+    let mut last = restarted_alone(bench, &container);
+    last.tell(Input::StopForHost);
+    last.start(&container);
+    last.exit(&container, Exit::Code(0));
+    assert_eq!(last.states(), [TaskKilled]);
+}
+
+#[test]
 fn a_kill_is_asked_for_again_whether_or_not_the_container_can_be_seen() {
     let mut bench = Bench::registered();
     let (key, container) = bench.started(docker("t"));
