@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use crate::home::Home;
 use crate::host::{Host, RANGE, assert_contains, docker, enter, mesos, set_subordinate_ids, shell};
 use crate::image::{Image, Layer};
-use crate::marathon::deploy;
+use crate::marathon::{deploy, deployed};
 use crate::process::{Ended, Process};
 use crate::wait::until;
 
@@ -175,6 +175,35 @@ async fn with_subordinate_ids_an_image_has_its_user_and_owners() {
         .await;
         host.stop().await;
     }
+}
+
+#[tokio::test]
+async fn a_volume_of_a_subordinate_id_outlives_its_container_and_is_deleted_with_its_app() {
+    let Some(mut host) = Host::start_rootless_with(RANGE, &[]).await else { return };
+    let marathon = host.framework("marathon").await;
+    let mut container = docker("busybox", &["user=guest"]);
+    container["volumes"] = json!([
+        {"containerPath": "data", "mode": "RW", "persistent": {"size": 10}},
+        {"containerPath": "/var/db", "mode": "RW", "hostPath": "data"},
+    ]);
+    let script = "chmod 700 /var/db; echo run >>/var/db/log; exec sleep 600";
+    let app = json!({"id": "/db", "cpus": 0.1, "mem": 32, "cmd": script, "container": container});
+    deploy(&marathon, &app).await;
+    let until_log = async |expected: &str| {
+        until("its log", async || {
+            let seen = host.cli("meros exec db -- sh -c 'cat /var/db/log >/dev/stdout'").await;
+            if seen == expected { Ok(()) } else { Err(seen) }
+        })
+        .await;
+    };
+    until_log("run 0").await;
+    deployed(&marathon, &marathon.post("/v2/apps/db/restart", &json!({})).await).await;
+    until_log("run run 0").await;
+    marathon.delete("/v2/apps/db").await.expect(200);
+    let left = format!("find {} -uid +299999 || true", host.home.join("agent/volumes"));
+    until("no volume", async || Some(shell(&left)).filter(|it| !it.is_empty()).map_or(Ok(()), Err))
+        .await;
+    host.stop().await;
 }
 
 #[tokio::test]

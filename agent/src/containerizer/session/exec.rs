@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use meros_plugin_api::container_runtime::{ExecCommand, Output, Session, SessionEnd};
 use meros_proto::ids::ContainerId;
-use rustix::fs::OFlags;
+use rustix::fs::{Mode, OFlags};
 use rustix::pipe::{PipeFlags, pipe_with};
 
 use super::streams::{self, Stream};
@@ -88,6 +88,10 @@ impl Descriptors {
             // The command opens its ends anew, so they block.
             let pipe = || pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK);
             let (input, output, errors) = (pipe()?, pipe()?, pipe()?);
+            // Any user of the container may open them again, as `/dev/stdout`. They have no other name.
+            for end in [&input.0, &output.1, &errors.1] {
+                rustix::fs::fchmod(end, Mode::from(0o666))?;
+            }
             let theirs =
                 [(input.0, OFlags::RDONLY), (output.1, OFlags::WRONLY), (errors.1, OFlags::WRONLY)];
             return Ok(Self {
