@@ -248,6 +248,13 @@ impl Api {
                 &Value::Null,
             )
             .hint(format!("set {CREDENTIAL}=PRINCIPAL:SECRET in the environment"))),
+            // No credential helps with an agent that authenticates nobody.
+            StatusCode::FORBIDDEN if String::from_utf8_lossy(&answer.body).contains("--anonymous-exec") => {
+                Err(self.rejected(&answer).hint(
+                    "set one of them on the agent and restart it; the package takes MEROS_ANONYMOUS_EXEC=true in \
+                     /etc/meros/agent.env, which is safe only while the agent listens on loopback",
+                ))
+            }
             StatusCode::FORBIDDEN if self.authorization.is_none() => Err(self
                 .rejected(&answer)
                 .hint(format!("authenticate by {CREDENTIAL}=PRINCIPAL:SECRET in the environment"))),

@@ -232,6 +232,7 @@ async fn exec_needs_a_principal_that_the_acls_permit() {
     }
     for (app, credential, error) in [
         ("open", "ops:pw", "--anonymous-exec"),
+        ("open", "", "MEROS_ANONYMOUS_EXEC=true"),
         ("closed", "", "requires authentication"),
         ("closed", "guest:pw", "Not authorized"),
         ("closed", "ops:pw", ""),
