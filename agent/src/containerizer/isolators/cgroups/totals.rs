@@ -15,8 +15,9 @@ use super::statistics::number;
 use super::systemd;
 use crate::launcher::{cgroups, event_loop::LAUNCHER_GROUP};
 
-/// The least time between two updates.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The least and the most time between two updates. An update on a busy host is slow too.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// With many containers, the pause is so many times as long as an update.
 const PAUSE_FACTOR: u32 = 50;
 
@@ -38,13 +39,14 @@ impl Totals {
             for () in woken {
                 let began = Instant::now();
                 let properties = update(&own);
+                let pause = (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
                 if is_delegated && properties != last {
                     match systemd::set_slice(&properties) {
                         Ok(()) => last = properties,
                         Err(error) => warn!(%error, "could not protect the memory of tasks"),
                     }
                 }
-                thread::sleep(PAUSE.max(began.elapsed() * PAUSE_FACTOR));
+                thread::sleep(pause);
             }
         };
         thread::Builder::new().name("cgroup-totals".to_owned()).spawn(work)?;
