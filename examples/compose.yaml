@@ -1,5 +1,5 @@
 # meros compose up examples/compose.yaml
-name: hello
+name: site
 
 services:
   web:
@@ -24,7 +24,10 @@ services:
 
   visitor:
     image: busybox
-    command: sh -c 'while true; do wget -qO- http://web:8000; sleep 5; done'
+    command:
+      - sh
+      - -c
+      - while true; do wget -qO- http://web:8000 || echo "names of services need an agent that runs as root"; sleep 5; done
     depends_on: [web]
     stop_grace_period: 1s
 

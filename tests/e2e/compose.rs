@@ -128,7 +128,7 @@ async fn only_a_valid_project_changes_anything_and_only_its_own_apps() {
     assert!(
         succeeds(&dev, &format!("up --dry-run --strict {EXAMPLE}"))
             .await
-            .contains("create /hello/web")
+            .contains("create /site/web")
     );
     deploy(&dev.marathon, &sleeper("/shop/other", 0)).await;
     let write = |services: &str| {

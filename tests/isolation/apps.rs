@@ -72,7 +72,7 @@ async fn dev_runs_the_docker_example_without_a_daemon() {
     let mut dev = Process::start_with(&home, &["dev", example], &[("DOCKER_HOST", &missing)]);
     dev.says("    TASK_RUNNING").await;
     let marathon = Api::at("127.0.0.1:8080");
-    let tasks = running(&marathon, "/web", 2).await;
+    let tasks = running(&marathon, "/nginx", 2).await;
     assert_ne!(tasks[0]["host"], tasks[1]["host"]);
     for task in tasks {
         let page = get(&format!("{}:{}", text(&task["host"]), task["ports"][0]));

@@ -105,10 +105,10 @@ async fn the_compose_example_is_published_and_its_services_find_each_other() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/compose.yaml");
     lan.cli(&format!("compose up {file}")).await;
     let script = "get web:8000; echo ${HOST:-no} ${MARATHON_HOST%.*}";
-    prints(&lan, "/hello/visitor", script, "Hello from hello no 198.51.100").await;
+    prints(&lan, "/site/visitor", script, "Hello from site no 198.51.100").await;
     for host in &lan.hosts {
         let page = shell(&format!("busybox wget -Y off -qO- http://{}:8088/", host.address));
-        assert_eq!(page, "Hello from hello");
+        assert_eq!(page, "Hello from site");
     }
     lan.stop(&["overlayfs"]).await;
 }
