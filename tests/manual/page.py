@@ -86,6 +86,8 @@ def read(text: str) -> list[Command | File]:
         if part["directive"] in ("run", "check"):
             steps += [Command(at, it, is_hidden=True) for at, it in split(line, part["argument"])]
             unchecked = 0 if part["directive"] == "check" else unchecked
+        elif part["directive"] and part["directive"][0].isupper():
+            continue
         elif part["directive"] is not None:
             marks.add(line, part["directive"], part["argument"].strip())
         elif part["table"] and not marks.is_table:
