@@ -143,6 +143,7 @@ async fn run_role(
         offered_ports: config.unpublished_ports.clone().unwrap_or_else(|| host.resources.ports()),
         checkpoint: work_dir.file(work_dir::ENDPOINTS),
         masters: masters.follow(),
+        lost_leader: masters.losses(),
         identities: membership.identities(),
         authorizer: Arc::clone(&plugins.authorizer),
         resolver: config.resolver.clone(),

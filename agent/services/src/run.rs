@@ -39,6 +39,8 @@ pub struct AgentContext {
     pub checkpoint: PathBuf,
     /// As `host:port`.
     pub masters: watch::Receiver<Vec<String>>,
+    /// The leader that the agent has lost last.
+    pub lost_leader: watch::Receiver<String>,
     pub identities: Identities,
     pub authorizer: Arc<dyn Authorizer>,
     /// Agents of one process share it, and the first of them serves for all.
@@ -103,8 +105,11 @@ pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
     let (applier, flags, agent) = spawn_blocking(restore).await.ok()?;
 
     let stopping = CancellationToken::new();
-    let masters =
-        Masters { addresses: agent.masters.clone(), identities: agent.identities.clone() };
+    let masters = Masters {
+        addresses: agent.masters.clone(),
+        lost_leader: agent.lost_leader.clone(),
+        identities: agent.identities.clone(),
+    };
     let service_port_groups = if balances { flags.service_port_groups.clone() } else { Vec::new() };
     let filter = Filter { routed: balances, service_port_groups, agent: true, all: false };
     let (updates, received) = mpsc::channel(UPDATES_MAX);

@@ -23,6 +23,8 @@ use crate::heartbeat::Heartbeats;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Masters send a heartbeat at least every 5 s.
 const SILENCE_MAX: Duration = Duration::from_secs(12);
+/// A master's host that acknowledges no packet for so long is left sooner.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(3);
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 const REQUESTS_MAX: usize = 16;
@@ -31,11 +33,13 @@ const NAMES_PER_REQUEST: usize = 256;
 #[derive(Clone)]
 pub(crate) struct Masters {
     pub(crate) addresses: watch::Receiver<Vec<String>>,
+    pub(crate) lost_leader: watch::Receiver<String>,
     pub(crate) identities: Identities,
 }
 
 /// An open stream with its first update.
 struct Session {
+    master: String,
     requests: mpsc::Sender<WatchRequest>,
     updates: Streaming<Update>,
     first: Update,
@@ -49,18 +53,20 @@ impl Masters {
     ) -> Result<Vec<Endpoint>, Status> {
         let filter = Some(Filter { all: true, ..Filter::default() });
         let session =
-            self.open(&WatchRequest { filter, ..WatchRequest::default() }, credential).await?;
+            self.open(&WatchRequest { filter, ..WatchRequest::default() }, credential, "").await?;
         Ok(session.first.endpoints)
     }
 
-    /// Tries each master once.
+    /// Tries each master once, and the one that has `failed` last.
     async fn open(
         &self,
         request: &WatchRequest,
         credential: Option<AsciiMetadataValue>,
+        failed: &str,
     ) -> Result<Session, Status> {
         let mut addresses = self.addresses.borrow().clone();
         addresses.shuffle(&mut rand::rng());
+        addresses.sort_by_key(|address| address == failed);
         let mut failure = Status::unavailable("no master is known");
         for address in addresses {
             let opening = self.open_at(&address, request.clone(), credential.clone());
@@ -80,8 +86,8 @@ impl Masters {
         credential: Option<AsciiMetadataValue>,
     ) -> Result<Session, Status> {
         let connector = MasterConnector::new(self.identities.borrow().clone());
-        let channel =
-            connector.connect(address, CONNECT_TIMEOUT).await.map_err(Status::unavailable)?;
+        let connecting = connector.connect_with(address, CONNECT_TIMEOUT, Some(UNACKNOWLEDGED_MAX));
+        let channel = connecting.await.map_err(Status::unavailable)?;
         let (requests, queued) = mpsc::channel(REQUESTS_MAX);
         requests.try_send(first).expect("the queue is new");
         let mut request = tonic::Request::new(ReceiverStream::new(queued));
@@ -92,7 +98,7 @@ impl Masters {
         let mut updates = client.watch(request).await?.into_inner();
         let first =
             updates.message().await?.ok_or_else(|| Status::unavailable("the stream ended"))?;
-        Ok(Session { requests, updates, first })
+        Ok(Session { master: address.to_owned(), requests, updates, first })
     }
 }
 
@@ -106,9 +112,11 @@ pub(crate) async fn run(
     heartbeats: Heartbeats,
 ) {
     let (mut pause, mut is_reported) = (RETRY_MIN, false);
+    let (mut master, mut lost_leader) = (String::new(), masters.lost_leader.clone());
     loop {
         let request = start_over(&filter, &directory);
-        let failure = match masters.open(&request, None).await {
+        lost_leader.mark_unchanged();
+        let failure = match masters.open(&request, None, &master).await {
             Ok(session) => {
                 info!("receiving the endpoint table");
                 (pause, is_reported) = (RETRY_MIN, false);
@@ -117,7 +125,11 @@ pub(crate) async fn run(
                     .first
                     .takes_heartbeats
                     .then(|| heartbeats.send_over(session.requests.clone()));
-                let failure = follow(session, request, &directory, &mut wanted, &updates).await;
+                master = session.master.clone();
+                let failure = tokio::select! {
+                    failure = follow(session, request, &directory, &mut wanted, &updates) => failure,
+                    () = is_lost(&master, &mut lost_leader) => Status::unavailable("another master leads"),
+                };
                 directory.set_connected(false);
                 failure
             }
@@ -134,6 +146,16 @@ pub(crate) async fn run(
         sleep(rand::random_range(pause / 2..=pause)).await;
         pause = pause.mul_f32(1.2).min(RETRY_MAX);
     }
+}
+
+/// Returns when the agent leaves `master` as a silent leader.
+async fn is_lost(master: &str, lost_leader: &mut watch::Receiver<String>) {
+    while lost_leader.changed().await.is_ok() {
+        if *lost_leader.borrow_and_update() == master {
+            return;
+        }
+    }
+    std::future::pending::<()>().await;
 }
 
 /// Leaves room for new names: those that weren't looked up for the longest time are dropped.

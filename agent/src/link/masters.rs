@@ -28,6 +28,7 @@ pub struct Masters {
     known: watch::Sender<Vec<String>>,
     /// What a master has said since this process started.
     members: watch::Sender<Vec<String>>,
+    losses: watch::Sender<String>,
 }
 
 impl Masters {
@@ -78,6 +79,15 @@ impl Masters {
     /// The agent was registered with `master`, and is no more.
     pub fn lose(&mut self, master: String) {
         (self.lost, self.turn) = (Some(master), 0);
+    }
+
+    /// Reports each leader that was replaced while its stream was open.
+    pub(crate) fn losses(&self) -> watch::Receiver<String> {
+        self.losses.subscribe()
+    }
+
+    pub(super) fn report_replaced(&self, master: &str) {
+        self.losses.send_replace(master.to_owned());
     }
 
     /// The master that was lost.

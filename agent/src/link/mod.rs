@@ -163,7 +163,10 @@ impl Link {
         };
         let ended = tokio::select! {
             ended = session.carry(host, inbox, orders, overflow, masters, done) => ended,
-            Some(()) = replaced => session.lost("another master leads".to_owned()),
+            Some(()) = replaced => {
+                masters.report_replaced(master);
+                session.lost("another master leads".to_owned())
+            }
         };
         if inbox.send(Input::LinkDown { session: number }).await.is_err() {
             return Ended::Asked;

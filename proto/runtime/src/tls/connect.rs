@@ -100,8 +100,7 @@ impl MasterConnector {
             config.alpn_protocols = vec![framed::PROTOCOL.to_vec()];
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
-            let millis = u32::try_from(within.as_millis()).unwrap_or(u32::MAX);
-            sockopt::set_tcp_user_timeout(&stream, millis)?;
+            set_unacknowledged_max(&stream, within)?;
             let connector = TlsConnector::from(Arc::new(config));
             connector.connect(Party::Master.server_name(), stream).await
         };
@@ -126,6 +125,20 @@ impl MasterConnector {
     /// # Errors
     /// One line for the log.
     pub async fn connect(&self, address: &str, within: Duration) -> Result<Channel, String> {
+        self.connect_with(address, within, None).await
+    }
+
+    /// The same, and the connection breaks if the master's host acknowledges nothing for
+    /// `unacknowledged_max`. A master that is only busy still does.
+    ///
+    /// # Errors
+    /// One line for the log.
+    pub async fn connect_with(
+        &self,
+        address: &str,
+        within: Duration,
+        unacknowledged_max: Option<Duration>,
+    ) -> Result<Channel, String> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"));
         let endpoint = endpoint.map_err(|error| error.to_string())?;
         let connector = self.clone();
@@ -136,6 +149,9 @@ impl MasterConnector {
                 let host = to.host().unwrap_or_default().trim_matches(['[', ']']);
                 let stream = TcpStream::connect((host, to.port_u16().unwrap_or(80))).await?;
                 set_options(&stream)?;
+                if let Some(time) = unacknowledged_max {
+                    set_unacknowledged_max(&stream, time)?;
+                }
                 connector.handshake(stream).await
             }
         });
@@ -161,6 +177,11 @@ pub fn set_options(stream: &TcpStream) -> io::Result<()> {
     sockopt::set_tcp_keepintvl(stream, PROBE_INTERVAL)?;
     sockopt::set_tcp_keepcnt(stream, PROBES_MAX)?;
     Ok(sockopt::set_socket_keepalive(stream, true)?)
+}
+
+fn set_unacknowledged_max(stream: &TcpStream, time: Duration) -> io::Result<()> {
+    let millis = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+    Ok(sockopt::set_tcp_user_timeout(stream, millis)?)
 }
 
 /// Opens a gRPC channel. Boxed and not generic, so that the HTTP/2 client is compiled once.
