@@ -123,8 +123,10 @@ class Faults(unittest.TestCase):
         self.began = time.monotonic()
         silent.cut_off()
         self.assert_all_follow_the_successor_of(silent)
-        self.cluster.meros("app", "run", "--name", "late", "--cmd", "sleep 1000")
-        self.report(f"a new app is deployed: {time.monotonic() - self.began:.1f} s after the fault")
+        self.cluster.meros("app", "run", "--name", "late", "-p", "8001:80", "nginx")
+        for host in self.cluster.agents:
+            wait_for(f"the new port on {host}", lambda host=host: "nginx" in host.run("curl -s -m 1 $HOSTNAME:8001 || :"))
+        self.report(f"a new app answers on all agents: {time.monotonic() - self.began:.1f} s after the fault")
         self.assertLess(time.monotonic() - self.began, QUICKLY + 5)
         self.cluster.meros("app", "remove", "/late")
         silent.reconnect()
@@ -152,6 +154,18 @@ class Faults(unittest.TestCase):
         self.recover()
         # Silence this short replaces no task.
         self.assertEqual((self.cluster.tasks(WEB), self.cluster.tasks(REDIS)), (self.web, self.redis))
+
+    def test_no_agent_is_taken_for_dead_when_a_standby_is_cut_off(self):
+        leaders = (self.cluster.leader(), self.cluster.marathon_leader())
+        silent = next(host for host in self.cluster.servers if host not in leaders)
+        silent.cut_off()
+        while time.monotonic() - self.began < 8:
+            services = self.cluster.read(MASTER, "/services")["services"]
+            self.assertEqual([it for one in services for it in one["backends"] if it.get("suspect")], [])
+            time.sleep(0.5)
+        silent.reconnect()
+        self.recover()
+        self.assert_stack_undisturbed()
 
     def test_the_database_returns_with_its_data_after_a_power_failure_of_its_host(self):
         self.database_host.switch_off()
