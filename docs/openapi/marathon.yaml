@@ -1,5 +1,5 @@
 openapi: 3.1.0
-info: {title: Marathon's API in Meros, version: 0.2.0, description: 'Apps, groups, pods and their deployments. Ids in paths may contain slashes.'}
+info: {title: Marathon's API in Meros, version: 0.3.0, description: 'Apps, groups, pods and their deployments. Ids in paths may contain slashes.'}
 servers:
 - {url: 'http://127.0.0.1:8080'}
 security:

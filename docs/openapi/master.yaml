@@ -1,5 +1,5 @@
 openapi: 3.1.0
-info: {title: The master's routes that Mesos doesn't have, version: 0.2.0, description: The Mesos v1 APIs are described by proto/proto/mesos.
+info: {title: The master's routes that Mesos doesn't have, version: 0.3.0, description: The Mesos v1 APIs are described by proto/proto/mesos.
     A standby answers 307 with the leader's address.}
 servers:
 - {url: 'http://127.0.0.1:5050'}
