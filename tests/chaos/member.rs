@@ -81,13 +81,15 @@ impl Member {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// The token for `role` that the first master prints.
+    /// The token for `role` that `meros master tokens` prints.
     pub(crate) async fn token(&self, role: &str) -> String {
         let begin = format!("meros {role} --join ");
         crate::wait::until(&begin, async || {
-            let log = self.log();
-            let found = log.lines().find_map(|line| line.trim().strip_prefix(&begin));
-            found.map(str::to_owned).ok_or(log)
+            let mut command = self.host.command(env!("CARGO_BIN_EXE_meros"));
+            let asked = command.args(["master", "tokens", "--master", &self.host.address]).output();
+            let said = String::from_utf8(asked.expect("nsenter is there").stdout).expect("text");
+            let found = said.lines().find_map(|line| line.trim().strip_prefix(&begin));
+            found.map(str::to_owned).ok_or_else(|| self.log())
         })
         .await
     }
