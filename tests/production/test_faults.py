@@ -81,7 +81,11 @@ class Faults(unittest.TestCase):
         self.assertEqual(self.load.redis.failures(self.began), [])
         self.assertEqual((self.cluster.tasks(WEB), self.cluster.tasks(REDIS)), (self.web, self.redis))
 
-    def assert_all_follow_the_successor_of(self, silent):
+    def assert_all_follow_the_successor_of(self, silent, frameworks):
+        def subscribed():
+            summary = self.cluster.ask_any(MASTER, "GET", "/state-summary") or {}
+            return {it["name"] for it in summary.get("frameworks", []) if it["active"]}
+
         def successor():
             summary = self.cluster.ask_any(MASTER, "GET", "/state-summary")
             return summary and self.cluster.host(summary["hostname"]) is not silent
@@ -91,6 +95,7 @@ class Faults(unittest.TestCase):
         self.report(f"election: {elected - self.began:.1f} s after the fault")
         for who, follows in (
             ("agents", lambda: self.cluster.active("slaves") == 3),
+            *((name, lambda name=name: name in subscribed()) for name in frameworks),
             ("a command", lambda: self.cluster.meros("agents")),
         ):
             wait_for(who, follows, QUICKLY)
@@ -122,7 +127,7 @@ class Faults(unittest.TestCase):
             self.cluster.wait_until_whole()
         self.began = time.monotonic()
         silent.cut_off()
-        self.assert_all_follow_the_successor_of(silent)
+        self.assert_all_follow_the_successor_of(silent, frameworks=["marathon"])
         self.cluster.meros("app", "run", "--name", "late", "-p", "8001:80", "nginx")
         for host in self.cluster.agents:
             wait_for(f"the new port on {host}", lambda host=host: "nginx" in host.run("curl -s -m 1 $HOSTNAME:8001 || :"))
@@ -140,7 +145,7 @@ class Faults(unittest.TestCase):
             self.cluster.wait_until_whole()
         self.began = time.monotonic()
         server.switch_off()
-        self.assert_all_follow_the_successor_of(server)
+        self.assert_all_follow_the_successor_of(server, frameworks=[])
         self.load.marathon.wait_until_served("another Marathon")
         server.switch_on()
         self.recover()
