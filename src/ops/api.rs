@@ -227,7 +227,9 @@ impl Api {
                 return Ok(answer);
             }
             Err(SendError::Refused(answer)) => *answer,
-            Err(SendError::Unreachable(error)) => return Err(self.unreachable(error)),
+            Err(SendError::Unreachable(error) | SendError::Silent(error)) => {
+                return Err(self.unreachable(error));
+            }
             Err(SendError::LeaderUnreachable(error)) => {
                 return Err(Failure::new(format!("the leader can't be reached: {error}")).hint(
                     "give all addresses, separated by commas, or check the leader's --hostname",

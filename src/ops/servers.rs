@@ -5,7 +5,6 @@
 //! So where there is a choice, a server first has to answer a probe.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use meros_runtime::host_name;
@@ -27,6 +26,9 @@ const NO_LEADER: [&str; 4] = [
     "Could not determine the current leader",
     "Connection to leader refused",
 ];
+
+/// A standby's answer if its leader is silent. A change may have taken effect.
+const SILENT_LEADER: &str = "Connection to leader timed out";
 
 /// The servers of one role.
 pub(super) struct Servers {
@@ -58,6 +60,8 @@ pub(super) enum SendError {
     Unreachable(HttpError),
     /// The server redirected to a leader that can't be reached.
     LeaderUnreachable(HttpError),
+    /// The server answered no probe. That of a standby framework waits for its leader.
+    Silent(HttpError),
     Refused(Box<Response>),
 }
 
@@ -93,8 +97,12 @@ impl Servers {
         let began = Instant::now();
         loop {
             match self.send_once(request).await {
-                Err(error) if error.is_election() && began.elapsed() < ELECTION_TIMEOUT => {
+                Err(error) if error.is_election(request) && began.elapsed() < ELECTION_TIMEOUT => {
                     tokio::time::sleep(RETRY_DELAY).await;
+                }
+                // They may only be slow.
+                Err(SendError::Silent(_)) => {
+                    return self.send_to_each(request, Probing::Never).await;
                 }
                 result => return result,
             }
@@ -103,31 +111,36 @@ impl Servers {
 
     /// The same without waiting for an election.
     pub(super) async fn send_once(&self, request: &Request<'_>) -> Result<Streaming, SendError> {
+        let has_choice = self.bases.borrow().len() > 1;
+        self.send_to_each(request, if has_choice { Probing::First } else { Probing::Never }).await
+    }
+
+    async fn send_to_each(
+        &self,
+        request: &Request<'_>,
+        probing: Probing,
+    ) -> Result<Streaming, SendError> {
         let bases = self.bases.borrow().clone();
-        let probing = if bases.len() > 1 { Probing::First } else { Probing::Never };
-        let mut turns = VecDeque::from_iter(bases.into_iter().map(|base| (base, probing)));
         let mut failure: Option<SendError> = None;
-        while let Some((base, probing)) = turns.pop_front() {
-            if probing == Probing::First && self.probe(&base).await.is_err() {
-                // It may only be slow, so it is asked after all others.
-                turns.push_back((base, Probing::Never));
-                continue;
-            }
-            if probing == Probing::Never && failure.as_ref().is_some_and(SendError::is_election) {
-                break;
-            }
-            let error = match self.send_to(base, request).await {
+        for base in bases {
+            let sending = async {
+                if probing == Probing::First {
+                    self.probe(&base).await.map_err(SendError::Silent)?;
+                }
+                self.send_to(base, request).await
+            };
+            let error = match sending.await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
             let may_repeat = match &error {
                 SendError::Unreachable(error) => error.is_unsent() || request.method.is_safe(),
-                other => other.is_election(),
+                other => other.is_election(request),
             };
             if !may_repeat {
                 return Err(error);
             }
-            failure = failure.filter(SendError::is_election).or(Some(error));
+            failure = failure.filter(|it| it.is_election(request)).or(Some(error));
         }
         Err(failure.expect("splitting a text gives at least one address"))
     }
@@ -201,13 +214,14 @@ impl Servers {
 }
 
 impl SendError {
-    fn is_election(&self) -> bool {
+    fn is_election(&self, request: &Request<'_>) -> bool {
         match self {
             Self::Unreachable(_) => false,
-            Self::LeaderUnreachable(_) => true,
+            Self::LeaderUnreachable(_) | Self::Silent(_) => true,
             Self::Refused(answer) => {
+                let of_reads = request.method.is_safe().then_some(&SILENT_LEADER);
                 answer.status.is_server_error()
-                    && NO_LEADER.iter().any(|text| answer.text().contains(text))
+                    && NO_LEADER.iter().chain(of_reads).any(|text| answer.text().contains(text))
             }
         }
     }

@@ -268,15 +268,41 @@ async fn a_request_that_a_standby_forwards_to_a_silent_marathon_ends_with_its_le
     deploy(&standby.api, &sleeper("/app", 1)).await;
 
     silent.process.signal(Signal::STOP);
-    let all = format!("{},{}", silent.address(), standby.address());
-    let line = ["app", "scale", "/app", "2", "--marathon", &all];
-    let mut scaling = Process::start(&roles.home, &line);
     let (read, change) = tokio::join!(
         standby.api.send(Method::GET, "/v2/apps", ""),
         standby.api.send(Method::POST, "/v2/apps", sleeper("/other", 0)),
     );
     // Only the read may be repeated without a look.
     assert_eq!((read.status, change.status), (502, 504), "{read:?} {change:?}");
+    silent.process.signal(Signal::KILL);
+    standby.stop().await;
+    roles.stop().await;
+}
+
+/// With the default timeout, the standby takes over only after commands have found both silent.
+#[tokio::test]
+async fn commands_wait_for_the_successor_of_a_silent_marathon() {
+    let roles = Roles::start(1).await;
+    let silent = roles.marathon_with(&[]).await;
+    leader(&silent.api, "").await;
+    let standby = roles.marathon_with(&[]).await;
+    deploy(&standby.api, &sleeper("/app", 1)).await;
+
+    silent.process.signal(Signal::STOP);
+    let (master, all) =
+        (roles.master.address(), format!("{},{}", silent.address(), standby.address()));
+    let start = |marathon: &str, line: &[&str]| {
+        Process::start_with(
+            &roles.home,
+            line,
+            &[("MEROS_MASTER", &master), ("MEROS_MARATHON", marathon)],
+        )
+    };
+    let mut listings = [&all, &standby.address()].map(|it| start(it, &["app", "list"]));
+    let mut scaling = start(&all, &["app", "scale", "/app", "2"]);
+    for listing in &mut listings {
+        check(&listing.ended().await, 0, &["/app"]);
+    }
     check(&scaling.ended().await, 0, &["done"]);
     running(&standby.api, "app", 2).await;
     silent.process.signal(Signal::KILL);
