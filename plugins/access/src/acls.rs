@@ -30,6 +30,9 @@ pub enum AclError {
     Json(serde_json::Error),
     #[error("'{action}': {why}")]
     Entry { action: &'static str, why: String },
+    /// Another file was given, which would permit everything.
+    #[error("these are no ACLs: neither {0:?} nor another key is an action")]
+    NoAction(String),
 }
 
 #[derive(Debug, Clone)]
@@ -145,6 +148,12 @@ impl Acls {
     /// See [`AclError`].
     pub fn parse(text: &str) -> Result<Self, AclError> {
         let mut file: Map<String, Value> = serde_json::from_str(text).map_err(AclError::Json)?;
+        let valid = || ACTIONS.iter().map(|(action, _)| *action).chain(["permissive"]);
+        let is_foreign =
+            |key: &String| valid().all(|it| it != key) && closest(key, valid()).is_none();
+        if let Some(key) = file.keys().next().filter(|_| file.keys().all(is_foreign)) {
+            return Err(AclError::NoAction(key.clone()));
+        }
         let (mut entries, mut warnings) = (BTreeMap::new(), Vec::new());
         let permissive = file.remove("permissive");
         let permissive = permissive.or_else(|| misspelled_permissive(&mut file, &mut warnings));
@@ -160,9 +169,8 @@ impl Acls {
         for (name, list) in file {
             let known = ACTIONS.iter().find(|(action, _)| *action == name);
             let Some((action, objects)) = known else {
-                let valid = ACTIONS.iter().map(|(action, _)| *action).chain(["permissive"]);
                 warnings
-                    .push(format!("unknown key {name:?} is ignored{}", suggestion(&name, valid)));
+                    .push(format!("unknown key {name:?} is ignored{}", suggestion(&name, valid())));
                 continue;
             };
             let read = read(list, objects, &mut warnings)
@@ -479,6 +487,7 @@ mod tests {
     fn rules_without_effect_are_rejected() {
         for (text, error) in [
             ("[]", "expecting a JSON object"),
+            (r#"{"credentials":[{"principal":"ann","secret":"1"}]}"#, "these are no ACLs"),
             (
                 r#"{"run_tasks":[{"principals":{"type":"ANY","values":["a"]},"users":{"type":"ANY"}}]}"#,
                 "principals: ANY would permit all",
