@@ -301,7 +301,7 @@ impl Api {
                 "the agent must be reachable from here: its sandboxes are read from itself"
             }
         };
-        Failure::new(what).hint(hint)
+        Failure::new(what).hint(hint).unanswered()
     }
 
     fn unexpected(&self, path: &str, error: serde_json::Error) -> Failure {

@@ -16,6 +16,8 @@ pub(crate) struct Failure {
     faults: Vec<Fault>,
     hint: Option<String>,
     pub(super) exit_code: u8,
+    /// The server gave no answer, so a later attempt may work.
+    pub(super) is_unanswered: bool,
 }
 
 /// What a role found wrong with one field of a request.
@@ -34,6 +36,7 @@ impl Failure {
             faults: Vec::new(),
             hint: None,
             exit_code: crate::EXIT_FAILED,
+            is_unanswered: false,
         }
     }
 
@@ -61,6 +64,10 @@ impl Failure {
 
     pub(super) fn exit_code(self, exit_code: u8) -> Self {
         Self { exit_code, ..self }
+    }
+
+    pub(super) fn unanswered(self) -> Self {
+        Self { is_unanswered: true, ..self }
     }
 
     /// Adds a hint unless there is one.

@@ -3,11 +3,15 @@
 mod line_times;
 mod sandbox_file;
 
+use std::collections::HashSet;
 use std::io::Write;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
 use meros_proto::ids::ContainerId;
 use meros_proto::time::Timestamp;
+use tokio::sync::watch;
 
 use self::line_times::LineTimes;
 use self::sandbox_file::SandboxFile;
@@ -44,6 +48,8 @@ pub(crate) struct Flags {
 
 /// How often a followed file is read: the API has no notifications.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// How many outputs are searched for their first line at once.
+const OPENING_MAX: usize = 64;
 
 /// Prints the output, and what is added to it.
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
@@ -52,40 +58,59 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let agents = Agents::of(&master).await?;
     let name = if flags.stderr { "stderr" } else { "stdout" };
     let are_several = tasks.len() > 1;
-    let outputs = tasks.into_iter().map(|task| Output::of(task, &agents, name, are_several));
-    let mut outputs = outputs.collect::<Result<Vec<_>, _>>()?;
-    for output in &mut outputs {
-        output.select(&flags).await?;
+    let opening = tasks.into_iter().map(async |task| {
+        let mut output = Output::of(task, &agents, name, are_several)?;
+        output.select(&flags).await.map(|()| output)
+    });
+    // An agent that fails hides no output of the others.
+    let (mut outputs, mut opened) = (Vec::new(), Ok(()));
+    for result in stream::iter(opening).buffered(OPENING_MAX).collect::<Vec<_>>().await {
+        match result {
+            Ok(output) => outputs.push(output),
+            Err(failure) => opened = opened.and(Err::<(), Failure>(failure)),
+        }
     }
-    print_all(&master, &mut outputs, flags.follow).await?;
+    if let (Err(failure), true) = (&opened, flags.follow && !outputs.is_empty()) {
+        errln!("warning: not all tasks are followed: {failure}");
+    }
+    print_all(&master, &mut outputs, flags.follow).await.and(opened)?;
     if !flags.stderr && outputs.iter().all(|output| output.offset == 0) {
         errln!("standard output is empty; --stderr prints standard error");
     }
     Ok(())
 }
 
-/// Prints the outputs; with `follow`, until their tasks have ended.
+/// Prints the outputs; with `follow`, until their tasks have ended. Fails only after it has printed
+/// those that can be read.
 pub(super) async fn print_all(
     master: &Api,
     outputs: &mut [Output],
     follow: bool,
 ) -> Result<(), Failure> {
-    loop {
-        // Checked before the files are read, so that the last output of an ended task isn't missed.
-        let running = match follow {
-            true => Tasks::of(master).await?.tasks,
-            false => Vec::new(),
-        };
-        let is_running = |id: &str| running.iter().any(|task| task.id == id && !task.has_ended());
-        let are_over = !outputs.iter().any(|output| is_running(&output.task));
-        for output in &mut *outputs {
-            output.print_new().await?;
+    if !follow {
+        let mut result = Ok(());
+        for output in outputs {
+            result = result.and(output.print_new().await).and(output.print_rest());
         }
-        if are_over {
-            return outputs.iter_mut().try_for_each(Output::print_rest);
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        return result;
     }
+    let (sender, running) = watch::channel(running_tasks(master).await?);
+    let looking = async {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            sender.send_replace(running_tasks(master).await?);
+        }
+    };
+    let following = outputs.iter_mut().map(|output| output.follow(running.clone()));
+    tokio::select! {
+        results = join_all(following) => results.into_iter().collect(),
+        failed = looking => failed,
+    }
+}
+
+async fn running_tasks(master: &Api) -> Result<HashSet<String>, Failure> {
+    let tasks = Tasks::of(master).await?.tasks.into_iter();
+    Ok(tasks.filter(|task| !task.has_ended()).map(|task| task.id).collect())
 }
 
 /// What a task writes, as far as it was printed.
@@ -169,6 +194,29 @@ impl Output {
         Ok(())
     }
 
+    /// Prints what is added until the task has ended, also through a restart of its agent.
+    async fn follow(
+        &mut self,
+        mut running: watch::Receiver<HashSet<String>>,
+    ) -> Result<(), Failure> {
+        let mut has_warned = false;
+        loop {
+            // Checked before the file is read, so that the last output of an ended task isn't missed.
+            let is_running = running.borrow_and_update().contains(&self.task);
+            match self.print_new().await {
+                Ok(()) if is_running => has_warned = false,
+                Err(failure) if is_running && failure.is_unanswered => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        errln!("warning: waiting for the agent of {}: {failure}", self.task);
+                    }
+                }
+                result => return result.and(self.print_rest()),
+            }
+            // Can't fail: the caller has the sender.
+            let _ = running.changed().await;
+        }
+    }
+
     /// Prints what was added since the last call.
     pub(super) async fn print_new(&mut self) -> Result<(), Failure> {
         loop {
@@ -182,11 +230,12 @@ impl Output {
             if piece.data.is_empty() {
                 return Ok(());
             }
-            self.offset += piece.data.len() as u64;
+            let length = piece.data.len() as u64;
             let data = match &mut self.times {
                 Some(times) => times.update().await.map(|()| times.stamp(offset, &piece.data))?,
                 None => piece.data,
             };
+            self.offset += length;
             let data = self.with_prefix(data);
             match &mut self.copy_to {
                 Some(stream) => _ = write(stream, &data)?,

@@ -3,9 +3,10 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use meros_proto::time::Timestamp;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::cluster::Dev;
+use crate::cluster::{AWAY, Dev, Roles};
 use crate::http::text;
 use crate::marathon::{deploy, deployed, ids, sleeper};
 use crate::process::Process;
@@ -158,4 +159,45 @@ async fn lines_are_selected_by_time_and_number() {
 async fn lines_of_a_docker_container_are_selected_by_time_and_number() {
     let Some(dev) = crate::app_docker::with_docker().await else { return };
     check_times_and_tail(dev, json!({"docker": {"image": "busybox"}})).await;
+}
+
+#[tokio::test]
+async fn an_agent_that_is_down_hides_no_other_output_and_is_followed_after_its_restart() {
+    let mut roles = Roles::start(2).await;
+    let marathon = roles.marathon().await;
+    crate::marathons::leader(&marathon.api, "").await;
+    let (mut app, gate) = (sleeper("/talker", 2), roles.home.join("gate"));
+    app["constraints"] = json!([["hostname", "UNIQUE"]]);
+    app["cmd"] = json!(format!(
+        "echo one $HOST; until [ -e {gate} ]; do sleep 0.05; done; echo two $HOST; exec sleep 1000"
+    ));
+    deploy(&marathon.api, &app).await;
+    let line = ["logs", "/talker", "--master", &roles.master.address()];
+    let mut follower = Process::start(&roles.home, &[&line[..], &["-f"]].concat());
+    let followed = async |follower: &Process, text: &str| {
+        until(text, async || follower.stdout().find(text).ok_or(follower.stdout())).await
+    };
+    followed(&follower, "one 127.0.0.1").await;
+    followed(&follower, "one 127.0.0.2").await;
+
+    let mut killed = roles.agents.remove(0);
+    killed.process.signal(Signal::KILL);
+    killed.process.ended().await;
+    roles.home.write("gate", "");
+    followed(&follower, "two 127.0.0.2").await;
+    follower.logs("waiting for the agent of talker").await;
+    for more in [&[][..], &["--tail", "1"]] {
+        let ended = Process::run(&roles.home, &[&line, more].concat()).await;
+        assert!(ended.code == Some(1) && ended.stdout.contains("two 127.0.0.2"), "{ended:?}");
+    }
+
+    let restarted = roles.agent(1, &["--port", &killed.api.address.port().to_string()]).await;
+    followed(&follower, "two 127.0.0.1").await;
+    let deleted = marathon.api.delete("/v2/apps/talker").await;
+    deployed(&marathon.api, &deleted).await;
+    let ended = follower.ended().await;
+    assert_eq!((ended.code, ended.stdout.lines().count()), (Some(0), 4), "{ended:?}");
+    marathon.stop().await;
+    restarted.stop_allowing(AWAY).await;
+    roles.stop_allowing(AWAY).await;
 }
