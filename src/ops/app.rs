@@ -308,7 +308,14 @@ async fn read_app(marathon: &Api, wanted: &str) -> Result<Value, Failure> {
         }
         answer => answer?,
     };
-    Ok(answer["app"].take())
+    // An empty id, `*` and `ID/tasks` are routes that answer with lists.
+    match answer.get_mut("app").filter(|app| app.is_object()) {
+        Some(app) => Ok(app.take()),
+        None => {
+            Err(Failure::new(format!("there is no app {wanted:?}"))
+                .hint("`meros app list` lists them"))
+        }
+    }
 }
 
 /// The same with the app's entry in the launch queue.

@@ -208,3 +208,17 @@ async fn a_taken_id_is_refused_with_its_owner_and_the_way_out() {
     assert_eq!(all_ids(&dev).await, ["/hello", "/shop/web", "/clock"]);
     dev.stop().await;
 }
+
+#[tokio::test]
+async fn an_empty_name_or_a_pattern_is_no_app() {
+    let (dev, _) = start().await;
+    let kept = ids(&deploy(&dev.marathon, &sleeper("/web", 1)).await);
+    for name in ["", "/", "*", "web/tasks"] {
+        for line in [&["remove", name, "--yes"][..], &["scale", name, "0"], &["show", name]] {
+            let ended = Process::run(&dev.home, &[&["app"], line].concat()).await;
+            check(&ended, 1, &["there is no app"]);
+        }
+    }
+    assert_eq!(ids(&running(&dev.marathon, "web", 1).await), kept);
+    dev.stop().await;
+}
