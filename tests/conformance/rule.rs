@@ -19,23 +19,21 @@ pub(crate) struct Client {
     pub(crate) encoding: Encoding,
 }
 
-/// Checks a rule in both encodings, with a new master and this number of agents, or with the master
-/// in `MESOS_MASTER`.
+/// Checks a rule in both encodings, each with a new master and this number of agents, or with the
+/// master in `MESOS_MASTER`.
 pub(crate) async fn rule(agents: usize, check: impl AsyncFn(Client)) {
-    if let Ok(master) = std::env::var("MESOS_MASTER") {
-        let master = master.parse().expect("MESOS_MASTER is an address and a port");
-        return in_both_encodings(master, check).await;
-    }
-    let roles = Roles::start(agents).await;
-    in_both_encodings(roles.master.api.address, check).await;
-    roles.stop_allowing(REFUSALS).await;
-}
-
-async fn in_both_encodings(master: SocketAddr, check: impl AsyncFn(Client)) {
     for encoding in [Encoding::Json, Encoding::Protobuf] {
         // Shown if the test fails.
         println!("in {encoding}:");
-        check(Client { master, encoding }).await;
+        if let Ok(master) = std::env::var("MESOS_MASTER") {
+            let master = master.parse().expect("MESOS_MASTER is an address and a port");
+            check(Client { master, encoding }).await;
+            continue;
+        }
+        // On a shared master, the first offer could lack what the previous framework still holds.
+        let roles = Roles::start(agents).await;
+        check(Client { master: roles.master.api.address, encoding }).await;
+        roles.stop_allowing(REFUSALS).await;
     }
 }
 
