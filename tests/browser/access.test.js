@@ -97,7 +97,9 @@ test("readers sign in to change something, and pages follow the leaders", async 
   await follow(page, "Sign in");
   await follow(page, "Masters");
   await confirm(page, "Make leader");
-  await page.waitForURL(`${standby.url}/ui/masters`);
+  // The refresh and the broken stream may both reload the page, and the second reload aborts the first.
+  const moved = () => page.waitForURL(`${standby.url}/ui/masters`);
+  await moved().catch(moved);
 
   const leader = await second.start("marathon");
   await second.apply([app("/idle", { instances: 0 })]);
