@@ -8,6 +8,7 @@ use meros_proto::time::Mono;
 use crate::allocator::Allocator;
 use crate::allocator::node::NodeIx;
 use crate::allocator::quota::BudgetIx;
+use crate::allocator::revivals::Revivals;
 use crate::arena::{Dense, FrameworkIx};
 use crate::constraints::OfferConstraints;
 use crate::model::Capabilities;
@@ -38,8 +39,7 @@ pub(super) struct Client {
     /// The framework is subscribed to the role. If not, it only still has resources under it.
     pub(super) is_subscribed: bool,
     pub(super) is_suppressed: bool,
-    /// When a REVIVE last cleared the refusals.
-    revived: Option<Mono>,
+    revivals: Revivals,
 }
 
 /// What the allocator needs of a FrameworkInfo and its SUBSCRIBE call.
@@ -146,20 +146,29 @@ impl Allocator {
         self.frameworks.remove(framework);
     }
 
-    /// Unsuppresses the role and clears its refusals. A second revival within the allocation
-    /// interval clears them only when the interval ends, so that a framework that revives in a loop
-    /// isn't offered the same resources again and again.
+    /// Unsuppresses the role at once, and clears its refusals when [`Revivals`] allows it.
     pub(super) fn revive(&mut self, now: Mono, framework: FrameworkIx, role: &Role) {
         let Some(index) = self.known_client(framework, role) else { return };
+        let (interval, agents) = (self.settings.interval, self.refusals.agents_of(index));
         let Some(client) = self.client_mut(index) else { return };
         client.is_suppressed = false;
-        let due = client.revived.map(|last| last + self.settings.interval);
+        let pending = client.revivals.pending();
+        let due = client.revivals.request(now, interval, agents);
         self.update_wanting(index);
-        match due.filter(|due| *due > now) {
-            Some(due) => {
-                self.revivals.insert((due, index));
-            }
-            None => self.apply_revival(now, index),
+        if let Some(pending) = pending {
+            self.revivals.remove(&(pending, index));
+        }
+        if due > now {
+            self.revivals.insert((due, index));
+        } else {
+            self.apply_revival(now, index);
+        }
+    }
+
+    pub(super) fn note_offer_used(&mut self, framework: FrameworkIx, role: &Role) {
+        if let Some(client) = self.known_client(framework, role).and_then(|it| self.client_mut(it))
+        {
+            client.revivals.earn();
         }
     }
 
@@ -197,7 +206,7 @@ impl Allocator {
             min_allocatable: None,
             is_subscribed: false,
             is_suppressed: false,
-            revived: None,
+            revivals: Revivals::default(),
         };
         if self.clients.len() <= index.at() {
             self.clients.resize_with(index.at() + 1, || None);
@@ -244,7 +253,7 @@ impl Allocator {
     fn apply_revival(&mut self, now: Mono, index: NodeIx) {
         self.clear_refusals(index);
         if let Some(client) = self.client_mut(index) {
-            client.revived = Some(now);
+            client.revivals.applied(now);
             self.candidates.add_client(index);
         }
     }
@@ -252,8 +261,8 @@ impl Allocator {
     fn clear_refusals(&mut self, client: NodeIx) {
         self.refusals.clear_client(client);
         // A pending revival has nothing left to clear.
-        if let Some(revived) = self.client(client).and_then(|client| client.revived) {
-            self.revivals.remove(&(revived + self.settings.interval, client));
+        if let Some(due) = self.client_mut(client).and_then(|client| client.revivals.cancel()) {
+            self.revivals.remove(&(due, client));
         }
     }
 }

@@ -218,6 +218,11 @@ impl Refusals {
         clients.map(|(refused, client)| (NodeIx::of(client), refused.filters))
     }
 
+    /// The number of agents on which a client refuses something.
+    pub(super) fn agents_of(&self, client: NodeIx) -> usize {
+        self.by_client.get(client.at()).map_or(0, |refused| refused.count)
+    }
+
     /// Updates the bitmap of clients that refused all of `free`, the agent's free resources.
     pub(super) fn prepare(&mut self, agent: AgentIx, free: &AgentResources) {
         let Some(of_agent) = self.by_agent.get_mut(agent.at()) else { return };

@@ -25,6 +25,7 @@ mod candidates;
 mod eligibility;
 mod filters;
 mod quota;
+mod revivals;
 mod rounds;
 mod shares;
 
@@ -110,6 +111,8 @@ pub enum AllocatorInput {
     FrameworkRemoved { framework: FrameworkIx },
     /// REVIVE: the framework wants offers for a role, and its refusals for it are cleared.
     Revived { framework: FrameworkIx, role: Role },
+    /// An ACCEPT used some of the offered resources.
+    OfferUsed { framework: FrameworkIx, role: Role },
     /// SUPPRESS: the framework wants no offers for a role.
     Suppressed { framework: FrameworkIx, role: Role },
 
@@ -213,7 +216,7 @@ pub struct Allocator {
     quotas: Quotas,
     refusals: Refusals,
     candidates: Candidates,
-    /// Second revivals within an allocation interval, which are applied when it ends.
+    /// Revivals that wait, by the time at which they are due.
     revivals: BTreeSet<(Mono, NodeIx)>,
     /// Agents of which a quota withheld something.
     withheld: BitSet<AgentIx>,
@@ -273,6 +276,7 @@ impl Allocator {
             Input::FrameworkDeactivated { framework } => self.set_active(framework, false),
             Input::FrameworkRemoved { framework } => self.remove_framework(framework),
             Input::Revived { framework, role } => self.revive(now.mono, framework, &role),
+            Input::OfferUsed { framework, role } => self.note_offer_used(framework, &role),
             Input::Suppressed { framework, role } => self.suppress(framework, &role),
             Input::AgentAdded { agent, total, multi_role, hierarchical_role } => {
                 self.add_agent(agent, total, Agent::new(multi_role, hierarchical_role));

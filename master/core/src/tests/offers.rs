@@ -120,6 +120,22 @@ fn revive_clears_refusals_and_a_second_one_waits_for_the_interval() {
 }
 
 #[test]
+fn a_framework_that_launches_is_offered_the_rest_right_after_each_revive() {
+    let (mut cluster, scheduler) = declined(refuse(3600.0));
+    for number in 0..20 {
+        let offer = cluster.call(&scheduler, revive()).offer();
+        let task = task(&format!("t{number}"), &offer.agent, "cpus:0.1;mem:32");
+        cluster.call(&scheduler, accept(&[offer], vec![launch(vec![task])], refuse(3600.0)));
+        cluster.wait(millis(1));
+    }
+    // An ACCEPT that uses nothing earns nothing.
+    let offer = cluster.call(&scheduler, revive()).offer();
+    cluster.call(&scheduler, accept(&[offer], Vec::new(), refuse(3600.0)));
+    cluster.wait(millis(1));
+    assert!(cluster.call(&scheduler, revive()).offers().is_empty());
+}
+
+#[test]
 fn a_suppressed_role_gets_no_offers_until_it_is_revived() {
     let mut cluster = Cluster::new();
     let (scheduler, _) = cluster.subscribe(aware());

@@ -225,6 +225,9 @@ impl History {
     fn framework_calls(&mut self) {
         let clients: Vec<_> = self.model.clients().cloned().collect();
         let Some((role, framework)) = clients.choose(&mut self.rng).cloned() else { return };
+        if self.rng.random_bool(0.3) {
+            self.tell(Input::OfferUsed { framework, role: role.clone() });
+        }
         match self.rng.random_bool(0.6) {
             true => self.tell(Input::Revived { framework, role }),
             false => self.tell(Input::Suppressed { framework, role }),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use meros_proto::resources::{Name, Quantities, Resource, Resources, Role, Scalar, Value};
 use meros_proto::time::Mono;
 
+use crate::allocator::revivals::{EARLY_REVIVALS_MAX, PAUSE_PER_AGENT};
 use crate::allocator::{
     AllocatorInput as Input, FrameworkOptions, NewOffer, ReturnReason, Settings, Sorter,
 };
@@ -48,6 +49,7 @@ pub(super) struct Model {
     refusals: Vec<Refusal>,
     revived: BTreeMap<Client, Mono>,
     revivals: BTreeMap<Client, Mono>,
+    early_revivals: BTreeMap<Client, u8>,
     weights: BTreeMap<Role, f64>,
     quotas: BTreeMap<Role, Quota>,
     /// The number of allocations by path in the tree.
@@ -66,6 +68,7 @@ impl Model {
             refusals: Vec::new(),
             revived: BTreeMap::new(),
             revivals: BTreeMap::new(),
+            early_revivals: BTreeMap::new(),
             weights: BTreeMap::new(),
             quotas: BTreeMap::new(),
             allocation_count: BTreeMap::new(),
@@ -89,11 +92,16 @@ impl Model {
                 self.clients.retain(|client| client.1 != *framework);
                 self.suppressed.retain(|client| client.1 != *framework);
                 self.revived.retain(|client, _| client.1 != *framework);
+                self.early_revivals.retain(|client, _| client.1 != *framework);
                 let places: BTreeSet<_> =
                     self.clients.iter().flat_map(|one| self.path(one)).collect();
                 self.allocation_count.retain(|place, _| places.contains(place));
             }
             Input::Revived { framework, role } => self.revive(now, (role.clone(), *framework)),
+            Input::OfferUsed { framework, role } => {
+                let left = self.early_revivals.entry((role.clone(), *framework)).or_default();
+                *left = EARLY_REVIVALS_MAX.min(*left + 1);
+            }
             Input::Suppressed { framework, role } => {
                 self.suppressed.insert((role.clone(), *framework));
             }
@@ -241,8 +249,19 @@ impl Model {
 
     fn revive(&mut self, now: Mono, client: Client) {
         self.suppressed.remove(&client);
-        let last = self.revived.get(&client).map(|last| *last + self.settings.interval);
-        match last.filter(|due| *due > now) {
+        let last = self.revived.get(&client).copied();
+        let pending = self.revivals.get(&client).copied();
+        let mut due = pending.or(last.map(|last| last + self.settings.interval));
+        let own = self.refusals.iter().filter(|refusal| refusal.client == client);
+        let agents: BTreeSet<_> = own.map(|refusal| refusal.agent).collect();
+        let early = last.map(|last| now.max(last + PAUSE_PER_AGENT * agents.len() as u32));
+        if let Some(left @ 1..) = self.early_revivals.get_mut(&client)
+            && early < due
+        {
+            *left -= 1;
+            due = early;
+        }
+        match due.filter(|due| *due > now) {
             Some(due) => drop(self.revivals.insert(client, due)),
             None => {
                 self.void(|one| *one == client);

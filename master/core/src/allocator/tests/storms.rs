@@ -57,6 +57,42 @@ fn a_role_that_is_revived_in_a_loop_is_offered_the_same_once_an_interval() {
     assert!((10..=12).contains(&count), "{count} offers in ten seconds");
 }
 
+/// The number of offers in one second to a framework that declines and revives every millisecond.
+fn offers_in_a_loop(agents: u32, uses_before: usize, keeps_using: bool) -> usize {
+    let mut bench = Bench::new();
+    (0..agents).for_each(|number| _ = bench.agent(number, "cpus:4"));
+    let (framework, role) = (bench.framework(0, "*"), super::role("*"));
+    let used = AllocatorInput::OfferUsed { framework, role: role.clone() };
+    (0..uses_before).for_each(|_| bench.tell(used.clone()));
+    let mut count = 0;
+    for _ in 0..999 {
+        for offer in bench.round() {
+            count += 1;
+            bench.give_back(&offer, 60 * SECOND);
+        }
+        if keeps_using {
+            bench.tell(used.clone());
+        }
+        bench.wait(Duration::from_millis(1));
+        bench.tell(AllocatorInput::Revived { framework, role: role.clone() });
+    }
+    count
+}
+
+#[test]
+fn each_used_offer_earns_one_early_revival_and_few_can_be_saved() {
+    assert_eq!(offers_in_a_loop(1, 0, false), 2);
+    assert_eq!(offers_in_a_loop(1, 3, false), 2 + 3);
+    assert_eq!(offers_in_a_loop(1, 500, false), 2 + 16);
+    assert_eq!(offers_in_a_loop(1, 0, true), 999);
+}
+
+#[test]
+fn early_revivals_are_paced_by_the_number_of_refused_agents() {
+    let count = offers_in_a_loop(100, 0, true);
+    assert!((20_000..=25_200).contains(&count), "{count} offers in a second");
+}
+
 #[test]
 fn resources_of_several_ended_tasks_are_offered_together() {
     let mut bench = Bench::new();

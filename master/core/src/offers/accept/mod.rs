@@ -71,6 +71,7 @@ impl Master {
             Err(error) => return self.refuse_accept(now, index, offers, operations, &error, out),
         };
         let Some(mut pool) = self.take_offers(&numbers) else { return };
+        let offered = pool.remaining.clone();
         for operation in operations {
             match operation {
                 Operation::Launch { id, tasks } => {
@@ -102,6 +103,10 @@ impl Master {
                     self.refuse_unsupported(&pool, name, id, out);
                 }
             }
+        }
+        if pool.remaining != offered {
+            let (framework, role) = (pool.framework, pool.role.clone());
+            self.allocator.handle(now, AllocatorInput::OfferUsed { framework, role });
         }
         self.allocator.handle(
             now,
