@@ -128,7 +128,7 @@ pub struct Flags {
     )]
     pub decline_offer_duration: u64,
 
-    /// The least number of milliseconds between two revives of a role.
+    /// The least number of milliseconds between two revives of a role without a launch between them.
     #[arg(long, env = "MEROS_MIN_REVIVE_OFFERS_INTERVAL", value_name = "MS", default_value_t = 50)]
     pub min_revive_offers_interval: u64,
 

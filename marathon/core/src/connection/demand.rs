@@ -1,7 +1,8 @@
 //! Which roles want offers: revived as soon as something new waits, suppressed when nothing does.
 //!
-//! A role is revived at once, and then at most once an interval. A revive may cross with declines
-//! that are under way, so it is repeated once, later, if something still waits.
+//! A role is revived at once, and then at most once an interval until something is launched. A
+//! revive may cross with declines that are under way, so it is repeated once, later, if something
+//! still waits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,8 +22,8 @@ const AGAIN_AFTER: Duration = Duration::from_secs(5);
 pub(crate) struct Demand {
     /// Roles for which something new waits, or what was refused is wanted again.
     fresh: BTreeSet<String>,
-    /// When each role was last revived.
-    revived: BTreeMap<String, Mono>,
+    /// The roles that were revived, with the last time unless a launch has followed it.
+    revived: BTreeMap<String, Option<Mono>>,
     suppressed: BTreeSet<String>,
     /// Roles whose next revive is the repetition of one.
     repeated: BTreeSet<String>,
@@ -38,6 +39,13 @@ impl Demand {
     /// Something new waits for an offer to `role`.
     pub(crate) fn refresh(&mut self, role: String) {
         self.fresh.insert(role);
+    }
+
+    /// An offer to `role` was used, so the next revive doesn't repeat a futile one.
+    pub(crate) fn note_launch(&mut self, role: &str) {
+        if let Some(revived) = self.revived.get_mut(role) {
+            *revived = None;
+        }
     }
 
     /// What waits of an app, or its delay, may be another.
@@ -110,7 +118,10 @@ impl Marathon {
             if !fresh.contains(role) && !demand.suppressed.contains(role) {
                 continue;
             }
-            let next = demand.revived.get(role).map(|at| *at + self.config.min_revive_interval);
+            let next = demand
+                .revived
+                .get(role)
+                .and_then(|at| Some((*at)? + self.config.min_revive_interval));
             if let Some(next) = next.filter(|next| *next > now.mono) {
                 demand.fresh.insert(role.clone());
                 self.timers.set(Timer::Revive(role.clone()), next);
@@ -119,7 +130,7 @@ impl Marathon {
             if !repeated.contains(role) {
                 self.timers.set(Timer::ReviveAgain(role.clone()), now.mono + AGAIN_AFTER);
             }
-            demand.revived.insert(role.clone(), now.mono);
+            demand.revived.insert(role.clone(), Some(now.mono));
             demand.suppressed.remove(role);
             revive.push(role.clone());
         }

@@ -164,6 +164,7 @@ impl Marathon {
         self.store(now, &instance, out);
         self.watch_launch(now, &instance);
         self.launch_went_on(now, &instance.spec);
+        self.connection.demand.note_launch(&open.offer.role);
         self.queue.take_token();
         self.timers.set_once(Timer::RefillTokens, now.mono + self.config.launch_token_refresh);
     }

@@ -30,6 +30,16 @@ fn a_role_is_revived_at_once_then_at_most_once_an_interval_and_repeated_once() {
 }
 
 #[test]
+fn an_app_that_follows_a_launch_does_not_wait_for_the_revive_interval() {
+    let mut world = World::new(1, 1);
+    for nth in 1..=20 {
+        world.put(app(&format!("/app-{nth}"), 1)).unwrap();
+        world.run_for(Duration::from_millis(1));
+        assert_eq!(world.master.launched.len(), nth);
+    }
+}
+
+#[test]
 fn while_a_pause_lasts_no_offers_are_wanted_and_its_end_asks_for_them() {
     let mut world = World::new(1, 1);
     let mut spec = app("/a", 1);
