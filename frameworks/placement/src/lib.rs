@@ -3,14 +3,17 @@
 //!
 //! [`Rules`] compares [`Constraint`]s with the [`Agent`] of an [`Offer`] and with the agents of
 //! related tasks. [`ResourceNeeds::take`] selects resources and ports, or names each [`Shortage`].
+//! [`Placement`] and [`FailedAgents`] decide among the agents that fit.
 //!
-//! Pure, so that cores can use it. [`Agent`] and [`Constraint`] are part of stored formats.
+//! Pure, so that cores can use it. [`Agent`], [`Constraint`] and [`Placement`] are part of stored formats.
 
 mod agent;
 mod condition;
 mod constraint;
+mod failures;
 mod offer;
 mod pattern;
+mod placement;
 mod ports;
 mod resources;
 mod rules;
@@ -18,8 +21,10 @@ mod rules;
 pub use agent::{Agent, ranges_text};
 pub use condition::{Condition, Matcher, ValueCounts, pattern};
 pub use constraint::{CONSTRAINTS_MAX, Constraint, Operator};
+pub use failures::FailedAgents;
 pub use offer::{BadOffer, Maintenance, Offer};
 pub use pattern::{PATTERN_BYTES_MAX, Pattern, PatternBudget, PatternError};
+pub use placement::{AFFINITIES_MAX, Affinity, Placement, Strategy};
 pub use ports::HostPort;
 pub use resources::{INSTANCE_LABEL, ResourceNeeds, Shortage, TakenResources, select};
 pub use rules::{Neighbours, Rules};
