@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use meros_placement::Constraint;
+use meros_placement::{Constraint, Placement};
 use meros_proto::resources::{Name, Scalar};
 use serde::{Deserialize, Serialize};
 
@@ -66,6 +66,9 @@ pub struct RunSpec {
     /// Where instances may run. All must hold.
     #[serde(default)]
     pub constraints: Vec<Constraint>,
+    /// How it chooses among the agents that meet the constraints.
+    #[serde(default, skip_serializing_if = "Placement::is_default")]
+    pub placement: Placement,
     /// Apps and groups that must be there first.
     #[serde(default)]
     pub dependencies: BTreeSet<PathId>,
@@ -154,6 +157,7 @@ impl RunSpec {
             env: BTreeMap::new(),
             labels: BTreeMap::new(),
             constraints: Vec::new(),
+            placement: Placement::default(),
             dependencies: BTreeSet::new(),
             fetch: Vec::new(),
             backoff: Backoff::default(),

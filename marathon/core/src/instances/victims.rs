@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use meros_placement::Operator;
+use meros_placement::{Operator, Strategy};
 
 use super::{Condition, Instance, InstanceId};
 use crate::apps::KillSelection;
@@ -12,9 +12,20 @@ use crate::apps::KillSelection;
 ///
 /// Those that never started go first. Where the app wants its instances spread evenly (GROUP_BY),
 /// each next one is taken from the fullest group of the field that is spread least evenly. Then
-/// those go that are furthest from serving, then by age as the app says.
+/// those go that are furthest from serving, then those on the agent with the most instances (the
+/// fewest, if the app is packed), then by age as the app says.
 pub(crate) fn choose<'a>(
     instances: impl Iterator<Item = &'a Arc<Instance>>,
+    count: usize,
+    selection: KillSelection,
+) -> Vec<InstanceId> {
+    choose_beside(instances, std::iter::empty(), count, selection)
+}
+
+/// Like [`choose`]. The `staying` instances aren't chosen, but count for the spread.
+pub(crate) fn choose_beside<'a>(
+    instances: impl Iterator<Item = &'a Arc<Instance>>,
+    staying: impl Iterator<Item = &'a Arc<Instance>>,
     count: usize,
     selection: KillSelection,
 ) -> Vec<InstanceId> {
@@ -23,13 +34,40 @@ pub(crate) fn choose<'a>(
     }
     let mut candidates: Vec<&Arc<Instance>> = instances.collect();
     candidates.sort_by_cached_key(|instance| rank(instance, selection));
+    let staying: Vec<_> = staying.filter(|instance| instance.task.is_some()).collect();
+    let candidates = order_by_agent(&candidates, &staying);
     let fields: BTreeSet<&str> =
         candidates.first().map(|instance| spread_by(instance)).unwrap_or_default();
     let chosen: Vec<&Arc<Instance>> = match fields.is_empty() {
         true => candidates.into_iter().take(count).collect(),
-        false => from_fullest(candidates, count, &fields),
+        false => from_fullest(candidates, &staying, count, &fields),
     };
     chosen.into_iter().map(|instance| instance.id.clone()).collect()
+}
+
+/// Reorders the equally useful ones of `ranked` by the number of instances on their agents.
+fn order_by_agent<'a>(
+    ranked: &[&'a Arc<Instance>],
+    staying: &[&'a Arc<Instance>],
+) -> Vec<&'a Arc<Instance>> {
+    let agent_of = |instance: &'a Arc<Instance>| instance.agent().map(|agent| &agent.id);
+    let mut counts: BTreeMap<_, isize> = BTreeMap::new();
+    for instance in ranked.iter().chain(staying) {
+        *counts.entry(agent_of(instance)).or_default() += 1;
+    }
+    let is_packed = ranked.first().is_some_and(|it| it.spec.placement.strategy == Strategy::Pack);
+    let keyed = ranked.iter().map(|instance| {
+        let (agent, weight) = (agent_of(instance), weight(instance));
+        let left = counts.entry(agent).or_default();
+        if is_packed {
+            return ((weight, *left, agent), *instance);
+        }
+        *left -= 1;
+        ((weight, -*left, None), *instance)
+    });
+    let mut keyed: Vec<_> = keyed.collect();
+    keyed.sort_by_key(|(key, _)| *key);
+    keyed.into_iter().map(|(_, instance)| instance).collect()
 }
 
 /// The fields over whose values an app wants its instances spread evenly.
@@ -43,6 +81,7 @@ fn spread_by(instance: &Instance) -> BTreeSet<&str> {
 /// groups differ most.
 fn from_fullest<'a>(
     candidates: Vec<&'a Arc<Instance>>,
+    staying: &[&'a Arc<Instance>],
     count: usize,
     fields: &BTreeSet<&str>,
 ) -> Vec<&'a Arc<Instance>> {
@@ -50,7 +89,8 @@ fn from_fullest<'a>(
     let (mut chosen, placed): (Vec<_>, Vec<_>) =
         candidates.into_iter().partition(|instance| instance.task.is_none());
     chosen.truncate(count);
-    let mut spreads: Vec<Spread> = fields.iter().map(|field| Spread::of(field, &placed)).collect();
+    let all = [&placed[..], staying].concat();
+    let mut spreads: Vec<Spread> = fields.iter().map(|field| Spread::of(field, &all)).collect();
     // Those that are in the same group by all fields, in the order in which they go.
     let mut alike: BTreeMap<Vec<usize>, VecDeque<usize>> = BTreeMap::new();
     for at in 0..placed.len() {
@@ -123,26 +163,32 @@ impl Spread {
     }
 }
 
-/// Smaller goes first.
-fn rank(instance: &Instance, selection: KillSelection) -> (u8, u64, InstanceId) {
-    let weight = match instance.condition() {
+/// How close an instance is to serving.
+fn weight(instance: &Instance) -> u8 {
+    match instance.condition() {
         Condition::Scheduled => 0,
         Condition::Unreachable => 1,
         Condition::Provisioned | Condition::Staging => 2,
         Condition::Starting => 3,
-        Condition::Running => 4,
-        _ => 5,
-    };
+        Condition::Running if instance.healthy() == Some(false) => 4,
+        Condition::Running => 5,
+        _ => 6,
+    }
+}
+
+/// Smaller goes first.
+fn rank(instance: &Instance, selection: KillSelection) -> (u8, u64, InstanceId) {
     let started = instance.active_since().unwrap_or(instance.since).as_nanos();
     let age = match selection {
         KillSelection::YoungestFirst => u64::MAX - started,
         KillSelection::OldestFirst => started,
     };
-    (weight, age, instance.id.clone())
+    (weight(instance), age, instance.id.clone())
 }
 
 #[cfg(test)]
 mod tests {
+    use meros_proto::ids::AgentId;
     use meros_proto::time::Timestamp;
 
     use super::*;
@@ -169,6 +215,36 @@ mod tests {
             let expected: Vec<_> = order.iter().map(|at| instances[*at].id.clone()).collect();
             assert_eq!(choose(instances.iter(), 6, selection), expected);
             assert_eq!(choose(instances.iter(), 2, selection), expected[..2]);
+        }
+    }
+
+    /// Running instances on these hosts, the oldest first.
+    fn running_on(hosts: &str, strategy: Strategy) -> Vec<Arc<Instance>> {
+        let running = |(host, at)| {
+            let running = with_task("/a", Condition::Running, host, Timestamp::from_millis(at));
+            let mut instance = Instance::clone(&running);
+            Arc::make_mut(&mut instance.spec).placement.strategy = strategy;
+            instance.task.as_mut().unwrap().agent.id = AgentId::parse(host).unwrap();
+            Arc::new(instance)
+        };
+        hosts.split_whitespace().zip(0..).map(running).collect()
+    }
+
+    #[test]
+    fn the_instances_that_are_left_stay_spread_or_packed() {
+        for (hosts, staying, strategy, count, left) in [
+            ("a a b b c c", "", Strategy::Spread, 3, "a b c"),
+            ("a a a a b c", "", Strategy::Spread, 2, "a a b c"),
+            ("a b c", "", Strategy::Spread, 1, "a b"),
+            ("a b c", "a", Strategy::Spread, 1, "b c"),
+            ("a b c b c c", "", Strategy::Pack, 3, "c c c"),
+        ] {
+            let (instances, staying) = (running_on(hosts, strategy), running_on(staying, strategy));
+            let youngest = KillSelection::YoungestFirst;
+            let chosen = choose_beside(instances.iter(), staying.iter(), count, youngest);
+            let rest = instances.iter().filter(|instance| !chosen.contains(&instance.id));
+            let rest: Vec<_> = rest.map(|it| it.agent().unwrap().id.as_str()).collect();
+            assert_eq!(rest.join(" "), left, "{count} of {hosts}");
         }
     }
 
