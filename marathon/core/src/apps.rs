@@ -17,11 +17,13 @@ use crate::health::{HealthCheck, ReadinessCheck, StatusCheck};
 use crate::path_id::PathId;
 use crate::version::Version;
 
+mod budget;
 mod container;
 mod networking;
 mod pod;
 mod rollout;
 
+pub use budget::Budget;
 pub use container::{
     Container, DiskType, Docker, Engine, ExternalVolume, Image, Ipc, IpcMode, Parameter,
     PersistentVolume, PortMapping, Seccomp, Volume, VolumeSource,
@@ -79,6 +81,9 @@ pub struct RunSpec {
     pub backoff: Backoff,
     /// Room for manoeuvre while instances are replaced.
     pub upgrade: UpgradeStrategy,
+    /// Limits drains, rebalancing and preemption. `None`: it follows from `upgrade`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub budget: Option<Budget>,
     /// The container that the tasks run in. Always there when they have a network of their own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container: Option<Container>,
@@ -162,6 +167,7 @@ impl RunSpec {
             fetch: Vec::new(),
             backoff: Backoff::default(),
             upgrade: UpgradeStrategy::default(),
+            budget: None,
             container: None,
             networking: Networking::Host,
             ports: vec![PortDefinition::implied()],
@@ -268,6 +274,13 @@ pub struct VersionInfo {
     pub last_scaling: Version,
     /// The version that last changed anything else, or restarted the app.
     pub last_config_change: Version,
+    /// The number of its revision, from 1. It is 0 in the data of releases before 0.3.0.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub revision: u32,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 /// A URI to fetch.

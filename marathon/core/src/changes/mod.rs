@@ -185,7 +185,7 @@ fn stamped(
     restart: bool,
     version: Version,
 ) -> Arc<RunSpec> {
-    let fresh = VersionInfo { last_scaling: version, last_config_change: version };
+    let fresh = VersionInfo { last_scaling: version, last_config_change: version, revision: 0 };
     let (version, version_info) = match before {
         None => (version, fresh),
         Some(before) if spec.config_differs(before) => (version, fresh),

@@ -226,7 +226,8 @@ pub(crate) mod tests {
             let mut spec = app(name, *instances);
             let version = Version::from_millis(*config);
             spec.version = version;
-            spec.version_info = VersionInfo { last_scaling: version, last_config_change: version };
+            spec.version_info =
+                VersionInfo { last_scaling: version, last_config_change: version, revision: 0 };
             spec.dependencies =
                 on.split_whitespace().map(|on| PathId::parse(on).unwrap()).collect();
             root.put_app(Arc::new(spec));

@@ -8,6 +8,7 @@
 //! | 1 | all rows | |
 //! | 2 | apps, and deployments of them | `container`, `networking` |
 //! | 3 | the same | pods, persistent volumes, global apps, rollouts, executors' resources, IPv6 checks |
+//! | 4 | the same | the fields in `needs_format_4` |
 //!
 //! A row is written in the oldest format that can hold it, so that older releases read what they
 //! know and refuse the rest: they would run an app without its container.
@@ -39,6 +40,7 @@ const FIRST: u32 = 1;
 /// The format of apps in containers.
 const WITH_CONTAINERS: u32 = 2;
 const WITH_PODS: u32 = 3;
+const WITH_POLICIES: u32 = 4;
 
 /// Why a row can't be read.
 #[derive(Debug, thiserror::Error)]
@@ -133,10 +135,20 @@ fn format_of(spec: &RunSpec) -> u32 {
         || spec.executor_resources.is_some()
         || spec.health_checks.iter().any(|check| check.ipv6);
     match spec.container.is_some() || !spec.networking.is_host() {
+        _ if needs_format_4(spec) => WITH_POLICIES,
         _ if has_new_fields => WITH_PODS,
         true => WITH_CONTAINERS,
         false => FIRST,
     }
+}
+
+/// Whether an app uses a field that release 0.2.0 would ignore.
+#[rustfmt::skip]
+fn needs_format_4(spec: &RunSpec) -> bool {
+    [
+        spec.budget.is_some(),
+    ]
+    .contains(&true)
 }
 
 /// Reads a row.
@@ -217,7 +229,7 @@ fn body<B: DeserializeOwned>(key: &str, value: &[u8]) -> Result<B, BadRow> {
     // The format first: the body of another may be read wrongly.
     let Format { format } = serde_json::from_slice(value).map_err(malformed)?;
     let has_apps = key.starts_with("app:") || key.starts_with("deployment:");
-    let newest = if has_apps { WITH_PODS } else { FIRST };
+    let newest = if has_apps { WITH_POLICIES } else { FIRST };
     if !(FIRST..=newest).contains(&format) {
         return Err(BadRow::UnknownFormat { key: key.into(), format, newest });
     }
@@ -331,7 +343,7 @@ mod tests {
         for (key, value, expected) in [
             ("secret:a", r#"{"format":1,"body":1}"#, "type"),
             ("current:/a", r#"{"format":2,"body":1}"#, "format 2, this release knows up to 1"),
-            ("app:/a@1", r#"{"format":4,"body":1}"#, "format 4, this release knows up to 3"),
+            ("app:/a@1", r#"{"format":5,"body":1}"#, "format 5, this release knows up to 4"),
             ("app:/a@1", r#"{"format":0,"body":1}"#, "format 0"),
             ("current:/a", r#"{"format":1,"body":1}"#, "makes no sense"),
             ("current:a", r#"{"format":1,"body":"2014-03-01T23:12:45.123Z"}"#, "makes no sense"),
