@@ -176,6 +176,9 @@ async fn five_thousand_services_are_served_and_return_after_the_rules_were_flush
     assert_eq!(backends(), "5001");
 
     host.shell("nft flush ruleset");
+    reaches(Some(host), first, &tasks).await;
+    assert_eq!(backends(), "5001");
+    host.shell("nft flush ruleset");
     let more = deploy(marathon, &lan.app("/more", 1, json!({"VIP_0": "more:80"}))).await;
     reaches(Some(host), virtual_address(host, "more", 80).await, &more).await;
     reaches(Some(host), first, &tasks).await;

@@ -26,6 +26,13 @@ pub(crate) async fn is_open(from: &Host, address: impl Into<SocketAddr>) {
     .await;
 }
 
+pub(crate) async fn closes(from: &Host, address: SocketAddr) {
+    until(&format!("{address} to close for {}", from.address), async || {
+        (!connects(from, address)).then_some(()).ok_or("an answer")
+    })
+    .await;
+}
+
 #[track_caller]
 pub(crate) fn is_closed(from: &Host, address: impl Into<SocketAddr>) {
     let address = address.into();
@@ -115,6 +122,17 @@ async fn a_neighbour_reaches_only_published_ports_and_a_router_stays_one() {
     });
     crate::containers::prints(&lan, "/web", &script, "0").await;
     assert!(accepted.join().unwrap());
+
+    // As `systemctl reload nftables` does. New containers start, too.
+    for command in ["nft flush ruleset", "nft flush table ip meros_forwarding"] {
+        host.shell(command);
+        closes(&neighbour, at_behind).await;
+        is_open(&guest, service).await;
+        check().await;
+    }
+    host.shell("nft flush ruleset");
+    container(&lan, "/later", &host, 8_003, None).await;
+    is_open(&neighbour, (host.address, 8_003)).await;
 
     // Restarted agents find forwarding on, and no rules.
     for (agent, host) in lan.agents.iter_mut().zip(&lan.hosts) {

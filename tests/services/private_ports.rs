@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use serde_json::{Value, json};
 
 use crate::containers::prints;
-use crate::forwarding::{is_closed, is_open};
+use crate::forwarding::{closes, is_closed, is_open};
 use crate::http::text;
 use crate::lan::{Host, Lan, Plan};
 use crate::marathon::{deployed, ids, running};
@@ -72,6 +72,13 @@ async fn exposed_and_loopback_ports_are_closed_to_hosts_outside_the_cluster() {
             && shown.contains(&format!("{} 80/tcp", first.address)),
         "{shown}"
     );
+
+    // Docker doesn't restore its own rules, but its proxies keep serving.
+    for (host, private) in [(&first, db), (&second, admin)] {
+        host.shell("nft flush ruleset");
+        closes(&stranger, private).await;
+    }
+    check(&lan).await;
 
     lan.agents[1].kill().await;
     is_closed(&stranger, admin);

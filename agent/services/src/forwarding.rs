@@ -11,10 +11,11 @@ use std::io;
 use std::net::IpAddr;
 use std::process::{Command, Stdio};
 
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::balancer::run_nft;
 use crate::dns::devices;
+use crate::table_guard::{Chain, TableGuard};
 
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 const DEVICE_SETTINGS: &str = "/proc/sys/net/ipv4/conf";
@@ -43,9 +44,8 @@ pub fn turn_forwarding_on() -> io::Result<()> {
         Some(newest) if is_on => newest,
         _ => devices.iter().map(|(index, _)| *index).max().unwrap_or(0).min(INDEX_MASK),
     };
-    if !is_on || run_nft(&["--check"], &format!("flush chain {TABLE} forwarded\n")).is_err() {
-        let older = devices.iter().filter(|(index, _)| *index <= newest).map(|(_, name)| &**name);
-        run_nft(&[], &guard(older.filter(|name| !is_for_guests(name) && !is_veth(name))))?;
+    if !is_on || !chain().has_rules() {
+        write_table(&devices, newest)?;
     }
     if !is_on {
         fs::write(NOTE, (OURS | newest).to_string())?;
@@ -53,6 +53,22 @@ pub fn turn_forwarding_on() -> io::Result<()> {
         info!(table = TABLE, "turned IP forwarding on, only for containers and published ports");
     }
     Ok(())
+}
+
+/// Restores the table for as long as forwarding is on because of Meros.
+pub(crate) fn guard_table() -> TableGuard {
+    let restore = || {
+        let _turn = take_turn()?;
+        match noted().filter(|_| is_on(FORWARDING) && !chain().has_rules()) {
+            Some(newest) => write_table(&devices()?, newest),
+            None => Ok(()),
+        }
+    };
+    chain().guard(move || {
+        if let Err(error) = restore() {
+            warn!(%error, "could not restore the rules that keep this host from being a router");
+        }
+    })
 }
 
 /// Call it after removing such a table. Turns forwarding off again if Meros turned it on, unless another
@@ -80,14 +96,20 @@ pub(crate) fn from_containers(here: IpAddr) -> String {
     )
 }
 
-/// `closed` are devices that may lead to other hosts. A bridge that is created later is taken for one of guests.
-fn guard<'a>(closed: impl Iterator<Item = &'a str>) -> String {
+fn chain() -> Chain {
+    Chain { table: TABLE.to_owned(), name: "forwarded" }
+}
+
+/// Devices up to the index `newest` may lead to other hosts. A bridge that is created later is taken for one of guests.
+fn write_table(devices: &[(u32, String)], newest: u32) -> io::Result<()> {
+    let older = devices.iter().filter(|(index, _)| *index <= newest).map(|(_, name)| &**name);
+    let closed = older.filter(|name| !is_for_guests(name) && !is_veth(name));
     let closed = Vec::from_iter(closed.filter_map(quoted));
     let pairs = Vec::from_iter(closed.iter().map(|name| format!("{name} . {name}"))).join(", ");
     let closed = closed.join(", ");
     // With br_netfilter, frames that only cross a bridge pass this hook, too. The table of each of our bridges
     // decides who reaches its containers.
-    format!(
+    let script = format!(
         "add table {TABLE}
         delete table {TABLE}
         table {TABLE} {{
@@ -100,7 +122,8 @@ fn guard<'a>(closed: impl Iterator<Item = &'a str>) -> String {
                 oifname \"meros*\" accept
             }}
         }}\n"
-    )
+    );
+    run_nft(&[], &script)
 }
 
 /// `None` if nft can't read the name.

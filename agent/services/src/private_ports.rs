@@ -20,6 +20,7 @@ use tracing::warn;
 use crate::balancer::run_nft;
 use crate::directory::{AGENTS, Directory};
 use crate::forwarding::from_containers;
+use crate::table_guard::{Chain, TableGuard};
 
 const MASTERS: &str = "master.mesos.";
 /// Changes of the cluster's hosts within this time are applied together.
@@ -99,13 +100,25 @@ impl PrivatePorts {
         Ok(())
     }
 
+    /// Writes the kernel's filter again, which another program may have removed. Blocks.
+    pub fn restore(&self) {
+        if let Some(filter) = &mut lock(&self.0.kernel).has {
+            // It then equals no filter that is wanted.
+            filter.agent = None;
+        }
+        self.enforce_or_warn();
+    }
+
     /// Call it when the ports of recovered tasks are assigned. Blocks.
-    pub(crate) fn open(&self, agent: SocketAddr, clients: &[Ipv4Net]) {
+    pub(crate) fn open(&self, agent: SocketAddr, clients: &[Ipv4Net]) -> TableGuard {
+        let own = self.clone();
+        let guard = Chain { table: table(agent), name: "incoming" }.guard(move || own.restore());
         let mut wanted = lock(&self.0.wanted);
         (wanted.agent, wanted.clients) = (Some(agent), clients.to_vec());
         if wanted.ports.is_empty() {
             remove_table(agent);
         }
+        guard
     }
 
     /// The agent leaves, and its tasks have ended. Blocks.

@@ -9,7 +9,7 @@ use meros_plugin_api::authz::Authorizer;
 use meros_proto::resources::Ranges;
 use meros_proto::services::{Filter, Update};
 use meros_runtime::tls::identity::Identities;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -21,8 +21,10 @@ use crate::checkpoint::Checkpoint;
 use crate::directory::Directory;
 use crate::dns::{self, Resolver};
 use crate::flags::{Flags, LoadBalancer};
+use crate::forwarding;
 use crate::heartbeat::Heartbeats;
 use crate::subscription::{self, Masters};
+use crate::table_guard::TableGuard;
 
 /// How long after a change the checkpoint is written, and ports that were in use are tried again.
 const UPKEEP_DELAY: Duration = Duration::from_secs(2);
@@ -53,6 +55,7 @@ pub struct Services {
     applying: JoinHandle<Option<Box<Applier>>>,
     resolver: Resolver,
     heartbeats: Heartbeats,
+    guards: Vec<TableGuard>,
 }
 
 /// Owns what changes with the endpoints. All its methods may block.
@@ -66,12 +69,15 @@ struct Applier {
     heartbeats: Heartbeats,
     /// For the probes.
     doubtful: watch::Sender<Backends>,
+    /// Another program has removed the balancer's rules.
+    rules_lost: Arc<Notify>,
 }
 
 enum Step {
     Apply(Vec<Update>),
     /// The probes have found other backends failing.
     Avoid(Backends),
+    RestoreRules,
     KeepUp,
 }
 
@@ -96,13 +102,20 @@ pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
             saving: None,
             heartbeats: own_heartbeats,
             doubtful,
+            rules_lost: Arc::default(),
         });
-        agent.resolver.private_ports().open(agent.address, &flags.private_port_clients);
+        let lost = Arc::clone(&applier.rules_lost);
+        let mut guards = vec![
+            forwarding::guard_table(),
+            agent.resolver.private_ports().open(agent.address, &flags.private_port_clients),
+        ];
+        let balancer = applier.balancer.as_ref();
+        guards.extend(balancer.and_then(|it| it.guard_rules(move || lost.notify_one())));
         applier.restore();
         applier.report();
-        (applier, flags, agent)
+        (applier, flags, agent, guards)
     };
-    let (applier, flags, agent) = spawn_blocking(restore).await.ok()?;
+    let (applier, flags, agent, guards) = spawn_blocking(restore).await.ok()?;
 
     let stopping = CancellationToken::new();
     let masters = Masters {
@@ -135,7 +148,7 @@ pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
         dns::start(flags, &agent, directory, masters, stopping.clone()).await;
     }
     let applying = tokio::spawn(apply_all(applier, received, probed));
-    Some(Services { stopping, applying, resolver: agent.resolver, heartbeats })
+    Some(Services { stopping, applying, resolver: agent.resolver, heartbeats, guards })
 }
 
 impl Services {
@@ -144,6 +157,7 @@ impl Services {
         if !is_leaving {
             self.heartbeats.announce_restart().await;
         }
+        self.guards.clear();
         self.stopping.cancel();
         if let Ok(Some(mut applier)) = (&mut self.applying).await {
             // An error is a panic, which was printed.
@@ -172,7 +186,7 @@ async fn apply_all(
     mut received: mpsc::Receiver<Update>,
     mut failing: watch::Receiver<Backends>,
 ) -> Option<Box<Applier>> {
-    let mut upkeep = None;
+    let (mut upkeep, rules_lost) = (None, Arc::clone(&applier.rules_lost));
     loop {
         upkeep = upkeep.or_else(|| applier.needs_upkeep().then(|| Instant::now() + UPKEEP_DELAY));
         let mut updates = Vec::new();
@@ -182,6 +196,7 @@ async fn apply_all(
                 _ => Step::Apply(updates),
             },
             Ok(()) = failing.changed() => Step::Avoid(failing.borrow_and_update().clone()),
+            () = rules_lost.notified() => Step::RestoreRules,
             () = sleep_until(upkeep.unwrap_or_else(Instant::now)), if upkeep.is_some() => Step::KeepUp,
         };
         upkeep = upkeep.filter(|_| !matches!(step, Step::KeepUp));
@@ -189,6 +204,7 @@ async fn apply_all(
             match step {
                 Step::Apply(updates) => applier.apply(updates),
                 Step::Avoid(failing) => applier.avoid(failing),
+                Step::RestoreRules => applier.balancer.iter_mut().for_each(Balancer::restore_rules),
                 Step::KeepUp => applier.keep_up(),
             }
             applier.report();

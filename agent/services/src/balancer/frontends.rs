@@ -22,6 +22,7 @@ use super::proxy::Proxy;
 use super::routes::{ANY_PORT, Routes};
 use crate::flags::{Flags, LoadBalancer};
 use crate::run::AgentContext;
+use crate::table_guard::TableGuard;
 
 /// Any program may listen on these.
 const PROXY_RANGE: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(127, 128, 0, 0), 9);
@@ -82,8 +83,20 @@ impl Balancer {
         self.addresses.prefer(addresses);
         let frontends = self.routes.apply(changes);
         let addresses = self.update(frontends);
-        self.kernel.iter_mut().filter(|it| !it.exists()).for_each(Nftables::commit);
+        self.restore_rules();
         addresses
+    }
+
+    /// `on_loss` is to have [`Self::restore_rules`] called.
+    pub(crate) fn guard_rules(
+        &self,
+        on_loss: impl Fn() + Send + Sync + 'static,
+    ) -> Option<TableGuard> {
+        Some(self.kernel.as_ref()?.chain().guard(on_loss))
+    }
+
+    pub(crate) fn restore_rules(&mut self) {
+        self.kernel.iter_mut().for_each(Nftables::restore);
     }
 
     pub(crate) fn apply(&mut self, changes: &[Change]) -> AddressChanges {

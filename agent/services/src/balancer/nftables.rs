@@ -19,6 +19,7 @@ use super::pool::Pool;
 use super::routes::ANY_PORT;
 use super::tools::{self, MARK, run_nft};
 use crate::forwarding::from_containers;
+use crate::table_guard::Chain;
 
 /// Devices that lead only to containers of this host. A name like Docker's `br-*` may also be the LAN's.
 const BRIDGES: [&str; 2] = ["meros*", "docker0"];
@@ -80,8 +81,19 @@ impl Nftables {
         run_nft(&["--check"], &(self.skeleton() + &rules.concat()))
     }
 
-    pub(super) fn exists(&self) -> bool {
-        run_nft(&["--check"], &format!("flush chain {} own\n", self.table)).is_ok()
+    /// The chain that stands for the table.
+    pub(super) fn chain(&self) -> Chain {
+        Chain { table: self.table.clone(), name: "own" }
+    }
+
+    /// Writes the table anew if the kernel lacks it.
+    pub(super) fn restore(&mut self) {
+        if !self.chain().has_rules() {
+            if self.status == Status::Installed {
+                self.status = Status::Inherited;
+            }
+            self.commit();
+        }
     }
 
     pub(super) fn remove(&self) {

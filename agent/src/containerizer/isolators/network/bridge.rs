@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use std::os::fd::{AsFd, OwnedFd};
 
 use ipnet::Ipv4Net;
-use meros_agent_services::release_forwarding;
+use meros_agent_services::{Chain, release_forwarding};
 use meros_images::Digest;
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 use tracing::{info, warn};
@@ -93,6 +93,15 @@ impl Bridge {
 
     pub(super) fn has_nat(&self) -> bool {
         self.nat.is_some()
+    }
+
+    pub(super) fn nat_chain(&self) -> Chain {
+        Nat::chain(&self.name)
+    }
+
+    /// Writes the table again, if there is to be one.
+    pub(super) fn restore_nat(&self) -> io::Result<()> {
+        self.nat.as_ref().map_or(Ok(()), Nat::write)
     }
 
     /// False if the kernel can't forward the ports.

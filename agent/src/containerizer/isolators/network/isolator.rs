@@ -5,7 +5,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 
-use meros_agent_services::Resolver;
+use meros_agent_services::{Resolver, TableGuard};
 use tracing::warn;
 
 use super::bridge::Bridge;
@@ -21,7 +21,8 @@ use crate::launcher::setup::SetupStep;
 
 #[derive(Debug)]
 pub(crate) struct Networks {
-    bridges: BTreeMap<String, Mutex<Bridge>>,
+    bridges: BTreeMap<String, Arc<Mutex<Bridge>>>,
+    _guards: Vec<TableGuard>,
     publish_address: Ipv4Addr,
     resolver: Resolver,
 }
@@ -39,9 +40,11 @@ impl Networks {
                 None => name != Network::DEFAULT_BRIDGE,
             };
             let access = Access { publish_address, is_routed };
-            (name.clone(), Mutex::new(Bridge::new(instance, &name, subnet, access)))
+            (name.clone(), Arc::new(Mutex::new(Bridge::new(instance, &name, subnet, access))))
         });
-        Self { bridges: bridges.collect(), publish_address, resolver: config.resolver.clone() }
+        let (bridges, resolver) = (BTreeMap::from_iter(bridges), config.resolver.clone());
+        let _guards = bridges.values().map(|bridge| guard(bridge, &resolver)).collect();
+        Self { bridges, _guards, publish_address, resolver }
     }
 
     fn connect(
@@ -142,6 +145,17 @@ impl Isolator for Networks {
     fn shut_down(&self) {
         self.bridges.values().for_each(|bridge| report(lock(bridge).remove()));
     }
+}
+
+/// Restores a bridge's table when another program has removed it.
+fn guard(bridge: &Arc<Mutex<Bridge>>, resolver: &Resolver) -> TableGuard {
+    let chain = lock(bridge).nat_chain();
+    let (bridge, private_ports) = (Arc::clone(bridge), resolver.private_ports().clone());
+    chain.guard(move || {
+        // First, or they would be forwarded for every host.
+        private_ports.restore();
+        report(lock(&bridge).restore_nat());
+    })
 }
 
 fn report(result: io::Result<()>) {

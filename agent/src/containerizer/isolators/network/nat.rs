@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::fs;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use ipnet::Ipv4Net;
-use meros_agent_services::{run_nft, turn_forwarding_on};
+use meros_agent_services::{Chain, run_nft, turn_forwarding_on};
 
 use crate::containerizer::request::PortMapping;
 use crate::containerizer::state::State;
@@ -23,12 +23,13 @@ pub(super) struct Access {
 #[derive(Debug)]
 pub(super) struct Nat {
     table: String,
-    /// By key of the map. A port may be given to a new container before the old one is released.
-    owners: HashMap<String, Ipv4Addr>,
+    /// Replaces the table by one without ports.
+    skeleton: String,
+    /// The map. A port may be given to a new container before the old one is released.
+    ports: HashMap<String, SocketAddrV4>,
 }
 
 impl Nat {
-    /// Replaces the table in one transaction.
     pub(super) fn create(
         bridge: &str,
         subnet: Ipv4Net,
@@ -41,7 +42,7 @@ impl Nat {
         };
         let forward = format!("{local} dnat ip to meta l4proto . th dport map @ports");
         let unasked = if is_routed { "accept" } else { "drop" };
-        let mut script = format!(
+        let skeleton = format!(
             "add table ip {bridge}
             delete table ip {bridge}
             table ip {bridge} {{
@@ -69,18 +70,22 @@ impl Nat {
                 }}
             }}\n"
         );
-        let mut nat = Self { table: bridge.to_owned(), owners: HashMap::new() };
-        for (address, state) in
-            members.iter().filter(|it| !it.is_proxied).filter_map(|it| Some((it.address?, it)))
-        {
-            script += &nat.additions(address, &state.ports);
-            nat.owners.extend(state.ports.iter().map(|port| (key(port), address)));
-        }
-        run_nft(&[], &script)?;
+        let members = members.iter().filter(|it| !it.is_proxied);
+        let ports = members
+            .filter_map(|state| Some(elements(state.address?, &state.ports)))
+            .flatten()
+            .collect();
+        let nat = Self { table: bridge.to_owned(), skeleton, ports };
+        nat.write()?;
         // For ports on 127.0.0.1. The chain `guard` keeps containers from using it to reach the host's loopback.
         fs::write(format!("/proc/sys/net/ipv4/conf/{bridge}/route_localnet"), "1")?;
         turn_forwarding_on()?;
         Ok(nat)
+    }
+
+    /// The chain that stands for a bridge's table.
+    pub(super) fn chain(bridge: &str) -> Chain {
+        Chain { table: format!("ip {bridge}"), name: "guard" }
     }
 
     pub(super) fn remove(bridge: &str) {
@@ -88,34 +93,42 @@ impl Nat {
         let _ = run_nft(&[], &format!("delete table ip {bridge}\n"));
     }
 
+    /// Replaces the table in one transaction.
+    pub(super) fn write(&self) -> io::Result<()> {
+        let additions = self.ports.iter().map(|(key, target)| self.addition(key, *target));
+        run_nft(&[], &(self.skeleton.clone() + &String::from_iter(additions)))
+    }
+
     pub(super) fn publish(&mut self, address: Ipv4Addr, ports: &[PortMapping]) -> io::Result<()> {
-        run_nft(&[], &self.additions(address, ports))?;
-        self.owners.extend(ports.iter().map(|port| (key(port), address)));
-        Ok(())
+        let mut script = String::new();
+        for (key, target) in elements(address, ports) {
+            if self.ports.insert(key.clone(), target).is_some() {
+                script += &self.deletion(&key);
+            }
+            script += &self.addition(&key, target);
+        }
+        self.change(&script)
     }
 
     pub(super) fn withdraw(&mut self, address: Ipv4Addr, ports: &[PortMapping]) -> io::Result<()> {
         let mut script = String::new();
-        for key in ports.iter().map(key) {
-            if self.owners.get(&key) == Some(&address) {
+        for (key, target) in elements(address, ports) {
+            if self.ports.get(&key) == Some(&target) {
                 script += &self.deletion(&key);
-                self.owners.remove(&key);
+                self.ports.remove(&key);
             }
         }
-        run_nft(&[], &script)
+        self.change(&script)
     }
 
-    fn additions(&self, address: Ipv4Addr, ports: &[PortMapping]) -> String {
-        let stale = ports.iter().map(key).filter(|key| self.owners.contains_key(key));
-        let add = |port| {
-            format!(
-                "add element ip {} ports {{ {} : {address} . {} }}\n",
-                self.table,
-                key(port),
-                port.container
-            )
-        };
-        stale.map(|key| self.deletion(&key)).chain(ports.iter().map(add)).collect()
+    /// The table may have been removed a moment ago.
+    fn change(&self, script: &str) -> io::Result<()> {
+        run_nft(&[], script).or_else(|_| self.write())
+    }
+
+    fn addition(&self, key: &str, target: SocketAddrV4) -> String {
+        let (table, address, port) = (&self.table, target.ip(), target.port());
+        format!("add element ip {table} ports {{ {key} : {address} . {port} }}\n")
     }
 
     fn deletion(&self, key: &str) -> String {
@@ -123,6 +136,13 @@ impl Nat {
     }
 }
 
-fn key(port: &PortMapping) -> String {
-    format!("{} . {}", if port.udp { libc::IPPROTO_UDP } else { libc::IPPROTO_TCP }, port.host)
+/// Keys and values of the map for a container's ports.
+fn elements(
+    address: Ipv4Addr,
+    ports: &[PortMapping],
+) -> impl Iterator<Item = (String, SocketAddrV4)> {
+    ports.iter().map(move |port| {
+        let protocol = if port.udp { libc::IPPROTO_UDP } else { libc::IPPROTO_TCP };
+        (format!("{protocol} . {}", port.host), SocketAddrV4::new(address, port.container))
+    })
 }

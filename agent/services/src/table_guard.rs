@@ -1,0 +1,122 @@
+//! Notices that another program has removed one of our nftables tables, as `nft flush ruleset` does.
+//!
+//! The kernel announces each deleted rule. One chain that always has rules stands for its table, so flushing the
+//! table counts too. Our own replacements are announced as well, so the chain is read before anything is restored.
+
+use std::io;
+use std::os::fd::AsRawFd;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+
+use nix::sys::socket::{
+    AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, socket,
+};
+use tokio::net::UdpSocket;
+use tokio::task::spawn_blocking;
+use tokio_util::task::AbortOnDropHandle;
+use tracing::debug;
+
+/// The bit of `NFNLGRP_NFTABLES`.
+const GROUP: u32 = 1 << 6;
+/// `NFT_MSG_DELRULE` and `NFT_MSG_DESTROYRULE` of `NFNL_SUBSYS_NFTABLES`.
+const RULE_DELETED: [u16; 2] = [0x0a08, 0x0a1c];
+const RULE_TABLE: u16 = 1;
+const RULE_CHAIN: u16 = 2;
+/// `nlmsghdr` and `nfgenmsg`.
+const HEADER_BYTES: usize = 20;
+const DATAGRAM_BYTES: usize = 16 << 10;
+
+/// A chain that has rules whenever its table is intact.
+#[derive(Debug, Clone)]
+pub struct Chain {
+    /// With its family, such as `ip meros_forwarding`.
+    pub table: String,
+    pub name: &'static str,
+}
+
+/// Dropping it ends the watch.
+#[derive(Debug)]
+pub struct TableGuard {
+    _watching: Option<AbortOnDropHandle<()>>,
+}
+
+impl Chain {
+    /// Blocks.
+    pub(crate) fn has_rules(&self) -> bool {
+        let mut nft = Command::new("nft");
+        nft.args(["--terse", "list", "chain"]).args(self.table.split(' ')).arg(self.name);
+        let is_rule = |line: &str| {
+            !["table", "chain", "type", "}"]
+                .contains(&line.split_whitespace().next().unwrap_or("}"))
+        };
+        let listed = nft.stdin(Stdio::null()).output();
+        listed.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).lines().any(is_rule))
+    }
+
+    /// Calls `restore`, which may block, whenever the chain has lost its rules. That includes the owner's own
+    /// removal of the table. Does nothing without the right to change rules.
+    pub fn guard(self, restore: impl Fn() + Send + Sync + 'static) -> TableGuard {
+        let events = subscribe().inspect_err(|error| debug!(%error, "not watching nftables"));
+        let watch = |events| AbortOnDropHandle::new(tokio::spawn(self.watch(events, restore)));
+        TableGuard { _watching: events.ok().map(watch) }
+    }
+
+    async fn watch(self, events: UdpSocket, restore: impl Fn() + Send + Sync + 'static) {
+        let (shared, mut datagram) = (Arc::new((self, restore)), vec![0; DATAGRAM_BYTES]);
+        loop {
+            let may_be_lost = match events.recv(&mut datagram).await {
+                Ok(length) => shared.0.is_named_in(&datagram[..length]),
+                // A large change has overrun the socket.
+                Err(error) if error.raw_os_error() == Some(nix::libc::ENOBUFS) => true,
+                Err(_) => return,
+            };
+            if may_be_lost {
+                // The check covers these too, and an overrun socket takes nothing new until it is empty.
+                while recv(events.as_raw_fd(), &mut datagram, MsgFlags::empty()).is_ok() {}
+                let shared = Arc::clone(&shared);
+                // An error is a panic, which was printed.
+                let _ = spawn_blocking(move || (!shared.0.has_rules()).then(&shared.1)).await;
+            }
+        }
+    }
+
+    /// Whether the kernel's messages announce that a rule of this chain was deleted.
+    fn is_named_in(&self, datagram: &[u8]) -> bool {
+        let table = self.table.rsplit(' ').next().unwrap_or_default();
+        let length = |it: &[u8]| Some(u32::from_ne_bytes(*it.first_chunk()?) as usize);
+        let has = |message: &[u8], kind: u16, text: &str| {
+            let attributes = message.get(HEADER_BYTES..).unwrap_or_default();
+            parts(attributes, |it| number_at(it, 0).map(usize::from)).any(|it| {
+                number_at(it, 2) == Some(kind)
+                    && it[4..].strip_suffix(&[0]) == Some(text.as_bytes())
+            })
+        };
+        parts(datagram, length).any(|message| {
+            number_at(message, 4).is_some_and(|kind| RULE_DELETED.contains(&kind))
+                && has(message, RULE_TABLE, table)
+                && has(message, RULE_CHAIN, self.name)
+        })
+    }
+}
+
+/// tokio has no type for netlink, but reads any socket of datagrams as this one.
+fn subscribe() -> io::Result<UdpSocket> {
+    let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+    let events =
+        socket(AddressFamily::Netlink, SockType::Raw, flags, SockProtocol::NetlinkNetFilter)?;
+    bind(events.as_raw_fd(), &NetlinkAddr::new(0, GROUP))?;
+    UdpSocket::from_std(events.into())
+}
+
+/// Messages and attributes both begin with their length, and are padded to four bytes.
+fn parts(mut rest: &[u8], length: impl Fn(&[u8]) -> Option<usize>) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let part = rest.get(..length(rest).filter(|it| *it >= 4)?)?;
+        rest = rest.get(part.len().next_multiple_of(4)..).unwrap_or_default();
+        Some(part)
+    })
+}
+
+fn number_at(bytes: &[u8], offset: usize) -> Option<u16> {
+    Some(u16::from_ne_bytes(*bytes.get(offset..)?.first_chunk()?))
+}
