@@ -97,9 +97,7 @@ test("readers sign in to change something, and pages follow the leaders", async 
   await follow(page, "Sign in");
   await follow(page, "Masters");
   await confirm(page, "Make leader");
-  // The refresh and the broken stream may both reload the page, and the second reload aborts the first.
-  const moved = () => page.waitForURL(`${standby.url}/ui/masters`);
-  await moved().catch(moved);
+  await page.waitForURL(`${standby.url}/ui/masters`);
 
   const leader = await second.start("marathon");
   await second.apply([app("/idle", { instances: 0 })]);

@@ -11,7 +11,13 @@ const relative = new Intl.RelativeTimeFormat("en", { style: "short" });
 
 /** @type {EventSource | undefined} */
 let changes;
-let [isStale, isUpdating, latestRequest] = [false, false, 0];
+let [isStale, isUpdating, isReloading, latestRequest] = [false, false, false, 0];
+
+/** A second reload would abort the first. */
+function reload() {
+  if (!isReloading) location.reload();
+  isReloading = true;
+}
 
 /** @param {Document} page */
 function showTimes(page) {
@@ -64,14 +70,14 @@ export async function refresh() {
   try {
     const response = await fetch(absolute(location.pathname + location.search), { redirect: "manual" });
     // Another master leads.
-    if (response.type === "opaqueredirect") location.reload();
+    if (response.type === "opaqueredirect") reload();
     const cost = response.headers.get("Server-Timing")?.match(/render;dur=([\d.]+)/);
     if (!cost || response.status >= 500) throw new Error("not a page");
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     if (request !== latestRequest) return PAUSE_MIN;
     // An error page has become the real one, which needs its script.
     if (page.querySelectorAll("[type=module]").length > document.querySelectorAll("[type=module]").length) {
-      location.reload();
+      reload();
     }
     showTimes(page);
     for (const part of page.querySelectorAll("#main, #sections")) patch(byId(part.id), part);
@@ -106,7 +112,7 @@ function listen() {
     showConnection("Not live", "bad");
     await sleep(RETRY);
     const probe = await fetch(source.url, { method: "HEAD", redirect: "manual" }).catch(() => null);
-    if (probe?.type === "opaqueredirect") location.reload();
+    if (probe?.type === "opaqueredirect") reload();
     else if (changes === source && ![401, 403].includes(probe?.status ?? 0)) listen();
   };
 }
