@@ -5,6 +5,7 @@
 //! So where there is a choice, a server first has to answer a probe.
 
 use std::cell::RefCell;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use meros_runtime::host_name;
@@ -29,6 +30,9 @@ const NO_LEADER: [&str; 4] = [
 
 /// A standby's answer if its leader is silent. A change may have taken effect.
 const SILENT_LEADER: &str = "Connection to leader timed out";
+
+/// The servers that have answered no probe of this command, which may make several [`Servers`] for one role.
+static SILENT: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// The servers of one role.
 pub(super) struct Servers {
@@ -120,7 +124,8 @@ impl Servers {
         request: &Request<'_>,
         probing: Probing,
     ) -> Result<Streaming, SendError> {
-        let bases = self.bases.borrow().clone();
+        let mut bases = self.bases.borrow().clone();
+        with_silent(|silent| bases.sort_by_key(|base| silence_of(base, silent)));
         let mut failure: Option<SendError> = None;
         for base in bases {
             let sending = async {
@@ -170,7 +175,10 @@ impl Servers {
         if tokio::time::timeout(PROBE_TIMEOUT, self.http.get(&url)).await.is_ok() {
             return Ok(());
         }
-        self.bases.borrow_mut().sort_by_key(|other| other == base);
+        with_silent(|silent| {
+            silent.retain(|other| other != base);
+            silent.push(base.to_owned());
+        });
         let authority = base.split_once("//").map_or(base, |(_, authority)| authority).to_owned();
         Err(HttpError::TimedOut { authority, within: PROBE_TIMEOUT })
     }
@@ -191,6 +199,7 @@ impl Servers {
                 answer => answer.map_err(SendError::Unreachable)?,
             };
             if answer.status.is_success() {
+                with_silent(|silent| silent.retain(|other| *other != base));
                 let mut bases = self.bases.borrow_mut();
                 bases.retain(|other| *other != base);
                 self.heard.replace(Some((base.clone(), Instant::now())));
@@ -225,6 +234,16 @@ impl SendError {
             }
         }
     }
+}
+
+fn with_silent(act: impl FnOnce(&mut Vec<String>)) {
+    act(&mut SILENT.lock().unwrap_or_else(PoisonError::into_inner));
+}
+
+/// Sorts a server last if it was silent, and before those if another role on its host was.
+fn silence_of(base: &str, silent: &[String]) -> (Option<usize>, bool) {
+    let host = |base: &'_ str| base.rsplit_once(':').map(|(host, _)| host.to_owned());
+    (silent.iter().position(|it| it == base), silent.iter().any(|it| host(it) == host(base)))
 }
 
 /// The server to which a standby redirects the same path. The scheme stays, so TLS is never dropped.
