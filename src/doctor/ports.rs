@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt;
 
 use super::Finding;
@@ -12,6 +13,8 @@ const ROLES: [(u16, &str); 4] = [
     (8080, "Marathon"),
     (meros_batch::PORT, "the batch framework"),
 ];
+/// An agent's default.
+const OFFERED: RangeInclusive<u16> = 31_000..=32_000;
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTEN: &str = "0A";
 
@@ -24,9 +27,14 @@ pub(super) fn check(further: &[u16]) -> Vec<Finding> {
         )))
     });
     let of_apps = further.iter().filter_map(|port| {
-        let error = error_of(*port)?;
+        let cause = match OFFERED.contains(port) {
+            true => {
+                "agents offer it to frameworks, unless --resources names other ports".to_owned()
+            }
+            false => error_of(*port)?.to_string(),
+        };
         Some(Finding::Problem(format!(
-            "port {port} can't be published ({error}): choose another one"
+            "port {port} can't be published ({cause}): choose another one"
         )))
     });
     let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
@@ -40,7 +48,7 @@ pub(super) fn check(further: &[u16]) -> Vec<Finding> {
 fn overlap(range: &str) -> Option<Finding> {
     let mut ends = range.split_whitespace().map(str::parse::<u16>);
     let (first, last) = (ends.next()?.ok()?, ends.next()?.ok()?);
-    (first <= 32_000 && last >= 31_000).then(|| {
+    (first <= *OFFERED.end() && last >= *OFFERED.start()).then(|| {
         Finding::Warning(format!(
             "outgoing connections use the ports {first}-{last}, and may take one that a task is given: run `sudo \
              sysctl net.ipv4.ip_local_port_range='32768 60999'`"
