@@ -17,6 +17,9 @@ pub enum CredentialsError {
     /// The text looks like JSON but has the wrong structure.
     #[error("expecting {{\"credentials\":[{{\"principal\":..., \"secret\":...}}]}} (line {line})")]
     Json { line: usize },
+    /// The parser's message about the syntax, which quotes nothing.
+    #[error("invalid JSON: {0}")]
+    Syntax(String),
     /// In the older format, each line must have a principal and a secret.
     #[error("line {0} is not a principal, a space and a secret")]
     Line(usize),
@@ -67,8 +70,10 @@ impl Credentials {
     /// See [`CredentialsError`].
     pub fn parse(text: &str) -> Result<Self, CredentialsError> {
         let pairs: Vec<(String, String)> = if text.trim_start().starts_with(['{', '[']) {
-            let file: File = serde_json::from_str(text)
-                .map_err(|error| CredentialsError::Json { line: error.line() })?;
+            let file: File = serde_json::from_str(text).map_err(|error| match error.is_data() {
+                true => CredentialsError::Json { line: error.line() },
+                false => CredentialsError::Syntax(error.to_string()),
+            })?;
             file.credentials.into_iter().map(Credential::into_pair).collect::<Result<_, _>>()?
         } else {
             let is_comment = |text: &str| text.starts_with('#') || text.starts_with("//");
@@ -141,6 +146,10 @@ mod tests {
         }
         for (text, error) in [
             ("{\"credentials\":\n[{\"secret\":\"1\"}]}", CredentialsError::Json { line: 2 }),
+            (
+                "{\"credentials\":\n[{\"principal\":\"a\",\"secret\":\"1\"},]}",
+                CredentialsError::Syntax("trailing comma at line 2 column 33".to_owned()),
+            ),
             ("ann 1\nbob", CredentialsError::Line(2)),
             ("ann 1 2", CredentialsError::Line(1)),
             ("ann 1\nann 2", CredentialsError::Twice("ann".to_owned())),
