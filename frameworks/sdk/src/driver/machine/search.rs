@@ -149,6 +149,10 @@ impl Machine {
 fn described(status: u16, body: &str) -> String {
     match body.lines().next().map(str::trim).filter(|line| !line.is_empty()) {
         Some(line) => line.to_owned(),
+        None if status == 401 => {
+            "the master answered 401: the framework's principal or secret is wrong or missing"
+                .to_owned()
+        }
         None => format!("the master answered {status}"),
     }
 }
