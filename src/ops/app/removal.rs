@@ -20,7 +20,18 @@ pub(super) async fn remove(
     let id = text(&definition["id"]);
     confirm_data_loss(&change, [definition])?;
     let request = ChangeRequest { path, ..ChangeRequest::for_app(Method::DELETE, id, None) };
-    unlocking(change, &[id]).await.make(request).await
+    unlocking(change, &[id]).await.make(request).await.map_err(explain_wait)
+}
+
+/// A removal that takes too long has no use for the advice for updates.
+fn explain_wait(failure: Failure) -> Failure {
+    match failure.to_string().starts_with("not as requested") {
+        true => failure.hint(
+            "the removal goes on. It waits for grace periods, and for agents that don't answer: `meros agents` shows \
+             them, and `meros drain --gone HOST` gives one up",
+        ),
+        false => failure,
+    }
 }
 
 /// Asks before those of the apps and pods are removed that have persistent volumes.
