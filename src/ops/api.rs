@@ -33,6 +33,9 @@ pub(super) const CREDENTIAL: &str = "MEROS_CREDENTIAL";
 /// Replaces the variable. Set at most once, before the verb runs.
 pub(super) static CONTEXT_CREDENTIAL: OnceLock<String> = OnceLock::new();
 
+pub(super) const TASK_RIGHTS: &str =
+    "ACLs show a task by the user that it runs as, which `meros app update ID --user NAME` sets";
+
 /// For a body, after its headers. A backup may have gigabytes.
 const BODY_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -116,6 +119,20 @@ impl Api {
         }
     }
 
+    /// Whether ACLs are likely to hide something from this caller.
+    pub(super) fn is_authenticated(&self) -> bool {
+        self.authorization.is_some()
+    }
+
+    /// For the failure to find a task.
+    pub(super) fn noting_hidden_tasks(&self, failure: Failure) -> Failure {
+        match self.is_authenticated() && failure.to_string().starts_with("no task") {
+            true => failure
+                .hint(format!("`meros tasks --all` lists those that you may view. {TASK_RIGHTS}")),
+            false => failure,
+        }
+    }
+
     /// The address of the server that answered last: `HOST:PORT`, with `https://` for TLS.
     pub(super) fn address(&self) -> String {
         self.servers.current().trim_start_matches("http://").to_owned()
@@ -133,8 +150,7 @@ impl Api {
 
     /// The server's release of Meros. The versions in the APIs are those of Mesos and Marathon.
     pub(super) async fn release(&self) -> Option<String> {
-        let path = if matches!(self.role, Role::Marathon) { "/ping" } else { "/health" };
-        let answer = self.send(Method::GET, path, None).await.ok()?;
+        let answer = self.send(Method::GET, self.role.probe_path(), None).await.ok()?;
         Some(answer.header("Server")?.strip_prefix("Meros/")?.to_owned())
     }
 
@@ -260,6 +276,11 @@ impl Api {
             StatusCode::FORBIDDEN if self.authorization.is_none() => Err(self
                 .rejected(&answer)
                 .hint(format!("authenticate by {CREDENTIAL}=PRINCIPAL:SECRET in the environment"))),
+            StatusCode::FORBIDDEN => {
+                let (method, path) = (&request.method, request.path.split('?').next().unwrap_or_default());
+                let hint = format!("the ACLs of {} don't allow {method} {path} with this credential", self.role);
+                Err(self.rejected(&answer).or_hint(hint))
+            }
             _ => Err(self.rejected(&answer)),
         }
     }

@@ -1,5 +1,6 @@
 //! `meros logs`: a task's output, read from its sandbox on the agent.
 
+mod follow;
 mod line_times;
 mod sandbox_file;
 
@@ -7,12 +8,12 @@ use std::collections::HashSet;
 use std::io::Write;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use meros_proto::ids::ContainerId;
 use meros_proto::time::Timestamp;
 use tokio::sync::watch;
 
+pub(super) use self::follow::{Following, LaterTasks};
 use self::line_times::LineTimes;
 use self::sandbox_file::SandboxFile;
 use super::agents::Agents;
@@ -27,9 +28,8 @@ pub(crate) struct Flags {
     /// Print the output of all tasks whose id contains the text, each line with its task
     #[arg(short, long)]
     all: bool,
-    /// Follow the output until the task ends
-    #[arg(short, long)]
-    follow: bool,
+    #[command(flatten)]
+    following: Following,
     /// Print standard error instead of standard output
     #[arg(long)]
     stderr: bool,
@@ -54,12 +54,15 @@ const OPENING_MAX: usize = 64;
 /// Prints the output, and what is added to it.
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.cluster.master);
-    let tasks = find(Tasks::of(&master).await?.tasks, &flags.task, flags.all)?;
+    let tasks = Tasks::of(&master).await?.tasks;
+    let known = HashSet::from_iter(tasks.iter().map(|task| task.id.clone()));
+    let tasks = find(tasks, &flags.task, flags.all).map_err(|it| master.noting_hidden_tasks(it))?;
+    let app = Some(task_prefix(&flags.task)).filter(|it| tasks[0].id.starts_with(it));
     let agents = Agents::of(&master).await?;
     let name = if flags.stderr { "stderr" } else { "stdout" };
     let are_several = tasks.len() > 1;
     let opening = tasks.into_iter().map(async |task| {
-        let mut output = Output::of(task, &agents, name, are_several)?;
+        let mut output = Output::of(&task, &agents, name, are_several)?;
         output.select(&flags).await.map(|()| output)
     });
     // An agent that fails hides no output of the others.
@@ -70,47 +73,38 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
             Err(failure) => opened = opened.and(Err::<(), Failure>(failure)),
         }
     }
-    if let (Err(failure), true) = (&opened, flags.follow && !outputs.is_empty()) {
+    if let (Err(failure), true) = (&opened, flags.following.is_on() && !outputs.is_empty()) {
         errln!("warning: not all tasks are followed: {failure}");
     }
-    print_all(&master, &mut outputs, flags.follow).await.and(opened)?;
+    let (prefixes, has_timestamps) = (Vec::from_iter(app), flags.timestamps);
+    let later = LaterTasks { prefixes, files: &[name], has_timestamps, known };
+    print_all(&master, &mut outputs, flags.following, later).await.and(opened)?;
     if !flags.stderr && outputs.iter().all(|output| output.offset == 0) {
         errln!("standard output is empty; --stderr prints standard error");
     }
     Ok(())
 }
 
-/// Prints the outputs; with `follow`, until their tasks have ended. Fails only after it has printed
-/// those that can be read.
+/// Prints the outputs, and follows them if that is asked for. Fails only after it has printed those that can be read.
 pub(super) async fn print_all(
     master: &Api,
     outputs: &mut [Output],
-    follow: bool,
+    following: Following,
+    later: LaterTasks<'_>,
 ) -> Result<(), Failure> {
-    if !follow {
-        let mut result = Ok(());
-        for output in outputs {
-            result = result.and(output.print_new().await).and(output.print_rest());
-        }
-        return result;
+    if following.is_on() {
+        return following.print(master, outputs, later).await;
     }
-    let (sender, running) = watch::channel(running_tasks(master).await?);
-    let looking = async {
-        loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            sender.send_replace(running_tasks(master).await?);
-        }
-    };
-    let following = outputs.iter_mut().map(|output| output.follow(running.clone()));
-    tokio::select! {
-        results = join_all(following) => results.into_iter().collect(),
-        failed = looking => failed,
+    let mut result = Ok(());
+    for output in outputs {
+        result = result.and(output.print_new().await).and(output.print_rest());
     }
+    result
 }
 
-async fn running_tasks(master: &Api) -> Result<HashSet<String>, Failure> {
-    let tasks = Tasks::of(master).await?.tasks.into_iter();
-    Ok(tasks.filter(|task| !task.has_ended()).map(|task| task.id).collect())
+/// How the ids of an app's or a pod's tasks begin.
+pub(super) fn task_prefix(app: &str) -> String {
+    format!("{}.instance-", in_task_id(app))
 }
 
 /// What a task writes, as far as it was printed.
@@ -134,7 +128,7 @@ impl Output {
     }
 
     pub(super) fn of(
-        task: Task,
+        task: &Task,
         agents: &Agents,
         name: &str,
         is_named: bool,
@@ -159,8 +153,12 @@ impl Output {
             copy_to: None,
             prefix: is_named.then(|| format!("{} | ", short_name(&task.id))),
             line: Vec::new(),
-            task: task.id,
+            task: task.id.clone(),
         })
+    }
+
+    fn stamped_if(self, has_timestamps: bool) -> Self {
+        Self { times: has_timestamps.then(|| LineTimes::of(&self.file)), ..self }
     }
 
     /// Applies `--since`, `--tail` and `--timestamps`.
@@ -287,7 +285,7 @@ pub(super) fn write(stream: &mut dyn Write, data: &[u8]) -> Result<bool, Failure
 /// Finds a task by its id or a part of it, which must be unique unless `all` are wanted. Running tasks take precedence
 /// over ended ones.
 pub(super) fn find(tasks: Vec<Task>, wanted: &str, all: bool) -> Result<Vec<Task>, Failure> {
-    let app = format!("{}.instance-", in_task_id(wanted));
+    let app = task_prefix(wanted);
     let is_app = tasks.iter().any(|task| task.id.starts_with(&app));
     let (live, ended): (Vec<Task>, Vec<Task>) = tasks
         .into_iter()

@@ -162,6 +162,34 @@ async fn lines_of_a_docker_container_are_selected_by_time_and_number() {
 }
 
 #[tokio::test]
+async fn an_app_is_followed_through_an_update_only_where_no_script_waits_for_the_end() {
+    let roles = Roles::start(1).await;
+    let marathon = roles.marathon().await;
+    crate::marathons::leader(&marathon.api, "").await;
+    let mut app = sleeper("/talker", 1);
+    app["cmd"] = json!("echo first; exec sleep 1000");
+    app["upgradeStrategy"] = json!({"minimumHealthCapacity": 0, "maximumOverCapacity": 0});
+    deploy(&marathon.api, &app).await;
+    let master = roles.master.address();
+    let [mut of_tasks, mut of_app] = ["-f", "-F"]
+        .map(|flag| Process::start(&roles.home, &["logs", flag, "talker", "--master", &master]));
+    of_tasks.says("first").await;
+    of_app.says("first").await;
+
+    let changed =
+        marathon.api.put("/v2/apps/talker", &json!({"cmd": "echo second; exec sleep 1000"})).await;
+    deployed(&marathon.api, &changed).await;
+    assert!(of_app.says("talker.").await.ends_with(" | second"));
+    let ended = of_tasks.ended().await;
+    assert_eq!((ended.code, &*ended.stdout), (Some(0), "first\n"), "{ended:?}");
+    of_app.signal(Signal::TERM);
+    of_app.ended().await;
+    deployed(&marathon.api, &marathon.api.delete("/v2/apps/talker").await).await;
+    marathon.stop().await;
+    roles.stop_allowing(AWAY).await;
+}
+
+#[tokio::test]
 async fn an_agent_that_is_down_hides_no_other_output_and_is_followed_after_its_restart() {
     let mut roles = Roles::start(2).await;
     let marathon = roles.marathon().await;

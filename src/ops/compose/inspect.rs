@@ -13,7 +13,7 @@ use crate::ops::listing::Listing;
 use crate::ops::logs::{self, Output, short_name};
 use crate::ops::services::Services;
 use crate::ops::table::Table;
-use crate::ops::tasks::{Tasks, in_task_id};
+use crate::ops::tasks::Tasks;
 use crate::ops::terminal::escape;
 use crate::ops::{Api, Cluster, Failure};
 
@@ -22,9 +22,8 @@ pub(super) struct LogFlags {
     /// Print only the output of this service
     #[arg(short, long, value_name = "NAME")]
     service: Vec<String>,
-    /// Follow the output until the tasks end
-    #[arg(short, long)]
-    follow: bool,
+    #[command(flatten)]
+    following: logs::Following,
     #[command(flatten)]
     cluster: Cluster,
 }
@@ -112,23 +111,28 @@ pub(super) async fn logs(id: &str, flags: LogFlags) -> Result<(), Failure> {
     apps.retain(|app| flags.service.is_empty() || flags.service.iter().any(|name| is(app, name)));
     let master = Api::master(&flags.cluster.master);
     let agents = Agents::of(&master).await?;
+    let (mut tasks, files) = (Tasks::of(&master).await?.tasks, &["stdout", "stderr"]);
+    let known = tasks.iter().map(|task| task.id.clone()).collect();
+    let (mut shown, mut prefixes) = (Vec::new(), Vec::new());
+    for id in apps.iter().map(|app| text(&app["id"])) {
+        let prefix = logs::task_prefix(id);
+        let own = tasks.extract_if(.., |task| task.id.starts_with(&prefix)).collect();
+        // It fails only for a service that never had a task.
+        shown.extend(logs::find(own, id, false).unwrap_or_default());
+        prefixes.push(prefix);
+    }
     let mut outputs = Vec::new();
-    for stream in ["stdout", "stderr"] {
-        let mut tasks = Tasks::of(&master).await?.tasks;
-        for id in apps.iter().map(|app| text(&app["id"])) {
-            let prefix = format!("{}.instance-", in_task_id(id));
-            let own = tasks.extract_if(.., |task| task.id.starts_with(&prefix)).collect();
-            // It fails only for a service that never had a task.
-            for task in logs::find(own, id, false).unwrap_or_default() {
-                outputs.push(Output::of(task, &agents, stream, true)?);
-            }
+    for file in files {
+        for task in &shown {
+            outputs.push(Output::of(task, &agents, file, true)?);
         }
     }
     if outputs.is_empty() {
         return Err(Failure::new(format!("{id} has no tasks"))
             .hint("`meros compose ps` shows its services"));
     }
-    logs::print_all(&master, &mut outputs, flags.follow).await
+    let later = logs::LaterTasks { prefixes, files, has_timestamps: false, known };
+    logs::print_all(&master, &mut outputs, flags.following, later).await
 }
 
 async fn services(cluster: &Cluster, id: &str) -> Result<Vec<Value>, Failure> {

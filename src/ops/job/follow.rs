@@ -150,9 +150,9 @@ impl Logs {
             };
             let agents = Agents::of(master).await?;
             outputs
-                .push(Output::of(task(), &agents, "stdout", false)?.copied_to(std::io::stdout()));
+                .push(Output::of(&task(), &agents, "stdout", false)?.copied_to(std::io::stdout()));
             outputs
-                .push(Output::of(task(), &agents, "stderr", false)?.copied_to(std::io::stderr()));
+                .push(Output::of(&task(), &agents, "stderr", false)?.copied_to(std::io::stderr()));
         }
         let mut result = Ok(());
         for output in outputs.iter_mut() {
