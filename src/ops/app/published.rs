@@ -67,7 +67,7 @@ impl PublishedPorts {
     /// Those of the apps `ids` after a request with `body`. Names other apps that have them.
     ///
     /// # Errors
-    /// The user doesn't want to share a port.
+    /// The user doesn't want to share a port, or it can't be shared.
     pub(super) async fn of(
         cluster: &Cluster,
         ids: &[String],
@@ -96,7 +96,9 @@ impl PublishedPorts {
         let apps: Value = marathon.get("/v2/apps").await.unwrap_or_default();
         let pods: Value = marathon.get("/v2/pods").await.unwrap_or_default();
         let stored = Vec::from_iter(items(&apps["apps"]).chain(items(&pods)));
-        if let Some(concern) = compare(&mut wanted, ids, &stored) {
+        let concern = compare(&mut wanted, ids, &stored);
+        check_addresses(&wanted, ids, &stored)?;
+        if let Some(concern) = concern {
             match concern.is_new {
                 true => confirmation.ask_or_warn(&concern.text)?,
                 false => errln!("warning: {}", escape(&concern.text)),
@@ -149,7 +151,11 @@ impl PublishedPorts {
         let Publication { app, port, .. } = taken;
         let what = format!(
             "port {port} of {app} is taken: {} listens on it at {}",
-            if is_marathons { "Marathon" } else { "another program" },
+            match (is_marathons, self.master.is_authenticated()) {
+                (true, _) => "Marathon",
+                (false, true) => "another program, or an app whose tasks you may not view,",
+                (false, false) => "another program",
+            },
             Vec::from_iter(hosts).join(", ")
         );
         Err(Failure::new(what)
@@ -223,12 +229,9 @@ fn compare(wanted: &mut [Publication], ids: &[String], stored: &[&Value]) -> Opt
         for own in wanted.iter_mut().filter(|it| it.app == id) {
             (own.replaces, own.is_new) = (true, ports.iter().all(|it| it.port != own.port));
         }
-        let is_suspended = (definition["instances"] == 0
-            || definition["scaling"]["instances"] == 0)
-            && definition["labels"]["MEROS_GLOBAL"] != "true";
-        for other in ports.into_iter().filter(|it| !is_suspended && !ids.contains(&it.app)) {
-            owners.entry(other.port).or_default().insert(other.app);
-        }
+    }
+    for other in of_others(ids, stored) {
+        owners.entry(other.port).or_default().insert(other.app);
     }
     let (mut lines, mut is_new) = (Vec::new(), false);
     for own in wanted.iter() {
@@ -247,6 +250,40 @@ fn compare(wanted: &mut [Publication], ids: &[String], stored: &[&Value]) -> Opt
         lines.join("; ")
     );
     (!lines.is_empty()).then_some(Concern { text, is_new })
+}
+
+/// A host can't listen on one port both at all its addresses and at 127.0.0.1.
+fn check_addresses(
+    wanted: &[Publication],
+    ids: &[String],
+    stored: &[&Value],
+) -> Result<(), Failure> {
+    let all = of_others(ids, stored).chain(wanted.iter().cloned());
+    let owners = BTreeMap::from_iter(all.map(|it| ((it.port, it.is_local), it.app)));
+    for own in wanted.iter().filter(|it| it.is_new) {
+        if let Some(other) = owners.get(&(own.port, !own.is_local)).filter(|it| **it != own.app) {
+            let (Publication { port, app, .. }, place) =
+                (own, if own.is_local { "all addresses" } else { "127.0.0.1" });
+            return Err(Failure::new(format!(
+                "port {port} of {app} is taken: {other} publishes it on {place}"
+            ))
+            .hint(format!("publish another port, as in {}", own.example())));
+        }
+    }
+    Ok(())
+}
+
+/// Those of the stored apps and pods that have instances and aren't among `ids`.
+fn of_others<'a>(
+    ids: &'a [String],
+    stored: &'a [&Value],
+) -> impl Iterator<Item = Publication> + 'a {
+    let is_suspended = |it: &Value| {
+        (it["instances"] == 0 || it["scaling"]["instances"] == 0)
+            && it["labels"]["MEROS_GLOBAL"] != "true"
+    };
+    let running = stored.iter().filter(move |it| !is_suspended(it));
+    running.flat_map(|it| publications(text(&it["id"]), it)).filter(|it| !ids.contains(&it.app))
 }
 
 /// Of an app or a pod.
@@ -354,6 +391,12 @@ impl Publication {
             _ if NOT_HTTP.contains(target) => "tcp",
             _ => "http",
         };
+        if addresses.is_empty() && self.is_local && services.balancers().next().is_some() {
+            let (app, port) = (escape(app), port.number);
+            return Some(format!(
+                "{app} is published at {scheme}://127.0.0.1:{port} on each agent's host"
+            ));
+        }
         let (first, began) = (addresses.first()?, Instant::now());
         loop {
             let found = join_all(addresses.iter().map(|it| answers(*it))).await;
@@ -408,6 +451,23 @@ mod tests {
 
     fn app(id: &str, protocol: &str, labels: &Value) -> Value {
         json!({"id": id, "container": {"portMappings": [{"containerPort": 80, "protocol": protocol, "labels": labels}]}})
+    }
+
+    #[test]
+    fn a_port_is_either_on_all_addresses_or_on_loopback() {
+        let (public, local) = (json!({PUBLISH: "8000"}), json!({PUBLISH_LOCAL: "8000"}));
+        for (new, old, refusal) in [
+            (&local, &public, Some("/old publishes it on all addresses")),
+            (&public, &local, Some("/old publishes it on 127.0.0.1")),
+            (&local, &local, None),
+        ] {
+            let wanted = publications("/new", &app("/new", "tcp", new));
+            let checked =
+                check_addresses(&wanted, &["/new".to_owned()], &[&app("/old", "tcp", old)]);
+            let said = checked.err().map(|it| it.to_string());
+            assert_eq!(said.is_some(), refusal.is_some(), "{said:?}");
+            assert!(said.unwrap_or_default().contains(refusal.unwrap_or_default()));
+        }
     }
 
     #[test]
