@@ -118,6 +118,8 @@ paths:
     get:
       operationId: listServices
       summary: List virtual addresses, published ports and service ports, with the tasks that the caller may view
+      parameters:
+        - {name: only, in: query, schema: {type: string, enum: [agents]}, description: Leaves the list of services empty}
       responses:
         '200':
           description: OK
@@ -128,6 +130,7 @@ paths:
                 required: [services]
                 properties:
                   services: {type: array, items: {$ref: '#/components/schemas/Service'}}
+                  silent_agents: {type: array, items: {type: string}, description: The ids of agents whose heartbeats have stopped}
                   balancing_agents: {type: integer, description: How many agents report that they have a load balancer}
                   balancers:
                     type: array

@@ -1,6 +1,6 @@
 //! `meros agents`: the agents that the master knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use meros_proto::time::Timestamp;
@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::listing::{Amounts, Listing};
+use super::services::Services;
 use super::table::Table;
 use super::{Api, Failure, drain, number};
 
@@ -181,20 +182,24 @@ pub(crate) async fn run(Flags { order, listing, wide }: Flags) -> Result<(), Fai
     headings.push("ATTRIBUTES");
     let mut table = Table::new(&headings);
     let agents = Agents::of(&master).await?.slaves;
+    let silent = BTreeSet::from_iter(Services::silent_agents(&master).await);
     let asked = agents.iter().filter(|_| wide).map(|agent| Api::agent(agent.address()));
     let mut releases = super::api::releases(asked.collect()).await.into_iter();
     for agent in agents {
         let used = |of: fn(&Amounts) -> f64| {
             format!("{}/{}", number(of(&agent.used_resources)), number(of(&agent.resources)))
         };
-        let state = agent.state();
+        let state = match agent.state() {
+            State::Active if silent.contains(&agent.id) => "silent".to_owned(),
+            state => state.to_string(),
+        };
         let mut cells = vec![used(|a| a.cpus), used(|a| a.mem), used(|a| a.disk)];
         if let Some(release) = releases.next() {
             cells.extend(agent.details(release));
         }
         cells.push(attributes(&agent));
         let address = agent.address().to_owned();
-        let mut row = vec![agent.id, agent.hostname, address, state.to_string()];
+        let mut row = vec![agent.id, agent.hostname, address, state];
         row.extend(cells);
         table.row(row);
     }

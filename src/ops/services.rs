@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::api::TASK_RIGHTS;
 use super::app_state::{items, text};
 use super::listing::Listing;
 use super::table::Table;
@@ -20,6 +21,12 @@ pub(super) struct Services(Value);
 impl Services {
     pub(super) async fn read(master: &Api) -> Result<Self, Failure> {
         master.get("/services").await.map(Self)
+    }
+
+    /// The ids of the agents whose heartbeats have stopped. None for a caller who may not read them.
+    pub(super) async fn silent_agents(master: &Api) -> Vec<String> {
+        let answer: Value = master.get("/services?only=agents").await.unwrap_or_default();
+        items(&answer["silent_agents"]).map(|id| text(id).to_owned()).collect()
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Value> {
@@ -40,6 +47,12 @@ impl Services {
         let mut lines = Vec::new();
         for service in self.all().filter(|service| leads_to(service, app)) {
             lines.extend(problem(service));
+            let suspect =
+                items(&service["backends"]).filter(|it| is_of(it, app) && it["suspect"] == true);
+            let suspect = list(suspect.map(|backend| text(&backend["address"])).take(NAMED_MAX));
+            if !suspect.is_empty() {
+                lines.push(format!("{} avoids {suspect}: the agent is silent", address(service)));
+            }
             let others = items(&service["backends"]).filter(|it| !is_of(it, app));
             let others = list(others.map(|backend| text(&backend["name"])));
             if !others.is_empty() {
@@ -83,7 +96,8 @@ pub(super) fn problem(service: &Value) -> Option<String> {
 
 /// Prints the list.
 pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
-    let services = Services::read(&Api::master(&listing.cluster.master)).await?;
+    let master = Api::master(&listing.cluster.master);
+    let services = Services::read(&master).await?;
     if listing.format.is_data() {
         listing.format.print(&services.0["services"]);
         return Ok(());
@@ -112,7 +126,11 @@ pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
             list(ready().map(|backend| text(&backend["address"]))),
         ]);
     }
-    table.print("no services: no running task has a VIP label, a published port or a service port");
+    let none = "has a VIP label, a published port or a service port";
+    table.print(&match master.is_authenticated() {
+        true => format!("no services: no running task that you may view {none}. {TASK_RIGHTS}"),
+        false => format!("no services: no running task {none}"),
+    });
     for line in services.all().filter_map(problem) {
         errln!("warning: {}", escape(&line));
     }

@@ -96,6 +96,12 @@ async fn check_dead_host(plan: Plan<'_>) {
     drop_packets(&victim, [&format!("ip saddr {HUB}"), &format!("ip daddr {HUB}")]);
     suspects(&lan, &[&victim]).await;
     lan.agents[1].start_again(&lan.home).await;
+    let listed = lan.cli("agents").await;
+    let silent = Vec::from_iter(listed.lines().filter(|line| line.contains(" silent ")));
+    assert!(silent.len() == 1 && silent[0].contains(&victim.address.to_string()), "{listed}");
+    assert!(lan.cli("status").await.contains("1 of the active ones silent"));
+    let why = lan.cli("app why /web").await;
+    assert!(why.contains(&format!("avoids {}:", victim.address)), "{why}");
     reaches(Some(&client), front, &kept).await;
     reaches(Some(&client), uneven, &lopsided).await;
     assert_eq!(ask_over(&open).unwrap().task, lost[0]["id"]);

@@ -26,7 +26,11 @@ pub(crate) async fn answer(api: &Api, request: Request) -> Response {
     }
     let viewer =
         EndpointViewer { caller: request.caller.clone(), authorization: api.authorization.clone() };
-    let rendered = match api.endpoints.list().await {
+    let entries = match request.query.get("only") {
+        Some("agents") => Some(Vec::new()),
+        _ => api.endpoints.list().await,
+    };
+    let rendered = match entries {
         Some(entries) => {
             let reports = api.endpoints.reports().await;
             views::run_at_low_priority(move || render(&entries, &reports, &viewer).to_string())
@@ -85,7 +89,9 @@ fn render(entries: &[Arc<Entry>], reports: &[Report], viewer: &EndpointViewer) -
         })
     };
     let balancer = |it: &&Report| json!({"agent_id": it.agent, "agent": it.address, "publish_address": it.heartbeat.publish_address});
+    let silent = Vec::from_iter(reports.iter().filter(|it| it.is_suspect).map(|it| &it.agent));
     json!({
+        "silent_agents": silent,
         "services": Value::from_iter(services.into_iter().map(service)),
         "balancing_agents": balancers.len(),
         "balancers": Value::from_iter(balancers.iter().take(NAMED_MAX).map(balancer)),
