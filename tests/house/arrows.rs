@@ -24,7 +24,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-master-raft", &["meros-proto"]),
     ("meros-agent-core", &["meros-proto"]),
     ("meros-placement", &["meros-proto"]),
-    ("meros-batch-core", &["meros-placement", "meros-proto", "meros-service-core"]),
+    ("meros-task", &["meros-proto"]),
+    ("meros-batch-core", &["meros-placement", "meros-proto", "meros-service-core", "meros-task"]),
     (
         "meros-batch",
         &[
@@ -53,7 +54,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "meros-marathon-core",
-        &["meros-service-core", "meros-placement", "meros-proto", "meros-services"],
+        &["meros-service-core", "meros-placement", "meros-proto", "meros-services", "meros-task"],
     ),
     (
         "meros-master",
@@ -89,6 +90,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-service",
             "meros-services",
             "meros-placement",
+            "meros-task",
             "meros-web",
             "meros-plugin-api",
             "meros-proto",

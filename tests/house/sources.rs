@@ -12,6 +12,7 @@ const CORES: &[&str] = &[
     "frameworks/batch/core",
     "proto/services",
     "frameworks/placement",
+    "frameworks/task",
     "frameworks/service/core",
 ];
 

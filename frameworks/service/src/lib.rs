@@ -32,7 +32,6 @@ pub use config::{ConfigError, ServiceConfig};
 pub use error::RunError;
 pub use flags::{ServiceFlags, StateIn};
 pub use framework::{Framework, Handler, Names, Started};
-pub use meros_service_core::{Oversized, check_process};
 pub use operator::OperatorClient;
 pub use replies::{PendingReplies, Responder};
 pub use run::run;

@@ -19,16 +19,17 @@ use crate::version::Version;
 
 mod budget;
 mod container;
-mod networking;
 mod pod;
 mod rollout;
 
 pub use budget::Budget;
 pub use container::{
-    Container, DiskType, Docker, Engine, ExternalVolume, Image, Ipc, IpcMode, Parameter,
-    PersistentVolume, PortMapping, Seccomp, Volume, VolumeSource,
+    Container, DiskType, ExternalVolume, PersistentVolume, PortMapping, Volume, VolumeSource,
 };
-pub use networking::{ContainerNetwork, Networking};
+pub use meros_task::{
+    ContainerNetwork, Docker, Engine, Fetch, Image, Ipc, IpcMode, Limit, Networking, Parameter,
+    ResourceLimits, Seccomp,
+};
 pub use pod::{ExecutorResources, Mount, Pod, PodContainer};
 pub use rollout::{Rollback, Rollout, Share};
 
@@ -283,21 +284,6 @@ fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
-/// A URI to fetch.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fetch {
-    /// Where it is.
-    pub uri: String,
-    /// Whether an archive is unpacked.
-    pub extract: bool,
-    /// Whether it is made executable.
-    pub executable: bool,
-    /// Whether the agent may keep it for the next time.
-    pub cache: bool,
-    /// Its path in the sandbox. `None`: the last part of the URI.
-    pub dest_path: Option<String>,
-}
-
 /// Exponential back-off after failed launches.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Backoff {
@@ -416,24 +402,6 @@ impl Default for UnreachableStrategy {
     fn default() -> Self {
         Self::After { inactive: Duration::ZERO, expunge: Duration::ZERO }
     }
-}
-
-/// Upper bounds of the CPUs and memory that a task may use.
-#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
-pub struct ResourceLimits {
-    /// Of CPUs. `None`: the request.
-    pub cpus: Option<Limit>,
-    /// Of memory in MiB. `None`: the request.
-    pub mem: Option<Limit>,
-}
-
-/// One upper bound.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub enum Limit {
-    /// At most this much.
-    Amount(f64),
-    /// As much as there is.
-    Unlimited,
 }
 
 #[cfg(test)]

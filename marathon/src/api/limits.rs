@@ -9,7 +9,7 @@ use meros_marathon_core::apps::{Networking, PodContainer, RunSpec};
 use meros_placement::{CONSTRAINTS_MAX, Constraint, PATTERN_BYTES_MAX, PatternBudget};
 use meros_service::http::ApiError;
 use meros_service::json::Faults;
-use meros_service::{Oversized, check_process};
+use meros_task::{Oversized, check_process};
 
 /// The apps and groups of one request.
 const DEFINITIONS_MAX: usize = 20_000;

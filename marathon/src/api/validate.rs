@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use meros_marathon_core::apps::{Limit, RunSpec, UnreachableStrategy};
+use meros_marathon_core::apps::{RunSpec, UnreachableStrategy};
 use meros_marathon_core::health::{CheckKind, CheckPort, HealthCheckKind};
 use meros_service::json::Faults;
 
@@ -211,20 +211,8 @@ fn unreachable(app: &RunSpec, faults: &mut Faults) {
 }
 
 pub(crate) fn resource_limits(app: &RunSpec, faults: &mut Faults) {
-    for (field, limit, request) in
-        [("cpus", app.limits.cpus, app.cpus), ("mem", app.limits.mem, app.mem)]
-    {
-        if let Some(Limit::Amount(limit)) = limit
-            && limit < request
-        {
-            faults.add(
-                &format!("/resourceLimits/{field}"),
-                format!(
-                    "resource limit must be greater than or equal to requested resource \
-                     ({request:?})"
-                ),
-            );
-        }
+    for (field, message) in app.limits.below_requests(app.cpus, app.mem) {
+        faults.add(&format!("/resourceLimits/{field}"), message);
     }
 }
 

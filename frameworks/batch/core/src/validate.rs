@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use meros_placement::{CONSTRAINTS_MAX, PATTERN_BYTES_MAX, PatternBudget, PatternError};
-use meros_service_core::{Oversized, check_process};
+use meros_task::{Oversized, check_process};
 
 use crate::calendar::Calendar;
 use crate::spec::{Dialect, JobSpec, Template};
-use crate::task_info::command_line;
+use crate::task_info::command;
 use crate::{Millis, Refusal};
 
 /// Leaves room for the numbers in a task's id.
@@ -143,9 +143,9 @@ fn process_of(task: &Template) -> impl PartialEq {
 
 /// Whether a task of `spec` can be started, in a run with the arguments `more`.
 pub(crate) fn process(spec: &JobSpec, more: &[String]) -> Result<(), Refusal> {
-    let (program, arguments) = command_line(spec, more);
+    let command = command(spec, more);
     // An executor gets the command as data.
-    let words = program.iter().chain(&arguments).filter(|_| spec.task.executor.is_none());
+    let words = command.words().filter(|_| spec.task.executor.is_none());
     check_process(words, &spec.task.env).map_err(|error| {
         let path = match error {
             Oversized::Argument if !more.is_empty() => "/args".to_owned(),

@@ -4,12 +4,10 @@
 
 mod call;
 mod event;
-mod process;
 mod timers;
 mod update;
 
 pub use call::{Call, tasks_of};
 pub use event::{MasterEvent, ReplyTo};
-pub use process::{Oversized, check_process};
 pub use timers::Timers;
 pub use update::{CheckResult, IpAddress, TaskUpdate};

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use meros_task::{Docker, Engine, Image, Ipc, Seccomp};
 use serde::{Deserialize, Serialize};
 
 use super::{IMPLIED_PORT, Protocol};
@@ -23,49 +24,6 @@ pub struct Container {
     /// Only without Docker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seccomp: Option<Seccomp>,
-}
-
-/// `linuxInfo.seccomp`, stored as the API shows it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Seccomp {
-    /// A profile that the agents have.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub profile_name: Option<String>,
-    /// No filter at all.
-    pub unconfined: bool,
-}
-
-/// An image for the agent's own runtime.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Image {
-    /// Its name.
-    pub name: String,
-    /// Whether it is pulled even if the agent has it.
-    pub force_pull: bool,
-    /// Whether the first of `args` is the program, and not an argument of the image's entrypoint.
-    pub override_entrypoint: bool,
-}
-
-/// `linuxInfo.ipcInfo`, stored as the API shows it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Ipc {
-    /// Whose IPC namespace and `/dev/shm` it has.
-    pub mode: IpcMode,
-    /// MiB of a private `/dev/shm`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub shm_size: Option<u32>,
-}
-
-/// See [`Ipc::mode`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-pub enum IpcMode {
-    /// Its own.
-    Private,
-    /// The agent's.
-    ShareParent,
 }
 
 impl Container {
@@ -104,39 +62,6 @@ impl Container {
             Engine::Docker(_) | Engine::MesosImage(Image { override_entrypoint: false, .. })
         )
     }
-}
-
-/// The program that runs a container.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Engine {
-    /// The agent's own runtime, on the agent's file system.
-    Mesos,
-    /// A Docker daemon.
-    Docker(Docker),
-    /// The agent's own runtime with an image.
-    MesosImage(Image),
-}
-
-/// What a Docker daemon is asked to run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Docker {
-    /// The name of the image.
-    pub image: String,
-    /// Whether the image is pulled even if the agent has it.
-    pub force_pull: bool,
-    /// Whether the container may do on the host what root may.
-    pub privileged: bool,
-    /// Options of `docker run`, in order.
-    pub parameters: Vec<Parameter>,
-}
-
-/// An option of `docker run`: `--key=value`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Parameter {
-    /// Its name, without the dashes.
-    pub key: String,
-    /// Its value.
-    pub value: String,
 }
 
 /// A directory or file from outside of the container.

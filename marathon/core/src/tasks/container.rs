@@ -1,170 +1,74 @@
 //! The container that the agent is asked to run a task in.
 
+use meros_proto::ids::TaskId;
 use meros_proto::v1;
-use meros_proto::v1::container_info::docker_info::{Network, PortMapping};
-use meros_proto::v1::container_info::{DockerInfo, MesosInfo, Type};
-use meros_proto::v1::volume::source::{DockerVolume, Type as SourceType};
-use meros_proto::v1::volume::{Mode, Source};
-use meros_proto::v1::{NetworkInfo, network_info};
+use meros_task::{Container, Parameter, PublishedPort, Volume};
 
-use super::{Launch, labels};
-use crate::apps::{Container, Docker, Engine, IpcMode, Networking, Volume, VolumeSource};
+use super::Launch;
+use crate::apps::{self, VolumeSource};
 use crate::ports::AssignedPort;
 
-/// Describes the container of a task that has `ports`. `None`: it is a process of the agent's host.
-pub(super) fn container_info(
-    launch: &Launch<'_>,
-    ports: &[AssignedPort<'_>],
-) -> Option<v1::ContainerInfo> {
+/// The container of a task that has `ports`. `None`: it is a process of the agent's host.
+pub(super) fn of<'a>(launch: &Launch<'a>, ports: &[AssignedPort<'a>]) -> Option<Container<'a>> {
     let spec = launch.spec;
     if spec.container.is_none() && spec.networking.is_host() && spec.tty != Some(true) {
         return None;
     }
-    let plain = Container::plain();
+    let plain = apps::Container::plain();
     let container = spec.container.as_ref().unwrap_or(&plain);
-    let mut info = v1::ContainerInfo {
-        volumes: container.volumes.iter().filter_map(volume).collect(),
-        tty_info: (spec.tty == Some(true)).then(v1::TtyInfo::default),
-        ..Default::default()
-    };
-    match &container.engine {
-        Engine::Docker(docker) => {
-            info.r#type = Some(Type::Docker.into());
-            info.docker = Some(docker_info(docker, launch, ports));
-            let named =
-                |name: &String| NetworkInfo { name: Some(name.clone()), ..Default::default() };
-            let network = spec.networking.containers().first();
-            info.network_infos = network.map(|network| named(&network.name)).into_iter().collect();
-        }
-        engine @ (Engine::Mesos | Engine::MesosImage(_)) => {
-            info.r#type = Some(Type::Mesos.into());
-            info.mesos = Some(MesosInfo { image: image(engine) });
-            info.linux_info = linux_info(container);
-            info.network_infos = network_infos(launch, ports);
-        }
-    }
-    Some(info)
-}
-
-fn image(engine: &Engine) -> Option<v1::Image> {
-    let Engine::MesosImage(image) = engine else { return None };
-    Some(v1::Image::of_docker(&image.name, image.force_pull))
-}
-
-fn linux_info(Container { ipc, seccomp, .. }: &Container) -> Option<v1::LinuxInfo> {
-    let mode = |mode| match mode {
-        IpcMode::Private => v1::linux_info::IpcMode::Private,
-        IpcMode::ShareParent => v1::linux_info::IpcMode::ShareParent,
-    };
-    (ipc.is_some() || seccomp.is_some()).then(|| v1::LinuxInfo {
-        ipc_mode: ipc.map(|it| mode(it.mode).into()),
-        shm_size: ipc.and_then(|it| it.shm_size),
-        seccomp: seccomp.clone().map(|it| v1::SeccompInfo {
-            profile_name: it.profile_name,
-            unconfined: Some(it.unconfined),
-        }),
-        ..Default::default()
+    Some(Container {
+        engine: container.engine.clone(),
+        volumes: spec.volumes().iter().filter_map(volume).collect(),
+        networking: Some(spec.networking.clone()),
+        bridge_name: launch.bridge_name,
+        ports: ports.iter().copied().flat_map(published).collect(),
+        ipc: container.ipc,
+        seccomp: container.seccomp.clone(),
+        tty: spec.tty == Some(true),
     })
 }
 
-fn docker_info(docker: &Docker, launch: &Launch<'_>, ports: &[AssignedPort<'_>]) -> DockerInfo {
-    let network = match launch.spec.networking {
-        Networking::Host => Network::Host,
-        Networking::Bridge { .. } => Network::Bridge,
-        Networking::Container(_) => Network::User,
-    };
-    let mut port_mappings = Vec::new();
-    if network != Network::Host {
-        for (host_port, container_port, protocol) in mapped(ports) {
-            port_mappings.push(PortMapping { host_port, container_port, protocol });
-        }
-    }
-    let parameter =
-        |key: &str, value: String| v1::Parameter { key: Some(key.to_owned()), value: Some(value) };
-    let own = docker.parameters.iter().map(|own| parameter(&own.key, own.value.clone()));
-    // Tools find the containers of tasks by this label.
-    let label = parameter("label", format!("MESOS_TASK_ID={}", launch.task.id));
-    DockerInfo {
-        image: Some(docker.image.clone()),
-        network: Some(network.into()),
-        port_mappings,
-        privileged: Some(docker.privileged),
-        parameters: own.chain([label]).collect(),
-        force_pull_image: Some(docker.force_pull),
-        ..Default::default()
+/// Adds what only Marathon sends.
+pub(super) fn complete(info: &mut v1::ContainerInfo, task: &TaskId) {
+    if let Some(docker) = &mut info.docker {
+        // Tools find the containers of tasks by this label.
+        let label = Parameter { key: "label".into(), value: format!("MESOS_TASK_ID={task}") };
+        docker.parameters.push(label.into());
+    } else {
+        info.network_infos.iter_mut().for_each(|it| it.ip_addresses.push(Default::default()));
     }
 }
 
-/// The networks of a container of the agent's own runtime.
-fn network_infos(launch: &Launch<'_>, ports: &[AssignedPort<'_>]) -> Vec<NetworkInfo> {
-    let info = |name: &str, of_network| {
-        let for_it = |port: &&AssignedPort<'_>| {
-            port.request.networks.is_empty() || port.request.networks.iter().any(|own| own == name)
-        };
-        let mapping = |(host_port, container_port, protocol)| network_info::PortMapping {
-            host_port,
-            container_port,
-            protocol,
-        };
-        NetworkInfo {
-            name: Some(name.to_owned()),
-            ip_addresses: vec![network_info::IpAddress::default()],
-            labels: labels(of_network),
-            port_mappings: mapped(ports.iter().filter(for_it)).map(mapping).collect(),
-            ..Default::default()
-        }
-    };
-    match &launch.spec.networking {
-        Networking::Host => Vec::new(),
-        Networking::Bridge { labels } => vec![info(launch.bridge_name, labels)],
-        Networking::Container(networks) => {
-            networks.iter().map(|network| info(&network.name, &network.labels)).collect()
-        }
-    }
-}
-
-/// The ports that an agent's port leads to, once for each transport: the agent's port, the
-/// container's, the transport.
-fn mapped<'a>(
-    ports: impl IntoIterator<Item = &'a AssignedPort<'a>>,
-) -> impl Iterator<Item = (Option<u32>, Option<u32>, Option<String>)> {
-    ports.into_iter().filter(|port| port.host.is_some()).flat_map(|port| {
-        let (host, container) = (port.host.map(u32::from), Some(u32::from(port.container)));
-        let transports = port.request.protocol.transports();
-        transports.map(move |transport| (host, container, Some(transport.to_owned())))
+/// Once for each transport, if a port of the agent leads there.
+fn published(port: AssignedPort<'_>) -> impl Iterator<Item = PublishedPort<'_>> {
+    port.request.protocol.transports().filter_map(move |transport| {
+        let (container, networks) = (port.container, port.request.networks);
+        Some(PublishedPort { host: port.host?, container, transport, networks })
     })
 }
 
-fn volume(volume: &Volume) -> Option<v1::Volume> {
-    let mode = if volume.read_only { Mode::Ro } else { Mode::Rw };
-    let mut info = v1::Volume {
-        container_path: Some(volume.container_path.clone()),
-        mode: Some(mode.into()),
-        ..Default::default()
-    };
-    match &volume.source {
-        // It comes with the task's resources.
+fn volume(volume: &apps::Volume) -> Option<Volume<'_>> {
+    let source = match &volume.source {
         VolumeSource::Persistent(_) => return None,
-        VolumeSource::Host(path) => info.host_path = Some(path.clone()),
-        VolumeSource::External(external) => {
-            info.source = Some(Source {
-                r#type: Some(SourceType::DockerVolume.into()),
-                docker_volume: Some(DockerVolume {
-                    driver: Some(external.driver.clone()),
-                    name: Some(external.name.clone()),
-                    driver_options: None,
-                }),
-                ..Default::default()
-            });
+        VolumeSource::Host(path) => meros_task::VolumeSource::Host(path),
+        VolumeSource::External(it) => {
+            meros_task::VolumeSource::Driver { driver: &it.driver, name: &it.name, options: None }
         }
-    }
-    Some(info)
+    };
+    Some(Volume { container_path: &volume.container_path, read_only: volume.read_only, source })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::apps::{ContainerNetwork, ExternalVolume, Parameter, Protocol, RunSpec};
+    use meros_proto::v1::container_info::Type;
+    use meros_proto::v1::container_info::docker_info::Network;
+    use meros_proto::v1::volume::Mode;
+    use meros_proto::v1::{self, NetworkInfo};
+
+    use crate::apps::{
+        ContainerNetwork, Docker, Engine, ExternalVolume, Networking, Parameter, Protocol, RunSpec,
+        Volume, VolumeSource,
+    };
     use crate::ports::tests::{bridged, networked};
     use crate::tasks::tests::info_with_ports;
 

@@ -1,14 +1,12 @@
 //! Builds the `TaskInfo` of a task: command, environment, container, checks and discovery.
 
-use std::borrow::Cow;
-use std::time::Duration;
-
 use meros_proto::resources::{ReservationFormat, Resources};
 use meros_proto::v1;
 use meros_proto::v1::discovery_info::Visibility;
 use meros_services::labels::{NETWORK_SCOPE, REPORTS_READINESS};
+use meros_task::{Command, Template, labels};
 
-use crate::apps::{Limit, Networking, RunSpec, sum_amounts};
+use crate::apps::{Networking, RunSpec, sum_amounts};
 use crate::instances::Task;
 use crate::ports::{self, AssignedPort};
 
@@ -43,71 +41,39 @@ pub(crate) fn task_info(launch: &Launch<'_>) -> v1::TaskInfo {
     let Launch { spec, task, resources, .. } = launch;
     let ports = ports::assigned(spec, &task.id, &task.ports);
     let listens: Vec<u16> = ports.iter().map(|port| port.container).collect();
-    let command = command(launch, &ports);
-    let container = container::container_info(launch, &ports).map(Box::new);
-    let mut resources = Cow::Borrowed(*resources);
-    let (command, container, executor) = match spec.custom_executor() {
-        None => (Some(command), container, None),
-        Some(path) => {
-            let mut executor = executor(path, launch, command);
-            let own = share_of(resources.to_mut(), spec, &task.ports);
-            executor.resources =
-                std::mem::replace(resources.to_mut(), own).to_protos(ReservationFormat::Refined);
-            (None, None, Some(Box::new(v1::ExecutorInfo { container, ..executor })))
-        }
+    let template = Template {
+        name: spec.id.hostname(),
+        command: command(spec),
+        user: spec.user.clone(),
+        env: env::of(launch, &ports),
+        fetch: spec.fetch.clone(),
+        container: container::of(launch, &ports),
+        labels: &spec.labels,
+        limits: spec.limits,
+        kill_grace: spec.kill_grace,
+        time_limit: None,
     };
-    v1::TaskInfo {
-        name: Some(spec.id.hostname()),
-        task_id: Some(task.id.to_proto()),
-        agent_id: Some(task.agent.id.to_proto()),
-        resources: resources.to_protos(ReservationFormat::Refined),
-        executor,
-        command,
-        container,
-        kill_policy: spec.kill_grace.map(|grace| v1::KillPolicy { grace_period: duration(grace) }),
-        labels: labels(&spec.labels),
+    let mut info = v1::TaskInfo {
         discovery: Some(Box::new(discovery(launch, &ports))),
-        limits: limits(spec),
         health_check: checks::health_check(spec, &listens).map(Box::new),
         check: checks::status_check(spec, &listens).map(Box::new),
-        ..Default::default()
+        ..template.into_task_info(&task.id, &task.agent.id, resources)
+    };
+    info.container.iter_mut().for_each(|it| container::complete(it, &task.id));
+    if let Some(path) = spec.custom_executor() {
+        use_executor(&mut info, path, launch);
     }
+    info
 }
 
-fn command(launch: &Launch<'_>, ports: &[AssignedPort<'_>]) -> v1::CommandInfo {
-    let spec = launch.spec;
-    let (value, arguments) = match &spec.cmd {
-        Some(cmd) => (Some(cmd.clone()), Vec::new()),
-        // The program is the image's: all arguments are passed to it.
+fn command(spec: &RunSpec) -> Command {
+    match &spec.cmd {
+        Some(cmd) => Command::Shell(cmd.clone()),
         None if spec.container.as_ref().is_some_and(|it| it.uses_entrypoint()) => {
-            (None, spec.args.clone())
+            Command::Exec(None, spec.args.clone())
         }
-        None => (spec.args.first().cloned(), spec.args.clone()),
-    };
-    let uris = spec.fetch.iter().map(|fetch| v1::command_info::Uri {
-        value: Some(fetch.uri.clone()),
-        executable: Some(fetch.executable),
-        extract: Some(fetch.extract),
-        cache: Some(fetch.cache),
-        output_file: fetch.dest_path.clone(),
-    });
-    v1::CommandInfo {
-        uris: uris.collect(),
-        environment: Some(environment(env::of(launch, ports))),
-        shell: Some(spec.cmd.is_some()),
-        value,
-        arguments,
-        user: spec.user.clone(),
+        None => Command::Exec(spec.args.first().cloned(), spec.args.clone()),
     }
-}
-
-fn environment(all: Vec<(String, String)>) -> v1::Environment {
-    let variable = |(name, value)| v1::environment::Variable {
-        name: Some(name),
-        value: Some(value),
-        ..Default::default()
-    };
-    v1::Environment { variables: all.into_iter().map(variable).collect() }
 }
 
 /// Takes the resources of one task out of those of its instance.
@@ -121,25 +87,29 @@ fn share_of(rest: &mut Resources, task: &RunSpec, ports: &[u16]) -> Resources {
     share
 }
 
-/// An executor from a path in the sandbox, which is made executable and given the command.
-fn executor(path: &str, launch: &Launch<'_>, command: v1::CommandInfo) -> v1::ExecutorInfo {
-    let rest = match &launch.spec.cmd {
+/// Moves command and container to an executor from a path in the sandbox, which is made executable.
+fn use_executor(task: &mut v1::TaskInfo, path: &str, launch: &Launch<'_>) {
+    let words = match &launch.spec.cmd {
         Some(cmd) => cmd.clone(),
         None => launch.spec.args.join(" "),
     };
     let path = path.replace('\'', r"'\''");
-    let id = v1::ExecutorId { value: Some(format!("marathon-{}", launch.task.id)) };
-    v1::ExecutorInfo {
+    let mut rest = launch.resources.clone();
+    task.resources =
+        share_of(&mut rest, launch.spec, &launch.task.ports).to_protos(ReservationFormat::Refined);
+    task.executor = Some(Box::new(v1::ExecutorInfo {
         r#type: Some(v1::executor_info::Type::Custom.into()),
-        executor_id: Some(id),
+        executor_id: Some(v1::ExecutorId { value: Some(format!("marathon-{}", launch.task.id)) }),
         command: Some(v1::CommandInfo {
             shell: Some(true),
-            value: Some(format!("chmod ug+rx '{path}' && exec '{path}' {rest}")),
+            value: Some(format!("chmod ug+rx '{path}' && exec '{path}' {words}")),
             arguments: Vec::new(),
-            ..command
+            ..task.command.take().unwrap_or_default()
         }),
+        container: task.container.take(),
+        resources: rest.to_protos(ReservationFormat::Refined),
         ..Default::default()
-    }
+    }));
 }
 
 fn discovery(launch: &Launch<'_>, assigned: &[AssignedPort<'_>]) -> v1::DiscoveryInfo {
@@ -190,39 +160,16 @@ fn scopes(spec: &RunSpec, port: &AssignedPort<'_>) -> Vec<Vec<(String, String)>>
     }
 }
 
-fn limits(spec: &RunSpec) -> std::collections::BTreeMap<String, v1::value::Scalar> {
-    [("cpus", spec.limits.cpus), ("mem", spec.limits.mem)]
-        .into_iter()
-        .filter_map(|(name, limit)| {
-            let value = match limit? {
-                Limit::Amount(amount) => amount,
-                Limit::Unlimited => f64::INFINITY,
-            };
-            Some((name.to_owned(), v1::value::Scalar { value: Some(value) }))
-        })
-        .collect()
-}
-
-fn labels(labels: &std::collections::BTreeMap<String, String>) -> Option<v1::Labels> {
-    let all = labels
-        .iter()
-        .map(|(key, value)| v1::Label { key: Some(key.clone()), value: Some(value.clone()) });
-    (!labels.is_empty()).then(|| v1::Labels { labels: all.collect() })
-}
-
-fn duration(span: Duration) -> Option<v1::DurationInfo> {
-    let nanos = i64::try_from(span.as_nanos()).unwrap_or(i64::MAX);
-    Some(v1::DurationInfo { nanoseconds: Some(nanos) })
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
+    use std::time::Duration;
+
     use meros_proto::resources::Role;
     use meros_proto::time::Timestamp;
 
     use super::*;
-    use crate::apps::Protocol;
     use crate::apps::tests::app;
+    use crate::apps::{Limit, Protocol};
     use crate::instances::tests::with_task;
     use crate::instances::{Condition, Instance};
     use crate::ports::tests::{bridged, networked};

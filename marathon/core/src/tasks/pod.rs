@@ -4,10 +4,9 @@ use meros_proto::ids::FrameworkId;
 use meros_proto::resources::ReservationFormat;
 use meros_proto::v1;
 use meros_proto::v1::offer::{Operation, operation};
-use meros_proto::v1::volume::source::{self, SandboxPath, sandbox_path};
+use meros_task::{Volume, VolumeSource, environment, labels};
 
-use super::container::container_info;
-use super::{Launch, env, environment, labels, share_of, task_info};
+use super::{Launch, container, env, share_of, task_info};
 use crate::apps::Mount;
 use crate::instances::{Instance, Task};
 use crate::ports::assigned;
@@ -52,14 +51,16 @@ pub(crate) fn launch_group(
         }
         tasks.push(info);
     }
+    let mut shared = container::of(pod, &assigned(pod.spec, &pod.task.id, &pod.task.ports))
+        .map(|it| Box::new(v1::ContainerInfo::from(it)));
+    shared.iter_mut().for_each(|it| container::complete(it, &pod.task.id));
     let executor = v1::ExecutorInfo {
         r#type: Some(v1::executor_info::Type::Default.into()),
         executor_id: Some(v1::ExecutorId { value: Some(executor) }),
         framework_id: framework.map(FrameworkId::to_proto),
         resources: rest.to_protos(ReservationFormat::Refined),
         labels: labels(&pod.spec.labels),
-        container: container_info(pod, &assigned(pod.spec, &pod.task.id, &pod.task.ports))
-            .map(Box::new),
+        container: shared,
         ..Default::default()
     };
     let group = operation::LaunchGroup {
@@ -74,20 +75,6 @@ pub(crate) fn launch_group(
 }
 
 fn volume(mount: &Mount) -> v1::Volume {
-    let shared = SandboxPath {
-        r#type: Some(sandbox_path::Type::Parent.into()),
-        path: Some(mount.volume.clone()),
-    };
-    let mode = if mount.read_only { v1::volume::Mode::Ro } else { v1::volume::Mode::Rw };
-    v1::Volume {
-        container_path: Some(mount.path.clone()),
-        mode: Some(mode.into()),
-        host_path: mount.host.clone(),
-        source: mount.host.is_none().then(|| v1::volume::Source {
-            r#type: Some(source::Type::SandboxPath.into()),
-            sandbox_path: Some(shared),
-            ..Default::default()
-        }),
-        ..Default::default()
-    }
+    let source = mount.host.as_deref().map_or(VolumeSource::Pod(&mount.volume), VolumeSource::Host);
+    Volume { container_path: &mount.path, read_only: mount.read_only, source }.into()
 }

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_marathon_core::apps::{
-    ExecutorResources, KillSelection, Limit, ResourceLimits, RunSpec, UnreachableStrategy,
-    UpgradeStrategy, VersionInfo,
+    ExecutorResources, KillSelection, RunSpec, UnreachableStrategy, UpgradeStrategy, VersionInfo,
 };
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
 use meros_service::json::natural;
+use meros_task::LimitsJson;
 use serde::{Serialize, Serializer};
 
 use super::check::CheckView;
@@ -75,7 +75,7 @@ pub(crate) struct AppView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     residency: Option<serde_json::Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    resource_limits: Option<LimitsView>,
+    resource_limits: Option<LimitsJson>,
     role: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     task_kill_grace_period_seconds: Option<u64>,
@@ -133,7 +133,7 @@ impl<'a> AppView<'a> {
             readiness_checks: spec.readiness_checks.iter().map(ReadinessCheckView::new).collect(),
             require_ports: spec.require_ports,
             residency: spec.is_resident().then(residency),
-            resource_limits: LimitsView::new(spec.limits),
+            resource_limits: LimitsJson::new(spec.limits),
             role: &spec.role,
             task_kill_grace_period_seconds: spec.kill_grace.map(|grace| grace.as_secs()),
             tty: spec.tty,
@@ -143,33 +143,6 @@ impl<'a> AppView<'a> {
             version: spec.version,
             version_info: None,
         }
-    }
-}
-
-#[derive(Serialize)]
-struct LimitsView {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cpus: Option<LimitView>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    mem: Option<LimitView>,
-}
-
-#[derive(Serialize)]
-#[serde(untagged)]
-enum LimitView {
-    Amount(#[serde(serialize_with = "natural")] f64),
-    Unlimited(&'static str),
-}
-
-impl LimitsView {
-    /// Shows the limits of an app, if it has any.
-    fn new(limits: ResourceLimits) -> Option<Self> {
-        let shown = |limit| match limit {
-            Limit::Amount(amount) => LimitView::Amount(amount),
-            Limit::Unlimited => LimitView::Unlimited("unlimited"),
-        };
-        let any = limits.cpus.is_some() || limits.mem.is_some();
-        any.then(|| Self { cpus: limits.cpus.map(shown), mem: limits.mem.map(shown) })
     }
 }
 

@@ -1,4 +1,4 @@
-//! The networks that an app's tasks are attached to.
+//! The networks that tasks are attached to.
 
 use std::collections::BTreeMap;
 
@@ -43,4 +43,17 @@ impl Networking {
             Self::Host | Self::Bridge { .. } => &[],
         }
     }
+}
+
+/// A port of the agent that leads to a port of the container.
+#[derive(Debug, Clone, Copy)]
+pub struct PublishedPort<'a> {
+    /// The agent's.
+    pub host: u16,
+    /// The container's.
+    pub container: u16,
+    /// `tcp` or `udp`.
+    pub transport: &'static str,
+    /// The container networks that it is for. Empty: all.
+    pub networks: &'a [String],
 }

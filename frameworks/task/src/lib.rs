@@ -1,0 +1,24 @@
+//! What a task of an app, a pod or a job runs, and how it is described to Mesos.
+//!
+//! A framework converts its definition to a [`Template`] for each launch, and the template to a
+//! `TaskInfo`. Pure; it knows nothing of offers, checks, or the variables that a framework adds.
+//!
+//! Marathon's rows contain the types that derive `Serialize`, so their fields are never renamed,
+//! and a new one needs a default.
+
+mod template;
+
+mod container;
+mod engine;
+mod limits;
+mod networking;
+mod process;
+mod volume;
+
+pub use container::{Container, Ipc, IpcMode, Seccomp};
+pub use engine::{Docker, Engine, Image, Parameter};
+pub use limits::{Limit, LimitsJson, ResourceLimits};
+pub use networking::{ContainerNetwork, Networking, PublishedPort};
+pub use process::{Oversized, check_process};
+pub use template::{Command, Fetch, Template, environment, labels};
+pub use volume::{Volume, VolumeSource};

@@ -1,0 +1,142 @@
+//! One task as a whole, and its `TaskInfo`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use meros_proto::ids::{AgentId, TaskId};
+use meros_proto::resources::{ReservationFormat, Resources};
+use meros_proto::v1;
+use serde::{Deserialize, Serialize};
+
+use crate::{Container, ResourceLimits};
+
+/// What a task runs. Each framework names all fields, so that none can forget a new one.
+#[derive(Debug, Clone)]
+pub struct Template<'a> {
+    /// For people and for DNS.
+    pub name: String,
+    /// Its first process.
+    pub command: Command,
+    /// `None`: the framework's.
+    pub user: Option<String>,
+    /// Names and values, in order and without duplicates.
+    pub env: Vec<(String, String)>,
+    /// What is fetched into the sandbox before the start.
+    pub fetch: Vec<Fetch>,
+    /// `None`: it is a process of the agent's host.
+    pub container: Option<Container<'a>>,
+    /// Those of its definition.
+    pub labels: &'a BTreeMap<String, String>,
+    /// Upper bounds above the requests.
+    pub limits: ResourceLimits,
+    /// From SIGTERM to SIGKILL. `None`: Mesos's default.
+    pub kill_grace: Option<Duration>,
+    /// The agent ends the task this long after its process has started.
+    pub time_limit: Option<Duration>,
+}
+
+/// How a task's first process is started.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Command {
+    /// A line for `sh -c`.
+    Shell(String),
+    /// A program and its whole argument vector. `None`: the image's entry point and its arguments.
+    Exec(Option<String>, Vec<String>),
+}
+
+impl Command {
+    /// The texts that the kernel has to pass.
+    pub fn words(&self) -> impl Iterator<Item = &String> {
+        let (first, rest) = match self {
+            Self::Shell(line) => (Some(line), &[][..]),
+            Self::Exec(program, arguments) => (program.as_ref(), &arguments[..]),
+        };
+        first.into_iter().chain(rest)
+    }
+}
+
+/// A URI to fetch.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fetch {
+    /// Where it is.
+    pub uri: String,
+    /// Whether an archive is unpacked.
+    pub extract: bool,
+    /// Whether it is made executable.
+    pub executable: bool,
+    /// Whether the agent may keep it for the next time.
+    pub cache: bool,
+    /// Its path in the sandbox. `None`: the last part of the URI.
+    pub dest_path: Option<String>,
+}
+
+impl From<Fetch> for v1::command_info::Uri {
+    fn from(fetch: Fetch) -> Self {
+        Self {
+            value: Some(fetch.uri),
+            executable: Some(fetch.executable),
+            extract: Some(fetch.extract),
+            cache: Some(fetch.cache),
+            output_file: fetch.dest_path,
+        }
+    }
+}
+
+impl Template<'_> {
+    /// Describes the task `id`, which takes `resources` of `agent`.
+    pub fn into_task_info(
+        self,
+        id: &TaskId,
+        agent: &AgentId,
+        resources: &Resources,
+    ) -> v1::TaskInfo {
+        let (shell, value, arguments) = match self.command {
+            Command::Shell(line) => (true, Some(line), Vec::new()),
+            Command::Exec(program, arguments) => (false, program, arguments),
+        };
+        v1::TaskInfo {
+            name: Some(self.name),
+            task_id: Some(id.to_proto()),
+            agent_id: Some(agent.to_proto()),
+            resources: resources.to_protos(ReservationFormat::Refined),
+            command: Some(v1::CommandInfo {
+                uris: self.fetch.into_iter().map(Into::into).collect(),
+                environment: Some(environment(self.env)),
+                shell: Some(shell),
+                value,
+                arguments,
+                user: self.user,
+            }),
+            container: self.container.map(|container| Box::new(container.into())),
+            labels: labels(self.labels),
+            limits: self.limits.to_proto(),
+            kill_policy: self
+                .kill_grace
+                .map(|it| v1::KillPolicy { grace_period: Some(duration(it)) }),
+            max_completion_time: self.time_limit.map(duration),
+            ..Default::default()
+        }
+    }
+}
+
+/// Variables in Mesos's form.
+pub fn environment(all: Vec<(String, String)>) -> v1::Environment {
+    let variable = |(name, value)| v1::environment::Variable {
+        name: Some(name),
+        value: Some(value),
+        ..Default::default()
+    };
+    v1::Environment { variables: all.into_iter().map(variable).collect() }
+}
+
+/// Labels in Mesos's form, if there are any.
+pub fn labels(labels: &BTreeMap<String, String>) -> Option<v1::Labels> {
+    let all = labels
+        .iter()
+        .map(|(key, value)| v1::Label { key: Some(key.clone()), value: Some(value.clone()) });
+    (!labels.is_empty()).then(|| v1::Labels { labels: all.collect() })
+}
+
+fn duration(span: Duration) -> v1::DurationInfo {
+    v1::DurationInfo { nanoseconds: Some(i64::try_from(span.as_nanos()).unwrap_or(i64::MAX)) }
+}
