@@ -63,6 +63,7 @@ fn internal(out: &Path) -> Result<(), Box<dyn Error>> {
     let files = [
         "agent/v1/link",
         "raft/v1/raft",
+        "scheduler/v1/extension",
         "services/v1/endpoints",
         "state/v1/store",
         "trust/v1/enrolment",
@@ -72,6 +73,7 @@ fn internal(out: &Path) -> Result<(), Box<dyn Error>> {
     let services = env::var_os("CARGO_FEATURE_GRPC").is_some();
     let mut prost = prost_build::Config::new();
     prost.bytes(["."]);
+    prost.btree_map([".meros.scheduler"]);
     tonic_prost_build::configure()
         .out_dir(out)
         .include_file("meros.rs")

@@ -3,7 +3,7 @@
 //! Depends on no other room; everything else depends on it. Read in this order: [`ids`] and
 //! [`time`] name things ([`spans`] are how lengths of time are written), [`v1`] holds the Mesos v1 messages as they are on the wire, [`wire`] and
 //! [`json`] turn them into bytes and back, [`resources`] is the arithmetic of what is offered.
-//! [`machine`] is the shape that every core has. [`link`] is the stream between agent and master,
+//! [`machine`] is the shape that every core has. [`extension`] adds to the scheduler API, [`link`] is the stream between agent and master,
 //! [`raft`] what masters say to each other, [`trust`] how hosts join them, [`state`] what frameworks
 //! keep with them, [`services`] where tasks can be reached; with gRPC, `link_codec` is how all of it is encoded.
 //!
@@ -25,6 +25,7 @@ pub use generated::meros::services::v1 as services;
 pub use generated::meros::state::v1 as state;
 pub use generated::meros::trust::v1 as trust;
 pub use generated::mesos::v1;
+pub mod extension;
 #[cfg(feature = "grpc")]
 pub mod link_codec;
 

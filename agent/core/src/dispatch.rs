@@ -150,7 +150,10 @@ impl Agent {
             FromMaster::Refused { reason, is_final } => self.refused(now, reason, is_final, out),
             FromMaster::Shutdown { reason } => self.leave(now, Leaving::sent_away(reason), out),
             FromMaster::Drain { max_grace, for_good } => {
-                self.drain(now, max_grace, for_good, out);
+                self.drain(now, None, max_grace, for_good, out);
+            }
+            FromMaster::DrainFramework { framework, max_grace, for_good } => {
+                self.drain(now, Some(&framework), max_grace, for_good, out);
             }
             FromMaster::Run { framework, task } => self.run(now, framework, task, out),
             FromMaster::RunInExecutor(order) => self.run_in_executor(now, *order, out),

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use meros_proto::ids::FrameworkId;
 use meros_proto::time::{Now, Timestamp};
 use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
@@ -27,10 +28,11 @@ pub struct Draining {
 }
 
 impl Agent {
-    /// Ends all tasks, each within its own grace or `max_grace`, whichever is shorter.
+    /// Ends all tasks, or those of `only`, each within its own grace or `max_grace`, whichever is shorter.
     pub(crate) fn drain(
         &mut self,
         now: Now,
+        only: Option<&FrameworkId>,
         max_grace: Option<Duration>,
         for_good: bool,
         out: &mut Out,
@@ -39,6 +41,7 @@ impl Agent {
         let since = self.tasks.values().filter_map(drained_since).min().unwrap_or(now.wall);
         self.draining = Some(Draining { max_grace, for_good, since });
         let live = self.tasks.iter().filter(|(_, task)| task.is_live());
+        let live = live.filter(|(key, _)| only.is_none_or(|only| key.framework == *only));
         let live: Vec<TaskKey> = live.map(|(key, _)| key.clone()).collect();
         if live.is_empty() {
             return;

@@ -139,6 +139,15 @@ pub enum FromMaster {
         /// The agent won't be back.
         for_good: bool,
     },
+    /// The same for one framework's tasks. Those of others get time to move.
+    DrainFramework {
+        /// Whose tasks.
+        framework: FrameworkId,
+        /// The longest grace that a task may have.
+        max_grace: Option<Duration>,
+        /// The agent won't be back.
+        for_good: bool,
+    },
     /// Run a task.
     Run {
         /// The task's framework.

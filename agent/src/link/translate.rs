@@ -91,6 +91,15 @@ fn heard(message: from_master::Message) -> Result<Option<FromMaster>, Box<dyn st
         }
         // The link's own affair.
         Message::Masters(_) => return Ok(None),
+        Message::Fetch(_) => return Ok(None),
+        Message::DrainFramework(link::DrainFramework { framework_id, drain }) => {
+            let drain = drain.unwrap_or_default();
+            FromMaster::DrainFramework {
+                framework: FrameworkId::parse(&framework_id)?,
+                max_grace: drain.max_grace_period_ms.map(Duration::from_millis),
+                for_good: drain.mark_gone,
+            }
+        }
         Message::Shutdown(shutdown) => FromMaster::Shutdown { reason: shutdown.reason },
         Message::Drain(drain) => FromMaster::Drain {
             max_grace: drain.max_grace_period_ms.map(Duration::from_millis),

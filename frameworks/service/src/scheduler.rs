@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use meros_placement::Offer;
 use meros_proto::ids::{AgentId, FrameworkId, OfferId, TaskId};
-use meros_proto::v1;
 use meros_proto::v1::framework_info::{Capability, capability};
 use meros_proto::v1::scheduler::{self, call};
+use meros_proto::{extension, v1};
 use meros_runtime::inbox::{Inbox, Refused};
 use meros_sdk::driver::{
     CallFailed, CallFailure, Calls, Event, Events, Options, SendError, launch_operation,
 };
-use meros_service_core::{Call, MasterEvent, TaskUpdate};
+use meros_service_core::{Call, ExtensionEvent, MasterEvent, TaskUpdate, WANTED_FEATURES};
 use tracing::{debug, info, warn};
 
 use crate::config::ServiceConfig;
@@ -44,6 +44,7 @@ pub(crate) fn options(
 ) -> Options {
     let mut options = Options::new(config.masters.clone(), framework_info(config, roles, leader));
     options.framework.id = id.map(|id| id.to_proto());
+    extension::opt_in(&mut options.framework, &WANTED_FEATURES);
     options.credential = config.credential.clone();
     options.call_queue = CALLS_MAX;
     options
@@ -134,6 +135,7 @@ impl CallSender {
             Call::Suppress { roles } => self.calls.suppress(roles),
             Call::ChangeRoles { roles, suppressed } => self.change_roles(roles, suppressed),
             Call::ReportReadiness { tasks } => self.calls.report_readiness(&tasks),
+            Call::Extension(call) => self.calls.send_extension(call),
             Call::Reconcile { tasks } => self.calls.reconcile(tasks),
         }
     }
@@ -224,6 +226,16 @@ impl<I: From<MasterEvent>> Listener<'_, I> {
             Event::Rescind(offer) => self.inbox.send(MasterEvent::Rescinded(offer).into()).await,
             Event::Update(update) => self.update(&update.status).await,
             Event::CallFailed(failed) => self.call_failed(*failed).await,
+            Event::Message { agent, executor, data } if extension::is_sender(&agent, &executor) => {
+                match ExtensionEvent::parse(data) {
+                    Ok(Some(event)) => self.inbox.send(MasterEvent::Extension(event).into()).await,
+                    Ok(None) => Ok(()),
+                    Err(error) => {
+                        warn!(%error, "an event of the extension is invalid");
+                        Ok(())
+                    }
+                }
+            }
             Event::InverseOffers(_)
             | Event::RescindInverse(_)
             | Event::OperationUpdate(_)

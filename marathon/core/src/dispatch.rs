@@ -48,6 +48,7 @@ impl Core for Marathon {
                 self.registered(now, framework, Master { host: master, region }, out);
             }
             Input::Master(MasterEvent::Disconnected) => self.disconnected(now, out),
+            Input::Master(MasterEvent::Extension(event)) => self.extension_event(now, event, out),
             Input::Master(MasterEvent::Offers(offers)) => self.offers.extend(offers),
             Input::Master(MasterEvent::Rescinded(offer)) => {
                 self.offers.retain(|known| known.id != offer);

@@ -38,6 +38,7 @@ mod timers;
 mod changes;
 mod connection;
 pub mod deployment;
+mod extension;
 pub mod health;
 pub mod instances;
 pub mod launch_queue;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use meros_proto::ids::FrameworkId;
 use meros_proto::machine::Outputs;
 use meros_proto::time::Now;
+use meros_service_core::AgentFeed;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -57,6 +58,7 @@ pub struct Marathon {
     /// Offers that came in this batch.
     pub(crate) offers: Vec<Offer>,
     pub(crate) connection: Connection,
+    pub(crate) agents: AgentFeed,
     pub(crate) timers: Timers,
     /// Apps that are to be compared with what is wanted of them, before the batch ends.
     pub(crate) dirty: BTreeSet<PathId>,
@@ -103,6 +105,7 @@ impl Marathon {
             reported: Reported::default(),
             offers: Vec::new(),
             connection: Connection::default(),
+            agents: AgentFeed::default(),
             timers: Timers::default(),
             dirty: BTreeSet::new(),
             snapshot: None,

@@ -22,6 +22,7 @@ use meros_proto::resources::{Resources, Role};
 use meros_proto::subscription::Attempt;
 use meros_proto::v1::TaskState;
 
+use crate::extension::ExtensionCall;
 use crate::model::{
     AgentSpec, ExecutorSpec, FrameworkSpec, LaunchTask, OperationStatus, StatusReport, Uuid,
 };
@@ -273,6 +274,8 @@ pub enum SchedulerCall {
     },
     /// REQUEST: accepted and ignored, as Mesos's built-in allocator does.
     Request,
+    /// A REQUEST that carries a call of Meros's extension.
+    Extension(Box<ExtensionCall>),
     /// A call of Mesos that Meros doesn't implement. Answered with 501 if the other checks pass.
     Unsupported {
         /// The call's name in the API, such as `ACCEPT_INVERSE_OFFERS`.
@@ -299,7 +302,7 @@ impl SchedulerCall {
             Self::Shutdown { .. } => "SHUTDOWN",
             Self::Message { .. } => "MESSAGE",
             Self::UpdateFramework { .. } => "UPDATE_FRAMEWORK",
-            Self::Request => "REQUEST",
+            Self::Request | Self::Extension(_) => "REQUEST",
             Self::Unsupported { name } => name,
         }
     }

@@ -18,6 +18,7 @@ mod output;
 
 mod agents;
 mod executors;
+mod extension;
 mod frameworks;
 mod maintenance;
 mod offers;
@@ -53,6 +54,7 @@ pub use arena::{AgentIx, Dense, FrameworkIx};
 pub use config::Config;
 pub use constraints::{ConstraintError, OfferConstraints, PatternError, PatternLimits};
 pub use explain::Explanation;
+pub use extension::{EvictionAnswer, ExtensionCall};
 pub use input::{
     AgentOrder, AgentRegister, Call, ExecutorReport, Filters, FrameworkReport, Input, LinkRef,
     MaintenanceOrder, Operation, OperationReport, ReplyTo, ResourceChange, SchedulerCall,
@@ -75,6 +77,7 @@ pub use watch::{Change, WatcherRef};
 
 use agents::{Agents, RemovalQueue};
 use allocator::{Allocator, AllocatorInput, Settings};
+use extension::{AgentFeed, Evictions};
 use frameworks::Frameworks;
 use maintenance::InverseOffers;
 use offers::Offers;
@@ -95,6 +98,8 @@ pub struct Master {
     registry: Registry,
     frameworks: Frameworks,
     agents: Agents,
+    agent_feed: AgentFeed,
+    evictions: Evictions,
     offers: Offers,
     inverse_offers: InverseOffers,
     reclaim_requests: ReclaimRequests,
@@ -130,6 +135,8 @@ impl Master {
             registry: Registry::new(registry),
             frameworks: Frameworks::new(),
             agents: Agents::new(),
+            agent_feed: AgentFeed::default(),
+            evictions: Evictions::default(),
             offers: Offers::new(&config.master_id),
             inverse_offers: InverseOffers::default(),
             reclaim_requests: ReclaimRequests::new(),
@@ -250,9 +257,11 @@ impl Core for Master {
             self.handle_timer(now, timer, out);
         }
         self.finish_drains(now, out);
+        self.agent_feed.flush(&self.frameworks, &self.agents, self.registry.state(), out);
         self.expire_offers(now, out);
         self.allocate(now, out);
         self.send_inverse_offers(now, out);
+        self.evictions.flush(now.mono, &self.frameworks, out);
     }
 
     fn deadline(&self) -> Option<Mono> {

@@ -49,6 +49,12 @@ pub struct Capabilities {
     pub reservation_refinement: bool,
     /// The framework may be offered agents outside the master's region.
     pub region_aware: bool,
+    /// The framework has opted in to Meros's extension, with a label like the next two.
+    pub extension: bool,
+    /// The framework wants the list of agents and its changes.
+    pub agent_feed: bool,
+    /// The framework ends tasks itself when it is asked to.
+    pub evictions: bool,
 }
 
 /// The parsed parts of a FrameworkInfo. Created by [`FrameworkSpec::from_proto`].

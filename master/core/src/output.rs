@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use meros_proto::extension;
 use meros_proto::ids::{AgentId, ExecutorId, FrameworkId, MasterId, OfferId, OperationId, TaskId};
 use meros_proto::resources::{Conversion, Role};
 
@@ -170,6 +171,8 @@ pub enum SchedulerEvent {
         executor: ExecutorId,
         data: Bytes,
     },
+    /// An event of Meros's extension. Only for frameworks that have opted in.
+    Extension(extension::event::Message),
     /// An agent was removed, or an executor exited.
     Failure {
         agent: AgentId,

@@ -17,6 +17,10 @@ impl Master {
     /// if the registry rejects it nevertheless, that is logged, and the decision holds until the
     /// master restarts.
     pub(crate) fn record(&mut self, op: impl Into<Op>, out: &mut Out) {
+        let op = op.into();
+        if let Some(agent) = op.agent() {
+            self.agent_feed.mark(agent);
+        }
         if let Err(rejected) = self.registry.propose(op, out) {
             let reason = rejected.to_string();
             out.effect(Effect::Notice(Notice::OperationRejected { reason }));
@@ -49,7 +53,14 @@ impl Master {
         ] {
             // Usually nothing is old, and then nothing needs to be written.
             if op.check(self.registry.state()).is_ok() {
+                let registry = self.registry.state();
+                let absent = registry.unreachable().chain(registry.gone());
+                let absent: Vec<_> = absent.map(|(agent, _)| agent.clone()).collect();
                 self.record(op, out);
+                let registry = self.registry.state();
+                let is_trimmed =
+                    |it: &&AgentId| registry.activity(it).is_none() && !registry.is_gone(it);
+                absent.iter().filter(is_trimmed).for_each(|agent| self.agent_feed.mark(agent));
             }
         }
         let registry = self.registry.state();

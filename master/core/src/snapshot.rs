@@ -252,7 +252,7 @@ impl CallCounters {
             SchedulerCall::Shutdown { .. } => &mut self.shutdown,
             SchedulerCall::Message { .. } => &mut self.message,
             SchedulerCall::UpdateFramework { .. } => &mut self.update_framework,
-            SchedulerCall::Request => &mut self.request,
+            SchedulerCall::Request | SchedulerCall::Extension(_) => &mut self.request,
             // The call was refused.
             SchedulerCall::Unsupported { .. } => return,
         };

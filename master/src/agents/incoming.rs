@@ -59,6 +59,7 @@ pub fn parse(
     use from_agent::Message;
     match message {
         Message::Hello(_) => Err(InvalidMessage::SecondHello),
+        Message::Fetched(_) => Err(InvalidMessage::Unknown),
         Message::Register(register) => Ok(AgentInput {
             input: Input::AgentRegister(Box::new(registration(register, link, caller)?)),
             urgent: false,

@@ -3,6 +3,7 @@
 //! Contains the checks that need only the call (Mesos: `scheduler::call::validate`). Checks that
 //! depend on subscriptions are in the core.
 
+mod extension;
 mod operations;
 
 use std::time::Duration;
@@ -124,7 +125,9 @@ fn other(call: Call, may_run: MayRunAs<'_>) -> Result<SchedulerCall, String> {
                 data: message.data.unwrap_or_default(),
             })
         }
-        Type::Request => present(call.request, "request", SchedulerCall::Request),
+        Type::Request => {
+            extension::request(&call.request.ok_or_else(|| missing("request"))?, may_run)
+        }
         Type::AcceptInverseOffers => {
             let answer = call.accept_inverse_offers.ok_or_else(|| missing("accept_inverse_offers"));
             let answer = answer?;
@@ -278,10 +281,6 @@ fn agent_id(id: Option<&v1::AgentId>) -> Result<AgentId, String> {
 fn optional_agent_id(id: Option<&v1::AgentId>) -> Result<Option<AgentId>, String> {
     let given = id.filter(|id| id.value.as_deref().is_some_and(|value| !value.is_empty()));
     given.map(|id| agent_id(Some(id))).transpose()
-}
-
-fn present<T>(field: Option<T>, name: &str, call: SchedulerCall) -> Result<SchedulerCall, String> {
-    field.map(|_| call).ok_or_else(|| missing(name))
 }
 
 fn missing(name: &str) -> String {

@@ -52,9 +52,12 @@ pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
             let call = SchedulerCall::UpdateFramework { framework: framework_spec.map(Box::new) };
             forward(api, &request, &framework, call).await
         }
-        CheckedCall::Other { framework, call: SchedulerCall::Request } if !report.is_empty() => {
+        CheckedCall::Other {
+            framework,
+            call: call @ (SchedulerCall::Request | SchedulerCall::Extension(_)),
+        } if !report.is_empty() => {
             // The core checks that the caller is this framework's scheduler.
-            let response = forward(api, &request, &framework, SchedulerCall::Request).await;
+            let response = forward(api, &request, &framework, call).await;
             if let (true, Ok(framework)) =
                 (response.status().is_success(), FrameworkId::parse(&framework))
             {
@@ -201,7 +204,7 @@ fn open_stream(
     let open = api.subscriptions.open(stream_id.clone(), stream, &request.caller, may_run);
     let attempt = request.headers.get(subscription::HEADER).and_then(|it| it.to_str().ok());
     let input = Input::Subscribe(Box::new(Subscribe {
-        caller: request.caller,
+        caller: request.caller.clone(),
         stream,
         stream_id: StreamId::parse(&stream_id).expect("a UUID breaks no rule for ids"),
         attempt: attempt.and_then(|attempt| attempt.parse().ok()),
@@ -212,7 +215,13 @@ fn open_stream(
         api.connections.remove_stream(stream);
         return Err(api.unavailable(refused));
     }
-    let body = scheduler_stream::start(api, request.connection, (stream, outgoing), open, encoding);
+    let body = scheduler_stream::start(
+        api,
+        (request.connection, request.caller),
+        (stream, outgoing),
+        open,
+        encoding,
+    );
     let response = warp::reply::stream(body).into_response();
     let media_type = HeaderValue::from_static(encoding.media_type());
     let response = respond::with_header(response, CONTENT_TYPE, media_type);

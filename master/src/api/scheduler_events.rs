@@ -2,13 +2,29 @@
 
 use bytes::Bytes;
 use meros_master_core::{SchedulerEvent, Status};
-use meros_proto::v1;
 use meros_proto::v1::scheduler::Event;
 use meros_proto::v1::scheduler::event::{self, Type};
 use meros_proto::wire::Encoding;
+use meros_proto::{extension, v1};
 use prost::Message;
 
 use crate::api::convert;
+use crate::api::legacy::Viewer;
+
+/// Removes from an event what its recipient may not view: roles in the resources of listed agents.
+pub(crate) fn hide_roles(event: &mut SchedulerEvent, viewer: &Viewer<'_>) {
+    let SchedulerEvent::Extension(extension::event::Message::Agents(listed)) = event else {
+        return;
+    };
+    if viewer.sees_everything() {
+        return;
+    }
+    for agent in listed.agents.iter_mut().filter(|agent| !agent.agent_info.is_empty()) {
+        let mut info: v1::AgentInfo = convert::kept(&agent.agent_info);
+        viewer.hide_roles(&mut info.resources);
+        agent.agent_info = info.encode_to_vec().into();
+    }
+}
 
 /// Encodes an event. `master` goes into SUBSCRIBED.
 pub(crate) fn encode(
@@ -99,6 +115,9 @@ pub fn event(event: SchedulerEvent, master: &v1::MasterInfo) -> Event {
             }),
             ..of(Type::Message)
         },
+        SchedulerEvent::Extension(message) => {
+            Event { message: Some(extension::wrap_event(message)), ..of(Type::Message) }
+        }
         SchedulerEvent::Failure { agent, executor, wait_status } => Event {
             failure: Some(event::Failure {
                 agent_id: Some(agent.into()),

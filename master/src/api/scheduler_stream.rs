@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::Stream;
 use meros_master_core::{Input, SchedulerEvent, StreamRef};
+use meros_proto::caller::Caller;
 use meros_proto::recordio;
 use meros_proto::v1::MasterInfo;
 use meros_proto::wire::{self, Encoding};
@@ -21,8 +22,9 @@ use meros_runtime::server::Connection;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{Instrument, debug, info_span};
 
+use crate::api::legacy::Viewer;
 use crate::api::subscriptions::Open;
-use crate::api::{Api, scheduler_events};
+use crate::api::{Api, Authorization, scheduler_events};
 use crate::connections::OutgoingQueue;
 
 /// Timeout for a slow scheduler to read the remaining events.
@@ -31,14 +33,16 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Starts the stream and returns the response's body.
 pub(crate) fn start(
     api: &Arc<Api>,
-    connection: Connection,
+    (connection, caller): (Connection, Caller),
     (stream, outgoing): (StreamRef, OutgoingQueue<SchedulerEvent>),
     open: Open,
     encoding: Encoding,
 ) -> EventBody {
     let span = info_span!("stream", stream = stream.0, peer = %connection.peer);
     let (api_of_task, ended) = (Arc::clone(api), CancellationToken::new());
-    let body = EventBody::new(outgoing, open, encoding, api.identity.master_info(), ended.clone());
+    let reader = (caller, api.authorization.clone());
+    let body =
+        EventBody::new(outgoing, open, reader, encoding, api.identity.master_info(), ended.clone());
     let overflown = body.outgoing.overflown.clone();
     api.tasks.spawn(
         async move {
@@ -73,6 +77,7 @@ async fn wait_for_end(
 pub(crate) struct EventBody {
     outgoing: OutgoingQueue<SchedulerEvent>,
     open: Open,
+    reader: (Caller, Authorization),
     encoding: Encoding,
     master: MasterInfo,
     is_over: bool,
@@ -84,17 +89,27 @@ impl EventBody {
     fn new(
         outgoing: OutgoingQueue<SchedulerEvent>,
         open: Open,
+        reader: (Caller, Authorization),
         encoding: Encoding,
         master: MasterInfo,
         ended: CancellationToken,
     ) -> Self {
-        Self { outgoing, open, encoding, master, is_over: false, _ended: ended.drop_guard() }
+        Self {
+            outgoing,
+            open,
+            reader,
+            encoding,
+            master,
+            is_over: false,
+            _ended: ended.drop_guard(),
+        }
     }
 
-    fn append(&self, event: SchedulerEvent, piece: &mut Vec<u8>) {
+    fn append(&self, mut event: SchedulerEvent, piece: &mut Vec<u8>) {
         if let SchedulerEvent::Subscribed { framework, .. } = &event {
             self.open.subscribed(framework.clone());
         }
+        scheduler_events::hide_roles(&mut event, &Viewer::new(&self.reader.0, &self.reader.1));
         let event = scheduler_events::encode(self.encoding, event, &self.master);
         recordio::append_record(piece, &event);
     }
@@ -132,7 +147,7 @@ impl Stream for EventBody {
 mod tests {
     use super::*;
     use futures_util::StreamExt;
-    use meros_proto::caller::Caller;
+    use meros_plugin_api::authz::PermitAll;
     use meros_proto::v1::scheduler::Event;
     use meros_proto::v1::scheduler::event::Type;
     use tokio::sync::mpsc;
@@ -151,7 +166,8 @@ mod tests {
             Subscriptions::default().open("a".to_owned(), StreamRef(1), &Caller::default(), true);
         let outgoing = OutgoingQueue { queue, overflown };
         let master = MasterInfo::default();
-        (EventBody::new(outgoing, open, Encoding::Protobuf, master, ended.clone()), ended)
+        let reader = (Caller::default(), Authorization::new(Arc::new(PermitAll)));
+        (EventBody::new(outgoing, open, reader, Encoding::Protobuf, master, ended.clone()), ended)
     }
 
     fn connection() -> Connection {

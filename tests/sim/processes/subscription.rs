@@ -2,14 +2,14 @@
 
 use meros_marathon_core::offers::Offer;
 use meros_proto::ids::{AgentId, FrameworkId, TaskId};
-use meros_proto::v1;
 use meros_proto::v1::TaskState;
 use meros_proto::v1::framework_info::Capability;
 use meros_proto::v1::framework_info::capability::Type::{
     MultiRole, PartitionAware, TaskKillingState,
 };
+use meros_proto::{extension, v1};
 use meros_sdk::driver::{CallFailed, CallFailure, Event};
-use meros_service_core::{Call, MasterEvent, TaskUpdate};
+use meros_service_core::{Call, ExtensionEvent, MasterEvent, TaskUpdate, WANTED_FEATURES};
 
 use super::driver::Driver;
 use crate::kernel::Kernel;
@@ -37,7 +37,7 @@ impl Subscription {
         id: Option<&FrameworkId>,
         roles: Vec<String>,
     ) -> Self {
-        let info = v1::FrameworkInfo {
+        let mut info = v1::FrameworkInfo {
             id: id.map(FrameworkId::to_proto),
             user: Some(name.into()),
             name: Some(name.into()),
@@ -49,6 +49,7 @@ impl Subscription {
                 .to_vec(),
             ..v1::FrameworkInfo::default()
         };
+        extension::opt_in(&mut info, &WANTED_FEATURES);
         Self { node, driver: Driver::start(kernel, node, info.clone()), info, framework: None }
     }
 
@@ -94,6 +95,16 @@ impl Subscription {
                 },
                 Event::Rescind(offer) => inputs.push(MasterEvent::Rescinded(offer)),
                 Event::Update(update) => inputs.extend(self.updated(kernel, &update.status)),
+                Event::Message { agent, executor, data }
+                    if extension::is_sender(&agent, &executor) =>
+                {
+                    match ExtensionEvent::parse(data) {
+                        Ok(event) => inputs.extend(event.map(MasterEvent::Extension)),
+                        Err(error) => {
+                            kernel.report_violation("every message makes sense", error.to_string());
+                        }
+                    }
+                }
                 Event::CallFailed(failed) => inputs.extend(self.call_failed(kernel, &failed)),
                 // A SUBSCRIBE of an earlier life was delayed in the network and arrived after this
                 // life's. The role exits, and its supervisor restarts it.

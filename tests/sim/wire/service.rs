@@ -62,6 +62,7 @@ pub(crate) fn call(wanted: Wanted) -> Option<Call> {
             request: Some(meros_services::readiness::to_request(&tasks)),
             ..of(call::Type::Request)
         },
+        Wanted::Extension(call) => meros_proto::extension::wrap_call(call),
         Wanted::Reconcile { tasks } => reconcile(tasks),
         Wanted::ChangeRoles { .. } => return None,
     })

@@ -32,6 +32,7 @@ mod runs;
 mod task_info;
 mod triggers;
 
+mod extension;
 mod machine;
 mod rows;
 

@@ -8,7 +8,7 @@ use meros_placement::{Agent, Offer};
 use meros_proto::ids::{FrameworkId, TaskId};
 use meros_proto::machine::{Core, Outputs};
 use meros_proto::time::{Mono, Now};
-use meros_service_core::{Call, MasterEvent, ReplyTo, Timers};
+use meros_service_core::{AgentFeed, Call, MasterEvent, ReplyTo, Timers};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -75,6 +75,7 @@ pub(crate) enum Timer {
 pub struct Batch {
     pub(crate) framework: Option<FrameworkId>,
     pub(crate) is_connected: bool,
+    pub(crate) agent_feed: AgentFeed,
     pub(crate) jobs: BTreeMap<String, Job>,
     /// Parent and child.
     pub(crate) edges: BTreeSet<(String, String)>,
@@ -101,6 +102,7 @@ impl Batch {
         Self {
             framework: None,
             is_connected: false,
+            agent_feed: AgentFeed::default(),
             jobs: BTreeMap::new(),
             edges: BTreeSet::new(),
             runs: BTreeMap::new(),
@@ -156,6 +158,7 @@ impl Batch {
             MasterEvent::Offers(offers) => self.offers.extend(offers),
             MasterEvent::Rescinded(id) => self.offers.retain(|offer| offer.id != id),
             MasterEvent::Status(update) => self.status(update),
+            MasterEvent::Extension(event) => self.extension_event(event),
         }
     }
 

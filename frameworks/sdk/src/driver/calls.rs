@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use meros_proto::ids::{AgentId, FrameworkId, OfferId, TaskId};
-use meros_proto::v1;
 use meros_proto::v1::scheduler::{Call, call};
+use meros_proto::{extension, v1};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -281,6 +281,14 @@ impl Calls {
             request: Some(meros_services::readiness::to_request(tasks)),
             ..Call::default()
         })
+    }
+
+    /// REQUEST with a call of Meros's [`extension`]. Masters that lack it ignore the call.
+    ///
+    /// # Errors
+    /// See [`SendError`].
+    pub fn send_extension(&self, call: extension::call::Message) -> Result<(), SendError> {
+        self.send(extension::wrap_call(call))
     }
 
     /// UPDATE_FRAMEWORK: replaces the framework's description and its suppressed roles.

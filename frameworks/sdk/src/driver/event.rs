@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meros_proto::v1::scheduler::call;
-use meros_proto::{ids, v1};
+use meros_proto::{extension, ids, v1};
 
 /// An event. Events arrive in the order in which the master sent them.
 #[derive(Debug)]
@@ -36,7 +36,8 @@ pub enum Event {
     Update(Update),
     /// The state of an operation that requested feedback.
     OperationUpdate(OperationUpdate),
-    /// A message from an executor. May get lost.
+    /// A message from an executor, which may get lost, or an event of Meros's extension: see
+    /// [`Event::extension`].
     Message {
         /// The executor's agent.
         agent: ids::AgentId,
@@ -70,6 +71,18 @@ pub enum Event {
         /// The master's message.
         message: String,
     },
+}
+
+impl Event {
+    /// The event of Meros's [`extension`] that this one carries, if it is one that this release knows.
+    ///
+    /// A framework that has [opted in](extension::opt_in) gets a Hello directly after each
+    /// [`Event::Subscribed`]. If the master lacks the extension, that Hello has no features.
+    pub fn extension(&self) -> Option<extension::event::Message> {
+        let Self::Message { agent, executor, data } = self else { return None };
+        extension::is_sender(agent, executor)
+            .then(|| extension::unwrap_event(data.clone()).ok())??
+    }
 }
 
 /// See [`Event::Subscribed`].

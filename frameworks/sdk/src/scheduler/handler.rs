@@ -4,7 +4,7 @@ use std::future::Future;
 
 use bytes::Bytes;
 use meros_proto::ids::{AgentId, ExecutorId};
-use meros_proto::v1;
+use meros_proto::{extension, v1};
 
 use super::cluster::Cluster;
 use crate::offers::Offer;
@@ -43,6 +43,16 @@ pub trait Handler: Send {
         why: &str,
     ) -> impl Future<Output = HandlerResult> + Send {
         let _ = (cluster, why);
+        async { Ok(()) }
+    }
+
+    /// An event of Meros's extension, if the framework has [opted in](extension::opt_in).
+    fn extension(
+        &mut self,
+        cluster: &mut Cluster,
+        event: extension::event::Message,
+    ) -> impl Future<Output = HandlerResult> + Send {
+        let _ = (cluster, event);
         async { Ok(()) }
     }
 

@@ -123,6 +123,10 @@ impl Runner {
     }
 
     async fn event(&mut self, handler: &mut impl Handler, event: Event) -> Result<(), RunError> {
+        if let Some(event) = event.extension() {
+            log_failure("extension", handler.extension(&mut self.cluster, event)).await;
+            return Ok(());
+        }
         match event {
             Event::Subscribed(subscribed) => self.subscribed(handler, subscribed).await?,
             Event::Disconnected { why, unanswered_calls, .. } => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meros_proto::ids::{AgentId, OfferId, TaskId};
-use meros_proto::v1;
+use meros_proto::{extension, v1};
 
 /// A call to the master.
 #[derive(Debug, Clone, PartialEq)]
@@ -75,6 +75,8 @@ pub enum Call {
         /// Each task, and whether it is ready.
         tasks: Vec<(TaskId, bool)>,
     },
+    /// A call of Meros's extension. Masters that lack it ignore the call.
+    Extension(extension::call::Message),
     /// Asks for the latest status of tasks; of all that the master knows when none is named.
     Reconcile {
         /// Tasks and where they are thought to be.

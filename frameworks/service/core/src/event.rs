@@ -3,7 +3,7 @@
 use meros_placement::Offer;
 use meros_proto::ids::{FrameworkId, OfferId};
 
-use crate::TaskUpdate;
+use crate::{ExtensionEvent, TaskUpdate};
 
 /// Identifies a request. Chosen by the shell, and returned with the answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -29,4 +29,6 @@ pub enum MasterEvent {
     Rescinded(OfferId),
     /// A task status, read by [`TaskUpdate::parse`].
     Status(TaskUpdate),
+    /// An event of Meros's extension, read by [`ExtensionEvent::parse`].
+    Extension(ExtensionEvent),
 }

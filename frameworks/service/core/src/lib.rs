@@ -2,12 +2,16 @@
 //!
 //! The core gets [`MasterEvent`]s and requests that carry a [`ReplyTo`]. It asks for [`Call`]s.
 
+mod agent_feed;
 mod call;
 mod event;
+mod extension;
 mod timers;
 mod update;
 
+pub use agent_feed::{AgentChanges, AgentFeed, AgentState, KnownAgent};
 pub use call::{Call, tasks_of};
 pub use event::{MasterEvent, ReplyTo};
+pub use extension::{BadEvent, Eviction, EvictionReason, ExtensionEvent, WANTED_FEATURES};
 pub use timers::Timers;
 pub use update::{CheckResult, IpAddress, TaskUpdate};

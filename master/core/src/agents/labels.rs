@@ -31,6 +31,7 @@ impl Master {
         self.registry
             .propose(AgentLabelled { agent: id.clone(), labels }, out)
             .map_err(|why| Refusal::Invalid(why.to_string()))?;
+        self.agent_feed.mark(id);
         let Some(index) = self.agents.by_id.get(id).copied() else { return Ok(()) };
         self.rescind_offers_of(now, index, out);
         if let Some(agent) = self.agents.get_mut(index) {
@@ -84,22 +85,24 @@ impl AgentSpec {
             return self;
         }
         let own = self.own_info().clone();
-        let Ok(mut info) = wire::decode::<v1::AgentInfo>(Encoding::Protobuf, &own) else {
-            return self;
-        };
-        let attribute = |(name, value): (&String, &String)| Attribute {
-            name: name.as_str().into(),
-            value: AttributeValue::Text(value.as_str().into()),
-        };
-        let added: Attributes = labels.into_iter().flatten().map(attribute).collect();
-        info.attributes.retain(|it| added.get(it.name()).is_none());
-        info.attributes.extend(added.to_protos());
-        let Ok(attributes) = Attributes::from_protos(&info.attributes) else { return self };
-        Self {
-            attributes,
-            raw: wire::encode(Encoding::Protobuf, &info).into(),
-            unlabelled: Some(own),
-            ..self
-        }
+        let Some((attributes, raw)) = labelled_info(&own, labels) else { return self };
+        Self { attributes, raw, unlabelled: Some(own), ..self }
     }
+}
+
+/// The attributes and the encoded AgentInfo of an agent with just these labels.
+pub(crate) fn labelled_info(
+    own: &[u8],
+    labels: Option<&BTreeMap<String, String>>,
+) -> Option<(Attributes, bytes::Bytes)> {
+    let mut info = wire::decode::<v1::AgentInfo>(Encoding::Protobuf, own).ok()?;
+    let attribute = |(name, value): (&String, &String)| Attribute {
+        name: name.as_str().into(),
+        value: AttributeValue::Text(value.as_str().into()),
+    };
+    let added: Attributes = labels.into_iter().flatten().map(attribute).collect();
+    info.attributes.retain(|it| added.get(it.name()).is_none());
+    info.attributes.extend(added.to_protos());
+    let attributes = Attributes::from_protos(&info.attributes).ok()?;
+    Some((attributes, wire::encode(Encoding::Protobuf, &info).into()))
 }

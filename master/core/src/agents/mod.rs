@@ -15,4 +15,5 @@ mod removal;
 mod unreachable;
 
 pub(crate) use agent::{Agent, Agents, Pings};
+pub(crate) use labels::labelled_info;
 pub(crate) use removal::RemovalQueue;

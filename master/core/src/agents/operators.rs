@@ -130,7 +130,9 @@ impl Master {
     /// Deactivates the agent in the allocator, and rescinds its offers.
     pub(super) fn stop_offering(&mut self, now: Now, index: AgentIx, out: &mut Out) {
         // Invalidates the agent's cached view, also if it has no offers.
-        self.agents.get_mut(index);
+        if let Some(agent) = self.agents.get_mut(index) {
+            self.agent_feed.mark(&agent.id);
+        }
         self.allocator.handle(now, AllocatorInput::AgentDeactivated { agent: index });
         self.rescind_offers_of(now, index, out);
     }

@@ -33,6 +33,7 @@ impl Master {
             && let Some(agent) = self.agents.get_mut(index)
         {
             Arc::make_mut(&mut agent.spec).disk_full = disk_full;
+            self.agent_feed.mark(&agent.id);
             match disk_full {
                 true => self.stop_offering(now, index, out),
                 false => self.offer_if_active(now, index),

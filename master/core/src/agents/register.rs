@@ -80,6 +80,7 @@ impl Master {
         settlement.into_iter().for_each(|effect| out.effect(effect));
         self.reconcile_executors(now, registration.index, executors, out);
         self.offer_if_active(now, registration.index);
+        self.agent_feed.mark(&registration.id);
         self.begin_drain(now, registration.index, out);
         self.update_unavailability(registration.index);
         self.log_registration(&registration, out);

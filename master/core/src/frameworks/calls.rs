@@ -109,6 +109,7 @@ impl Master {
             }
             // Ignored, as by Mesos's built-in allocator.
             Kind::Request => {}
+            Kind::Extension(call) => self.extension_call(now, index, *call, out),
             // Already answered.
             Kind::UpdateFramework { .. } | Kind::Unsupported { .. } => {}
         }

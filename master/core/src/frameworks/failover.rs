@@ -55,6 +55,7 @@ impl Master {
             end_stream(stream, error.to_owned(), out);
         }
         self.timers.cancel(Timer::Heartbeat(index));
+        self.agent_feed.unsubscribe(index);
         self.discard_offers_to(now, index);
         self.discard_inverse_offers_to(index);
         self.allocator.handle(now, AllocatorInput::FrameworkDeactivated { framework: index });

@@ -165,7 +165,8 @@ impl Master {
             again,
         }));
         framework.send(SchedulerEvent::Subscribed { framework: id, heartbeat_interval }, out);
-        framework.send(SchedulerEvent::Heartbeat, out);
+        self.open_extension(index, out);
+        out.effect(Effect::Event { stream, event: SchedulerEvent::Heartbeat });
         self.allocator.handle(now, AllocatorInput::FrameworkActivated { framework: index });
         self.queue_inverse_offers_to(index);
     }

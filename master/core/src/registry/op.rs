@@ -3,6 +3,7 @@
 //! Each operation has a number, which is never reused, and a version of its layout. Layouts written
 //! by earlier releases stay readable. Unknown ones are errors, and never skipped.
 
+use meros_proto::ids::AgentId;
 use meros_proto::record::{BadRecord, Record, RecordKind};
 
 use crate::registry::field::{Field, Fields};
@@ -142,4 +143,24 @@ operations! {
     26 JoinSecretsChanged,
     27 AuthorityRenewed,
     28 AgentLabelled,
+}
+
+impl Op {
+    /// The agent that the operation is about, if it is about one.
+    pub fn agent(&self) -> Option<&AgentId> {
+        match self {
+            Self::AgentAdmitted(AgentAdmitted { agent, .. })
+            | Self::AgentUnreachable(AgentUnreachable { agent, .. })
+            | Self::AgentRemoved(AgentRemoved { agent, .. })
+            | Self::AgentReachable(AgentReachable { agent, .. })
+            | Self::AgentGone(AgentGone { agent, .. })
+            | Self::DrainStarted(DrainStarted { agent, .. })
+            | Self::DrainFinished(DrainFinished { agent, .. })
+            | Self::DrainStopped(DrainStopped { agent, .. })
+            | Self::AgentDeactivated(AgentDeactivated { agent, .. })
+            | Self::AgentReactivated(AgentReactivated { agent, .. })
+            | Self::AgentLabelled(AgentLabelled { agent, .. }) => Some(agent),
+            _ => None,
+        }
+    }
 }

@@ -229,6 +229,7 @@ impl Master {
         self.free_task(now, index, task);
         let Some(framework) = self.frameworks.all.get_mut(index) else { return };
         let Some(live) = framework.tasks.remove(task) else { return };
+        self.evictions.forget(index, task);
         if let Some(agent) = self.agents.get_mut(live.agent) {
             agent.tasks.remove(&(index, task.clone()));
         }

@@ -159,8 +159,10 @@ impl Master {
                 out,
             );
         };
+        // No agent may pass for the master.
+        let is_forged = meros_proto::extension::is_sender(&agent.id, &executor);
         match self.frameworks.find(framework) {
-            Some((_, framework)) if framework.stream().is_some() => {
+            Some((_, framework)) if framework.stream().is_some() && !is_forged => {
                 let agent = agent.id.clone();
                 framework.send(SchedulerEvent::Message { agent, executor, data }, out);
                 self.counters.valid_executor_messages += 1;

@@ -8,6 +8,7 @@ mod checkpoints;
 mod drain;
 mod executors;
 mod explain;
+mod extension;
 mod failover;
 mod kills_and_updates;
 mod maintenance;

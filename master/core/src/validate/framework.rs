@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use meros_proto::extension::{self, Feature};
 use meros_proto::ids::{FrameworkId, IdError};
 use meros_proto::resources::{Name, Quantities, Role, RoleError, Scalar};
 use meros_proto::v1;
@@ -120,7 +121,14 @@ impl FrameworkSpec {
 }
 
 fn capabilities(info: &v1::FrameworkInfo) -> Capabilities {
-    let mut known = Capabilities::default();
+    let opted_in = extension::opted_in(info);
+    let wants = |feature| opted_in.as_ref().is_some_and(|all| all.contains(&feature));
+    let mut known = Capabilities {
+        extension: opted_in.is_some(),
+        agent_feed: wants(Feature::Agents),
+        evictions: wants(Feature::Evictions),
+        ..Capabilities::default()
+    };
     for capability in &info.capabilities {
         match capability.r#type() {
             Type::Unknown => {}

@@ -225,6 +225,7 @@ impl World {
             Call::Decline { .. }
             | Call::Operate { .. }
             | Call::ChangeRoles { .. }
+            | Call::Extension(_)
             | Call::ReportReadiness { .. } => {}
         }
     }

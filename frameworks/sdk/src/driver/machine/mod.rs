@@ -113,6 +113,8 @@ struct Subscription {
     silence_max: Duration,
     /// Whether TEARDOWN was sent but hasn't been answered.
     tearing_down: bool,
+    /// The framework has opted in to Meros's extension, and no event has followed SUBSCRIBED yet.
+    awaits_hello: bool,
 }
 
 impl Machine {

@@ -43,6 +43,7 @@ impl Machine {
             last_event: now,
             silence_max: heartbeat_interval * self.options.missed_heartbeats.max(1),
             tearing_down: false,
+            awaits_hello: meros_proto::extension::opted_in(&self.options.framework).is_some(),
         });
         self.close_previous_stream(out);
         self.learned = Some(opening.master.clone());

@@ -1,6 +1,8 @@
 //! State "subscribed": handles events, and detects when the subscription is lost.
 
 use bytes::Bytes;
+use meros_proto::extension;
+use meros_proto::ids::{AgentId, ExecutorId};
 use meros_proto::time::Mono;
 use meros_proto::v1::scheduler::{self, call};
 use tracing::{info, warn};
@@ -30,7 +32,14 @@ impl Machine {
         match std::mem::replace(&mut self.state, State::Ended) {
             State::Opening(opening) => self.first_event(now, opening, event, out),
             State::Subscribed(subscription) => {
-                self.state = State::Subscribed(Subscription { last_event: now, ..subscription });
+                if subscription.awaits_hello && !is_hello(&event) {
+                    out.effect(Effect::Tell(Box::new(hello_without_features())));
+                }
+                self.state = State::Subscribed(Subscription {
+                    last_event: now,
+                    awaits_hello: false,
+                    ..subscription
+                });
                 self.next_event(now, attempt, event, record, out);
             }
             other => self.state = other,
@@ -199,6 +208,21 @@ impl Machine {
             State::Subscribed(subscription) => Some(subscription.attempt),
             State::Searching(_) | State::TearingDown(_) | State::Ended => None,
         }
+    }
+}
+
+fn is_hello(event: &ReceivedEvent) -> bool {
+    let ReceivedEvent::Tell(event) = event else { return false };
+    matches!(event.extension(), Some(extension::event::Message::Hello(_)))
+}
+
+/// Tells the framework that the master lacks the extension.
+fn hello_without_features() -> Event {
+    let hello = extension::event::Message::Hello(extension::Hello::default());
+    Event::Message {
+        agent: AgentId::parse(extension::SENDER).expect("the sender is an id"),
+        executor: ExecutorId::parse(extension::SENDER).expect("the sender is an id"),
+        data: extension::wrap_event(hello).data.unwrap_or_default(),
     }
 }
 

@@ -512,3 +512,34 @@ fn no_history_of_inputs_causes_a_busy_loop_or_leaks_an_attempt() {
         test.pass(Duration::from_secs(60).as_millis() as u64);
     }
 }
+
+#[test]
+fn a_framework_that_opted_in_gets_one_hello_with_every_master() {
+    use meros_proto::extension::{self, Feature, Hello, event::Message};
+    let of = |kind: event::Type, message| v1::scheduler::Event {
+        r#type: Some(kind.into()),
+        message,
+        ..Default::default()
+    };
+    let hello = Message::Hello(Hello { features: vec![Feature::Agents.into()] });
+    let greeting = of(event::Type::Message, Some(extension::wrap_event(hello.clone())));
+    for (opts_in, first, expected) in [
+        (true, greeting, vec![hello]),
+        (true, of(event::Type::Heartbeat, None), vec![Message::Hello(Hello::default())]),
+        (false, of(event::Type::Heartbeat, None), vec![]),
+    ] {
+        let mut test = TestMachine::new(&["a:1"], None);
+        if opts_in {
+            extension::opt_in(&mut test.machine.options.framework, &[Feature::Agents]);
+        }
+        let (attempt, _) = test.asked_masters().remove(0);
+        test.subscribe(attempt);
+        test.event(attempt, first);
+        test.event(attempt, of(event::Type::Heartbeat, None));
+        let told = test.did.iter().filter_map(|effect| match effect {
+            Effect::Tell(event) => event.extension(),
+            _ => None,
+        });
+        assert_eq!(told.collect::<Vec<_>>(), expected);
+    }
+}

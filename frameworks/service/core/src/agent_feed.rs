@@ -1,0 +1,189 @@
+//! A framework's copy of the master's list of agents.
+//!
+//! It outlasts a lost connection, and the next snapshot replaces it in one step. With a master that
+//! sends no list it is empty and incomplete, and the framework knows agents only by their offers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use meros_placement::Agent;
+use meros_proto::extension::{self, agent};
+use meros_proto::ids::{AgentId, IdError};
+use meros_proto::resources::Resources;
+use meros_proto::v1;
+use meros_proto::wire::{self, Encoding};
+
+/// What can be expected of an agent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AgentState {
+    /// Its free resources are offered.
+    Active,
+    /// Expected back: it lost its connection.
+    Disconnected,
+    /// Expected back: it hasn't registered since the master's start.
+    Recovered,
+    /// Not offered, because an operator deactivated it or its disk is full. Its tasks stay.
+    Deactivated,
+    /// Draining or drained.
+    Draining,
+    /// Silent for too long. It may come back.
+    Unreachable,
+    /// Marked gone: it will never come back.
+    Gone,
+}
+
+/// An agent that the master knows.
+#[derive(Debug, Clone, PartialEq)]
+pub struct KnownAgent {
+    /// What can be expected of it.
+    pub state: AgentState,
+    /// As constraints see it. `None` while it is unreachable or gone.
+    pub agent: Option<Agent>,
+    /// The resources that it was started with. Empty without `agent`.
+    pub total: Resources,
+}
+
+/// One event of the feed.
+#[derive(Debug, Clone, Default)]
+pub struct AgentChanges {
+    /// `None`: the master doesn't know the agent any more.
+    pub agents: Vec<(AgentId, Option<KnownAgent>)>,
+    /// The first part of a snapshot.
+    pub begins_snapshot: bool,
+    /// The last part of a snapshot.
+    pub ends_snapshot: bool,
+}
+
+/// The agents of the cluster.
+#[derive(Debug, Default)]
+pub struct AgentFeed {
+    agents: BTreeMap<AgentId, KnownAgent>,
+    /// The parts of a snapshot whose end is still to come.
+    snapshot: Option<BTreeMap<AgentId, KnownAgent>>,
+    is_complete: bool,
+}
+
+impl AgentFeed {
+    /// Takes an event in. Returns the agents that were added, changed or removed.
+    pub fn apply(&mut self, changes: AgentChanges) -> Vec<AgentId> {
+        if changes.begins_snapshot {
+            self.snapshot = Some(BTreeMap::new());
+        }
+        let Some(mut snapshot) = self.snapshot.take() else {
+            let changes = changes.agents.into_iter();
+            return changes.filter_map(|(id, known)| self.set(id, known)).collect();
+        };
+        snapshot.extend(changes.agents.into_iter().filter_map(|(id, known)| Some((id, known?))));
+        if !changes.ends_snapshot {
+            self.snapshot = Some(snapshot);
+            return Vec::new();
+        }
+        self.is_complete = true;
+        let before = std::mem::replace(&mut self.agents, snapshot);
+        let all: BTreeSet<_> = before.keys().chain(self.agents.keys()).collect();
+        all.into_iter().filter(|id| before.get(*id) != self.agents.get(*id)).cloned().collect()
+    }
+
+    /// The master sends no list. Returns the agents that were known.
+    pub fn clear(&mut self) -> Vec<AgentId> {
+        std::mem::take(self).agents.into_keys().collect()
+    }
+
+    /// Whether a whole snapshot has arrived, so that an agent which is missing is unknown to the
+    /// master too.
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// One agent.
+    pub fn get(&self, id: &AgentId) -> Option<&KnownAgent> {
+        self.agents.get(id)
+    }
+
+    /// All agents, by id.
+    pub fn iter(&self) -> impl Iterator<Item = (&AgentId, &KnownAgent)> {
+        self.agents.iter()
+    }
+
+    fn set(&mut self, id: AgentId, known: Option<KnownAgent>) -> Option<AgentId> {
+        if self.agents.get(&id) == known.as_ref() {
+            return None;
+        }
+        match known {
+            Some(known) => self.agents.insert(id.clone(), known),
+            None => self.agents.remove(&id),
+        };
+        Some(id)
+    }
+}
+
+impl AgentChanges {
+    pub(crate) fn parse(wire: &extension::Agents) -> Result<Self, IdError> {
+        let one = |entry: &extension::Agent| {
+            let id = AgentId::parse(&entry.id)?;
+            let known = known(&id, entry);
+            Ok((id, known))
+        };
+        Ok(Self {
+            agents: wire.agents.iter().map(one).collect::<Result<_, IdError>>()?,
+            begins_snapshot: wire.begins_snapshot,
+            ends_snapshot: wire.ends_snapshot,
+        })
+    }
+}
+
+fn known(id: &AgentId, entry: &extension::Agent) -> Option<KnownAgent> {
+    let state = match entry.state() {
+        agent::State::Active => AgentState::Active,
+        agent::State::Disconnected => AgentState::Disconnected,
+        agent::State::Recovered => AgentState::Recovered,
+        // A state of a later release promises no offers.
+        agent::State::Deactivated | agent::State::Unspecified => AgentState::Deactivated,
+        agent::State::Draining => AgentState::Draining,
+        agent::State::Unreachable => AgentState::Unreachable,
+        agent::State::Gone => AgentState::Gone,
+        agent::State::Removed => return None,
+    };
+    // An empty one lacks its host name.
+    let info = wire::decode::<v1::AgentInfo>(Encoding::Protobuf, &entry.agent_info).ok();
+    let total = info.as_ref().and_then(|info| Resources::from_protos(&info.resources).ok());
+    let agent = info.map(|info| {
+        Agent::new(id.clone(), info.hostname(), &info.attributes, info.domain.as_ref())
+    });
+    Some(KnownAgent { state, agent, total: total.unwrap_or_default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use AgentState::{Active, Draining};
+
+    fn apply(
+        feed: &mut AgentFeed,
+        agents: &[(&str, Option<AgentState>)],
+        (begins_snapshot, ends_snapshot): (bool, bool),
+    ) -> Vec<String> {
+        let known = |state| KnownAgent { state, agent: None, total: Resources::new() };
+        let agents = agents.iter().map(|(id, it)| (AgentId::parse(id).unwrap(), it.map(known)));
+        let changes = AgentChanges { agents: agents.collect(), begins_snapshot, ends_snapshot };
+        feed.apply(changes).iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn only_real_changes_are_reported_and_a_snapshot_counts_once_it_is_whole() {
+        let feed = &mut AgentFeed::default();
+        let (first, last, change) = ((true, false), (false, true), (false, false));
+        assert!(apply(feed, &[("a", Some(Active)), ("b", Some(Active))], first).is_empty());
+        assert!(!feed.is_complete());
+        assert_eq!(apply(feed, &[("c", Some(Active))], last), ["a", "b", "c"]);
+        assert!(feed.is_complete());
+        assert_eq!(apply(feed, &[("a", Some(Active)), ("c", None), ("x", None)], change), ["c"]);
+
+        // The first of these snapshots was cut off with its connection.
+        assert!(apply(feed, &[("y", Some(Active))], first).is_empty());
+        assert_eq!(feed.iter().count(), 2);
+        let next = [("a", Some(Active)), ("d", Some(Draining))];
+        assert_eq!(apply(feed, &next, (true, true)), ["b", "d"]);
+        assert_eq!(feed.clear().len(), 2);
+        assert!(!feed.is_complete());
+    }
+}

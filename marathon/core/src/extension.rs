@@ -1,0 +1,29 @@
+//! Where the events of Meros's extension of the scheduler API go.
+
+use meros_proto::extension::Feature;
+use meros_proto::ids::AgentId;
+use meros_proto::time::Now;
+use meros_service_core::ExtensionEvent;
+
+use crate::state::{Marathon, Out};
+
+impl Marathon {
+    pub(crate) fn extension_event(&mut self, now: Now, event: ExtensionEvent, out: &mut Out) {
+        match event {
+            ExtensionEvent::Hello { features } => {
+                if !features.contains(&Feature::Agents) {
+                    let changed = self.agents.clear();
+                    self.agents_changed(now, &changed, out);
+                }
+            }
+            ExtensionEvent::Agents(changes) => {
+                let changed = self.agents.apply(changes);
+                self.agents_changed(now, &changed, out);
+            }
+            ExtensionEvent::Evictions { .. } => {}
+            ExtensionEvent::Fetched(_) => {}
+        }
+    }
+
+    fn agents_changed(&mut self, _now: Now, _changed: &[AgentId], _out: &mut Out) {}
+}

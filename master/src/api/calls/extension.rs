@@ -1,0 +1,42 @@
+//! Converts the calls of Meros's extension, which travel in REQUEST.
+
+use meros_master_core::{EvictionAnswer, ExtensionCall, SchedulerCall};
+use meros_proto::extension::{self, call::Message};
+use meros_proto::ids::TaskId;
+use meros_proto::v1::scheduler::call::Request;
+
+use super::MayRunAs;
+
+/// The answers to evictions in one call.
+const ANSWERS_MAX: usize = 4_096;
+/// The message of such an answer. More is cut off.
+const ANSWER_BYTES_MAX: usize = 512;
+
+pub(super) fn request(request: &Request, _may_run: MayRunAs<'_>) -> Result<SchedulerCall, String> {
+    let message = extension::unwrap_call(request)
+        .map_err(|error| format!("Invalid 'meros_call': {error}"))?;
+    let call = match message {
+        None => return Ok(SchedulerCall::Request),
+        Some(Message::EvictionAnswers(all)) => answers(all.answers)?,
+        Some(Message::Demand(report)) => ExtensionCall::ReportDemand(report),
+        Some(Message::Fetch(fetch)) => ExtensionCall::Fetch(fetch),
+    };
+    Ok(SchedulerCall::Extension(Box::new(call)))
+}
+
+fn answers(all: Vec<extension::EvictionAnswer>) -> Result<ExtensionCall, String> {
+    if all.len() > ANSWERS_MAX {
+        return Err(format!("The call has {} answers; the limit is {ANSWERS_MAX}", all.len()));
+    }
+    let answer = |one: extension::EvictionAnswer| {
+        let task = TaskId::parse(&one.task_id).map_err(|error| error.to_string())?;
+        // Terminals show it.
+        let kept = one
+            .message
+            .char_indices()
+            .take_while(|(at, it)| at + it.len_utf8() <= ANSWER_BYTES_MAX);
+        let message: String = kept.map(|(_, it)| if it.is_control() { ' ' } else { it }).collect();
+        Ok((task, EvictionAnswer { refused: one.refused, message: message.into() }))
+    };
+    all.into_iter().map(answer).collect::<Result<_, _>>().map(ExtensionCall::AnswerEvictions)
+}
