@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use meros_agent_core::Input;
-use meros_agent_core::effect::{Effect, Launch, LaunchExecutor, Level, UpdateExecutor};
+use meros_agent_core::effect::{Effect, LaunchExecutor, Level};
 use meros_agent_core::executors::Kind;
 use meros_agent_core::exit::Exit;
 use meros_agent_core::input::{ContainerEvent, Found, Overrun, Room};
@@ -17,15 +17,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{info, warn};
 
 use crate::config::LaunchSettings;
-use crate::containerizer::{self, Containerizer, LaunchSpec, WaitStatus};
-use crate::executor::launch;
+use crate::containerizer::{self, Containerizer, WaitStatus};
 use crate::executor::streams::Streams;
-use crate::executor::{command, environment, limits};
+use crate::executor::{command, launch};
 use crate::fetcher::Fetches;
 use crate::health::CheckerHandle;
 use crate::host::Host;
 use crate::link::{LinkHandle, Order};
-use crate::runtimes::Placed;
+use crate::runtimes::Router;
 use crate::sandbox::volumes;
 
 /// What effects are carried out with.
@@ -34,9 +33,7 @@ pub(crate) struct Performer {
     pub(crate) settings: Arc<LaunchSettings>,
     /// Makes what executors authenticate with; `None`: they don't.
     pub(crate) secrets: Option<Arc<dyn SecretGenerator>>,
-    pub(crate) containerizer: Containerizer,
-    /// Containers of other runtimes.
-    pub(crate) placed: Placed,
+    pub(crate) router: Router,
     pub(crate) link: LinkHandle,
     pub(crate) fetches: Fetches,
     pub(crate) checker: CheckerHandle,
@@ -54,41 +51,40 @@ impl Performer {
             Effect::Disconnect { session, reason } => {
                 self.link.order(Order::Disconnect(session, reason));
             }
-            Effect::Fetch(launch) => self.prepared(&launch, |spec| self.fetches.fetch(spec)),
-            Effect::Launch(launch) => {
-                if let Some(launch) = self.placed.launch(launch) {
-                    self.prepared(&launch, |spec| self.containerizer.launch(spec));
-                }
+            Effect::Fetch(launch) => {
+                let spec = command::launch_spec(&self.host, &self.settings, &launch);
+                self.check_launch(launch.container, spec.map(|spec| self.fetches.fetch(spec)));
             }
             Effect::FetchForExecutor(order) => {
-                self.prepared_executor(&order, |spec| self.fetches.fetch(spec));
+                let spec = launch::launch_spec(&self.host, &self.settings, &order);
+                let spec = spec.map_err(|error| error.to_string());
+                self.check_launch(order.container, spec.map(|spec| self.fetches.fetch(spec)));
             }
-            Effect::LaunchExecutor(order) => match order.executor.runtime {
-                kind if !self.placed.has(kind) => {
-                    self.prepared_executor(&order, |spec| self.containerizer.launch(spec));
+            Effect::Launch(launch) => {
+                let container = launch.container.clone();
+                let launched = self.router.launch(launch);
+                self.check_launch(container, launched);
+            }
+            Effect::LaunchExecutor(order) => {
+                let (container, token) = (order.container.clone(), self.token_of(&order));
+                let launched = self.router.launch_executor(order, token);
+                self.check_launch(container, launched);
+            }
+            Effect::UpdateExecutor(update) => {
+                if let Err(message) = self.router.update(&update) {
+                    self.tell(update.container, ContainerEvent::UpdateFailed { message });
                 }
-                _ => {
-                    let token = self.token_of(&order);
-                    self.placed.launch_executor(order, token);
-                }
-            },
-            Effect::UpdateExecutor(update) => self.update_executor(*update),
+            }
             Effect::ToExecutor { stream, event } => self.streams.push(stream, event),
             Effect::CloseExecutor { stream } => self.streams.close(stream),
             Effect::Answer(answer, result) => answer.send(result),
             Effect::Kill { container, grace } => {
                 // Whichever has it.
                 self.fetches.stop(container.clone());
-                if !self.placed.kill(&container, grace) {
-                    self.containerizer.kill(container, grace);
-                }
+                self.router.kill(container, grace);
             }
             Effect::Check(probe) => self.checker.check(probe),
-            Effect::Forget(container) => {
-                if !self.placed.forget(&container) {
-                    self.containerizer.forget(container);
-                }
-            }
+            Effect::Forget(container) => self.router.forget(container),
             // Here, not behind a queue: the launches that follow count on it. It is just renaming.
             Effect::CreateVolume { volume, mark } => {
                 changed("create", &volume, volumes::create(&self.host.work_dir, &volume, &mark));
@@ -108,28 +104,9 @@ impl Performer {
         }
     }
 
-    /// Does something with what a task's container is to be.
-    fn prepared(&self, launch: &Launch, then: impl FnOnce(LaunchSpec)) {
-        match command::launch_spec(&self.host, &self.settings, launch) {
-            Ok(spec) => then(spec),
-            Err(message) => {
-                self.tell(launch.container.clone(), ContainerEvent::LaunchFailed { message });
-            }
-        }
-    }
-
-    /// The same for an executor's.
-    fn prepared_executor(&self, order: &LaunchExecutor, then: impl FnOnce(LaunchSpec)) {
-        match launch::launch_spec(&self.host, &self.settings, order) {
-            Ok(mut spec) => {
-                let token = self.token_of(order);
-                spec.env.extend(token.map(|token| (environment::TOKEN.to_owned(), token)));
-                then(spec);
-            }
-            Err(error) => {
-                let message = error.to_string();
-                self.tell(order.container.clone(), ContainerEvent::LaunchFailed { message });
-            }
+    fn check_launch(&self, container: ContainerId, result: Result<(), String>) {
+        if let Err(message) = result {
+            self.tell(container, ContainerEvent::LaunchFailed { message });
         }
     }
 
@@ -137,27 +114,6 @@ impl Performer {
     fn token_of(&self, order: &LaunchExecutor) -> Option<String> {
         let secrets = self.secrets.as_ref().filter(|_| order.executor.kind == Kind::Custom)?;
         Some(secrets.generate(&order.executor.key.claims(&order.container)))
-    }
-
-    fn update_executor(&self, update: UpdateExecutor) {
-        let limits = limits::of_executor(&update.resources, &update.tasks, self.settings.cfs_quota);
-        let live = self.containerizer.get(&update.container);
-        if !self.placed.update(&update.container, limits) {
-            self.containerizer.resize(update.container.clone(), limits);
-        }
-        if live.is_none_or(|it| it.has_image()) {
-            // Mounts are made when a container starts.
-            if !update.before.contains(&update.resources.persistent_volumes()) {
-                let message = "its container can't be given volumes while it runs".to_owned();
-                self.tell(update.container, ContainerEvent::UpdateFailed { message });
-            }
-            return;
-        }
-        // Here, not behind a queue: the tasks that follow count on their volumes. It is just linking.
-        if let Err(error) = launch::link_volumes(&self.host.work_dir, &update) {
-            let event = ContainerEvent::UpdateFailed { message: error.to_string() };
-            self.tell(update.container, event);
-        }
     }
 
     fn tell(&self, container: ContainerId, event: ContainerEvent) {

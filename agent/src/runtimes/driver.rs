@@ -8,13 +8,13 @@ use meros_agent_core::Input;
 use meros_agent_core::effect::{Launch, LaunchExecutor};
 use meros_agent_core::input::ContainerEvent;
 use meros_plugin_api::container_runtime::{AtShutdown, ContainerLaunch, ContainerRuntime};
-use meros_proto::containers::{Limits, RuntimeKind};
+use meros_proto::containers::Limits;
 use meros_proto::ids::ContainerId;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use super::events;
+use super::{Expected, events};
 use crate::config::LaunchSettings;
 use crate::executor::container;
 use crate::host::Host;
@@ -54,7 +54,7 @@ pub(crate) struct Driver {
 impl Driver {
     /// Recovers the containers that the core expects, of those that `expected` has for each runtime, and then
     /// carries out orders until the runtime is shut down.
-    pub(crate) async fn run(mut self, expected: Arc<HashMap<RuntimeKind, Vec<ContainerId>>>) {
+    pub(crate) async fn run(mut self, expected: Arc<Expected>) {
         let expected = expected.get(&self.runtime.kind()).cloned().unwrap_or_default();
         let recovered = self.hurry.run_until_cancelled(self.recover(expected)).await;
         if recovered.is_none() {

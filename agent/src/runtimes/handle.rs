@@ -1,23 +1,18 @@
 //! The way to the runtimes beside the built-in one.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use meros_agent_core::effect::{Launch, LaunchExecutor};
-use meros_agent_core::{Agent, Input};
+use meros_agent_core::Input;
 use meros_plugin_api::container_runtime::{
     AtShutdown, ContainerRuntime, EventSink, RuntimeFactory, RuntimeHost,
 };
-use meros_proto::containers::{Limits, RuntimeKind};
-use meros_proto::ids::ContainerId;
+use meros_proto::containers::RuntimeKind;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::driver::{Driver, Order};
 use super::events;
 use crate::config::LaunchSettings;
-use crate::containerizer::Containerizer;
 use crate::error::RunError;
 use crate::host::Host;
 
@@ -91,87 +86,14 @@ impl Runtimes {
         self.0.iter().find(|entry| entry.runtime.kind() == kind)
     }
 
-    fn order(&self, kind: RuntimeKind, order: Order) {
+    pub(super) fn kinds(&self) -> impl Iterator<Item = RuntimeKind> {
+        self.0.iter().map(|entry| entry.runtime.kind())
+    }
+
+    pub(super) fn order(&self, kind: RuntimeKind, order: Order) {
         if let Some(entry) = self.entry(kind) {
             // Fails once the runtime was shut down, which the agent does last.
             let _ = entry.orders.send(order);
         }
-    }
-}
-
-/// Containers of runtimes beside the built-in one, and what the core asks of them. Only queues.
-#[derive(Debug)]
-pub(crate) struct Placed {
-    runtimes: Runtimes,
-    containers: HashMap<ContainerId, RuntimeKind>,
-}
-
-impl Placed {
-    /// Begins with the containers that `core` expects of an earlier life. Returns them, by runtime.
-    pub(crate) fn new(
-        runtimes: Runtimes,
-        core: &Agent,
-        built_in: &Containerizer,
-    ) -> (Self, HashMap<RuntimeKind, Vec<ContainerId>>) {
-        let kinds = runtimes.0.iter().map(|entry| entry.runtime.kind());
-        // An earlier agent may have run a DOCKER container without a daemon.
-        let of_runtime = |kind| {
-            core.expected_containers(kind).into_iter().filter(|it| built_in.get(it).is_none())
-        };
-        let expected: HashMap<_, Vec<_>> =
-            kinds.map(|kind| (kind, of_runtime(kind).collect())).collect();
-        let of_kind = |(kind, containers): (&RuntimeKind, &Vec<ContainerId>)| {
-            let kind = *kind;
-            containers.iter().map(move |container| (container.clone(), kind)).collect::<Vec<_>>()
-        };
-        let containers = expected.iter().flat_map(of_kind).collect();
-        (Self { runtimes, containers }, expected)
-    }
-
-    /// Whether containers of a type have a runtime beside the built-in one.
-    pub(crate) fn has(&self, kind: RuntimeKind) -> bool {
-        self.runtimes.get(kind).is_some()
-    }
-
-    /// Starts a task's container, unless it is one for the built-in runtime: then returns the launch.
-    pub(crate) fn launch(&mut self, launch: Launch) -> Option<Launch> {
-        let kind = launch.task.needs.runtime;
-        if !self.has(kind) {
-            return Some(launch);
-        }
-        self.containers.insert(launch.container.clone(), kind);
-        self.runtimes.order(kind, Order::Launch(Box::new(launch)));
-        None
-    }
-
-    /// The same for an executor. `token`: what it authenticates with.
-    pub(crate) fn launch_executor(&mut self, launch: Box<LaunchExecutor>, token: Option<String>) {
-        let kind = launch.executor.runtime;
-        self.containers.insert(launch.container.clone(), kind);
-        self.runtimes.order(kind, Order::LaunchExecutor(launch, token));
-    }
-
-    /// Changes what a container may use. `false`: it is none of theirs.
-    pub(crate) fn update(&self, container: &ContainerId, limits: Limits) -> bool {
-        let kind = self.containers.get(container);
-        kind.inspect(|kind| {
-            self.runtimes.order(**kind, Order::Update { container: container.clone(), limits });
-        })
-        .is_some()
-    }
-
-    /// Ends a container. `false`: it is none of theirs.
-    pub(crate) fn kill(&self, container: &ContainerId, grace: Duration) -> bool {
-        let kind = self.containers.get(container);
-        kind.inspect(|kind| {
-            self.runtimes.order(**kind, Order::Kill { container: container.clone(), grace });
-        })
-        .is_some()
-    }
-
-    /// A container's end is on record. `false`: it is none of theirs.
-    pub(crate) fn forget(&mut self, container: &ContainerId) -> bool {
-        let kind = self.containers.remove(container);
-        kind.inspect(|kind| self.runtimes.order(*kind, Order::Forget(container.clone()))).is_some()
     }
 }

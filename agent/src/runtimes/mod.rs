@@ -1,8 +1,8 @@
-//! Container runtimes beside the built-in one, such as the one for Docker.
+//! The agent's container runtimes: the built-in one, and others such as the one for Docker.
 //!
-//! Start at [`Runtimes`], the way to all of them. Each has a `driver`: a task that first recovers the containers
-//! of an earlier agent, and then carries out what the core asks for, in order. What a runtime reports becomes
-//! inputs of the core in `events`.
+//! Start at [`Router`], which passes each order of the core to the runtime of its container. [`Runtimes`] are the
+//! others. Each has a `driver`: a task that first recovers the containers of an earlier agent, and then carries out
+//! the orders in turn. What it reports becomes inputs of the core in `events`.
 //!
 //! Invariant: only its own driver waits for a runtime. Tasks of other runtimes start, run and end while
 //! a Docker daemon is away.
@@ -10,5 +10,7 @@
 mod driver;
 mod events;
 mod handle;
+mod router;
 
-pub(crate) use handle::{Placed, Runtimes};
+pub(crate) use handle::Runtimes;
+pub(crate) use router::{Expected, Router};

@@ -42,7 +42,7 @@ use crate::membership::Membership;
 use crate::oversubscription;
 use crate::random;
 use crate::reconfigure;
-use crate::runtimes::{Placed, Runtimes};
+use crate::runtimes::{Router, Runtimes};
 use crate::sandbox::{gc, logs, quota, volumes};
 use crate::simulate;
 use crate::work_dir;
@@ -179,9 +179,10 @@ async fn run_role(
             return Err(error);
         }
     };
-    let (placed, expected) = Placed::new(runtimes.clone(), &core, &containerizer);
     let streams = Streams::default();
     let places = (containerizer.clone(), runtimes.clone());
+    let (router, expected) =
+        Router::new((Arc::clone(&host), Arc::clone(&settings)), places.clone(), &core);
     let (checker, checker_handle) =
         Checker::new(Arc::clone(&host), Arc::clone(&settings), places, tell.clone());
     let (fetcher, fetches) = Fetcher::new(config.fetcher.clone(), work_dir.path(), tell.clone());
@@ -200,8 +201,7 @@ async fn run_role(
         host: Arc::clone(&host),
         settings,
         secrets: plugins.secret_generator.clone(),
-        containerizer: containerizer.clone(),
-        placed,
+        router,
         link: link_handle,
         fetches: fetches.clone(),
         checker: checker_handle.clone(),
