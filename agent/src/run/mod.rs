@@ -1,20 +1,21 @@
 //! The agent from start to end: what is opened, in which order, and closed in the opposite one.
 
+mod end;
+mod recovery;
+mod serving;
+mod upkeep;
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use meros_agent_core::input::Found;
-use meros_agent_core::{Agent, Input};
+use meros_agent_core::Input;
 use meros_agent_services::AgentContext;
 use meros_plugin_api::Plugins;
-use meros_plugin_api::container_runtime::{AtShutdown, RuntimeHost};
-use meros_proto::containers::RuntimeKind;
-use meros_runtime::http::browser::BrowserPolicy;
+use meros_plugin_api::container_runtime::RuntimeHost;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
-use meros_runtime::server::{self, Bound};
+use meros_runtime::server::Bound;
 use meros_runtime::work_dir::WorkDir;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -22,30 +23,23 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::api::{self, Api, ContainerAccess, ForExecutors};
+use self::end::{End, StopSignals, until_end};
+use self::serving::Listeners;
+use self::upkeep::Upkeep;
+use crate::api::{Api, ContainerAccess};
 use crate::api_containers::ApiContainers;
-use crate::background;
 use crate::config::{Config, OnShutdown, Recover};
 use crate::containerizer::{Containerizer, ContainerizerConfig, Privileges};
-use crate::describe;
 use crate::effects::{self, Performer};
 use crate::error::RunError;
-use crate::executor::socket;
 use crate::executor::streams::Streams;
 use crate::fetcher::Fetcher;
-use crate::health::{self, Checker};
-use crate::host_probes::SEE_DOCTOR;
+use crate::health::Checker;
 use crate::link::{Dialling, Link, Masters};
 use crate::log::AgentLog;
-use crate::mailbox::Mailbox;
 use crate::membership::Membership;
-use crate::oversubscription;
-use crate::random;
-use crate::reconfigure;
 use crate::runtimes::{Router, Runtimes};
-use crate::sandbox::{gc, logs, quota, volumes};
-use crate::simulate;
-use crate::work_dir;
+use crate::{background, describe, oversubscription, random, reconfigure, simulate, work_dir};
 
 /// Runs an agent, or a herd of hollow ones, until `shutdown` is cancelled, or it was asked to leave
 /// and all its tasks have ended.
@@ -79,16 +73,8 @@ async fn run_role(
         return simulate::run(config, simulation, plugins, shutdown, ready).await;
     }
     let work_dir = work_dir::take(&config.work_dir)?;
-    let (listener, bound) = server::listen(SocketAddr::new(config.ip, config.port)).await?;
     let socket = config.executor_socket.path(work_dir.path());
-    let executors = match &socket {
-        Some(path) => Some(
-            socket::listen(path, config.switch_user)
-                .await
-                .map_err(|error| RunError::Socket { path: path.clone(), error })?,
-        ),
-        None => None,
-    };
+    let (listeners, bound) = Listeners::open(&config, socket.as_deref()).await?;
     let host = Arc::new(describe::host(&config, &work_dir, bound.address).await?);
     let recovery_began = std::time::Instant::now();
     let (mut log, mut records) = AgentLog::open(&work_dir.file(work_dir::LOG))?;
@@ -108,28 +94,7 @@ async fn run_role(
     let Some(membership) = shutdown.run_until_cancelled(joining).await else { return Ok(()) };
     let membership = membership?;
 
-    let mut kinds = config.runtimes(plugins.container_runtimes.iter().map(|one| one.kind()));
-    let mut built_in_kinds = vec![RuntimeKind::Mesos];
-    if runs_images() && kinds.insert(RuntimeKind::Docker) {
-        built_in_kinds.push(RuntimeKind::Docker);
-    }
-    let core_config = meros_agent_core::Config {
-        shutdown_grace: config.shutdown_grace_of_tasks(),
-        kill_delay: config.kill_delay,
-        executor_grace: config.shutdown_grace,
-        executor_registration: config.executor_registration,
-        executor_reregistration: config.executor_reregistration,
-        resources: host.resources.clone(),
-        runtimes: kinds,
-        without_namespaces: Privileges::obstacle().map(|why| format!("{why} {SEE_DOCTOR}")),
-        ..meros_agent_core::Config::default()
-    };
-    let core = Agent::recover(core_config, random::seed(), records);
-    if let Some(made) = core.made_of_too_little().filter(|_| !cleans_up) {
-        return Err(RunError::TooLittle { made: made.clone(), given: host.resources.clone() });
-    }
-    volumes::settle(work_dir.path(), &core.volumes(), core.destroyed_volumes())
-        .map_err(RunError::Volumes)?;
+    let (core, built_in_kinds) = recovery::core(&config, &plugins, &host, records)?;
 
     let file = work_dir.file(work_dir::MASTERS);
     let masters = match membership.identities().borrow().is_some() {
@@ -222,23 +187,8 @@ async fn run_role(
     };
     let inbox = runner.inbox();
     tokio::spawn(effects::follow_room(room, inbox.clone()));
-    // The inbox is open: it was made a moment ago.
-    let found = health::end_old_commands(&containerizer, found);
-    let addresses: Vec<_> =
-        found.iter().filter_map(|it| effects::connected(&containerizer, it.container())).collect();
-    // Containers of other runtimes are reported once their daemon answers, which isn't waited for.
-    let others = expected.values().flatten().map(|container| (container.clone(), Found::Unknown));
-    let found = found.into_iter().map(effects::found_of).chain(others).collect();
-    let capabilities = built_in_kinds.into_iter().map(|runtime| Input::Capabilities {
-        runtime,
-        capabilities: Privileges::get().capabilities(),
-    });
-    // Addresses first: the start reports tasks that began meanwhile.
-    for input in addresses
-        .into_iter()
-        .chain([Input::Start { boot_id: host.boot_id.clone(), found }])
-        .chain(capabilities)
-    {
+    for input in recovery::first_inputs(&host, &containerizer, found, &expected, built_in_kinds) {
+        // The inbox is open: it was made a moment ago.
         let _ = inbox.send(input).await;
     }
     let expected = Arc::new(expected);
@@ -246,13 +196,12 @@ async fn run_role(
         tokio::spawn(driver.run(Arc::clone(&expected)));
     }
 
-    let (link_done, api_done) = (CancellationToken::new(), CancellationToken::new());
+    let link_done = CancellationToken::new();
     if cleans_up {
         link_done.cancel();
         let keeps_id = config.recover == Recover::Stop;
         let _ = inbox.send(if keeps_id { Input::StopForHost } else { Input::CleanUp }).await;
     }
-    let background_done = CancellationToken::new();
     let observer = tokio::spawn(effects::observe(
         events,
         told,
@@ -260,30 +209,13 @@ async fn run_role(
         checker_handle,
         inbox.clone(),
     ));
-    let checker = tokio::spawn(checker.run(background_done.clone()));
-    let fetcher = tokio::spawn(fetcher.run(background_done.clone()));
-    let (sandboxes, mailbox) = (work_dir.path().to_owned(), Mailbox::from(inbox.clone()));
-    let gc_metrics = Arc::default();
-    let gc = gc::run(
-        config.gc.clone(),
-        Arc::clone(&gc_metrics),
-        sandboxes.clone(),
-        mailbox.clone(),
-        background_done.clone(),
-    );
-    let gc = tokio::spawn(gc);
-    let rotation = logs::run(
-        config.task_logs.clone(),
-        config.quota.interval,
-        sandboxes.clone(),
-        mailbox.clone(),
-    );
-    tokio::spawn(background_done.clone().run_until_cancelled_owned(rotation));
-    let quota = quota::run(config.quota.clone(), sandboxes, mailbox, background_done.clone());
-    let quota = tokio::spawn(quota);
-    let lender = config.oversubscription.clone();
-    let lender =
-        tokio::spawn(oversubscription::run(lender, inbox.clone(), background_done.clone()));
+    let mut upkeep = Upkeep::default();
+    upkeep.spawn("health checks", |done| checker.run(done));
+    upkeep.spawn("fetcher", |done| fetcher.run(done));
+    upkeep.spawn("oversubscription", |done| {
+        oversubscription::run(config.oversubscription.clone(), inbox.clone(), done)
+    });
+    let gc_metrics = upkeep.tend_sandboxes(&config, work_dir.path(), &inbox.clone().into());
     let link = tokio::spawn(link.run(inbox.clone(), link_done.clone()));
     let api = Api::new(Arc::clone(&host), inbox.clone(), plugins)
         .hearing_over(streams.clone())
@@ -292,17 +224,7 @@ async fn run_role(
         .accessing(access)
         .reporting(gc_metrics, recovery_began.elapsed())
         .fetching(fetches);
-    let api = Arc::new(api);
-    let executors = executors.map(|listener| {
-        tokio::spawn(api::serve(
-            ForExecutors(Arc::clone(&api)),
-            listener,
-            BrowserPolicy::default(),
-            api_done.clone(),
-        ))
-    });
-    let browsers = BrowserPolicy::new(bound.address.ip(), &host.hostname);
-    let api = tokio::spawn(api::serve(api, listener, browsers, api_done.clone()));
+    let serving = listeners.serve(api, &host.hostname);
     info!(address = %bound.address, announced = %host.address, resources = %host.resources, "agent started");
     // Fails when the caller isn't interested.
     let _ = ready.send(bound);
@@ -313,7 +235,7 @@ async fn run_role(
 
     let signals =
         StopSignals { keep: config.on_shutdown == OnShutdown::Keep, shutdown, leave: config.leave };
-    let end = serve(&mut runner, &mut has_stopped, signals).await;
+    let end = until_end(&mut runner, &mut has_stopped, signals).await;
     renewing.abort();
     link_done.cancel();
     background::joined("link", link.await);
@@ -323,12 +245,7 @@ async fn run_role(
         // What waits in the inbox is recorded and carried out before the launcher is let go of.
         End::Kept | End::Stopped(_) => runner.stop().await.map_err(RunError::of_write),
     };
-    background_done.cancel();
-    background::joined("health checks", checker.await);
-    background::joined("fetcher", fetcher.await);
-    background::joined("old sandboxes", gc.await);
-    background::joined("disk quotas", quota.await);
-    background::joined("oversubscription", lender.await);
+    upkeep.stop().await;
     runtimes.shut_down(end.containers()).await;
     match end {
         End::Stopped(_) => containerizer.stop().await,
@@ -340,11 +257,7 @@ async fn run_role(
     }
     background::joined("observer", observer.await);
     streams.close_all();
-    api_done.cancel();
-    background::joined("api", api.await);
-    if let Some(executors) = executors {
-        background::joined("executors' socket", executors.await);
-    }
+    serving.stop().await;
     drop(work_dir);
     match end {
         End::Stopped(outcome) => outcome.and(written),
@@ -353,61 +266,6 @@ async fn run_role(
             info!("agent stopped; its tasks run on for the recovery timeout");
             written
         }
-    }
-}
-
-/// How the agent can be asked to stop while it runs.
-struct StopSignals {
-    /// Whether a shutdown leaves the tasks as they are.
-    keep: bool,
-    shutdown: CancellationToken,
-    leave: CancellationToken,
-}
-
-/// How an agent's run is over.
-enum End {
-    /// All tasks have ended.
-    Stopped(Result<(), RunError>),
-    /// The tasks are to be left as they are.
-    Kept,
-    /// The core has ended, and nothing more is decided or recorded.
-    Failed(RunError),
-}
-
-impl End {
-    /// What becomes of the containers of runtimes that don't need the agent.
-    fn containers(&self) -> AtShutdown {
-        match self {
-            // They have ended; what a runtime keeps of them is not needed any more.
-            Self::Stopped(Ok(())) => AtShutdown::End(Duration::ZERO),
-            Self::Stopped(Err(_)) | Self::Kept | Self::Failed(_) => AtShutdown::Keep,
-        }
-    }
-}
-
-/// Waits for the end. An agent that leaves can still be shut down at once: what it asked its tasks is
-/// on record, and the next one goes on asking.
-async fn serve(
-    runner: &mut Runner<Input>,
-    has_stopped: &mut oneshot::Receiver<Result<(), String>>,
-    signals: StopSignals,
-) -> End {
-    let inbox = runner.inbox();
-    let mut leaving = false;
-    loop {
-        tokio::select! {
-            ended = runner.ended() => return End::Failed(RunError::of_ended_core(ended)),
-            outcome = &mut *has_stopped => return match outcome {
-                Ok(outcome) => End::Stopped(outcome.map_err(RunError::Ended)),
-                // The gate went without a word: `ended` has the reason, and lost the race.
-                Err(_) => End::Failed(RunError::of_ended_core(runner.ended().await)),
-            },
-            () = signals.shutdown.cancelled(), if signals.keep => return End::Kept,
-            () = signals.shutdown.cancelled(), if !signals.keep && !leaving => leaving = true,
-            () = signals.leave.cancelled(), if !leaving => leaving = true,
-        }
-        // Refused only when the core has stopped already, which is what is waited for.
-        let _ = inbox.send(Input::Stop).await;
     }
 }
 

@@ -1,0 +1,72 @@
+//! Makes the core from its records, and tells it what an earlier agent left.
+
+use meros_agent_core::input::Found;
+use meros_agent_core::record::Record;
+use meros_agent_core::{Agent, Input};
+use meros_plugin_api::Plugins;
+use meros_proto::containers::RuntimeKind;
+
+use super::runs_images;
+use crate::config::{Config, Recover};
+use crate::containerizer::{self, Containerizer, Privileges};
+use crate::error::RunError;
+use crate::host::Host;
+use crate::host_probes::SEE_DOCTOR;
+use crate::runtimes::Expected;
+use crate::sandbox::volumes;
+use crate::{effects, health, random};
+
+/// Also returns the types of containers that the built-in runtime takes.
+pub(super) fn core(
+    config: &Config,
+    plugins: &Plugins,
+    host: &Host,
+    records: Vec<Record>,
+) -> Result<(Agent, Vec<RuntimeKind>), RunError> {
+    let mut kinds = config.runtimes(plugins.container_runtimes.iter().map(|one| one.kind()));
+    let mut built_in_kinds = vec![RuntimeKind::Mesos];
+    if runs_images() && kinds.insert(RuntimeKind::Docker) {
+        built_in_kinds.push(RuntimeKind::Docker);
+    }
+    let core_config = meros_agent_core::Config {
+        shutdown_grace: config.shutdown_grace_of_tasks(),
+        kill_delay: config.kill_delay,
+        executor_grace: config.shutdown_grace,
+        executor_registration: config.executor_registration,
+        executor_reregistration: config.executor_reregistration,
+        resources: host.resources.clone(),
+        runtimes: kinds,
+        without_namespaces: Privileges::obstacle().map(|why| format!("{why} {SEE_DOCTOR}")),
+        ..meros_agent_core::Config::default()
+    };
+    let core = Agent::recover(core_config, random::seed(), records);
+    if let Some(made) = core.made_of_too_little().filter(|_| config.recover == Recover::Reconnect) {
+        return Err(RunError::TooLittle { made: made.clone(), given: host.resources.clone() });
+    }
+    volumes::settle(&host.work_dir, &core.volumes(), core.destroyed_volumes())
+        .map_err(RunError::Volumes)?;
+    Ok((core, built_in_kinds))
+}
+
+/// `found` are the containers of the built-in runtime, and `expected` those of the others.
+pub(super) fn first_inputs(
+    host: &Host,
+    containerizer: &Containerizer,
+    found: Vec<containerizer::Found>,
+    expected: &Expected,
+    built_in_kinds: Vec<RuntimeKind>,
+) -> Vec<Input> {
+    let found = health::end_old_commands(containerizer, found);
+    let addresses: Vec<_> =
+        found.iter().filter_map(|it| effects::connected(containerizer, it.container())).collect();
+    // Containers of other runtimes are reported once their daemon answers, which isn't waited for.
+    let others = expected.values().flatten().map(|container| (container.clone(), Found::Unknown));
+    let found = found.into_iter().map(effects::found_of).chain(others).collect();
+    let capabilities = built_in_kinds.into_iter().map(|runtime| Input::Capabilities {
+        runtime,
+        capabilities: Privileges::get().capabilities(),
+    });
+    // Addresses first: the start reports tasks that began meanwhile.
+    let start = Input::Start { boot_id: host.boot_id.clone(), found };
+    addresses.into_iter().chain([start]).chain(capabilities).collect()
+}

@@ -1,0 +1,54 @@
+//! Serves the agent's API on its port, and the executors' part of it on their socket.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+
+use meros_runtime::http::browser::BrowserPolicy;
+use meros_runtime::server::{self, Bound};
+use tokio::net::{TcpListener, UnixListener};
+
+use super::upkeep::Upkeep;
+use crate::api::{self, Api, ForExecutors};
+use crate::config::Config;
+use crate::error::RunError;
+use crate::executor::socket;
+
+/// Opened first, so that a taken port stops the agent before it changes anything.
+pub(super) struct Listeners {
+    ip: IpAddr,
+    port: TcpListener,
+    executors: Option<UnixListener>,
+}
+
+impl Listeners {
+    pub(super) async fn open(
+        config: &Config,
+        socket: Option<&Path>,
+    ) -> Result<(Self, Bound), RunError> {
+        let (port, bound) = server::listen(SocketAddr::new(config.ip, config.port)).await?;
+        let executors = match socket {
+            Some(path) => Some(
+                socket::listen(path, config.switch_user)
+                    .await
+                    .map_err(|error| RunError::Socket { path: path.to_owned(), error })?,
+            ),
+            None => None,
+        };
+        Ok((Self { ip: bound.address.ip(), port, executors }, bound))
+    }
+
+    /// Serves until the result is stopped.
+    pub(super) fn serve(self, api: Api, hostname: &str) -> Upkeep {
+        let (api, mut serving) = (Arc::new(api), Upkeep::default());
+        if let Some(listener) = self.executors {
+            let api = ForExecutors(Arc::clone(&api));
+            serving.spawn("executors' socket", |done| {
+                api::serve(api, listener, BrowserPolicy::default(), done)
+            });
+        }
+        let browsers = BrowserPolicy::new(self.ip, hostname);
+        serving.spawn("api", |done| api::serve(api, self.port, browsers, done));
+        serving
+    }
+}
