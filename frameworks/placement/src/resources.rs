@@ -59,6 +59,47 @@ impl ResourceNeeds {
         }
     }
 
+    /// All that [`ResourceNeeds::take`] would miss in `free`.
+    pub fn shortages(&self, free: &Resources) -> Vec<Shortage> {
+        // Which ports are drawn doesn't change whether there are enough.
+        self.take(free, &mut rand::SeedableRng::seed_from_u64(0)).err().unwrap_or_default()
+    }
+
+    /// A quick check that leaves ports out: whether `resources` have enough of each scalar.
+    pub fn could_fit(&self, resources: &Resources) -> bool {
+        self.has_scalars(resources, |role| self.roles.contains(role))
+    }
+
+    /// The same for an agent's total, of which anything unreserved may have been reserved since.
+    pub fn could_ever_fit(&self, total: &Resources) -> bool {
+        self.has_scalars(total, |role| role == "*" || self.roles.contains(role))
+    }
+
+    fn has_scalars(&self, resources: &Resources, accepts: impl Fn(&str) -> bool) -> bool {
+        self.scalars.iter().all(|(name, amount)| {
+            let named = resources.iter().filter(|it| it.name() == name && is_usable(it));
+            let usable = named.filter(|it| accepts(role_of(it)));
+            usable.filter_map(Resource::as_scalar).fold(*amount, Scalar::saturating_sub).is_zero()
+        })
+    }
+
+    /// What is needed in addition to these amounts and ports. `None`: nothing.
+    pub fn beyond(mut self, scalars: &[(Name, Scalar)], ports: &[u16]) -> Option<Self> {
+        self.scalars.retain_mut(|(name, amount)| {
+            let held = scalars.iter().find(|(other, _)| other == name);
+            *amount = amount.saturating_sub(held.map_or(Scalar::ZERO, |(_, held)| *held));
+            !amount.is_zero()
+        });
+        let is_spare = |port: &&u16| !self.ports.contains(&HostPort::Fixed(**port));
+        let mut spare = ports.iter().filter(is_spare).collect::<BTreeSet<_>>();
+        self.ports.retain(|port| match port {
+            HostPort::None => false,
+            HostPort::Any => spare.pop_first().is_none(),
+            HostPort::Fixed(port) => !ports.contains(port),
+        });
+        (!self.scalars.is_empty() || !self.ports.is_empty()).then_some(self)
+    }
+
     fn take_of(
         &self,
         usable: &Resources,
