@@ -81,7 +81,8 @@ impl Core for Marathon {
 impl Marathon {
     fn act_on(&mut self, now: Now, timer: Timer, out: &mut Out) {
         match timer {
-            Timer::DelayOver(app) | Timer::ShareHosts(app) => self.delay_over(&app),
+            Timer::DelayOver(app) | Timer::ShareHosts(app) => self.request_offers(&app),
+            Timer::Survey(app, version) => self.survey_due(now, app, version),
             Timer::DelayForgotten(app) => self.forget_delay(&app),
             Timer::HealthCheck(instance, at) => self.health_check_due(now, &instance, at, out),
             Timer::Readiness(instance, at) => self.readiness_due(now, &instance, at, out),

@@ -25,5 +25,7 @@ impl Marathon {
         }
     }
 
-    fn agents_changed(&mut self, _now: Now, _changed: &[AgentId], _out: &mut Out) {}
+    fn agents_changed(&mut self, now: Now, changed: &[AgentId], out: &mut Out) {
+        self.review_agents(now, changed, out);
+    }
 }

@@ -24,7 +24,8 @@ use crate::instances::kill::Kills;
 use crate::instances::registry::Registry;
 use crate::launch_queue::LaunchQueue;
 use crate::offers::Offer;
-use crate::offers::global::Vacancies;
+use crate::offers::placer::Placer;
+use crate::offers::vacancies::Vacancies;
 use crate::output::Effect;
 use crate::path_id::PathId;
 use crate::records::Record;
@@ -51,6 +52,7 @@ pub struct Marathon {
     pub(crate) kills: Kills,
     pub(crate) releases: Releases,
     pub(crate) vacancies: Vacancies,
+    pub(crate) placer: Placer,
     pub(crate) probes: Probes,
     pub(crate) announced: Announced,
     pub(crate) reported: Reported,
@@ -99,6 +101,7 @@ impl Marathon {
             kills: Kills::default(),
             releases: Releases::default(),
             vacancies: Vacancies::default(),
+            placer: Placer::default(),
             root_history: Arc::default(),
             probes: Probes::default(),
             announced: Announced::default(),
@@ -196,5 +199,6 @@ impl Marathon {
         }
         self.forget_delay(app);
         self.queue.forget(app);
+        self.placer.forget(app);
     }
 }

@@ -7,6 +7,7 @@ use meros_proto::ids::TaskId;
 
 use crate::instances::InstanceId;
 use crate::path_id::PathId;
+use crate::version::Version;
 
 /// An action that is due at a later time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +34,8 @@ pub(crate) enum Timer {
     Review(PathId),
     /// A global app stops waiting for an agent.
     Vacancy(PathId),
+    /// The instances of a version of an app stop waiting for better agents.
+    Survey(PathId, Version),
     /// A new reservation should have been offered by now.
     ReservationOverdue(InstanceId),
     /// All tasks are compared with what the master knows.

@@ -14,6 +14,7 @@ use crate::timers::Timer;
 
 mod demand;
 
+pub(crate) use demand::Change;
 use demand::Demand;
 
 /// How long the master may take to send all updates that were pending when the subscription began.
@@ -72,6 +73,7 @@ impl Marathon {
     ) {
         self.connection.master = Some(master.clone());
         self.connection.up_since = Some(now.mono);
+        self.placer.forget_offers();
         if self.connection.framework.as_ref() != Some(&framework) {
             out.persist(Record::Framework(framework.clone()));
             self.connection.framework = Some(framework.clone());
@@ -96,6 +98,7 @@ impl Marathon {
     /// The connection is gone, and with it all offers.
     pub(crate) fn disconnected(&mut self, now: Now, out: &mut Out) {
         self.offers.clear();
+        self.placer.forget_offers();
         if self.connection.master.take().is_some() {
             self.publish(now, EventKind::SchedulerDisconnected, out);
         }
@@ -106,6 +109,7 @@ impl Marathon {
     pub(crate) fn reconcile(&mut self, now: Now, out: &mut Out) {
         self.timers.set(Timer::Reconcile, now.mono + self.config.reconcile_every);
         self.expire_releases(now, out);
+        self.expire_rooms(now);
         if !self.connection.is_up() {
             return;
         }

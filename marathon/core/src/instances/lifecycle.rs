@@ -200,12 +200,14 @@ impl Marathon {
         // Another has taken its place already.
         let was_replaced = instance.condition() == Condition::UnreachableInactive;
         if instance.spec.global {
-            self.vacate(now, &instance.spec, &task.agent.id);
+            self.vacate(now, &instance.spec, &task.agent);
         }
         // The operator says that the agent won't return, so another instance starts without the data.
         let has_lost_data = instance
             .reservation
-            .take_if(|_| update.state == TaskState::TaskGoneByOperator)
+            .take_if(|it| {
+                update.state == TaskState::TaskGoneByOperator || self.is_gone(&it.agent.id)
+            })
             .is_some();
         if let Some(reservation) = &mut instance.reservation {
             // A master offers volumes before their agent confirms them. They may be lost with the launch.
@@ -256,13 +258,13 @@ impl Marathon {
         let is_own_fault = was_unhealthy
             || matches!(condition, Condition::Failed | Condition::Error | Condition::Finished);
         if is_own_fault && instance.goal == Goal::Running {
+            self.placer.note_failure(now, instance);
             self.deployments.note_failure(instance);
         }
         if drained {
             self.forget_delay(instance.id.app());
         } else if condition.backs_off() {
-            let launched = instance.task.as_ref().map_or(now.wall, |task| task.staged_at);
-            self.launch_failed(now, launched, &instance.spec);
+            self.launch_failed(now, instance);
         } else if matches!(condition, Condition::Staging | Condition::Starting | Condition::Running)
         {
             self.launch_went_on(now, &instance.spec);

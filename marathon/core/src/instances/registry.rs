@@ -19,14 +19,22 @@ use crate::view::InstancesOfApp;
 /// Instances that wait for an offer, by the version of their app.
 pub(crate) type Waiting = BTreeMap<Version, BTreeSet<InstanceId>>;
 
+/// The instances on one agent.
+#[derive(Debug, Default)]
+struct Placed {
+    by_version: BTreeMap<(PathId, Version), Vec<InstanceId>>,
+    count: usize,
+}
+
 /// All instances.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
     by_app: Arc<BTreeMap<PathId, InstancesOfApp>>,
     tallies: BTreeMap<PathId, BTreeMap<Version, Tally>>,
     waiting: BTreeMap<PathId, Waiting>,
-    /// The number of instances on each agent, by app and version.
-    placed: BTreeMap<AgentId, BTreeMap<(PathId, Version), usize>>,
+    placed: BTreeMap<AgentId, Placed>,
+    /// Apps of which an instance has changed its agent, version or goal, or begun or ceased to wait.
+    moved: BTreeSet<PathId>,
     /// Instances whose readiness is reported, and may have changed.
     touched: BTreeSet<InstanceId>,
 }
@@ -87,14 +95,32 @@ impl Registry {
 
     /// The number of an app's instances on an agent, from a version on.
     pub(crate) fn on_agent(&self, agent: &AgentId, app: &PathId, from: Version) -> usize {
-        let later =
-            self.placed.get(agent).into_iter().flat_map(|all| all.range((app.clone(), from)..));
-        later.take_while(|((other, _), _)| other == app).map(|(_, count)| count).sum()
+        self.placed_on(agent, app, from).map(Vec::len).sum()
+    }
+
+    /// The instances of an app on an agent.
+    pub(crate) fn of_agent(
+        &self,
+        agent: &AgentId,
+        app: &PathId,
+    ) -> impl Iterator<Item = &Arc<Instance>> {
+        self.placed_on(agent, app, Version::default()).flatten().filter_map(|id| self.get(id))
+    }
+
+    /// All instances on an agent.
+    pub(crate) fn all_of_agent(&self, agent: &AgentId) -> impl Iterator<Item = &Arc<Instance>> {
+        let ids = self.placed.get(agent).into_iter().flat_map(|placed| placed.by_version.values());
+        ids.flatten().filter_map(|id| self.get(id))
     }
 
     /// The number of all instances on an agent.
     pub(crate) fn load(&self, agent: &AgentId) -> usize {
-        self.placed.get(agent).map_or(0, |all| all.values().sum())
+        self.placed.get(agent).map_or(0, |placed| placed.count)
+    }
+
+    /// The apps whose placement has changed since the last call.
+    pub(crate) fn take_moved(&mut self) -> BTreeSet<PathId> {
+        std::mem::take(&mut self.moved)
     }
 
     /// The instances whose readiness may have changed since the last call, also removed ones.
@@ -161,14 +187,9 @@ impl Registry {
         if let Some(after) = &after {
             let of_app = self.tallies.entry(app.clone()).or_default();
             *of_app.entry(after.version).or_default() += after.tally;
-            if let Some(agent) = &after.agent {
-                *self
-                    .placed
-                    .entry(agent.clone())
-                    .or_default()
-                    .entry((app.clone(), after.version))
-                    .or_default() += 1;
-            }
+        }
+        if before.as_ref().map(IndexEntry::place) != after.as_ref().map(IndexEntry::place) {
+            self.relocate(before.as_ref(), after.as_ref(), id);
         }
         let place =
             |traits: Option<IndexEntry>| traits.filter(|traits| traits.waits).map(|t| t.version);
@@ -185,16 +206,47 @@ impl Registry {
         }
     }
 
-    fn uncount(&mut self, app: &PathId, traits: &IndexEntry) {
-        if let Some(agent) = &traits.agent
-            && let Some(all) = self.placed.get_mut(agent)
+    fn placed_on(
+        &self,
+        agent: &AgentId,
+        app: &PathId,
+        from: Version,
+    ) -> impl Iterator<Item = &Vec<InstanceId>> {
+        let placed = self.placed.get(agent).into_iter();
+        let later = placed.flat_map(move |placed| placed.by_version.range((app.clone(), from)..));
+        later.take_while(move |((other, _), _)| other == app).map(|(_, ids)| ids)
+    }
+
+    fn relocate(
+        &mut self,
+        before: Option<&IndexEntry>,
+        after: Option<&IndexEntry>,
+        id: &InstanceId,
+    ) {
+        let app = id.app();
+        if !self.moved.contains(app) {
+            self.moved.insert(app.clone());
+        }
+        if let Some(IndexEntry { agent: Some(agent), version, .. }) = before
+            && let Some(placed) = self.placed.get_mut(agent)
+            && let Some((key, mut ids)) = placed.by_version.remove_entry(&(app.clone(), *version))
         {
-            if let Some((key, count @ 2..)) = all.remove_entry(&(app.clone(), traits.version)) {
-                all.insert(key, count - 1);
-            } else if all.is_empty() {
+            ids.retain(|other| other != id);
+            placed.count -= 1;
+            if !ids.is_empty() {
+                placed.by_version.insert(key, ids);
+            } else if placed.count == 0 {
                 self.placed.remove(agent);
             }
         }
+        if let Some(IndexEntry { agent: Some(agent), version, .. }) = after {
+            let placed = self.placed.entry(agent.clone()).or_default();
+            placed.by_version.entry((app.clone(), *version)).or_default().push(id.clone());
+            placed.count += 1;
+        }
+    }
+
+    fn uncount(&mut self, app: &PathId, traits: &IndexEntry) {
         let Some(of_app) = self.tallies.get_mut(app) else { return };
         let Some(tally) = of_app.get_mut(&traits.version) else { return };
         *tally -= traits.tally;
@@ -233,6 +285,11 @@ struct IndexEntry {
 }
 
 impl IndexEntry {
+    /// What placement depends on.
+    fn place(&self) -> (Option<&AgentId>, Version, bool, usize, usize) {
+        (self.agent.as_ref(), self.version, self.waits, self.tally.wanted, self.tally.parked)
+    }
+
     fn of(instance: &Instance) -> Self {
         Self {
             version: instance.spec.version,

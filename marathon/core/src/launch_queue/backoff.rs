@@ -3,9 +3,10 @@
 //! Kept per app and configuration: scaling keeps a delay, a changed definition starts without. Not
 //! on record: a restart of Marathon starts without.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use meros_proto::ids::AgentId;
 use meros_proto::time::{Mono, Now, Timestamp};
 
 use crate::apps::RunSpec;
@@ -44,20 +45,7 @@ impl Delays {
     /// Notes that a task failed that was `launched` then: the first pause, or a longer one.
     /// Instances that fail together count as one failure.
     pub(crate) fn failed(&mut self, now: Now, launched: Timestamp, spec: &RunSpec) -> Times {
-        let config = spec.version_info.last_config_change;
-        let backoff = &spec.backoff;
-        let mut grew = now.wall;
-        let length = match self.find(spec) {
-            None => backoff.initial,
-            Some(delay) if launched < delay.grew => {
-                grew = delay.grew;
-                delay.length
-            }
-            // A product beyond all durations is beyond the longest pause, too.
-            Some(delay) => Duration::try_from_secs_f64(delay.length.as_secs_f64() * backoff.factor)
-                .unwrap_or(backoff.max),
-        };
-        let delay = Delay { config, length: length.min(backoff.max), since: now.mono, grew };
+        let delay = Delay::after(self.find(spec), now, launched, spec);
         let mut times = delay.times(spec);
         // The next task can only prove itself after the pause.
         times.forgotten = times.forgotten + delay.length;
@@ -96,7 +84,75 @@ impl Delays {
     }
 }
 
+/// The back-offs of a global app, which has one for each agent.
+#[derive(Debug, Default)]
+pub(crate) struct AgentDelays {
+    of: BTreeMap<AgentId, Delay>,
+    /// The ends that [`AgentDelays::take_ended`] hasn't reported.
+    ends: BTreeSet<Mono>,
+}
+
+impl AgentDelays {
+    /// Notes that a task failed on `agent` that was `launched` then.
+    pub(crate) fn failed(
+        &mut self,
+        now: Now,
+        launched: Timestamp,
+        spec: &RunSpec,
+        agent: &AgentId,
+    ) {
+        let is_recent = |delay: &&Delay| now.wall <= launched + spec.backoff.max.max(delay.length);
+        let delay = Delay::after(self.find(agent, spec).filter(is_recent), now, launched, spec);
+        self.ends.insert(delay.since + delay.length);
+        self.of.insert(agent.clone(), delay);
+    }
+
+    /// Until when launches of `spec` on `agent` wait, or waited.
+    pub(crate) fn end(&self, agent: &AgentId, spec: &RunSpec) -> Option<Mono> {
+        self.find(agent, spec).map(|delay| delay.since + delay.length)
+    }
+
+    pub(crate) fn next_end(&self) -> Option<Mono> {
+        self.ends.first().copied()
+    }
+
+    /// Whether a back-off has ended since the last call.
+    pub(crate) fn take_ended(&mut self, now: Mono) -> bool {
+        self.ends.extract_if(..=now, |_| true).count() > 0
+    }
+
+    pub(crate) fn forget(&mut self, agent: &AgentId) {
+        self.of.remove(agent);
+    }
+
+    /// Returns whether there were any.
+    pub(crate) fn clear(&mut self) -> bool {
+        !std::mem::take(self).of.is_empty()
+    }
+
+    fn find(&self, agent: &AgentId, spec: &RunSpec) -> Option<&Delay> {
+        self.of.get(agent).filter(|delay| delay.config == spec.version_info.last_config_change)
+    }
+}
+
 impl Delay {
+    /// The delay after a failure: the first, or a longer one than `before`.
+    fn after(before: Option<&Self>, now: Now, launched: Timestamp, spec: &RunSpec) -> Self {
+        let backoff = &spec.backoff;
+        let (length, grew) = match before {
+            None => (backoff.initial, now.wall),
+            Some(delay) if launched < delay.grew => (delay.length, delay.grew),
+            Some(delay) => {
+                let longer =
+                    Duration::try_from_secs_f64(delay.length.as_secs_f64() * backoff.factor);
+                // A product beyond all durations is beyond the longest pause, too.
+                (longer.unwrap_or(backoff.max), now.wall)
+            }
+        };
+        let config = spec.version_info.last_config_change;
+        Self { config, length: length.min(backoff.max), since: now.mono, grew }
+    }
+
     fn times(&self, spec: &RunSpec) -> Times {
         // A task that lives longer than the longest pause is not one that fails to start.
         let lives = spec.backoff.max.max(self.length) + Duration::from_millis(1);

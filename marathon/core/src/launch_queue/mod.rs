@@ -5,10 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use meros_proto::time::{Now, Timestamp};
 
 use crate::apps::RunSpec;
+use crate::instances::Instance;
+use crate::offers::blockers::Blocker;
 use crate::offers::explain::OfferStats;
 use crate::output::ChangeError;
 use crate::path_id::PathId;
@@ -35,6 +38,8 @@ pub struct QueueItem {
     pub since: Timestamp,
     /// What became of the offers since then.
     pub stats: Arc<OfferStats>,
+    /// What else keeps instances from starting.
+    pub blockers: Vec<Blocker>,
 }
 
 impl Marathon {
@@ -66,10 +71,12 @@ impl Marathon {
         let item = |(id, count)| {
             let app = self.root.apps.get(id).or_else(|| self.waiting_specs(id).next())?;
             let (since, stats) = self.queue.stats(id).unwrap_or((now.wall, Arc::default()));
+            let blockers = self.blockers(now, app);
             Some(QueueItem {
                 app: Arc::clone(app),
                 count,
-                delay: self.queue.delays().left(now, app),
+                delay: self.queue.delays().left(now, app).or_else(|| first_backoff(now, &blockers)),
+                blockers,
                 since,
                 stats,
             })
@@ -98,7 +105,16 @@ impl Marathon {
     }
 
     /// A launch of an app failed, or ended too soon.
-    pub(crate) fn launch_failed(&mut self, now: Now, launched: Timestamp, spec: &RunSpec) {
+    pub(crate) fn launch_failed(&mut self, now: Now, instance: &Instance) {
+        let spec = &instance.spec;
+        let launched = instance.task.as_ref().map_or(now.wall, |task| task.staged_at);
+        if spec.global {
+            if let Some((delays, agent)) = self.vacancies.delays_mut(&spec.id).zip(instance.agent())
+            {
+                delays.failed(now, launched, spec, &agent.id);
+            }
+            return;
+        }
         let times = self.queue.delays_mut().failed(now, launched, spec);
         self.set_delay_timers(&spec.id, times);
     }
@@ -116,9 +132,9 @@ impl Marathon {
         self.timers.set(Timer::DelayForgotten(app.clone()), times.forgotten);
     }
 
-    /// Launches of an app may go on.
-    pub(crate) fn delay_over(&mut self, app: &PathId) {
-        self.connection.demand.touch(app);
+    /// Has all offers made again and compared with an app, if something of it waits.
+    pub(crate) fn request_offers(&mut self, app: &PathId) {
+        self.connection.demand.wake(app);
         for role in self.waiting_specs(app).map(|spec| spec.role.clone()).collect::<Vec<_>>() {
             self.connection.demand.refresh(role);
         }
@@ -128,8 +144,9 @@ impl Marathon {
     pub(crate) fn forget_delay(&mut self, app: &PathId) {
         self.timers.cancel(&Timer::DelayOver(app.clone()));
         self.timers.cancel(&Timer::DelayForgotten(app.clone()));
-        if self.queue.delays_mut().forget(app) {
-            self.delay_over(app);
+        let of_agents = self.vacancies.delays_mut(app).is_some_and(backoff::AgentDelays::clear);
+        if self.queue.delays_mut().forget(app) || of_agents {
+            self.request_offers(app);
         }
     }
 
@@ -146,4 +163,15 @@ impl Marathon {
             self.connection.demand.refresh_all();
         }
     }
+}
+
+/// The delay of a global app is that of the agent which is tried next.
+fn first_backoff(now: Now, blockers: &[Blocker]) -> Option<DelayLeft> {
+    let ends = blockers.iter().filter_map(|blocker| match blocker {
+        Blocker::Backoff(_, until) => Some(*until),
+        _ => None,
+    });
+    let until = ends.min()?;
+    let length = Duration::from_nanos(until.as_nanos().saturating_sub(now.wall.as_nanos()));
+    Some(DelayLeft { until, length })
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_placement::Rules;
+use meros_proto::ids::AgentId;
 use meros_proto::time::{Mono, Timestamp};
 
 use super::backoff::Delays;
@@ -49,18 +50,22 @@ impl LaunchQueue {
 
     /// The constraints of an app. Read once for each of its versions: patterns are costly.
     pub(crate) fn rules_of(&mut self, spec: &RunSpec) -> Arc<Rules> {
+        if self.rules.get(&spec.id).is_none_or(|(version, _)| *version != spec.version) {
+            self.rules.insert(spec.id.clone(), (spec.version, self.known_rules_of(spec)));
+        }
+        self.known_rules_of(spec)
+    }
+
+    /// The same, without keeping them.
+    pub(crate) fn known_rules_of(&self, spec: &RunSpec) -> Arc<Rules> {
         match self.rules.get(&spec.id) {
             Some((version, rules)) if *version == spec.version => Arc::clone(rules),
-            _ => {
-                let rules = Arc::new(Rules::of(&spec.constraints));
-                self.rules.insert(spec.id.clone(), (spec.version, Arc::clone(&rules)));
-                rules
-            }
+            _ => Arc::new(Rules::of(&spec.constraints)),
         }
     }
 
     /// An app begins to wait.
-    pub(super) fn begin(&mut self, app: &PathId, now: Timestamp) {
+    pub(crate) fn begin(&mut self, app: &PathId, now: Timestamp) {
         self.stats.insert(app.clone(), (now, Arc::default()));
         self.avoids_old_until.remove(app);
     }
@@ -71,6 +76,15 @@ impl LaunchQueue {
 
     pub(crate) fn stats_mut(&mut self, app: &PathId, now: Timestamp) -> &mut OfferStats {
         Arc::make_mut(&mut self.stats.entry(app.clone()).or_insert_with(|| (now, Arc::default())).1)
+    }
+
+    /// Drops the last unused offer of an agent from what is shown of an app.
+    pub(crate) fn forget_offer(&mut self, app: &PathId, agent: &AgentId) {
+        if let Some((_, stats)) = self.stats.get_mut(app)
+            && stats.last_unused.contains_key(agent)
+        {
+            Arc::make_mut(stats).last_unused.remove(agent);
+        }
     }
 
     /// Until when an app waits for agents without its old instances.

@@ -51,6 +51,12 @@ impl NoMatch {
         Self::DeclinedScarceResources,
     ];
 
+    /// Whether an offer with more resources could do.
+    pub(crate) fn is_shortage(self) -> bool {
+        self == Self::UnfulfilledRole
+            || (Self::InsufficientCpus..=Self::InsufficientPorts).contains(&self)
+    }
+
     /// As Marathon writes it.
     pub fn as_str(self) -> &'static str {
         match self {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_placement::{Neighbours, Rules, TakenResources};
+use meros_placement::{Agent, Neighbours, Rules, TakenResources};
 use meros_proto::resources::{Resources, Scalar};
 use meros_proto::time::Now;
 use meros_proto::v1;
@@ -13,6 +13,7 @@ use super::explain::{NoMatch, UnusedOffer};
 use super::{Maintenance, Offer};
 use crate::apps::RunSpec;
 use crate::config::GpuScheduling;
+use crate::connection::Change;
 use crate::instances::{Condition, ContainerTask, Instance, Task};
 use crate::output::Call;
 use crate::state::{Marathon, Out};
@@ -26,14 +27,17 @@ pub(crate) struct OpenOffer {
     pub(crate) offer: Arc<Offer>,
     /// What of it is left.
     pub(crate) free: Resources,
+    /// The last change of an app with which the same offer was compared. `None`: it is new.
+    pub(super) compared: Option<Change>,
     /// All but the launches of single tasks.
     pub(crate) operations: Vec<Operation>,
     launches: Vec<v1::TaskInfo>,
 }
 
 impl OpenOffer {
-    pub(super) fn of(offer: Offer) -> Self {
+    pub(super) fn of(compared: Option<Change>, offer: Offer) -> Self {
         Self {
+            compared,
             free: offer.resources.clone(),
             offer: Arc::new(offer),
             operations: Vec::new(),
@@ -82,14 +86,31 @@ impl Marathon {
     ) -> Vec<NoMatch> {
         let is_excluded = rules.is_too_remote(&offer.agent, self.connection.region())
             || rules.broken(&offer.agent, neighbours).is_some();
-        let is_scarce = self.config.gpu_scheduling == GpuScheduling::Restricted
-            && is_kept_for_gpus(offer, spec);
+        let is_scarce = self.is_kept_for_gpus(&offer.resources, spec);
         let all = [
             (is_excluded, NoMatch::UnfulfilledConstraint),
             (self.is_in_maintenance(now, offer), NoMatch::AgentMaintenance),
             (is_scarce, NoMatch::DeclinedScarceResources),
         ];
         all.into_iter().filter_map(|(applies, reason)| applies.then_some(reason)).collect()
+    }
+
+    /// Whether an agent meets an app's constraints, wherever the other instances are.
+    pub(crate) fn qualifies(&self, agent: &Agent, rules: &Rules) -> bool {
+        !rules.is_too_remote(agent, self.connection.region())
+            && rules.broken(agent, &rules.neighbours(std::iter::empty())).is_none()
+    }
+
+    /// Whether an agent with GPUs is reserved for apps that need them, or that ask for it by label
+    /// (`--gpu_scheduling_behavior restricted`).
+    pub(super) fn is_kept_for_gpus(&self, resources: &Resources, spec: &RunSpec) -> bool {
+        let asks = |how: &String| how == "unrestricted";
+        self.config.gpu_scheduling == GpuScheduling::Restricted
+            && resources.gpus() > Scalar::ZERO
+            && !spec.global
+            && !spec.labels.get("GPU_SCHEDULING_BEHAVIOR").is_some_and(asks)
+            && spec.gpus == 0
+            && spec.containers().iter().all(|it| it.task.gpus == 0)
     }
 
     pub(crate) fn is_in_maintenance(&self, now: Now, offer: &Offer) -> bool {
@@ -168,12 +189,4 @@ impl Marathon {
         self.queue.take_token();
         self.timers.set_once(Timer::RefillTokens, now.mono + self.config.launch_token_refresh);
     }
-}
-
-/// Whether an agent with GPUs is reserved for apps that need them, or that ask for it by label
-/// (`--gpu_scheduling_behavior restricted`).
-fn is_kept_for_gpus(offer: &Offer, spec: &RunSpec) -> bool {
-    let asks = spec.labels.get("GPU_SCHEDULING_BEHAVIOR").is_some_and(|how| how == "unrestricted");
-    let needs = spec.gpus > 0 || spec.containers().iter().any(|it| it.task.gpus > 0);
-    !needs && !asks && !spec.global && offer.resources.gpus() > Scalar::ZERO
 }

@@ -2,116 +2,99 @@
 //!
 //! What can run on only one agent comes first: instances with volumes, and global apps. Then the
 //! other apps take turns in random order, one instance a turn, so that a large one doesn't starve the
-//! others. Each instance goes to the agent with the fewest of its app, and then of all apps.
+//! others. An app is compared with an offer only if one of the two has changed since the last time.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, VecDeque};
-use std::ops::Range;
+use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
-use meros_placement::{Neighbours, ResourceNeeds, Rules, TakenResources};
+use meros_placement::{Operator, TakenResources};
 use meros_proto::time::Now;
 use rand::seq::SliceRandom;
 
+use super::candidate::{Candidate, Round};
 use super::explain::NoMatch;
 use super::launch::OpenOffer;
 use super::resources;
+use super::rooms::Room;
 use crate::apps::RunSpec;
+use crate::connection::Change;
 use crate::instances::Instance;
 use crate::output::{Call, Effect};
 use crate::state::{Marathon, Out};
 
-/// The waiting instances of one version of an app.
-struct Candidate {
-    spec: Arc<RunSpec>,
-    rules: Arc<Rules>,
-    /// The number of what it needs: the same for all that need the same.
-    need: usize,
-    /// Where its others are. Those of an older configuration go soon, and don't count.
-    neighbours: Neighbours,
-    /// The same, including those.
-    with_old: Neighbours,
-    /// The offers that it hasn't looked at, modulo their number.
-    unseen: Range<usize>,
-    /// Offers of agents that have some of its instances: their number, the offer, and whether it was used.
-    occupied: BinaryHeap<Reverse<(usize, usize, bool)>>,
-}
-
-/// What offers lack, by offer and need. They only get smaller, so it stays true.
-type Shortages = BTreeMap<(usize, usize), Vec<NoMatch>>;
+/// How long an offer is refused that was of no use twice. A change of what waits revives it sooner.
+pub(super) const REPEATED_REFUSAL: Duration = Duration::from_hours(1);
 
 impl Marathon {
     /// Uses or declines all offers of this batch.
     pub(crate) fn match_offers(&mut self, now: Now, out: &mut Out) {
-        let mut offers: Vec<_> = self.offers.drain(..).map(OpenOffer::of).collect();
+        let rooms = &self.placer.rooms;
+        let open = self.offers.drain(..).map(|offer| OpenOffer::of(rooms.compared(&offer), offer));
+        let mut offers: Vec<_> = open.collect();
+        let Some(compared) = offers.iter().map(|open| open.compared).min() else { return };
         // Offers go with the connection.
-        if offers.is_empty() || !self.connection.is_up() {
+        if !self.connection.is_up() {
             return;
         }
-        offers.sort_by_cached_key(|open| self.instances.load(&open.offer.agent.id));
-        let specs = self.connection.demand.launchable().flat_map(|app| self.waiting_specs(app));
-        let (global, mut others): (Vec<_>, Vec<_>) = specs
-            .filter(|spec| !self.queue.delays().holds(now.mono, spec))
-            .cloned()
-            .partition(|spec| spec.global);
+        let changed = self.connection.demand.changed_since(compared.unwrap_or_default());
+        let (global, others): (Vec<_>, Vec<_>) = changed
+            .flat_map(|(change, app)| self.waiting_specs(app).map(move |spec| (spec, change)))
+            .filter(|(spec, _)| !self.queue.delays().holds(now.mono, spec))
+            .map(|(spec, change)| (Arc::clone(spec), change))
+            .partition(|(spec, _)| spec.global);
         for open in &mut offers {
             self.use_reservations(now, open, out);
-            global.iter().for_each(|spec| self.cover_agent(now, open, spec, out));
+            for (spec, change) in &global {
+                if Some(*change) > open.compared {
+                    self.cover_agent(now, open, &spec.id, out);
+                }
+            }
         }
-        others.shuffle(&mut self.generators.matching);
-        let (mut turns, mut shortages) = (self.candidates(&others, offers.len()), Shortages::new());
-        while let Some(mut candidate) = turns.pop_front().filter(|_| self.queue.has_token()) {
-            if self.place_one(now, &mut candidate, &mut offers, &mut shortages, out) {
+        if !others.is_empty() {
+            offers = self.take_turns(now, offers, others, out);
+        }
+        self.answer_offers(now, offers, out);
+    }
+
+    fn take_turns(
+        &mut self,
+        now: Now,
+        offers: Vec<OpenOffer>,
+        mut specs: Vec<(Arc<RunSpec>, Change)>,
+        out: &mut Out,
+    ) -> Vec<OpenOffer> {
+        specs.shuffle(&mut self.generators.matching);
+        let (mut round, mut turns) = (self.round_of(offers), VecDeque::new());
+        for (spec, change) in specs {
+            let mut candidate = self.candidate(&mut round, spec, change);
+            candidate.survey = self.placer.surveys.remove(&candidate.key());
+            self.note_offers(now, &mut round, &mut candidate);
+            turns.push_back(candidate);
+        }
+        while let Some(mut candidate) = turns.pop_front() {
+            if self.queue.has_token() && self.place_one(now, &mut round, &mut candidate, out) {
                 turns.push_back(candidate);
+                continue;
+            }
+            // Groups that were too full may have caught up.
+            let is_grouped = |it: &meros_placement::Constraint| it.operator == Operator::GroupBy;
+            if candidate.has_placed && candidate.spec.constraints.iter().any(is_grouped) {
+                self.request_offers(&candidate.spec.id);
+            }
+            if let Some(survey) = candidate.survey.take() {
+                self.advance_survey(now, candidate.key(), survey);
             }
         }
-
-        // With more launch tokens more would be launched: Mesos's short default applies then.
-        let is_held_up = !self.queue.has_token()
-            && others.iter().any(|spec| self.instances.waiting(&spec.id).is_some());
-        let refuse = (!is_held_up).then_some(self.config.decline_offer);
-        let (unused, used): (Vec<_>, Vec<_>) =
-            offers.into_iter().partition(|open| open.uses() == 0);
-        used.into_iter().for_each(|open| out.effect(Effect::Call(open.into_call(refuse))));
-        if !unused.is_empty() {
-            out.effect(Effect::Call(Call::Decline {
-                offers: unused.iter().map(|open| open.offer.id.clone()).collect(),
-                refuse,
-            }));
-        }
+        round.offers
     }
 
-    /// Each begins at another offer.
-    fn candidates(&mut self, specs: &[Arc<RunSpec>], offers: usize) -> VecDeque<Candidate> {
-        let mut needs: BTreeMap<ResourceNeeds, usize> = BTreeMap::new();
-        let candidate = |(first, spec): (usize, &Arc<RunSpec>)| {
-            let (rules, numbered) = (self.queue.rules_of(spec), needs.len());
-            let all = self.instances.of(&spec.id);
-            let staying = all.clone().filter(|it| {
-                it.spec.version >= spec.version_info.last_config_change || it.reservation.is_some()
-            });
-            Candidate {
-                spec: Arc::clone(spec),
-                need: *needs
-                    .entry(resources::needs(spec, self.config.accepted_roles))
-                    .or_insert(numbered),
-                neighbours: rules.neighbours(staying.filter_map(|it| it.agent())),
-                with_old: rules.neighbours(all.filter_map(|it| it.agent())),
-                rules,
-                unseen: first..first + offers,
-                occupied: BinaryHeap::new(),
-            }
-        };
-        specs.iter().enumerate().map(candidate).collect()
-    }
-
-    /// Places one instance. False: none is left, or none fits.
+    /// Places one instance. False: none is left, none fits, or the rest waits for better agents.
     fn place_one(
         &mut self,
         now: Now,
+        round: &mut Round,
         candidate: &mut Candidate,
-        offers: &mut [OpenOffer],
-        shortages: &mut Shortages,
         out: &mut Out,
     ) -> bool {
         let spec = Arc::clone(&candidate.spec);
@@ -124,88 +107,67 @@ impl Marathon {
             .filter_map(|id| self.instances.get(id))
             .find(|it| it.reservation.is_none())
             .cloned();
-        while let Some((count, at, was_used)) = self.next_offer(candidate, offers) {
-            let open = &mut offers[at];
+        while let Some(choice) = self.next_choice(now, round, candidate) {
+            let open = &round.offers[choice.at];
             let Some(instance) = &instance else {
                 if open.uses() == 0 {
-                    self.note_unused(
-                        now,
-                        open,
-                        &spec,
-                        vec![NoMatch::NoCorrespondingReservationFound],
-                    );
+                    let reasons = vec![NoMatch::NoCorrespondingReservationFound];
+                    self.note_unused(now, open, &spec, reasons);
                 }
                 continue;
             };
             if !self.may_use(open) {
                 continue;
             }
-            let placed = self.fits(now, (at, open), candidate, shortages).and_then(|taken| {
+            let taken = self.fits(now, round, candidate, choice.at);
+            if taken.is_ok() && !self.spread_admits(now, round, candidate, instance, choice.rank) {
+                return false;
+            }
+            let open = &mut round.offers[choice.at];
+            let placed = taken.and_then(|taken| {
                 if spec.is_resident() {
                     return self.reserve(now, instance, open, &taken.resources, out);
                 }
                 self.launch(now, Instance::clone(instance), open, taken, out);
                 Ok(())
             });
-            match placed {
-                Ok(()) => {
-                    if !was_used {
-                        self.queue
-                            .stats_mut(&spec.id, now.wall)
-                            .used(&open.offer.agent.id, now.wall);
-                    }
-                    candidate.rules.add(&mut candidate.neighbours, &open.offer.agent);
-                    candidate.rules.add(&mut candidate.with_old, &open.offer.agent);
-                    candidate.occupied.push(Reverse((count + 1, at, true)));
-                    return true;
+            let Err(reasons) = placed else {
+                if !choice.was_used {
+                    self.queue.stats_mut(&spec.id, now.wall).used(&open.offer.agent.id, now.wall);
                 }
-                Err(reasons) if !was_used => self.note_unused(now, open, &spec, reasons),
-                Err(_) => {}
+                self.note_placed(round, candidate, choice);
+                return true;
+            };
+            if self.agents.is_complete() {
+                let is_too_small = reasons.iter().all(|reason| reason.is_shortage());
+                candidate.reject(choice, &open.offer.agent.id, is_too_small);
+            }
+            if !choice.was_used {
+                self.note_unused(now, open, &spec, reasons);
             }
         }
         false
-    }
-
-    /// The offer whose agent has the fewest of the candidate's instances.
-    fn next_offer(
-        &self,
-        candidate: &mut Candidate,
-        offers: &[OpenOffer],
-    ) -> Option<(usize, usize, bool)> {
-        let Candidate { spec, unseen, occupied, .. } = candidate;
-        for at in
-            unseen.map(|at| at % offers.len()).filter(|at| offers[*at].offer.role == spec.role)
-        {
-            match self.instances.on_agent(
-                &offers[at].offer.agent.id,
-                &spec.id,
-                spec.version_info.last_config_change,
-            ) {
-                0 => return Some((0, at, false)),
-                count => occupied.push(Reverse((count, at, false))),
-            }
-        }
-        occupied.pop().map(|least| least.0)
     }
 
     /// What an instance of a candidate would take of an offer, or why it doesn't suit.
     fn fits(
         &mut self,
         now: Now,
-        (at, open): (usize, &OpenOffer),
+        round: &mut Round,
         candidate: &Candidate,
-        shortages: &mut Shortages,
+        at: usize,
     ) -> Result<TakenResources, Vec<NoMatch>> {
-        let Candidate { spec, rules, need, neighbours, with_old, .. } = candidate;
+        let Candidate { spec, rules, relations, needs, need, neighbours, with_old, .. } = candidate;
+        let open = &round.offers[at];
         let mut reasons = self.objections(now, &open.offer, spec, rules, neighbours);
-        let taken = match shortages.get(&(at, *need)) {
+        if !reasons.contains(&NoMatch::UnfulfilledConstraint)
+            && !round.locations.allow(&self.instances, relations, &open.offer.agent)
+        {
+            reasons.insert(0, NoMatch::UnfulfilledConstraint);
+        }
+        let taken = match round.shortages.get(&(at, *need)) {
             Some(missing) => Err(missing.clone()),
-            None => resources::take(
-                &open.free,
-                spec,
-                self.config.accepted_roles,
-                &mut self.generators.ports,
-            ),
+            None => resources::take_needs(&open.free, needs, &mut self.generators.ports),
         };
         match taken {
             Ok(_) if !reasons.is_empty() => Err(reasons),
@@ -218,10 +180,46 @@ impl Marathon {
             Ok(taken) => Ok(taken),
             Err(missing) => {
                 reasons.extend_from_slice(&missing);
-                shortages.insert((at, *need), missing);
+                round.shortages.insert((at, *need), missing);
                 reasons.sort_unstable();
                 Err(reasons)
             }
         }
+    }
+
+    /// Accepts or declines the offers, and remembers what is left of them.
+    fn answer_offers(&mut self, now: Now, offers: Vec<OpenOffer>, out: &mut Out) {
+        // With more launch tokens more would be launched: Mesos's short default applies then.
+        let is_held_up = !self.queue.has_token() && !self.instances.all_waiting().is_empty();
+        let usual = (!is_held_up).then_some(self.config.decline_offer);
+        let long = usual.map(|usual| usual.max(REPEATED_REFUSAL));
+        let (mut new, mut repeated) = (Vec::new(), Vec::new());
+        for mut open in offers {
+            self.note_room_for_moves(&open);
+            let compared = match self.may_use(&open) {
+                true => self.connection.demand.last_change(),
+                false => Change::default(),
+            };
+            let (offer, free) = (Arc::clone(&open.offer), std::mem::take(&mut open.free));
+            if open.uses() > 0 {
+                out.effect(Effect::Call(open.into_call(usual)));
+            } else if open.compared.is_some() && self.can_do_without(&offer) {
+                repeated.push(offer.id.clone());
+            } else {
+                new.push(offer.id.clone());
+            }
+            self.placer.rooms.note(Room { offer, free, at: now.mono, compared });
+        }
+        for (offers, refuse) in [(new, usual), (repeated, long)] {
+            if !offers.is_empty() {
+                out.effect(Effect::Call(Call::Decline { offers, refuse }));
+            }
+        }
+    }
+
+    /// Whether nothing depends on regular offers of an agent. Without the master's list of agents,
+    /// they are the only sign that it still exists.
+    fn can_do_without(&self, offer: &meros_placement::Offer) -> bool {
+        self.agents.is_complete() && !self.releases.awaits(offer)
     }
 }

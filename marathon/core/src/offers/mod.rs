@@ -1,15 +1,27 @@
 //! Offers, and how launches find theirs.
 //!
 //! An offer is never kept: in the round in which it comes it is used or declined. `matching`
-//! decides, `resources` says what fits, [`explain`] remembers what didn't and why.
+//! decides, `candidate` orders the offers for an app, `spread` waits for better agents, `resources`
+//! says what fits, and [`explain`] and [`blockers`] say why an instance waits.
 
+mod affinity;
+pub mod blockers;
+mod candidate;
 pub mod explain;
 pub(crate) mod global;
 pub(crate) mod launch;
 pub(crate) mod matching;
+mod moves;
+pub(crate) mod placer;
+mod presence;
 pub(crate) mod resources;
+mod rooms;
+mod spread;
+mod survey;
+pub(crate) mod vacancies;
 
 pub use meros_placement::{Maintenance, Offer};
+pub use meros_service_core::AgentState;
 
 #[cfg(test)]
 pub(crate) mod tests {

@@ -26,6 +26,19 @@ pub(crate) fn take(
     default: AcceptedRoles,
     rng: &mut StdRng,
 ) -> Result<TakenResources, Vec<NoMatch>> {
+    take_needs(free, &needs(spec, default), rng)
+}
+
+/// The same for needs that are known.
+pub(super) fn take_needs(
+    free: &Resources,
+    needs: &ResourceNeeds,
+    rng: &mut StdRng,
+) -> Result<TakenResources, Vec<NoMatch>> {
+    needs.take(free, rng).map_err(reasons)
+}
+
+pub(super) fn reasons(missing: Vec<Shortage>) -> Vec<NoMatch> {
     let reason = |shortage| match shortage {
         Shortage::Role => NoMatch::UnfulfilledRole,
         Shortage::Resource(Name::Cpus) => NoMatch::InsufficientCpus,
@@ -34,9 +47,7 @@ pub(crate) fn take(
         Shortage::Resource(Name::Ports) => NoMatch::InsufficientPorts,
         Shortage::Resource(_) => NoMatch::InsufficientGpus,
     };
-    needs(spec, default)
-        .take(free, rng)
-        .map_err(|missing| missing.into_iter().map(reason).collect())
+    missing.into_iter().map(reason).collect()
 }
 
 /// The roles whose resources an app takes.

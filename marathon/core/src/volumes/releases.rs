@@ -49,6 +49,11 @@ impl Releases {
         self.0.iter().filter(|(_, agents)| !agents.is_empty()).map(|(role, _)| role.clone())
     }
 
+    /// Whether a release is pending on the agent of an offer.
+    pub(crate) fn awaits(&self, offer: &meros_placement::Offer) -> bool {
+        self.0.get(&offer.role).is_some_and(|agents| agents.contains_key(offer.agent.id.as_str()))
+    }
+
     /// Notes that the resources of `id` are in `offer`, whose agent may have had another id.
     pub(super) fn follow(&mut self, id: &InstanceId, offer: &meros_placement::Offer) {
         let Some(agents) = self.0.get_mut(&offer.role) else { return };

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meros_placement::{INSTANCE_LABEL, TakenResources};
+use meros_proto::ids::AgentId;
 use meros_proto::resources::{
     self, Disk, ReservationKind, Resource, Resources, Role, Scalar, Value,
 };
 use meros_proto::time::Now;
 use meros_proto::v1;
+use meros_service_core::AgentState;
 
 use super::{disks, operations};
 use crate::apps::DiskType;
@@ -74,6 +76,7 @@ impl Marathon {
             ..instance.clone()
         };
         self.watch_reservation(now, &instance.id);
+        self.connection.demand.note_launch(&instance.spec.role);
         self.connection.demand.refresh(instance.spec.role.clone());
         self.save(Arc::new(instance), out);
         Ok(())
@@ -91,6 +94,25 @@ impl Marathon {
             self.expunge(now, id, out);
         } else {
             self.watch_reservation(now, id);
+        }
+    }
+
+    /// Whether an operator has said that an agent will never return.
+    pub(crate) fn is_gone(&self, agent: &AgentId) -> bool {
+        self.agent_state(agent) == Some(AgentState::Gone)
+    }
+
+    /// Forgets the instances without a task whose volumes are on a gone one of `agents`, so that others
+    /// start elsewhere. Those with a task learn it from its status.
+    pub(crate) fn give_up_volumes(&mut self, now: Now, agents: &[AgentId], out: &mut Out) {
+        let gone = agents.iter().filter(|agent| self.is_gone(agent));
+        let there = gone.flat_map(|agent| self.instances.all_of_agent(agent));
+        let lost: Vec<_> = there.filter(|it| it.task.is_none()).map(|it| it.id.clone()).collect();
+        for id in lost {
+            // Nothing is left to release.
+            self.instances.change(&id, |instance| instance.reservation = None);
+            self.timers.cancel(&Timer::ReservationOverdue(id.clone()));
+            self.expunge(now, &id, out);
         }
     }
 

@@ -3,11 +3,16 @@
 //! [`scenarios`] has one test a promise to the user. [`simulation`] does what users and clusters do
 //! at random, and checks after every step what must always hold.
 
+mod affinity;
+mod agent_feed;
 mod containers;
 mod deployments;
+mod global;
 mod health;
+mod idle;
 mod invariants;
 mod kills;
+mod lost_volumes;
 mod master;
 mod offers;
 mod placement;
@@ -18,6 +23,7 @@ mod scenarios;
 mod services;
 mod serving;
 mod simulation;
+mod spread;
 mod unreachable;
 mod upgrades;
 mod wire;

@@ -23,6 +23,8 @@ use rand::{RngExt, SeedableRng};
 
 use crate::wire::{invalid_offer, update, update_of, wire_offer};
 
+/// The resources of each agent.
+pub(crate) const TOTAL: &str = "cpus:4;mem:4096;disk:1000;ports:[31000-31039]";
 const RESEND: Duration = Duration::from_secs(10);
 const DEFAULT_FILTER: Duration = Duration::from_secs(5);
 
@@ -51,6 +53,10 @@ struct Agent {
     reachable: bool,
     rack: String,
     filter_until: Mono,
+    /// What the filter blocks. More than that passes.
+    refused: Resources,
+    /// Until then its resources are on offer to another framework.
+    lent_until: Mono,
 }
 
 #[derive(Debug)]
@@ -115,12 +121,13 @@ impl Master {
     pub(crate) fn new(seed: u64, agents: usize) -> Self {
         let agent = |nth: usize| {
             let id = AgentId::parse(&format!("agent-{nth}")).unwrap();
-            let total = "cpus:4;mem:4096;disk:1000;ports:[31000-31039]";
             let agent = Agent {
-                total: Resources::parse(total, &Role::star()).unwrap(),
+                total: Resources::parse(TOTAL, &Role::star()).unwrap(),
                 reachable: true,
                 rack: format!("r{}", nth % 2),
                 filter_until: Mono::default(),
+                refused: Resources::new(),
+                lent_until: Mono::default(),
             };
             (id, agent)
         };
@@ -212,9 +219,38 @@ impl Master {
     }
 
     fn filter(&mut self, now: Now, agent: &AgentId, refuse: Option<Duration>) {
+        let free = self.free_of(agent);
         if let Some(agent) = self.agents.get_mut(agent) {
             agent.filter_until = now.mono + refuse.unwrap_or(DEFAULT_FILTER);
+            agent.refused = free;
         }
+    }
+
+    /// From when on an agent's free resources may be offered.
+    fn offered_from(&self, id: &AgentId) -> Mono {
+        let agent = &self.agents[id];
+        match agent.refused.contains(&self.free_of(id)) {
+            true => agent.filter_until.max(agent.lent_until),
+            false => agent.lent_until,
+        }
+    }
+
+    /// Another framework holds an offer of an agent until then.
+    pub(crate) fn lend(&mut self, nth: usize, until: Mono) {
+        self.agents.values_mut().nth(nth).unwrap().lent_until = until;
+    }
+
+    /// Other frameworks leave so much of an agent.
+    pub(crate) fn leave(&mut self, nth: usize, resources: &str) {
+        let agent = self.agents.values_mut().nth(nth).unwrap();
+        agent.total = Resources::parse(resources, &Role::star()).unwrap();
+    }
+
+    /// The agents as the master's feed describes them.
+    pub(crate) fn described(&self) -> Vec<meros_placement::Agent> {
+        let offer = OfferId::parse("none").unwrap();
+        let wire = |(id, agent): (_, &Agent)| wire_offer(&offer, id, &agent.rack, &agent.total);
+        self.agents.iter().map(|agent| Offer::parse(&wire(agent)).unwrap().agent).collect()
     }
 
     fn start(&mut self, now: Now, id: TaskId, info: &v1::TaskInfo, resources: Resources) {
@@ -411,7 +447,7 @@ impl Master {
                     && !self.free_of(id).is_empty()
                     && !self.offers.values().any(|(other, _)| other == *id)
             })
-            .map(|(_, agent)| agent.filter_until);
+            .map(|(id, _)| self.offered_from(id));
         happening.into_iter().chain(filters).min()
     }
 
@@ -478,7 +514,7 @@ impl Master {
         for (id, agent) in &self.agents {
             let free = self.free_of(id);
             let offered = self.offers.values().any(|(other, _)| other == id);
-            if offered || free.is_empty() || !agent.reachable || agent.filter_until > now.mono {
+            if offered || free.is_empty() || !agent.reachable || self.offered_from(id) > now.mono {
                 continue;
             }
             self.offers_made += 1;

@@ -243,8 +243,9 @@ fn each_offer_counts_by_its_first_reason_and_is_remembered_with_all() {
     spec.constraints = vec![constraint("hostname", Operator::Is, Some("elsewhere"))];
     spec.mem = 1_000.0;
     world.put(spec).unwrap();
-    for _ in 0..3 {
-        let reasons = fate(&mut world, offer("cpus:1;mem:64", |_| {}));
+    // An offer that is the same as the last one isn't looked at.
+    for resources in ["cpus:1;mem:64", "cpus:1;mem:65", "cpus:1;mem:66", "cpus:1;mem:66"] {
+        let reasons = fate(&mut world, offer(resources, |_| {}));
         let all = vec![
             NoMatch::UnfulfilledConstraint,
             NoMatch::InsufficientMemory,

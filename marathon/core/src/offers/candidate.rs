@@ -1,0 +1,264 @@
+//! The order in which an app looks at the offers of a round: by [`Rank`], and then by load.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use meros_placement::{AFFINITIES_MAX, Agent, Neighbours, ResourceNeeds, Rules, Strategy};
+use meros_proto::ids::AgentId;
+use meros_proto::resources::Scalar;
+use meros_proto::time::Now;
+
+use super::affinity::{Locations, Relation};
+use super::explain::NoMatch;
+use super::launch::OpenOffer;
+use super::resources;
+use super::spread::SurveyKey;
+use super::survey::{Finding, Rank, Survey};
+use crate::apps::RunSpec;
+use crate::connection::Change;
+use crate::state::Marathon;
+
+/// The millionths of an agent's CPUs or memory that are in use, whichever is more, and the number of
+/// instances there. The share is 0 if the master doesn't list its agents.
+type Load = (u32, usize);
+
+/// The offers of one batch.
+#[derive(Default)]
+pub(super) struct Round {
+    pub(super) offers: Vec<OpenOffer>,
+    pub(super) locations: Locations,
+    /// What offers lack, by offer and need. They only get smaller, so it stays true.
+    pub(super) shortages: BTreeMap<(usize, usize), Vec<NoMatch>>,
+    /// A number for each need.
+    needs: BTreeMap<ResourceNeeds, usize>,
+    loads: Vec<Load>,
+    by_load: BTreeSet<(Load, usize)>,
+    /// The offers that no app has been compared with.
+    new: Vec<usize>,
+    /// The earliest change with which one of the others was compared.
+    compared: Option<Change>,
+}
+
+/// The waiting instances of one version of an app.
+pub(super) struct Candidate {
+    pub(super) spec: Arc<RunSpec>,
+    pub(super) rules: Arc<Rules>,
+    pub(super) relations: Vec<Relation>,
+    pub(super) needs: ResourceNeeds,
+    /// The same number for all that need the same.
+    pub(super) need: usize,
+    /// Where its others are. Those of an older configuration go soon, and don't count.
+    pub(super) neighbours: Neighbours,
+    /// The same, including those.
+    pub(super) with_old: Neighbours,
+    pub(super) survey: Option<Survey>,
+    /// Offers that didn't suit before there was a survey, and what it should keep of their agents.
+    pub(super) rejected: Vec<(usize, Option<(Rank, Finding)>)>,
+    pub(super) has_placed: bool,
+    /// The app's last change.
+    change: Change,
+    cursor: Cursor,
+    seen: BTreeSet<usize>,
+    /// Seen offers that are not of the best rank.
+    ranked: BinaryHeap<Reverse<Choice>>,
+}
+
+/// How far a candidate has come in the offers, which are sorted by load.
+#[derive(Clone, Copy)]
+enum Cursor {
+    Start,
+    After((Load, usize)),
+    End,
+}
+
+/// An offer for a candidate. The lowest is taken first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Choice {
+    pub(super) rank: Rank,
+    load: Load,
+    pub(super) at: usize,
+    /// The candidate has placed an instance on it.
+    pub(super) was_used: bool,
+}
+
+impl Candidate {
+    pub(super) fn key(&self) -> SurveyKey {
+        (self.spec.id.clone(), self.spec.version)
+    }
+
+    /// Notes that an offer didn't suit.
+    pub(super) fn reject(&mut self, choice: Choice, agent: &AgentId, is_too_small: bool) {
+        let finding =
+            (is_too_small && !choice.was_used).then_some((choice.rank, Finding::TooSmall));
+        match (&mut self.survey, finding) {
+            (Some(survey), Some((rank, finding))) => survey.update(agent, rank, finding),
+            (Some(survey), None) => survey.remove(agent),
+            (None, _) => self.rejected.push((choice.at, finding)),
+        }
+    }
+
+    fn choice(&self, rank: Rank, round: &Round, at: usize) -> Choice {
+        let (share, instances) = round.loads[at];
+        let load = match self.spec.placement.strategy {
+            Strategy::Spread => (share, instances),
+            Strategy::Pack => (u32::MAX - share, usize::MAX - instances),
+        };
+        Choice { rank, load, at, was_used: false }
+    }
+}
+
+impl Marathon {
+    pub(super) fn round_of(&self, offers: Vec<OpenOffer>) -> Round {
+        let loads: Vec<Load> = offers.iter().map(|open| self.load(open)).collect();
+        Round {
+            by_load: loads.iter().copied().zip(0..).collect(),
+            loads,
+            new: (0..offers.len()).filter(|at| offers[*at].compared.is_none()).collect(),
+            compared: offers.iter().filter_map(|open| open.compared).min(),
+            offers,
+            ..Round::default()
+        }
+    }
+
+    pub(super) fn candidate(
+        &mut self,
+        round: &mut Round,
+        spec: Arc<RunSpec>,
+        change: Change,
+    ) -> Candidate {
+        let (rules, numbered) = (self.queue.rules_of(&spec), round.needs.len());
+        let needs = resources::needs(&spec, self.config.accepted_roles);
+        let all = self.instances.of(&spec.id);
+        let staying = all.clone().filter(|it| {
+            it.spec.version >= spec.version_info.last_config_change || it.reservation.is_some()
+        });
+        let known = round.needs.get(&needs).copied();
+        Candidate {
+            need: known.unwrap_or_else(|| *round.needs.entry(needs.clone()).or_insert(numbered)),
+            needs,
+            neighbours: rules.neighbours(staying.filter_map(|it| it.agent())),
+            with_old: rules.neighbours(all.filter_map(|it| it.agent())),
+            relations: self.placer.relations.of(&spec, &self.root),
+            rules,
+            spec,
+            survey: None,
+            rejected: Vec::new(),
+            has_placed: false,
+            change,
+            cursor: Cursor::Start,
+            seen: BTreeSet::new(),
+            ranked: BinaryHeap::new(),
+        }
+    }
+
+    /// The best offer that the candidate hasn't turned down.
+    pub(super) fn next_choice(
+        &self,
+        now: Now,
+        round: &mut Round,
+        candidate: &mut Candidate,
+    ) -> Option<Choice> {
+        let is_packed = candidate.spec.placement.strategy == Strategy::Pack;
+        let knows_others = Some(candidate.change) <= round.compared;
+        if matches!(candidate.cursor, Cursor::Start) && (is_packed || knows_others) {
+            let all = match knows_others {
+                true => round.new.clone(),
+                false => (0..round.offers.len()).collect(),
+            };
+            for at in all {
+                let choice = self.look_at(now, round, candidate, at);
+                candidate.ranked.extend(choice.map(Reverse));
+            }
+            candidate.cursor = Cursor::End;
+        }
+        // Loads only grow, so no offer that is still to be seen can move before the cursor.
+        while let Some(from) = match candidate.cursor {
+            Cursor::Start => Some(Bound::Unbounded),
+            Cursor::After(last) => Some(Bound::Excluded(last)),
+            Cursor::End => None,
+        } {
+            let next = round.by_load.range((from, Bound::Unbounded)).next().copied();
+            candidate.cursor = next.map_or(Cursor::End, Cursor::After);
+            let unseen = next.map(|(_, at)| at).filter(|at| candidate.seen.insert(*at));
+            match unseen.and_then(|at| self.look_at(now, round, candidate, at)) {
+                Some(choice) if choice.rank == Rank::default() => return Some(choice),
+                choice => candidate.ranked.extend(choice.map(Reverse)),
+            }
+        }
+        candidate.ranked.pop().map(|best| best.0)
+    }
+
+    /// Notes that an instance of the candidate was placed on an offer.
+    pub(super) fn note_placed(&self, round: &mut Round, candidate: &mut Candidate, choice: Choice) {
+        let Choice { at, mut rank, .. } = choice;
+        let (agent, load) = (&round.offers[at].offer.agent, self.load(&round.offers[at]));
+        round.by_load.remove(&(std::mem::replace(&mut round.loads[at], load), at));
+        round.by_load.insert((load, at));
+        round.locations.add(&candidate.spec.id, agent);
+        candidate.rules.add(&mut candidate.neighbours, agent);
+        candidate.rules.add(&mut candidate.with_old, agent);
+        candidate.has_placed = true;
+        rank.instances += usize::from(candidate.spec.placement.strategy == Strategy::Spread);
+        if let Some(survey) = &mut candidate.survey {
+            survey.update(&agent.id, rank, Finding::Offered);
+        }
+        let again = Choice { was_used: true, ..candidate.choice(rank, round, at) };
+        candidate.ranked.push(Reverse(again));
+    }
+
+    pub(super) fn rank(
+        &self,
+        now: Now,
+        locations: &mut Locations,
+        candidate: &Candidate,
+        agent: &Agent,
+    ) -> Rank {
+        // Failures weigh more than all preferences together.
+        let keeps_failing = self.keeps_failing_on(now, &candidate.spec, &agent.id);
+        let missed = locations.missed(&self.instances, &candidate.relations, agent);
+        Rank {
+            penalty: usize::from(keeps_failing) * (AFFINITIES_MAX + 1) + missed,
+            instances: self.instances_on(&candidate.spec, &agent.id),
+        }
+    }
+
+    /// The instances on an agent that count against it when `spec` is spread.
+    pub(super) fn instances_on(&self, spec: &RunSpec, agent: &AgentId) -> usize {
+        match spec.placement.strategy {
+            Strategy::Spread => {
+                self.instances.on_agent(agent, &spec.id, spec.version_info.last_config_change)
+            }
+            Strategy::Pack => 0,
+        }
+    }
+
+    /// `None`: the offer is for another role, or the app has already had no use for it.
+    fn look_at(
+        &self,
+        now: Now,
+        round: &mut Round,
+        candidate: &Candidate,
+        at: usize,
+    ) -> Option<Choice> {
+        let open = &round.offers[at];
+        if open.offer.role != candidate.spec.role || Some(candidate.change) <= open.compared {
+            return None;
+        }
+        let rank = self.rank(now, &mut round.locations, candidate, &open.offer.agent);
+        Some(candidate.choice(rank, round, at))
+    }
+
+    fn load(&self, open: &OpenOffer) -> Load {
+        let used = |free: Scalar, total: Scalar| match total.is_zero() {
+            true => 0,
+            false => (1e6 * total.saturating_sub(free).as_f64() / total.as_f64()) as u32,
+        };
+        let share = self.agents.get(&open.offer.agent.id).map_or(0, |known| {
+            let (free, total) = (&open.free, &known.total);
+            used(free.cpus(), total.cpus()).max(used(free.mem(), total.mem()))
+        });
+        (share, self.instances.load(&open.offer.agent.id))
+    }
+}

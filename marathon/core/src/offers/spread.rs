@@ -1,0 +1,169 @@
+//! Begins and advances the [`Survey`]s that keep instances spread.
+//!
+//! An app needs one only when an instance is about to join another one, or to miss a preference.
+//! Without the master's list of agents there are none, and only the offers at hand count.
+
+use std::time::Duration;
+
+use meros_proto::ids::AgentId;
+use meros_proto::time::{Mono, Now};
+use meros_service_core::KnownAgent;
+
+use super::candidate::{Candidate, Round};
+use super::survey::{Finding, Rank, SECOND_OFFER_WAIT, Step, Survey};
+use crate::instances::Instance;
+use crate::launch_queue::ALL_OFFERS_WAIT;
+use crate::path_id::PathId;
+use crate::state::Marathon;
+use crate::timers::Timer;
+use crate::version::Version;
+
+/// An app, and the version of its waiting instances.
+pub(super) type SurveyKey = (PathId, Version);
+
+impl Marathon {
+    /// Whether `instance` may go to an agent of `rank`, or should wait for a better one.
+    pub(super) fn spread_admits(
+        &mut self,
+        now: Now,
+        round: &mut Round,
+        candidate: &mut Candidate,
+        instance: &Instance,
+        rank: Rank,
+    ) -> bool {
+        if rank == Rank::default() || !self.agents.is_complete() {
+            return true;
+        }
+        if candidate.survey.is_none() {
+            candidate.survey = Some(self.begin_survey(now, round, candidate, instance));
+            self.note_offers(now, round, candidate);
+        }
+        let waiting = self.waiting_count(&candidate.key());
+        candidate.survey.as_mut().is_none_or(|survey| survey.admit(rank, waiting))
+    }
+
+    /// Tells a candidate's survey which agents are on offer in this round.
+    pub(super) fn note_offers(&self, now: Now, round: &mut Round, candidate: &mut Candidate) {
+        let Some(mut survey) = candidate.survey.take() else { return };
+        let Round { offers, locations, .. } = round;
+        for open in offers.iter().filter(|open| open.offer.role == candidate.spec.role) {
+            let rank = self.rank(now, locations, candidate, &open.offer.agent);
+            survey.update(&open.offer.agent.id, rank, Finding::Offered);
+        }
+        for (at, finding) in candidate.rejected.drain(..) {
+            let agent = &offers[at].offer.agent;
+            match finding {
+                Some((rank, finding)) => survey.update(&agent.id, rank, finding),
+                None => survey.remove(&agent.id),
+            }
+        }
+        candidate.survey = Some(survey);
+    }
+
+    /// Keeps a survey while its instances wait, and requests the offers that it needs.
+    pub(super) fn advance_survey(&mut self, now: Now, key: SurveyKey, mut survey: Survey) {
+        let timer = Timer::Survey(key.0.clone(), key.1);
+        let waiting = self.waiting_specs(&key.0).find(|spec| spec.version == key.1).cloned();
+        let Some(spec) = waiting else { return self.timers.cancel(&timer) };
+        let (step, silent) = survey.advance(now.mono, self.offers_wait());
+        for agent in silent {
+            self.placer.rooms.note_silent(&spec.role, agent, now.mono);
+        }
+        let (Step::Wait(until) | Step::Request(until)) = step else {
+            return self.timers.cancel(&timer);
+        };
+        if matches!(step, Step::Request(_)) {
+            self.request_offers(&spec.id);
+        }
+        self.timers.set(timer, until);
+        self.placer.surveys.insert(key, survey);
+    }
+
+    pub(crate) fn survey_due(&mut self, now: Now, app: PathId, version: Version) {
+        if let Some((key, survey)) = self.placer.surveys.remove_entry(&(app, version)) {
+            // Offers don't count for an app that is in back-off or lacks launch tokens.
+            let is_delayed = |spec: &_| self.queue.delays().holds(now.mono, spec);
+            let is_delayed = self.waiting_specs(&key.0).any(|spec| is_delayed(spec));
+            if self.queue.has_token() && self.connection.is_up() && !is_delayed {
+                self.advance_survey(now, key, survey);
+            } else {
+                self.request_offers(&key.0);
+            }
+        }
+    }
+
+    fn begin_survey(
+        &self,
+        now: Now,
+        round: &mut Round,
+        candidate: &Candidate,
+        instance: &Instance,
+    ) -> Survey {
+        // What users add after an outage doesn't wait for absent agents.
+        let recovery = self.placer.presence.recovery(now.mono);
+        let recovery = recovery.filter(|it| instance.incarnation > 0 || instance.since <= it.began);
+        let mut until = now.mono + self.offers_wait();
+        let mut agents = Vec::new();
+        for (id, known) in self.agents.iter() {
+            let returning = recovery.filter(|recovery| recovery.expected.contains(id));
+            let finding = match returning {
+                Some(_) => Some(Finding::Awaited),
+                None => self.expectation(now.mono, candidate, id),
+            };
+            let Some(finding) = finding else { continue };
+            let Some(rank) = self.rank_if_eligible(now, round, candidate, (id, known)) else {
+                continue;
+            };
+            until = returning.map_or(until, |recovery| until.max(recovery.until));
+            agents.push((id, rank, finding));
+        }
+        let mut survey = Survey::new(until);
+        agents.into_iter().for_each(|(id, rank, finding)| survey.add(id.clone(), rank, finding));
+        survey
+    }
+
+    /// What earlier offers say about an agent. `None`: no offer with room is to be expected.
+    fn expectation(&self, now: Mono, candidate: &Candidate, agent: &AgentId) -> Option<Finding> {
+        let (role, rooms) = (&candidate.spec.role, &self.placer.rooms);
+        let active_since = self.placer.presence.active_since(agent)?;
+        if rooms.is_silent(role, agent, now) {
+            return None;
+        }
+        let asked = self.connection.demand.listening_since(role).unwrap_or(now).max(active_since);
+        match rooms.get(role, agent, asked) {
+            Some(room) if candidate.needs.could_fit(&room.free) => Some(Finding::Awaited),
+            Some(room) => (now < room.at + SECOND_OFFER_WAIT).then_some(Finding::TooSmall),
+            None => (now < asked + ALL_OFFERS_WAIT).then_some(Finding::Awaited),
+        }
+    }
+
+    /// The rank of an agent that may take an instance of the candidate, if it has room.
+    pub(super) fn rank_if_eligible(
+        &self,
+        now: Now,
+        round: &mut Round,
+        candidate: &Candidate,
+        (id, known): (&AgentId, &KnownAgent),
+    ) -> Option<Rank> {
+        let Candidate { spec, rules, .. } = candidate;
+        // The master doesn't describe an unreachable agent.
+        let Some(agent) = &known.agent else {
+            return Some(Rank { penalty: 0, instances: self.instances_on(spec, id) });
+        };
+        let is_eligible = self.qualifies(agent, rules)
+            && !rules.is_full(agent, &candidate.neighbours)
+            && candidate.needs.could_ever_fit(&known.total)
+            && !self.is_kept_for_gpus(&known.total, spec)
+            && round.locations.allow(&self.instances, &candidate.relations, agent);
+        is_eligible.then(|| self.rank(now, &mut round.locations, candidate, agent))
+    }
+
+    fn waiting_count(&self, (app, version): &SurveyKey) -> usize {
+        self.instances.waiting(app).and_then(|all| all.get(version)).map_or(0, |ids| ids.len())
+    }
+
+    /// How long it may take from a request until all agents are offered.
+    fn offers_wait(&self) -> Duration {
+        ALL_OFFERS_WAIT + self.config.min_revive_interval
+    }
+}

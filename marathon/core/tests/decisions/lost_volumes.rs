@@ -1,0 +1,126 @@
+//! Instances whose volumes are on an agent that is lost. The tests play the master themselves.
+
+use meros_marathon_core::apps::{
+    Container, DiskType, PersistentVolume, RunSpec, UnreachableStrategy, Volume, VolumeSource,
+};
+use meros_marathon_core::input::{Input, MasterEvent, RootChange};
+use meros_marathon_core::instances::Instance;
+use meros_marathon_core::offers::Offer;
+use meros_marathon_core::offers::blockers::Blocker;
+use meros_marathon_core::output::Call;
+use meros_placement::Agent;
+use meros_proto::ids::OfferId;
+use meros_proto::resources::{Resources, Role};
+use meros_proto::v1::TaskState;
+use meros_service_core::AgentState::{self, Active, Draining, Gone, Unreachable};
+
+use crate::agent_feed::snapshot;
+use crate::master::TOTAL;
+use crate::wire::{update, wire_offer};
+use crate::world::{World, app, id, task_of};
+
+fn database() -> RunSpec {
+    let volume = PersistentVolume {
+        size: 10,
+        disk: DiskType::Root,
+        max_size: None,
+        profile: None,
+        constraints: Vec::new(),
+    };
+    let source = VolumeSource::Persistent(volume);
+    let volumes = vec![Volume { container_path: "data".into(), read_only: false, source }];
+    RunSpec {
+        role: "db".into(),
+        container: Some(Container { volumes, ..Container::plain() }),
+        unreachable: UnreachableStrategy::Disabled,
+        ..app("/db", 1)
+    }
+}
+
+/// Offers resources of an agent, and returns what is then reserved there.
+fn offer(world: &mut World, agent: &Agent, resources: &Resources) -> Resources {
+    let wire = wire_offer(&OfferId::parse("offer").unwrap(), &agent.id, "r0", resources);
+    let resources = resources.allocated_to(&Role::parse("db").unwrap());
+    let offer = Offer { role: "db".into(), resources, ..Offer::parse(&wire).unwrap() };
+    world.calls.clear();
+    world.batch(vec![Input::Master(MasterEvent::Offers(vec![offer]))]);
+    let mut reserved = Resources::new();
+    for call in &world.calls {
+        let Call::Operate { operations, .. } = call else { continue };
+        for operation in operations {
+            let plain = operation.reserve.iter().map(|it| Resources::from_protos(&it.resources));
+            plain.for_each(|it| reserved += it.unwrap().filter(|it| it.name().as_str() != "disk"));
+            let volumes = operation.create.iter().map(|it| Resources::from_protos(&it.volumes));
+            volumes.for_each(|it| reserved += it.unwrap());
+        }
+    }
+    reserved.unallocated()
+}
+
+fn start_on(world: &mut World, agent: &Agent) -> Instance {
+    let reserved = offer(world, agent, &Resources::parse(TOTAL, &Role::star()).unwrap());
+    offer(world, agent, &reserved);
+    let instance = world.view().instances_of(&id("/db")).next().cloned().unwrap();
+    report(world, &instance, TaskState::TaskRunning);
+    Instance::clone(&world.only("/db"))
+}
+
+fn report(world: &mut World, instance: &Instance, state: TaskState) {
+    world.batch(vec![Input::Master(MasterEvent::Status(update(&task_of(instance), state, None)))]);
+}
+
+fn set_first_agent(world: &mut World, state: AgentState) {
+    let agents = world.master.described().into_iter().zip([state, Active]);
+    world.batch(vec![snapshot(agents)]);
+}
+
+/// The database runs on the first of two agents.
+fn running_database() -> (World, Instance) {
+    let mut world = World::with_feed(1, 2);
+    world.master.connected = false;
+    world.put(database()).unwrap();
+    let agent = world.master.described().remove(0);
+    let instance = start_on(&mut world, &agent);
+    (world, instance)
+}
+
+#[track_caller]
+fn assert_starts_elsewhere(world: &mut World, old: &Instance) {
+    let other = world.master.described().remove(1);
+    let new = start_on(world, &other);
+    assert!(new.id != old.id && new.agent().is_some_and(|agent| agent.id == other.id));
+    assert_eq!(world.view().instances_of(&id("/db")).count(), 1);
+}
+
+#[test]
+fn an_instance_waits_for_its_agent_and_says_so_until_that_is_gone() {
+    let (mut world, old) = running_database();
+    report(&mut world, &old, TaskState::TaskKilled);
+    for state in [Draining, Unreachable] {
+        set_first_agent(&mut world, state);
+        let (agent, task) = (old.agent().unwrap().clone(), task_of(&old));
+        assert_eq!(world.blockers("/db"), [Blocker::Volume { agent, state: Some(state), task }]);
+    }
+    set_first_agent(&mut world, Gone);
+    assert_starts_elsewhere(&mut world, &old);
+}
+
+#[test]
+fn a_task_that_ends_after_its_agent_is_gone_leaves_its_volume_too() {
+    let (mut world, old) = running_database();
+    set_first_agent(&mut world, Gone);
+    report(&mut world, &old, TaskState::TaskKilled);
+    assert_starts_elsewhere(&mut world, &old);
+}
+
+#[test]
+fn a_parked_volume_on_a_gone_agent_is_not_used_again_even_if_marathon_was_down() {
+    let (mut world, old) = running_database();
+    world.change(RootChange::ScaleApp { app: id("/db"), instances: 0 }, true).unwrap();
+    report(&mut world, &old, TaskState::TaskKilled);
+    world.restart();
+    world.master.connected = false;
+    set_first_agent(&mut world, Gone);
+    world.change(RootChange::ScaleApp { app: id("/db"), instances: 1 }, true).unwrap();
+    assert_starts_elsewhere(&mut world, &old);
+}
