@@ -99,6 +99,10 @@ impl Framework for BatchFramework {
                 changes.notify();
                 calls.perform(call);
             }
+            Effect::ClockSetBack { jobs } => tracing::warn!(
+                jobs,
+                "the clock was set back, or is behind an earlier leader's: next times were computed again"
+            ),
             Effect::Reply(to, answer) => responder.answer(to, answer),
             Effect::Publish(run) => {
                 changes.notify();

@@ -58,7 +58,9 @@ pub(crate) fn find_difference(batch: &Batch, truth: &TaskWatch) -> Option<String
                 }
                 "array"
                     if run.info.scheduled_at
-                        != job.state.cursors["default"].added + 10_000 + slot * PERIOD =>
+                        != job.state.timetable.cursor(&job.spec.schedules[0])?.added
+                            + 10_000
+                            + slot * PERIOD =>
                 {
                     false
                 }

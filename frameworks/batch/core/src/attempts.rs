@@ -86,6 +86,7 @@ impl Batch {
             self.timers
                 .set(Timer::Attempt(id, index), attempt.due_at.unwrap_or(self.now() + ASK_AGAIN));
         }
+        self.watch_time_limit(id, index);
     }
 
     pub(crate) fn attempt_due(&mut self, id: RunId, index: u32) {
@@ -151,6 +152,9 @@ impl Batch {
             || (update.state == TaskState::TaskFinished && self.await_report(id, index))
         {
             return;
+        }
+        if let Some(failure) = self.as_timeout(id, index, update) {
+            return self.task_ended(id, index, &failure);
         }
         let (now, run) = (self.now(), &self.runs[&id]);
         let attempt = &run.live[&index];
@@ -273,6 +277,9 @@ impl Batch {
         self.changes.put_attempt(id, &next);
         self.run_mut(id).live.insert(ended.index, next);
         self.watch_attempt(id, ended.index);
+        if never_ran {
+            self.restore_start_deadline(id);
+        }
         true
     }
 
@@ -302,6 +309,7 @@ impl Batch {
     pub(crate) fn forget_task(&mut self, id: RunId, index: u32, task: &TaskId) {
         self.tasks.remove(task);
         self.doubted.remove(task);
+        self.timers.cancel(&Timer::TimeLimit(id, index));
         self.timers.cancel(&Timer::Attempt(id, index));
     }
 

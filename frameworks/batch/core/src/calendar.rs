@@ -6,33 +6,37 @@
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::fmt::temporal::Pieces;
-use jiff::tz::{TimeZone, TimeZoneDatabase};
+use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp, ZonedDateTime};
 
 use crate::Millis;
 use crate::spec::{Dialect, Schedule};
+use crate::zones::time_zone;
 
-/// Java's short names, which Chronos took.
-const SHORT_ZONES: [(&str, &str); 6] = [
-    ("PST", "America/Los_Angeles"),
-    ("CST", "America/Chicago"),
-    ("ECT", "Europe/Paris"),
-    ("IST", "Asia/Kolkata"),
-    ("JST", "Asia/Tokyo"),
-    ("CTT", "Asia/Shanghai"),
-];
+/// The days that are tried for `L-N`. At most four of each month are candidates.
+const DAYS_TRIED_MAX: usize = 400;
 
 #[derive(Debug)]
 pub enum Calendar {
-    Cron(Box<Cron>, TimeZone),
+    Cron(Box<Pattern>, TimeZone),
     Repeat(Repeat),
+}
+
+/// A cron expression.
+#[derive(Debug)]
+pub struct Pattern {
+    cron: Cron,
+    /// From `L-N`, which `cron` has only as the range of days that it can be.
+    days_before_last: Option<i8>,
 }
 
 /// `R<count>/<start>/<period>`.
 #[derive(Debug)]
 pub struct Repeat {
-    /// `None`: for ever.
+    /// Of runs. `None`: any number.
     count: Option<u64>,
+    /// Of times, whether they get a run or not. `None`: for ever.
+    times: Option<u64>,
     start: ZonedDateTime,
     /// Zero: only the start.
     period: Span,
@@ -44,7 +48,8 @@ impl Calendar {
     /// # Errors
     /// What is wrong, with an example.
     pub fn parse(schedule: &Schedule, dialect: Dialect, added: Millis) -> Result<Self, String> {
-        let zone = schedule.time_zone.as_deref().map(time_zone).transpose()?;
+        let zone =
+            schedule.time_zone.as_deref().map(|name| time_zone(name, dialect)).transpose()?;
         match (&schedule.cron, &schedule.repeat) {
             (Some(text), None) => {
                 Ok(Self::Cron(Box::new(cron(text, dialect)?), zone.unwrap_or(TimeZone::UTC)))
@@ -60,6 +65,20 @@ impl Calendar {
         }
     }
 
+    /// Takes the count of an interval as the number of its times, instead of its runs.
+    pub(crate) fn counting_times(mut self) -> Self {
+        if let Self::Repeat(repeat) = &mut self {
+            repeat.times = repeat.count.take();
+        }
+        self
+    }
+
+    /// A start at or before `time` that gives an interval the same times from its present start on.
+    pub(crate) fn start_before(&self, time: Millis) -> Option<Millis> {
+        let Self::Repeat(repeat) = self else { return None };
+        (0..48).map_while(|power| repeat.shifted(-(1 << power))).find(|start| *start <= time)
+    }
+
     /// The first time of a schedule that is added `now`. That of an interval may be in the past.
     pub fn first(&self, now: Millis) -> Option<Millis> {
         match self {
@@ -71,9 +90,7 @@ impl Calendar {
     /// The first time after `time`.
     pub fn after(&self, time: Millis) -> Option<Millis> {
         match self {
-            Self::Cron(cron, zone) => {
-                Some(millis(&cron.find_next_occurrence(&whole_second(time, zone), false).ok()?))
-            }
+            Self::Cron(pattern, zone) => pattern.after(time, zone),
             Self::Repeat(repeat) => repeat.nth(repeat.count_until(time)),
         }
     }
@@ -81,9 +98,7 @@ impl Calendar {
     /// The last time up to and including `time`.
     pub fn latest(&self, time: Millis) -> Option<Millis> {
         match self {
-            Self::Cron(cron, zone) => {
-                Some(millis(&cron.find_previous_occurrence(&whole_second(time, zone), true).ok()?))
-            }
+            Self::Cron(pattern, zone) => pattern.latest(time, zone),
             Self::Repeat(repeat) => repeat.nth(repeat.count_until(time) - 1),
         }
     }
@@ -106,6 +121,34 @@ impl Calendar {
     }
 }
 
+impl Pattern {
+    fn after(&self, mut time: Millis, zone: &TimeZone) -> Option<Millis> {
+        for _ in 0..DAYS_TRIED_MAX {
+            let found = self.cron.find_next_occurrence(&whole_second(time, zone), false).ok()?;
+            if self.has_day(&found) {
+                return Some(millis(&found));
+            }
+            time = millis(&found.end_of_day().ok()?);
+        }
+        None
+    }
+
+    fn latest(&self, mut time: Millis, zone: &TimeZone) -> Option<Millis> {
+        for _ in 0..DAYS_TRIED_MAX {
+            let found = self.cron.find_previous_occurrence(&whole_second(time, zone), true).ok()?;
+            if self.has_day(&found) {
+                return Some(millis(&found));
+            }
+            time = millis(&found.start_of_day().ok()?) - 1;
+        }
+        None
+    }
+
+    fn has_day(&self, time: &ZonedDateTime) -> bool {
+        self.days_before_last.is_none_or(|days| time.day() + days == time.days_in_month())
+    }
+}
+
 impl Repeat {
     fn parse(text: &str, zone: Option<TimeZone>, added: Millis) -> Result<Self, &'static str> {
         let parts: Vec<&str> = text.split('/').map(str::trim).collect();
@@ -122,8 +165,12 @@ impl Repeat {
             "P" => Some(Span::new()),
             text => text.parse().ok().filter(|_| text.starts_with('P')),
         };
-        let repeat =
-            Self { count, start, period: period.ok_or("the period is no ISO 8601 duration")? };
+        let repeat = Self {
+            count,
+            times: None,
+            start,
+            period: period.ok_or("the period is no ISO 8601 duration")?,
+        };
         if repeat.nth(1).is_some_and(|second| second - millis(&repeat.start) < 1_000) {
             return Err("the period is shorter than a second");
         }
@@ -132,10 +179,15 @@ impl Repeat {
 
     /// Always counted from the start, so that a short month or a clock change shifts no later time.
     fn nth(&self, n: i64) -> Option<Millis> {
-        if n < 0 || (n > 0 && self.period.is_zero()) {
+        let is_past_end = self.times.is_some_and(|times| n.unsigned_abs() >= times);
+        if n < 0 || is_past_end || (n > 0 && self.period.is_zero()) {
             return None;
         }
-        Some(millis(&self.start.checked_add(self.period.checked_mul(n).ok()?).ok()?))
+        self.shifted(n)
+    }
+
+    fn shifted(&self, periods: i64) -> Option<Millis> {
+        Some(millis(&self.start.checked_add(self.period.checked_mul(periods).ok()?).ok()?))
     }
 
     /// The number of times up to and including `time`, by binary search.
@@ -159,13 +211,27 @@ impl Repeat {
 
 /// A named zone replaces the text's offset, and the time of day stays, as in Chronos.
 fn start_time(text: &str, zone: Option<TimeZone>) -> Option<ZonedDateTime> {
-    let pieces = Pieces::parse(text).ok()?;
+    let text = with_two_digits(text);
+    let pieces = Pieces::parse(&text).ok()?;
     let zone = zone.or(pieces.to_numeric_offset().map(TimeZone::fixed)).unwrap_or(TimeZone::UTC);
     let start = pieces.date().to_datetime(pieces.time().unwrap_or_default());
-    zone.to_zoned_datetime(start).ok().filter(|start| millis(start) > 0)
+    zone.to_zoned_datetime(start).ok().filter(|start| start.year() >= 1970)
 }
 
-fn cron(text: &str, dialect: Dialect) -> Result<Cron, String> {
+/// Chronos also took `2030-1-5T2:00:00Z`.
+fn with_two_digits(text: &str) -> String {
+    let (bytes, mut padded) = (text.as_bytes(), String::new());
+    for (at, c) in text.char_indices() {
+        let is_alone = !bytes.get(at + 1).is_some_and(u8::is_ascii_digit);
+        if c.is_ascii_digit() && is_alone && padded.ends_with(['-', 'T', ':']) {
+            padded.push('0');
+        }
+        padded.push(c);
+    }
+    padded
+}
+
+fn cron(text: &str, dialect: Dialect) -> Result<Pattern, String> {
     let parser = CronParser::builder()
         .seconds(Seconds::Required)
         .year(Year::Optional)
@@ -174,22 +240,24 @@ fn cron(text: &str, dialect: Dialect) -> Result<Cron, String> {
         .fixed_time_rule(FixedTimeRule::NoWildcard)
         .build();
     let example = "give minute, hour, day, month and weekday, such as 30 2 * * MON-FRI";
+    let mut fields: Vec<_> = text.split_whitespace().map(str::to_owned).collect();
+    let days_before_last = (fields.get(2).filter(|_| dialect == Dialect::Metronome))
+        .and_then(|day| day.strip_prefix(['L', 'l'])?.strip_prefix('-')?.parse::<i8>().ok())
+        .filter(|days| (0..=30).contains(days));
+    if let Some(days) = days_before_last {
+        fields[2] = format!("{}-{}", (28 - days).max(1), 31 - days);
+    }
     // Elsewhere a sixth field is the second, in front. Only Metronome has the year.
-    let text = match text.split_whitespace().count() {
-        1 if text.trim().starts_with('@') => text.trim().to_owned(),
-        5 => format!("0 {text}"),
-        6 if dialect == Dialect::Metronome => format!("0 {text}"),
+    let text = match (fields.len(), fields.join(" ")) {
+        (1, text) if text.starts_with('@') => text,
+        (5, text) => format!("0 {text}"),
+        (6, text) if dialect == Dialect::Metronome => format!("0 {text}"),
         _ => return Err(format!("wrong number of cron fields: {example}")),
     };
-    parser
+    let cron = parser
         .parse(&text)
-        .map_err(|error| format!("{}; {example}", error.to_string().trim_end_matches('.')))
-}
-
-fn time_zone(name: &str) -> Result<TimeZone, String> {
-    let long = SHORT_ZONES.iter().find(|(short, _)| *short == name).map_or(name, |zone| zone.1);
-    let zone = TimeZoneDatabase::bundled().get(long.trim());
-    zone.map_err(|_| format!("unknown time zone '{name}'; an example is Europe/Berlin"))
+        .map_err(|error| format!("{}; {example}", error.to_string().trim_end_matches('.')))?;
+    Ok(Pattern { cron, days_before_last })
 }
 
 /// `time` in UTC, by a pattern of `strftime`.

@@ -1,16 +1,17 @@
 //! Creates, changes and deletes jobs, and keeps the graph of their dependencies sound.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::calendar::Calendar;
 use crate::machine::{Batch, Timer};
+use crate::rounds::Arrivals;
 use crate::rows::Key;
 use crate::run::{RunId, RunResult};
-use crate::spec::{Dialect, JobEvent, JobSpec, Schedule};
+use crate::spec::{JobEvent, JobSpec};
+use crate::timetable::Timetable;
 use crate::{Millis, Refusal, millis, validate};
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -27,10 +28,13 @@ pub struct Job {
 /// What changes with each run. It has a row of its own, since definitions may be large.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct JobState {
-    /// By the schedule's id.
-    pub cursors: BTreeMap<String, Cursor>,
-    /// Parents that have ended as required since this job's last run was made.
-    pub parents_done: BTreeSet<String>,
+    #[serde(flatten)]
+    pub timetable: Timetable,
+    #[serde(default, skip_serializing_if = "Arrivals::is_empty")]
+    pub arrivals: Arrivals,
+    /// Of a job with several children: its last run that one of them was waiting for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_round: Option<RunId>,
     pub successes: u64,
     pub failures: u64,
     pub failures_in_a_row: u64,
@@ -43,29 +47,12 @@ pub struct JobState {
     pub last_undelivered: Option<(Millis, String)>,
 }
 
-/// How far a schedule has come.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Cursor {
-    pub added: Millis,
-    /// `None`: it is over.
-    pub next: Option<Millis>,
-    pub fired: u64,
-}
-
 impl Job {
     /// When a schedule fires next.
     pub fn next_run(&self) -> Option<Millis> {
         let enabled =
             self.spec.schedules.iter().filter(|schedule| schedule.enabled && !self.spec.suspended);
-        enabled.filter_map(|schedule| self.state.cursors.get(&schedule.id)?.next).min()
-    }
-
-    /// The position that `new` takes over: sending a definition again fires nothing again.
-    fn cursor_for(&self, new: &Schedule) -> Option<Cursor> {
-        let old = self.spec.schedules.iter().find(|old| old.id == new.id)?;
-        let is_same =
-            (&old.cron, &old.repeat, &old.time_zone) == (&new.cron, &new.repeat, &new.time_zone);
-        self.state.cursors.get(&new.id).copied().filter(|_| is_same)
+        enabled.filter_map(|schedule| self.state.timetable.cursor(schedule)?.next).min()
     }
 }
 
@@ -117,22 +104,16 @@ impl Batch {
         self.check_job(&spec)?;
         validate::size(&document, "/")?;
         let (now, id) = (self.now(), spec.id.clone());
+        // A time that is due belongs to the schedule that is replaced.
+        if self.jobs.get(&id).is_some_and(|job| {
+            job.spec.schedules != spec.schedules && job.next_run().is_some_and(|next| next <= now)
+        }) {
+            self.fire_schedules(&id);
+        }
         let job = self.jobs.entry(id.clone()).or_default();
-        // Chronos's users repeat a finished job by posting it again.
-        let may_restart = spec.api == Dialect::Chronos && job.active.is_empty();
-        let cursor = |schedule: &Schedule| {
-            let kept =
-                job.cursor_for(schedule).filter(|cursor| cursor.next.is_some() || !may_restart);
-            let cursor = kept.unwrap_or_else(|| {
-                let calendar = Calendar::parse(schedule, spec.api, now).ok();
-                let next =
-                    calendar.filter(|it| it.remaining(0) != Some(0)).and_then(|it| it.first(now));
-                Cursor { added: now, next, fired: 0 }
-            });
-            (schedule.id.clone(), cursor)
-        };
-        job.state.cursors = spec.schedules.iter().map(cursor).collect();
-        job.state.parents_done.retain(|parent| spec.after.jobs.contains(parent));
+        let skipped = job.state.timetable.edit(&job.spec, &spec, job.active.is_empty(), now);
+        job.state.last_skipped = skipped.or(job.state.last_skipped.take());
+        job.state.arrivals.keep_parents(&spec.after);
         for parent in &job.spec.after.jobs {
             self.edges.remove(&(parent.clone(), id.clone()));
         }
@@ -193,9 +174,7 @@ impl Batch {
         let job = self.jobs.get(id);
         let next_run = job.and_then(Job::next_run);
         let expiry = job
-            .filter(|job| {
-                job.active.is_empty() && job.state.cursors.values().all(|it| it.next.is_none())
-            })
+            .filter(|job| job.active.is_empty() && job.state.timetable.is_over())
             .and_then(|job| {
                 Some(
                     millis(job.spec.delete_after_seconds?)

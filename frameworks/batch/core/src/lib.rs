@@ -4,10 +4,10 @@
 //! - Each trigger makes a *run* ([`run::RunInfo`]), which keeps the definition of that moment.
 //! - A run has one or more indexes. Each *attempt* ([`run::Attempt`]) of an index is one Mesos task.
 //!
-//! A job's way through the modules: `jobs` (put, delete) → `triggers` (schedules, dependencies,
-//! overlap) → `runs` → `queue` (offers) → `task_info` → `attempts` (statuses, retries). Start at
-//! [`Batch`]. `every_agent` has runs with a task on each agent, `reports` what tasks report
-//! themselves, and [`notices`] the notifications.
+//! A job's way through the modules: `jobs` (put, delete) → `timetable` (schedules) → `triggers`
+//! (overlap) → `runs` → `queue` (offers) → `task_info` → `attempts` (statuses, retries) →
+//! `dependents` and `rounds` (the jobs after it). Start at [`Batch`]. `every_agent` has runs with a
+//! task on each agent, `reports` what tasks report themselves, and [`notices`] the notifications.
 //!
 //! Invariants: a schedule's position, the finished parents and the run that they cause are stored
 //! in one transaction. An attempt is stored before it is launched, and is launched once. An index
@@ -20,27 +20,36 @@ mod refusal;
 pub mod run;
 pub mod spec;
 mod validate;
+mod zones;
 
 mod attempts;
+mod clock;
+mod deadlines;
 mod definitions;
+mod dependents;
 mod every_agent;
 mod jobs;
 pub mod notices;
 mod queue;
 mod reports;
+mod rounds;
 mod runs;
+mod served;
 mod task_info;
+mod timetable;
 mod triggers;
 
 mod extension;
 mod machine;
 mod rows;
 
-pub use jobs::{Cursor, Job, JobState};
+pub use jobs::{Job, JobState};
 pub use machine::{Answer, Batch, Effect, Input};
 pub use queue::RejectedAgent;
 pub use refusal::Refusal;
+pub use rounds::{Arrivals, Round};
 pub use rows::{BadRow, FRAMEWORK_ROW, Row};
+pub use timetable::{Cursor, Timetable};
 
 /// Milliseconds since 1970. Schedules reach beyond what `meros_proto`'s timestamps hold.
 pub type Millis = i64;

@@ -1,7 +1,7 @@
 //! The state, its inputs and effects, and the order of work in a round.
 
 use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use meros_placement::{Agent, Offer};
@@ -13,10 +13,13 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use crate::Millis;
+use crate::clock::STEP_MIN;
 use crate::definitions::Definitions;
+use crate::dependents::Ended;
 use crate::jobs::Job;
 use crate::notices::{Notice, NoticeId, Outbox, Undelivered};
 use crate::queue::LaunchQueue;
+use crate::rounds::OpenRounds;
 use crate::rows::{Changes, Key, Row};
 use crate::run::{Run, RunId, RunInfo, RunResult};
 
@@ -55,6 +58,10 @@ pub enum Effect {
     ListAgents,
     /// Must be answered. Comes with the job if the recipient's format shows it.
     Notify(Box<Notice>, Option<Box<Job>>),
+    /// The schedules of so many jobs had come further than the clock. For a warning.
+    ClockSetBack {
+        jobs: usize,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,6 +71,7 @@ pub(crate) enum Timer {
     StartDeadline(RunId),
     /// The unfinished attempt of an index needs a look.
     Attempt(RunId, u32),
+    TimeLimit(RunId, u32),
     Reconcile,
     Revive,
     ListAgents,
@@ -79,6 +87,9 @@ pub struct Batch {
     pub(crate) jobs: BTreeMap<String, Job>,
     /// Parent and child.
     pub(crate) edges: BTreeSet<(String, String)>,
+    pub(crate) open_rounds: OpenRounds,
+    /// Empty between inputs.
+    pub(crate) outcomes: VecDeque<Ended>,
     pub(crate) runs: BTreeMap<RunId, Run>,
     pub(crate) last_run: RunId,
     pub(crate) definitions: Definitions,
@@ -105,6 +116,8 @@ impl Batch {
             agent_feed: AgentFeed::default(),
             jobs: BTreeMap::new(),
             edges: BTreeSet::new(),
+            open_rounds: OpenRounds::default(),
+            outcomes: VecDeque::new(),
             runs: BTreeMap::new(),
             last_run: 0,
             definitions: Definitions::default(),
@@ -141,6 +154,14 @@ impl Batch {
         }
     }
 
+    fn read_clock(&mut self, clock: Now) {
+        let expected = self.now() + clock.mono.since(self.clock.mono).as_millis() as Millis;
+        self.clock = clock;
+        if (self.now() - expected).abs() > STEP_MIN {
+            self.clock_stepped(self.now() - expected);
+        }
+    }
+
     fn master_event(&mut self, event: MasterEvent) {
         match event {
             MasterEvent::Registered { framework, region, .. } => {
@@ -171,6 +192,7 @@ impl Batch {
                 self.end_early(run, RunResult::Failed, "it could not start in time");
             }
             Timer::Attempt(run, index) => self.attempt_due(run, index),
+            Timer::TimeLimit(run, index) => self.time_limit_reached(run, index),
             Timer::Reconcile => self.reconcile(),
             Timer::Revive => {}
             Timer::ListAgents => self.list_agents(),
@@ -185,7 +207,7 @@ impl Core for Batch {
     type Effect = Effect;
 
     fn handle(&mut self, now: Now, input: Input, _: &mut Outputs<Row, Effect>) {
-        self.clock = now;
+        self.read_clock(now);
         match input {
             Input::Master(event) => self.master_event(event),
             Input::Agents(agents) => self.agents_listed(&agents),
@@ -198,7 +220,7 @@ impl Core for Batch {
     }
 
     fn round(&mut self, now: Now, out: &mut Outputs<Row, Effect>) {
-        self.clock = now;
+        self.read_clock(now);
         for _ in 0..TIMERS_PER_ROUND {
             let Some(timer) = self.timers.take_due(self.now()) else { break };
             self.timer_due(timer);

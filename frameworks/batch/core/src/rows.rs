@@ -18,17 +18,18 @@ use std::error::Error;
 use std::sync::Arc;
 
 use meros_proto::time::Now;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::from_str;
 use serde_json::value::RawValue;
 
 use crate::jobs::Job;
 use crate::machine::{Batch, Timer};
 use crate::notices::NoticeId;
-use crate::run::{Attempt, AttemptState, Run, RunId, RunInfo, RunState};
+use crate::rounds::Arrivals;
+use crate::run::{Attempt, AttemptState, Run, RunId, RunInfo, RunState, Trigger};
 
-/// In format 1 each run's row contained its definition.
-const FORMAT: u32 = 2;
+/// In format 1 each run's row contained its definition. Format 3 adds rounds and served times.
+const FORMAT: u32 = 3;
 pub const FRAMEWORK_ROW: &str = "framework";
 
 /// A key, and its value or none to remove it.
@@ -40,6 +41,12 @@ pub type Row = (String, Option<Vec<u8>>);
 pub struct BadRow {
     key: String,
     why: String,
+}
+
+/// What a job's state had instead of arrivals in formats 1 and 2.
+#[derive(Deserialize)]
+struct EarlierState {
+    parents_done: BTreeSet<String>,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,7 +144,23 @@ impl Batch {
                 self.jobs.insert(id.into(), job);
             }
             ["state", id] => {
-                self.jobs.get_mut(id).ok_or("its job is missing")?.state = from_str(body)?;
+                let job = self.jobs.get_mut(id).ok_or("its job is missing")?;
+                job.state = from_str(body)?;
+                if format < 3 {
+                    job.state.arrivals =
+                        Arrivals::of_names(from_str::<EarlierState>(body)?.parents_done);
+                    let mut runs: Vec<_> = job
+                        .history
+                        .iter()
+                        .chain(&job.active)
+                        .map(|run| &self.runs[run].info)
+                        .collect();
+                    runs.retain(|run| matches!(run.trigger, Trigger::Schedule | Trigger::CatchUp));
+                    runs.sort_unstable_by_key(|run| run.id);
+                    runs.iter()
+                        .for_each(|run| job.state.timetable.restore_served(run.scheduled_at));
+                    self.changes.mark(Key::JobState(id.into()));
+                }
             }
             ["run", _] => {
                 let mut info: RunInfo = from_str(body)?;
@@ -159,6 +182,7 @@ impl Batch {
                     job.history.push_back(info.id);
                 } else {
                     job.active.insert(info.id);
+                    self.open_rounds.acquire(&info.round);
                 }
                 self.definitions.acquire(&info);
                 self.runs.insert(info.id, Run::new(info));
@@ -180,6 +204,7 @@ impl Batch {
 
     /// Restores what isn't stored: orders, timers and the queue.
     fn resume(&mut self) {
+        self.correct_future_times();
         let mut live = Vec::new();
         for (id, run) in &mut self.runs {
             for ended in &mut run.ended {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Millis;
 use crate::calendar::utc_text;
+use crate::rounds::Round;
 use crate::spec::{Dialect, JobSpec};
 
 /// Counts the runs of all jobs, from 1.
@@ -24,6 +25,8 @@ pub struct RunInfo {
     #[serde(default)]
     pub definition: RunId,
     pub trigger: Trigger,
+    #[serde(default, skip_serializing_if = "Round::is_empty")]
+    pub round: Round,
     pub parameters: Parameters,
     pub state: RunState,
     /// Set as soon as it is decided, which may be before the last task has ended.
@@ -116,6 +119,9 @@ pub struct Attempt {
     /// Of the last status, as Mesos names it.
     pub reason: Option<String>,
     pub message: String,
+    /// When it was killed for its time limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timed_out_at: Option<Millis>,
     /// The only agent that it may run on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pinned_to: Option<String>,

@@ -2,9 +2,11 @@
 
 use crate::Refusal;
 use crate::calendar::iso_text;
+use crate::dependents::Ended;
 use crate::machine::{Batch, Effect, Timer};
+use crate::rounds::Outcome;
 use crate::rows::Key;
-use crate::run::{AttemptState, Run, RunId, RunInfo, RunResult, RunState};
+use crate::run::{AttemptState, Run, RunId, RunInfo, RunResult, RunState, Trigger};
 use crate::spec::{Dialect, JobEvent};
 
 /// The attempts that an explanation names.
@@ -67,10 +69,8 @@ impl Batch {
         let id = info.id;
         if let Some(job) = self.jobs.get_mut(&info.spec.id) {
             job.active.insert(id);
-            if !std::mem::take(&mut job.state.parents_done).is_empty() {
-                self.changes.mark(Key::JobState(info.spec.id.clone()));
-            }
         }
+        self.open_rounds.acquire(&info.round);
         if let Some(at) = info.start_by {
             self.timers.set(Timer::StartDeadline(id), at);
         }
@@ -136,23 +136,29 @@ impl Batch {
         });
         (info.state, info.ended_at) = (RunState::Ended, Some(now));
         let (spec, event) = (info.spec.clone(), Effect::Publish(Box::new(info.clone())));
-        let message = info.message.clone();
+        let (message, round, trigger) = (info.message.clone(), info.round.clone(), info.trigger);
         // Empty collections keep their memory, and the history has many runs.
         *live = Default::default();
         ended.iter_mut().for_each(|attempts| attempts.shrink_to_fit());
         self.effects.push(event);
         self.timers.cancel(&Timer::StartDeadline(id));
+        self.open_rounds.release(&round);
         self.move_to_history(&spec.id, id);
-        let outcome = match result {
-            RunResult::Succeeded => JobEvent::Succeeded,
-            RunResult::Failed => JobEvent::Failed,
-            RunResult::Stopped => JobEvent::Stopped,
+        let (event, outcome) = match result {
+            RunResult::Succeeded => (JobEvent::Succeeded, Outcome::Succeeded),
+            RunResult::Failed => (JobEvent::Failed, Outcome::Failed),
+            // Only Metronome counts a stopped run, as a failure.
+            RunResult::Stopped if spec.api == Dialect::Metronome => {
+                (JobEvent::Stopped, Outcome::Failed)
+            }
+            RunResult::Stopped => (JobEvent::Stopped, Outcome::Stopped),
         };
-        self.notify(&spec, outcome, Some(id), &message);
-        // Only Metronome counts a stopped run, as a failure.
-        if result != RunResult::Stopped || spec.api == Dialect::Metronome {
-            self.count_result(&spec.id, result == RunResult::Succeeded);
+        self.notify(&spec, event, Some(id), &message);
+        if outcome != Outcome::Stopped {
+            self.count_result(&spec.id, outcome == Outcome::Succeeded);
         }
+        let is_repeated = trigger != Trigger::Dependency;
+        self.pass_on(Ended { job: spec.id.clone(), outcome, run: id, round, is_repeated });
     }
 
     fn move_to_history(&mut self, job_id: &str, id: RunId) {
@@ -173,6 +179,9 @@ impl Batch {
 
     pub(crate) fn forget_run(&mut self, id: RunId) {
         let Some(run) = self.runs.remove(&id) else { return };
+        if run.info.state != RunState::Ended {
+            self.open_rounds.release(&run.info.round);
+        }
         for attempt in run.live.values() {
             self.forget_task(id, attempt.index, &run.info.task_id(attempt));
         }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use meros_task::Parameter;
+pub use meros_task::{LimitsJson, Parameter};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -96,6 +96,8 @@ pub struct Template {
     pub cpus: f64,
     pub mem: f64,
     pub disk: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resource_limits: Option<LimitsJson>,
     pub user: Option<String>,
     pub env: BTreeMap<String, String>,
     pub fetch: Vec<Fetch>,
@@ -119,6 +121,7 @@ impl Default for Template {
             cpus: 0.1,
             mem: 128.0,
             disk: 0.0,
+            resource_limits: None,
             user: None,
             env: BTreeMap::new(),
             fetch: Vec::new(),
@@ -205,7 +208,7 @@ pub struct Schedule {
     pub repeat: Option<String>,
     pub time_zone: Option<String>,
     pub missed: Missed,
-    /// A run that has launched nothing by then fails.
+    /// A run that has launched nothing so long after its scheduled time fails.
     pub start_within_seconds: Option<f64>,
     pub enabled: bool,
 }
@@ -266,6 +269,8 @@ pub enum ParentResult {
     Success,
     Failure,
     Either,
+    /// Also if the parent was stopped, or got no run in this round.
+    Always,
 }
 
 /// When a failed index is tried again.

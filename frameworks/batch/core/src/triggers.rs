@@ -2,18 +2,22 @@
 
 use std::sync::Arc;
 
-use crate::calendar::Calendar;
 use crate::machine::Batch;
+use crate::rounds::Round;
 use crate::run::{Parameters, RunId, RunInfo, RunResult, RunState, Trigger};
-use crate::spec::{Dialect, JobEvent, Missed, Need, Overlap, ParentResult};
-use crate::{Millis, Refusal, millis, validate};
+use crate::spec::{Dialect, JobEvent, Overlap};
+use crate::timetable::{LATE, Skipped};
+use crate::{Millis, Refusal, validate};
 
-/// A scheduled time is missed when it is older than this.
-const LATE: Millis = 60_000;
-/// Of the missed times of a schedule, only the latest are made up for.
-const CATCH_UP_MAX: usize = 100;
 /// The unfinished runs of one job: one that fits nowhere must not fill the store.
 const ACTIVE_MAX: usize = 10_000;
+
+/// Why a job is to run.
+pub(crate) enum Cause {
+    Request,
+    Schedule { time: Millis, start_by: Option<Millis> },
+    Parents(Round),
+}
 
 impl Batch {
     /// Starts a run on request. Also says whether it is new, and not one with the same token.
@@ -33,45 +37,23 @@ impl Batch {
         {
             return Ok((*run, false));
         }
-        Ok((self.trigger(id, Trigger::Manual, self.now(), None, parameters)?, true))
+        Ok((self.trigger(id, Cause::Request, parameters)?, true))
     }
 
     pub(crate) fn fire_schedules(&mut self, id: &str) {
         let (now, spec) = (self.now(), Arc::clone(&self.jobs[id].spec));
-        for schedule in spec.schedules.iter().filter(|schedule| schedule.enabled) {
-            let Some(cursor) =
-                self.job_state_mut(id).and_then(|state| state.cursors.get_mut(&schedule.id))
-            else {
-                continue;
-            };
-            let Some(due) = cursor.next.take_if(|next| *next <= now) else { continue };
-            let calendar = match Calendar::parse(schedule, spec.api, cursor.added) {
-                Ok(calendar) => calendar,
-                Err(why) => {
-                    self.note_skipped(id, due, why);
-                    continue;
-                }
-            };
-            let mut slots = slots(&calendar, schedule.missed, due, now);
-            let left = calendar.remaining(cursor.fired).map_or(usize::MAX, |left| left as usize);
-            slots.drain(..slots.len().saturating_sub(left));
-            cursor.fired += slots.len() as u64;
-            cursor.next =
-                calendar.after(now).filter(|_| calendar.remaining(cursor.fired) != Some(0));
-            if due >= cursor.added && slots.last() != Some(&due) {
-                self.note_skipped(id, due, "its time was missed".into());
-            }
-            let start_by = schedule.start_within_seconds.map(|seconds| now + millis(seconds));
-            for slot in slots.into_iter().rev() {
-                let trigger = if now - slot > LATE { Trigger::CatchUp } else { Trigger::Schedule };
-                self.trigger_or_skip(id, trigger, slot, start_by);
-            }
+        let Some(state) = self.job_state_mut(id) else { return };
+        let (times, skipped) = state.timetable.take_due(&spec, now);
+        self.note_skipped(id, skipped);
+        for (time, start_by) in times {
+            let run = self.trigger(id, Cause::Schedule { time, start_by }, Parameters::default());
+            self.note_skipped(id, run.err().map(|refusal| (time, refusal.to_string())));
         }
         self.set_job_timers(id);
     }
 
-    /// Counts a result of a job, and triggers the jobs that wait for it.
-    pub fn count_result(&mut self, id: &str, is_success: bool) {
+    /// Counts a result of a job, and suspends it after too many failures.
+    pub(crate) fn count_result(&mut self, id: &str, is_success: bool) {
         let now = self.now();
         let Some(state) = self.job_state_mut(id) else { return };
         if is_success {
@@ -94,58 +76,31 @@ impl Batch {
                 &format!("failed runs in a row: {failures}"),
             );
         }
-        let passes = is_success || spec.soft_error;
-        for child in self.children(id) {
-            let spec = Arc::clone(&self.jobs[&child].spec);
-            let Some(state) = self.job_state_mut(&child).filter(|_| !spec.suspended) else {
-                continue;
-            };
-            let is_met = match spec.after.on {
-                ParentResult::Success => passes,
-                ParentResult::Failure => !is_success,
-                ParentResult::Either => true,
-            };
-            if !is_met {
-                // In Chronos an earlier success still counts; elsewhere only the last result does.
-                if spec.api != Dialect::Chronos {
-                    state.parents_done.remove(id);
-                }
-                continue;
-            }
-            state.parents_done.insert(id.into());
-            if spec.after.need == Need::Any || state.parents_done.len() == spec.after.jobs.len() {
-                state.parents_done.clear();
-                self.trigger_or_skip(&child, Trigger::Dependency, now, None);
-            }
+    }
+
+    pub(crate) fn note_skipped(&mut self, id: &str, skipped: Skipped) {
+        if skipped.is_some()
+            && let Some(state) = self.job_state_mut(id)
+        {
+            state.last_skipped = skipped;
         }
     }
 
-    fn trigger_or_skip(
+    pub(crate) fn trigger(
         &mut self,
         id: &str,
-        trigger: Trigger,
-        at: Millis,
-        start_by: Option<Millis>,
-    ) {
-        if let Err(refusal) = self.trigger(id, trigger, at, start_by, Parameters::default()) {
-            self.note_skipped(id, at, refusal.to_string());
-        }
-    }
-
-    fn note_skipped(&mut self, id: &str, at: Millis, why: String) {
-        if let Some(state) = self.job_state_mut(id) {
-            state.last_skipped = Some((at, why));
-        }
-    }
-
-    fn trigger(
-        &mut self,
-        id: &str,
-        trigger: Trigger,
-        scheduled_at: Millis,
-        start_by: Option<Millis>,
+        cause: Cause,
         parameters: Parameters,
     ) -> Result<RunId, Refusal> {
+        let now = self.now();
+        let (trigger, scheduled_at, start_by) = match cause {
+            Cause::Request => (Trigger::Manual, now, None),
+            Cause::Schedule { time, start_by } if now - time > LATE => {
+                (Trigger::CatchUp, time, start_by)
+            }
+            Cause::Schedule { time, start_by } => (Trigger::Schedule, time, start_by),
+            Cause::Parents(_) => (Trigger::Dependency, now, None),
+        };
         let job = self.job(id)?;
         let spec = Arc::clone(&job.spec);
         // In Metronome the policy belongs to the schedule.
@@ -169,6 +124,11 @@ impl Batch {
         }
         let may_start = overlap == Overlap::Allow || self.jobs[id].active.is_empty();
         self.last_run += 1;
+        let round = match cause {
+            Cause::Parents(round) => round,
+            _ => self.latest_round(id),
+        };
+        self.supersede_outcomes(id, trigger, &round);
         let job = &self.jobs[id];
         let last = job.active.last().or(job.history.back()).map(|run| &self.runs[run].info);
         let same = last.filter(|last| Arc::ptr_eq(&last.spec, &spec));
@@ -177,12 +137,13 @@ impl Batch {
             definition: same.map_or(self.last_run, |last| last.definition),
             spec,
             trigger,
+            round,
             parameters,
             state: if may_start { RunState::Active } else { RunState::Queued },
             result: None,
             message: String::new(),
             scheduled_at,
-            created_at: self.now(),
+            created_at: now,
             start_by,
             started_at: None,
             ended_at: None,
@@ -191,17 +152,5 @@ impl Batch {
             failed: 0,
         });
         Ok(self.last_run)
-    }
-}
-
-/// The times from `due` to `now` that get a run, the latest first.
-fn slots(calendar: &Calendar, missed: Missed, due: Millis, now: Millis) -> Vec<Millis> {
-    let latest = |time| calendar.latest(time).map_or(due, |slot| slot.clamp(due, time));
-    let slots =
-        std::iter::successors(Some(latest(now)), |slot| (*slot > due).then(|| latest(slot - 1)));
-    match missed {
-        Missed::Skip => slots.take(1).filter(|slot| now - slot <= LATE).collect(),
-        Missed::Once => slots.take(1).collect(),
-        Missed::All => slots.take(CATCH_UP_MAX).collect(),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use meros_placement::{CONSTRAINTS_MAX, PATTERN_BYTES_MAX, PatternBudget, PatternError};
-use meros_task::{Oversized, check_process};
+use meros_task::{Limit, Oversized, check_process};
 
 use crate::calendar::Calendar;
 use crate::spec::{Dialect, JobSpec, Template};
@@ -73,6 +73,15 @@ pub(crate) fn job(spec: &JobSpec, old: Option<&JobSpec>, now: Millis) -> Result<
 }
 
 fn template(task: &Template) -> Result<(), Refusal> {
+    let limits = task.resource_limits.unwrap_or_default().limits();
+    if let Some((name, message)) = limits.below_requests(task.cpus, task.mem).next() {
+        return Err(Refusal::Invalid { path: format!("/task/resourceLimits/{name}"), message });
+    }
+    for (name, limit) in [("cpus", limits.cpus), ("mem", limits.mem)] {
+        if let Some(Limit::Amount(amount)) = limit {
+            within(&format!("/task/resourceLimits/{name}"), Some(amount), 0.0..=1e9)?;
+        }
+    }
     let has_cmd = task.cmd.as_ref().is_some_and(|cmd| !cmd.trim().is_empty());
     Refusal::unless(has_cmd || task.cmd.is_none(), "/task/cmd", "must not be empty")?;
     let has_work =

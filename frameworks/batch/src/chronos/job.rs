@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use meros_batch_core::calendar::{Calendar, iso_text};
+use meros_batch_core::calendar::iso_text;
 use meros_batch_core::spec::{
     Dependencies, Dialect, Docker, Fetch, JobEvent, JobSpec, Notify, Overlap, Parameter, Retry,
     Schedule, Template, Volume,
@@ -260,6 +260,7 @@ impl ChronosJob {
             cpus: self.cpus,
             mem: self.mem,
             disk: self.disk,
+            resource_limits: None,
             user: filled(&self.run_as_user),
             env: variables.chain([("CHRONOS_JOB_OWNER".into(), self.owner.clone())]).collect(),
             fetch,
@@ -331,8 +332,8 @@ impl Container {
 /// The schedule from its next time on, with the remaining count: Chronos rewrote it after each run.
 pub(super) fn remaining_schedule(job: &Job) -> Option<Schedule> {
     let schedule = job.spec.schedules.first()?;
-    let cursor = job.state.cursors.get(&schedule.id)?;
-    let calendar = Calendar::parse(schedule, Dialect::Chronos, cursor.added).ok()?;
+    let cursor = job.state.timetable.cursor(schedule)?;
+    let calendar = cursor.calendar(schedule, Dialect::Chronos).ok()?;
     let count = if cursor.next.is_some() { calendar.remaining(cursor.fired) } else { Some(0) };
     let count = count.map(|count| count.to_string()).unwrap_or_default();
     let start = calendar.local_text(cursor.next.or(calendar.first(cursor.added))?);
@@ -344,8 +345,8 @@ pub(super) fn remaining_schedule(job: &Job) -> Option<Schedule> {
 pub(crate) fn view(job: &Job, version: Version) -> Value {
     let Job { spec, state, .. } = job;
     let mut view: Value = serde_json::from_str(&job.document).unwrap_or_default();
-    let is_over = job.active.is_empty()
-        && state.cursors.values().any(|cursor| cursor.next.is_none() && cursor.fired > 0);
+    let mut cursors = spec.schedules.iter().filter_map(|it| state.timetable.cursor(it));
+    let is_over = job.active.is_empty() && cursors.any(|it| it.next.is_none() && it.fired > 0);
     view["disabled"] = json!(spec.suspended || is_over);
     view["successCount"] = json!(state.successes);
     view["errorCount"] = json!(state.failures);

@@ -193,10 +193,7 @@ fn delete(batch: &mut Batch, id: &str) -> Outcome<()> {
 
 async fn mark_successful(cx: Context<'_>, name: &str) -> Outcome {
     let marked = cx.with_job(Chronos, UpdateRunSpec, name, |batch, id| {
-        if let Some(state) = batch.job_state_mut(id) {
-            state.parents_done.clear();
-        }
-        batch.count_result(id, true);
+        batch.mark_successful(id);
         Ok(true)
     });
     let exists = match marked.await {

@@ -2,7 +2,7 @@
 
 use meros_batch_core::calendar::iso_text;
 use meros_batch_core::run::{Attempt, Run, RunId, RunInfo, RunResult, RunState, Trigger};
-use meros_batch_core::{Batch, Job, Millis};
+use meros_batch_core::{Batch, Job, Millis, Round};
 use meros_proto::v1::task_status::Reason;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -28,7 +28,7 @@ impl JobView {
             "activeRuns": active,
             "lastRun": self.last_run.as_ref().map(run),
             "nextRunAt": self.job.next_run().map(iso_text),
-            "waitsForJobs": spec.after.jobs.difference(&state.parents_done).collect::<Vec<_>>(),
+            "waitsForJobs": state.arrivals.awaited(&spec.after),
             "lastSkipped": state.last_skipped.as_ref().map(incident),
             "lastUndelivered": state.last_undelivered.as_ref().map(incident),
             "successes": state.successes,
@@ -78,6 +78,8 @@ pub(crate) struct RunSummary<'a> {
     state: &'static str,
     message: &'a str,
     trigger: Trigger,
+    #[serde(skip_serializing_if = "Round::is_empty")]
+    round: &'a Round,
     args: &'a [String],
     scheduled_at: String,
     created_at: String,
@@ -97,6 +99,7 @@ pub(crate) fn run(run: &RunInfo) -> RunSummary<'_> {
         state: state(run),
         message: &run.message,
         trigger: run.trigger,
+        round: &run.round,
         args: &run.parameters.args,
         scheduled_at: iso_text(run.scheduled_at),
         created_at: iso_text(run.created_at),

@@ -86,7 +86,7 @@ pub(super) async fn show(cx: Context<'_>, id: &str) -> Outcome<Page> {
             ("Next run", time(summary.next_run)),
             (
                 "Still waits for",
-                show::list(spec.after.jobs.difference(&state.parents_done).map(|id| job_link(id)))
+                show::list(state.arrivals.awaited(&spec.after).into_iter().map(|id| job_link(id)))
             ),
             ("Followed by", show::list(children.iter().map(|id| job_link(id)))),
             ("Runs", format!("{} succeeded, {} failed", state.successes, state.failures)),
@@ -141,6 +141,7 @@ fn triggers(JobSpec { schedules, after, .. }: &JobSpec) -> Markup {
                 ParentResult::Success => "after ",
                 ParentResult::Failure => "after a failure of ",
                 ParentResult::Either => "after any result of ",
+                ParentResult::Always => "after each round of ",
             }
             @if after.need == Need::Any { "one of " }
             (show::list(after.jobs.iter().map(|id| job_link(id))))

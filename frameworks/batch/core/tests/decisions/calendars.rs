@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use meros_batch_core::Millis;
 use meros_batch_core::calendar::{Calendar, iso_text};
-use meros_batch_core::spec::Dialect::{self, Metronome, Native};
+use meros_batch_core::spec::Dialect::{self, Chronos, Metronome, Native};
 use meros_batch_core::spec::Schedule;
 use proptest::collection::btree_set;
 use proptest::prelude::{prop_assert_eq, proptest};
@@ -32,6 +32,18 @@ fn examples_give_the_expected_next_time() {
         ("0 9 1-7 * 1", "", Metronome, "2030-01-01T00:00Z", "2030-01-07T09:00"),
         ("0 9 1-7 * 1", "", Native, "2030-01-01T00:00Z", "2030-01-01T09:00"),
         ("0 0 L 2 * 2032", "", Metronome, "2030-01-01T00:00Z", "2032-02-29T00:00"),
+        ("0 0 L-3 * *", "", Metronome, "2030-01-28T00:00Z", "2030-02-25T00:00"),
+        ("* * l-3 2 *", "", Metronome, "2032-01-01T00:00Z", "2032-02-26T00:00"),
+        ("R/1970-01-01T00:00:00Z/PT1H", "", Chronos, "2030-01-01T00:10Z", "2030-01-01T01:00"),
+        ("R/1970-01-01T00:00:00+01:00/P1D", "", Native, "2030-01-01T00:00Z", "2030-01-01T23:00"),
+        ("R/2030-1-5T2:0:0.0Z/P1D", "", Chronos, "2030-01-01T00:00Z", "2030-01-05T02:00"),
+        ("R/2030-01-01T12:00:00Z/P1D", "GMT+2", Chronos, "2030-01-01T00:00Z", "2030-01-01T10:00"),
+        ("R/2030-01-01T12:00Z/P1D", "GMT-05:00", Chronos, "2030-01-01T00:00Z", "2030-01-01T17:00"),
+        ("R/2030-01-01T12:00Z/P1D", "GMT+530", Chronos, "2030-01-01T00:00Z", "2030-01-01T06:30"),
+        ("R/2030-01-01T12:00:00Z/P1D", "BST", Chronos, "2030-01-01T00:00Z", "2030-01-01T06:00"),
+        ("R/2030-01-01T12:00:00Z/P1D", "AET", Chronos, "2030-01-01T00:00Z", "2030-01-01T01:00"),
+        ("0 12 * * *", "UTC+2", Metronome, "2030-01-01T00:00Z", "2030-01-01T10:00"),
+        ("0 12 * * *", "-03:30", Metronome, "2030-01-01T00:00Z", "2030-01-01T15:30"),
         ("0/20  * * * sun", "utc", Native, "2030-01-06T00:00Z", "2030-01-06T00:20"),
         ("R/2030-01-31/P1M", "", Native, "2030-03-01T00:00Z", "2030-03-31T00:00"),
         ("R/2030-01-01T12:00:00+0530/PT10M", "", Native, "2030-01-01T00:00Z", "2030-01-01T06:30"),
@@ -55,6 +67,19 @@ fn examples_give_the_expected_next_time() {
     ] {
         assert!(calendar(text, "", Native).is_err(), "{text}");
     }
+    // For Java, BST is Bangladesh's time, and UTC+2 an unknown zone.
+    for (zone, dialect) in [
+        ("BST", Native),
+        ("UTC+2", Chronos),
+        ("GMT+24", Chronos),
+        ("GMT+1:60", Native),
+        ("+é1", Native),
+    ] {
+        assert!(calendar("R//P1D", zone, dialect).is_err(), "{zone}");
+    }
+    assert_eq!(calendar("0 0 L-30 2 *", "", Metronome).unwrap().after(START), None);
+    let latest = calendar("* * L-3 * *", "", Metronome).unwrap().latest(START + 58 * DAY);
+    assert_eq!(latest.map(iso_text).unwrap(), "2030-02-25T23:59:00.000Z");
     assert_eq!(calendar("0 0 31 2 *", "", Native).ok().and_then(|it| it.first(START)), None);
 }
 

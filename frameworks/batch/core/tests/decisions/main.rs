@@ -3,6 +3,8 @@
 mod calendars;
 mod crashes;
 mod notices;
+mod rounds;
 mod runs;
+mod schedules;
 mod triggers;
 mod world;

@@ -127,3 +127,15 @@ fn a_reported_result_counts_before_and_after_the_task_has_ended() {
         assert_eq!((world.launched.len(), world.runs("a")[0].result), (1, Some(result)));
     }
 }
+
+#[test]
+fn resource_limits_reach_the_task_and_are_at_least_the_requests() {
+    let job = |limits| json!({"task": {"cmd": "x", "cpus": 1, "resourceLimits": limits}});
+    let mut world = World::with(&[job(json!({"cpus": 1.5, "mem": "unlimited"}))]);
+    world.restart();
+    world.start("a");
+    let limits = &world.launched[0].limits;
+    assert_eq!((limits["cpus"].value(), limits["mem"].value()), (1.5, f64::INFINITY));
+    let refusal = world.put(job(json!({"mem": 64}))).unwrap_err().to_string();
+    assert!(refusal.starts_with("/task/resourceLimits/mem: ") && refusal.ends_with("(128.0)"));
+}

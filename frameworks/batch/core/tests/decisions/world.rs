@@ -30,7 +30,15 @@ pub(crate) enum Crash {
 pub(crate) struct World {
     pub(crate) batch: Batch,
     pub(crate) rows: BTreeMap<String, Vec<u8>>,
+    /// The wall clock.
     pub(crate) now: Millis,
+    /// How far it was moved, unlike the monotonic clock.
+    clock_error: Millis,
+    pub(crate) clock_warnings: usize,
+    /// The state that a launched task reaches by itself.
+    pub(crate) launches_as: TaskState,
+    /// The agent is dead, and the master doesn't know yet.
+    pub(crate) drops_kills: bool,
     /// Every launch that reached the master.
     pub(crate) launched: Vec<Arc<TaskInfo>>,
     /// The last status of each task, until a final one is acknowledged.
@@ -44,9 +52,9 @@ pub(crate) struct World {
     pub(crate) notices: Vec<Notice>,
 }
 
-fn clock(now: Millis) -> Now {
-    let now = now.unsigned_abs();
-    Now { mono: Mono::from_nanos(now * 1_000_000), wall: Timestamp::from_millis(now) }
+fn clock(now: Millis, error: Millis) -> Now {
+    let mono = Mono::from_nanos((now - error).unsigned_abs() * 1_000_000);
+    Now { mono, wall: Timestamp::from_millis(now.unsigned_abs()) }
 }
 
 fn agent(id: &str) -> Agent {
@@ -55,14 +63,18 @@ fn agent(id: &str) -> Agent {
 
 impl World {
     pub(crate) fn handle(&mut self, input: Input) {
-        self.batch.handle(clock(self.now), input, &mut Outputs::default());
+        self.batch.handle(clock(self.now, self.clock_error), input, &mut Outputs::default());
     }
     pub(crate) fn with(jobs: &[Value]) -> Self {
-        let batch = Batch::recover("*", 0, clock(START), []).unwrap();
+        let batch = Batch::recover("*", 0, clock(START, 0), []).unwrap();
         let mut world = Self {
             batch,
             rows: BTreeMap::new(),
             now: START,
+            clock_error: 0,
+            clock_warnings: 0,
+            launches_as: TaskState::TaskRunning,
+            drops_kills: false,
             launched: Vec::new(),
             tasks: BTreeMap::new(),
             inbox: VecDeque::new(),
@@ -103,7 +115,7 @@ impl World {
     pub(crate) fn running(&self) -> Vec<TaskId> {
         self.tasks
             .values()
-            .filter(|it| it.state == TaskState::TaskRunning)
+            .filter(|it| matches!(it.state, TaskState::TaskStarting | TaskState::TaskRunning))
             .map(|it| it.task.clone())
             .collect()
     }
@@ -132,6 +144,11 @@ impl World {
         }
     }
 
+    pub(crate) fn set_clock(&mut self, forward: Millis) {
+        self.now += forward;
+        self.clock_error += forward;
+    }
+
     /// A new leader takes over.
     pub(crate) fn restart(&mut self) {
         self.batch = self.recovered();
@@ -145,7 +162,7 @@ impl World {
     }
 
     pub(crate) fn recovered(&self) -> Batch {
-        Batch::recover("*", 1, clock(self.now), self.rows.clone()).unwrap()
+        Batch::recover("*", 1, clock(self.now, self.clock_error), self.rows.clone()).unwrap()
     }
 
     pub(crate) fn round(&mut self, crash: Option<Crash>) {
@@ -155,9 +172,9 @@ impl World {
         }
         let offer = (!self.is_suppressed).then(|| MasterEvent::Offers(vec![self.offer()]));
         for event in self.inbox.drain(..).chain(offer) {
-            self.batch.handle(clock(self.now), event.into(), &mut out);
+            self.batch.handle(clock(self.now, self.clock_error), event.into(), &mut out);
         }
-        self.batch.round(clock(self.now), &mut out);
+        self.batch.round(clock(self.now, self.clock_error), &mut out);
         for (key, value) in out.records.into_iter().filter(|_| crash != Some(Crash::BeforeCommit)) {
             match value {
                 Some(value) => self.rows.insert(key, value),
@@ -171,6 +188,7 @@ impl World {
                 Effect::Call(call) => self.perform(call),
                 Effect::ListAgents => self.wants_list = true,
                 Effect::Notify(notice, _) => self.notices.push(*notice),
+                Effect::ClockSetBack { .. } => self.clock_warnings += 1,
                 Effect::Reply(..) | Effect::Publish(_) => {}
             }
         }
@@ -180,7 +198,13 @@ impl World {
     }
 
     fn offer(&self) -> Offer {
-        let free = format!("cpus:{};mem:9999", 4_usize.saturating_sub(self.running().len()));
+        let running = self.running();
+        let is_running = |task: &&Arc<TaskInfo>| {
+            running.contains(&TaskId::from_proto(task.task_id.as_ref()).unwrap())
+        };
+        let used = self.launched.iter().filter(is_running).flat_map(|task| &task.resources);
+        let cpus = used.filter(|it| it.name() == "cpus").map(|it| it.scalar.unwrap().value());
+        let free = format!("cpus:{:.1};mem:9999", (4.0 - cpus.sum::<f64>()).max(0.0));
         Offer {
             id: "offer".parse().unwrap(),
             agent: agent("agent"),
@@ -201,12 +225,13 @@ impl World {
                     );
                     self.report(
                         &TaskId::from_proto(task.task_id.as_ref()).unwrap(),
-                        TaskState::TaskRunning,
+                        self.launches_as,
                         "",
                     );
                     self.launched.push(task);
                 }
             }
+            Call::Kill { .. } if self.drops_kills => {}
             Call::Kill { task, .. } if self.running().contains(&task) => {
                 self.report(&task, TaskState::TaskKilled, "");
             }
