@@ -120,25 +120,26 @@ async fn show(cx: Context<'_>, id: &str) -> Outcome {
     Ok(Reply::ok(&view.to_json()))
 }
 
-/// The job in the request's body.
-fn definition(cx: Context<'_>) -> Outcome<JobSpec> {
+/// The job in the request's body, and whether that says if it is suspended.
+fn definition(cx: Context<'_>) -> Outcome<(JobSpec, bool)> {
     let mut body = cx.json()?;
     // What GET has returned may be sent back.
     if let Some(fields) = body.as_object_mut() {
         fields.remove("status");
     }
+    let sets_suspended = !body["suspended"].is_null();
     let spec: JobSpec = document::read(body)?;
     Refusal::unless(spec.api == Native, "/api", "change this job through that API")?;
     cx.api.config.notify.check_job(&spec.notify)?;
-    Ok(spec)
+    Ok((spec, sets_suspended))
 }
 
 /// Checks a job, and shows what PUT would change. `planned` names parents that will exist by then.
 async fn preview(cx: Context<'_>) -> Outcome {
     cx.names().id.iter().try_for_each(|id| cx.authorize_put(id))?;
-    let mut spec = definition(cx)?;
+    let (mut spec, sets_suspended) = definition(cx)?;
     cx.authorize_put(&spec.id).and(cx.authorize(ViewRunSpec, &spec.id))?;
-    let (id, after) = (spec.id.clone(), Some(document::tidy(json!(spec))));
+    let (id, mut new) = (spec.id.clone(), spec.clone());
     spec.after
         .jobs
         .retain(|parent| cx.request.query.all("planned").all(|planned| planned != parent));
@@ -146,7 +147,10 @@ async fn preview(cx: Context<'_>) -> Outcome {
         batch.check_job(&spec)?;
         Ok(batch.job(&spec.id).ok().map(|job| job.spec.clone()))
     });
-    let before = old.await?.map(|old| document::tidy(json!(old)));
+    let old = old.await?;
+    new.suspended |= !sets_suspended && old.as_ref().is_some_and(|old| old.suspended);
+    let (before, after) =
+        (old.map(|old| document::tidy(json!(old))), Some(document::tidy(json!(new))));
     let change =
         (before != after).then(|| meros_web::diff::change(&id, before.as_ref(), after.as_ref()));
     Ok(Reply::ok(&json!({"changes": change.as_slice()})))
@@ -154,12 +158,13 @@ async fn preview(cx: Context<'_>) -> Outcome {
 
 async fn put(cx: Context<'_>, id: &str) -> Outcome {
     cx.authorize_put(id)?;
-    let spec = definition(cx)?;
+    let (mut spec, sets_suspended) = definition(cx)?;
     Refusal::unless(spec.id.is_empty() || spec.id == id, "/id", "differs from the id in the path")?;
     let id = id.to_owned();
     let (is_new, view) = cx
         .ask(move |batch| {
             let is_new = batch.job(&id).is_err();
+            spec.suspended |= !sets_suspended && batch.job(&id).is_ok_and(|old| old.spec.suspended);
             batch.put_job(JobSpec { id: id.clone(), ..spec }, "".into())?;
             Ok((is_new, JobView::of(batch, batch.job(&id)?)))
         })
