@@ -252,12 +252,11 @@ impl Entity {
     }
 }
 
-/// `eng/%` matches all roles below `eng`, but not `eng` itself.
+/// `eng/%` matches all roles below `eng`, but not `eng` itself. `eng.%` does the same for jobs, whose
+/// ids have no slashes.
 fn names(value: &str, one: &str) -> bool {
-    match value.strip_suffix("/%") {
-        Some(parent) => {
-            one.strip_prefix(parent).is_some_and(|rest| rest.len() > 1 && rest.starts_with('/'))
-        }
+    match value.strip_suffix('%').filter(|prefix| prefix.ends_with(['/', '.'])) {
+        Some(prefix) => one.strip_prefix(prefix).is_some_and(|rest| !rest.is_empty()),
         None => value == one,
     }
 }
@@ -327,8 +326,10 @@ fn entity(value: Value, warnings: &mut Vec<String>) -> Result<Entity, String> {
         }
         warnings.push(format!("unknown key {key:?} of an entry is ignored"));
     }
-    for value in form.values.iter().filter(|value| value.ends_with("/*")) {
-        warnings.push(format!("{value:?} matches only itself: all below a name is NAME/%"));
+    for value in form.values.iter().filter(|value| value.ends_with("/*") || value.ends_with(".*")) {
+        warnings.push(format!(
+            "{value:?} matches only itself: all below a name is NAME/%, or NAME.% for jobs"
+        ));
     }
     for value in form.values.iter().filter(|value| value.trim() != *value) {
         warnings.push(format!("{value:?} begins or ends with a space, which names must match"));
@@ -435,6 +436,20 @@ mod tests {
         ] {
             check(acls, caller, role, permitted);
         }
+    }
+
+    #[test]
+    fn a_prefix_with_a_dot_covers_jobs_and_one_with_a_slash_does_not() {
+        let acls = r#"{"permissive":false,"create_apps":[
+            {"principals":{"type":"ANY"},"ids":{"values":["shop.%","/ops/%"]}}]}"#;
+        let acls = Acls::parse(acls).expect("valid ACLs");
+        let ids =
+            ["shop.report", "shop.a.b", "/ops/a", "shop", "shop.", "shops.a", "/shop/a", "ops.a"];
+        let permits = |id: &&str| {
+            acls.authorize(&Caller::default(), Action::CreateRunSpec, &Object::Path(id))
+                == Decision::Permit
+        };
+        assert_eq!(Vec::from_iter(ids.into_iter().filter(permits)), ids[..3]);
     }
 
     #[test]
