@@ -28,6 +28,8 @@ use super::message::Message;
 /// From name resolution to the last answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CONCURRENT_MAX: usize = 64;
+/// The reply of a mail server that takes nothing without TLS (RFC 3207).
+const STARTTLS_FIRST: u16 = 530;
 
 static TLS: LazyLock<rustls::ClientConfig> = LazyLock::new(client_config);
 
@@ -128,7 +130,14 @@ impl Notifier {
             .body(message.text)
             .map_err(|error| Permanent(error.to_string()))?;
         let addresses = server.resolve(&self.flags.notify_hosts).await?;
-        self.submit(&server.host, &addresses, &mail).await.map_err(|error| {
+        let needs_tls = self.flags.mail_user.is_some();
+        let mut result = self.submit(&server.host, &addresses, &mail, needs_tls).await;
+        // Not at once, because many relays that don't demand it have no valid certificate.
+        let status = result.as_ref().err().and_then(smtp::Error::status).map(u16::from);
+        if status == Some(STARTTLS_FIRST) && !needs_tls && !self.flags.mail_ssl {
+            result = self.submit(&server.host, &addresses, &mail, true).await;
+        }
+        result.map_err(|error| {
             let why = describe(&server.host, &error);
             if error.is_permanent() || error.is_client() { Permanent(why) } else { Temporary(why) }
         })
@@ -139,6 +148,7 @@ impl Notifier {
         host: &str,
         addresses: &[SocketAddr],
         mail: &lettre::Message,
+        needs_tls: bool,
     ) -> Result<(), smtp::Error> {
         let NotifyFlags { mail_ssl, mail_user, mail_password, .. } = &self.flags;
         let (hello, tls) =
@@ -151,10 +161,10 @@ impl Notifier {
             None,
         )
         .await?;
+        if needs_tls && !mail_ssl {
+            connection.starttls(tls()?, &hello).await?;
+        }
         if let Some((user, password)) = mail_user.clone().zip(mail_password.clone()) {
-            if !mail_ssl {
-                connection.starttls(tls()?, &hello).await?;
-            }
             connection.auth(DEFAULT_MECHANISMS, &Credentials::new(user, password)).await?;
         }
         connection.send(mail.envelope(), &mail.formatted()).await?;

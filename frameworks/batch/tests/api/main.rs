@@ -2,6 +2,7 @@
 
 mod authorization;
 mod documents;
+mod mail;
 mod places;
 
 use std::net::TcpListener;
@@ -24,6 +25,10 @@ struct Server {
 
 impl Server {
     fn start(plugins: Plugins) -> Self {
+        Self::with_flags(plugins, &[])
+    }
+
+    fn with_flags(plugins: Plugins, more: &[&str]) -> Self {
         let (master, dir, runtime) = (
             TcpListener::bind("127.0.0.1:0").unwrap(),
             TempDir::new().unwrap(),
@@ -35,7 +40,8 @@ impl Server {
         ];
         let line = ["batch", "--ip=127.0.0.1", "--port=0", "--state=file", &own[0], &own[1]];
         let flags = Flags::from_arg_matches(
-            &Flags::augment_args(clap::Command::new("batch")).get_matches_from(line),
+            &Flags::augment_args(clap::Command::new("batch"))
+                .get_matches_from(line.iter().chain(more)),
         );
         let (ready, bound) = tokio::sync::oneshot::channel();
         runtime.spawn(meros_batch::run(
@@ -74,7 +80,8 @@ fn examples() -> [(&'static str, Value); 3] {
         (
             "PUT /v1/batch/jobs/job-n",
             json!({
-                            "task": {"cmd": "x", "cpus": 1, "env": {"A": "b"}, "constraints": [["a", "LIKE", "b"]], "timeLimitSeconds": 1},
+                            "task": {"cmd": "x", "cpus": 1, "env": {"A": "b"}, "constraints": [["a", "LIKE", "b"]], "timeLimitSeconds": 1,
+                                "resourceLimits": {"cpus": 2, "mem": "unlimited"}},
                             "schedules": [{"cron": "0 0 29 2 *", "timeZone": "UTC", "startWithinSeconds": 9}],
                             "completions": 2, "retry": {"limit": 1, "factor": 2}, "notify": {"on": ["failed"], "mail": []},
             }),
