@@ -128,3 +128,34 @@ fn a_job_with_any_value_in_any_place_is_refused_without_effect_or_can_be_started
         proptest!(|(place in any::<Index>(), value in any_value())| check(place, value)?);
     }
 }
+
+#[test]
+fn a_job_stays_suspended_unless_its_definition_says_otherwise() {
+    let server = Server::start(Plugins::default());
+    let mut job = json!({"id": "a", "task": {"cmd": "x"}});
+    server.call("PUT /v1/batch/jobs/a", &job);
+    server.call("POST /v1/batch/jobs/a/suspend", &json!({}));
+    assert_eq!(server.call("POST /v1/batch/preview", &job).1["changes"], json!([]));
+    assert_eq!(server.call("PUT /v1/batch/jobs/a", &job).1["suspended"], true);
+    job["suspended"] = json!(false);
+    assert_ne!(server.call("POST /v1/batch/preview", &job).1["changes"], json!([]));
+    assert_eq!(server.call("PUT /v1/batch/jobs/a", &job).1["suspended"], false);
+}
+
+#[test]
+fn resource_limits_are_shown_as_they_were_sent() {
+    let server = Server::start(Plugins::default());
+    let put = |limits: &Value| {
+        server
+            .call("PUT /v1/batch/jobs/a", &json!({"task": {"cmd": "x", "resourceLimits": limits}}))
+    };
+    let limits = json!({"cpus": "unlimited", "mem": 512});
+    assert_eq!(put(&limits).1["task"]["resourceLimits"], limits);
+    for (key, value) in
+        [("cpus", json!("all")), ("cpus", json!(-1)), ("mem", json!(64)), ("disk", json!(1))]
+    {
+        let (status, answer) = put(&json!({key: value}));
+        let path = format!("/task/resourceLimits/{key}");
+        assert_eq!((status, &answer["details"][0]["path"]), (422, &json!(path)));
+    }
+}

@@ -167,20 +167,3 @@ fn assert_all_is_stored(world: &World, seed: u64) {
         }
     }
 }
-
-#[test]
-fn runs_of_format_1_give_up_their_copy_of_the_definition() {
-    let mut world = World::with(&[json!({})]);
-    world.start("a");
-    let before = world.rows.clone();
-    let body =
-        |key: &str| serde_json::from_slice::<serde_json::Value>(&before[key]).unwrap()[1].take();
-    let mut run = body("run:1");
-    run["spec"] = body("definition:1");
-    run.as_object_mut().unwrap().remove("definition");
-    world.rows.remove("definition:1");
-    world.rows.insert("run:1".into(), json!([1, run]).to_string().into());
-    world.restart();
-    world.pass(1);
-    assert_eq!(world.rows, before);
-}

@@ -2,6 +2,7 @@
 
 mod calendars;
 mod crashes;
+mod formats;
 mod notices;
 mod rounds;
 mod runs;
