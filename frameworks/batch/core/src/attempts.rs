@@ -32,6 +32,7 @@ impl Batch {
     /// Launches what fits into `offer`.
     pub(crate) fn launch_on(&mut self, offer: &Offer, clock: Now) -> Vec<Arc<TaskInfo>> {
         let (now, mut launches) = (self.now(), Vec::new());
+        self.avoidance.note_offer(&offer.agent.id);
         let has_pinned = |id| self.runs[&id].ready_on(&offer.agent.id).is_some();
         let mut matching = self.queue.begin(offer, clock.wall, has_pinned);
         while let Some((id, resources)) = self.queue.next_fit(&mut matching, &mut self.rng) {
@@ -99,6 +100,7 @@ impl Batch {
                 self.queue.want_revive();
             }
             self.run_mut(id).ready.insert(key);
+            self.avoid_failed_agents(id, Some(index));
             return self.update_queue(id);
         }
         if attempt.state == AttemptState::AwaitingReport {
@@ -216,6 +218,14 @@ impl Batch {
             _ => AttemptState::Lost,
         };
         let attempt = self.close_attempt(id, index, state);
+        if state == AttemptState::Failed
+            && let Some(agent) = attempt.place.as_ref().and_then(|it| it.agent.parse().ok())
+        {
+            self.avoidance.note_failure(&spec.id, agent, self.mono());
+            if self.runs[&id].info.next_index < spec.completions {
+                self.avoid_failed_agents(id, None);
+            }
+        }
         if state == AttemptState::Succeeded {
             self.run_mut(id).info.succeeded += 1;
         } else if !is_stopping && !self.retry(id, &attempt, update.state) {

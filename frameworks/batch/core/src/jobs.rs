@@ -152,6 +152,7 @@ impl Batch {
             self.end_early(run, RunResult::Stopped, "its job was deleted");
         }
         let job = self.jobs.remove(id).unwrap_or_default();
+        self.avoidance.forget_job(id);
         self.notify(&job.spec, JobEvent::Deleted, None, "");
         job.active.iter().chain(&job.history).for_each(|run| self.forget_run(*run));
         for parent in &job.spec.after.jobs {

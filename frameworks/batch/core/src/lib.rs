@@ -23,6 +23,7 @@ mod validate;
 mod zones;
 
 mod attempts;
+mod avoidance;
 mod clock;
 mod deadlines;
 mod definitions;

@@ -13,6 +13,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use crate::Millis;
+use crate::avoidance::Avoidance;
 use crate::clock::STEP_MIN;
 use crate::definitions::Definitions;
 use crate::dependents::Ended;
@@ -72,6 +73,8 @@ pub(crate) enum Timer {
     /// The unfinished attempt of an index needs a look.
     Attempt(RunId, u32),
     TimeLimit(RunId, u32),
+    /// A run stops waiting for a better agent.
+    Patience(RunId),
     Reconcile,
     Revive,
     ListAgents,
@@ -100,6 +103,7 @@ pub struct Batch {
     /// When the master first said that it doesn't know a task.
     pub(crate) doubted: BTreeMap<TaskId, Millis>,
     pub(crate) queue: LaunchQueue,
+    pub(crate) avoidance: Avoidance,
     pub(crate) timers: Timers<Timer, Millis>,
     pub(crate) rng: StdRng,
     pub(crate) changes: Changes,
@@ -126,6 +130,7 @@ impl Batch {
             tasks: BTreeMap::new(),
             doubted: BTreeMap::new(),
             queue: LaunchQueue::new(role),
+            avoidance: Avoidance::default(),
             timers: Timers::default(),
             rng: StdRng::seed_from_u64(seed),
             changes: Changes::default(),
@@ -137,6 +142,10 @@ impl Batch {
 
     pub fn now(&self) -> Millis {
         self.clock.wall.as_millis().cast_signed()
+    }
+
+    pub(crate) fn mono(&self) -> Mono {
+        self.clock.mono
     }
 
     pub fn framework(&self) -> Option<&FrameworkId> {
@@ -193,6 +202,7 @@ impl Batch {
             }
             Timer::Attempt(run, index) => self.attempt_due(run, index),
             Timer::TimeLimit(run, index) => self.time_limit_reached(run, index),
+            Timer::Patience(run) => self.take_any_agent(run),
             Timer::Reconcile => self.reconcile(),
             Timer::Revive => {}
             Timer::ListAgents => self.list_agents(),

@@ -32,6 +32,7 @@ struct Needs {
     constraints: Vec<[String; 3]>,
     /// A run on every agent has a class of its own.
     pinned_run: Option<RunId>,
+    avoided: BTreeSet<AgentId>,
 }
 
 #[derive(Debug)]
@@ -49,6 +50,7 @@ enum Rejection {
     Constraint(usize),
     Maintenance,
     Region,
+    Avoided,
 }
 
 #[derive(Debug, Default)]
@@ -88,7 +90,7 @@ impl LaunchQueue {
         self.needs_revive = true;
     }
 
-    pub(crate) fn add(&mut self, run: &RunInfo) {
+    pub(crate) fn add(&mut self, run: &RunInfo, avoided: impl FnOnce() -> BTreeSet<AgentId>) {
         if self.members.contains_key(&run.id) {
             return;
         }
@@ -107,6 +109,7 @@ impl LaunchQueue {
             resources,
             constraints: task.constraints.clone(),
             pinned_run: run.spec.every_agent.then_some(run.id),
+            avoided: avoided(),
         }));
         let rank = (Reverse(run.spec.priority), run.id);
         self.members.insert(run.id, (Arc::clone(class.key()), rank));
@@ -156,7 +159,8 @@ impl LaunchQueue {
                 continue;
             }
             let rejection = exclusion(&class.rules, &offer.agent, self.region.as_deref())
-                .or(is_in_maintenance.then_some(Rejection::Maintenance));
+                .or(is_in_maintenance.then_some(Rejection::Maintenance))
+                .or(needs.avoided.contains(&offer.agent.id).then_some(Rejection::Avoided));
             match rejection {
                 Some(rejection) => class.reject(offer, rejection),
                 None => {
@@ -263,6 +267,7 @@ impl Rejection {
             Self::Resource(name) => format!("without enough free {name}"),
             Self::Constraint(at) => format!("excluded by {}", needs.constraints[*at].join(" ")),
             Self::Maintenance => "in maintenance".into(),
+            Self::Avoided => "passed over for a moment, because the job failed there".into(),
             Self::Region => "in another region".into(),
         }
     }

@@ -81,6 +81,7 @@ impl Batch {
         self.runs.insert(id, Run::new(info));
         self.changes.mark(Key::LastRun);
         self.changes.mark(Key::Run(id));
+        self.avoid_failed_agents(id, None);
         self.update_queue(id);
     }
 
@@ -97,7 +98,7 @@ impl Batch {
             .get(&id)
             .filter(|run| run.wants_offer() && !self.jobs[&run.info.spec.id].spec.suspended);
         match run {
-            Some(run) => self.queue.add(&run.info),
+            Some(run) => self.queue.add(&run.info, || self.avoidance.avoided(id)),
             None => self.queue.remove(id),
         }
     }

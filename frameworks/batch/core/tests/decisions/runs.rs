@@ -139,3 +139,44 @@ fn resource_limits_reach_the_task_and_are_at_least_the_requests() {
     let refusal = world.put(job(json!({"mem": 64}))).unwrap_err().to_string();
     assert!(refusal.starts_with("/task/resourceLimits/mem: ") && refusal.ends_with("(128.0)"));
 }
+
+/// The agent of the last launch.
+fn last_agent(world: &World) -> String {
+    world.launched.last().unwrap().agent_id.as_ref().unwrap().value().to_owned()
+}
+
+#[test]
+fn retries_prefer_agents_on_which_the_job_has_not_failed() {
+    // Each delay lets another agent's offer come first.
+    for delay in [1, 2, 3] {
+        let retry = json!({"limit": 9, "delaySeconds": delay, "factor": 1, "jitter": 0});
+        let task = json!({"cmd": "x", "constraints": [["hostname", "UNLIKE", "d"]]});
+        let mut world = World::with(&[json!({"retry": retry, "task": task})]);
+        world.offered = ["a", "b", "c", "d"].into();
+        world.start("a");
+        let mut agents = Vec::new();
+        for _ in 0..4 {
+            agents.push(last_agent(&world));
+            world.exit_all(1);
+            world.pass(6);
+        }
+        agents[..3].sort();
+        assert_eq!(agents[..3], ["a", "b", "c"], "{delay}");
+        assert_eq!(world.launched.len(), 5, "in the end any agent will do");
+    }
+}
+
+#[test]
+fn new_runs_avoid_an_agent_on_which_the_job_keeps_failing() {
+    let mut world = World::with(&[json!({})]);
+    world.offered = ["bad", "b", "c"].into();
+    let mut failures = 0;
+    for wait in 0..30 {
+        world.pass(wait % 4);
+        world.start("a");
+        let is_bad = last_agent(&world) == "bad";
+        world.exit_all(is_bad.into());
+        failures += usize::from(is_bad);
+    }
+    assert_eq!((failures, world.launched.len()), (3, 30));
+}

@@ -46,7 +46,9 @@ pub(crate) struct World {
     inbox: VecDeque<MasterEvent>,
     is_suppressed: bool,
     wants_list: bool,
-    /// The agents that the master lists. Only `agent` is ever offered.
+    /// They share the 4 CPUs, and one of them is offered in each round.
+    pub(crate) offered: VecDeque<&'static str>,
+    /// The agents that the master lists.
     pub(crate) listed: Vec<&'static str>,
     /// Sent, and not answered.
     pub(crate) notices: Vec<Notice>,
@@ -80,6 +82,7 @@ impl World {
             inbox: VecDeque::new(),
             is_suppressed: false,
             wants_list: false,
+            offered: ["agent"].into(),
             listed: vec!["agent"],
             notices: Vec::new(),
         };
@@ -170,6 +173,7 @@ impl World {
         if std::mem::take(&mut self.wants_list) {
             self.handle(Input::Agents(self.listed.iter().copied().map(agent).collect()));
         }
+        self.offered.rotate_left(1);
         let offer = (!self.is_suppressed).then(|| MasterEvent::Offers(vec![self.offer()]));
         for event in self.inbox.drain(..).chain(offer) {
             self.batch.handle(clock(self.now, self.clock_error), event.into(), &mut out);
@@ -207,7 +211,7 @@ impl World {
         let free = format!("cpus:{:.1};mem:9999", (4.0 - cpus.sum::<f64>()).max(0.0));
         Offer {
             id: "offer".parse().unwrap(),
-            agent: agent("agent"),
+            agent: agent(self.offered[0]),
             attributes: Default::default(),
             resources: Resources::parse(&free, &Role::star()).unwrap(),
             role: "*".into(),
