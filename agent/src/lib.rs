@@ -33,6 +33,7 @@ mod runtimes;
 pub mod sandbox;
 
 mod executor;
+mod fetch_ahead;
 mod fetcher;
 mod health;
 mod oversubscription;

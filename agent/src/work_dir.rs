@@ -27,6 +27,9 @@ pub(crate) const MASTERS: &str = "masters";
 /// The file in it with the endpoints for DNS and load balancing.
 pub(crate) const ENDPOINTS: &str = "endpoints";
 
+/// The directory in it with files that were fetched ahead of a launch.
+pub(crate) const FETCHED_AHEAD: &str = "fetched-ahead";
+
 /// What releases before 0.3.0 left open to other users, apart from sandboxes and volumes.
 const FORMERLY_OPEN: [&str; 8] = [
     LOG,

@@ -36,6 +36,8 @@ counters! {
     Registrations = "master/messages_register_slave",
     /// Agents' changes of their revocable resources.
     Lendings = "master/messages_update_slave",
+    /// Agents' answers to requests to fetch ahead.
+    Fetches = "master/messages_fetched",
     Pongs = "master/messages_pong",
     Unregistrations = "master/messages_unregister_slave",
     ExecutorsExited = "master/messages_exited_executor",

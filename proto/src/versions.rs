@@ -35,6 +35,9 @@ pub const PROTOCOL_MIN: u32 = 1;
 /// See [`PROTOCOL_MIN`].
 pub const PROTOCOL_MAX: u32 = 1;
 
+/// The feature in the Hello of an agent that answers `Fetch`.
+pub const FETCH_AHEAD: &str = "fetch-ahead";
+
 /// How this build opens a stream.
 pub fn hello() -> Hello {
     Hello {

@@ -13,6 +13,7 @@ use super::{
     isolators::{Cgroups, Privileges},
     live::LiveContainer,
     provisioner::Provisioner,
+    request::images_of,
     spec::LaunchSpec,
 };
 
@@ -72,6 +73,14 @@ impl Containerizer {
     /// A container that was launched or found, and not forgotten.
     pub(crate) fn get(&self, container: &ContainerId) -> Option<Arc<LiveContainer>> {
         self.provisioner.live.get(container)
+    }
+
+    /// Pulls the images that a launch of `spec` would.
+    pub(crate) async fn pull(&self, spec: &LaunchSpec) -> Result<(), String> {
+        for image in spec.info.as_deref().map(images_of).transpose()?.unwrap_or_default() {
+            self.provisioner.images.get(&image, &spec.sandbox).await?;
+        }
+        Ok(())
     }
 
     /// Removes the images that no container uses.

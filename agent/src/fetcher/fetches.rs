@@ -17,6 +17,7 @@ use tracing::warn;
 
 use super::job::Tools;
 use super::settings::Settings;
+use super::stages::Stage;
 use crate::containerizer::LaunchSpec;
 
 /// Sends requests to a [`Fetcher`]. Clones lead to the same one.
@@ -70,6 +71,20 @@ impl Fetches {
         stop: CancellationToken,
     ) -> Result<(), String> {
         self.tools.fetch_all(spec, stop).await
+    }
+
+    /// Fetches into the sandbox of `spec`, in which no container will run.
+    pub(crate) async fn fetch_ahead(
+        &self,
+        spec: &LaunchSpec,
+        stop: CancellationToken,
+    ) -> Result<(), String> {
+        self.tools.fetch_ahead(spec, stop).await
+    }
+
+    /// Keeps what was fetched ahead for the next container that needs it.
+    pub(crate) fn keep(&self, stage: Stage) {
+        self.tools.stages.keep(stage);
     }
 
     fn ask(&self, ask: Ask) {

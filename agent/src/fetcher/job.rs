@@ -17,6 +17,7 @@ use super::cache::{Cache, Miss, Room};
 use super::rights::{self, Rights};
 use super::settings::Settings;
 use super::source::{Content, Sources};
+use super::stages::Stages;
 use super::uri::{Item, Then, shown};
 use crate::containerizer::{LaunchSpec, lay_out};
 
@@ -30,6 +31,7 @@ pub(super) struct Tools {
     sources: Sources,
     /// `None`: there is none, and all is fetched anew.
     pub(super) cache: Option<Cache>,
+    pub(super) stages: Arc<Stages>,
     /// For archives that need much memory to be unpacked.
     heavy: Semaphore,
 }
@@ -53,6 +55,7 @@ impl Tools {
             frameworks_home: settings.frameworks_home,
             sources: Sources::new(settings.stall_timeout),
             cache: cache.ok(),
+            stages: Arc::default(),
             heavy: Semaphore::new(HEAVY_MAX),
         }
     }
@@ -66,30 +69,45 @@ impl Tools {
         spec: &LaunchSpec,
         stop: CancellationToken,
     ) -> Result<(), String> {
-        let rights = make_sandbox(spec.clone()).await?;
-        let job = Job { tools: self, sandbox: &spec.sandbox, rights, stop: stop.clone() };
-        let path = spec.sandbox.join("stderr");
-        let log =
-            rights::with(&job.rights, || File::options().create(true).append(true).open(path));
-        let mut log = log.await.map_err(|error| format!("open stderr in the sandbox: {error}"))?;
-        for uri in &spec.command.uris {
-            let fetched = tokio::select! {
-                fetched = job.fetch(uri) => fetched,
-                () = stop.cancelled() => Err("it was stopped".to_owned()),
-            };
-            let said = match &fetched {
-                Ok(said) => format!("Fetched '{}': {said}\n", shown(uri)),
-                Err(why) => format!("Failed to fetch '{}': {why}\n", shown(uri)),
-            };
-            // The task's last status has the error, too.
-            let _ = log.write_all(said.as_bytes());
-            fetched.map_err(|why| {
-                let container = &spec.container;
-                let uri = shown(uri);
-                format!("Failed to fetch all URIs for container '{container}': {uri}: {why}")
-            })?;
+        let (job, mut log) = self.begin(spec, stop).await?;
+        if let Some(stage) = self.stages.take(spec) {
+            let sandbox = spec.sandbox.clone();
+            // If that fails, everything is fetched again.
+            if job.work(move || stage.move_into(&sandbox)).await.is_ok() {
+                for uri in &spec.command.uris {
+                    let _ = writeln!(log, "Fetched '{}': ahead of the launch", shown(uri));
+                }
+                return Ok(());
+            }
         }
-        Ok(())
+        let container = &spec.container;
+        let fetched = job.fetch_each(&spec.command.uris, log).await;
+        fetched
+            .map_err(|why| format!("Failed to fetch all URIs for container '{container}': {why}"))
+    }
+
+    /// The same for a stage, which takes nothing from an earlier one.
+    pub(super) async fn fetch_ahead(
+        &self,
+        spec: &LaunchSpec,
+        stop: CancellationToken,
+    ) -> Result<(), String> {
+        let (job, log) = self.begin(spec, stop).await?;
+        let fetched = job.fetch_each(&spec.command.uris, log).await;
+        fetched.map_err(|why| format!("Failed to fetch {why}"))
+    }
+
+    /// Makes the sandbox, and opens its `stderr`.
+    async fn begin<'a>(
+        &'a self,
+        spec: &'a LaunchSpec,
+        stop: CancellationToken,
+    ) -> Result<(Job<'a>, File), String> {
+        let rights = make_sandbox(spec.clone()).await?;
+        let job = Job { tools: self, sandbox: &spec.sandbox, rights, stop };
+        let path = spec.sandbox.join("stderr");
+        let log = job.work(|| File::options().create(true).append(true).open(path)).await;
+        Ok((job, log.map_err(|error| format!("open stderr in the sandbox: {error}"))?))
     }
 }
 
@@ -104,6 +122,24 @@ async fn make_sandbox(spec: LaunchSpec) -> Result<Rights, String> {
 }
 
 impl Job<'_> {
+    /// The error begins with the URI.
+    async fn fetch_each(&self, uris: &[Uri], mut log: File) -> Result<(), String> {
+        for uri in uris {
+            let fetched = tokio::select! {
+                fetched = self.fetch(uri) => fetched,
+                () = self.stop.cancelled() => Err("it was stopped".to_owned()),
+            };
+            let said = match &fetched {
+                Ok(said) => format!("Fetched '{}': {said}\n", shown(uri)),
+                Err(why) => format!("Failed to fetch '{}': {why}\n", shown(uri)),
+            };
+            // The task's last status has the error, too.
+            let _ = log.write_all(said.as_bytes());
+            fetched.map_err(|why| format!("{}: {why}", shown(uri)))?;
+        }
+        Ok(())
+    }
+
     /// Fetches one thing; what was done.
     async fn fetch(&self, uri: &Uri) -> Result<String, String> {
         let item = Item::of(uri, self.tools.frameworks_home.as_deref())?;

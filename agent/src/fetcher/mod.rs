@@ -3,6 +3,7 @@
 //! Start at [`Fetcher`], which has a `job` for each container. A job takes one URI after another: `uri`
 //! says what is asked for, `source` reads it, `cache` keeps what is asked for often, `archive` unpacks it.
 //! Whatever touches a sandbox has no more rights than the container's user: see `rights`.
+//! `stages` keeps what was fetched ahead of a launch.
 //!
 //! Knows nothing of tasks. The core says when to fetch, and has it done again when the agent died of it.
 
@@ -18,5 +19,7 @@ mod archive;
 mod cache;
 mod rights;
 mod source;
+mod stages;
 
 pub(crate) use fetches::{Fetcher, Fetches};
+pub(crate) use stages::Stage;

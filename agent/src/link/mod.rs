@@ -19,11 +19,13 @@ use std::sync::Arc;
 
 use meros_agent_core::Input;
 use meros_agent_core::effect::ToMaster;
+use meros_proto::link;
 use rand::rngs::StdRng;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use crate::fetch_ahead::FetchAhead;
 use crate::host::Host;
 use crate::mailbox::Mailbox;
 pub use backoff::Backoff;
@@ -42,10 +44,12 @@ pub(crate) enum Order {
     Say(u64, ToMaster),
     /// Give this stream up.
     Disconnect(u64, String),
+    /// Answer a request to fetch ahead, over any stream.
+    Fetched(link::Fetched),
 }
 
 /// The way to the link. Never blocks.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct LinkHandle {
     orders: mpsc::Sender<Order>,
     overflow: Arc<Notify>,
@@ -71,6 +75,7 @@ pub(crate) struct Link {
     backoff: Backoff,
     dialling: Dialling,
     sessions: u64,
+    fetch_ahead: Option<Arc<FetchAhead>>,
 }
 
 impl Link {
@@ -81,13 +86,27 @@ impl Link {
         let handle = LinkHandle { orders: sender, overflow: Arc::clone(&overflow) };
         let backoff = Backoff::new(rng);
         let dialling = Dialling::default();
-        let link = Self { masters, host, orders, overflow, backoff, dialling, sessions: 0 };
+        let link = Self {
+            masters,
+            host,
+            orders,
+            overflow,
+            backoff,
+            dialling,
+            sessions: 0,
+            fetch_ahead: None,
+        };
         (link, handle)
     }
 
     /// The same link, which connects as `dialling` says.
     pub(crate) fn dialling(self, dialling: Dialling) -> Self {
         Self { dialling, ..self }
+    }
+
+    /// The same link for an agent that fetches ahead.
+    pub(crate) fn fetching(self, fetch_ahead: Arc<FetchAhead>) -> Self {
+        Self { fetch_ahead: Some(fetch_ahead), ..self }
     }
 
     /// Runs until `done` is cancelled; what is queued by then is still sent. What comes goes to
@@ -132,7 +151,8 @@ impl Link {
     }
 
     async fn open(&self, master: &str) -> Result<Session, NotOpened> {
-        Session::open(master, self.sessions + 1, &self.dialling, self.masters.lost()).await
+        let (lost, fetch_ahead) = (self.masters.lost(), self.fetch_ahead.clone());
+        Session::open(master, self.sessions + 1, &self.dialling, lost, fetch_ahead).await
     }
 
     async fn talk_to(&mut self, master: &str, inbox: &Mailbox, done: &CancellationToken) -> Ended {

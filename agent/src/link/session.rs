@@ -1,12 +1,13 @@
 //! One stream to one master, from Hello to its end.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use meros_agent_core::Input;
 use meros_agent_core::effect::ToMaster;
 use meros_agent_core::input::FromMaster;
 use meros_proto::link::agent_link_client::AgentLinkClient;
-use meros_proto::link::{self, from_master};
+use meros_proto::link::{self, from_agent, from_master};
 use meros_proto::{succession, versions};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
@@ -15,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
 use super::{Dialling, Masters, Order, translate};
+use crate::fetch_ahead::FetchAhead;
 use crate::host::Host;
 use crate::mailbox::Mailbox;
 
@@ -83,6 +85,7 @@ pub(super) struct Session {
     leaving: bool,
     /// Why the master won't have this agent now.
     refusal: Option<String>,
+    fetch_ahead: Option<Arc<FetchAhead>>,
 }
 
 impl Session {
@@ -92,9 +95,10 @@ impl Session {
         number: u64,
         dialling: &Dialling,
         lost: Option<&str>,
+        fetch_ahead: Option<Arc<FetchAhead>>,
     ) -> Result<Self, NotOpened> {
         let channel = dialling.connect(master, CONNECT_WITHIN).await?;
-        match timeout(HELLO_WITHIN, Self::greet(channel, number, lost)).await {
+        match timeout(HELLO_WITHIN, Self::greet(channel, number, lost, fetch_ahead)).await {
             Ok(greeted) => greeted,
             Err(_) => Err(format!("no greeting within {HELLO_WITHIN:?}").into()),
         }
@@ -104,9 +108,10 @@ impl Session {
         channel: tonic::transport::Channel,
         number: u64,
         lost: Option<&str>,
+        fetch_ahead: Option<Arc<FetchAhead>>,
     ) -> Result<Self, NotOpened> {
         let (to_master, queued) = mpsc::channel(WINDOW);
-        let hello = translate::hello();
+        let hello = translate::hello(fetch_ahead.is_some());
         to_master.try_send(hello).expect("the queue was made for more than one message");
         let mut request = tonic::Request::new(ReceiverStream::new(queued));
         if let Some(lost) = lost.and_then(|lost| lost.parse().ok()) {
@@ -140,6 +145,7 @@ impl Session {
                     registered: false,
                     leaving: false,
                     refusal: None,
+                    fetch_ahead,
                 })
             }
             Some(from_master::Message::Refused(refused)) => Err(refused.reason.into()),
@@ -171,6 +177,9 @@ impl Session {
                     Some(Order::Disconnect(number, why)) if number == self.number => {
                         return self.lost(why);
                     }
+                    Some(Order::Fetched(fetched)) if self.registered => {
+                        unsent = Some(link::FromAgent { message: Some(from_agent::Message::Fetched(fetched)) });
+                    }
                     // For a stream that is gone.
                     Some(_) => {}
                     None => return Ended::Asked,
@@ -187,6 +196,11 @@ impl Session {
                     Ok(Some(link::FromMaster { message: Some(from_master::Message::Masters(all)) })) => {
                         masters.say(all.addresses);
                         masters.say_authority(all.authority);
+                    }
+                    Ok(Some(link::FromMaster { message: Some(from_master::Message::Fetch(request)) })) => {
+                        if let Some(fetch_ahead) = &self.fetch_ahead {
+                            fetch_ahead.start(request);
+                        }
                     }
                     Ok(Some(message)) => {
                         if let Err(ended) = self.hear(inbox, message).await {

@@ -24,8 +24,9 @@ use crate::host::Host;
 const SILENCE: Duration = Duration::from_secs(75);
 
 /// The first message.
-pub fn hello() -> link::FromAgent {
-    said(from_agent::Message::Hello(versions::hello()))
+pub fn hello(fetches_ahead: bool) -> link::FromAgent {
+    let features = Vec::from_iter(fetches_ahead.then(|| versions::FETCH_AHEAD.to_owned()));
+    said(from_agent::Message::Hello(link::Hello { features, ..versions::hello() }))
 }
 
 /// What the core says to the master, as it goes over the stream.
@@ -90,8 +91,7 @@ fn heard(message: from_master::Message) -> Result<Option<FromMaster>, Box<dyn st
             FromMaster::Refused { reason: refused.reason, is_final: refused.r#final }
         }
         // The link's own affair.
-        Message::Masters(_) => return Ok(None),
-        Message::Fetch(_) => return Ok(None),
+        Message::Masters(_) | Message::Fetch(_) => return Ok(None),
         Message::DrainFramework(link::DrainFramework { framework_id, drain }) => {
             let drain = drain.unwrap_or_default();
             FromMaster::DrainFramework {

@@ -33,6 +33,7 @@ use crate::containerizer::{Containerizer, ContainerizerConfig, Privileges};
 use crate::effects::{self, Performer};
 use crate::error::RunError;
 use crate::executor::streams::Streams;
+use crate::fetch_ahead::FetchAhead;
 use crate::fetcher::Fetcher;
 use crate::health::Checker;
 use crate::link::{Dialling, Link, Masters};
@@ -149,8 +150,16 @@ async fn run_role(
     let (router, expected) =
         Router::new((Arc::clone(&host), Arc::clone(&settings)), places.clone(), &core);
     let (checker, checker_handle) =
-        Checker::new(Arc::clone(&host), Arc::clone(&settings), places, tell.clone());
+        Checker::new(Arc::clone(&host), Arc::clone(&settings), places.clone(), tell.clone());
     let (fetcher, fetches) = Fetcher::new(config.fetcher.clone(), work_dir.path(), tell.clone());
+    let link_done = CancellationToken::new();
+    let link = link.fetching(FetchAhead::new(
+        (work_dir.path(), config.switch_user),
+        fetches.clone(),
+        places,
+        link_handle.clone(),
+        link_done.clone(),
+    ));
     let access = ContainerAccess {
         launched: ApiContainers::recover(
             work_dir.path(),
@@ -196,7 +205,6 @@ async fn run_role(
         tokio::spawn(driver.run(Arc::clone(&expected)));
     }
 
-    let link_done = CancellationToken::new();
     if cleans_up {
         link_done.cancel();
         let keeps_id = config.recover == Recover::Stop;

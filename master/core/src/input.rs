@@ -90,6 +90,8 @@ pub enum Input {
         executor: ExecutorId,
         data: Bytes,
     },
+    /// An agent's answer to a framework's request to fetch ahead.
+    AgentFetched { link: LinkRef, framework: FrameworkId, fetched: Box<meros_proto::link::Fetched> },
     /// A custom or default executor exited.
     AgentExecutorExited {
         link: LinkRef,

@@ -54,7 +54,7 @@ pub use arena::{AgentIx, Dense, FrameworkIx};
 pub use config::Config;
 pub use constraints::{ConstraintError, OfferConstraints, PatternError, PatternLimits};
 pub use explain::Explanation;
-pub use extension::{EvictionAnswer, ExtensionCall};
+pub use extension::{EvictionAnswer, ExtensionCall, FetchRequest};
 pub use input::{
     AgentOrder, AgentRegister, Call, ExecutorReport, Filters, FrameworkReport, Input, LinkRef,
     MaintenanceOrder, Operation, OperationReport, ReplyTo, ResourceChange, SchedulerCall,
@@ -206,6 +206,9 @@ impl Core for Master {
             Input::AgentUnregister { link, reason } => self.unregister(now, link, reason, out),
             Input::AgentExecutorMessage { link, framework, executor, data } => {
                 self.executor_message(link, &framework, executor, data, out);
+            }
+            Input::AgentFetched { link, framework, fetched } => {
+                self.agent_fetched(link, &framework, *fetched, out);
             }
             Input::AgentExecutorExited { link, framework, executor, wait_status } => {
                 self.executor_exited(now, link, &framework, executor, wait_status, out);

@@ -110,6 +110,8 @@ pub struct AgentSpec {
     pub unlabelled: Option<Bytes>,
     /// The agent starts no tasks until its disk has free space again, so it isn't offered.
     pub disk_full: bool,
+    /// The agent answers requests to fetch ahead of a launch.
+    pub fetches_ahead: bool,
 }
 
 /// A task in a LAUNCH operation. Created by [`LaunchTask::from_proto`].

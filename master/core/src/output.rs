@@ -190,6 +190,8 @@ pub enum SchedulerEvent {
 /// Messages to agents: the parsed form of `meros.agent.v1.FromMaster`.
 #[derive(Debug, Clone)]
 pub enum AgentMessage {
+    /// A framework wants images and URIs fetched ahead of a launch.
+    Fetch(Box<meros_proto::link::Fetch>),
     /// The registration succeeded.
     Registered {
         /// New, or confirmed.

@@ -59,7 +59,14 @@ pub fn parse(
     use from_agent::Message;
     match message {
         Message::Hello(_) => Err(InvalidMessage::SecondHello),
-        Message::Fetched(_) => Err(InvalidMessage::Unknown),
+        Message::Fetched(fetched) => {
+            let framework = MessageKind("answer to a fetch").framework(&fetched.framework_id)?;
+            Ok(AgentInput {
+                input: Input::AgentFetched { link, framework, fetched: Box::new(fetched) },
+                urgent: false,
+                counter: Counter::Fetches,
+            })
+        }
         Message::Register(register) => Ok(AgentInput {
             input: Input::AgentRegister(Box::new(registration(register, link, caller)?)),
             urgent: false,

@@ -192,19 +192,23 @@ impl Session {
     /// Reads messages until the agent ends the stream.
     async fn read_messages(&self, messages: &mut Streaming<FromAgent>) -> Result<(), SessionError> {
         let first = tokio::time::timeout(HELLO_TIMEOUT, next(messages)).await;
-        match first.map_err(|_| SessionError::Silent)?? {
+        let fetches_ahead = match first.map_err(|_| SessionError::Silent)?? {
             None => return Ok(()),
             Some(from_agent::Message::Hello(hello)) => {
                 let (min, max) = (hello.protocol_min, hello.protocol_max);
                 versions::agree(min, max).ok_or(SessionError::OtherProtocol { min, max })?;
+                hello.features.iter().any(|feature| feature == versions::FETCH_AHEAD)
             }
             Some(_) => return Err(SessionError::NoHello),
-        }
+        };
         if !self.api.authorization.admits_agent(&self.connection) {
             return Err(SessionError::NotAuthorized);
         }
         while let Some(message) = next(messages).await? {
-            let input = incoming::parse(message, self.link, &self.caller)?;
+            let mut input = incoming::parse(message, self.link, &self.caller)?;
+            if let Input::AgentRegister(registration) = &mut input.input {
+                registration.spec.fetches_ahead = fetches_ahead;
+            }
             self.forward(input).await.map_err(|_| SessionError::Stopping)?;
         }
         Ok(())

@@ -51,6 +51,7 @@ fn content(message: AgentMessage) -> from_master::Message {
         AgentMessage::Refused { reason, fatal } => {
             Message::Refused(link::Refused { reason, r#final: fatal })
         }
+        AgentMessage::Fetch(fetch) => Message::Fetch(*fetch),
         AgentMessage::Shutdown { reason } => Message::Shutdown(link::Shutdown { reason }),
         AgentMessage::Drain { max_grace, mark_gone } => Message::Drain(link::DrainAgent {
             max_grace_period_ms: max_grace.map(millis),

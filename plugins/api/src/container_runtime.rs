@@ -11,7 +11,7 @@ pub mod contract;
 
 use std::fmt;
 use std::future::Future;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,6 +78,17 @@ pub trait ContainerRuntime: fmt::Debug + Send + Sync {
 
     /// Starts a container.
     fn launch(&self, launch: ContainerLaunch);
+
+    /// Gets the images of a container that is about to be launched, so that its framework learns of a wrong name
+    /// before it stops the predecessor. `sandbox` has the task's URIs, and doesn't exist if there are none. The error
+    /// is for the user. By default nothing is checked.
+    fn pull<'a>(
+        &'a self,
+        _info: &'a v1::ContainerInfo,
+        _sandbox: &'a Path,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 
     /// Changes the limits of a running container. That of memory is never lowered.
     fn update(&self, container: ContainerId, limits: Limits);

@@ -10,6 +10,7 @@ mod context;
 mod daemon;
 mod flags;
 mod gpus;
+mod images;
 mod labels;
 mod options;
 mod orphans;

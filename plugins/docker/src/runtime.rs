@@ -1,6 +1,7 @@
 //! The runtime of one agent: hands calls on to the tasks that follow the containers.
 
 use std::collections::{HashMap, HashSet};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,7 +12,7 @@ use meros_plugin_api::container_runtime::{
 };
 use meros_proto::containers::{Limits, Recovered, RuntimeKind};
 use meros_proto::ids::ContainerId;
-use meros_proto::v1::ResourceStatistics;
+use meros_proto::v1::{ContainerInfo, ResourceStatistics};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
@@ -25,7 +26,7 @@ use crate::daemon::Daemon;
 use crate::removals::{Removals, remove_all};
 use crate::request::container_name;
 use crate::settings::Settings;
-use crate::{orphans, resize, session, usage};
+use crate::{images, orphans, resize, session, usage};
 
 /// A daemon that doesn't answer in this time leaves the containers to later events.
 const RECOVERY_MAX: Duration = Duration::from_secs(10);
@@ -199,6 +200,14 @@ impl ContainerRuntime for Runtime {
     fn launch(&self, launch: ContainerLaunch) {
         let id = launch.container.clone();
         self.follow(&id, |container| container.launch(launch));
+    }
+
+    fn pull<'a>(
+        &'a self,
+        info: &'a ContainerInfo,
+        sandbox: &'a Path,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(images::pull_ahead(&self.context, info, sandbox))
     }
 
     fn update(&self, id: ContainerId, limits: Limits) {

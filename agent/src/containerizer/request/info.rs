@@ -76,16 +76,30 @@ impl Request {
             return Err("privileged containers and volume drivers need a Docker daemon".to_owned());
         }
         self.is_docker = true;
-        self.image = Some(PullRequest {
-            name: ImageName::parse(docker.image())?,
-            credentials: None,
-            force: docker.force_pull_image(),
-        });
+        self.image = Some(docker_image(docker)?);
         docker.parameters.iter().try_for_each(|it| {
             options::apply(self, it.key(), it.value())
                 .map_err(|why| format!("parameter {:?}: {why}", it.key()))
         })
     }
+}
+
+/// The images of a container and of its volumes. The rest of `info` isn't checked.
+///
+/// # Errors
+/// For the user.
+pub(crate) fn images_of(info: &v1::ContainerInfo) -> Result<Vec<PullRequest>, String> {
+    let own = match info.docker.as_ref().filter(|_| info.r#type() == Type::Docker) {
+        Some(docker) => Some(docker_image(docker)),
+        None => info.mesos.as_ref().and_then(|it| it.image.as_ref()).map(image),
+    };
+    let of_volumes = info.volumes.iter().filter_map(|volume| volume.image.as_ref()).map(image);
+    own.into_iter().chain(of_volumes).collect()
+}
+
+fn docker_image(docker: &DockerInfo) -> Result<PullRequest, String> {
+    let name = ImageName::parse(docker.image())?;
+    Ok(PullRequest { name, credentials: None, force: docker.force_pull_image() })
 }
 
 fn image(image: &v1::Image) -> Result<PullRequest, String> {

@@ -3,21 +3,25 @@
 
 mod agent_feed;
 mod evictions;
+mod fetches;
 
 use meros_proto::extension::{self, Feature, event};
-use meros_proto::ids::TaskId;
+use meros_proto::ids::{FrameworkId, TaskId};
+use meros_proto::link;
 use meros_proto::time::Now;
 
 pub(crate) use agent_feed::AgentFeed;
 pub use evictions::EvictionAnswer;
 pub(crate) use evictions::Evictions;
+pub use fetches::FetchRequest;
 
 use crate::arena::FrameworkIx;
+use crate::input::LinkRef;
 use crate::output::SchedulerEvent;
 use crate::{Master, Out};
 
 /// What this master implements.
-const FEATURES: &[Feature] = &[Feature::Agents, Feature::Evictions];
+const FEATURES: &[Feature] = &[Feature::Agents, Feature::Evictions, Feature::Fetch];
 
 /// A call of the extension. The shell has checked its size.
 #[derive(Debug, Clone)]
@@ -27,7 +31,7 @@ pub enum ExtensionCall {
     /// What the framework waits for.
     ReportDemand(extension::DemandReport),
     /// An agent is to fetch what a task will need.
-    Fetch(extension::Fetch),
+    Fetch(FetchRequest),
 }
 
 impl Master {
@@ -47,6 +51,20 @@ impl Master {
         self.evictions.repeat_to(index);
     }
 
+    pub(crate) fn agent_fetched(
+        &self,
+        link: LinkRef,
+        framework: &FrameworkId,
+        fetched: link::Fetched,
+        out: &mut Out,
+    ) {
+        if let Some(((_, agent), (_, framework))) =
+            self.agents.on_link(link).zip(self.frameworks.find(framework))
+        {
+            fetches::pass_back(framework, &agent.id, fetched, out);
+        }
+    }
+
     pub(crate) fn extension_call(
         &mut self,
         _now: Now,
@@ -60,7 +78,12 @@ impl Master {
                     self.evictions.answer(index, task, answer);
                 }
             }
-            ExtensionCall::ReportDemand(_) | ExtensionCall::Fetch(_) => {
+            ExtensionCall::Fetch(request) => {
+                if let Some(framework) = self.frameworks.all.get(index) {
+                    fetches::forward((index, framework), &self.agents, request, out);
+                }
+            }
+            ExtensionCall::ReportDemand(_) => {
                 self.drop_call(index, "REQUEST", "the feature is not implemented".into(), out);
             }
         }

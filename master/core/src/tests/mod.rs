@@ -10,6 +10,7 @@ mod executors;
 mod explain;
 mod extension;
 mod failover;
+mod fetches;
 mod kills_and_updates;
 mod maintenance;
 mod offers;

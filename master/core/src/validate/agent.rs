@@ -56,6 +56,7 @@ impl AgentSpec {
             raw: Bytes::from(wire::encode(Encoding::Protobuf, &described)),
             unlabelled: None,
             disk_full: false,
+            fetches_ahead: false,
         })
     }
 

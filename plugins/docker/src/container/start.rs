@@ -4,16 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use meros_images::{Credentials, RegistryAuth};
 use meros_plugin_api::container_runtime::ContainerLaunch;
 use tokio::sync::SemaphorePermit;
 use tracing::warn;
 
 use super::{Container, Observed};
 use crate::daemon::{Conversation, Failure, Refusal, is_out_of_service};
-use crate::labels;
 use crate::removals::remove;
 use crate::request::{Pull, Request, Terms, translate};
+use crate::{images, labels};
 
 /// A start that fails for the daemon's own reasons is tried so often.
 const ATTEMPTS: usize = 5;
@@ -60,7 +59,8 @@ impl Container {
         loop {
             if pull == Pull::Always {
                 drop(permit);
-                self.pull(launch, &request).await?;
+                images::pull(&self.context, (&request.image, &request.platform), &launch.sandbox)
+                    .await?;
                 permit = self.permit().await;
                 pull = Pull::Never;
             }
@@ -112,34 +112,6 @@ impl Container {
             // It is never closed.
             Err(_) => std::future::pending().await,
         }
-    }
-
-    async fn pull(&self, launch: &ContainerLaunch, request: &Request) -> Result<(), String> {
-        let image = &request.image;
-        let fail = |reason: &dyn std::fmt::Display| {
-            format!("Failed to pull the image '{image}': {reason}")
-        };
-        let (auth, hint) = match self.credentials(launch, request) {
-            Ok(auth) => (auth, None),
-            // The image may be public.
-            Err(hint) => (None, Some(hint)),
-        };
-        let context = &self.context;
-        let pull = || context.pulls.pull(&context.daemon, image, &request.platform, auth.clone());
-        let pulled = context.daemon.until_answered(pull).await;
-        pulled.map_err(|refusal| match hint {
-            Some(hint) => fail(&format!("{refusal} ({hint})")),
-            None => fail(&refusal),
-        })
-    }
-
-    fn credentials(
-        &self,
-        launch: &ContainerLaunch,
-        request: &Request,
-    ) -> Result<Option<RegistryAuth>, String> {
-        let own = Credentials::from_sandbox(&launch.sandbox)?;
-        own.as_ref().unwrap_or(&self.context.settings.credentials).for_image(&request.image)
     }
 
     /// Whether the container of this name is the one to make.

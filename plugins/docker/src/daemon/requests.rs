@@ -79,6 +79,13 @@ impl Daemon {
             .await
     }
 
+    /// Is refused if the daemon lacks the image.
+    pub(crate) async fn find_image(&self, image: &ImageName) -> Result<(), Failure> {
+        let name = &image.to_string();
+        self.ask(self.limit, |docker| async move { docker.inspect_image(name).await.map(drop) })
+            .await
+    }
+
     /// All containers of an agent.
     pub(crate) async fn list(&self, instance: &str) -> Result<Vec<ContainerSummary>, Failure> {
         let label = format!("{}={instance}", labels::AGENT);

@@ -308,6 +308,11 @@ pub(super) const METRICS: &[Metric] = &[
         Counter,
         "Messages of executors to their schedulers.",
     ),
+    Metric::new(
+        "master/messages_fetched",
+        Counter,
+        "Answers of agents to requests to fetch ahead.",
+    ),
     Metric::new("master/messages_pong", Counter, "Answers of agents to pings."),
     Metric::new("master/batch_ms", Timer, "Milliseconds to handle a batch of inputs in the core."),
     Metric::new(

@@ -1,0 +1,130 @@
+//! Fetches a task's URIs and pulls its images before it is launched, when its framework asks for that.
+//!
+//! The core isn't involved, and nothing is recorded: a framework repeats its request until it has an answer.
+
+use std::collections::HashSet;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use meros_proto::containers::RuntimeKind;
+use meros_proto::ids::ContainerId;
+use meros_proto::v1::container_info::Type;
+use meros_proto::wire::{self, Encoding};
+use meros_proto::{link, v1};
+use tokio_util::sync::CancellationToken;
+
+use crate::containerizer::{Containerizer, LaunchSpec};
+use crate::fetcher::{Fetches, Stage};
+use crate::link::{LinkHandle, Order};
+use crate::runtimes::Runtimes;
+use crate::work_dir;
+
+/// The requests that are worked on at once. Further ones are answered as unavailable.
+const REQUESTS_MAX: usize = 64;
+const DURATION_MAX: Duration = Duration::from_secs(3_600);
+
+#[derive(Debug)]
+pub(crate) struct FetchAhead {
+    directory: PathBuf,
+    switches_user: bool,
+    fetches: Fetches,
+    built_in: Containerizer,
+    others: Runtimes,
+    link: LinkHandle,
+    /// The ids of their frameworks, and their own.
+    under_way: Mutex<HashSet<(String, String)>>,
+    done: CancellationToken,
+}
+
+impl FetchAhead {
+    /// Removes what an earlier agent left. All work ends with `done`.
+    pub(crate) fn new(
+        (work_dir, switches_user): (&Path, bool),
+        fetches: Fetches,
+        (built_in, others): (Containerizer, Runtimes),
+        link: LinkHandle,
+        done: CancellationToken,
+    ) -> Arc<Self> {
+        let (directory, under_way) = (work_dir.join(work_dir::FETCHED_AHEAD), Mutex::default());
+        // It is tried again at the next start.
+        let _ = meros_images::tree::remove(&directory);
+        Arc::new(Self {
+            directory,
+            switches_user,
+            fetches,
+            built_in,
+            others,
+            link,
+            under_way,
+            done,
+        })
+    }
+
+    /// Doesn't wait. A request that is repeated while it is worked on gets one answer.
+    pub(crate) fn start(self: &Arc<Self>, request: link::Fetch) {
+        let key = (request.framework_id.clone(), request.request_id.clone());
+        let mut under_way = self.under_way.lock().unwrap_or_else(PoisonError::into_inner);
+        if under_way.len() >= REQUESTS_MAX && !under_way.contains(&key) {
+            return self.answer(
+                key,
+                Err("the agent is busy with other downloads".to_owned()),
+                true,
+            );
+        }
+        if !under_way.insert(key.clone()) {
+            return;
+        }
+        let own = Arc::clone(self);
+        tokio::spawn(self.done.clone().run_until_cancelled_owned(async move {
+            let result = tokio::time::timeout(DURATION_MAX, own.fetch(request)).await;
+            own.under_way.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+            let too_long = |_| Err(format!("it took more than {} s", DURATION_MAX.as_secs()));
+            own.answer(key, result.unwrap_or_else(too_long), false);
+        }));
+    }
+
+    async fn fetch(&self, request: link::Fetch) -> Result<(), String> {
+        let spec = self.spec_of(request)?;
+        let (stage, stop) = (Stage::of(&spec), self.done.child_token());
+        // Also ends what runs on other threads.
+        let _stopping = stop.clone().drop_guard();
+        // First, because one of them may be the registry's credentials.
+        let has_uris = !spec.command.uris.is_empty();
+        if has_uris {
+            self.fetches.fetch_ahead(&spec, stop).await?;
+        }
+        if let Some(info) = &spec.info {
+            let is_docker = info.r#type() == Type::Docker;
+            match self.others.get(if is_docker { RuntimeKind::Docker } else { RuntimeKind::Mesos })
+            {
+                Some(runtime) => runtime.pull(info, &spec.sandbox).await?,
+                None => self.built_in.pull(&spec).await?,
+            }
+        }
+        if has_uris {
+            self.fetches.keep(stage);
+        }
+        Ok(())
+    }
+
+    fn spec_of(&self, request: link::Fetch) -> Result<LaunchSpec, String> {
+        let text = |error: wire::DecodeError| error.to_string();
+        let command = wire::decode(Encoding::Protobuf, &request.command_info).map_err(text)?;
+        let info = Some(&request.container_info).filter(|it| !it.is_empty());
+        let info = info.map(|it| wire::decode::<v1::ContainerInfo>(Encoding::Protobuf, it));
+        let name = uuid::Uuid::new_v4().to_string();
+        let container = ContainerId::parse(&name).map_err(|error| error.to_string())?;
+        Ok(LaunchSpec {
+            info: info.transpose().map_err(text)?.map(Box::new),
+            user: self.switches_user.then_some(request.user),
+            ..LaunchSpec::new(container, command, self.directory.join(name).join("files"))
+        })
+    }
+
+    fn answer(&self, key: (String, String), result: Result<(), String>, unavailable: bool) {
+        let ((framework_id, request_id), error) = (key, result.err());
+        let fetched = link::Fetched { framework_id, request_id, error, unavailable };
+        self.link.order(Order::Fetched(fetched));
+    }
+}
