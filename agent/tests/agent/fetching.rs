@@ -2,10 +2,12 @@
 
 use std::path::Path;
 
+use meros_proto::link::{self, from_agent, from_master};
 use meros_proto::v1;
 use meros_proto::v1::TaskState;
 use meros_proto::v1::command_info::Uri;
 use meros_proto::v1::task_status::Reason;
+use meros_proto::wire::{self, Encoding};
 
 use crate::host::{Host, config, shell};
 use crate::master::Master;
@@ -133,5 +135,43 @@ async fn what_an_agent_was_fetching_when_it_went_the_next_one_fetches() {
     assert_eq!(server.asked("/found"), 2);
     master.kill("t").await;
     assert_eq!(master.end_of("t").await.state(), TaskState::TaskKilled);
+    host.leave(&mut master).await;
+}
+
+/// The error, if any.
+async fn fetched_ahead(master: &mut Master, uris: Vec<Uri>) -> Option<String> {
+    let command = v1::CommandInfo { uris, ..v1::CommandInfo::default() };
+    let request = link::Fetch {
+        framework_id: "m-0000".into(),
+        request_id: "7".into(),
+        user: "root".into(),
+        command_info: wire::encode(Encoding::Protobuf, &command).into(),
+        ..link::Fetch::default()
+    };
+    master.say(from_master::Message::Fetch(request)).await;
+    loop {
+        if let from_agent::Message::Fetched(answer) = master.heard().await {
+            assert_eq!((&*answer.request_id, answer.unavailable), ("7", false));
+            return answer.error;
+        }
+    }
+}
+
+#[tokio::test]
+async fn files_that_were_fetched_ahead_go_to_one_task() {
+    let (host, mut master, dir) = Host::registered().await;
+    let server = server().await;
+    let error = fetched_ahead(&mut master, vec![on(&server, "/missing")]).await.unwrap();
+    assert!(error.contains("/missing: ") && error.contains("404"), "{error}");
+
+    let program = Uri { executable: Some(true), ..on(&server, "/found") };
+    let uris = vec![archive(&dir.path().join("notes.tar.gz")), program];
+    assert_eq!(fetched_ahead(&mut master, uris.clone()).await, None);
+    for (task, downloads) in [("one", 1), ("two", 2)] {
+        master.run(bringing(task, "cat in/note; ./found x", uris.clone())).await;
+        assert_eq!(master.end_of(task).await.state(), TaskState::TaskFinished);
+        assert_eq!(written(&host, task, "stdout").await, "hello./found x\n");
+        assert_eq!(server.asked("/found"), downloads);
+    }
     host.leave(&mut master).await;
 }
