@@ -15,6 +15,7 @@ mod world;
 
 mod faults;
 mod group_users;
+mod job_users;
 mod leaders;
 mod users;
 

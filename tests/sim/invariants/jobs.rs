@@ -7,6 +7,7 @@ use meros_batch_core::{Batch, Millis};
 use serde_json::json;
 
 use super::tasks::TaskWatch;
+use crate::job_users::EDITED;
 
 const SLOTS: i64 = 6;
 const PERIOD: Millis = 40_000;
@@ -35,6 +36,13 @@ pub(crate) fn find_difference(batch: &Batch, truth: &TaskWatch) -> Option<String
         return Some("the jobs have no framework".into());
     };
     let mut real = truth.results_of(framework);
+    for job in EDITED.iter().flat_map(|id| batch.job(id)) {
+        let id = &job.spec.id;
+        if !job.active.is_empty() || !job.spec.schedules.is_empty() {
+            return Some(format!("{id} has a schedule, or the runs {:?}", job.active));
+        }
+        real.retain(|task, _| !task.as_str().split(['.', ':', '_']).any(|part| part == id));
+    }
     for (id, count) in
         [("array", SLOTS), ("child", SLOTS), ("early", 1), ("failing", 1), ("join", 1)]
     {

@@ -8,6 +8,7 @@ pub(crate) mod agent_ids;
 pub(crate) mod convergence;
 pub(crate) mod executors;
 pub(crate) mod groups;
+pub(crate) mod job_runs;
 pub(crate) mod jobs;
 pub(crate) mod kills;
 pub(crate) mod log;

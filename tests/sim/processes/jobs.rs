@@ -1,14 +1,19 @@
-//! The process of `meros batch`, with the jobs of [`crate::invariants::jobs`] already stored.
+//! The process of `meros batch`, with the jobs of [`crate::invariants::jobs`] already stored, and
+//! the user of [`crate::job_users`].
 
-use meros_batch_core::{Batch, Effect};
+use std::time::Duration;
+
+use meros_batch_core::{Batch, Effect, Input, Row};
 use meros_proto::machine::{Core, Outputs};
-use meros_service_core::MasterEvent;
+use meros_service_core::{MasterEvent, ReplyTo};
 use rand::RngExt;
 
 use super::gate::{Gate, Released};
 use super::subscription::Subscription;
 use crate::disk::Rows;
+use crate::invariants::job_runs::RunWatch;
 use crate::invariants::jobs::definitions;
+use crate::job_users::{last_edit, random_edit};
 use crate::kernel::Kernel;
 use crate::network::{Arrival, Node};
 use crate::schedule::Timer;
@@ -17,6 +22,7 @@ pub(crate) struct JobsProcess {
     pub(crate) node: Node,
     running: Option<(Gate<Batch>, Subscription)>,
     rows: Rows,
+    watch: RunWatch,
     /// Counts the moments before each commit and before each call.
     pub(crate) crash_points: u32,
     pub(crate) crash_at: Option<u32>,
@@ -32,7 +38,14 @@ impl JobsProcess {
         }
         core.round(now, &mut out);
         out.records.into_iter().for_each(|(key, value)| rows.write(key, value));
-        Self { node, running: None, rows, crash_points: 0, crash_at: None }
+        Self {
+            node,
+            running: None,
+            rows,
+            watch: RunWatch::default(),
+            crash_points: 0,
+            crash_at: None,
+        }
     }
 
     pub(crate) fn core(&self) -> Option<&Batch> {
@@ -58,6 +71,7 @@ impl JobsProcess {
                     .insert((Gate::new(self.node, core, |_| false), subscription))
                     .0
                     .schedule_turn(kernel);
+                kernel.after(Duration::from_secs(1), self.node, Timer::Tick);
             }
             Err(error) => {
                 kernel.report_violation("what is stored can be read again", error.to_string());
@@ -67,9 +81,34 @@ impl JobsProcess {
 
     pub(crate) fn crash(&mut self, kernel: &mut Kernel) {
         let Some((gate, _)) = self.running.take() else { return };
-        gate.crash_in_transaction(kernel)
-            .into_iter()
-            .for_each(|(key, value)| self.rows.write(key, value));
+        let records = gate.crash_in_transaction(kernel);
+        self.commit(kernel, records);
+    }
+
+    fn commit(&mut self, kernel: &mut Kernel, records: Vec<Row>) {
+        let keys: Vec<_> = records.iter().map(|(key, _)| key.clone()).collect();
+        records.into_iter().for_each(|(key, value)| self.rows.write(key, value));
+        if let Some((invariant, how)) = self.watch.committed(&keys, &self.rows) {
+            kernel.report_violation(invariant, how);
+        }
+    }
+
+    fn edit_jobs(&mut self, kernel: &mut Kernel) {
+        let Some((gate, _)) = &mut self.running else { return };
+        let jobs = match kernel.injects_faults {
+            true => random_edit(&mut kernel.chance, gate.core.now()),
+            false => last_edit(&gate.core),
+        };
+        if jobs.is_empty() {
+            return;
+        }
+        let put = |batch: &mut Batch| {
+            jobs.into_iter().for_each(|job| batch.put_job(job, "".into()).expect("it is valid"));
+            Box::new(()) as _
+        };
+        gate.feed(kernel, Input::Request(ReplyTo(0), Box::new(put)));
+        let pause = kernel.micros(1_000..30_000_000);
+        kernel.after(pause, self.node, Timer::Tick);
     }
 
     pub(crate) fn arrived(&mut self, kernel: &mut Kernel, arrival: Arrival) {
@@ -85,6 +124,7 @@ impl JobsProcess {
                 gate.turn(kernel)
             }
             Timer::Wake(_) => None,
+            Timer::Tick => return self.edit_jobs(kernel),
             Timer::Synced if kernel.process(self.node).disk_full => {
                 return kernel.died.push(self.node);
             }
@@ -106,7 +146,7 @@ impl JobsProcess {
         if !records.is_empty() && !self.survives(kernel) {
             return;
         }
-        records.into_iter().for_each(|(key, value)| self.rows.write(key, value));
+        self.commit(kernel, records);
         for effect in effects {
             if let Effect::Call(call) = effect
                 && self.survives(kernel)
