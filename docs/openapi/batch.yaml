@@ -205,7 +205,7 @@ components:
           properties:
             jobs: {type: array, items: {type: string}}
             need: {enum: [all, any]}
-            'on': {enum: [success, failure, either]}
+            'on': {enum: [success, failure, either, always]}
         overlap: {enum: [allow, forbid, replace, queue]}
         suspended: {type: boolean}
         completions: {type: integer}
@@ -246,6 +246,7 @@ components:
         cpus: {type: number}
         mem: {type: number}
         disk: {type: number}
+        resourceLimits: {type: object, additionalProperties: {anyOf: [{type: number}, {enum: [unlimited]}]}}
         user: {type: string}
         env: {type: object, additionalProperties: {type: string}}
         fetch: {type: array, items: {$ref: '#/components/schemas/Fetch'}}
@@ -314,6 +315,7 @@ components:
         state: {enum: [waiting, running, stopping, succeeded, failed, stopped]}
         message: {type: string}
         trigger: {enum: [manual, schedule, catch-up, dependency]}
+        round: {type: object, additionalProperties: {type: integer}}
         args: {type: array, items: {type: string}}
         scheduledAt: {type: string}
         createdAt: {type: string}
