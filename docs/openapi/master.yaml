@@ -104,6 +104,75 @@ paths:
       responses:
         '200': {description: OK}
         default: {$ref: '#/components/responses/Error'}
+  /agents/drain:
+    post:
+      operationId: drainAgent
+      summary: Drain an agent, with a deadline for tasks to move
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [agent_id]
+              properties:
+                agent_id: {type: string}
+                deadline_seconds: {type: number, description: From now. The default is that of DRAIN_AGENT}
+                max_grace_period_seconds: {type: number}
+                mark_gone: {type: boolean}
+      responses:
+        '200': {description: OK}
+        default: {$ref: '#/components/responses/Error'}
+  /agents/cancel-drain:
+    post:
+      operationId: cancelDrain
+      summary: Stop a drain, and offer the agent again
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [agent_id]
+              properties:
+                agent_id: {type: string}
+      responses:
+        '200': {description: OK}
+        default: {$ref: '#/components/responses/Error'}
+  /agents/drains:
+    get:
+      operationId: listDrains
+      summary: List draining agents, and what the tasks that the caller may view wait for
+      parameters:
+      - {name: agent_id, in: query, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [drains]
+                properties:
+                  drains:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        agent_id: {type: string}
+                        hostname: {type: string}
+                        connected: {type: boolean}
+                        remaining_seconds: {type: number}
+                        mark_gone: {type: boolean}
+                        tasks:
+                          type: array
+                          items:
+                            type: object
+                            properties:
+                              task_id: {type: string}
+                              name: {type: string}
+                              framework_id: {type: string}
+                              framework: {type: string}
+                              waits_for: {type: string}
+        default: {$ref: '#/components/responses/Error'}
   /why:
     get:
       operationId: explainOffers

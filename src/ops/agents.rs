@@ -17,6 +17,8 @@ use super::{Api, Failure, drain, number};
 #[serde(default)]
 pub(crate) struct Agents {
     pub(crate) slaves: Vec<Agent>,
+    /// Those that have yet to register with a new master.
+    pub(super) recovered_slaves: Vec<Agent>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -55,7 +57,7 @@ pub(super) enum State {
     Deactivated,
     /// It is connected, but starts no tasks since its disk is full.
     Full,
-    /// Its tasks are being ended.
+    /// Its tasks are being moved or ended.
     Draining,
     /// Its tasks have ended.
     Drained,

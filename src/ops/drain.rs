@@ -1,15 +1,16 @@
-//! `meros drain` and `meros reactivate`: ends all tasks of an agent before maintenance, and offers it again.
+//! `meros drain` and `meros reactivate`: moves or ends all tasks of an agent before maintenance, and offers it again.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meros_proto::spans;
-use meros_sdk::http::Method;
+use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::agents::{Agent, Agents, State};
 use super::app_state::items;
 use super::terminal::escape;
-use super::{Api, Cluster, Confirmation, Failure, names, number};
+use super::{Api, Cluster, Confirmation, Failure, names, number, units};
 
 /// How often the progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -19,7 +20,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct Flags {
     #[command(flatten)]
     which: Which,
-    /// The most time that a task gets to end [default: that of its kill policy]
+    /// The time that apps get to move and jobs to finish; then the rest is killed [default: 10m, or
+    /// --grace; 0 if no other agent is active]
+    #[arg(long, value_name = "TIME", value_parser = units::span)]
+    deadline: Option<Duration>,
+    /// The most time that a task gets to end once the drain kills it [default: that of its kill policy]
     #[arg(long, value_name = "TIME", value_parser = span)]
     grace: Option<Duration>,
     /// Mark the agent as gone once it is drained: it can't return under its id
@@ -28,6 +33,9 @@ pub(crate) struct Flags {
     /// Don't wait until the agent is drained
     #[arg(long)]
     no_wait: bool,
+    /// Stop the drain, and offer the agent again
+    #[arg(long, conflicts_with_all = ["deadline", "grace", "gone", "no_wait"])]
+    cancel: bool,
 }
 
 /// An agent.
@@ -46,21 +54,49 @@ pub(crate) struct Which {
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.which.cluster.master);
     let agent = flags.which.find(&master).await?;
+    if flags.cancel {
+        post(&master, "/agents/cancel-drain", &json!({ "agent_id": agent.id })).await?;
+        outln!("agent {} on {} is offered again", agent.id, escape(&agent.hostname));
+        return Ok(());
+    }
     if flags.gone {
         confirm_data_loss(&master, &agent, flags.which.confirmation).await?;
     }
-    let mut drain = json!({ "agent_id": { "value": agent.id }, "mark_gone": flags.gone });
-    if let Some(grace) = flags.grace {
-        drain["max_grace_period"] =
-            json!({ "seconds": grace.as_secs(), "nanos": grace.subsec_nanos() });
-    }
-    order(&master, &json!({ "type": "DRAIN_AGENT", "drain_agent": drain })).await?;
+    start(&master, &agent.id, &flags).await?;
     outln!("draining agent {} on {}", agent.id, escape(&agent.hostname));
     if flags.no_wait {
         Ok(())
     } else {
         crate::output::with_progress("draining", follow(&master, &agent.id, flags.gone)).await
     }
+}
+
+/// Uses DRAIN_AGENT, which every master knows, unless there is a deadline.
+async fn start(master: &Api, agent: &str, flags: &Flags) -> Result<Value, Failure> {
+    if let Some(deadline) = flags.deadline {
+        let body = json!({
+            "agent_id": agent,
+            "deadline_seconds": deadline.as_secs_f64(),
+            "max_grace_period_seconds": flags.grace.map(|grace| grace.as_secs_f64()),
+            "mark_gone": flags.gone,
+        });
+        return post(master, "/agents/drain", &body).await;
+    }
+    let mut drain = json!({ "agent_id": { "value": agent }, "mark_gone": flags.gone });
+    if let Some(grace) = flags.grace {
+        drain["max_grace_period"] =
+            json!({ "seconds": grace.as_secs(), "nanos": grace.subsec_nanos() });
+    }
+    order(master, &json!({ "type": "DRAIN_AGENT", "drain_agent": drain })).await
+}
+
+async fn post(master: &Api, path: &str, body: &Value) -> Result<Value, Failure> {
+    master.call(Method::POST, path, Some(body)).await.map_err(|failure| {
+        match failure.has_status(StatusCode::NOT_FOUND) {
+            true => failure.hint("--deadline and --cancel need masters of Meros 0.3.0 or later"),
+            false => failure,
+        }
+    })
 }
 
 /// Asks before an agent with persistent volumes is marked as gone.
@@ -89,7 +125,14 @@ pub(crate) async fn reactivate(which: Which) -> Result<(), Failure> {
     let master = Api::master(&which.cluster.master);
     let agent = which.find(&master).await?;
     let order_of = json!({ "agent_id": { "value": agent.id } });
-    order(&master, &json!({ "type": "REACTIVATE_AGENT", "reactivate_agent": order_of })).await?;
+    let answer =
+        order(&master, &json!({ "type": "REACTIVATE_AGENT", "reactivate_agent": order_of })).await;
+    answer.map_err(|failure| match agent.state() {
+        State::Draining => {
+            failure.or_hint(format!("`meros drain --cancel {}` stops the drain", agent.id))
+        }
+        _ => failure,
+    })?;
     outln!("agent {} on {} is offered again", agent.id, escape(&agent.hostname));
     Ok(())
 }
@@ -116,11 +159,16 @@ fn names_of(agent: &Agent) -> Vec<&str> {
     vec![&agent.id, end, &agent.hostname, address]
 }
 
-/// Prints the resources in use whenever they change, until the agent is drained.
+/// Prints the resources in use and what the tasks wait for whenever they change, until the agent is drained.
 async fn follow(master: &Api, id: &str, is_gone_then: bool) -> Result<(), Failure> {
-    let mut said = String::new();
+    let (mut said, mut waits) = (String::new(), Waits::default());
     loop {
         let agents: Agents = master.get(&format!("/slaves?slave_id={id}")).await?;
+        if agents.recovered_slaves.iter().any(|agent| agent.id == id) {
+            // A new master leads, and the drain goes on once the agent has found it.
+            tokio::time::sleep(POLL_INTERVAL).await;
+            continue;
+        }
         let Some(agent) = agents.find(id) else {
             return match is_gone_then {
                 true => {
@@ -147,7 +195,44 @@ async fn follow(master: &Api, id: &str, is_gone_then: bool) -> Result<(), Failur
             outln!("{now}");
             said = now;
         }
+        // Mesos and earlier releases don't say.
+        if let Ok(answer) = master.get::<Value>(&format!("/agents/drains?agent_id={id}")).await {
+            waits.news(&answer["drains"][0]).iter().for_each(|line| outln!("{}", escape(line)));
+        }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The lines that currently describe a drain.
+#[derive(Default)]
+struct Waits {
+    has_shown_deadline: bool,
+    lines: BTreeSet<String>,
+}
+
+impl Waits {
+    /// Those of `drain` that weren't true before.
+    fn news(&mut self, drain: &Value) -> Vec<String> {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let tasks = items(&drain["tasks"]).map(|task| {
+            format!(
+                "  {} ({}): {}",
+                text(&task["name"]),
+                text(&task["framework"]),
+                text(&task["waits_for"])
+            )
+        });
+        let away = (drain["connected"] == false).then(|| "  the agent is not connected".to_owned());
+        let lines: BTreeSet<_> = tasks.chain(away).collect();
+        let mut news = Vec::new();
+        let left = drain["remaining_seconds"].as_f64().unwrap_or_default().ceil() as u64;
+        if left > 0 && !lines.is_empty() && !std::mem::replace(&mut self.has_shown_deadline, true) {
+            let left = spans::text(Duration::from_secs(left));
+            news.push(format!("what is still there in {left} is killed"));
+        }
+        news.extend(lines.difference(&self.lines).cloned());
+        self.lines = lines;
+        news
     }
 }
 

@@ -112,7 +112,7 @@ pub(crate) enum Verb {
     Services(Listing),
     /// List agents, or label one
     Agents(agents::Flags),
-    /// End all tasks of an agent, and exclude it from offers
+    /// Move or end all tasks of an agent, and exclude it from offers
     Drain(drain::Flags),
     /// Offer a drained or deactivated agent again
     Reactivate(drain::Which),

@@ -196,6 +196,8 @@ class Manual(unittest.TestCase):
         framework, agent = (json.loads(meros(kind, "--json"))[0]["id"] for kind in ("frameworks", "agents"))
         api("explainOffers", query=f"framework_id={framework}")
         api("labelAgent", {"agent_id": agent, "labels": {"a": "b", "c": None}})
+        api("drainAgent", {"agent_id": "unknown", "deadline_seconds": 60}, refused=400)
+        api("cancelDrain", {"agent_id": agent}, refused=409)
         api("backUp", query="format=2")
         # It is the only master, and has no certificate authority.
         for name, status in (("removeMaster", 409), ("promoteMaster", 409), ("transferLeadership", 0)):

@@ -4,10 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meros_master_core::registry::{
-    Activity, DrainConfig, MachineId, MachineMode, Unavailability, Window,
-};
-use meros_master_core::{AgentOrder, MaintenanceOrder};
+use meros_master_core::registry::{Activity, MachineId, MachineMode, Unavailability, Window};
+use meros_master_core::{AgentOrder, DrainOrder, MaintenanceOrder};
 use meros_proto::ids::AgentId;
 use rand::RngExt;
 
@@ -24,12 +22,18 @@ impl World {
             0..7 => {
                 let Some(agent) = self.pick_known_agent() else { return };
                 let max_grace = self.chance.random_bool(0.5).then(|| Duration::from_secs(2));
-                let order = match self.chance.random_range(0..10) {
+                let move_within =
+                    [None, Some(0), Some(3), Some(60)][self.chance.random_range(0..4)];
+                let move_within = move_within.map(Duration::from_secs);
+                let drain =
+                    |mark_gone| AgentOrder::Drain(DrainOrder { max_grace, mark_gone, move_within });
+                let order = match self.chance.random_range(0..11) {
                     0..2 => AgentOrder::Deactivate,
+                    10 => AgentOrder::CancelDrain,
                     2..5 => AgentOrder::Reactivate,
                     5 if for_good => AgentOrder::MarkGone,
-                    6 if for_good => AgentOrder::Drain(DrainConfig { max_grace, mark_gone: true }),
-                    _ => AgentOrder::Drain(DrainConfig { max_grace, mark_gone: false }),
+                    6 if for_good => drain(true),
+                    _ => drain(false),
                 };
                 self.order(agent, order);
             }
@@ -48,6 +52,7 @@ impl World {
 
     /// Undoes all orders, as far as possible by now.
     pub(crate) fn undo_orders(&mut self) {
+        let now = self.kernel.read_clock(FIRST).wall;
         let registry = &self.kernel.truth.registry;
         let is_back = |activity| matches!(activity, Activity::Active | Activity::Draining(_));
         let known = registry.admitted().iter();
@@ -55,11 +60,16 @@ impl World {
             .filter(|(_, agent)| !is_back(agent.activity))
             .map(|(agent, _)| agent.clone())
             .collect();
+        // Shorter drains have to end by themselves.
+        let is_long = |activity| matches!(activity, Activity::Draining(config) if config.time_left(now) > Some(Duration::from_secs(60)));
+        let long = registry.admitted().iter().filter(|(_, agent)| is_long(agent.activity));
+        let long: Vec<AgentId> = long.map(|(agent, _)| agent.clone()).collect();
         let down: BTreeSet<MachineId> = registry.maintenance().down().cloned().collect();
         let is_planned = registry.maintenance().windows().len() > 0;
         for agent in out {
             self.order(agent, AgentOrder::Reactivate);
         }
+        long.into_iter().for_each(|agent| self.order(agent, AgentOrder::CancelDrain));
         if !down.is_empty() {
             self.maintain(MaintenanceOrder::Stop(down));
         } else if is_planned {

@@ -39,7 +39,9 @@ impl Agent {
     ) {
         // The start of the first end, should this be said again.
         let since = self.tasks.values().filter_map(drained_since).min().unwrap_or(now.wall);
-        self.draining = Some(Draining { max_grace, for_good, since });
+        if only.is_none() {
+            self.draining = Some(Draining { max_grace, for_good, since });
+        }
         let live = self.tasks.iter().filter(|(_, task)| task.is_live());
         let live = live.filter(|(key, _)| only.is_none_or(|only| key.framework == *only));
         let live: Vec<TaskKey> = live.map(|(key, _)| key.clone()).collect();

@@ -49,10 +49,8 @@ impl Agent {
     /// Takes a task into the books, and on record when there is room for it. Its framework was
     /// remembered before.
     pub(crate) fn accept(&mut self, spec: Arc<TaskSpec>, out: &mut Out) -> ContainerId {
-        if self.is_empty() {
-            // It was drained, and is used again.
-            self.draining = None;
-        }
+        // A drain has finished or was cancelled, or the master would send no task.
+        self.draining = None;
         let container = self.fresh_container();
         let mut task = Task::new(Arc::clone(&spec), container.clone());
         task.recorded = self.room == Room::Plenty;

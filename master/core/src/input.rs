@@ -22,13 +22,14 @@ use meros_proto::resources::{Resources, Role};
 use meros_proto::subscription::Attempt;
 use meros_proto::v1::TaskState;
 
+use crate::agents::DrainOrder;
 use crate::extension::ExtensionCall;
 use crate::model::{
     AgentSpec, ExecutorSpec, FrameworkSpec, LaunchTask, OperationStatus, StatusReport, Uuid,
 };
 use crate::output::Refusal;
 use crate::quota::QuotaOrder;
-use crate::registry::{DrainConfig, MachineId, Window};
+use crate::registry::{MachineId, Window};
 use crate::trust::TrustOrder;
 use crate::watch::WatcherRef;
 
@@ -158,8 +159,10 @@ pub enum AgentOrder {
     Deactivate,
     /// REACTIVATE_AGENT: the agent is offered again.
     Reactivate,
-    /// DRAIN_AGENT: the agent's tasks are killed, and it isn't offered any more.
-    Drain(DrainConfig),
+    /// DRAIN_AGENT: the agent's tasks are moved or killed, and it isn't offered any more.
+    Drain(DrainOrder),
+    /// Ends a drain that hasn't finished: the agent is offered again.
+    CancelDrain,
     /// MARK_AGENT_GONE: the agent will never come back.
     MarkGone,
 }

@@ -50,6 +50,7 @@ use std::sync::Arc;
 use meros_proto::machine::{Core, Outputs};
 use meros_proto::time::{Mono, Now, Timestamp};
 
+pub use agents::{DrainOrder, DrainWait, RemainingTask};
 pub use arena::{AgentIx, Dense, FrameworkIx};
 pub use config::Config;
 pub use constraints::{ConstraintError, OfferConstraints, PatternError, PatternLimits};
@@ -176,6 +177,7 @@ impl Master {
             Timer::InverseOffer(agent, framework) => {
                 self.retry_inverse_offer(agent, framework, out);
             }
+            Timer::DrainDeadline(agent) => self.kill_remaining_tasks(agent, out),
             Timer::Removal => self.mark_next_unreachable(now, out),
             Timer::RecoveredAgents => self.expire_recovered_agents(now, out),
             Timer::Reclaim => self.reclaim(now, out),

@@ -221,6 +221,8 @@ pub enum AgentMessage {
         /// The agent won't come back, so its tasks end as TASK_GONE_BY_OPERATOR.
         mark_gone: bool,
     },
+    /// The same for one framework's tasks, while those of others move.
+    DrainFramework { framework: FrameworkId, max_grace: Option<Duration>, mark_gone: bool },
     /// Starts a command task.
     RunTask {
         framework: FrameworkId,

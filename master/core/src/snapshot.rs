@@ -13,6 +13,7 @@ use meros_proto::resources::{Quantities, Resources, Role};
 use meros_proto::time::{Now, Timestamp};
 
 use crate::Master;
+use crate::agents::{RemainingTask, remaining_tasks};
 use crate::frameworks::{Connection, Framework};
 use crate::input::SchedulerCall;
 use crate::maintenance::InverseOffer;
@@ -37,6 +38,8 @@ pub struct Snapshot {
     pub recovered_agents: Vec<RecoveredAgent>,
     /// Each with the time since when it has been unreachable.
     pub unreachable_agents: Vec<(AgentId, Timestamp)>,
+    /// The tasks on each draining agent, and what they wait for.
+    pub remaining_tasks: BTreeMap<AgentId, Vec<RemainingTask>>,
     /// Roles with frameworks, reservations, a weight or a quota, and the roles above them; by name.
     pub roles: Vec<RoleView>,
     /// Unanswered inverse offers, by framework.
@@ -282,6 +285,12 @@ impl Master {
                 .map(|(id, agent)| RecoveredAgent { id: id.clone(), raw: agent.info.clone() })
                 .collect(),
             unreachable_agents: unreachable.map(|(id, since)| (id.clone(), since)).collect(),
+            remaining_tasks: remaining_tasks(
+                &self.agents,
+                &self.frameworks,
+                &self.evictions,
+                &self.timers,
+            ),
             roles: self.views_of_roles(),
             inverse_offers: self.inverse_offers.by_framework(),
             operations: self.operations.views(),

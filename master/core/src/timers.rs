@@ -20,6 +20,8 @@ pub(crate) enum Timer {
     Reconnect(AgentIx),
     /// The filter of an answered inverse offer expires, or an unanswered one times out.
     InverseOffer(AgentIx, FrameworkIx),
+    /// The deadline of a drain. Set exactly while the agent has tasks that may still move.
+    DrainDeadline(AgentIx),
     /// The next silent agent may be marked unreachable.
     Removal,
     /// The time that agents have to re-register after the master's start.
@@ -48,6 +50,10 @@ impl Timers {
         if let Some(at) = self.set.remove(&timer) {
             self.queue.remove(&(at, timer));
         }
+    }
+
+    pub(crate) fn is_set(&self, timer: Timer) -> bool {
+        self.set.contains_key(&timer)
     }
 
     /// Removes and returns one timer that is due.

@@ -57,6 +57,15 @@ fn content(message: AgentMessage) -> from_master::Message {
             max_grace_period_ms: max_grace.map(millis),
             mark_gone,
         }),
+        AgentMessage::DrainFramework { framework, max_grace, mark_gone } => {
+            Message::DrainFramework(link::DrainFramework {
+                framework_id: framework.to_string(),
+                drain: Some(link::DrainAgent {
+                    max_grace_period_ms: max_grace.map(millis),
+                    mark_gone,
+                }),
+            })
+        }
         AgentMessage::RunTask { framework, framework_info, task, role } => {
             Message::RunTask(link::RunTask {
                 framework_id: framework.to_string(),

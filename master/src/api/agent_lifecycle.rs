@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use meros_master_core::registry::DrainConfig;
-use meros_master_core::{AgentOrder, Input};
+use meros_master_core::{AgentOrder, DrainOrder, Input};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::ids::AgentId;
@@ -29,11 +28,12 @@ pub(crate) fn drain(drain: &DrainAgent) -> Result<AgentOrder, String> {
             _ => Err("Expecting 'max_grace_period' to be non-negative".to_owned()),
         }
     });
-    let config = DrainConfig {
+    let order = DrainOrder {
+        move_within: None,
         max_grace: grace.transpose()?,
         mark_gone: drain.mark_gone.unwrap_or_default(),
     };
-    Ok(AgentOrder::Drain(config))
+    Ok(AgentOrder::Drain(order))
 }
 
 /// Sends the order to the core and waits until it is committed to the registry.
@@ -47,7 +47,7 @@ pub(crate) async fn send(
     let action = match order {
         AgentOrder::Drain(_) => Action::DrainAgent,
         AgentOrder::Deactivate => Action::DeactivateAgent,
-        AgentOrder::Reactivate => Action::ReactivateAgent,
+        AgentOrder::Reactivate | AgentOrder::CancelDrain => Action::ReactivateAgent,
         AgentOrder::Label(_) => Action::LabelAgent,
         AgentOrder::MarkGone => Action::MarkAgentGone,
     };

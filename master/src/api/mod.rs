@@ -20,6 +20,7 @@ mod scheduler_stream;
 pub(crate) mod subscriptions;
 
 mod agent_lifecycle;
+mod drains;
 pub(crate) mod files;
 pub(crate) mod logging;
 mod maintenance;

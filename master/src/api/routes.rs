@@ -17,9 +17,10 @@ use warp::reply::Response;
 
 use crate::api::legacy::{self, View, version};
 use crate::api::request::{self, Request};
+use crate::api::respond::Rejection;
 use crate::api::views::ViewRequest;
 use crate::api::{
-    Api, agent_lifecycle, files, logging, maintenance, masters, operator, pages, quota,
+    Api, agent_lifecycle, drains, files, logging, maintenance, masters, operator, pages, quota,
     resource_operations, respond, scheduler, services, teardown, weights, why,
 };
 use crate::metrics::Counter;
@@ -44,6 +45,15 @@ async fn answer(api: Arc<Api>, mut request: Request) -> Response {
         "/teardown" => teardown::answer(&api, request).await,
         "/quota" if !is_read(&request.method) => quota::answer(&api, None, request).await,
         "/agents/labels" => agent_lifecycle::label(&api, request).await,
+        "/agents/drain" => {
+            drains::start(&api, request).await.unwrap_or_else(Rejection::into_response)
+        }
+        "/agents/cancel-drain" => {
+            drains::cancel(&api, request).await.unwrap_or_else(Rejection::into_response)
+        }
+        "/agents/drains" => {
+            drains::list(&api, request).await.unwrap_or_else(Rejection::into_response)
+        }
         "/services" => services::answer(&api, request).await,
         "/why" => why::answer(&api, request).await,
         path @ ("/masters" | "/masters/remove" | "/masters/promote" | "/masters/transfer"
@@ -127,6 +137,7 @@ pub fn has_endpoint(path: &str) -> bool {
     ENDPOINTS.contains(&path)
         || Resource::at(path).is_some()
         || ["/agents/labels", "/masters", "/services", "/sign-in", "/why"].contains(&path)
+        || ["/agents/cancel-drain", "/agents/drain", "/agents/drains"].contains(&path)
         || path.starts_with("/quota/")
         || path.strip_prefix("/masters/").is_some_and(|order| {
             ["backup", "promote", "remove", "renew-ca", "tokens", "transfer"].contains(&order)
@@ -175,7 +186,7 @@ pub(crate) fn is_read(method: &Method) -> bool {
 
 async fn read_endpoint(api: &Api, request: Request, resource: Resource) -> Response {
     if !is_read(&request.method) {
-        return respond::Rejection::method("GET", &request.method).into_response();
+        return Rejection::method("GET", &request.method).into_response();
     }
     // Views filter their objects by permission instead.
     let permission = match canonical(&request.path) {

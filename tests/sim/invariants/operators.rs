@@ -32,7 +32,7 @@ impl OperatorWatch {
     ) -> Option<Breach> {
         match order {
             AgentOrder::Label(_) => {}
-            AgentOrder::Reactivate => {
+            AgentOrder::Reactivate | AgentOrder::CancelDrain => {
                 self.idle.remove(agent);
             }
             AgentOrder::Deactivate | AgentOrder::Drain(_) | AgentOrder::MarkGone => {

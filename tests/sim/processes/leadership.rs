@@ -398,6 +398,7 @@ impl Leadership {
                     AgentOrder::Deactivate => "operator deactivated an agent",
                     AgentOrder::Reactivate => "operator reactivated an agent",
                     AgentOrder::Drain(_) => "operator drained an agent",
+                    AgentOrder::CancelDrain => "operator cancelled a drain",
                     AgentOrder::Label(_) => "operator labelled an agent",
                     AgentOrder::MarkGone => "operator marked an agent gone",
                 });

@@ -79,7 +79,7 @@ struct PendingCommit {
 impl Member {
     /// Creates the first member, which founds the cluster.
     pub(crate) fn founding(node: Node) -> Self {
-        let data = State::default().encode().into();
+        let data = encoded(&State::default());
         Self { node, disk: PersistedState::founding(name(number(node, 1)), data), life: None }
     }
 
@@ -97,7 +97,7 @@ impl Member {
         let snapshot = &self.disk.snapshot;
         let registry = match snapshot.index {
             0 => Ok(State::default()),
-            _ => State::decode(State::SNAPSHOT, &snapshot.data).map_err(|error| error.to_string()),
+            _ => decoded(&snapshot.data).map_err(|error| error.to_string()),
         };
         let group = Group::new(SETTINGS, self.disk.clone(), kernel.chance.random());
         match (registry, group) {
@@ -323,7 +323,7 @@ impl Member {
         if outline.index <= self.disk.snapshot.index {
             return;
         }
-        let snapshot = Snapshot { data: life.registry.encode().into(), ..outline };
+        let snapshot = Snapshot { data: encoded(&life.registry), ..outline };
         self.disk.snapshot = snapshot.clone();
         (self.disk.ballot, self.disk.entries) = life.group.compact(snapshot, KEPT_BYTES);
         kernel.counts.add("the master's log was shortened");
@@ -412,7 +412,7 @@ impl RunningMember {
     }
 
     fn restore(&mut self, kernel: &mut Kernel, snapshot: &Snapshot) {
-        match State::decode(State::SNAPSHOT, &snapshot.data) {
+        match decoded(&snapshot.data) {
             Ok(registry) => self.registry = registry,
             Err(error) => {
                 kernel.report_violation("what is stored can be read again", error.to_string());
@@ -446,4 +446,16 @@ pub(crate) fn address(node: Node) -> String {
 pub(crate) fn at(address: &str) -> Node {
     let number = address.strip_prefix("master").and_then(|rest| rest.strip_suffix(":5050"));
     Node(number.and_then(|number| number.parse().ok()).unwrap_or_default())
+}
+
+/// A snapshot of the registry, after the version of its layout.
+fn encoded(registry: &State) -> bytes::Bytes {
+    [&registry.snapshot_kind().version.to_le_bytes()[..], &registry.encode()].concat().into()
+}
+
+fn decoded(data: &[u8]) -> Result<State, meros_proto::record::BadRecord> {
+    let (version, body) = data.split_first_chunk().expect("`encoded` wrote it");
+    let mut kind = State::SNAPSHOT;
+    kind.version = u16::from_le_bytes(*version);
+    State::decode(kind, body)
 }

@@ -30,6 +30,21 @@ fn draining_ends_each_task_within_its_own_grace_or_the_operators() {
 }
 
 #[test]
+fn draining_one_framework_spares_the_tasks_of_others() {
+    let mut bench = Bench::registered();
+    bench.started(with_grace("t", 30));
+    let drain = |framework| FromMaster::DrainFramework {
+        framework,
+        max_grace: Some(SECOND),
+        for_good: false,
+    };
+    bench.hear(drain(meros_proto::ids::FrameworkId::parse("another").unwrap()));
+    assert!(bench.kills().is_empty());
+    bench.hear(drain(framework(&[]).id));
+    assert_eq!(bench.kills(), [SECOND]);
+}
+
+#[test]
 fn an_agent_tells_how_it_is_drained_until_it_is_empty() {
     let mut bench = Bench::registered();
     assert_eq!(bench.view().draining, None);

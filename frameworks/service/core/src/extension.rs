@@ -6,10 +6,14 @@ use bytes::Bytes;
 use meros_proto::extension::{self, Feature, event, eviction};
 use meros_proto::ids::{AgentId, IdError, TaskId};
 
+use crate::Call;
 use crate::agent_feed::AgentChanges;
 
 /// The events that built-in frameworks opt in to.
 pub const WANTED_FEATURES: [Feature; 2] = [Feature::Agents, Feature::Evictions];
+
+/// Stays below the master's limits for a call.
+const ANSWERS_PER_CALL: usize = 1_000;
 
 /// An event of the extension.
 #[derive(Debug, Clone)]
@@ -89,6 +93,22 @@ impl ExtensionEvent {
             event::Message::Fetched(fetched) => Self::Fetched(fetched),
         }))
     }
+}
+
+/// The calls that answer evictions: `Ok` with what a task waits for, or `Err` with why it has to stay.
+pub fn eviction_answers(
+    answers: impl IntoIterator<Item = (TaskId, Result<String, String>)>,
+) -> Vec<Call> {
+    let answer = |(task, answer): (TaskId, Result<_, _>)| extension::EvictionAnswer {
+        task_id: task.to_string(),
+        refused: answer.is_err(),
+        message: answer.unwrap_or_else(|why| why),
+    };
+    let call = |part: &[_]| {
+        let answers = extension::EvictionAnswers { answers: part.to_vec() };
+        Call::Extension(extension::call::Message::EvictionAnswers(answers))
+    };
+    Vec::from_iter(answers.into_iter().map(answer)).chunks(ANSWERS_PER_CALL).map(call).collect()
 }
 
 /// `None`: the reason is of a later release.

@@ -12,6 +12,8 @@ mod update;
 pub use agent_feed::{AgentChanges, AgentFeed, AgentState, KnownAgent};
 pub use call::{Call, tasks_of};
 pub use event::{MasterEvent, ReplyTo};
-pub use extension::{BadEvent, Eviction, EvictionReason, ExtensionEvent, WANTED_FEATURES};
+pub use extension::{
+    BadEvent, Eviction, EvictionReason, ExtensionEvent, WANTED_FEATURES, eviction_answers,
+};
 pub use timers::Timers;
 pub use update::{CheckResult, IpAddress, TaskUpdate};

@@ -1,33 +1,94 @@
-//! Draining: an agent kills all its tasks, and is drained once none is left.
+//! Draining: an agent gets no new tasks, its tasks end, and then it is drained.
 //!
 //! ```text
-//! DRAIN_AGENT ─▶ draining ──last task ended and acknowledged──▶ drained ──if asked for──▶ gone
+//! order ─▶ tasks move ──deadline, or all have moved──▶ the agent kills the rest
+//!                        last task ended and acknowledged ─▶ drained ──if asked for──▶ gone
 //! ```
-//! The agent gets the order when draining begins and again each time it registers: the registry
-//! stores the order, so the agent needn't. An agent counts as drained only after it has answered a
-//! ping on its current link, since a registration may have been sent before a task was launched.
+//! Only frameworks that have opted in to evictions get time to move their tasks. The agent kills
+//! those of all others at once, as with Mesos's DRAIN_AGENT.
+//!
+//! The registry stores the order with its deadline, and everything else follows from that each time
+//! the agent registers. An agent counts as drained only after it has answered a ping on its current
+//! link, since a registration may have been sent before a task was launched.
 
-use meros_proto::ids::AgentId;
-use meros_proto::time::Now;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use meros_proto::extension::eviction::Reason;
+use meros_proto::ids::{AgentId, TaskId};
+use meros_proto::task_state::is_terminal;
+use meros_proto::time::{Mono, Now, Timestamp};
 
 use crate::agents::Agent;
-use crate::arena::AgentIx;
+use crate::arena::{AgentIx, FrameworkIx};
+use crate::frameworks::Frameworks;
 use crate::output::{AgentMessage, Effect, Notice, Refusal};
-use crate::registry::ops::{DrainFinished, DrainStarted};
-use crate::registry::{Activity, DrainConfig};
+use crate::registry::ops::{DrainFinished, DrainStarted, DrainStartedUntil, DrainStopped};
+use crate::registry::{Activity, DrainConfig, Rejected, State};
+use crate::timers::Timer;
 use crate::{Master, Out};
 
+/// The time that tasks get to move, unless the operator names another.
+const MOVE_SECONDS: u64 = 600;
+/// The most that an operator can name: 30 days.
+const MOVE_SECONDS_MAX: u64 = 2_592_000;
+
+/// An operator's order to drain an agent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct DrainOrder {
+    /// Maximum grace period for a task that the agent kills.
+    pub max_grace: Option<Duration>,
+    /// Whether to mark the agent gone once it is drained.
+    pub mark_gone: bool,
+    /// The time that frameworks get to move their tasks; `None`: the master chooses.
+    pub move_within: Option<Duration>,
+}
+
+impl DrainOrder {
+    /// When the agent kills what hasn't moved; `None`: at once.
+    fn deadline(&self, now: Timestamp, agent: &AgentId, registry: &State) -> Option<Timestamp> {
+        let mut others = registry.admitted().iter().filter(|(other, _)| *other != agent);
+        let time = match (self.move_within, self.max_grace, registry.activity(agent)) {
+            (Some(time), ..) => time,
+            // Waiting would only delay the last agent's drain.
+            _ if !others.any(|(_, other)| other.activity.is_active()) => Duration::ZERO,
+            // An operator who limits the grace period is short of time.
+            (None, Some(grace), _) => grace.min(Duration::from_secs(MOVE_SECONDS_MAX)),
+            (None, None, Some(Activity::Draining(earlier))) => return earlier.deadline,
+            (None, None, _) => Duration::from_secs(MOVE_SECONDS),
+        };
+        (!time.is_zero()).then(|| now + time)
+    }
+}
+
 impl Master {
-    /// DRAIN_AGENT. A repeated call starts again with the new options.
+    /// DRAIN_AGENT. A repeated call continues with the new options.
     pub(super) fn drain_agent(
         &mut self,
         now: Now,
         id: &AgentId,
-        config: DrainConfig,
+        order: DrainOrder,
         out: &mut Out,
     ) -> Result<(), Refusal> {
         self.known_activity(id)?;
-        self.record(DrainStarted { agent: id.clone(), config }, out);
+        if order.move_within > Some(Duration::from_secs(MOVE_SECONDS_MAX)) {
+            let message = format!("The deadline can be at most {MOVE_SECONDS_MAX} seconds away");
+            return Err(Refusal::Invalid(message));
+        }
+        let DrainOrder { max_grace, mark_gone, .. } = order;
+        let config = DrainConfig { max_grace, mark_gone, deadline: None };
+        let at_once = DrainStarted { agent: id.clone(), config };
+        let until = |deadline| DrainStartedUntil { agent: id.clone(), config, deadline };
+        let deadline = order.deadline(now.wall, id, self.registry.state());
+        match deadline.map(|deadline| self.registry.propose(until(deadline), out)) {
+            Some(Ok(())) => self.agent_feed.mark(id),
+            // Until all masters are upgraded, a drain is what it was.
+            Some(Err(Rejected::TooNew { .. })) if order.move_within.is_none() => {
+                self.record(at_once, out);
+            }
+            Some(Err(rejected)) => return Err(Refusal::Conflict(rejected.to_string())),
+            None => self.record(at_once, out),
+        }
         out.effect(Effect::Notice(Notice::AgentDraining { agent: id.clone() }));
         if let Some(index) = self.agents.by_id.get(id).copied() {
             self.stop_offering(now, index, out);
@@ -36,33 +97,83 @@ impl Master {
         Ok(())
     }
 
-    /// Orders a registered agent to kill its tasks, if it is being drained.
-    pub(super) fn begin_drain(&mut self, now: Now, index: AgentIx, out: &mut Out) {
-        let Some(agent) = self.agents.get(index) else { return };
-        let activity = self.registry.state().activity(&agent.id).unwrap_or_default();
-        let (Activity::Draining(config) | Activity::Drained(config)) = activity else { return };
-        let asked = agent.pings.unanswered || agent.pings.confirmed;
-        if let Some(agent) = self.agents.get_mut(index) {
-            agent.draining_since.get_or_insert(now.wall);
+    /// Ends a drain, and offers the agent again. Tasks that are being killed still end.
+    pub(super) fn cancel_drain(
+        &mut self,
+        now: Now,
+        id: &AgentId,
+        out: &mut Out,
+    ) -> Result<(), Refusal> {
+        if !matches!(self.known_activity(id)?, Activity::Draining(_)) {
+            return Err(Refusal::Conflict(format!("Agent {id} is not draining")));
         }
-        // A drained agent has nothing to kill, unless one of its tasks was wrongly considered lost.
-        let DrainConfig { max_grace, mark_gone } = config;
-        self.agents.send(index, AgentMessage::Drain { max_grace, mark_gone }, out);
+        self.record(DrainStopped { agent: id.clone() }, out);
+        let index = self.agents.by_id.get(id).copied();
+        if let Some((index, agent)) = index.and_then(|it| Some((it, self.agents.get(it)?))) {
+            self.timers.cancel(Timer::DrainDeadline(index));
+            for (framework, task) in &agent.tasks {
+                self.evictions.withdraw(*framework, task, Reason::Drain);
+            }
+        }
+        self.reactivate_agent(now, id, out)
+    }
+
+    /// Has the tasks of a registered agent moved or killed, if it is being drained.
+    pub(super) fn begin_drain(&mut self, now: Now, index: AgentIx, out: &mut Out) {
+        let Some(config) = self.drain_config(index) else { return };
+        let Some(agent) = self.agents.get_mut(index) else { return };
+        agent.draining_since.get_or_insert(now.wall);
+        let asked = agent.pings.unanswered || agent.pings.confirmed;
+        let has_movable = agent.movable_tasks(&self.frameworks).next().is_some();
+        match config.time_left(now.wall).filter(|_| has_movable) {
+            Some(left) => self.request_moves(index, config, now.mono + left, out),
+            // A drained agent has nothing to kill, unless one of its tasks was wrongly considered
+            // lost.
+            None => self.kill_remaining_tasks(index, out),
+        }
         if !asked {
             self.ping(now, index, out);
         }
         self.agents.drain_checks.push(index);
     }
 
+    /// Asks the frameworks that can to move their tasks, and has the agent kill those of the others.
+    fn request_moves(&mut self, index: AgentIx, config: DrainConfig, until: Mono, out: &mut Out) {
+        let Some(agent) = self.agents.get(index) else { return };
+        self.timers.set(Timer::DrainDeadline(index), until);
+        let message = format!("agent {} is being drained", agent.spec.hostname);
+        for (framework, task) in agent.movable_tasks(&self.frameworks) {
+            self.evictions.request(*framework, task, Reason::Drain, message.clone(), until);
+        }
+        let present: BTreeSet<_> = agent.tasks.iter().map(|(framework, _)| *framework).collect();
+        let present = present.into_iter().filter_map(|it| self.frameworks.all.get(it));
+        for framework in present.filter(|it| !it.spec.capabilities.evictions) {
+            let DrainConfig { max_grace, mark_gone, .. } = config;
+            let framework = framework.id.clone();
+            let message = AgentMessage::DrainFramework { framework, max_grace, mark_gone };
+            self.agents.send(index, message, out);
+        }
+    }
+
+    /// The deadline has come, or nothing is left that could move.
+    pub(crate) fn kill_remaining_tasks(&mut self, index: AgentIx, out: &mut Out) {
+        self.timers.cancel(Timer::DrainDeadline(index));
+        if let Some(DrainConfig { max_grace, mark_gone, .. }) = self.drain_config(index) {
+            self.agents.send(index, AgentMessage::Drain { max_grace, mark_gone }, out);
+        }
+    }
+
     /// Marks agents as drained. Checks only those whose last task or operation may have ended.
     pub(crate) fn finish_drains(&mut self, now: Now, out: &mut Out) {
         for index in std::mem::take(&mut self.agents.drain_checks) {
-            let Some(agent) = self.agents.get(index).filter(|agent| agent.is_confirmed_empty())
-            else {
-                continue;
-            };
-            let id = agent.id.clone();
-            if self.operations.are_on(&id) {
+            let Some(agent) = self.agents.get(index) else { continue };
+            let (id, is_empty) = (agent.id.clone(), agent.is_confirmed_empty());
+            if self.timers.is_set(Timer::DrainDeadline(index))
+                && agent.movable_tasks(&self.frameworks).next().is_none()
+            {
+                self.kill_remaining_tasks(index, out);
+            }
+            if !is_empty || self.operations.are_on(&id) {
                 continue;
             }
             let activity = self.registry.state().activity(&id);
@@ -77,11 +188,31 @@ impl Master {
             }
         }
     }
+
+    fn drain_config(&self, index: AgentIx) -> Option<DrainConfig> {
+        match self.registry.state().activity(&self.agents.get(index)?.id)? {
+            Activity::Draining(config) | Activity::Drained(config) => Some(config),
+            Activity::Active | Activity::Deactivated => None,
+        }
+    }
 }
 
 impl Agent {
     /// Whether the agent has confirmed that it has no tasks.
     fn is_confirmed_empty(&self) -> bool {
         self.link.is_some() && self.pings.confirmed && self.tasks.is_empty()
+    }
+
+    /// The live tasks of frameworks that have opted in to evictions.
+    fn movable_tasks<'a>(
+        &'a self,
+        frameworks: &'a Frameworks,
+    ) -> impl Iterator<Item = &'a (FrameworkIx, TaskId)> {
+        self.tasks.iter().filter(|(framework, task)| {
+            let framework = frameworks.all.get(*framework);
+            let framework = framework.filter(|it| it.spec.capabilities.evictions);
+            let live = framework.and_then(|framework| framework.tasks.get(task));
+            live.is_some_and(|live| !is_terminal(live.task.state))
+        })
     }
 }

@@ -4,6 +4,7 @@
 
 mod agent;
 mod drain;
+mod drain_view;
 mod labels;
 mod operators;
 mod oversubscription;
@@ -15,5 +16,8 @@ mod removal;
 mod unreachable;
 
 pub(crate) use agent::{Agent, Agents, Pings};
+pub use drain::DrainOrder;
+pub(crate) use drain_view::remaining_tasks;
+pub use drain_view::{DrainWait, RemainingTask};
 pub(crate) use labels::labelled_info;
 pub(crate) use removal::RemovalQueue;

@@ -39,7 +39,8 @@ impl Master {
         let done = match order {
             AgentOrder::Deactivate => self.deactivate_agent(now, agent, out),
             AgentOrder::Reactivate => self.reactivate_agent(now, agent, out),
-            AgentOrder::Drain(config) => self.drain_agent(now, agent, config, out),
+            AgentOrder::Drain(order) => self.drain_agent(now, agent, order, out),
+            AgentOrder::CancelDrain => self.cancel_drain(now, agent, out),
             AgentOrder::Label(changes) => self.label_agent(now, agent, changes, out),
             AgentOrder::MarkGone => self.mark_gone(now, agent, out),
         };
@@ -63,7 +64,12 @@ impl Master {
     }
 
     /// REACTIVATE_AGENT: the agent is offered again, unless it is still draining.
-    fn reactivate_agent(&mut self, now: Now, id: &AgentId, out: &mut Out) -> Result<(), Refusal> {
+    pub(super) fn reactivate_agent(
+        &mut self,
+        now: Now,
+        id: &AgentId,
+        out: &mut Out,
+    ) -> Result<(), Refusal> {
         let refusal = match self.known_activity(id)? {
             Activity::Active => format!("Agent {id} is not deactivated"),
             Activity::Draining(_) => format!("Agent {id} is still in the DRAINING state"),

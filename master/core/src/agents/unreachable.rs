@@ -150,6 +150,7 @@ impl Master {
         self.remove_executors_on(now, index);
         self.timers.cancel(Timer::Ping(index));
         self.timers.cancel(Timer::Reconnect(index));
+        self.timers.cancel(Timer::DrainDeadline(index));
         self.allocator.handle(now, AllocatorInput::AgentRemoved { agent: index });
         let Some(agent) = self.agents.remove(index) else { return };
         self.publish(|| Change::AgentRemoved(agent.id.clone()), out);

@@ -4,8 +4,6 @@
 //! delivers them: at the end of each round, and again after each subscription. A request ends with
 //! its task. Only frameworks that have opted in may be asked.
 
-#![allow(dead_code, reason = "drains and preemption follow")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -89,6 +87,7 @@ impl Evictions {
     }
 
     /// The tasks whose preemption was refused since the last call. Their requests are still open.
+    #[allow(dead_code, reason = "preemption follows")]
     pub(crate) fn take_refusals(&mut self) -> Vec<(FrameworkIx, TaskId)> {
         std::mem::take(&mut self.refusals)
     }

@@ -10,8 +10,8 @@ use crate::registry::field::{Field, Fields};
 use crate::registry::ops::{
     AgentAdmitted, AgentDeactivated, AgentGone, AgentIdsTaken, AgentLabelled, AgentReachable,
     AgentReactivated, AgentRemoved, AgentUnreachable, AuthorityRenewed, ClusterCreated,
-    ClusterVersionRaised, DrainFinished, DrainStarted, DrainStopped, FrameworkIdsTaken,
-    FrameworkRemoved, GoneTrimmed, JoinSecretsChanged, MachinesDown, MachinesUp,
+    ClusterVersionRaised, DrainFinished, DrainStarted, DrainStartedUntil, DrainStopped,
+    FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed, JoinSecretsChanged, MachinesDown, MachinesUp,
     MaintenanceScheduled, QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed, TrustEstablished,
     UnreachableTrimmed, WeightsSet,
 };
@@ -143,6 +143,7 @@ operations! {
     26 JoinSecretsChanged,
     27 AuthorityRenewed,
     28 AgentLabelled,
+    30 DrainStartedUntil,
 }
 
 impl Op {
@@ -155,6 +156,7 @@ impl Op {
             | Self::AgentReachable(AgentReachable { agent, .. })
             | Self::AgentGone(AgentGone { agent, .. })
             | Self::DrainStarted(DrainStarted { agent, .. })
+            | Self::DrainStartedUntil(DrainStartedUntil { agent, .. })
             | Self::DrainFinished(DrainFinished { agent, .. })
             | Self::DrainStopped(DrainStopped { agent, .. })
             | Self::AgentDeactivated(AgentDeactivated { agent, .. })

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meros_proto::record::{BadRecord, RecordKind};
 
 use crate::registry::field::{Field, Fields, field_struct};
-use crate::registry::{FormerAuthority, Rejected, State};
+use crate::registry::{Activity, FormerAuthority, Rejected, State};
 
 /// The record number of snapshots in a log, which no operation has.
 const NUMBER: u16 = 1_000;
@@ -13,6 +13,8 @@ const NUMBER: u16 = 1_000;
 const FORMAT: u16 = 2;
 /// The labels of agents, followed by [`FORMAT`].
 const WITH_LABELS: u16 = 3;
+/// As [`WITH_LABELS`], with what version 5 of the registry adds: deadlines of drains.
+const LAYOUT_4: u16 = 4;
 
 field_struct!(State {
     cluster,
@@ -44,10 +46,18 @@ impl State {
 
     /// The record type of this state's snapshot in a log.
     pub fn snapshot_kind(&self) -> RecordKind {
-        RecordKind {
-            number: NUMBER,
-            version: if self.labels.is_empty() { FORMAT } else { WITH_LABELS },
-        }
+        let version = match self.labels.is_empty() {
+            _ if self.needs_layout_4() => LAYOUT_4,
+            false => WITH_LABELS,
+            true => FORMAT,
+        };
+        RecordKind { number: NUMBER, version }
+    }
+
+    fn needs_layout_4(&self) -> bool {
+        let unreachable = self.unreachable().filter_map(|(agent, _)| self.activity(agent));
+        let admitted = self.admitted.values().map(|agent| agent.activity);
+        admitted.chain(unreachable).any(Activity::has_deadline)
     }
 
     /// Encodes the state. Equal states give equal bytes.
@@ -56,7 +66,7 @@ impl State {
     /// snapshots until the cluster's version allows the addition.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        if !self.labels.is_empty() {
+        if self.snapshot_kind().version >= WITH_LABELS {
             self.labels.put(&mut bytes);
         }
         self.put(&mut bytes);
@@ -75,11 +85,11 @@ impl State {
         let without_trust = [bytes, &[0]].concat();
         let bytes = match (kind.number, kind.version) {
             (NUMBER, 1) => &without_trust,
-            (NUMBER, FORMAT | WITH_LABELS) => bytes,
+            (NUMBER, FORMAT | WITH_LABELS | LAYOUT_4) => bytes,
             _ => return Err(BadRecord::Unknown(kind)),
         };
         let mut fields = Fields::new(kind, bytes);
-        let labels = (kind.version == WITH_LABELS).then(|| Field::take(&mut fields)).transpose()?;
+        let labels = (kind.version >= WITH_LABELS).then(|| Field::take(&mut fields)).transpose()?;
         let mut state = Self { labels: labels.unwrap_or_default(), ..Self::take(&mut fields)? };
         if let Some(trust) = state.trust.as_mut().filter(|_| !fields.is_at_end()) {
             Arc::make_mut(trust).former = Some(FormerAuthority::take(&mut fields)?);

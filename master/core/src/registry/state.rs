@@ -13,7 +13,7 @@ use crate::registry::{Activity, AdmittedAgent, Maintenance, Op, Quota, Rejected,
 
 /// The cluster version of this release: it increases when operations are added or change their
 /// effect.
-pub const VERSION: u32 = 4;
+pub const VERSION: u32 = 5;
 
 /// The registry's state. Only [`State::apply`] changes a running one. The same operations always lead to equal
 /// states.

@@ -11,11 +11,12 @@ use crate::testing::{
     Cluster, Scheduler, TestAgent, accept, agent_spec, aware, framework_info, launch, refuse,
     reported, spec_of, task, task_id, uuid,
 };
-use crate::{AgentMessage, AgentOrder, AgentView, Answer, Input, SchedulerCall};
+use crate::{AgentMessage, AgentOrder, AgentView, Answer, DrainOrder, Input, SchedulerCall};
 
 const TOTAL: &str = "cpus:4;mem:1024";
 
-const DRAIN: AgentOrder = AgentOrder::Drain(DrainConfig { max_grace: None, mark_gone: false });
+const DRAIN: AgentOrder =
+    AgentOrder::Drain(DrainOrder { max_grace: None, mark_gone: false, move_within: None });
 
 fn seconds(n: u64) -> Duration {
     Duration::from_secs(n)
@@ -86,10 +87,11 @@ fn a_deactivated_agent_keeps_its_tasks_and_is_not_offered() {
 fn a_draining_agent_is_drained_when_its_last_task_was_acknowledged() {
     let mut cluster = Cluster::new();
     let (scheduler, on) = cluster.running(aware());
-    let config = DrainConfig { max_grace: Some(seconds(3)), mark_gone: false };
+    let config = DrainOrder { max_grace: Some(seconds(3)), mark_gone: false, move_within: None };
     let (_, seen) = cluster.order(&on.id, AgentOrder::Drain(config));
     assert!(matches!(seen.to_agent(on.link)[0],
         AgentMessage::Drain { max_grace, mark_gone: false } if max_grace == Some(seconds(3))));
+    let config = DrainConfig { max_grace: config.max_grace, ..DrainConfig::default() };
     let started = cluster.now.wall;
     cluster.pong(&on);
     cluster.update(&on, &scheduler.id, "t", TaskState::TaskKilled);
@@ -155,7 +157,7 @@ fn a_registration_without_tasks_does_not_make_an_agent_drained_until_it_is_confi
 fn a_drained_agent_is_marked_gone_if_requested() {
     let mut cluster = Cluster::new();
     let (scheduler, on) = cluster.running(aware());
-    let config = DrainConfig { max_grace: None, mark_gone: true };
+    let config = DrainOrder { max_grace: None, mark_gone: true, move_within: None };
     cluster.order(&on.id, AgentOrder::Drain(config));
     cluster.pong(&on);
     cluster.update(&on, &scheduler.id, "t", TaskState::TaskGoneByOperator);

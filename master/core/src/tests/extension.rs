@@ -8,9 +8,8 @@ use meros_proto::extension::{self, Feature};
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
-use crate::registry::DrainConfig;
 use crate::testing::{Cluster, Effects, Scheduler, agent_spec, aware, framework_info, spec_of};
-use crate::{AgentOrder, FrameworkSpec, Input, SchedulerEvent};
+use crate::{AgentOrder, DrainOrder, FrameworkSpec, Input, SchedulerEvent};
 
 const TOTAL: &str = "cpus:4;mem:1024";
 
@@ -77,7 +76,7 @@ fn the_feed_follows_an_agent_through_its_states_and_is_silent_otherwise() {
     for (order, state) in [
         (AgentOrder::Deactivate, State::Deactivated),
         (AgentOrder::Reactivate, State::Active),
-        (AgentOrder::Drain(DrainConfig::default()), State::Draining),
+        (AgentOrder::Drain(DrainOrder::default()), State::Draining),
     ] {
         assert_eq!(states(&cluster.order(&on.id, order).1, &it), [state]);
     }

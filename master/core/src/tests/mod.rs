@@ -6,6 +6,7 @@ mod agents;
 mod capabilities;
 mod checkpoints;
 mod drain;
+mod drain_moves;
 mod executors;
 mod explain;
 mod extension;

@@ -10,14 +10,14 @@ use meros_proto::v1::OperationState as State;
 use meros_proto::v1::framework_info::capability::Type;
 use meros_proto::v1::offer::operation::{GrowVolume, ShrinkVolume};
 
-use crate::registry::{Activity, DrainConfig};
+use crate::registry::Activity;
 use crate::testing::{
     Cluster, Effects, Scheduler, TestAgent, accept, agent_spec, framework_info, launch,
     operation_id, refuse, resources, role, spec_in, spec_of, task,
 };
 use crate::{
-    AgentMessage, AgentOrder, AgentSpec, Input, Offer, Operation, OperationReport, OperationStatus,
-    ResourceChange, SchedulerCall, SchedulerEvent, Uuid,
+    AgentMessage, AgentOrder, AgentSpec, DrainOrder, Input, Offer, Operation, OperationReport,
+    OperationStatus, ResourceChange, SchedulerCall, SchedulerEvent, Uuid,
 };
 
 const TOTAL: &str = "cpus:4;mem:1024;disk:1000";
@@ -386,12 +386,12 @@ fn a_draining_agent_does_not_wait_for_operations_of_a_removed_framework() {
     let (mut cluster, agent, scheduler, offer) = cluster();
     let reserve = Operation::Reserve(named("op", reserved("cpus:1", "web")));
     cluster.call(&scheduler, accept(&[offer], vec![reserve], refuse(0.0)));
-    let config = DrainConfig { max_grace: None, mark_gone: false };
+    let config = DrainOrder { max_grace: None, mark_gone: false, move_within: None };
     cluster.order(&agent.id, AgentOrder::Drain(config));
     cluster.pong(&agent);
-    assert_eq!(cluster.view().agents[0].activity, Activity::Draining(config));
+    assert_eq!(cluster.view().agents[0].activity, Activity::Draining(Default::default()));
     cluster.call(&scheduler, SchedulerCall::Teardown);
-    assert_eq!(cluster.view().agents[0].activity, Activity::Drained(config));
+    assert_eq!(cluster.view().agents[0].activity, Activity::Drained(Default::default()));
 }
 
 fn ask(cluster: &mut Cluster, agent: &TestAgent, operation: Operation) -> (u16, Effects) {

@@ -12,15 +12,15 @@ use meros_proto::v1::TaskState;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::registry::{DrainConfig, MachineId, Quota, Unavailability, Window};
+use crate::registry::{MachineId, Quota, Unavailability, Window};
 use crate::testing::{
     Cluster, Effects, Scheduler, TestAgent, agent_spec, aware, config, framework_info, ids, launch,
     reported, resources, role, spec_in, spec_of, task, task_id, uuid,
 };
 use crate::{
-    AgentMessage, AgentOrder, AgentSpec, Answer, Config, Filters, FrameworkReport, FrameworkSpec,
-    Input, MaintenanceOrder, Offer, Operation, QuotaOrder, ReplyTo, ResourceChange, SchedulerCall,
-    SchedulerEvent, TaskReport,
+    AgentMessage, AgentOrder, AgentSpec, Answer, Config, DrainOrder, Filters, FrameworkReport,
+    FrameworkSpec, Input, MaintenanceOrder, Offer, Operation, QuotaOrder, ReplyTo, ResourceChange,
+    SchedulerCall, SchedulerEvent, TaskReport,
 };
 
 const STEPS: usize = 330;
@@ -252,7 +252,8 @@ impl History {
     fn order_agent(&mut self) -> Effects {
         let Some(at) = self.pick(self.model.agents.len()) else { return Effects::default() };
         let id = self.model.agents[at].0.id.clone();
-        let drain = AgentOrder::Drain(DrainConfig { max_grace: None, mark_gone: false });
+        let drain =
+            AgentOrder::Drain(DrainOrder { max_grace: None, mark_gone: false, move_within: None });
         let order = match self.rng.random_range(0..12) {
             0..8 => AgentOrder::Reactivate,
             8 => AgentOrder::Deactivate,

@@ -6,11 +6,12 @@ use meros_master_core::registry::Activity;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::ids::AgentId;
 use meros_proto::resources::Resources;
-use meros_web::{Page, cells, facts, show};
+use meros_web::{Button, Page, cells, facts, show};
 use serde_json::json;
 
 use super::context::{Context, framework_link, operator_call, short_id, size};
 use super::{ports, tasks};
+use crate::api::drains;
 
 const STATES: &[&str] = &[
     "active",
@@ -98,7 +99,7 @@ pub(super) fn show(cx: &Context) -> Page {
     let may = |action| cx.may(action, Object::Agent(id.as_str()));
     let call =
         |label, name| operator_call(label, name, &json!({"agent_id": {"value": id.as_str()}}));
-    let drain = format!("End all tasks on {name} and start no new ones there?");
+    let drain = format!("Move or end all tasks on {name}, and start no new ones there?");
     let gone = format!("Declare that {name} never returns? Its tasks count as gone.");
     Page::within("Agents", name)
         .state(state)
@@ -115,11 +116,17 @@ pub(super) fn show(cx: &Context) -> Page {
             call("Drain", "drain_agent").warn(drain),
         )
         .button(
+            state == "draining" && may(Action::ReactivateAgent),
+            Button::new("Cancel drain", "POST", "/agents/cancel-drain")
+                .body(json!({"agent_id": id.as_str()})),
+        )
+        .button(
             registered.is_none_or(|it| !it.connected) && may(Action::MarkAgentGone),
             call("Mark as gone", "mark_agent_gone").warn(gone),
         )
         .with(ports::of_agent(cx, id))
         .with(show::list(registered.map(|agent| summary(cx, agent))))
+        .with(show::list(registered.and_then(|agent| drain_waits(cx, agent))))
         .with(tasks::rows(
             cx,
             tasks::table(cx),
@@ -131,6 +138,10 @@ pub(super) fn show(cx: &Context) -> Page {
 fn summary(cx: &Context, agent: &AgentView) -> Markup {
     let [cpus, mem, disk] = allocation(agent);
     let resources = cx.viewer().seen_of(&agent.spec.resources);
+    let deadline = match agent.activity {
+        Activity::Draining(config) => config.deadline,
+        _ => None,
+    };
     facts![
         ("CPUs allocated", cpus),
         ("Memory allocated", mem),
@@ -138,6 +149,7 @@ fn summary(cx: &Context, agent: &AgentView) -> Markup {
         ("Address", agent.spec.pid.rsplit('@').next().unwrap_or_default()),
         ("Registered", show::time(agent.registered)),
         ("Drain began", show::list(agent.draining_since.map(show::time))),
+        ("Tasks may move until", show::list(deadline.map(show::time))),
         (
             "Region and zone",
             show::list(agent.spec.domain.iter().flat_map(|it| [&*it.region, &*it.zone]))
@@ -146,6 +158,14 @@ fn summary(cx: &Context, agent: &AgentView) -> Markup {
         ("Id", show::code(agent.id.as_str())),
         ("Resources and reservations", show::code(&resources.to_string())),
     ]
+}
+
+fn drain_waits(cx: &Context, agent: &AgentView) -> Option<Markup> {
+    let tasks = drains::visible_tasks(&cx.snapshot, agent, &cx.viewer());
+    (!tasks.is_empty()).then(|| {
+        cx.table("The drain waits for", &["Task", "Framework", "Why"])
+            .rows(tasks, |it| cells![&*it.task.name, &*it.framework.name, it.wait.to_string()])
+    })
 }
 
 fn offers(cx: &Context, agent: &AgentId) -> Markup {

@@ -48,7 +48,7 @@ pub(crate) fn agent(agent: &AgentView, viewer: &Viewer<'_>) -> get_agents::Agent
 
 /// The agent's drain status, or `None` if it isn't draining.
 pub(crate) fn drain_info(activity: Activity) -> Option<v1::DrainInfo> {
-    let (state, DrainConfig { max_grace, mark_gone }) = match activity {
+    let (state, DrainConfig { max_grace, mark_gone, .. }) = match activity {
         Activity::Active | Activity::Deactivated => return None,
         Activity::Draining(config) => (v1::DrainState::Draining, config),
         Activity::Drained(config) => (v1::DrainState::Drained, config),

@@ -1,13 +1,14 @@
 //! Draining agents. The registry keeps this while masters restart and the agent is disconnected.
 
 use meros_proto::ids::AgentId;
+use meros_proto::time::Timestamp;
 
 use crate::registry::field::field_struct;
 use crate::registry::op::Operation;
 use crate::registry::ops::activity::{expect, set};
 use crate::registry::{Activity, DrainConfig, Rejected, State};
 
-/// An operator started to drain the agent, or changed the options.
+/// An operator started to drain the agent at once, or changed the options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DrainStarted {
     /// Must be admitted or unreachable.
@@ -23,7 +24,31 @@ impl Operation for DrainStarted {
     }
 
     fn apply(&self, state: &mut State) {
-        set(state, &self.agent, Activity::Draining(self.config));
+        set(state, &self.agent, Activity::Draining(DrainConfig { deadline: None, ..self.config }));
+    }
+}
+
+/// The same for a drain that gives tasks time to move.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DrainStartedUntil {
+    /// Must be admitted or unreachable.
+    pub agent: AgentId,
+    pub config: DrainConfig,
+    pub deadline: Timestamp,
+}
+
+field_struct!(DrainStartedUntil { agent, config, deadline });
+
+impl Operation for DrainStartedUntil {
+    const SINCE: u32 = 5;
+
+    fn check(&self, state: &State) -> Result<(), Rejected> {
+        expect(state, &self.agent, |_| true)
+    }
+
+    fn apply(&self, state: &mut State) {
+        let config = DrainConfig { deadline: Some(self.deadline), ..self.config };
+        set(state, &self.agent, Activity::Draining(config));
     }
 }
 
@@ -43,7 +68,7 @@ impl Operation for DrainFinished {
 
     fn apply(&self, state: &mut State) {
         if let Some(Activity::Draining(config)) = state.activity(&self.agent) {
-            set(state, &self.agent, Activity::Drained(config));
+            set(state, &self.agent, Activity::Drained(DrainConfig { deadline: None, ..config }));
         }
     }
 }

@@ -28,7 +28,7 @@ mod trim;
 pub use activity::{AgentDeactivated, AgentReactivated};
 pub use admit::{AgentAdmitted, AgentRemoved};
 pub use cluster::{ClusterCreated, ClusterVersionRaised};
-pub use drain::{DrainFinished, DrainStarted, DrainStopped};
+pub use drain::{DrainFinished, DrainStarted, DrainStartedUntil, DrainStopped};
 pub use framework::FrameworkRemoved;
 pub use gone::AgentGone;
 pub use ids::{AgentIdsTaken, FrameworkIdsTaken};

@@ -14,8 +14,8 @@ use proptest::prelude::*;
 use crate::registry::ops::{
     AgentAdmitted, AgentDeactivated, AgentGone, AgentIdsTaken, AgentLabelled, AgentReachable,
     AgentReactivated, AgentRemoved, AgentUnreachable, AuthorityRenewed, ClusterCreated,
-    ClusterVersionRaised, DrainFinished, DrainStarted, DrainStopped, FrameworkIdsTaken,
-    FrameworkRemoved, GoneTrimmed, JoinSecretsChanged, MachinesDown, MachinesUp,
+    ClusterVersionRaised, DrainFinished, DrainStarted, DrainStartedUntil, DrainStopped,
+    FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed, JoinSecretsChanged, MachinesDown, MachinesUp,
     MaintenanceScheduled, QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed, TrustEstablished,
     UnreachableTrimmed, WeightsSet,
 };
@@ -60,10 +60,14 @@ fn activity_op() -> impl Strategy<Value = Op> {
     let config = config.prop_map(|(seconds, mark_gone)| DrainConfig {
         max_grace: seconds.map(Duration::from_secs),
         mark_gone,
+        deadline: None,
     });
     prop_oneof![
         agent().prop_map(|agent| AgentDeactivated { agent }.into()),
         agent().prop_map(|agent| AgentReactivated { agent }.into()),
+        (agent(), config.clone(), 0_u64..9).prop_map(|(agent, config, at)| {
+            DrainStartedUntil { agent, config, deadline: Timestamp::from_millis(at) }.into()
+        }),
         (agent(), config).prop_map(|(agent, config)| DrainStarted { agent, config }.into()),
         agent().prop_map(|agent| DrainFinished { agent }.into()),
         (agent(), proptest::collection::btree_map("[ab]", "[xy]", 0..2))

@@ -91,7 +91,7 @@ proptest! {
 
     #[test]
     fn no_bytes_make_reading_panic(
-        number in 0..30_u16,
+        number in 0..32_u16,
         version in 0..4_u16,
         body in vec(any::<u8>(), 0..200),
     ) {
@@ -111,7 +111,7 @@ proptest! {
         let at = at.index(bytes.len());
         bytes[at] = to;
         if let Ok(read) = State::decode(State::SNAPSHOT, &bytes) {
-            let again = State::decode(State::SNAPSHOT, &read.encode()).expect("it is sound");
+            let again = State::decode(read.snapshot_kind(), &read.encode()).expect("it is sound");
             prop_assert_eq!(again.encode(), read.encode());
         }
     }

@@ -119,7 +119,8 @@ fn an_agent_is_either_admitted_unreachable_or_gone() {
 
 #[test]
 fn draining_survives_disconnections_and_must_end_before_reactivation() {
-    let config = DrainConfig { max_grace: Some(Duration::from_secs(9)), mark_gone: true };
+    let config =
+        DrainConfig { max_grace: Some(Duration::from_secs(9)), mark_gone: true, deadline: None };
     let id = || agent("a");
     let start = || -> Op { DrainStarted { agent: id(), config }.into() };
     let reactivated = || -> Op { AgentReactivated { agent: id() }.into() };
