@@ -64,6 +64,7 @@ mod tools;
 
 mod authority;
 mod executors;
+mod extension;
 mod framework;
 mod marathons;
 mod masters;
