@@ -21,7 +21,7 @@ impl Core for Marathon {
         }
         match input {
             Input::ResumeDeployment { reply, id } => {
-                let result = self.resume_deployment(&id, out);
+                let result = self.resume_deployment(&id);
                 out.effect(Effect::Reply { to: reply, answer: Answer::Changed(result) });
             }
             Input::Change { reply, force, change, .. } => {
@@ -105,12 +105,13 @@ impl Marathon {
     fn settle(&mut self, now: Now, out: &mut Out) {
         while let Some(app) = self.dirty.pop_first() {
             self.expire_vacancies(now, &app);
-            match self.deployments.lock_of(&app).cloned() {
-                Some(deployment) => self.advance(now, &deployment, &app, out),
-                None => self.keep(now, &app, out),
-            }
+            self.review(now, &app, out);
             self.review_serving(&app);
+            if self.dirty.is_empty() {
+                self.dirty = self.reconciler.take_woken();
+            }
         }
+        self.save_revisions(out);
     }
 
     /// Has all apps looked at, though nothing happened: the net under the changes.

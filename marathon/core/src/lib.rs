@@ -8,8 +8,8 @@
 //! Drive it as `meros_proto::machine` says: build a [`Marathon`] with [`Marathon::recover`], feed
 //! inputs to `handle`, call `round` once a batch. Start reading at [`input`] and [`output`], then
 //! at `dispatch`, where every input goes to its room. An app's way through the rooms: [`apps`] →
-//! [`groups`] (the root) → `changes` (a change of it) → [`deployment`] (the steps there) →
-//! [`instances`] (what is to run) → [`launch_queue`] (what waits) → [`offers`] and [`meros_placement`]
+//! [`groups`] (the root) → `changes` (a change of it) → [`deployment`] (its order) →
+//! [`reconciler`] (what to start and stop) → [`instances`] (what is to run) → [`launch_queue`] (what waits) → [`offers`] and [`meros_placement`]
 //! (where) → `tasks` (their `TaskInfo`) → [`health`] (whether it works).
 //!
 //! Invariants: a launch is on record before it is accepted; no two tasks have one id; nothing is
@@ -43,6 +43,7 @@ pub mod health;
 pub mod instances;
 pub mod launch_queue;
 pub mod offers;
+pub mod reconciler;
 mod tasks;
 pub mod volumes;
 

@@ -14,6 +14,7 @@ use crate::groups::Root;
 use crate::groups::history::Undo;
 use crate::instances::{Instance, InstanceId};
 use crate::path_id::PathId;
+use crate::reconciler::Revisions;
 use crate::version::Version;
 use crate::view::TaskFailure;
 use crate::volumes::Release;
@@ -31,8 +32,8 @@ pub enum Record {
     Framework(FrameworkId),
     /// The root's version and its groups.
     Root(Arc<Root>),
-    /// Which version of an app is current.
-    Current(PathId, Version),
+    /// Which version of an app is current, and its stable revision and allowance.
+    Current(PathId, Version, Revisions),
     /// There is no such app any more; versions of it stay while instances of them do.
     CurrentGone(PathId),
     /// A version of an app.

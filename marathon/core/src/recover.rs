@@ -1,9 +1,10 @@
 //! Marathon after a restart: all that is on record, as if nothing had happened in between.
 //!
 //! States seen on the wire are taken as they were last known; reconciliation corrects them once the
-//! master took the subscription. Delays are forgotten. Running deployments begin their steps anew,
-//! and find done what is done.
+//! master took the subscription. Delays are forgotten. Running deployments report their steps
+//! anew, and find done what is done.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,6 +58,7 @@ impl Marathon {
         let mut marathon = Self::new(config, seed);
         let mut root = Root::default();
         let (mut current, mut instances) = (Vec::new(), Vec::new());
+        let (mut plans, mut revisions) = (Vec::new(), BTreeMap::new());
         for (key, value) in rows {
             match row::decode(&key, &value)? {
                 Stored::Framework(id) => marathon.connection.framework = Some(id),
@@ -64,7 +66,10 @@ impl Marathon {
                     root.version = version;
                     root.groups.extend(groups);
                 }
-                Stored::Current(app, version) => current.push((app, version)),
+                Stored::Current(app, version, stored) => {
+                    revisions.extend(stored.map(|it| (app.clone(), it)));
+                    current.push((app, version));
+                }
                 Stored::App(spec) => {
                     marathon.versions.seen(spec.version);
                     let all = Arc::make_mut(&mut marathon.history);
@@ -76,10 +81,7 @@ impl Marathon {
                     drop(Arc::make_mut(&mut marathon.root_history).push(undo, usize::MAX));
                 }
                 Stored::Instance(instance) => instances.push(instance),
-                Stored::Deployment(plan) => {
-                    marathon.dirty.extend(plan.affected.keys().cloned());
-                    marathon.deployments.add(plan);
-                }
+                Stored::Deployment(plan) => plans.push(plan),
                 Stored::Failure(failure) => {
                     let all = Arc::make_mut(&mut marathon.failures);
                     all.insert(failure.app.clone(), failure);
@@ -104,6 +106,7 @@ impl Marathon {
         marathon.dirty.extend(root.apps.keys().cloned());
         marathon.dirty.extend(marathon.history.keys().cloned());
         marathon.root = Arc::new(root);
+        marathon.restore_deployments(plans, revisions);
         marathon.connection.roles = marathon.roles();
         Ok(marathon)
     }
@@ -120,6 +123,7 @@ impl Marathon {
             since: stored.since,
             task,
             reservation: stored.reservation,
+            leaving: stored.leaving,
         };
         if instance.reservation.is_some() && !instance.has_data() {
             self.watch_reservation(now, &instance.id);
@@ -130,6 +134,7 @@ impl Marathon {
         self.watch_launch(now, &instance);
         if instance.condition() == Condition::Running {
             self.watch_health(now, &instance);
+            self.watch_readiness(now, &instance);
         }
         self.note_checks(&instance.spec);
         self.mark(&app);

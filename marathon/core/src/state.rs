@@ -28,6 +28,7 @@ use crate::offers::placer::Placer;
 use crate::offers::vacancies::Vacancies;
 use crate::output::Effect;
 use crate::path_id::PathId;
+use crate::reconciler::{Reconciler, history};
 use crate::records::Record;
 use crate::timers::Timers;
 use crate::version::{Version, Versions};
@@ -48,6 +49,7 @@ pub struct Marathon {
     pub(crate) history: Arc<BTreeMap<PathId, VersionsOfApp>>,
     pub(crate) failures: Arc<BTreeMap<PathId, Arc<TaskFailure>>>,
     pub(crate) deployments: Deployments,
+    pub(crate) reconciler: Reconciler,
     pub(crate) instances: Registry,
     pub(crate) kills: Kills,
     pub(crate) releases: Releases,
@@ -97,6 +99,7 @@ impl Marathon {
             history: Arc::default(),
             failures: Arc::default(),
             deployments: Deployments::default(),
+            reconciler: Reconciler::default(),
             instances: Registry::default(),
             kills: Kills::default(),
             releases: Releases::default(),
@@ -155,6 +158,7 @@ impl Marathon {
             root: Arc::clone(&self.root),
             root_history: Arc::clone(&self.root_history),
             versions: Arc::clone(&self.history),
+            revisions: self.reconciler.share(),
             instances: self.instances.share(),
             deployments: self.deployments.views(),
             queue: self.queue_items(now),
@@ -164,7 +168,7 @@ impl Marathon {
         view
     }
 
-    /// Keeps a version of an app, and drops the oldest that nothing runs.
+    /// Keeps a version of an app, and drops the oldest that nothing runs and no rollback needs.
     pub(crate) fn remember(&mut self, spec: &Arc<RunSpec>, out: &mut Out) {
         out.persist(Record::App(Arc::clone(spec)));
         let all = Arc::make_mut(&mut self.history);
@@ -174,7 +178,12 @@ impl Marathon {
         if surplus == 0 {
             return;
         }
-        let in_use: BTreeSet<Version> = self.instances.versions(&spec.id).collect();
+        let revisions = self.reconciler.of(&spec.id);
+        let earlier = history::list(history, revisions);
+        let previous = history::rollback_target(&earlier).filter(|_| self.config.max_versions > 1);
+        let needed =
+            revisions.other_stable(spec).into_iter().chain(previous.map(|it| it.spec.version));
+        let in_use: BTreeSet<Version> = self.instances.versions(&spec.id).chain(needed).collect();
         let dropped: Vec<Version> = history
             .keys()
             .filter(|version| !in_use.contains(version) && **version != spec.version)
@@ -185,6 +194,8 @@ impl Marathon {
             history.remove(&version);
             out.persist(Record::AppGone(spec.id.clone(), version));
         }
+        let is_kept = |revision| history.values().any(|it| it.revision() == revision);
+        self.reconciler.change(&spec.id, |it| it.prune(is_kept));
     }
 
     /// Forgets all about an app of which nothing is left.
@@ -200,5 +211,6 @@ impl Marathon {
         self.forget_delay(app);
         self.queue.forget(app);
         self.placer.forget(app);
+        self.reconciler.forget(app);
     }
 }

@@ -22,6 +22,8 @@ use crate::health::ReadinessResult;
 use crate::instances::{Instance, InstanceId};
 use crate::launch_queue::QueueItem;
 use crate::path_id::PathId;
+use crate::reconciler::Revisions;
+use crate::reconciler::history::{self, Revision};
 use crate::version::Version;
 
 /// The versions of one app.
@@ -43,6 +45,8 @@ pub struct View {
     pub root_history: Arc<RootHistory>,
     /// The versions of each app that are kept, the oldest first, the current one included.
     pub versions: Arc<BTreeMap<PathId, VersionsOfApp>>,
+    /// Stable revisions and allowances, of the apps that have any but the default.
+    pub revisions: Arc<BTreeMap<PathId, Revisions>>,
     /// All instances, by app. Apps that are being removed are among them.
     pub instances: Arc<BTreeMap<PathId, InstancesOfApp>>,
     /// Running deployments, the oldest first.
@@ -64,9 +68,19 @@ impl View {
         &self,
         app: &PathId,
     ) -> impl Iterator<Item = &Arc<Instance>> + use<'_> {
-        let standby =
-            self.deployments.iter().find_map(|deployment| deployment.plan.standby_version(app));
-        self.instances_of(app).filter(move |instance| standby != Some(instance.spec.version))
+        let standby = self.root.apps.get(app).and_then(|it| self.revisions_of(app).standby(it));
+        self.instances_of(app).filter(move |it| standby.is_none_or(|from| it.spec.version < from))
+    }
+
+    /// The stable revision and the allowance of an app.
+    pub fn revisions_of(&self, app: &PathId) -> &Revisions {
+        self.revisions.get(app).unwrap_or(Revisions::settled())
+    }
+
+    /// The revisions of an app that are still kept, the oldest first. The last one is the target.
+    pub fn history_of(&self, app: &PathId) -> Vec<Revision> {
+        let versions = self.versions.get(app);
+        versions.map(|it| history::list(it, self.revisions_of(app))).unwrap_or_default()
     }
 
     /// The deployments that change an app.

@@ -5,6 +5,7 @@
 //! root, and a refused one leaves no trace.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use std::sync::Arc;
 
 use meros_proto::time::Now;
@@ -25,6 +26,7 @@ use crate::state::{Marathon, Out};
 use crate::version::Version;
 
 mod rebalance;
+mod revisions;
 mod service_ports;
 mod validate;
 
@@ -43,9 +45,15 @@ pub(crate) struct Draft {
     /// With the reason for its event.
     pub(crate) undoes: Option<(DeploymentId, String)>,
     /// Instances that get the new version without being replaced.
-    pub(crate) kept: Vec<InstanceId>,
-    /// Whether it is a rollback.
+    kept: Vec<InstanceId>,
+    /// Whether it follows the apps' settings for rollbacks.
     pub(crate) is_direct: bool,
+    /// Whether it puts back earlier definitions.
+    pub(crate) is_restore: bool,
+    /// Apps whose definition came with the request.
+    sent: BTreeSet<PathId>,
+    /// Apps that return to their stable revision during an update.
+    returns: BTreeSet<PathId>,
     dry_run: bool,
 }
 
@@ -61,6 +69,9 @@ impl Draft {
             undoes: None,
             kept: Vec::new(),
             is_direct: false,
+            is_restore: false,
+            sent: BTreeSet::new(),
+            returns: BTreeSet::new(),
             dry_run: false,
         }
     }
@@ -77,7 +88,7 @@ impl Draft {
         match change {
             RootChange::PutApps(apps) => apps.iter().try_for_each(|put| self.put_expected(put))?,
             RootChange::RestoreApp(put) => {
-                self.is_direct = put.spec.rollback().is_some();
+                (self.is_direct, self.is_restore) = (put.spec.rollback().is_some(), true);
                 self.put_expected(put)?;
             }
             RootChange::PreviewApps(apps) => {
@@ -115,6 +126,7 @@ impl Draft {
                 Err(ChangeError::Raced(id.clone()))
             }
             _ => {
+                self.sent.insert(id.clone());
                 self.put_app(Arc::clone(&put.spec));
                 Ok(())
             }
@@ -126,6 +138,11 @@ impl Draft {
             return Err(ChangeError::Raced(put.id.clone()));
         }
         self.dry_run = put.dry_run;
+        let is_carried_along = |spec: &&Arc<RunSpec>| {
+            self.root.apps.get(&spec.id).is_some_and(|it| Arc::ptr_eq(it, spec))
+        };
+        self.sent =
+            put.apps.values().filter(|it| !is_carried_along(it)).map(|it| it.id.clone()).collect();
         self.root.apps.retain(|id, _| !id.is_within(&put.id) || put.apps.contains_key(id));
         self.root.groups.retain(|id, _| {
             id.is_root() || put.groups.contains_key(id) || !(*id == put.id || id.is_within(&put.id))
@@ -275,44 +292,46 @@ impl Marathon {
         }
         draft.assign_service_ports(&self.root, self.config.service_ports.clone())?;
         let version = self.versions.next(now.wall);
+        self.find_returns(&mut draft);
         draft.stamp(&self.root, version);
+        self.number_revisions(&mut draft);
         validate::dependency_pairs(&self.root, &draft.root).map_err(ChangeError::Invalid)?;
         validate::root(&draft.root).map_err(ChangeError::Invalid)?;
-        for spec in draft.put.iter().filter_map(|(id, _)| draft.root.apps.get(id)) {
-            self.root
-                .apps
-                .get(&spec.id)
-                .map_or(Ok(()), |old| validate::update(old, spec))
-                .map_err(ChangeError::Invalid)?;
-        }
+        self.validate_updates(&draft)?;
 
         let id = DeploymentId::new(
             u128::from(self.generators.deployments.next_u64()) << 64
                 | u128::from(self.generators.deployments.next_u64()),
         );
-        let Draft { root, put, victims, added_groups, undoes, kept, is_direct, dry_run, .. } =
-            draft;
-        let mut plan = Plan::between(&self.root, &root, id, victims, added_groups);
-        plan.control.is_direct = is_direct;
-        if dry_run {
+        let (victims, added_groups) = (take(&mut draft.victims), take(&mut draft.added_groups));
+        let mut plan = Plan::between(&self.root, &draft.root, id, victims, added_groups);
+        plan.control.is_direct = draft.is_direct;
+        if draft.dry_run {
             return Ok(ChangeDone::of(self.root.version, Arc::new(plan)));
         }
-        let in_the_way = self.deployments.conflicting(&plan);
-        if !in_the_way.is_empty() && !force {
-            return Err(ChangeError::Locked(in_the_way));
+        let mut replaced = self.deployments.conflicting(&plan);
+        if !force && !replaced.is_empty() {
+            return Err(ChangeError::Locked(replaced));
         }
-        for other in in_the_way.iter().filter_map(|id| self.deployments.plan(id)) {
-            plan.take_over(other);
-        }
-        for (deployment, why) in
-            undoes.into_iter().chain(in_the_way.into_iter().map(|id| (id, CANCELLED.into())))
-        {
+        let undone = draft.undoes.as_ref().map(|(id, _)| id);
+        replaced.retain(|id| Some(id) != undone);
+        replaced.extend(undone.cloned());
+        let resent = self.find_resent(&draft);
+        self.take_over(&mut plan, &draft.root, &resent, &replaced);
+
+        let cancelled = replaced.into_iter().map(|id| (id, CANCELLED.into()));
+        for (deployment, why) in draft.undoes.take().into_iter().chain(cancelled) {
             self.stop_deployment(now, &deployment, why, out);
         }
-        self.make_root(root, out);
-        kept.iter().for_each(|instance| self.renew_version(instance, out));
+        self.retarget(now, &draft, out);
+        for app in &resent {
+            self.reconciler.change(app, |it| it.reopen(&self.root.apps[app]));
+        }
+        let old = self.make_root(take(&mut draft.root), out);
+        self.keep_equal_instances(&draft, &old, out);
+        draft.kept.iter().for_each(|instance| self.renew_version(instance, out));
         let plan = Arc::new(plan);
-        let apps = put.into_iter().filter_map(|(id, created)| {
+        let apps = draft.put.into_iter().filter_map(|(id, created)| {
             let spec = Arc::clone(self.root.apps.get(&id)?);
             Some(PutDone { spec, created })
         });
@@ -321,12 +340,12 @@ impl Marathon {
         self.announce_roles(out);
         let event = EventKind::GroupChangeSuccess { group: group.clone(), version };
         self.publish(now, event, out);
-        self.start_deployment(now, plan, out);
+        self.start_deployment(now, plan, &old, out);
         Ok(done)
     }
 
-    /// Puts a root in the place of the present one, on record.
-    fn make_root(&mut self, root: Root, out: &mut Out) {
+    /// Puts a root in the place of the present one, on record. Returns the earlier one.
+    fn make_root(&mut self, root: Root, out: &mut Out) -> Arc<Root> {
         let old = std::mem::replace(&mut self.root, Arc::new(root));
         let new = Arc::clone(&self.root);
         let undo = Arc::new(Undo::between(&old, &new));
@@ -335,7 +354,7 @@ impl Marathon {
             match new.apps.get(id) {
                 Some(spec) => {
                     self.remember(spec, out);
-                    out.persist(Record::Current(id.clone(), spec.version));
+                    self.reconciler.touch(id);
                 }
                 None => out.persist(Record::CurrentGone(id.clone())),
             }
@@ -347,6 +366,7 @@ impl Marathon {
             out.persist(Record::UndoGone(version));
         }
         out.persist(Record::Root(new));
+        old
     }
 }
 

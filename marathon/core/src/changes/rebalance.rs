@@ -27,6 +27,10 @@ impl Marathon {
                 "its instances are bound to their agents",
             )]));
         }
+        if self.reconciler.of(app).other_stable(spec).is_some() {
+            let message = "has an unfinished update: finish it or roll it back first";
+            return Err(ChangeError::Invalid(vec![Violation::new("/", message)]));
+        }
         let mut present = BTreeMap::<_, Vec<_>>::new();
         for instance in self
             .instances

@@ -1,21 +1,19 @@
-//! Deployments: how what is wanted becomes what runs.
+//! Deployments: they lock apps, order their changes, and report.
 //!
-//! [`plan`] says which steps lead from one root to another, `progress` carries them out one after
-//! another, `steps` says what each action does and when it is done, [`capacity`] is the
-//! arithmetic of replacing instances, `rollback` undoes one. `replace` updates an app's instances in
-//! the stages that `rollout` allows.
+//! A deployment starts and stops no instance. It opens each app to the
+//! [reconciler](crate::reconciler) once the apps that it depends on are done, and ends when all are.
 //!
-//! No action remembers what it did: each compares what there is with what is wanted, as often as
-//! something changes. So a restarted Marathon begins the steps anew, and they find their work done.
+//! [`plan`] says which actions lead from one root to another, `takeover` adds what earlier
+//! deployments left unfinished, `order` says which action may begin, `progress` drives them and
+//! publishes Marathon's steps, and `rollback` undoes a deployment.
 
-pub mod capacity;
+mod order;
 pub mod plan;
 pub(crate) mod progress;
-mod replace;
 mod rollback;
-mod rollout;
 pub(crate) mod running;
-mod steps;
+mod takeover;
 
-pub use plan::{Action, ActionKind, Affected, DeploymentId, Plan, Step};
-pub use rollout::{Control, Pause};
+pub use plan::{Action, ActionKind, Affected, Control, DeploymentId, Plan, Step};
+
+pub use crate::reconciler::Pause;

@@ -2,7 +2,7 @@
 //!
 //! First everything that goes is stopped, then everything new is started with no instances, then
 //! apps are scaled and restarted, those first on which others depend. Nothing here acts:
-//! `progress` carries a plan out.
+//! `progress` opens the actions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Control;
 use crate::apps::RunSpec;
 use crate::groups::history::replaced;
 use crate::groups::{Group, Root};
 use crate::instances::InstanceId;
 use crate::path_id::PathId;
+use crate::reconciler::Pause;
 use crate::version::Version;
 
 /// Names a deployment: a UUID.
@@ -64,16 +64,27 @@ pub struct Plan {
     pub control: Control,
 }
 
+/// A copy of the pauses and approvals of a deployment's apps.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Control {
+    /// The apps that wait for a user.
+    pub paused: BTreeMap<PathId, Pause>,
+    /// How many steps of each app a user has approved.
+    pub(super) approved: BTreeMap<PathId, usize>,
+    /// It is a rollback: it follows the apps' settings for those, and is never rolled back itself.
+    pub(crate) is_direct: bool,
+}
+
 /// An app that a plan changes.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Affected {
-    /// Its definition before. `None`: it is new.
+    /// What an undo restores: its stable revision, with the instances it had. `None`: it is new.
     pub before: Option<Arc<RunSpec>>,
     /// Its definition afterwards. `None`: it goes.
     pub after: Option<Arc<RunSpec>>,
 }
 
-/// Actions that are carried out side by side. The next step waits for all of them.
+/// Actions that are reported together.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Step {
     /// One for each app.
@@ -130,31 +141,27 @@ impl Plan {
     ) -> Self {
         let mut affected = BTreeMap::new();
         let gone = current.apps.iter().filter(|(id, _)| !target.apps.contains_key(id));
-        let mut stop = Step::default();
+        let mut actions = Vec::new();
         for (app, before) in gone {
-            stop.add(app, ActionKind::Stop);
+            actions.push(Action { app: app.clone(), kind: ActionKind::Stop });
             let change = Affected { before: Some(Arc::clone(before)), after: None };
             affected.insert(app.clone(), change);
         }
-        let mut start = Step::default();
-        let mut layers: BTreeMap<usize, Step> = BTreeMap::new();
-        let depths = target.layers().unwrap_or_default();
         for (app, after) in &target.apps {
             let before = current.apps.get(app);
             let victims = victims.remove(app).unwrap_or_default();
             let Some(kind) = kind_of(before, after, victims) else { continue };
-            if before.is_none() {
-                start.add(app, ActionKind::Start);
-            }
-            layers.entry(depths.get(app).copied().unwrap_or(1)).or_default().add(app, kind);
+            let start = before.is_none().then_some(ActionKind::Start);
+            actions.extend(
+                start.into_iter().chain([kind]).map(|kind| Action { app: app.clone(), kind }),
+            );
             let change = Affected { before: before.cloned(), after: Some(Arc::clone(after)) };
             affected.insert(app.clone(), change);
         }
-        let steps = [stop, start].into_iter().chain(layers.into_values());
         Self {
             id,
             version: target.version,
-            steps: steps.filter(|step| !step.actions.is_empty()).collect(),
+            steps: arrange(actions, target),
             affected,
             added_groups,
             control: Control::default(),
@@ -173,29 +180,42 @@ impl Plan {
             .is_some_and(|spec| spec.pod.is_some())
     }
 
-    /// Takes the place of `other`, which didn't finish: apps that it was replacing, and that would only be
-    /// scaled now, are replaced.
-    pub(crate) fn take_over(&mut self, other: &Self) {
-        let others = other.steps.iter().flat_map(|step| &step.actions);
-        let unfinished: BTreeSet<&PathId> = others
-            .filter(|action| action.kind == ActionKind::Restart)
-            .map(|action| &action.app)
-            .collect();
-        for action in self.steps.iter_mut().flat_map(|step| &mut step.actions) {
-            let after = self.affected.get(&action.app).and_then(|change| change.after.as_ref());
-            let only_scaled = action.kind == ActionKind::Scale { victims: Vec::new() };
-            let stays = after.is_some_and(|after| after.instances > 0);
-            if only_scaled && stays && unfinished.contains(&action.app) {
-                action.kind = ActionKind::Restart;
+    /// Whether it removes an app.
+    pub(crate) fn removes(&self, app: &PathId) -> bool {
+        self.affected.get(app).is_some_and(|it| it.after.is_none())
+    }
+
+    /// Adds actions on apps that have none, and puts them in the place of mere scaling.
+    pub(super) fn amend(&mut self, target: &Root, mut added: BTreeMap<PathId, ActionKind>) {
+        if added.is_empty() {
+            return;
+        }
+        let mut actions: Vec<_> = self.steps.drain(..).flat_map(|step| step.actions).collect();
+        for Action { app, kind } in &mut actions {
+            let only_scales = matches!(kind, ActionKind::Scale { victims } if victims.is_empty());
+            if let Some(other) = added.remove(app).filter(|_| only_scales) {
+                *kind = other;
             }
         }
+        actions.extend(added.into_iter().map(|(app, kind)| Action { app, kind }));
+        actions.sort_by(|one, other| one.app.cmp(&other.app));
+        self.steps = arrange(actions, target);
     }
 }
 
-impl Step {
-    fn add(&mut self, app: &PathId, kind: ActionKind) {
-        self.actions.push(Action { app: app.clone(), kind });
+/// Puts actions into steps: stops, starts, and the others by their depth in `target`.
+fn arrange(actions: Vec<Action>, target: &Root) -> Vec<Step> {
+    let depths = target.layers().unwrap_or_default();
+    let mut steps: BTreeMap<usize, Step> = BTreeMap::new();
+    for action in actions {
+        let place = match action.kind {
+            ActionKind::Stop => 0,
+            ActionKind::Start => 1,
+            _ => 1 + depths.get(&action.app).copied().unwrap_or(1),
+        };
+        steps.entry(place).or_default().actions.push(action);
     }
+    steps.into_values().collect()
 }
 
 /// The action that an app's change needs, if any.

@@ -1,6 +1,7 @@
 //! Undoing a deployment: stopping it, and changing back what it changed.
 //!
-//! Only that: what others changed since stays. The revert is a deployment of its own.
+//! Only that: what others changed since stays. The revert is a deployment of its own, to the
+//! revisions that were stable when the undone one began.
 
 use std::sync::Arc;
 
@@ -10,9 +11,9 @@ use super::progress::CANCELLED;
 use super::{DeploymentId, Plan};
 use crate::changes::Draft;
 use crate::groups::Root;
-use crate::instances::{Condition, Goal};
 use crate::output::{ChangeDone, ChangeError};
 use crate::path_id::PathId;
+use crate::reconciler::Revisions;
 use crate::state::{Marathon, Out};
 
 impl Marathon {
@@ -31,24 +32,42 @@ impl Marathon {
             .ok_or_else(|| ChangeError::DeploymentNotFound(id.clone()))?;
         if force {
             self.stop_deployment(now, id, CANCELLED.into(), out);
+            for app in plan.affected.keys() {
+                self.reconciler.change(app, Revisions::stop);
+                self.reconciler.end_watch(app);
+            }
             return Ok(ChangeDone::of(self.root.version, plan));
         }
         self.undo(now, &plan, CANCELLED.into(), out)
     }
 
-    /// Undoes a failed update. No user has asked for it, so new apps with data stay.
+    /// Undoes the deployment in which the update of `app` has failed, if that app asks for it and has
+    /// a stable revision. Otherwise the update stays paused.
     pub(super) fn roll_back(
         &mut self,
         now: Now,
-        plan: &Plan,
+        id: &DeploymentId,
+        app: &PathId,
         why: &str,
         out: &mut Out,
-    ) -> Result<ChangeDone, ChangeError> {
-        let mut plan = plan.clone();
-        plan.affected.retain(|_, it| {
-            it.before.is_some() || !it.after.as_ref().is_some_and(|new| new.is_resident())
+    ) {
+        let Some((plan, target)) = self.deployments.plan(id).zip(self.root.apps.get(app)) else {
+            return;
+        };
+        let revisions = self.reconciler.of(app);
+        if !revisions.rolls_back(target) || !revisions.has_finished(self.stable_of(target), target)
+        {
+            return;
+        }
+        // No user has asked for it, so new apps with data stay, and apps that were never stable go on.
+        let mut plan = Plan::clone(plan);
+        plan.affected.retain(|app, it| match (&it.before, &it.after) {
+            (Some(before), Some(after)) => self.reconciler.of(app).has_finished(before, after),
+            (None, Some(new)) => !new.is_resident(),
+            (_, None) => true,
         });
-        self.undo(now, &plan, format!("The upgrade was rolled back: {why}"), out)
+        // A refusal is published as an event.
+        drop(self.undo(now, &plan, format!("The upgrade was rolled back: {app}: {why}"), out));
     }
 
     fn undo(
@@ -59,16 +78,8 @@ impl Marathon {
         out: &mut Out,
     ) -> Result<ChangeDone, ChangeError> {
         let mut draft = revert(&self.root, plan);
-        (draft.undoes, draft.is_direct) = (Some((plan.id.clone(), why)), true);
-        // Instances that still run the old configuration aren't replaced by equal ones.
-        for before in plan.affected.values().filter_map(|app| app.before.as_ref()) {
-            let same = self.instances.of(&before.id).filter(|it| {
-                it.spec.version_info.last_config_change == before.version_info.last_config_change
-            });
-            let running =
-                same.filter(|it| it.goal == Goal::Running && it.condition() == Condition::Running);
-            draft.kept.extend(running.map(|it| it.id.clone()));
-        }
+        draft.undoes = Some((plan.id.clone(), why));
+        (draft.is_direct, draft.is_restore) = (true, true);
         self.carry_out(now, Ok(draft), PathId::root(), true, out)
     }
 }

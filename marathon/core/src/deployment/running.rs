@@ -1,54 +1,132 @@
-//! The running deployments: the step of each, its unfinished actions, and the apps that it locks.
+//! The running deployments: the apps that each locks, and how far its actions are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::rollout::Observation;
-use super::{ActionKind, Control, DeploymentId, Plan};
-use crate::instances::Instance;
+use super::order::Order;
+use super::{Action, ActionKind, Control, DeploymentId, Plan};
+use crate::groups::Root;
 use crate::path_id::PathId;
 use crate::view::DeploymentView;
 
 /// All running deployments.
 #[derive(Debug, Default)]
 pub(crate) struct Deployments {
-    /// The oldest first.
-    running: Vec<Deployment>,
+    running: BTreeMap<DeploymentId, Deployment>,
     locks: BTreeMap<PathId, DeploymentId>,
 }
 
 #[derive(Debug)]
-struct Deployment {
+pub(super) struct Deployment {
     plan: Arc<Plan>,
-    /// The step under way, once the first has begun.
+    /// The step that is reported: the first one with an unfinished action.
     step: Option<usize>,
-    /// Apps whose action of this step isn't done.
+    /// The number of unfinished actions in each step. A start has nothing to wait for.
+    left: Vec<usize>,
+    /// The step of each unfinished action, and its place there.
+    unfinished: BTreeMap<PathId, (usize, usize)>,
+    /// Those of them that have begun.
     open: BTreeSet<PathId>,
-    /// What is done to each app: steps, and places in them, in order.
-    actions: BTreeMap<PathId, Vec<(usize, usize)>>,
-    /// Of apps whose instances are being replaced.
-    observations: BTreeMap<PathId, Observation>,
+    /// Removals come first, because they free resources and names.
+    stops_left: usize,
+    stops: Order,
+    others: Order,
+}
+
+/// What a deployment reports or does next.
+#[derive(Debug)]
+pub(super) enum Next {
+    /// The first step begins, or a step is done and the next begins.
+    Step { done: Option<usize>, next: Option<usize> },
+    /// These actions begin.
+    Actions(Vec<Action>),
 }
 
 impl Deployment {
-    fn of(plan: Arc<Plan>) -> Self {
-        let mut actions: BTreeMap<PathId, Vec<(usize, usize)>> = BTreeMap::new();
+    fn of(plan: Arc<Plan>, root: &Root) -> Self {
+        let (mut unfinished, mut left) = (BTreeMap::new(), vec![0; plan.steps.len()]);
         for (nth, step) in plan.steps.iter().enumerate() {
             for (at, action) in step.actions.iter().enumerate() {
-                actions.entry(action.app.clone()).or_default().push((nth, at));
+                if action.kind != ActionKind::Start {
+                    unfinished.insert(action.app.clone(), (nth, at));
+                    left[nth] += 1;
+                }
             }
         }
-        Self { plan, step: None, open: BTreeSet::new(), actions, observations: BTreeMap::new() }
+        let (stops, others): (BTreeSet<_>, _) =
+            unfinished.keys().cloned().partition(|app| plan.removes(app));
+        let before_removal = || {
+            let mut root = root.clone();
+            root.groups.extend(plan.groups_before.clone());
+            let before = plan.affected.values().filter_map(|it| it.before.clone());
+            root.apps.extend(before.map(|spec| (spec.id.clone(), spec)));
+            root
+        };
+        Self {
+            step: None,
+            left,
+            unfinished,
+            open: BTreeSet::new(),
+            stops_left: stops.len(),
+            stops: Order::of_stops(stops, before_removal),
+            others: Order::of_starts(others, root),
+            plan,
+        }
+    }
+
+    pub(super) fn plan(&self) -> &Arc<Plan> {
+        &self.plan
+    }
+
+    /// The apps whose action can begin at once.
+    pub(super) fn first_apps(&self) -> &[PathId] {
+        if self.stops_left > 0 { self.stops.ready() } else { self.others.ready() }
+    }
+
+    /// The action on an app, unless it is done.
+    pub(super) fn unfinished_action(&self, app: &PathId) -> Option<&Action> {
+        self.unfinished.get(app).map(|(step, at)| &self.plan.steps[*step].actions[*at])
+    }
+
+    pub(super) fn is_open(&self, app: &PathId) -> bool {
+        self.open.contains(app)
+    }
+
+    pub(super) fn take_next(&mut self) -> Option<Next> {
+        if self.step.is_none_or(|step| self.left[step] == 0) {
+            let next =
+                Some(self.step.map_or(0, |step| step + 1)).filter(|it| *it < self.left.len());
+            return Some(Next::Step { done: std::mem::replace(&mut self.step, next), next });
+        }
+        let order = if self.stops_left > 0 { &mut self.stops } else { &mut self.others };
+        let mut ready = order.take_ready();
+        ready.sort_unstable();
+        let actions =
+            Vec::from_iter(ready.iter().filter_map(|it| self.unfinished_action(it)).cloned());
+        self.open.extend(ready);
+        (!actions.is_empty()).then_some(Next::Actions(actions))
+    }
+
+    pub(super) fn finish_action(&mut self, app: &PathId) {
+        let Some((step, _)) = self.unfinished.remove(app) else { return };
+        self.open.remove(app);
+        self.left[step] -= 1;
+        if self.plan.removes(app) {
+            self.stops_left -= 1;
+            self.stops.finish(app);
+        } else {
+            self.others.finish(app);
+        }
+    }
+
+    /// Returns the changed plan, which has to be stored.
+    pub(super) fn report(&mut self, change: impl FnOnce(&mut Control)) -> Arc<Plan> {
+        change(&mut Arc::make_mut(&mut self.plan).control);
+        Arc::clone(&self.plan)
     }
 
     fn view(&self) -> DeploymentView {
         DeploymentView { plan: Arc::clone(&self.plan), step: self.step }
-    }
-
-    /// The last action on an app that has begun: its step, and its place there.
-    fn last_begun(&self, app: &PathId) -> Option<(usize, usize)> {
-        let under_way = self.step?;
-        self.actions.get(app)?.iter().rev().find(|(step, _)| *step <= under_way).copied()
     }
 }
 
@@ -70,125 +148,41 @@ impl Deployments {
 
     /// Those that change an app that `plan` would change, too; the oldest first.
     pub(crate) fn conflicting(&self, plan: &Plan) -> Vec<DeploymentId> {
-        let locked = |deployment: &&Deployment| {
-            plan.affected.keys().any(|app| deployment.plan.affected.contains_key(app))
-        };
-        let conflicting = self.running.iter().filter(locked);
-        conflicting.map(|deployment| deployment.plan.id.clone()).collect()
+        let ids = plan.affected.keys().filter_map(|app| self.locks.get(app));
+        let by_age: BTreeSet<_> = ids.filter_map(|id| Some((self.plan(id)?.version, id))).collect();
+        by_age.into_iter().map(|(_, id)| id.clone()).collect()
     }
 
-    /// For showing.
+    /// For showing, the oldest first.
     pub(crate) fn views(&self) -> Vec<DeploymentView> {
-        self.running.iter().map(Deployment::view).collect()
+        let mut views: Vec<_> = self.running.values().map(Deployment::view).collect();
+        views.sort_unstable_by_key(|it| it.plan.version);
+        views
     }
 
     /// What a deployment does.
     pub(crate) fn plan(&self, id: &DeploymentId) -> Option<&Arc<Plan>> {
-        self.find(id).map(|deployment| &deployment.plan)
+        self.get(id).map(Deployment::plan)
     }
 
-    /// Takes in a deployment that is to begin, or to begin anew.
-    pub(crate) fn add(&mut self, plan: Arc<Plan>) {
+    /// Takes in a deployment that is to begin, or to begin anew, towards `root`.
+    pub(super) fn add(&mut self, plan: Arc<Plan>, root: &Root) -> &Deployment {
         for app in plan.affected.keys() {
             self.locks.insert(app.clone(), plan.id.clone());
         }
-        self.running.push(Deployment::of(plan));
-        self.running.sort_by_key(|deployment| deployment.plan.version);
+        self.running.entry(plan.id.clone()).or_insert(Deployment::of(plan, root))
     }
 
-    /// Whether a deployment waits for an instance to come up, rather than to go.
-    pub(crate) fn brings_up(&self, instance: &Instance) -> bool {
-        let deployment = self.locks.get(instance.id.app()).and_then(|id| self.find(id));
-        let Some(deployment) = deployment else { return false };
-        let change = deployment.plan.affected.get(instance.id.app());
-        let target = change.and_then(|change| change.after.as_ref());
-        let action = deployment.last_begun(instance.id.app());
-        let action = action.map(|(step, at)| &deployment.plan.steps[step].actions[at].kind);
-        target.is_some_and(|target| {
-            action != Some(&ActionKind::Restart) || instance.spec.version >= target.version
-        })
+    pub(super) fn get(&self, id: &DeploymentId) -> Option<&Deployment> {
+        self.running.get(id)
     }
 
-    /// A deployment's plan and its step.
-    pub(super) fn get(&self, id: &DeploymentId) -> Option<DeploymentView> {
-        self.find(id).map(Deployment::view)
-    }
-
-    /// The step and the place of the last action on an app that has begun, and whether it is unfinished.
-    pub(super) fn action_on(&self, app: &PathId) -> Option<((usize, usize), bool)> {
-        let deployment = self.find(self.locks.get(app)?)?;
-        Some((deployment.last_begun(app)?, deployment.open.contains(app)))
-    }
-
-    /// Whether an app's deployment has yet to reach its last action.
-    pub(crate) fn holds_back(&self, app: &PathId) -> bool {
-        let deployment = self.locks.get(app).and_then(|id| self.find(id));
-        deployment.is_some_and(|it| {
-            it.last_begun(app).as_ref() != it.actions.get(app).and_then(|all| all.last())
-        })
-    }
-
-    pub(super) fn begin_step(&mut self, id: &DeploymentId, step: usize) {
-        if let Some(deployment) = self.find_mut(id) {
-            deployment.step = Some(step);
-            deployment.open = deployment.plan.steps[step]
-                .actions
-                .iter()
-                .map(|action| action.app.clone())
-                .collect();
-        }
-    }
-
-    /// Returns whether this was the last action of its step.
-    pub(super) fn finish_action(&mut self, app: &PathId) -> bool {
-        self.of_app(app).is_some_and(|it| it.open.remove(app) && it.open.is_empty())
-    }
-
-    /// Returns the changed plan, which has to be stored.
-    pub(super) fn control(
-        &mut self,
-        app: &PathId,
-        change: impl FnOnce(&mut Control),
-    ) -> Option<Arc<Plan>> {
-        let plan = &mut self.of_app(app)?.plan;
-        change(&mut Arc::make_mut(plan).control);
-        Some(Arc::clone(plan))
-    }
-
-    pub(super) fn observation(&mut self, app: &PathId) -> Option<&mut Observation> {
-        Some(self.of_app(app)?.observations.entry(app.clone()).or_default())
-    }
-
-    /// Counts the failure of an instance against the update that started it.
-    pub(crate) fn note_failure(&mut self, instance: &Instance) {
-        if let Some(deployment) = self.of_app(instance.id.app())
-            && instance.spec.version >= deployment.plan.version
-            && instance.spec.rollout.is_some()
-        {
-            deployment
-                .observations
-                .entry(instance.id.app().clone())
-                .or_default()
-                .note_failure(instance.id.clone());
-        }
-    }
-
-    fn of_app(&mut self, app: &PathId) -> Option<&mut Deployment> {
-        let id = self.locks.get(app)?.clone();
-        self.find_mut(&id)
-    }
-
-    fn find(&self, id: &DeploymentId) -> Option<&Deployment> {
-        self.running.iter().find(|deployment| deployment.plan.id == *id)
-    }
-
-    fn find_mut(&mut self, id: &DeploymentId) -> Option<&mut Deployment> {
-        self.running.iter_mut().find(|deployment| deployment.plan.id == *id)
+    pub(super) fn get_mut(&mut self, id: &DeploymentId) -> Option<&mut Deployment> {
+        self.running.get_mut(id)
     }
 
     pub(super) fn remove(&mut self, id: &DeploymentId) -> Option<DeploymentView> {
-        let at = self.running.iter().position(|deployment| deployment.plan.id == *id)?;
-        let deployment = self.running.remove(at);
+        let deployment = self.running.remove(id)?;
         for app in deployment.plan.affected.keys() {
             self.locks.remove(app);
         }

@@ -115,7 +115,7 @@ impl Marathon {
     fn waits_for_readiness(&self, instance: &Instance) -> bool {
         instance.goal == Goal::Running
             && instance.condition() == Condition::Running
-            && self.deployments.brings_up(instance)
+            && self.brings_up(instance)
     }
 }
 

@@ -10,8 +10,7 @@ use meros_proto::ids::TaskId;
 
 use super::verdict::is_ready;
 use crate::apps::RunSpec;
-use crate::deployment::DeploymentId;
-use crate::instances::{Instance, InstanceId};
+use crate::instances::{Goal, Instance, InstanceId};
 use crate::output::{Call, Effect};
 use crate::path_id::PathId;
 use crate::state::{Marathon, Out};
@@ -28,9 +27,18 @@ pub(crate) struct Reported {
 
 #[derive(Debug, Default)]
 struct ReportedApp {
-    /// The app's deployment and its waiting version, when its instances were last looked at.
-    phase: Option<(DeploymentId, Option<Version>)>,
+    /// As it was when the app's instances were last looked at.
+    phase: Phase,
     instances: BTreeMap<InstanceId, (TaskId, bool)>,
+}
+
+/// What decides whether an app's instances serve, apart from themselves.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+struct Phase {
+    /// The version from which on readiness is asked.
+    checked: Option<Version>,
+    /// The version from which on instances wait for a switch.
+    standby: Option<Version>,
 }
 
 impl RunSpec {
@@ -62,11 +70,10 @@ impl Marathon {
         let mut tasks = Vec::new();
         for id in self.instances.take_touched() {
             let phase = self.phase_of(id.app());
-            let standby = phase.as_ref().and_then(|(_, standby)| *standby);
             let found = self
                 .instances
                 .get(&id)
-                .and_then(|it| Some((it.task.as_ref()?, self.serves(it, standby))));
+                .and_then(|it| Some((it.task.as_ref()?, self.serves(it, phase.standby))));
             let app = self.reported.by_app.entry(id.app().clone()).or_default();
             app.phase = phase;
             match found {
@@ -88,22 +95,26 @@ impl Marathon {
 
     fn serves(&self, instance: &Instance, standby: Option<Version>) -> Option<bool> {
         let (spec, task) = (&instance.spec, instance.task.as_ref()?);
-        if standby == Some(spec.version) {
+        if standby.is_some_and(|from| spec.version >= from) {
             return Some(false);
+        }
+        // It may have waited for a switch that never came.
+        if instance.goal != Goal::Running && spec.rollout.as_ref().is_some_and(|it| it.blue_green) {
+            return None;
         }
         if spec.health_checks.iter().any(|check| check.kind.is_run_here()) && !instance.healthy()? {
             return Some(false);
         }
         // Readiness checks only run while a deployment waits for them.
-        let is_checked = !is_ready(instance) && self.deployments.brings_up(instance);
+        let is_checked = !is_ready(instance) && self.brings_up(instance);
         match is_checked {
             true => (!task.readiness.is_empty()).then_some(false),
             false => Some(true),
         }
     }
 
-    fn phase_of(&self, app: &PathId) -> Option<(DeploymentId, Option<Version>)> {
-        let id = self.deployments.lock_of(app)?;
-        Some((id.clone(), self.deployments.plan(id)?.standby_version(app)))
+    fn phase_of(&self, app: &PathId) -> Phase {
+        let standby = self.root.apps.get(app).and_then(|it| self.reconciler.of(app).standby(it));
+        Phase { checked: self.checks_readiness_from(app), standby }
     }
 }

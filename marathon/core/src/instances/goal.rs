@@ -15,19 +15,25 @@ use crate::state::{Marathon, Out};
 use crate::timers::Timer;
 
 impl Marathon {
-    /// Adds `count` instances of an app, for the launch queue to find offers for.
+    /// Adds `count` instances of an app that is to have `wanted`, for the launch queue to find
+    /// offers for.
     pub(crate) fn add_instances(
         &mut self,
         now: Now,
         spec: &Arc<RunSpec>,
         count: usize,
+        wanted: usize,
         out: &mut Out,
     ) {
-        if count > 0 {
-            self.queue_begins(now, &spec.id);
+        if count == 0 {
+            return;
         }
-        let count =
-            if spec.is_resident() { self.reuse_volumes(now, spec, count, out) } else { count };
+        self.queue_begins(now, &spec.id);
+        let count = if spec.is_resident() {
+            self.reuse_volumes(now, spec, count, wanted, out)
+        } else {
+            count
+        };
         for _ in 0..count {
             let instance = self.new_instance(now, spec);
             self.store(now, &Arc::new(instance), out);
@@ -45,6 +51,7 @@ impl Marathon {
             since: now.wall,
             task: None,
             reservation: None,
+            leaving: None,
         }
     }
 
@@ -55,11 +62,11 @@ impl Marathon {
         now: Now,
         spec: &Arc<RunSpec>,
         count: usize,
+        wanted: usize,
         out: &mut Out,
     ) -> usize {
         let tally = self.instances.tally(&spec.id, ..);
-        let count =
-            count.min((spec.instances as usize).saturating_sub(tally.wanted + tally.ending));
+        let count = count.min(wanted.saturating_sub(tally.all - tally.parked));
         if count == 0 {
             return 0;
         }

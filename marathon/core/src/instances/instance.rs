@@ -12,6 +12,7 @@ use super::condition::Condition;
 use super::instance_id::InstanceId;
 use crate::apps::RunSpec;
 use crate::health::{self, CheckResult, HealthRecord, ReadinessResult};
+use crate::reconciler::Leaving;
 
 /// One of the instances that an app wants.
 #[derive(Debug, Clone, PartialEq)]
@@ -30,6 +31,8 @@ pub struct Instance {
     pub task: Option<Task>,
     /// Where its persistent volumes are.
     pub reservation: Option<Reservation>,
+    /// Set while its task is to be replaced for a drain, rebalancing or preemption.
+    pub leaving: Option<Leaving>,
 }
 
 /// The resources and volumes of an instance on one agent.

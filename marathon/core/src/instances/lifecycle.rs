@@ -232,7 +232,7 @@ impl Marathon {
             return;
         }
         let health = instance.healthy();
-        instance.task = None;
+        (instance.task, instance.leaving) = (None, None);
         if health.is_some() {
             self.publish_health(now, &instance, out);
         }
@@ -259,7 +259,10 @@ impl Marathon {
             || matches!(condition, Condition::Failed | Condition::Error | Condition::Finished);
         if is_own_fault && instance.goal == Goal::Running {
             self.placer.note_failure(now, instance);
-            self.deployments.note_failure(instance);
+            let target = self.root.apps.get(instance.id.app());
+            if target.is_some_and(|target| instance.spec.version >= target.revision()) {
+                self.reconciler.note_failure(instance.id.app());
+            }
         }
         if drained {
             self.forget_delay(instance.id.app());

@@ -54,6 +54,7 @@ pub(crate) mod tests {
             since: Timestamp::default(),
             task: None,
             reservation: None,
+            leaving: None,
         })
     }
 

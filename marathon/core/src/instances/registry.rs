@@ -35,6 +35,8 @@ pub(crate) struct Registry {
     placed: BTreeMap<AgentId, Placed>,
     /// Apps of which an instance has changed its agent, version or goal, or begun or ceased to wait.
     moved: BTreeSet<PathId>,
+    /// Instances that are to be replaced, by app.
+    leaving: BTreeMap<PathId, BTreeSet<InstanceId>>,
     /// Instances whose readiness is reported, and may have changed.
     touched: BTreeSet<InstanceId>,
 }
@@ -91,6 +93,19 @@ impl Registry {
     /// All apps of which an instance waits for an offer.
     pub(crate) fn all_waiting(&self) -> &BTreeMap<PathId, Waiting> {
         &self.waiting
+    }
+
+    /// All instances that are to be replaced.
+    pub(crate) fn leaving(&self) -> impl Iterator<Item = &InstanceId> {
+        self.leaving.values().flatten()
+    }
+
+    /// Those of one app.
+    pub(crate) fn leaving_of(
+        &self,
+        app: &PathId,
+    ) -> impl Iterator<Item = &Arc<Instance>> + use<'_> {
+        self.leaving.get(app).into_iter().flatten().filter_map(|id| self.get(id))
     }
 
     /// The number of an app's instances on an agent, from a version on.
@@ -181,6 +196,14 @@ impl Registry {
             return;
         }
         let app = id.app();
+        if after.as_ref().is_some_and(|it| it.leaves) {
+            self.leaving.entry(app.clone()).or_default().insert(id.clone());
+        } else if let Some(all) = self.leaving.get_mut(app)
+            && all.remove(id)
+            && all.is_empty()
+        {
+            self.leaving.remove(app);
+        }
         if let Some(before) = &before {
             self.uncount(app, before);
         }
@@ -282,6 +305,7 @@ struct IndexEntry {
     version: Version,
     tally: Tally,
     waits: bool,
+    leaves: bool,
 }
 
 impl IndexEntry {
@@ -295,6 +319,7 @@ impl IndexEntry {
             version: instance.spec.version,
             tally: Tally::of(instance),
             waits: instance.is_scheduled(),
+            leaves: instance.leaving.is_some(),
             agent: instance.agent().map(|agent| agent.id.clone()),
         }
     }

@@ -22,7 +22,7 @@ pub(crate) struct Tally {
     pub(crate) broken: usize,
     /// Those whose task takes resources, as far as is known.
     pub(crate) active: usize,
-    /// Those that are to end.
+    /// Those that are to end, unless they keep their volumes on an agent that nobody can reach.
     pub(crate) ending: usize,
     /// Those that only keep their volumes.
     pub(crate) parked: usize,
@@ -35,6 +35,7 @@ impl Tally {
         let counted = instance.counts();
         let verdict = health::verdict(instance);
         let healthy = counted && verdict == Verdict::Healthy;
+        let is_stranded = instance.goal == Goal::Stopped && instance.condition().ignores_kills();
         Self {
             all: 1,
             wanted: usize::from(wanted),
@@ -43,7 +44,7 @@ impl Tally {
             up: usize::from(healthy && health::is_ready(instance)),
             broken: usize::from(wanted && verdict == Verdict::Unhealthy),
             active: usize::from(instance.condition().is_active()),
-            ending: usize::from(!wanted && !instance.is_parked()),
+            ending: usize::from(!wanted && !instance.is_parked() && !is_stranded),
             parked: usize::from(instance.is_parked()),
         }
     }

@@ -49,7 +49,7 @@ pub(super) struct Candidate {
     pub(super) needs: ResourceNeeds,
     /// The same number for all that need the same.
     pub(super) need: usize,
-    /// Where its others are. Those of an older configuration go soon, and don't count.
+    /// Where its others are. Those that leave or are of an older configuration go soon, and don't count.
     pub(super) neighbours: Neighbours,
     /// The same, including those.
     pub(super) with_old: Neighbours,
@@ -132,7 +132,7 @@ impl Marathon {
         let needs = resources::needs(&spec, self.config.accepted_roles);
         let all = self.instances.of(&spec.id);
         let staying = all.clone().filter(|it| {
-            it.spec.version >= spec.version_info.last_config_change || it.reservation.is_some()
+            (it.spec.version >= spec.revision() && it.leaving.is_none()) || it.reservation.is_some()
         });
         let known = round.needs.get(&needs).copied();
         Candidate {

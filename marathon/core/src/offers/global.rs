@@ -28,14 +28,6 @@ use crate::timers::Timer;
 const OFFER_OVERDUE: Duration = Duration::from_secs(10);
 
 impl Marathon {
-    /// The definition that a global app launches: none while its deployment waits for dependencies.
-    pub(crate) fn global_spec(&self, app: &PathId) -> Option<&Arc<RunSpec>> {
-        self.root
-            .apps
-            .get(app)
-            .filter(|spec| spec.global && spec.instances > 0 && !self.deployments.holds_back(app))
-    }
-
     /// Whether each agent that qualifies has an instance, or is known to have no room for a first one.
     pub(crate) fn covers_agents(&self, app: &PathId) -> bool {
         self.connection.is_up() && self.vacancies.is_settled(app)
@@ -43,7 +35,7 @@ impl Marathon {
 
     /// Whether an instance of `target` fits on the agent of `old` once that has ended. Valid after
     /// the survey. If it is false, the app is marked when it becomes true.
-    pub fn has_room_to_replace(&self, old: &Instance, target: &RunSpec) -> bool {
+    pub(crate) fn has_room_to_replace(&self, old: &Instance, target: &RunSpec) -> bool {
         let (Some(agent), Some(coverage)) = (old.agent(), self.vacancies.0.get(&target.id)) else {
             return true;
         };
@@ -271,7 +263,10 @@ impl Marathon {
 
     /// Ends an instance whose agent no longer qualifies. During an update it goes in its turn.
     fn dismiss(&mut self, now: Now, instance: &Instance, out: &mut Out) {
-        if self.deployments.lock_of(instance.id.app()).is_none() {
+        let app = instance.id.app();
+        let target = self.root.apps.get(app);
+        let is_mixed = target.is_some_and(|it| self.reconciler.of(app).other_stable(it).is_some());
+        if self.deployments.lock_of(app).is_none() && !is_mixed {
             self.decommission(now, &instance.id, out);
         }
     }

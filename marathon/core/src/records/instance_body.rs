@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::instances::{
     Agent, Condition, ContainerTask, Goal, Instance, InstanceId, IpAddress, Reservation, Task,
 };
+use crate::reconciler::{Leaving, Reason};
 use crate::version::Version;
 
 /// An instance with the version of its definition.
@@ -21,6 +22,7 @@ pub(crate) struct StoredInstance {
     pub(crate) since: Timestamp,
     pub(crate) task: Option<Task>,
     pub(crate) reservation: Option<Reservation>,
+    pub(crate) leaving: Option<Leaving>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -33,6 +35,9 @@ pub(super) struct InstanceBody {
     /// The agent, and whether a task has used it.
     #[serde(skip_serializing_if = "Option::is_none")]
     reservation: Option<(AgentBody, bool, bool)>,
+    /// Why it is being replaced, and by which instance. Earlier releases pass over it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leaving: Option<(Reason, Option<String>)>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -80,6 +85,10 @@ impl InstanceBody {
                 .reservation
                 .as_ref()
                 .map(|it| (AgentBody::of(&it.agent), it.is_used, it.was_used)),
+            leaving: instance
+                .leaving
+                .as_ref()
+                .map(|it| (it.reason, it.successor.as_ref().map(InstanceId::to_string))),
         }
     }
 
@@ -99,6 +108,10 @@ impl InstanceBody {
             since: Timestamp::from_nanos(self.since),
             task,
             reservation,
+            leaving: self.leaving.map(|(reason, successor)| Leaving {
+                reason,
+                successor: successor.as_deref().and_then(InstanceId::parse),
+            }),
         })
     }
 }

@@ -31,6 +31,7 @@ use crate::groups::Group;
 use crate::groups::history::Undo;
 use crate::instances::{Instance, InstanceId};
 use crate::path_id::{PathId, PathIdError};
+use crate::reconciler::Revisions;
 use crate::version::Version;
 use crate::view::TaskFailure;
 use crate::volumes::Release;
@@ -73,7 +74,8 @@ pub enum BadRow {
 pub(crate) enum Stored {
     Framework(FrameworkId),
     Root(Version, BTreeMap<PathId, Group>),
-    Current(PathId, Version),
+    /// Releases before 0.3.0 store no revisions.
+    Current(PathId, Version, Option<Revisions>),
     App(Arc<RunSpec>),
     Instance(Box<StoredInstance>),
     Deployment(Arc<Plan>),
@@ -101,7 +103,10 @@ pub(super) fn encode(record: &Record) -> Row {
         Record::UndoGone(version) => delete(format!("root:{version}")),
         Record::Release(id, Some(release)) => put(format!("release:{id}"), release),
         Record::Release(id, None) => delete(format!("release:{id}")),
-        Record::Current(app, version) => put(format!("current:{app}"), version),
+        Record::Current(app, version, revisions) => {
+            let row = Written { format: FIRST, body: version, revisions: Some(revisions) };
+            write(format!("current:{app}"), &row)
+        }
         Record::CurrentGone(app) => delete(format!("current:{app}")),
         Record::App(spec) => {
             put_as(format_of(spec), format!("app:{}@{}", spec.id, spec.version), &**spec)
@@ -147,6 +152,7 @@ fn format_of(spec: &RunSpec) -> u32 {
 fn needs_format_4(spec: &RunSpec) -> bool {
     [
         spec.budget.is_some(),
+        !spec.placement.is_default(),
     ]
     .contains(&true)
 }
@@ -166,7 +172,10 @@ pub(crate) fn decode(key: &str, value: &[u8]) -> Result<Stored, BadRow> {
         }
         "current" => {
             let app = PathId::parse(name).map_err(|error| malformed(error.to_string()))?;
-            Stored::Current(app, body(key, value)?)
+            let version = body(key, value)?;
+            let Beside { revisions } =
+                serde_json::from_slice(value).map_err(|error| malformed(error.to_string()))?;
+            Stored::Current(app, version, revisions)
         }
         "app" => Stored::App(body(key, value)?),
         "release" => Stored::Release(
@@ -197,6 +206,14 @@ pub(crate) fn decode(key: &str, value: &[u8]) -> Result<Stored, BadRow> {
 struct Written<'a, B> {
     format: u32,
     body: &'a B,
+    /// Beside the body, where earlier releases pass over it. They find the rest in the deployment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revisions: Option<&'a Revisions>,
+}
+
+#[derive(Deserialize)]
+struct Beside {
+    revisions: Option<Revisions>,
 }
 
 #[derive(Deserialize)]
@@ -214,7 +231,11 @@ fn put(key: String, body: &impl Serialize) -> Row {
 }
 
 fn put_as(format: u32, key: String, body: &impl Serialize) -> Row {
-    let value = serde_json::to_vec(&Written { format, body })
+    write(key, &Written { format, body, revisions: None })
+}
+
+fn write(key: String, row: &impl Serialize) -> Row {
+    let value = serde_json::to_vec(row)
         .expect("rows are made of strings, finite numbers and maps with string keys");
     Row { key, value: Some(value) }
 }
@@ -385,9 +406,9 @@ mod tests {
     #[test]
     fn the_written_form_of_a_row_stays_as_it_is() {
         let app = PathId::parse("/a").unwrap();
-        let row = Record::Current(app, Version::from_millis(0)).row();
+        let row = Record::Current(app, Version::from_millis(0), Revisions::default()).row();
         assert_eq!(row.key, "current:/a");
         let text = String::from_utf8(row.value.unwrap()).unwrap();
-        assert_eq!(text, r#"{"format":1,"body":"1970-01-01T00:00:00.000Z"}"#);
+        assert_eq!(text, r#"{"format":1,"body":"1970-01-01T00:00:00.000Z","revisions":{}}"#);
     }
 }

@@ -411,7 +411,7 @@ fn no_version_is_given_out_twice_even_by_a_restarted_marathon() {
 }
 
 #[test]
-fn a_step_waits_for_all_its_actions() {
+fn a_step_is_reported_until_all_its_actions_are_done() {
     let mut world = World::new(1, 3);
     let mut front = app("/front", 1);
     front.dependencies.insert(id("/back"));
@@ -423,7 +423,7 @@ fn a_step_waits_for_all_its_actions() {
     world.run_for(Duration::from_secs(30));
     assert_eq!(world.running("/back").len(), 1);
     let view = world.view();
-    assert_eq!(view.instances_of(&id("/front")).count(), 0, "its turn has not come");
+    assert_eq!(view.instances_of(&id("/front")).count(), 1, "it doesn't need the other app");
     assert_eq!(view.deployments[0].step, Some(1));
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct World {
     pub(crate) services: Services,
     pub(crate) now: Now,
     pub(crate) config: Config,
-    store: BTreeMap<String, Vec<u8>>,
+    pub(crate) store: BTreeMap<String, Vec<u8>>,
     pub(crate) events: Vec<Event>,
     /// The calls to the master since they were last taken.
     pub(crate) calls: Vec<Call>,
@@ -126,6 +126,11 @@ impl World {
         for input in inputs {
             self.marathon.handle(self.now, input, &mut out);
         }
+        self.end_batch(out);
+    }
+
+    /// Ends a batch whose inputs have led to `out`.
+    pub(crate) fn end_batch(&mut self, mut out: Outputs<Record, Effect>) {
         self.marathon.round(self.now, &mut out);
         let crash = self.crash.take();
         if crash != Some(Crash::BeforeStoring) {

@@ -1,0 +1,121 @@
+//! Counts an app's instances by revision, and chooses among them.
+//!
+//! The successor of an evicted instance is left out until that instance stops. So updates and
+//! scaling see one instance where two run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::apps::RunSpec;
+use crate::health::{self, Verdict};
+use crate::instances::tally::Tally;
+use crate::instances::{Goal, Instance, InstanceId, victims};
+use crate::state::Marathon;
+
+/// The instances of an app.
+#[derive(Debug, Default)]
+pub(super) struct Census {
+    /// Of earlier revisions.
+    pub(super) old: Tally,
+    /// Of the target.
+    pub(super) new: Tally,
+    pub(super) successors: BTreeSet<InstanceId>,
+    /// Evicted instances that have yet to end.
+    pub(super) departing: usize,
+}
+
+/// Instances by revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Among {
+    Old,
+    New,
+    All,
+}
+
+impl Census {
+    pub(super) fn all(&self) -> Tally {
+        self.old + self.new
+    }
+}
+
+impl Marathon {
+    pub(super) fn census(&self, target: &RunSpec) -> Census {
+        let (app, revision) = (&target.id, target.revision());
+        let mut census = Census {
+            old: self.instances.tally(app, ..revision),
+            new: self.instances.tally(app, revision..),
+            ..Census::default()
+        };
+        for leaving in self.instances.leaving_of(app) {
+            census.departing += Tally::of(leaving).ending;
+            if let Some(successor) = self.successor_of(leaving) {
+                census.successors.insert(successor.id.clone());
+                match successor.spec.version < revision {
+                    true => census.old -= Tally::of(successor),
+                    false => census.new -= Tally::of(successor),
+                }
+            }
+        }
+        census
+    }
+
+    /// The instance that is to take the place of one that still runs.
+    pub(super) fn successor_of(&self, leaving: &Instance) -> Option<&Arc<Instance>> {
+        let id = leaving.leaving.as_ref()?.successor.as_ref().filter(|_| leaving.counts())?;
+        self.instances.get(id).filter(|it| it.counts())
+    }
+
+    /// Chooses up to `count` instances to stop among those that `may_go`, and at most `spare` that
+    /// are healthy. Those that serve least go first, then evicted ones, then those of abandoned
+    /// revisions. The others stay spread.
+    pub(super) fn choose(
+        &self,
+        target: &Arc<RunSpec>,
+        (count, spare): (usize, usize),
+        may_go: impl Fn(&Instance) -> bool,
+    ) -> Vec<InstanceId> {
+        if count == 0 {
+            return Vec::new();
+        }
+        let (successors, stable) = (self.census(target).successors, self.stable_of(target));
+        let rank = |it: &Instance| {
+            let health = match health::verdict(it) {
+                _ if !it.counts() => 0,
+                Verdict::Unhealthy => 1,
+                Verdict::Unknown => 2,
+                Verdict::Healthy => HEALTHY,
+            };
+            let is_new = it.spec.version >= target.revision();
+            let is_current = is_new || it.spec.revision() == stable.revision();
+            (health, it.leaving.is_none(), is_current, !is_new || health::is_ready(it))
+        };
+        let present = self.instances.of(&target.id).filter(|it| it.goal == Goal::Running);
+        let (candidates, mut staying): (Vec<_>, Vec<_>) =
+            present.partition(|it| may_go(it) && !successors.contains(&it.id));
+        let mut ranks: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        candidates.into_iter().for_each(|it| ranks.entry(rank(it)).or_default().push(it));
+
+        let (mut chosen, mut spare) = (Vec::new(), spare);
+        while let Some(((health, ..), alike)) = ranks.pop_first() {
+            let left = count - chosen.len();
+            let left = if health == HEALTHY { left.min(spare) } else { left };
+            if left < alike.len() {
+                staying.extend(ranks.into_values().flatten());
+                let (alike, staying) = (alike.into_iter(), staying.into_iter());
+                chosen.extend(victims::choose_beside(alike, staying, left, target.kill_selection));
+                break;
+            }
+            spare -= if health == HEALTHY { alike.len() } else { 0 };
+            chosen.extend(alike.into_iter().map(|it| it.id.clone()));
+        }
+        chosen
+    }
+}
+
+const HEALTHY: u8 = 3;
+
+impl Among {
+    pub(super) fn has(self, target: &RunSpec, instance: &Instance) -> bool {
+        self == Self::All || (self == Self::New) == (instance.spec.version >= target.revision())
+    }
+}

@@ -1,0 +1,330 @@
+//! Voluntary replacement of single instances, within their app's disruption budget.
+//!
+//! ```text
+//! marked ── starts first ─→ a successor starts ─→ it is up ─┐
+//!    └───── stops first, or is preempted ───────────────────┴─→ the budget allows it ─→ stopped
+//! ```
+//! An app that stops first gets its replacement once the task has ended; with a local volume that
+//! is the same instance, which waits for its agent. The mark is stored, and ends with the task.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use meros_proto::ids::AgentId;
+use meros_proto::time::Now;
+use serde::{Deserialize, Serialize};
+
+use crate::apps::RunSpec;
+use crate::health::{self, Verdict};
+use crate::instances::tally::Tally;
+use crate::instances::{Goal, Instance, InstanceId};
+use crate::path_id::PathId;
+use crate::state::{Marathon, Out};
+
+/// Why an instance is replaced, the most urgent last.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Reason {
+    /// Another agent has fewer of the app's instances.
+    Rebalance,
+    /// Its agent is being drained.
+    Drain,
+    /// A task of a higher priority needs its resources.
+    Preemption,
+}
+
+/// The mark of an instance that is to be replaced.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Leaving {
+    /// Why.
+    pub reason: Reason,
+    /// The instance that was started to take its place.
+    pub successor: Option<InstanceId>,
+}
+
+/// What keeps an instance from having left.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Wait {
+    /// It has no task, so there is nothing to replace.
+    NoTask,
+    /// It can't move to another agent.
+    Bound,
+    /// Its app has an unfinished update.
+    Update,
+    /// Its agent is unreachable.
+    Agent,
+    /// Its app has as many extra instances as it may.
+    Turn,
+    /// Its successor fits on no agent yet.
+    Room,
+    /// Its successor isn't healthy and ready yet.
+    Replacement,
+    /// Too few instances would stay available.
+    Budget {
+        /// How many would.
+        available: usize,
+        /// How many must.
+        required: usize,
+    },
+    /// It is of a global app, which leaves an agent last.
+    OtherTasks,
+    /// Its task has yet to end.
+    Stopping,
+}
+
+impl fmt::Display for Wait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NoTask => "it has no task",
+            Self::Bound => "it is bound to its agent",
+            Self::Update => "its app is being updated",
+            Self::Agent => "its agent is unreachable",
+            Self::Turn => "other instances of its app are being replaced first",
+            Self::Room => "its replacement waits for an agent with room",
+            Self::Replacement => "its replacement isn't healthy yet",
+            Self::Budget { available, required } => {
+                return write!(
+                    f,
+                    "its disruption budget needs {required} available, and {available} would be left"
+                );
+            }
+            Self::OtherTasks => "a global app stops after the agent's other instances",
+            Self::Stopping => "it is stopping",
+        })
+    }
+}
+
+/// An app's instances, as its budget sees them.
+struct Availability {
+    available: usize,
+    required: usize,
+    /// Readiness is known, because the app's instances are being asked.
+    asks_readiness: bool,
+}
+
+impl Availability {
+    fn count(&self, tally: Tally) -> usize {
+        if self.asks_readiness { tally.up } else { tally.healthy }
+    }
+
+    /// Takes `leaving` out and its `successor` in, if the budget allows it.
+    fn spend(&mut self, leaving: &Instance, successor: Option<&Arc<Instance>>) -> Result<(), Wait> {
+        let gained = successor.map_or(0, |it| self.count(Tally::of(it)));
+        let available = (self.available + gained).saturating_sub(self.count(Tally::of(leaving)));
+        if available < self.required {
+            return Err(Wait::Budget { available, required: self.required });
+        }
+        self.available = available;
+        Ok(())
+    }
+}
+
+impl Marathon {
+    /// Has an instance replaced. A preempted one is stopped at once if its budget allows that.
+    pub fn replace_instance(
+        &mut self,
+        now: Now,
+        id: &InstanceId,
+        reason: Reason,
+        out: &mut Out,
+    ) -> Result<(), Wait> {
+        let instance = self.instances.get(id).filter(|it| it.task.is_some()).ok_or(Wait::NoTask)?;
+        if reason == Reason::Rebalance {
+            if instance.spec.global || instance.spec.is_resident() {
+                return Err(Wait::Bound);
+            }
+            if self.reconciler.of(id.app()).is_unfinished() {
+                return Err(Wait::Update);
+            }
+        }
+        let stops_now = reason == Reason::Preemption && self.may_stop_now(id).is_ok();
+        let successor = instance.leaving.as_ref().and_then(|it| it.successor.clone());
+        self.set_leaving(id, Some(Leaving { reason, successor }), out);
+        if stops_now {
+            self.retire(now, id, out);
+        }
+        Ok(())
+    }
+
+    /// Withdraws [`Self::replace_instance`], unless the instance is stopping already.
+    pub fn keep_instance(&mut self, now: Now, id: &InstanceId, out: &mut Out) {
+        let Some(instance) = self.instances.get(id).filter(|it| it.goal == Goal::Running) else {
+            return;
+        };
+        // A successor that is up may be all that works. Then the usual choice decides.
+        let successor = self.successor_of(instance).filter(|it| !health::is_up(it));
+        if let Some(successor) = successor.map(|it| it.id.clone()) {
+            self.retire(now, &successor, out);
+        }
+        self.set_leaving(id, None, out);
+    }
+
+    /// What an instance that is to be replaced waits for, as of the last round.
+    pub fn wait_of(&self, id: &InstanceId) -> Option<Wait> {
+        let instance = self.instances.get(id).filter(|it| it.leaving.is_some())?;
+        Some(match instance.goal {
+            Goal::Running => self.reconciler.wait_of(id).cloned().unwrap_or(Wait::Turn),
+            Goal::Stopped | Goal::Decommissioned => Wait::Stopping,
+        })
+    }
+
+    /// The apps for which [`Self::wait_of`] has changed since the last call.
+    pub fn take_reviewed(&mut self) -> BTreeSet<PathId> {
+        self.reconciler.take_reviewed()
+    }
+
+    /// Whether the budget allows to stop an instance without a replacement.
+    pub fn may_stop_now(&self, id: &InstanceId) -> Result<(), Wait> {
+        let instance = self.instances.get(id).filter(|it| it.task.is_some()).ok_or(Wait::NoTask)?;
+        match self.root.apps.get(id.app()) {
+            _ if instance.condition().ignores_kills() => Err(Wait::Agent),
+            Some(target) if self.is_needed(instance, target) => {
+                let mut budget = self.availability(target, self.reconciler.is_evicting(id.app()));
+                budget.spend(instance, self.successor_of(instance))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes the next step for each instance of an app that is to be replaced.
+    pub(super) fn review_evictions(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) {
+        let app = &target.id;
+        let leaving: Vec<_> = self.instances.leaving_of(app).cloned().collect();
+        match (leaving.is_empty(), self.reconciler.is_evicting(app)) {
+            (true, false) => return,
+            (false, false) => self.ask_readiness(now, app),
+            _ => {}
+        }
+        let census = self.census(target);
+        let wanted = self.reconciler.of(app).wanted(target) as f64;
+        let capacity = (wanted * (1.0 + target.upgrade.maximum_over_capacity)).floor() as usize;
+        let present = census.all().counted + census.all().ending + census.successors.len();
+        // One at a time is always possible, or a small app could never move.
+        let is_idle = census.successors.is_empty() && census.departing == 0;
+        let mut room = capacity.saturating_sub(present).max(is_idle.into());
+        let mut budget = self.availability(target, true);
+        let busy = if target.global { self.agents_being_left() } else { BTreeSet::new() };
+
+        let mut waits = BTreeMap::new();
+        for instance in leaving {
+            let is_extra = census.successors.contains(&instance.id);
+            let verdict = match is_extra {
+                true => Ok(()),
+                false => self.may_leave(&instance, target, &mut budget, &busy),
+            };
+            let wait = match verdict {
+                Ok(()) => {
+                    self.retire(now, &instance.id, out);
+                    Wait::Stopping
+                }
+                Err(Wait::Turn) if room > 0 => {
+                    room -= 1;
+                    self.start_successor(now, &instance, target, out);
+                    Wait::Room
+                }
+                Err(wait) => wait,
+            };
+            waits.insert(instance.id.clone(), wait);
+        }
+        self.reconciler.set_waits(app, waits);
+    }
+
+    /// The same for a removed app, whose deployment stops all instances anyway.
+    pub(crate) fn review_evictions_of_removed(&mut self, app: &PathId) {
+        let waits = self.instances.leaving_of(app).map(|it| (it.id.clone(), Wait::Stopping));
+        self.reconciler.set_waits(app, waits.collect());
+    }
+
+    /// [`Wait::Turn`]: it needs a successor.
+    fn may_leave(
+        &self,
+        instance: &Instance,
+        target: &RunSpec,
+        budget: &mut Availability,
+        busy: &BTreeSet<AgentId>,
+    ) -> Result<(), Wait> {
+        let is_preempted =
+            instance.leaving.as_ref().is_some_and(|it| it.reason == Reason::Preemption);
+        let successor = self.successor_of(instance);
+        if instance.goal != Goal::Running {
+            return Err(Wait::Stopping);
+        }
+        if instance.condition().ignores_kills() {
+            return Err(Wait::Agent);
+        }
+        if target.global && !is_preempted {
+            // The app is to have one instance less, so its budget doesn't apply.
+            let is_busy = instance.agent().is_some_and(|agent| busy.contains(&agent.id));
+            return if is_busy { Err(Wait::OtherTasks) } else { Ok(()) };
+        }
+        if !self.is_needed(instance, target) {
+            return Ok(());
+        }
+        let stops_first = target.stops_first() || instance.spec.has_exclusive_volumes();
+        if stops_first || successor.is_some_and(|it| health::is_up(it)) {
+            return budget.spend(instance, successor);
+        }
+        if is_preempted && budget.spend(instance, successor).is_ok() {
+            return Ok(());
+        }
+        Err(successor.map_or(Wait::Turn, |it| match it.task {
+            Some(_) => Wait::Replacement,
+            None => Wait::Room,
+        }))
+    }
+
+    /// Whether an instance serves, or may do so for all that is known.
+    fn is_needed(&self, instance: &Instance, target: &RunSpec) -> bool {
+        let standby = self.reconciler.of(&target.id).standby(target);
+        instance.goal == Goal::Running
+            && health::verdict(instance) != Verdict::Unhealthy
+            && standby.is_none_or(|from| instance.spec.version < from)
+    }
+
+    fn availability(&self, target: &RunSpec, asks_readiness: bool) -> Availability {
+        let (census, revisions) = (self.census(target), self.reconciler.of(&target.id));
+        let wanted = match target.global {
+            true => self.agents_to_cover(target),
+            false => revisions.wanted(target),
+        };
+        let serving = if revisions.standby(target).is_some() { census.old } else { census.all() };
+        let available = if asks_readiness { serving.up } else { serving.healthy };
+        Availability { available, required: target.min_available(wanted), asks_readiness }
+    }
+
+    /// The agents that instances of other than global apps have yet to leave.
+    fn agents_being_left(&self) -> BTreeSet<AgentId> {
+        let all = self.instances.leaving().filter_map(|id| self.instances.get(id));
+        all.filter(|it| !it.spec.global).filter_map(|it| Some(it.agent()?.id.clone())).collect()
+    }
+
+    /// A successor runs the target only if that needs no approval and the instance runs it too. So
+    /// an update that is stuck doesn't hold up a drain.
+    fn start_successor(
+        &mut self,
+        now: Now,
+        instance: &Instance,
+        target: &Arc<RunSpec>,
+        out: &mut Out,
+    ) {
+        let revisions = self.reconciler.of(&target.id);
+        let is_final = revisions.allowance(target, revisions.wanted(target)).is_final;
+        let is_new = is_final && instance.spec.version >= target.revision();
+        let spec = Arc::clone(if is_new { target } else { self.stable_of(target) });
+        self.queue_begins(now, &target.id);
+        let successor = Arc::new(self.new_instance(now, &spec));
+        self.store(now, &successor, out);
+        let successor = Some(successor.id.clone());
+        self.set_leaving(
+            &instance.id,
+            instance.leaving.clone().map(|it| Leaving { successor, ..it }),
+            out,
+        );
+    }
+
+    fn set_leaving(&mut self, id: &InstanceId, leaving: Option<Leaving>, out: &mut Out) {
+        if let Some(instance) = self.instances.get(id).filter(|it| it.leaving != leaving) {
+            self.save(Arc::new(Instance { leaving, ..Instance::clone(instance) }), out);
+        }
+    }
+}

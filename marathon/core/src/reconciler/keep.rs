@@ -1,0 +1,127 @@
+//! Keeps an app's number of instances, and replaces none for its revision.
+
+use std::sync::Arc;
+
+use meros_proto::time::Now;
+
+use super::Outcome;
+use super::allowance::Allowance;
+use super::census::Among;
+use crate::apps::RunSpec;
+use crate::state::{Marathon, Out};
+
+impl Marathon {
+    /// Done when all instances are up, and no others are left.
+    pub(super) fn keep(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) -> Outcome {
+        let app = &target.id;
+        self.reconciler.suspend_deadline(app);
+        let wanted = self.reconciler.of(app).wanted(target);
+        let is_complete = match target.global {
+            true if wanted > 0 => self.covers_agents(app),
+            true => {
+                self.trim(now, target, Among::All, (usize::MAX, usize::MAX), out);
+                true
+            }
+            false => {
+                let allowance = self.reconciler.of(app).allowance(target, wanted);
+                self.trim_to(now, target, allowance, out);
+                self.fill(now, target, allowance, out);
+                self.census(target).all().counted >= wanted
+            }
+        };
+        let (all, revisions) = (self.census(target).all(), self.reconciler.of(app));
+        let is_failed = revisions.pause().is_some() && !revisions.is_stopped() && wanted > 0;
+        if revisions.is_held() || is_failed || !is_complete || all.ending > 0 {
+            return Outcome::Underway;
+        }
+        if revisions.is_unfinished()
+            && revisions.needs_no_proof(target)
+            && all.healthy == all.counted
+            && !self.has_outdated(target)
+        {
+            self.finish_update(target);
+        }
+        if all.up == all.counted { Outcome::Done } else { Outcome::Underway }
+    }
+
+    /// Stops the instances that there are too many of.
+    fn trim_to(&mut self, now: Now, target: &Arc<RunSpec>, allowance: Allowance, out: &mut Out) {
+        self.trim_new(now, target, allowance, out);
+        let census = self.census(target);
+        let (among, surplus) = match allowance.is_final {
+            true => (Among::All, census.all().counted.saturating_sub(allowance.total)),
+            false if allowance.is_standby => {
+                (Among::Old, census.old.counted.saturating_sub(allowance.total))
+            }
+            false => {
+                let beside = census.new.healthy.min(allowance.new_max);
+                (Among::Old, (census.old.counted + beside).saturating_sub(allowance.most()))
+            }
+        };
+        self.trim(now, target, among, (surplus, usize::MAX), out);
+    }
+
+    /// Stops new instances beyond the allowance, as far as the minimum health capacity lets it. There
+    /// are such after scaling down, and when one that was given up has come back.
+    pub(super) fn trim_new(
+        &mut self,
+        now: Now,
+        target: &Arc<RunSpec>,
+        allowance: Allowance,
+        out: &mut Out,
+    ) {
+        let census = self.census(target);
+        let required = allowance.total as f64 * target.upgrade.minimum_health_capacity;
+        let spare = match allowance.is_standby {
+            true => usize::MAX,
+            false => census.all().healthy.saturating_sub(required.ceil() as usize),
+        };
+        let surplus = census.new.counted.saturating_sub(allowance.new_max);
+        self.trim(now, target, Among::New, (surplus, spare), out);
+    }
+
+    fn trim(
+        &mut self,
+        now: Now,
+        target: &Arc<RunSpec>,
+        among: Among,
+        limits: (usize, usize),
+        out: &mut Out,
+    ) {
+        for id in self.choose(target, limits, |it| it.counts() && among.has(target, it)) {
+            self.retire(now, &id, out);
+        }
+    }
+
+    /// Starts the missing instances: of the target within the allowance, otherwise stable ones.
+    fn fill(&mut self, now: Now, target: &Arc<RunSpec>, allowance: Allowance, out: &mut Out) {
+        let census = self.census(target);
+        let is_frozen =
+            self.reconciler.of(&target.id).update().is_some_and(|it| it.frozen.is_some());
+        let ending = match target.stops_first() {
+            true if is_frozen || target.has_exclusive_volumes() => census.all().ending,
+            true => census.departing,
+            false => 0,
+        };
+        let serving = if allowance.is_standby { census.old } else { census.all() };
+        let missing = allowance.total.saturating_sub(serving.counted + ending);
+        let old_missing = allowance.old_min.saturating_sub(census.old.counted + ending);
+        let new = match allowance.is_standby {
+            true => 0,
+            false => allowance.new_max.saturating_sub(census.new.counted),
+        };
+        let new = new.min(missing.saturating_sub(old_missing));
+        let stable = Arc::clone(self.stable_of(target));
+        self.add_instances(now, &stable, old_missing.max(missing - new), allowance.total, out);
+        self.add_instances(now, target, new, allowance.total, out);
+    }
+
+    /// Makes the target the stable revision.
+    pub(super) fn finish_update(&mut self, target: &RunSpec) {
+        let has_outdated = self.has_outdated(target);
+        self.reconciler.change(&target.id, |it| it.finish(target, has_outdated));
+        if !has_outdated {
+            self.reconciler.end_watch(&target.id);
+        }
+    }
+}

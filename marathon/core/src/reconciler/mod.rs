@@ -1,0 +1,131 @@
+//! The reconciler: compares the instances of an app or a pod with what is wanted of it.
+//!
+//! A *revision* is a configuration; scaling makes none. The *target* revision is the definition in
+//! the root. [`Revisions`] stores the *stable* one, and what decides the `allowance`: how many
+//! instances may run the target.
+//!
+//! ```text
+//! evictions ─→ an update is open ── yes ─→ replace: old instances make way, within the allowance
+//!                    └─ no, or it is held, stopped or has failed ─→ keep: only the number is kept
+//! ```
+//! It runs whenever something has happened to an app, with or without a deployment, and remembers
+//! nothing of what it did. So a new leader continues from the instances that it finds.
+
+mod allowance;
+pub mod capacity;
+mod census;
+mod evictions;
+mod global;
+pub mod history;
+mod keep;
+mod replace;
+mod revisions;
+mod state;
+mod watch;
+
+use std::sync::Arc;
+
+use meros_proto::time::Now;
+
+pub use evictions::{Leaving, Reason, Wait};
+pub(crate) use revisions::{Intent, Pace};
+pub use revisions::{Pause, Revisions};
+pub(crate) use state::Reconciler;
+
+use crate::apps::RunSpec;
+use crate::instances::{Condition, Instance};
+use crate::path_id::PathId;
+use crate::records::Record;
+use crate::state::{Marathon, Out};
+use crate::version::Version;
+
+/// How far an app is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// Instances have yet to come up or to end, or its update waits.
+    Underway,
+    /// It runs as wanted.
+    Done,
+    /// Its update has failed just now, for this reason, and is paused.
+    Failed(String),
+}
+
+impl Marathon {
+    /// Starts and stops instances of an app in the root.
+    pub(crate) fn reconcile_app(
+        &mut self,
+        now: Now,
+        target: &Arc<RunSpec>,
+        out: &mut Out,
+    ) -> Outcome {
+        self.review_evictions(now, target, out);
+        match self.reconciler.of(&target.id).replaces(target) {
+            true => self.replace(now, target, out),
+            false => self.keep(now, target, out),
+        }
+    }
+
+    /// Stops all instances of a removed app, and keeps their data. Returns whether none runs.
+    pub(crate) fn stop_all(&mut self, now: Now, app: &PathId, out: &mut Out) -> bool {
+        if self.instances.tally(app, ..).wanted > 0 {
+            let ids: Vec<_> = self.instances.of(app).map(|it| it.id.clone()).collect();
+            ids.iter().for_each(|id| self.retire(now, id, out));
+        }
+        self.instances.tally(app, ..).ending == 0
+    }
+
+    /// Destroys what is left of a removed app, once no deployment can bring it back.
+    pub(crate) fn clean_up(&mut self, now: Now, app: &PathId, out: &mut Out) {
+        self.decommission_all(now, app, out);
+        if !self.instances.has_any(app) && self.history.contains_key(app) {
+            self.forget(app, out);
+        }
+    }
+
+    /// Stores the current version and the revisions of the apps for which they have changed.
+    pub(crate) fn save_revisions(&mut self, out: &mut Out) {
+        for app in self.reconciler.take_unsaved() {
+            if let Some(spec) = self.root.apps.get(&app) {
+                let revisions = self.reconciler.of(&app).clone();
+                out.persist(Record::Current(app, spec.version, revisions));
+            }
+        }
+    }
+
+    /// The definition of an app's stable revision; the target's if it has none.
+    pub(crate) fn stable_of<'a>(&'a self, target: &'a Arc<RunSpec>) -> &'a Arc<RunSpec> {
+        let version = self.reconciler.of(&target.id).other_stable(target);
+        version.and_then(|it| self.history.get(&target.id)?.get(&it)).unwrap_or(target)
+    }
+
+    /// Whether an app has instances of an earlier revision that are to run.
+    pub(crate) fn has_outdated(&self, target: &RunSpec) -> bool {
+        self.instances.tally(&target.id, ..target.revision()).wanted > 0
+    }
+
+    /// Whether a deployment, an update or an eviction waits for an instance to be ready.
+    pub(crate) fn brings_up(&self, instance: &Instance) -> bool {
+        self.checks_readiness_from(instance.id.app())
+            .is_some_and(|from| instance.spec.version >= from)
+    }
+
+    /// The version from which on the readiness of an app's instances is asked.
+    pub(crate) fn checks_readiness_from(&self, app: &PathId) -> Option<Version> {
+        let target = self.root.apps.get(app)?;
+        match self.reconciler.of(app).replaces(target) {
+            _ if self.reconciler.is_evicting(app) => Some(Version::default()),
+            true => Some(target.revision()),
+            false => self.deployments.lock_of(app).map(|_| Version::default()),
+        }
+    }
+
+    /// Has the running instances of an app asked whether they are ready.
+    pub(crate) fn ask_readiness(&mut self, now: Now, app: &PathId) {
+        let has_checks = |it: &&Arc<Instance>| {
+            it.condition() == Condition::Running && !it.spec.readiness_checks.is_empty()
+        };
+        for instance in self.instances.of(app).filter(has_checks).cloned().collect::<Vec<_>>() {
+            self.watch_readiness(now, &instance);
+        }
+    }
+}

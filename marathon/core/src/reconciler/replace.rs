@@ -1,0 +1,174 @@
+//! Replaces the instances of earlier revisions: within the allowance, at the rollout's pace, and
+//! within the bounds of the upgrade strategy.
+
+use std::sync::Arc;
+
+use meros_proto::time::Now;
+
+use super::allowance::Allowance;
+use super::capacity::{Bounds, Situation};
+use super::census::Among;
+use super::{Outcome, Revisions};
+use crate::apps::{Rollout, RunSpec};
+use crate::health::{self, Verdict};
+use crate::instances::{Instance, InstanceId};
+use crate::state::{Marathon, Out};
+use crate::timers::Timer;
+
+/// How far an update may go at the moment.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Stage {
+    pub(super) allowance: Allowance,
+    /// New instances that have been up for the rollout's delay.
+    pub(super) proven: usize,
+    /// How many new instances there may be by now: the allowance, or fewer by the parallelism.
+    pub(super) paced: usize,
+    /// No approval is missing.
+    pub(super) may_finish: bool,
+}
+
+impl Marathon {
+    /// Done when only instances of `target` are left, and all are up.
+    pub(super) fn replace(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) -> Outcome {
+        let outcome = match target.global {
+            true => self.replace_on_agents(now, target, out),
+            false => self.exchange(now, target, out),
+        };
+        match outcome {
+            Ok(true) => {
+                self.finish_update(target);
+                Outcome::Done
+            }
+            Ok(false) => Outcome::Underway,
+            Err(why) => {
+                let census = self.census(target);
+                let counts = (census.old.counted, census.new.counted);
+                self.reconciler.change(&target.id, |it| it.fail(why.clone(), counts));
+                self.mark(&target.id);
+                Outcome::Failed(why)
+            }
+        }
+    }
+
+    /// Watches the new instances, and pauses at a step. No more than `reachable` of the `wanted`
+    /// instances can be new. An error says why the update has failed.
+    pub(super) fn stage(
+        &mut self,
+        now: Now,
+        target: &RunSpec,
+        (wanted, reachable): (usize, usize),
+    ) -> Result<Stage, String> {
+        let (app, plain, up) = (&target.id, Rollout::default(), self.census(target).new.up);
+        let revisions = self.reconciler.of(app);
+        let allowance = revisions.allowance(target, wanted);
+        let (policy, is_paused) = (revisions.policy(target), revisions.pause().is_some());
+        // The instances that a rollback keeps have proven themselves before.
+        let kept = if revisions.is_rollback() { up } else { 0 };
+        let (policy, watch) = (policy.unwrap_or(&plain), self.reconciler.watch(app, kept));
+        let proven = watch.observe(now.mono, up, policy);
+        let is_reached = proven >= allowance.new_max.min(reachable);
+        if is_reached {
+            watch.suspend_deadline();
+        }
+        if let Some(why) = watch.failure(now.mono, wanted, policy) {
+            return Err(why);
+        }
+        if let Some(at) = watch.next_review(policy) {
+            self.timers.set(Timer::Review(app.clone()), at);
+        }
+        if is_reached && !allowance.is_final && !is_paused {
+            self.reconciler.change(app, Revisions::await_approval);
+        }
+        let at_once = policy.parallelism.or(target.global.then_some(1));
+        let paced = at_once.map_or(usize::MAX, |it| proven + it as usize).min(allowance.new_max);
+        Ok(Stage { allowance, proven, paced, may_finish: allowance.is_final && !is_paused })
+    }
+
+    /// Returns whether the update has finished.
+    fn exchange(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) -> Result<bool, String> {
+        let wanted = target.instances as usize;
+        let stage = self.stage(now, target, (wanted, wanted))?;
+        let old_min = stage.allowance.old_min.max(stage.allowance.total - stage.paced);
+        self.trim_new(now, target, stage.allowance, out);
+        self.retire_broken(now, target, old_min, out);
+
+        let (census, revisions) = (self.census(target), self.reconciler.of(&target.id));
+        let Allowance { total, is_standby, .. } = stage.allowance;
+        // An old one was ready long ago; a new one must be, before another goes for it.
+        let situation = Situation {
+            wanted: total,
+            healthy: census.old.healthy + if is_standby { 0 } else { stage.proven },
+            old: census.old.wanted,
+            started: census.new.counted,
+            resident: target.has_exclusive_volumes(),
+        };
+        let mut bounds = Bounds::of(&revisions.strategy(target), situation);
+        bounds.max_capacity = bounds.max_capacity.max(stage.allowance.most());
+        let surplus = bounds.kill_now.min(census.old.wanted.saturating_sub(old_min));
+        let lacks_successors = census.old.wanted + census.new.counted < total + surplus;
+        for id in self.choose(target, (surplus, usize::MAX), |it| Among::Old.has(target, it)) {
+            match lacks_successors {
+                true => self.stop_for_successor(now, &id, target, out),
+                false => self.retire(now, &id, out),
+            }
+        }
+
+        let ending_new = if target.stops_first() { census.new.ending } else { 0 };
+        let others = census.old.active + census.successors.len() + ending_new;
+        let room = bounds.may_start(total, others, census.new.counted);
+        let starts = room.min(stage.paced.saturating_sub(census.new.counted));
+        self.add_instances(now, target, starts, total, out);
+        self.replace_lost(now, target, stage, out);
+
+        let census = self.census(target);
+        Ok(stage.may_finish
+            && !self.has_outdated(target)
+            && census.all().ending == 0
+            && (census.new.counted, census.new.up) == (wanted, wanted)
+            && stage.proven >= wanted)
+    }
+
+    /// Stops old instances that serve nobody, which costs no health. Of the `old_min` that stay,
+    /// those of an abandoned revision go, so that stable ones take their places.
+    fn retire_broken(&mut self, now: Now, target: &Arc<RunSpec>, old_min: usize, out: &mut Out) {
+        let old = self.census(target).old;
+        if old.broken == 0 {
+            return;
+        }
+        let stable = self.stable_of(target).revision();
+        let is_broken =
+            |it: &Instance| Among::Old.has(target, it) && health::verdict(it) == Verdict::Unhealthy;
+        let is_abandoned = |it: &Instance| is_broken(it) && it.spec.revision() != stable;
+        for id in self.choose(target, (old.broken, 0), is_abandoned) {
+            self.retire(now, &id, out);
+        }
+        let surplus = self.census(target).old.wanted.saturating_sub(old_min);
+        for id in self.choose(target, (surplus, 0), is_broken) {
+            self.retire(now, &id, out);
+        }
+    }
+
+    /// Starts stable instances for the old ones that were lost before their turn.
+    fn replace_lost(&mut self, now: Now, target: &Arc<RunSpec>, stage: Stage, out: &mut Out) {
+        let (census, Allowance { total, new_max, old_min, .. }) =
+            (self.census(target), stage.allowance);
+        let before = self.reconciler.of(&target.id).update().map_or(0, |it| it.protected as usize);
+        let new = stage.paced.max(census.new.counted.min(new_max));
+        let floor = old_min.max(total.min(before).saturating_sub(new));
+        let missing = floor.saturating_sub(census.old.counted + census.old.ending);
+        let stable = Arc::clone(self.stable_of(target));
+        self.add_instances(now, &stable, missing, total, out);
+    }
+
+    /// Stops an old instance whose successor can only start afterwards. Every stop-first update of
+    /// apps, pods and global apps comes through here.
+    pub(super) fn stop_for_successor(
+        &mut self,
+        now: Now,
+        id: &InstanceId,
+        _successor: &Arc<RunSpec>,
+        out: &mut Out,
+    ) {
+        self.retire(now, id, out);
+    }
+}

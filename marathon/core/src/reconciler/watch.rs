@@ -1,0 +1,72 @@
+//! What is seen of an update's new instances: which have proven themselves, and how many failed.
+//!
+//! None of it is stored. Delays, the deadline and the count of failures begin anew after a
+//! failover, which can only make an update wait longer. A rollback then skips one delay.
+
+use std::collections::VecDeque;
+
+use meros_proto::spans;
+use meros_proto::time::Mono;
+
+use crate::apps::Rollout;
+
+/// Observations of one update.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    proven: usize,
+    /// For each further one that is up, when it will be proven.
+    pending: VecDeque<Mono>,
+    /// The most that were proven, and since when.
+    best: Option<(usize, Mono)>,
+    /// Tasks, not instances: one instance may be all that an update tries.
+    failed: usize,
+}
+
+impl Watch {
+    /// So many instances have proven themselves before.
+    pub(super) fn with_proven(proven: usize) -> Self {
+        Self { proven, ..Self::default() }
+    }
+
+    pub(super) fn note_failure(&mut self) {
+        self.failed += 1;
+    }
+
+    /// Returns how many of the `up` instances have been so for the rollout's delay.
+    pub(super) fn observe(&mut self, now: Mono, up: usize, policy: &Rollout) -> usize {
+        self.proven = self.proven.min(up);
+        self.pending.resize(up - self.proven, now + policy.delay);
+        self.proven += self.pending.drain(..self.pending.partition_point(|at| *at <= now)).len();
+        self.best = self.best.filter(|(best, _)| *best >= self.proven).or(Some((self.proven, now)));
+        self.proven
+    }
+
+    /// The update waits for something other than new instances, which has no deadline.
+    pub(super) fn suspend_deadline(&mut self) {
+        self.best = None;
+    }
+
+    pub(super) fn forgive(&mut self) {
+        (self.best, self.failed) = (None, 0);
+    }
+
+    /// Why the update has failed, if it has.
+    pub(super) fn failure(&self, now: Mono, wanted: usize, policy: &Rollout) -> Option<String> {
+        let failed = self.failed.min(wanted);
+        if policy.max_failure_ratio.is_some_and(|most| failed as f64 > most * wanted as f64) {
+            return Some(format!("{failed} of {wanted} new instances failed"));
+        }
+        self.deadline(policy).filter(|at| *at <= now)?;
+        let span = spans::text(policy.progress_deadline?);
+        Some(format!("no further instance came up within {span}"))
+    }
+
+    /// When the next delay or the deadline is over.
+    pub(super) fn next_review(&self, policy: &Rollout) -> Option<Mono> {
+        self.deadline(policy).into_iter().chain(self.pending.front().copied()).min()
+    }
+
+    fn deadline(&self, policy: &Rollout) -> Option<Mono> {
+        Some(self.best?.1 + policy.progress_deadline? + policy.delay)
+    }
+}
