@@ -4,11 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_marathon_core::apps::{
-    Container, DiskType, ExecutorResources, PersistentVolume, Pod, PodContainer, Rollback, Rollout,
-    RunSpec, Share, UnreachableStrategy, Volume, VolumeSource,
+    Budget, Container, DiskType, ExecutorResources, PersistentVolume, Pod, PodContainer, Rollback,
+    Rollout, RunSpec, Share, UnreachableStrategy, Volume, VolumeSource,
 };
 use meros_marathon_core::groups::Group;
-use meros_marathon_core::input::{Input, KillMode, KillTargets, PutGroup, RootChange};
+use meros_marathon_core::input::{
+    Expect, Input, KillMode, KillTargets, PutApp, PutGroup, RootChange,
+};
+use meros_marathon_core::reconciler::history::rollback_target;
+use meros_marathon_core::view::View;
 use meros_proto::caller::Caller;
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -26,7 +30,7 @@ impl World {
         let Some(view) = self.marathon.look(&self.kernel) else { return };
         let (top, force) = (path("/t"), self.chance.random_bool(0.4));
         let mut put = PutGroup::of(&view.root, top.clone());
-        match self.chance.random_range(0..20) {
+        match self.chance.random_range(0..26) {
             0..9 => {
                 let dependencies =
                     self.chance.random_bool(0.7).then(|| path("/t/data")).into_iter().collect();
@@ -52,11 +56,52 @@ impl World {
             }
             12..14 => return self.cancel_deployment(force),
             14..16 => return self.kill_tasks(path(MEMBERS[0]), force),
+            16..22 => return self.change_member(&view, force),
             _ => return self.resume_deployments(),
         }
-        let now = self.kernel.now();
-        self.kernel.trace.note(now, 9, &[], || format!("user: force={force} {put:?}"));
-        let (caller, change) = (Caller::default(), RootChange::PutGroup(put));
+        self.send(RootChange::PutGroup(put), force);
+    }
+
+    /// Changes one app or pod, as an autoscaler or `meros app` does.
+    fn change_member(&mut self, view: &View, force: bool) {
+        let id = MEMBERS[self.chance.random_range(0..MEMBERS.len())];
+        let Some(current) = view.root.apps.get(&path(id)) else { return };
+        let put = |spec| PutApp { spec: Arc::new(spec), expect: Expect::Any };
+        let instances = self.chance.random_range(0..=if current.global { 1 } else { 3 });
+        let change = match self.chance.random_range(0..6) {
+            0..3 => RootChange::ScaleApp { app: path(id), instances },
+            3 => RootChange::PutApps(vec![put(self.random_member(id))]),
+            4 => RootChange::RestartApp(path(id)),
+            _ => {
+                let all = view.history_of(&current.id);
+                let Some(earlier) = rollback_target(&all) else { return };
+                let spec =
+                    RunSpec { instances: current.instances, ..RunSpec::clone(&earlier.spec) };
+                RootChange::RestoreApp(put(spec))
+            }
+        };
+        self.send(change, force);
+    }
+
+    /// Finishes the updates that users have stopped.
+    pub(crate) fn send_stopped_again(&mut self) {
+        let Some(view) = self.marathon.look(&self.kernel) else { return };
+        for spec in view.root.apps.values() {
+            if self.kernel.truth.marathon.was_stopped(&spec.id)
+                && view.deployments_of(&spec.id).next().is_none()
+                && view
+                    .instances_of(&spec.id)
+                    .any(|it| it.counts() && it.spec.version < spec.revision())
+            {
+                let put = PutApp { spec: Arc::clone(spec), expect: Expect::Version(spec.version) };
+                self.send(RootChange::PutApps(vec![put]), false);
+            }
+        }
+    }
+
+    fn send(&mut self, change: RootChange, force: bool) {
+        let (now, caller) = (self.kernel.now(), Caller::default());
+        self.kernel.trace.note(now, 9, &[], || format!("user: force={force} {change:?}"));
         self.marathon.ask(&mut self.kernel, |reply| Input::Change { caller, reply, force, change });
     }
 
@@ -103,6 +148,9 @@ impl World {
             .chance
             .random_bool(0.5)
             .then(|| random_rollout(&mut self.chance, id.contains("web")));
+        let budgets =
+            [Budget::MinAvailable(Share::Percent(50)), Budget::MaxUnavailable(Share::Count(1))];
+        spec.budget = budgets.get(self.chance.random_range(0..4)).copied();
         if id.contains("data") {
             let volume = PersistentVolume {
                 size: self.chance.random_range(1..4) * 10,
@@ -153,7 +201,7 @@ fn random_rollout(chance: &mut StdRng, may_run_twice: bool) -> Rollout {
         delay: Duration::from_secs(chance.random_range(0..3) * 4),
         steps: [Share::Count(1), Share::Percent(60)]
             .into_iter()
-            .filter(|_| !blue_green && chance.random_bool(0.3))
+            .filter(|_| !blue_green && chance.random_bool(0.5))
             .collect(),
         blue_green,
         rollback: chance.random_bool(0.5).then(|| {

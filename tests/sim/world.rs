@@ -118,7 +118,7 @@ impl World {
             jobs: has_jobs.then(|| JobsProcess::new(&kernel, node(nodes - 1))),
             kernel,
             masters: (0..masters).map(master).collect(),
-            marathon: MarathonProcess::new(node(marathon)),
+            marathon: MarathonProcess::new(node(marathon), agents.len()),
             agents,
             batches,
             faults: Faults::new(setting.seed),
@@ -444,6 +444,7 @@ impl World {
         }
         self.undo_orders();
         self.resume_deployments();
+        self.send_stopped_again();
         self.wipe_lost_volumes();
         match convergence::find_unsettled(self) {
             None => self.at_rest += 1,

@@ -175,9 +175,7 @@ fn marathon_differs(world: &mut World, master: &Snapshot) -> Option<String> {
             || one.condition() != Condition::Running
             || one.healthy() == Some(false)
             || (one.healthy().is_none() && !one.spec.health_checks.is_empty())
-            || view.root.apps.get(one.id.app()).is_none_or(|app| {
-                app.config_differs(&one.spec) && !world.kernel.truth.marathon.may_be_mixed(&app.id)
-            })
+            || view.root.apps.get(one.id.app()).is_none_or(|app| one.spec.version < app.revision())
     });
     if let Some(bad) = bad {
         let (condition, healthy) = (bad.condition(), bad.healthy());

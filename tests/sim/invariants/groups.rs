@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use meros_marathon_core::deployment::{ActionKind, Step};
-use meros_marathon_core::health;
+use meros_marathon_core::deployment::Step;
 use meros_marathon_core::instances::{Goal, Instance, InstanceId};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::view::{DeploymentView, View};
@@ -23,8 +22,10 @@ pub(crate) fn check_batch(before: &View, after: &View, wipes: bool) -> Option<Br
         it.reservation.as_ref().is_some_and(|it| it.was_used || has_run)
             && it.goal != Goal::Decommissioned
     };
+    // A deployment that runs can still be undone.
     let is_removed = |it: &Instance| {
-        [before, after].iter().any(|view| !view.root.apps.contains_key(it.id.app()))
+        let app = it.id.app();
+        !after.root.apps.contains_key(app) && after.deployments_of(app).next().is_none()
     };
     let lost = instances(before).filter(keeps_data).find(|old| {
         let is_kept = instances(after).filter(keeps_data).any(|new| {
@@ -36,54 +37,21 @@ pub(crate) fn check_batch(before: &View, after: &View, wipes: bool) -> Option<Br
     let lost = lost.map(|it| ("no data is given up without a request", it.id.to_string()));
     lost.or_else(|| {
         Some((
-            "dependencies come first",
-            after.deployments.iter().find_map(|it| out_of_order(before, after, it))?,
+            "dependencies are planned first",
+            after.deployments.iter().find_map(|it| out_of_order(after, it))?,
         ))
     })
 }
 
-fn out_of_order(
-    before: &View,
-    after: &View,
-    DeploymentView { plan, step }: &DeploymentView,
-) -> Option<String> {
+fn out_of_order(view: &View, DeploymentView { plan, .. }: &DeploymentView) -> Option<String> {
     let step_of = |app: &PathId| {
         plan.steps.iter().rposition(|step: &Step| step.actions.iter().any(|it| it.app == *app))
     };
-    let earlier = before.deployments.iter().find(|it| it.plan.id == plan.id).and_then(|it| it.step);
-    for (app, needed) in
-        after.root.dependencies().into_iter().filter(|_| after.root.version == plan.version)
-    {
-        if let Some(other) = needed
-            .into_iter()
-            .find(|other| step_of(app).is_some() && step_of(other) >= step_of(app))
-        {
-            return Some(format!("{other} is not planned before {app}"));
-        }
-    }
-    plan.steps
-        .iter()
-        .enumerate()
-        .flat_map(|(at, step)| step.actions.iter().map(move |it| (Some(at), it)))
-        .find_map(|(at, action)| {
-            let (app, change) = (&action.app, &plan.affected[&action.app]);
-            let is_new = action.kind == ActionKind::Restart
-                || (change.before.is_none() && action.kind != ActionKind::Start);
-            let target = change.after.as_ref().filter(|it| is_new && !it.global)?;
-            let is_early = at > *step
-                && after.instances_of(app).any(|it| {
-                    it.spec.version == plan.version
-                        && before.instances_of(app).all(|old| old.id != it.id)
-                });
-            let up = after.instances_of(app).filter(|it| health::is_up(it)).count();
-            // Of several actions, one may have finished before its task failed.
-            let is_unfinished = plan.steps[at?].actions.len() == 1
-                && earlier == at
-                && at < *step
-                && up < target.instances as usize;
-            (is_early || is_unfinished)
-                .then(|| format!("{app} of step {at:?} has {up} up in step {step:?}"))
-        })
+    let all = view.root.dependencies().into_iter().filter(|_| view.root.version == plan.version);
+    all.filter(|(app, _)| step_of(app).is_some()).find_map(|(app, needed)| {
+        let other = needed.into_iter().find(|other| step_of(other) >= step_of(app))?;
+        Some(format!("{other} is not planned before {app}"))
+    })
 }
 
 /// At rest, an agent has the volumes of Marathon's instances, and those that were `abandoned` with it.

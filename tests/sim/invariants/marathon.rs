@@ -2,27 +2,32 @@
 //! batch.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use meros_marathon_core::apps::RunSpec;
-use meros_marathon_core::deployment::ActionKind;
+use meros_marathon_core::deployment::{ActionKind, DeploymentId, Plan};
 use meros_marathon_core::events::EventKind;
-use meros_marathon_core::health::{self, Verdict};
-use meros_marathon_core::instances::{Goal, Instance, InstanceId};
+use meros_marathon_core::health;
+use meros_marathon_core::instances::{Goal, Instance};
 use meros_marathon_core::output::ChangeDone;
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
-use meros_marathon_core::view::View;
+use meros_marathon_core::view::{DeploymentView, View};
 
 use super::Breach;
+use super::revisions::{Requests, RevisionWatch, added};
 
 /// What Marathon has guaranteed so far.
 #[derive(Debug, Default)]
 pub(crate) struct MarathonWatch {
     /// The last change that Marathon confirmed.
     answered: Option<ChangeDone>,
-    /// Apps whose upgrade was cancelled by force: old and new instances remain until all are
-    /// replaced.
-    mixed: BTreeSet<PathId>,
+    /// Apps whose deployment a user has stopped: old and new instances remain until their definition
+    /// is sent again.
+    stopped: BTreeSet<PathId>,
+    pub(crate) revisions: RevisionWatch,
+    /// The apps that have been up during each deployment.
+    up: BTreeSet<(DeploymentId, PathId)>,
 }
 
 impl MarathonWatch {
@@ -34,29 +39,21 @@ impl MarathonWatch {
         }
     }
 
-    /// A user forces a change while these deployments run and changes of these apps are queued.
-    pub(crate) fn record_forced_change<'a>(
-        &mut self,
-        view: &'a View,
-        waiting: impl Iterator<Item = &'a PathId>,
-    ) {
-        // Queued changes may be cancelled as well.
-        let affected = view.deployments.iter().flat_map(|one| one.plan.affected.keys());
-        self.mixed.extend(affected.chain(waiting).cloned());
+    /// A user stops a deployment.
+    pub(crate) fn record_stop(&mut self, plan: &Plan) {
+        self.stopped.extend(plan.affected.keys().cloned());
     }
 
     /// Marathon published an event.
     pub(crate) fn record_event(&mut self, event: &EventKind) {
-        let EventKind::DeploymentSuccess { plan, .. } = event else { return };
-        let actions = plan.steps.iter().flat_map(|step| &step.actions);
-        for action in actions.filter(|action| action.kind == ActionKind::Restart) {
-            self.mixed.remove(&action.app);
+        if let EventKind::DeploymentSuccess { plan, .. } = event {
+            self.revisions.record_success(plan);
         }
     }
 
-    /// Whether an app may keep instances of an older configuration.
-    pub(crate) fn may_be_mixed(&self, app: &PathId) -> bool {
-        self.mixed.contains(app)
+    /// Whether a user has ever stopped a deployment of an app.
+    pub(crate) fn was_stopped(&self, app: &PathId) -> bool {
+        self.stopped.contains(app)
     }
 
     /// Marathon restarted. Returns what it has lost.
@@ -73,31 +70,113 @@ impl MarathonWatch {
         Some(format!("{:?} was stored, {:?} is there", lost.spec, root.apps.get(&lost.spec.id)))
     }
 
-    /// Marathon handled a batch. `meddled`: the batch contained a user's request.
+    /// Marathon handled a batch, in a cluster of so many `agents`.
     pub(crate) fn check_batch(
-        &self,
+        &mut self,
         before: Option<&View>,
         after: &View,
-        has_request: bool,
+        (requests, agents): (Requests, usize),
     ) -> Option<Breach> {
+        self.revisions.learn(before, after);
+        self.note_up(after);
         let overlap = locks_overlap(after);
         let overlap = overlap.map(|how| ("an app is changed by one deployment at most", how));
-        overlap
+        let breach = overlap
             .or_else(|| {
-                let how = beyond_the_goal(after)?;
+                Some((
+                    "an app that no deployment changes has the instances it wants",
+                    not_kept(after)?,
+                ))
+            })
+            .or_else(|| {
+                let how = self.beyond_the_goal(before?, after)?;
                 Some(("nothing is launched beyond the goal and its over-capacity", how))
             })
-            .or_else(|| {
-                let how = not_kept(after)?;
-                Some(("an app that no deployment changes has the instances it wants", how))
-            })
-            .or_else(|| {
-                let before = before.filter(|_| !has_request)?;
-                let how =
-                    upgrades(after).find_map(|target| beyond_the_bounds(before, after, target))?;
-                Some(("an upgrade keeps to its bounds", how))
-            })
+            .or_else(|| Some(("dependencies come first", self.out_of_order(before?, after)?)))
+            .or_else(|| self.revisions.check_batch((before?, after), requests, agents));
+        self.revisions.conclude(after);
+        breach
     }
+
+    fn note_up(&mut self, view: &View) {
+        for DeploymentView { plan, .. } in &view.deployments {
+            for spec in plan.affected.values().flat_map(|it| &it.after) {
+                let up = view.instances_of(&spec.id).filter(|it| it.counts() && health::is_up(it));
+                let is_new = |it: &&Arc<Instance>| it.spec.version >= spec.revision();
+                let up = up.filter(|it| is_new(it) || self.was_stopped(&spec.id)).count();
+                if up >= spec.instances as usize {
+                    self.up.insert((plan.id.clone(), spec.id.clone()));
+                }
+            }
+        }
+    }
+
+    /// Whether an app got an instance of a new configuration before what it depends on was up.
+    fn out_of_order(&self, before: &View, after: &View) -> Option<String> {
+        after.deployments.iter().find_map(|DeploymentView { plan, .. }| {
+            let is_new = |spec: &&Arc<RunSpec>| {
+                spec.revision() == plan.version
+                    && added(before, after, &spec.id).any(|it| it.spec.version == plan.version)
+                    && !self.revisions.is_return(spec)
+            };
+            let app = &plan.affected.values().flat_map(|it| &it.after).find(is_new)?.id;
+            let needed = after
+                .root
+                .dependencies()
+                .remove(app)
+                .filter(|_| after.root.version == plan.version)?;
+            let is_late = |other: &&PathId| {
+                plan.affected.contains_key(other)
+                    && !self.up.contains(&(plan.id.clone(), (*other).clone()))
+            };
+            Some(format!("{app} starts before {} is up", needed.into_iter().find(is_late)?))
+        })
+    }
+
+    /// Whether Marathon has added an instance to an app that had enough.
+    fn beyond_the_goal(&self, before: &View, after: &View) -> Option<String> {
+        after.root.apps.values().find_map(|target| {
+            let (app, all) = (&target.id, || after.instances_of(&target.id));
+            added(before, after, app).next()?;
+            if target.global {
+                let mut seen = BTreeSet::new();
+                let mut agents = all().filter(|it| it.counts()).filter_map(|it| it.agent());
+                return Some(format!(
+                    "{app} is twice on {}",
+                    agents.find(|it| !seen.insert(&it.id))?.id
+                ));
+            }
+            let is_old = |it: &Instance| it.spec.version < target.revision();
+            let wanted = self.revisions.wanted(app).1;
+            let bound = match all().any(|it| is_old(it) && !it.is_parked()) {
+                false => wanted,
+                true if is_blue_green(target) => 2 * wanted,
+                true => most_of(target, wanted),
+            };
+            // An old instance that is ending takes room from a new one.
+            let starts_new = added(before, after, app).any(|it| !is_old(it))
+                && after.deployments_of(app).any(|it| restarts(&it.plan, app))
+                && !self.revisions.is_return(target)
+                && !is_blue_green(target);
+            let takes_room =
+                |it: &&Arc<Instance>| starts_new && is_old(it) && it.condition().is_active();
+            let there =
+                all().filter(|it| it.counts() || takes_room(it)).count() - successors(after, app);
+            (there > bound).then(|| format!("{app} has {there}, at most {bound}"))
+        })
+    }
+}
+
+fn restarts(plan: &Plan, app: &PathId) -> bool {
+    let mut actions = plan.steps.iter().flat_map(|step| &step.actions);
+    actions.any(|it| it.app == *app && it.kind == ActionKind::Restart)
+}
+
+/// The instances that run beside those that they are to replace.
+fn successors(view: &View, app: &PathId) -> usize {
+    let staying = || view.instances_of(app).filter(|it| it.counts());
+    let named = staying().filter_map(|it| it.leaving.as_ref()?.successor.as_ref());
+    named.filter(|id| staying().any(|it| it.id == **id)).count()
 }
 
 fn locks_overlap(view: &View) -> Option<String> {
@@ -112,56 +191,15 @@ fn locks_overlap(view: &View) -> Option<String> {
     })
 }
 
-fn beyond_the_goal(view: &View) -> Option<String> {
-    view.instances.iter().find_map(|(app, instances)| {
-        if instances.values().any(|it| it.spec.global) {
-            let (mut seen, staying) =
-                (BTreeSet::new(), instances.values().filter(|it| it.counts()));
-            let twice =
-                staying.filter_map(|it| it.agent()).find(|agent| !seen.insert(&agent.id))?;
-            return Some(format!("{app} is twice on {}", twice.id));
-        }
-        let to_stay = instances.values().filter(|instance| instance.counts()).count();
-        let bound = match view.deployments_of(app).next() {
-            None => view.root.apps.get(app).map_or(0, |spec| spec.instances as usize),
-            Some(deployment) => {
-                let change = deployment.plan.affected.get(app)?;
-                // An app that is being removed only shrinks.
-                let target = change.after.as_ref()?;
-                let is_old = |instance: &&std::sync::Arc<Instance>| {
-                    instance.counts() && instance.spec.version < target.version
-                };
-                let old = instances.values().filter(is_old).count();
-                let wanted = target.instances as usize;
-                // Before its step in the plan, an app is unchanged.
-                let later = &deployment.plan.steps[deployment.step? + 1..];
-                if later.iter().flat_map(|step| &step.actions).any(|action| action.app == *app) {
-                    return None;
-                }
-                if is_blue_green(target) {
-                    old + wanted
-                } else {
-                    most_of(target).max(old).max(wanted)
-                }
-            }
-        };
-        (to_stay > bound).then(|| format!("{app} has {to_stay}, at most {bound}"))
-    })
-}
-
 fn is_blue_green(target: &RunSpec) -> bool {
     target.rollout.as_ref().is_some_and(|it| it.blue_green)
 }
 
-fn least_of(target: &RunSpec) -> usize {
-    (f64::from(target.instances) * target.upgrade.minimum_health_capacity).ceil() as usize
-}
-
 /// The largest number of instances: one more if the strategy would leave no room at all.
-fn most_of(target: &RunSpec) -> usize {
-    let over = 1.0 + target.upgrade.maximum_over_capacity;
-    let most = (f64::from(target.instances) * over).floor() as usize;
-    if most == least_of(target) { most + 1 } else { most }
+fn most_of(target: &RunSpec, wanted: usize) -> usize {
+    let least = (wanted as f64 * target.upgrade.minimum_health_capacity).ceil() as usize;
+    let most = (wanted as f64 * (1.0 + target.upgrade.maximum_over_capacity)).floor() as usize;
+    if most == least { most + 1 } else { most }
 }
 
 fn not_kept(view: &View) -> Option<String> {
@@ -171,14 +209,19 @@ fn not_kept(view: &View) -> Option<String> {
         .values()
         .filter(|spec| !spec.global && view.deployments_of(&spec.id).next().is_none());
     for spec in unlocked {
-        let counted = view.instances_of(&spec.id).filter(|instance| instance.counts()).count();
-        // Volumes that are about to be free are used again.
-        let ending = view
-            .instances_of(&spec.id)
-            .filter(|it| spec.is_resident() && !it.counts() && !it.is_parked())
-            .count();
-        if !(counted..=counted + ending).contains(&(spec.instances as usize)) {
-            return Some(format!("{} has {counted} of {}", spec.id, spec.instances));
+        let (all, wanted) = (|| view.instances_of(&spec.id), spec.instances as usize);
+        let counted = all().filter(|it| it.counts()).count() - successors(view, &spec.id);
+        // Volumes that are about to be free are used again, and some apps never run twice.
+        let waits = |it: &Instance| {
+            spec.is_resident()
+                || (spec.stops_first() && (it.leaving.is_some() || spec.rollout.is_some()))
+        };
+        let ending = all().filter(|it| !it.counts() && !it.is_parked() && waits(it)).count();
+        // A stopped rollout leaves old and new instances side by side.
+        let is_mixed = spec.rollout.is_some()
+            && all().any(|it| it.counts() && it.spec.version < spec.revision());
+        if counted + ending < wanted || (counted > wanted && !is_mixed) {
+            return Some(format!("{} has {counted} of {wanted}", spec.id));
         }
     }
     let stray = view.instances.iter().find(|(app, instances)| {
@@ -187,50 +230,4 @@ fn not_kept(view: &View) -> Option<String> {
             && instances.values().any(|instance| instance.goal == Goal::Running)
     });
     stray.map(|(app, _)| format!("{app} is gone and still wanted"))
-}
-
-/// The apps that are being replaced.
-fn upgrades(view: &View) -> impl Iterator<Item = &RunSpec> {
-    view.deployments.iter().flat_map(|deployment| {
-        let step = deployment.step.and_then(|step| deployment.plan.steps.get(step));
-        let actions = step.into_iter().flat_map(|step| &step.actions);
-        actions
-            .filter(|action| action.kind == ActionKind::Restart)
-            .filter_map(|action| deployment.plan.affected.get(&action.app)?.after.as_deref())
-            .filter(|target| !target.global)
-    })
-}
-
-/// Whether Marathon itself took an app below its minimum or above its maximum. Failures of tasks
-/// don't count.
-fn beyond_the_bounds(before: &View, after: &View, target: &RunSpec) -> Option<String> {
-    let app = &target.id;
-    let (least, most) = (least_of(target), most_of(target));
-    // An instance with volumes has to end before its successor starts.
-    let least = if target.is_resident() {
-        least.min(target.instances.saturating_sub(1) as usize)
-    } else {
-        least
-    };
-    let was = |id: &InstanceId| before.instances.get(app)?.get(id).cloned();
-    let is_healthy = |instance: &Instance| health::verdict(instance) == Verdict::Healthy;
-    let (mut serving, mut healthy_goes, mut added, mut active) = (0, false, false, 0);
-    for instance in after.instances_of(app) {
-        let old = instance.spec.version < target.version;
-        let up = if old { is_healthy(instance) } else { health::is_up(instance) };
-        serving += usize::from(instance.counts() && up);
-        let earlier = was(&instance.id);
-        added |= !old && earlier.is_none();
-        let sentenced = instance.goal != Goal::Running
-            && earlier.is_some_and(|earlier| earlier.goal == Goal::Running);
-        healthy_goes |= old && sentenced && is_healthy(instance);
-        let is_there = if old { instance.condition().is_active() } else { instance.counts() };
-        active += usize::from(is_there);
-    }
-    let surplus = after.instances_of(app).filter(|one| one.counts()).count() > most;
-    if healthy_goes && serving < least && !surplus {
-        return Some(format!("{app}: a healthy one goes, {serving} of {least} are left"));
-    }
-    (added && active > most && !is_blue_green(target))
-        .then(|| format!("{app}: {active} are there, at most {most} may be"))
 }

@@ -15,6 +15,7 @@ pub(crate) mod log;
 pub(crate) mod marathon;
 pub(crate) mod offers;
 pub(crate) mod operators;
+pub(crate) mod revisions;
 pub(crate) mod tasks;
 mod write_ahead;
 

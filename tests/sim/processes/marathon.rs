@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use meros_marathon_core::events::EventKind;
 use meros_marathon_core::health::{ProbeId, ProbeOutcome, ReadinessOutcome};
-use meros_marathon_core::input::{Input, KillMode, MasterEvent, ReplyTo, RootChange};
+use meros_marathon_core::input::{Input, KillMode, MasterEvent, ReplyTo};
 use meros_marathon_core::instances::InstanceId;
 use meros_marathon_core::output::{Answer, Call, Effect};
-use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::records::Record;
 use meros_marathon_core::view::View;
 use meros_marathon_core::{Config, Marathon};
@@ -22,6 +21,7 @@ use super::gate::{Gate, Released};
 use super::subscription::Subscription;
 use crate::disk::Rows;
 use crate::invariants::groups;
+use crate::invariants::revisions::Requests;
 use crate::kernel::Kernel;
 use crate::network::{Arrival, Node};
 use crate::schedule::Timer;
@@ -33,14 +33,14 @@ pub(crate) struct MarathonProcess {
     pub(crate) gate: Option<Gate<Marathon>>,
     driver: Option<Subscription>,
     rows: Rows,
+    /// The number of hosts with an agent.
+    agents: usize,
     asked: u64,
     /// Whether a probe is for a readiness check.
     probes: BTreeMap<u64, bool>,
     seen: Option<Arc<View>>,
-    /// Apps with queued changes.
-    changing: Vec<PathId>,
-    /// A request in this batch kills tasks.
-    has_request: bool,
+    /// The users' requests in this batch.
+    requests: Requests,
     /// Whether one of them asks to delete data, or an operator has given up an agent.
     wipes: bool,
     /// Instances on agents that were marked gone. Marathon forgets them, but deletes no data.
@@ -48,17 +48,17 @@ pub(crate) struct MarathonProcess {
 }
 
 impl MarathonProcess {
-    pub(crate) fn new(node: Node) -> Self {
+    pub(crate) fn new(node: Node, agents: usize) -> Self {
         Self {
             node,
             gate: None,
             driver: None,
             rows: Rows::default(),
+            agents,
             asked: 0,
             probes: BTreeMap::new(),
             seen: None,
-            changing: Vec::new(),
-            has_request: false,
+            requests: Requests::default(),
             wipes: false,
             abandoned: Vec::new(),
         }
@@ -111,18 +111,22 @@ impl MarathonProcess {
     pub(crate) fn ask(&mut self, kernel: &mut Kernel, input: impl FnOnce(ReplyTo) -> Input) {
         self.asked += 1;
         let input = input(ReplyTo(self.asked));
-        self.has_request |= !matches!(input, Input::View { .. });
-        let forced = matches!(
-            input,
-            Input::Change { force: true, .. }
-                | Input::CancelDeployment { force: true, .. }
-                | Input::Kill { mode: KillMode::Scale { force: true }, .. }
-        );
-        if let Input::Change { change, .. } = &input {
-            self.changing.extend(changed(change));
-        }
-        if forced && let Some(view) = self.look(kernel) {
-            kernel.truth.marathon.record_forced_change(&view, self.changing.iter());
+        let view = self.look(kernel);
+        let plan = |id| view.iter().flat_map(|it| &it.deployments).find(move |it| it.plan.id == id);
+        let watch = &mut kernel.truth.marathon;
+        match &input {
+            Input::Change { .. } => self.requests.changes = true,
+            Input::Kill { .. } => self.requests.kills = true,
+            Input::CancelDeployment { force: false, .. } => self.requests.undoes = true,
+            Input::CancelDeployment { id, .. } => {
+                plan(id.clone()).into_iter().for_each(|it| watch.record_stop(&it.plan));
+            }
+            Input::ResumeDeployment { id, .. } => {
+                plan(id.clone())
+                    .into_iter()
+                    .for_each(|it| watch.revisions.record_approval(&it.plan));
+            }
+            _ => {}
         }
         self.feed(kernel, input);
     }
@@ -163,9 +167,8 @@ impl MarathonProcess {
 
     pub(crate) fn turn(&mut self, kernel: &mut Kernel) {
         let before = self.seen.take();
-        let has_request = std::mem::take(&mut self.has_request);
+        let requests = (std::mem::take(&mut self.requests), self.agents);
         let wipes = std::mem::take(&mut self.wipes);
-        self.changing.clear();
         let Some(gate) = &mut self.gate else { return };
         let released = gate.turn(kernel);
         if let Some(how) = gate.core.broken_invariant() {
@@ -175,7 +178,7 @@ impl MarathonProcess {
         if let Some(after) = &after
             && before.as_ref().is_none_or(|before| !Arc::ptr_eq(before, after))
         {
-            let breach = kernel.truth.marathon.check_batch(before.as_deref(), after, has_request);
+            let breach = kernel.truth.marathon.check_batch(before.as_deref(), after, requests);
             let breach = breach.or_else(|| groups::check_batch(before.as_deref()?, after, wipes));
             if let Some((rule, how)) = breach {
                 kernel.report_violation(rule, how);
@@ -315,21 +318,6 @@ impl MarathonProcess {
             Effect::Reply { answer: Answer::View(view), .. } => Some(view),
             _ => None,
         })
-    }
-}
-
-/// The apps that a change affects.
-fn changed(change: &RootChange) -> Vec<PathId> {
-    match change {
-        RootChange::RestoreApp(put) => vec![put.spec.id.clone()],
-        RootChange::PutApps(puts) | RootChange::PreviewApps(puts) => {
-            puts.iter().map(|put| put.spec.id.clone()).collect()
-        }
-        RootChange::PutGroup(put) => put.apps.keys().cloned().collect(),
-        RootChange::ScaleApp { app, .. }
-        | RootChange::Rebalance { app, .. }
-        | RootChange::DeleteApp(app)
-        | RootChange::RestartApp(app) => vec![app.clone()],
     }
 }
 
