@@ -70,6 +70,7 @@ impl Core for Marathon {
         self.settle(now, out);
         self.report_readiness(out);
         self.send_kills(now, out);
+        self.answer_evictions(out);
         self.revive_or_suppress(now, out);
     }
 
@@ -95,6 +96,7 @@ impl Marathon {
             Timer::RefillTokens => self.refill_tokens(),
             Timer::Revive(_) => {}
             Timer::Review(app) | Timer::Vacancy(app) => self.mark(&app),
+            Timer::NoRoom(app, _) | Timer::Rebalance(app) => self.mark(&app),
             Timer::ReservationOverdue(instance) => self.reservation_overdue(now, &instance, out),
             Timer::ReviveAgain(role) => self.connection.demand.repeat(role),
         }
@@ -106,6 +108,8 @@ impl Marathon {
         while let Some(app) = self.dirty.pop_first() {
             self.expire_vacancies(now, &app);
             self.review(now, &app, out);
+            self.stop_without_replacement(now, &app, out);
+            self.review_balance(now, &app, out);
             self.review_serving(&app);
             if self.dirty.is_empty() {
                 self.dirty = self.reconciler.take_woken();

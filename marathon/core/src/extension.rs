@@ -5,27 +5,36 @@ use meros_proto::ids::AgentId;
 use meros_proto::time::Now;
 use meros_service_core::ExtensionEvent;
 
+use crate::eviction_requests::EvictionRequests;
 use crate::state::{Marathon, Out};
 
 impl Marathon {
     pub(crate) fn extension_event(&mut self, now: Now, event: ExtensionEvent, out: &mut Out) {
         match event {
             ExtensionEvent::Hello { features } => {
+                self.eviction_requests = EvictionRequests::default();
                 if !features.contains(&Feature::Agents) {
                     let changed = self.agents.clear();
                     self.agents_changed(now, &changed, out);
+                    self.forget_ended_drains(now, out);
                 }
             }
             ExtensionEvent::Agents(changes) => {
                 let changed = self.agents.apply(changes);
                 self.agents_changed(now, &changed, out);
+                if self.agents.is_complete() {
+                    self.forget_ended_drains(now, out);
+                }
             }
-            ExtensionEvent::Evictions { .. } => {}
+            ExtensionEvent::Evictions { requested, withdrawn } => {
+                self.take_evictions(now, requested, &withdrawn, out);
+            }
             ExtensionEvent::Fetched(_) => {}
         }
     }
 
     fn agents_changed(&mut self, now: Now, changed: &[AgentId], out: &mut Out) {
         self.review_agents(now, changed, out);
+        self.reconsider_balance(changed);
     }
 }

@@ -15,6 +15,7 @@ use crate::config::Config;
 use crate::connection::Connection;
 use crate::deployment::running::Deployments;
 use crate::events::{Event, EventKind};
+use crate::eviction_requests::EvictionRequests;
 use crate::groups::Root;
 use crate::groups::history::RootHistory;
 use crate::health::announce::Announced;
@@ -28,6 +29,7 @@ use crate::offers::placer::Placer;
 use crate::offers::vacancies::Vacancies;
 use crate::output::Effect;
 use crate::path_id::PathId;
+use crate::rebalancing::Rebalancer;
 use crate::reconciler::{Reconciler, history};
 use crate::records::Record;
 use crate::timers::Timers;
@@ -63,6 +65,8 @@ pub struct Marathon {
     pub(crate) offers: Vec<Offer>,
     pub(crate) connection: Connection,
     pub(crate) agents: AgentFeed,
+    pub(crate) eviction_requests: EvictionRequests,
+    pub(crate) rebalancer: Rebalancer,
     pub(crate) timers: Timers,
     /// Apps that are to be compared with what is wanted of them, before the batch ends.
     pub(crate) dirty: BTreeSet<PathId>,
@@ -112,6 +116,8 @@ impl Marathon {
             offers: Vec::new(),
             connection: Connection::default(),
             agents: AgentFeed::default(),
+            eviction_requests: EvictionRequests::default(),
+            rebalancer: Rebalancer::default(),
             timers: Timers::default(),
             dirty: BTreeSet::new(),
             snapshot: None,

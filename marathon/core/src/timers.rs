@@ -7,6 +7,7 @@ use meros_proto::ids::TaskId;
 
 use crate::instances::InstanceId;
 use crate::path_id::PathId;
+use crate::reconciler::Reason;
 use crate::version::Version;
 
 /// An action that is due at a later time.
@@ -32,6 +33,10 @@ pub(crate) enum Timer {
     KillRetry(TaskId),
     /// A delay or the deadline of an app's rollout is over.
     Review(PathId),
+    /// The successor of an instance that leaves for this reason has waited long enough for room.
+    NoRoom(PathId, Reason),
+    /// An app's pause after a useless move is over.
+    Rebalance(PathId),
     /// A global app stops waiting for an agent.
     Vacancy(PathId),
     /// The instances of a version of an app stop waiting for better agents.

@@ -21,6 +21,7 @@ use crate::input::{Expect, PutApp, PutGroup, RootChange};
 use crate::instances::InstanceId;
 use crate::output::{ChangeDone, ChangeError, PutDone};
 use crate::path_id::PathId;
+use crate::reconciler::Reason;
 use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::version::Version;
@@ -44,8 +45,8 @@ pub(crate) struct Draft {
     /// The deployment that this change undoes: it ends with the change, and only with it.
     /// With the reason for its event.
     pub(crate) undoes: Option<(DeploymentId, String)>,
-    /// Instances that get the new version without being replaced.
-    kept: Vec<InstanceId>,
+    /// The app that is to be evened out, and its instances that move.
+    moves: Option<(PathId, Vec<InstanceId>)>,
     /// Whether it follows the apps' settings for rollbacks.
     pub(crate) is_direct: bool,
     /// Whether it puts back earlier definitions.
@@ -67,7 +68,7 @@ impl Draft {
             victims: BTreeMap::new(),
             added_groups: BTreeSet::new(),
             undoes: None,
-            kept: Vec::new(),
+            moves: None,
             is_direct: false,
             is_restore: false,
             sent: BTreeSet::new(),
@@ -106,7 +107,8 @@ impl Draft {
                 self.put_app(Arc::new(spec));
             }
             RootChange::PutGroup(put) => self.put_group(put)?,
-            RootChange::RestartApp(app) | RootChange::Rebalance { app, .. } => {
+            RootChange::Rebalance { app, .. } => self.put_app(Arc::clone(self.app(app)?)),
+            RootChange::RestartApp(app) => {
                 let spec = Arc::clone(self.app(app)?);
                 self.restart.insert(app.clone());
                 self.put_app(spec);
@@ -238,7 +240,10 @@ impl Marathon {
             draft.enforce_new_roles(change);
         }
         if let RootChange::Rebalance { app, agents } = change {
-            result = result.and_then(|()| self.rebalance(&mut draft, app, agents));
+            result = result.and_then(|()| {
+                draft.moves = Some((app.clone(), self.choose_moves(app, agents, force)?));
+                Ok(())
+            });
         }
         if draft.dry_run {
             return self.adopt(now, draft, &group_of(change), force, out);
@@ -306,6 +311,7 @@ impl Marathon {
         let (victims, added_groups) = (take(&mut draft.victims), take(&mut draft.added_groups));
         let mut plan = Plan::between(&self.root, &draft.root, id, victims, added_groups);
         plan.control.is_direct = draft.is_direct;
+        draft.moves.iter().for_each(|(app, _)| plan.include(&draft.root, app));
         if draft.dry_run {
             return Ok(ChangeDone::of(self.root.version, Arc::new(plan)));
         }
@@ -329,7 +335,10 @@ impl Marathon {
         }
         let old = self.make_root(take(&mut draft.root), out);
         self.keep_equal_instances(&draft, &old, out);
-        draft.kept.iter().for_each(|instance| self.renew_version(instance, out));
+        for instance in draft.moves.iter().flat_map(|(_, instances)| instances) {
+            let marked = self.replace_instance(now, instance, Reason::Rebalance, out);
+            debug_assert_eq!(marked, Ok(()), "only instances that can move were chosen");
+        }
         let plan = Arc::new(plan);
         let apps = draft.put.into_iter().filter_map(|(id, created)| {
             let spec = Arc::clone(self.root.apps.get(&id)?);

@@ -1,53 +1,51 @@
-//! Rebalancing is a restart that keeps the instances that are well placed. So it has the limits, the
-//! lock and the recovery of any other deployment.
+//! Chooses the instances that move when a user has an app evened out.
+//!
+//! The reconciler replaces them within the disruption budget, like any other move. A deployment only
+//! locks the app and reports the end. The agents come with the request, because not every master
+//! sends its list.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use meros_placement::{Agent, Rules};
 
-use super::Draft;
+use crate::instances::InstanceId;
 use crate::output::{ChangeError, Violation};
 use crate::path_id::PathId;
 use crate::state::Marathon;
 
 impl Marathon {
     /// Deals the app's instances out to `agents` in turns, as far as its constraints allow. An instance
-    /// that is already there takes the place.
-    pub(super) fn rebalance(
+    /// that is already there takes the place, and the others move.
+    pub(super) fn choose_moves(
         &self,
-        draft: &mut Draft,
         app: &PathId,
         agents: &[Agent],
-    ) -> Result<(), ChangeError> {
+        force: bool,
+    ) -> Result<Vec<InstanceId>, ChangeError> {
         let spec = &self.root.apps[app];
+        let refuse = |why| Err(ChangeError::Invalid(vec![Violation::new("/", why)]));
         if spec.global || spec.is_resident() {
-            return Err(ChangeError::Invalid(vec![Violation::new(
-                "/",
-                "its instances are bound to their agents",
-            )]));
+            return refuse("its instances are bound to their agents");
         }
-        if self.reconciler.of(app).other_stable(spec).is_some() {
-            let message = "has an unfinished update: finish it or roll it back first";
-            return Err(ChangeError::Invalid(vec![Violation::new("/", message)]));
+        // Without force, the lock of the update's deployment refuses the change.
+        if self.reconciler.of(app).is_unfinished()
+            && (force || self.deployments.lock_of(app).is_none())
+        {
+            return refuse("it has an unfinished update");
         }
         let mut present = BTreeMap::<_, Vec<_>>::new();
-        for instance in self
-            .instances
-            .of(app)
-            .filter(|it| it.counts() && it.spec.version >= spec.version_info.last_config_change)
-        {
-            present
-                .entry(instance.agent().map(|agent| &agent.id))
-                .or_default()
-                .push(instance.id.clone());
+        for instance in self.instances.of(app).filter(|it| it.counts() && it.leaving.is_none()) {
+            if let Some(task) = &instance.task {
+                present.entry(&task.agent.id).or_default().push(instance.id.clone());
+            }
         }
         let rules = Rules::of(&spec.constraints);
         let mut agents: Vec<_> = agents
             .iter()
             .filter(|agent| !rules.is_too_remote(agent, self.connection.region()))
             .collect();
-        agents.sort_by_key(|agent| Reverse(present.get(&Some(&agent.id)).map_or(0, Vec::len)));
+        agents.sort_by_key(|agent| Reverse(present.get(&agent.id).map_or(0, Vec::len)));
 
         let (mut neighbours, mut left, mut refusals) =
             (rules.neighbours(std::iter::empty()), spec.instances as usize, 0);
@@ -60,12 +58,16 @@ impl Marathon {
                 continue;
             }
             rules.add(&mut neighbours, agent);
-            draft.kept.extend(present.get_mut(&Some(&agent.id)).and_then(Vec::pop));
+            present.get_mut(&agent.id).and_then(Vec::pop);
             (left, refusals) = (left - 1, 0);
         }
         // Without a better place they stay.
-        draft.kept.extend(present.into_values().flatten().rev().take(left));
-        draft.is_direct = true;
-        Ok(())
+        let moves: Vec<_> = present.into_values().flatten().rev().skip(left).collect();
+        match moves.first() {
+            Some(first) if !self.may_move(first) => {
+                refuse("its disruption budget lets no instance stop")
+            }
+            _ => Ok(moves),
+        }
     }
 }

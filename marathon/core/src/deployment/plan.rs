@@ -185,6 +185,13 @@ impl Plan {
         self.affected.get(app).is_some_and(|it| it.after.is_none())
     }
 
+    /// Adds an app that doesn't change: it is locked until its instances have settled.
+    pub(crate) fn include(&mut self, target: &Root, app: &PathId) {
+        let spec = target.apps.get(app).cloned();
+        self.affected.insert(app.clone(), Affected { before: spec.clone(), after: spec });
+        self.amend(target, [(app.clone(), ActionKind::Scale { victims: Vec::new() })].into());
+    }
+
     /// Adds actions on apps that have none, and puts them in the place of mere scaling.
     pub(super) fn amend(&mut self, target: &Root, mut added: BTreeMap<PathId, ActionKind>) {
         if added.is_empty() {

@@ -61,6 +61,7 @@ impl Marathon {
         out: &mut Out,
     ) {
         let Some(DeploymentView { plan, step }) = self.end_deployment(id, out) else { return };
+        plan.affected.keys().for_each(|app| self.stop_rebalancing(now, app, out));
         if let Some(step) = step {
             let plan = Arc::clone(&plan);
             self.publish(now, EventKind::DeploymentStepFailure { plan, step }, out);

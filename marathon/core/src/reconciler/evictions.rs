@@ -169,7 +169,7 @@ impl Marathon {
     }
 
     /// The apps for which [`Self::wait_of`] has changed since the last call.
-    pub fn take_reviewed(&mut self) -> BTreeSet<PathId> {
+    pub(crate) fn take_reviewed(&mut self) -> BTreeSet<PathId> {
         self.reconciler.take_reviewed()
     }
 

@@ -59,9 +59,13 @@ impl Marathon {
         out: &mut Out,
     ) -> Outcome {
         self.review_evictions(now, target, out);
-        match self.reconciler.of(&target.id).replaces(target) {
+        let outcome = match self.reconciler.of(&target.id).replaces(target) {
             true => self.replace(now, target, out),
             false => self.keep(now, target, out),
+        };
+        match outcome {
+            Outcome::Done if self.is_rebalancing(&target.id) => Outcome::Underway,
+            other => other,
         }
     }
 

@@ -89,7 +89,6 @@ fn an_eviction_says_what_it_waits_for_and_goes_on_after_a_failover() {
     world.services.manners.unready = 1.0;
     evict(&mut world, &all, Reason::Drain).unwrap();
     assert_eq!(waits(&mut world), [Some(Wait::Room), Some(Wait::Turn)]);
-    assert_eq!(world.marathon.take_reviewed(), [id("/a")].into());
     world.run_for(Duration::from_secs(10));
     world.restart();
     assert_eq!(waits(&mut world), [Some(Wait::Replacement), Some(Wait::Turn)]);
