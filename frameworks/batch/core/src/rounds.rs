@@ -87,10 +87,13 @@ pub(crate) struct Arrival {
     outcome: Outcome,
     /// It is the kind that the child waits for.
     is_met: bool,
+    #[serde(default, skip_serializing_if = "Round::is_empty")]
     round: Round,
     /// The parent was triggered again, so this counts only in its own round.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_superseded: bool,
     /// The child has run for it, or was skipped for it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_used: bool,
 }
 
