@@ -9,6 +9,7 @@ pub(super) mod draft;
 mod health;
 mod listening;
 mod mounts;
+mod placement;
 pub(super) mod pods;
 pub(super) mod ports;
 mod published;
@@ -324,7 +325,7 @@ async fn find(marathon: &Api, wanted: &str) -> Result<AppState, Failure> {
     if app["id"] != definitions::absolute_id("/", wanted) {
         errln!("{} means {}", escape(wanted), escape(text(&app["id"])));
     }
-    let queue: Value = marathon.get("/v2/queue?embed=lastUnusedOffers").await?;
+    let queue: Value = marathon.get("/v2/queue?embed=lastUnusedOffers&embed=blockers").await?;
     let queued = items(&queue["queue"]).find(|item| item["app"]["id"] == app["id"]);
     Ok(AppState { queued: queued.cloned().unwrap_or_default(), app })
 }

@@ -22,7 +22,7 @@ impl AppState {
             only.unwrap_or_default()
         );
         let (apps, queue): (Value, Value) =
-            (marathon.get(&path).await?, marathon.get("/v2/queue").await?);
+            (marathon.get(&path).await?, marathon.get("/v2/queue?embed=blockers").await?);
         let queue: BTreeMap<&str, &Value> = items(&queue["queue"])
             .map(|item| (item["pod"]["id"].as_str().unwrap_or(text(&item["app"]["id"])), item))
             .collect();
@@ -48,6 +48,18 @@ impl AppState {
     pub(super) fn serving(&self) -> impl Iterator<Item = &str> {
         let serves = |task: &&Value| self.is_current(task) && self.obstacle(task).is_none();
         items(&self.app["tasks"]).filter(serves).map(|task| text(&task["id"]))
+    }
+
+    /// How many instances should run. For a global app: one on each agent that has or awaits one.
+    pub(super) fn wanted(&self) -> u64 {
+        let instances = self.app["instances"].as_u64().unwrap_or_default();
+        if self.app["labels"]["MEROS_GLOBAL"] != "true" || instances == 0 {
+            return instances;
+        }
+        let with_task = items(&self.app["tasks"]).count() as u64;
+        let outdated = items(&self.queued["blockers"]).filter(|it| it["reason"] == "outdated");
+        let waiting = self.queued["count"].as_u64().unwrap_or_default();
+        with_task + waiting.saturating_sub(outdated.count() as u64)
     }
 
     /// Whether as many tasks serve as were requested.
@@ -89,6 +101,7 @@ impl AppState {
             }
         }
         let mut reasons = Vec::from_iter(waiting::reason(&self.queued));
+        reasons.extend(waiting::blockers(&self.queued));
         reasons.extend(obstacles.into_iter().map(|(obstacle, count)| {
             format!("{count} {} {obstacle}", if count == 1 { "task" } else { "tasks" })
         }));

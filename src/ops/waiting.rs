@@ -2,6 +2,10 @@
 
 use serde_json::Value;
 
+use super::app_state::{items, text};
+
+const BLOCKERS_SHOWN: usize = 10;
+
 /// Why the instances of an item of `/v2/queue` wait.
 pub(super) fn reason(item: &Value) -> Option<String> {
     let count = item["count"].as_u64().filter(|count| *count > 0)?;
@@ -17,6 +21,14 @@ pub(super) fn reason(item: &Value) -> Option<String> {
         false => format!("no agent fits: {}", rejections.join(", ")),
     };
     Some(format!("{count} {instances} to start: {why}"))
+}
+
+/// What else keeps the instances of an item from starting, if `embed=blockers` was given.
+pub(super) fn blockers(item: &Value) -> Vec<String> {
+    let all = || items(&item["blockers"]);
+    let lines = all().take(BLOCKERS_SHOWN).map(|blocker| text(&blocker["message"]).to_owned());
+    let more = all().nth(BLOCKERS_SHOWN).map(|_| "and more on other agents".to_owned());
+    lines.chain(more).collect()
 }
 
 /// How many agents were turned down for one reason.

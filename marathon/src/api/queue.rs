@@ -17,12 +17,15 @@ struct Queue<'a> {
 /// GET `/v2/queue`
 pub(crate) async fn list(api: &Api, request: &Request) -> Result<Reply, ApiError> {
     let with_offers = request.query.all("embed").any(|embed| embed == "lastUnusedOffers");
+    let with_blockers = request.query.all("embed").any(|embed| embed == "blockers");
     let view = api.view().await?;
     let now = api.term.now();
     let items = view.queue.iter().filter(|item| sees(api, &request.caller, &item.app.id));
-    Ok(Reply::ok(&Queue {
-        queue: items.map(|item| QueueItemView::new(item, now, with_offers)).collect(),
-    }))
+    let shown = |item| {
+        let shown = QueueItemView::new(item, now, with_offers);
+        if with_blockers { shown.with_blockers(item) } else { shown }
+    };
+    Ok(Reply::ok(&Queue { queue: items.map(shown).collect() }))
 }
 
 /// DELETE `/v2/queue/{id}/delay`

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::draft::Draft;
 use super::health::HealthFlags;
 use super::mounts::{Mount, mount, volume};
+use super::placement::PlacementFlags;
 use super::ports::{Published, published};
 use super::upgrade::UpgradeFlags;
 use crate::ops::Failure;
@@ -40,6 +41,8 @@ pub(super) struct Settings {
     /// Run at most so many instances on one agent
     #[arg(long, value_name = "N")]
     replicas_max_per_node: Option<u32>,
+    #[command(flatten)]
+    placement: PlacementFlags,
     /// Mount a directory of the agent, or a Docker volume by its name
     #[arg(short, long, value_name = "SOURCE:TARGET[:ro]", value_parser = volume)]
     volume: Vec<Mount>,
@@ -98,6 +101,7 @@ impl Settings {
             }
             draft.append("constraints", json!(["hostname", "MAX_PER", most.to_string()]), option);
         }
+        self.placement.apply(draft);
         self.apply_container(draft)?;
         self.publish.iter().try_for_each(|published| published.add_to(draft))?;
         self.health.apply(draft)?;

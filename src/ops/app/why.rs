@@ -30,12 +30,13 @@ pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(
             "reasons": state.reasons(),
             "portProblems": port_problems,
             "delay": queued["delay"],
+            "blockers": queued["blockers"],
             "lastUnusedOffers": queued["lastUnusedOffers"],
             "lastTaskFailure": app["lastTaskFailure"],
         }));
         return Ok(());
     }
-    outln!("{}: {} of {} instances are up", state.id(), state.serving().count(), app["instances"]);
+    outln!("{}: {} of {} instances are up", state.id(), state.serving().count(), state.wanted());
     for reason in state.reasons().into_iter().chain(port_problems) {
         outln!("  {}", escape(&reason));
     }
@@ -58,6 +59,9 @@ fn print_agents(app: &Value, queued: &Value) {
     outln!("\neach instance needs {cpus} cpus, {mem} MiB memory, {disk} MiB disk");
     for constraint in items(&app["constraints"]) {
         outln!("and {}", escape(&items(constraint).map(text).collect::<Vec<_>>().join(" ")));
+    }
+    for requirement in super::placement::requirements(app) {
+        outln!("and {}", escape(&requirement));
     }
     let mut table =
         Table::new(&["AGENT", "HOST", "FREE CPUS", "MEM(MB)", "DISK(MB)", "TURNED DOWN"]);

@@ -1,7 +1,8 @@
 //! What keeps instances from starting, as far as offers don't show it.
 
+use std::fmt;
+
 use meros_placement::Agent;
-use meros_proto::ids::TaskId;
 use meros_proto::time::{Now, Timestamp};
 use meros_service_core::AgentState;
 
@@ -23,8 +24,8 @@ pub enum Blocker {
         agent: Agent,
         /// `None`: the master doesn't know the agent, or doesn't list its agents.
         state: Option<AgentState>,
-        /// The instance's last task, by which it can be wiped.
-        task: TaskId,
+        /// The route of the instance, by which it can be wiped.
+        wipe_path: String,
     },
     /// An agent has no room for the instance of a global app.
     Full(Agent),
@@ -36,6 +37,36 @@ pub enum Blocker {
     Absent(PathId),
 }
 
+impl fmt::Display for Blocker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let named = |agent: &Agent| format!("{} (agent {})", agent.hostname, agent.id);
+        match self {
+            Self::Volume { agent, state, wipe_path } => {
+                let state = match state {
+                    None | Some(AgentState::Active) => "",
+                    Some(AgentState::Disconnected | AgentState::Recovered) => {
+                        ", which is disconnected"
+                    }
+                    Some(AgentState::Deactivated) => ", which is deactivated",
+                    Some(AgentState::Draining) => ", which is drained",
+                    Some(AgentState::Unreachable) => ", which is unreachable",
+                    Some(AgentState::Gone) => ", which is gone",
+                };
+                write!(f, "an instance waits for its data on {}{state}; ", named(agent))?;
+                write!(f, "to give the data up and start elsewhere: DELETE {wipe_path}?wipe=true")
+            }
+            Self::Full(agent) => write!(f, "{} has no room for its instance", named(agent)),
+            Self::Outdated(agent) => {
+                write!(f, "{} keeps its old instance: it has no room for the new one", named(agent))
+            }
+            Self::Backoff(agent, _) => {
+                write!(f, "after failures on {}, the next try there is delayed", named(agent))
+            }
+            Self::Absent(app) => write!(f, "it must run near {app}, which runs nowhere"),
+        }
+    }
+}
+
 impl Marathon {
     pub(crate) fn blockers(&self, now: Now, spec: &RunSpec) -> Vec<Blocker> {
         let waiting = self.instances.waiting(&spec.id).filter(|_| spec.is_resident());
@@ -44,7 +75,11 @@ impl Marathon {
             let instance = self.instances.get(id).filter(|instance| instance.has_data())?;
             let agent = instance.agent()?.clone();
             let state = self.agent_state(&agent.id);
-            Some(Blocker::Volume { agent, state, task: id.task(instance.incarnation) })
+            let wipe_path = match spec.pod {
+                Some(_) => format!("/v2/pods{}::instances/{id}", spec.id),
+                None => format!("/v2/apps{}/tasks/{}", spec.id, id.task(instance.incarnation)),
+            };
+            Some(Blocker::Volume { agent, state, wipe_path })
         });
         let vacancies = self.vacancies.of(&spec.id).filter_map(|vacancy| {
             let agent = vacancy.agent.clone();

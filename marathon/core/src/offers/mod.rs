@@ -21,7 +21,6 @@ mod survey;
 pub(crate) mod vacancies;
 
 pub use meros_placement::{Maintenance, Offer};
-pub use meros_service_core::AgentState;
 
 #[cfg(test)]
 pub(crate) mod tests {

@@ -98,8 +98,10 @@ fn an_instance_waits_for_its_agent_and_says_so_until_that_is_gone() {
     report(&mut world, &old, TaskState::TaskKilled);
     for state in [Draining, Unreachable] {
         set_first_agent(&mut world, state);
-        let (agent, task) = (old.agent().unwrap().clone(), task_of(&old));
-        assert_eq!(world.blockers("/db"), [Blocker::Volume { agent, state: Some(state), task }]);
+        let agent = old.agent().unwrap().clone();
+        let wipe_path = format!("/v2/apps/db/tasks/{}", task_of(&old));
+        let blocker = Blocker::Volume { agent, state: Some(state), wipe_path };
+        assert_eq!(world.blockers("/db"), [blocker]);
     }
     set_first_agent(&mut world, Gone);
     assert_starts_elsewhere(&mut world, &old);

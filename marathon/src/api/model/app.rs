@@ -251,6 +251,7 @@ const KNOWN: &[&str] = &[
     "maxLaunchDelaySeconds",
     "mem",
     "networks",
+    "placement",
     "portDefinitions",
     "ports",
     "readinessChecks",

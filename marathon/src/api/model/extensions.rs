@@ -14,10 +14,12 @@ use meros_service::json::{
     At, Faults, Fields, MAX_INT, boolean, count, integer, list, number, one_of, parse,
 };
 
+use super::placement;
 use super::unsupported::unless_empty;
 use crate::api::changes;
 
 const ROLLOUT: &str = "MEROS_ROLLOUT";
+const PLACEMENT: &str = "MEROS_PLACEMENT";
 const GLOBAL: &str = "MEROS_GLOBAL";
 /// A task without health checks is up as soon as it runs, so it needs time in which it can fail.
 const WATCHED_FOR: Duration = Duration::from_secs(5);
@@ -31,9 +33,13 @@ pub(crate) type Extensions = Vec<(&'static str, Option<String>)>;
 pub(crate) fn read(fields: &Fields<'_>) -> Extensions {
     let rollout = fields.optional("rollout", |at| rollout(at.clone()).map(|_| at.value()));
     let rollout = rollout.map(|given| (ROLLOUT, unless_empty(given).then(|| given.to_string())));
+    let placement =
+        fields.optional("placement", |at| placement::read(at.clone()).map(|_| at.value()));
+    let placement =
+        placement.map(|given| (PLACEMENT, unless_empty(given).then(|| given.to_string())));
     let global =
         fields.optional("global", boolean).map(|given| (GLOBAL, given.then(|| given.to_string())));
-    rollout.into_iter().chain(global).collect()
+    rollout.into_iter().chain(placement).chain(global).collect()
 }
 
 /// Puts `given` into the labels of `spec`, and sets its fields from its labels.
@@ -43,6 +49,8 @@ pub(crate) fn apply(given: Extensions, spec: &mut RunSpec, faults: &mut Faults) 
         spec.labels.extend(value.map(|value| (label.to_owned(), value)));
     }
     spec.rollout = of_label(spec, ROLLOUT, rollout, faults);
+    let given = of_label(spec, PLACEMENT, placement::read, faults).unwrap_or_default();
+    spec.placement = placement::resolve(given, spec);
     spec.global = of_label(spec, GLOBAL, boolean, faults).unwrap_or(false);
 }
 
@@ -127,6 +135,7 @@ fn share(at: At<'_>) -> Option<Share> {
 }
 
 pub(crate) fn validate(spec: &RunSpec, faults: &mut Faults) {
+    placement::validate(spec, faults);
     let compares = spec.constraints.iter().any(|it| match it.operator {
         Operator::Like | Operator::Unlike | Operator::Is => false,
         Operator::Cluster => it.value.as_ref().is_none_or(String::is_empty),

@@ -12,6 +12,7 @@ pub(crate) mod health_check;
 pub(crate) mod literal;
 pub(crate) mod network;
 pub(crate) mod persistent_volume;
+mod placement;
 pub(crate) mod port;
 pub(crate) mod readiness_check;
 pub(crate) mod unsupported;

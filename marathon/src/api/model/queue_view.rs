@@ -1,6 +1,7 @@
 //! The launch queue as it is shown.
 
 use meros_marathon_core::launch_queue::QueueItem;
+use meros_marathon_core::offers::blockers::Blocker;
 use meros_marathon_core::offers::explain::{OfferStats, Reject, UnusedOffer};
 use meros_proto::attributes::{Attribute, AttributeValue};
 use meros_proto::resources::ReservationFormat;
@@ -8,6 +9,7 @@ use meros_proto::time::Timestamp;
 use meros_proto::v1;
 use meros_service::json::natural;
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::app_view::AppView;
 use super::task_view::{optional_stamp, stamp};
@@ -20,7 +22,7 @@ pub(crate) struct QueueItemView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     app: Option<AppView<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pod: Option<serde_json::Value>,
+    pod: Option<Value>,
     count: usize,
     role: &'a str,
     delay: DelayView,
@@ -29,6 +31,8 @@ pub(crate) struct QueueItemView<'a> {
     processed_offers_summary: SummaryView,
     #[serde(skip_serializing_if = "Option::is_none")]
     last_unused_offers: Option<Vec<UnusedOfferView<'a>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    blockers: Option<Vec<Value>>,
 }
 
 impl<'a> QueueItemView<'a> {
@@ -46,8 +50,32 @@ impl<'a> QueueItemView<'a> {
             since: item.since,
             processed_offers_summary: SummaryView::new(&item.stats),
             last_unused_offers: with_offers.then(unused),
+            blockers: None,
         }
     }
+
+    /// Adds what Marathon's clients don't know, for `embed=blockers`.
+    pub(crate) fn with_blockers(self, item: &QueueItem) -> Self {
+        Self { blockers: Some(item.blockers.iter().map(blocker).collect()), ..self }
+    }
+}
+
+fn blocker(blocker: &Blocker) -> Value {
+    let (reason, agent) = match blocker {
+        Blocker::Volume { agent, .. } => ("volume", agent),
+        Blocker::Full(agent) => ("full", agent),
+        Blocker::Outdated(agent) => ("outdated", agent),
+        Blocker::Backoff(agent, _) => ("backoff", agent),
+        Blocker::Absent(app) => {
+            return json!({"reason": "affinity", "appId": app, "message": blocker.to_string()});
+        }
+    };
+    json!({
+        "reason": reason,
+        "agentId": agent.id.as_str(),
+        "hostname": agent.hostname,
+        "message": blocker.to_string(),
+    })
 }
 
 /// Overdue: nothing delays it but the lack of a suitable offer.

@@ -39,6 +39,7 @@ pub(super) fn summary(cx: &Context, app: &PathId) -> Markup {
                 @else { "No offer fits. " }
                 (show::list(missing_offers_link(&cx.api.term)))
             }
+            @for blocker in &item.blockers { br; (blocker) }
         }
     }
 }

@@ -160,6 +160,39 @@ fn rollouts_and_global_apps_are_refused_with_the_path_of_their_fault() {
 }
 
 #[test]
+fn placement_is_refused_with_the_path_of_its_fault() {
+    let rows = r#"
+        /placement | {"strategy": "random"} | error.unknown.enum.literal | /placement/strategy
+        /placement | {"affinity": [{"field": "rack"}]} | error.path.missing | /placement/affinity(0)/app
+        /placement | {"antiAffinity": ["db", "web"]} | another app | /placement/antiAffinity(1)
+        /placement | {"affinity": ["db"], "antiAffinity": ["/shop/db"]} | contradicts | /placement/antiAffinity(0)
+        /placement | {"affinity": ["a","b","c","d","e","f","g","h","i","j","k","l","m","n","o","p","q"]} | error.maxLength
+        /global | true | every agent | /placement"#;
+    let valid = json!({"id": "/shop/web", "cmd": "run", "placement": {"strategy": "pack"}});
+    check_rows(created, &valid, rows);
+}
+
+#[test]
+fn placement_is_kept_as_a_label_and_names_apps_relative_to_the_group() {
+    let rule = json!({"app": "../log", "field": "rack", "required": false});
+    let placement = json!({"strategy": "pack", "affinity": ["db"], "antiAffinity": [rule]});
+    let app = created(&json!({"id": "/shop/web", "cmd": "run", "placement": placement})).unwrap();
+    let expected = json!({"strategy": "Pack", "affinities": [
+        {"app": "/shop/db", "field": null, "is_anti": false, "is_required": true},
+        {"app": "/log", "field": "rack", "is_anti": true, "is_required": false},
+    ]});
+    assert_eq!(json!(app.placement), expected);
+    assert_eq!(created(&json!(AppView::new(&app))).as_ref(), Ok(&app));
+    assert!(updated(&app, &json!({"placement": {}})).unwrap().placement.is_default());
+
+    let mut pod = pod();
+    pod["placement"] = placement;
+    let pod = read_pod(&pod).unwrap();
+    assert_eq!(pod.placement.affinities.len(), 2);
+    assert_eq!(read_pod(&definition::shown(&pod)).as_ref(), Ok(&pod));
+}
+
+#[test]
 fn what_is_shown_can_be_sent_back_and_has_the_defaults_of_resident_instances() {
     let pod = read_pod(&pod()).expect("valid");
     assert_eq!(read_pod(&definition::shown(&pod)).as_ref(), Ok(&pod));

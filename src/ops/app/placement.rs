@@ -1,0 +1,105 @@
+//! `--placement`, `--affinity` and `--anti-affinity`, and how an app's rules read.
+
+use serde_json::{Value, json};
+
+use super::draft::{Draft, push};
+use crate::ops::app_state::{items, text};
+
+/// Which of the agents that meet the constraints an instance goes to.
+#[derive(Debug, clap::Args)]
+pub(super) struct PlacementFlags {
+    /// Spread instances over the agents, or pack them onto the most loaded ones [default: spread]
+    #[arg(long, value_name = "STRATEGY", value_parser = ["spread", "pack"])]
+    placement: Option<String>,
+    /// Run on the agents of another app, or on those with the same value of a field
+    #[arg(long, value_name = RULE, value_parser = rule)]
+    affinity: Vec<Value>,
+    /// Keep away from the agents of another app, or from those with the same value of a field
+    #[arg(long, value_name = RULE, value_parser = rule)]
+    anti_affinity: Vec<Value>,
+}
+
+const RULE: &str = "APP[,field=NAME][,preferred]";
+
+impl PlacementFlags {
+    /// A rule replaces the earlier ones about the same app and field.
+    pub(super) fn apply(&self, draft: &mut Draft) {
+        let mut placement = of(&json!({"labels": draft.get("labels")}));
+        let mut option = None;
+        if let Some(strategy) = &self.placement {
+            placement["strategy"] = json!(strategy);
+            option = Some("--placement");
+        }
+        let affinities = self.affinity.iter().map(|rule| (rule, "affinity", "--affinity"));
+        let anti = self.anti_affinity.iter().map(|rule| (rule, "antiAffinity", "--anti-affinity"));
+        for (rule, key, flag) in affinities.chain(anti) {
+            for key in ["affinity", "antiAffinity"] {
+                if let Some(Value::Array(all)) = placement.get_mut(key) {
+                    all.retain(|old| app_of(old) != app_of(rule) || old["field"] != rule["field"]);
+                }
+            }
+            push(&mut placement[key], rule.clone());
+            option = Some(flag);
+        }
+        if let Some(option) = option {
+            draft.set("placement", placement, option);
+        }
+    }
+}
+
+/// The rules that can keep an instance of `app` waiting, in words.
+pub(super) fn requirements(app: &Value) -> Vec<String> {
+    let placement = of(app);
+    let kinds = [("affinity", "near"), ("antiAffinity", "away from")];
+    let rules = kinds.iter().flat_map(|(key, how)| items(&placement[key]).map(move |it| (how, it)));
+    let line = |(how, rule): (_, &Value)| {
+        let field = rule["field"].as_str().unwrap_or("agent");
+        format!("a place {how} {} (by {field})", app_of(rule))
+    };
+    rules.filter(|(_, rule)| rule["required"] != false).map(line).collect()
+}
+
+fn of(app: &Value) -> Value {
+    let label = serde_json::from_str(text(&app["labels"]["MEROS_PLACEMENT"]));
+    Value::Object(label.unwrap_or_default())
+}
+
+fn app_of(rule: &Value) -> &str {
+    rule.as_str().unwrap_or(text(&rule["app"]))
+}
+
+fn rule(given: &str) -> Result<Value, String> {
+    let mut parts = given.split(',');
+    let mut rule = json!({"app": parts.next()});
+    for part in parts {
+        match part.split_once('=') {
+            Some(("field", name)) => rule["field"] = json!(name),
+            None if part == "preferred" => rule["required"] = json!(false),
+            _ => return Err(format!("expected {RULE}")),
+        }
+    }
+    Ok(rule)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_add_to_the_rules_of_an_app_and_replace_those_about_the_same_app() {
+        let before = json!({"affinity": ["db", {"app": "db", "field": "@zone"}]});
+        let mut draft = Draft::of(json!({"labels": {"MEROS_PLACEMENT": before.to_string()}}));
+        let anti_affinity = ["db", "/log,field=rack,preferred"].map(|it| rule(it).unwrap()).into();
+        PlacementFlags { placement: None, affinity: Vec::new(), anti_affinity }.apply(&mut draft);
+        let after = json!({
+            "affinity": [{"app": "db", "field": "@zone"}],
+            "antiAffinity": [{"app": "db"}, {"app": "/log", "field": "rack", "required": false}],
+        });
+        assert_eq!(*draft.get("placement"), after);
+        assert_eq!(
+            requirements(&json!({"labels": {"MEROS_PLACEMENT": after.to_string()}})),
+            ["a place near db (by @zone)", "a place away from db (by agent)"]
+        );
+        assert!(rule("db,rack").is_err());
+    }
+}
