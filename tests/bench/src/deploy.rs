@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use bytes::Bytes;
 use clap::ValueEnum;
 use meros_sdk::http::Method;
@@ -124,6 +124,10 @@ impl Marathon {
         let mut marathon = Self { process: None, address: free_address()?, cluster };
         marathon.restart().await?;
         Ok(marathon)
+    }
+
+    pub(crate) fn cpu_time(&self) -> anyhow::Result<Duration> {
+        self.process.as_ref().context("Marathon runs")?.cpu_time()
     }
 
     /// Kills the process. Returns the milliseconds until its successor answers as the leader.

@@ -15,6 +15,7 @@ mod failover;
 mod latency;
 mod launch;
 mod memory;
+mod placement;
 mod registry;
 mod rude;
 mod services;
@@ -69,6 +70,8 @@ enum Bench {
     Batch(batch::Flags),
     /// Apps of Marathon on simulated agents: deployments, lists, events, restart
     Deploy(deploy::Flags),
+    /// Marathon: the latency of apps in a row, and the idle cost of apps that fit nowhere
+    Placement(placement::Flags),
     /// Short containers through the Docker runtime, compared with the plain Docker API
     Docker(docker::Flags),
     /// Short tasks end to end on a real agent, plain or with an image
@@ -97,6 +100,7 @@ impl Bench {
             Self::Allocate(_) => "allocate",
             Self::Batch(_) => "batch",
             Self::Deploy(_) => "deploy",
+            Self::Placement(_) => "placement",
             Self::Docker(_) => "docker",
             Self::Spawn(_) => "spawn",
             Self::Launch(_) => "launch",
@@ -134,6 +138,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
     match cli.bench {
         Bench::Allocate(flags) => allocate::run(&flags, &mut report),
         Bench::Deploy(flags) => deploy::run(&flags, &place, &mut report).await?,
+        Bench::Placement(flags) => placement::run(&flags, &place, &mut report).await?,
         Bench::Batch(flags) => batch::run(&flags, &place, &mut report).await?,
         Bench::Docker(flags) => docker::run(&flags, &place, &mut report).await?,
         Bench::Spawn(flags) => spawn::run(&flags, &place, &mut report).await?,
