@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::Dev;
+use crate::app_waiting::check;
+use crate::cluster::{Dev, Roles};
 use crate::http::{Api, list, text};
-use crate::marathon::{deploy, ids, running, sleeper};
+use crate::marathon::{deploy, deployed, ids, running, sleeper};
 use crate::wait::until;
 
 /// Waits until the queue gives `reason` for offers that didn't fit the app.
@@ -132,4 +133,90 @@ async fn an_app_with_a_new_role_leaves_running_apps_alone() {
     let of_role = |role: &str| tasks.iter().filter(|task| task["role"] == role).count();
     assert_eq!((of_role("*"), of_role("team"), of_role("other")), (1, 4, 1), "{marathon}");
     dev.stop().await;
+}
+
+#[tokio::test]
+async fn instances_spread_beside_an_array_of_short_tasks() {
+    let mut dev = Dev::start(&["--batch-port", "0"]).await;
+    let batch = Api::at(&dev.process.says("batch     ").await);
+    dev.is_whole().await;
+    let task = json!({"cmd": "sleep 0.3", "cpus": 0.01, "mem": 16});
+    let job = json!({"task": task, "completions": 100_000, "parallelism": 3});
+    assert!(batch.put("/v1/batch/jobs/many", &job).await.status < 300);
+    assert!(batch.post("/v1/batch/jobs/many/runs", &json!({})).await.status < 300);
+    for number in 0..10 {
+        let app = format!("/app-{number}");
+        let tasks = deploy(&dev.marathon, &sleeper(&app, 3)).await;
+        assert_eq!(hosts(&tasks), ["127.0.0.1", "127.0.0.2", "127.0.0.3"], "{app}");
+        deployed(&dev.marathon, &dev.marathon.delete(&format!("/v2/apps{app}")).await).await;
+    }
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn an_app_waits_for_the_app_that_it_must_be_near_and_why_says_so() {
+    let dev = Dev::start(&[]).await;
+    dev.is_whole().await;
+    let mut cache = sleeper("/cache", 2);
+    cache["placement"] = json!({"affinity": ["db"]});
+    dev.marathon.post("/v2/apps", &cache).await.expect(201);
+    why_not(&dev.marathon, "/cache", "UnfulfilledConstraint").await;
+    let words = ["near /db, which runs nowhere", "a place near db (by agent)"];
+    check(&dev.verb(&["app", "why", "cache"]).await, 0, &words);
+    let db = deploy(&dev.marathon, &sleeper("/db", 1)).await;
+    assert_eq!(hosts(&running(&dev.marathon, "cache", 2).await), [hosts(&db)[0]; 2]);
+
+    let run = "app run --name web --replicas 4 --cpus 0.1 --anti-affinity db --cmd";
+    let run: Vec<_> = run.split(' ').chain(["exec sleep 1000"]).collect();
+    check(&dev.verb(&run).await, 0, &["done"]);
+    assert!(!hosts(&running(&dev.marathon, "web", 4).await).contains(&hosts(&db)[0]));
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn a_global_app_reports_a_full_agent_and_starts_there_when_it_has_room() {
+    let dev = Dev::start(&[]).await;
+    dev.is_whole().await;
+    let mut large = sleeper("/large", 1);
+    large["cpus"] = dev.master.get("/slaves").await["slaves"][0]["resources"]["cpus"].clone();
+    let full = deploy(&dev.marathon, &large).await;
+    let mut global = sleeper("/each", 1);
+    global["global"] = json!(true);
+    deployed(&dev.marathon, &dev.marathon.post("/v2/apps", &global).await).await;
+    let agent = format!("{} (agent {}) has no room", hosts(&full)[0], text(&full[0]["slaveId"]));
+    check(&dev.verb(&["app", "why", "each"]).await, 0, &["2 of 3 instances are up", &agent]);
+    dev.marathon.delete("/v2/apps/large").await.expect(200);
+    running(&dev.marathon, "each", 3).await;
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn an_instance_without_a_task_gets_a_new_volume_once_its_agent_is_gone() {
+    let mut roles = Roles::start(2).await;
+    let marathon = roles.marathon().await;
+    let mut db = sleeper("/shop/db", 1);
+    let volume = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": 8}});
+    (db["role"], db["container"]) = (json!("shop"), json!({"type": "MESOS", "volumes": [volume]}));
+    let old = deploy(&marathon.api, &db).await.remove(0);
+    let order = async |kind: &str| {
+        let call =
+            json!({"type": kind, kind.to_lowercase(): {"agent_id": {"value": old["slaveId"]}}});
+        assert_eq!(roles.master.api.post("/api/v1", &call).await.status, 200);
+    };
+    order("DRAIN_AGENT").await;
+    let wipe = format!("DELETE /v2/apps/shop/db/tasks/{}?wipe=true", text(&old["id"]));
+    until("the blocker", async || {
+        let queue = marathon.api.get("/v2/queue?embed=blockers").await;
+        let blocker = &queue["queue"][0]["blockers"][0];
+        let names_wipe = blocker["message"].as_str().is_some_and(|it| it.ends_with(&wipe));
+        if names_wipe && blocker["agentId"] == old["slaveId"] { Ok(()) } else { Err(queue) }
+    })
+    .await;
+    order("MARK_AGENT_GONE").await;
+    assert_ne!(running(&marathon.api, "shop/db", 1).await[0]["slaveId"], old["slaveId"]);
+    let gone = usize::from(old["host"] != "127.0.0.1");
+    roles.agents.remove(gone).process.ended().await;
+    deployed(&marathon.api, &marathon.api.delete("/v2/apps/shop/db").await).await;
+    marathon.stop().await;
+    roles.stop().await;
 }

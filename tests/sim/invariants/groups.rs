@@ -15,8 +15,14 @@ pub(crate) fn instances(view: &View) -> impl Iterator<Item = &Instance> {
     view.instances.values().flat_map(|all| all.values()).map(AsRef::as_ref)
 }
 
-/// Marathon handled a batch. `wipes`: it contained a request to delete data.
-pub(crate) fn check_batch(before: &View, after: &View, wipes: bool) -> Option<Breach> {
+/// Marathon handled a batch. `wipes`: it contained a request to delete data. An operator has marked
+/// the agents of the `abandoned` instances gone.
+pub(crate) fn check_batch(
+    before: &View,
+    after: &View,
+    wipes: bool,
+    abandoned: &[InstanceId],
+) -> Option<Breach> {
     let keeps_data = |it: &&Instance| {
         let has_run = it.task.as_ref().is_some_and(|task| task.started_at.is_some());
         it.reservation.as_ref().is_some_and(|it| it.was_used || has_run)
@@ -32,7 +38,7 @@ pub(crate) fn check_batch(before: &View, after: &View, wipes: bool) -> Option<Br
             new.id == old.id
                 && new.agent().map(|it| &it.hostname) == old.agent().map(|it| &it.hostname)
         });
-        !is_kept && !wipes && !is_removed(old)
+        !is_kept && !wipes && !abandoned.contains(&old.id) && !is_removed(old)
     });
     let lost = lost.map(|it| ("no data is given up without a request", it.id.to_string()));
     lost.or_else(|| {

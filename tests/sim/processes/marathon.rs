@@ -7,7 +7,7 @@ use std::time::Duration;
 use meros_marathon_core::events::EventKind;
 use meros_marathon_core::health::{ProbeId, ProbeOutcome, ReadinessOutcome};
 use meros_marathon_core::input::{Input, KillMode, MasterEvent, ReplyTo};
-use meros_marathon_core::instances::InstanceId;
+use meros_marathon_core::instances::{Instance, InstanceId};
 use meros_marathon_core::output::{Answer, Call, Effect};
 use meros_marathon_core::records::Record;
 use meros_marathon_core::view::View;
@@ -179,7 +179,16 @@ impl MarathonProcess {
             && before.as_ref().is_none_or(|before| !Arc::ptr_eq(before, after))
         {
             let breach = kernel.truth.marathon.check_batch(before.as_deref(), after, requests);
-            let breach = breach.or_else(|| groups::check_batch(before.as_deref()?, after, wipes));
+            let is_abandoned = |it: &&Instance| {
+                it.agent().is_some_and(|agent| kernel.truth.registry.is_gone(&agent.id))
+            };
+            let earlier = before.iter().flat_map(|before| groups::instances(before));
+            let abandoned: Vec<_> = earlier.filter(is_abandoned).map(|it| it.id.clone()).collect();
+            let breach = breach
+                .or_else(|| groups::check_batch(before.as_deref()?, after, wipes, &abandoned));
+            let new: Vec<_> =
+                abandoned.into_iter().filter(|id| !self.abandoned.contains(id)).collect();
+            self.abandoned.extend(new);
             if let Some((rule, how)) = breach {
                 kernel.report_violation(rule, how);
             }

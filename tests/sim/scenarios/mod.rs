@@ -4,6 +4,7 @@ mod crashes;
 mod jobs;
 mod late_messages;
 mod masters;
+mod spread;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
