@@ -28,6 +28,7 @@ App:
     upgradeStrategy: {$ref: '#/UpgradeStrategy'}
     rollout: {$ref: '#/Rollout'}
     global: {type: boolean}
+    placement: {$ref: '#/Placement'}
     portDefinitions:
       type: array
       items:
@@ -208,6 +209,21 @@ Rollout:
         delay: {anyOf: [{type: number}, {type: string}]}
         parallelism: {type: integer}
         order: {enum: [stop-first, start-first]}
+Placement:
+  type: object
+  properties:
+    strategy: {enum: [spread, pack]}
+    affinity: {type: array, items: {$ref: '#/Affinity'}}
+    antiAffinity: {type: array, items: {$ref: '#/Affinity'}}
+Affinity:
+  anyOf:
+  - type: string
+  - type: object
+    required: [app]
+    properties:
+      app: {type: string}
+      field: {type: string}
+      required: {type: boolean}
 UnreachableStrategy:
   anyOf:
   - enum: [disabled]
@@ -246,6 +262,7 @@ Pod:
           name: {type: string}
           host: {type: string}
           persistent: {$ref: '#/PersistentVolume'}
+    placement: {$ref: '#/Placement'}
     scaling: {type: object, properties: {kind: {enum: [fixed]}, instances: {type: integer}}}
     scheduling:
       type: object
@@ -448,6 +465,17 @@ QueueItem:
     since: {type: string}
     delay: {type: object, properties: {timeLeftSeconds: {type: integer}, overdue: {type: boolean}}}
     processedOffersSummary: {type: object}
+    blockers:
+      description: With `embed=blockers`
+      type: array
+      items:
+        type: object
+        properties:
+          reason: {enum: [volume, full, outdated, backoff, affinity]}
+          message: {type: string}
+          agentId: {type: string}
+          hostname: {type: string}
+          appId: {type: string}
     lastUnusedOffers:
       type: array
       items:

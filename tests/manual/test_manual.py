@@ -128,7 +128,7 @@ class Manual(unittest.TestCase):
         fields = set(re.findall(r"(?m)^\| `(\w+)\S* \| (?:done|partial)", table))
         self.assertEqual(fields, set(SPECS["marathon-definitions.yaml"]["App"]["properties"]))
         self.assertEqual(fields - set(re.findall(r"`(\w+)`", (ROOT / "docs/apps.md").read_text())), set())
-        for block in blocks("apps.md", "json") + blocks("updates.md", "json"):
+        for block in blocks("apps.md", "json") + blocks("placement.md", "json") + blocks("updates.md", "json"):
             check(json.loads(block), "marathon-definitions.yaml", "App")
 
     def test_the_tutorial_quotes_frameworks_that_work(self) -> None:
