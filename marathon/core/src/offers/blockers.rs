@@ -1,6 +1,7 @@
 //! What keeps instances from starting, as far as offers don't show it.
 
 use std::fmt;
+use std::time::Duration;
 
 use meros_placement::Agent;
 use meros_proto::time::{Now, Timestamp};
@@ -14,6 +15,8 @@ use crate::state::Marathon;
 
 /// The number of blockers that are shown for an app.
 const BLOCKERS_MAX: usize = 100;
+/// An instance that has waited less for an agent in good order is just restarting there.
+const RESTART_TIME: Duration = Duration::from_secs(5);
 
 /// One reason why an instance waits.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,6 +78,11 @@ impl Marathon {
             let instance = self.instances.get(id).filter(|instance| instance.has_data())?;
             let agent = instance.agent()?.clone();
             let state = self.agent_state(&agent.id);
+            let is_restarting = now.wall < instance.since + RESTART_TIME
+                || self.queue.delays().holds(now.mono, &instance.spec);
+            if is_restarting && state.is_none_or(|state| state == AgentState::Active) {
+                return None;
+            }
             let wipe_path = match spec.pod {
                 Some(_) => format!("/v2/pods{}::instances/{id}", spec.id),
                 None => format!("/v2/apps{}/tasks/{}", spec.id, id.task(instance.incarnation)),

@@ -216,6 +216,10 @@ impl Marathon {
         }
         let reasons = self.update_shortages(there, &open.free);
         if reasons.is_empty() {
+            // An agent that had nothing free may be unknown as a vacancy.
+            if there.spec.revision() != spec.revision() {
+                self.mark(&spec.id);
+            }
             return None;
         }
         self.note_unused(now, open, spec, reasons);
@@ -240,6 +244,8 @@ impl Marathon {
                 let wait = if was_vacated { OFFER_OVERDUE } else { ALL_OFFERS_WAIT };
                 coverage.note(&agent, Cause::Awaited, Some(from + wait));
             }
+            // What is known of the room beside its instance stays true.
+            None if is_expected && there.is_some() => {}
             None => drop(coverage.vacancies.remove(id)),
         }
         if !is_expected {

@@ -87,13 +87,14 @@ impl Marathon {
         self.placer.presence.update(now, &self.agents, changed);
         let recovery = self.placer.presence.recovery(now.mono);
         for id in changed {
-            self.placer.rooms.forget(id);
+            self.placer.rooms.expect(id);
             let is_active = self.agent_state(id) == Some(AgentState::Active);
             if !is_active && recovery.is_none_or(|recovery| !recovery.expected.contains(id)) {
                 self.placer.surveys.values_mut().for_each(|survey| survey.remove(id));
             }
             // An agent that is only disconnected is soon offered as it was.
             if !self.may_be_offered(id) {
+                self.placer.rooms.forget(id);
                 let waiting = self.instances.all_waiting().keys().chain(self.vacancies.0.keys());
                 waiting.for_each(|app| self.queue.forget_offer(app, id));
             }

@@ -76,11 +76,13 @@ impl Rooms {
         until.is_some_and(|until| now < *until)
     }
 
+    /// An agent has changed, so it no longer counts as full for having been silent.
+    pub(super) fn expect(&mut self, agent: &AgentId) {
+        self.by_role.values_mut().for_each(|of_role| _ = of_role.silent.remove(agent));
+    }
+
     pub(super) fn forget(&mut self, agent: &AgentId) {
-        for of_role in self.by_role.values_mut() {
-            of_role.rooms.remove(agent);
-            of_role.silent.remove(agent);
-        }
+        self.by_role.values_mut().for_each(|of_role| _ = of_role.rooms.remove(agent));
     }
 
     /// Forgets the agents that weren't offered within `kept_for`.

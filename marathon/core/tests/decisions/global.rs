@@ -8,7 +8,7 @@ use meros_marathon_core::offers::blockers::Blocker;
 use meros_placement::{Constraint, Operator};
 use meros_proto::caller::Caller;
 use meros_proto::v1::TaskState;
-use meros_service_core::AgentState::{Active, Gone};
+use meros_service_core::AgentState::{Active, Disconnected, Gone};
 
 use crate::agent_feed::snapshot;
 use crate::master::TOTAL;
@@ -78,6 +78,40 @@ fn an_instance_ends_when_its_agent_stops_qualifying_even_if_it_is_not_offered() 
     world.run_for(20 * SECOND);
     assert_eq!(world.counts("/g"), [1, 0]);
     assert!(world.view().queue.is_empty());
+}
+
+#[test]
+fn an_old_instance_stays_on_an_agent_without_room_and_is_replaced_when_there_is() {
+    // The old instance takes all of the first, and leaves a little of the second.
+    let full = "cpus:0.1;mem:32;ports:[31000-31000]";
+    let tight = "cpus:0.2;mem:64;ports:[31000-31001]";
+    for (has_feed, left) in [(true, full), (true, tight), (false, full), (false, tight)] {
+        let mut world = if has_feed { World::with_feed(1, 3) } else { World::new(1, 3) };
+        world.master.leave(1, left);
+        world.put(global()).unwrap();
+        world.run_until_deployed();
+        world.put(RunSpec { cpus: 1.0, ..global() }).unwrap();
+        world.run_until_deployed();
+        if has_feed {
+            for state in [Disconnected, Active] {
+                let agents = world.master.described().into_iter();
+                world.batch(vec![snapshot(agents.zip([Active, state, Active]))]);
+            }
+        }
+        let updated = |world: &mut World| {
+            world.running("/g").iter().filter(|instance| instance.spec.cpus > 0.5).count()
+        };
+        world.run_for(1_000 * SECOND);
+        assert_eq!((updated(&mut world), world.counts("/g")), (2, vec![1, 1, 1]));
+        if has_feed || left == tight {
+            let outdated = Blocker::Outdated(world.master.described().remove(1));
+            assert_eq!(world.blockers("/g"), [outdated], "{has_feed} {left}");
+        }
+        world.master.leave(1, TOTAL);
+        world.run_for(2 * SECOND);
+        assert_eq!(updated(&mut world), 3, "{has_feed} {left}");
+        assert!(world.view().queue.is_empty());
+    }
 }
 
 #[test]

@@ -96,6 +96,7 @@ fn assert_starts_elsewhere(world: &mut World, old: &Instance) {
 fn an_instance_waits_for_its_agent_and_says_so_until_that_is_gone() {
     let (mut world, old) = running_database();
     report(&mut world, &old, TaskState::TaskKilled);
+    assert_eq!(world.blockers("/db"), [], "an ordinary restart suggests no wipe");
     for state in [Draining, Unreachable] {
         set_first_agent(&mut world, state);
         let agent = old.agent().unwrap().clone();
