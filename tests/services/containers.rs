@@ -168,3 +168,43 @@ async fn dockers_containers_use_short_names_on_a_host_that_drops_forwarded_packe
     );
     lan.stop(&["overlayfs"]).await;
 }
+
+#[tokio::test]
+async fn a_steady_udp_client_reaches_each_container_that_gets_the_host_port() {
+    let Some(lan) = Lan::start(Plan { agents: 1, strangers: 1, ..Plan::default() }).await else {
+        return;
+    };
+    let (host, port) = (&lan.hosts[0], 21_005);
+    // Connections are tracked once there is a bridge.
+    deploy(&lan.marathon.api, &server("/first", host.address, &json!({}))).await;
+    let client = lan.strangers[0].run(|| std::net::UdpSocket::bind("0.0.0.0:0")).unwrap();
+    client.set_read_timeout(Some(std::time::Duration::from_millis(200))).unwrap();
+    client.send_to(b"early", (host.address, port)).unwrap();
+    for word in ["one", "two"] {
+        let script = format!(
+            "import socket; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(('', 7000))\n\
+             while True: s.sendto(b'{word}', s.recvfrom(99)[1])"
+        );
+        let mapping = json!({"containerPort": 7000, "hostPort": port, "protocol": "udp"});
+        let app = json!({
+            "args": ["/usr/bin/python3", "-c", script], "cpus": 0.1, "mem": 64,
+            "networks": [{"mode": "container/bridge"}],
+            "container": {"type": "MESOS", "portMappings": [mapping]},
+            "upgradeStrategy": {"minimumHealthCapacity": 0, "maximumOverCapacity": 0},
+        });
+        let changed = lan.marathon.api.put("/v2/apps/echo", &app).await;
+        crate::marathon::deployed(&lan.marathon.api, &changed).await;
+        crate::wait::until(word, async || {
+            let mut answer = [0; 3];
+            client.send_to(b"?", (host.address, port))?;
+            client.recv(&mut answer)?;
+            if answer == word.as_bytes() {
+                Ok(())
+            } else {
+                Err(std::io::Error::other("the last one"))
+            }
+        })
+        .await;
+    }
+    lan.stop(&["overlayfs"]).await;
+}

@@ -80,6 +80,22 @@ async fn exposed_and_loopback_ports_are_closed_to_hosts_outside_the_cluster() {
     }
     check(&lan).await;
 
+    // A firewall's file may contain a copy of the tables that has become outdated.
+    let saved = lan.home.join("saved.nft");
+    second.shell(&format!("(echo flush ruleset; nft list ruleset) > {saved}"));
+    lan.cli("app restart --monitor 0s /shop/admin").await;
+    let admin = host_port(&lan, "/shop/admin").await;
+    second.shell(&format!("nft -f {saved}"));
+    is_open(&friend, admin).await;
+    closes(&stranger, admin).await;
+    let check = async |lan: &Lan| {
+        prints(lan, "/shop/public", "get db; get admin", "/shop/db /shop/admin").await;
+        is_open(&stranger, public).await;
+        is_open(&friend, admin).await;
+        is_closed(&stranger, admin);
+    };
+    check(&lan).await;
+
     lan.agents[1].kill().await;
     is_closed(&stranger, admin);
     second.shell("nft flush ruleset");

@@ -15,7 +15,7 @@ use tracing::{info, warn};
 
 use crate::balancer::run_nft;
 use crate::dns::devices;
-use crate::table_guard::{Chain, TableGuard};
+use crate::table_guard::{Table, TableGuard};
 
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 const DEVICE_SETTINGS: &str = "/proc/sys/net/ipv4/conf";
@@ -44,7 +44,7 @@ pub fn turn_forwarding_on() -> io::Result<()> {
         Some(newest) if is_on => newest,
         _ => devices.iter().map(|(index, _)| *index).max().unwrap_or(0).min(INDEX_MASK),
     };
-    if !is_on || !chain().has_rules() {
+    if !is_on || !table().is_intact() {
         write_table(&devices, newest)?;
     }
     if !is_on {
@@ -59,12 +59,12 @@ pub fn turn_forwarding_on() -> io::Result<()> {
 pub(crate) fn guard_table() -> TableGuard {
     let restore = || {
         let _turn = take_turn()?;
-        match noted().filter(|_| is_on(FORWARDING) && !chain().has_rules()) {
+        match noted().filter(|_| is_on(FORWARDING) && !table().is_intact()) {
             Some(newest) => write_table(&devices()?, newest),
             None => Ok(()),
         }
     };
-    chain().guard(move || {
+    table().guard(move || {
         if let Err(error) = restore() {
             warn!(%error, "could not restore the rules that keep this host from being a router");
         }
@@ -82,7 +82,7 @@ pub fn release_forwarding() {
     }
     if fs::write(FORWARDING, "0").and_then(|()| fs::write(NOTE, "0")).is_ok() {
         // Somebody may have flushed it.
-        let _ = run_nft(&[], &format!("delete table {TABLE}\n"));
+        table().remove();
     }
 }
 
@@ -96,8 +96,9 @@ pub(crate) fn from_containers(here: IpAddr) -> String {
     )
 }
 
-fn chain() -> Chain {
-    Chain { table: TABLE.to_owned(), name: "forwarded" }
+/// Any agent of the host may have written it, and a saved copy is as good.
+fn table() -> Table {
+    Table::new(TABLE.to_owned(), "forwarded")
 }
 
 /// Devices up to the index `newest` may lead to other hosts. A bridge that is created later is taken for one of guests.

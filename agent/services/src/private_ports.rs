@@ -17,10 +17,9 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::warn;
 
-use crate::balancer::run_nft;
 use crate::directory::{AGENTS, Directory};
 use crate::forwarding::from_containers;
-use crate::table_guard::{Chain, TableGuard};
+use crate::table_guard::{Table, TableGuard};
 
 const MASTERS: &str = "master.mesos.";
 /// Changes of the cluster's hosts within this time are applied together.
@@ -52,6 +51,7 @@ struct Filter {
 struct Kernel {
     /// `None`: what an earlier agent left.
     has: Option<Filter>,
+    table: Option<Table>,
     is_warned: bool,
 }
 
@@ -90,33 +90,38 @@ impl PrivatePorts {
     pub fn enforce(&self) -> io::Result<()> {
         let mut kernel = lock(&self.0.kernel);
         let wanted = lock(&self.0.wanted).clone();
-        let Some(agent) = wanted.agent else { return Ok(()) };
+        let (Some(agent), Some(table)) = (wanted.agent, &kernel.table) else { return Ok(()) };
         let had_ports = kernel.has.as_ref().is_some_and(|it| !it.ports.is_empty());
         if kernel.has.as_ref() == Some(&wanted) || (wanted.ports.is_empty() && !had_ports) {
             return Ok(());
         }
-        run_nft(&[], &wanted.script(agent))?;
+        table.write(&wanted.script(agent))?;
         kernel.has = Some(wanted);
         Ok(())
     }
 
-    /// Writes the kernel's filter again, which another program may have removed. Blocks.
+    /// Writes the kernel's filter again, which another program may have removed or replaced. Blocks.
     pub fn restore(&self) {
-        if let Some(filter) = &mut lock(&self.0.kernel).has {
+        let mut kernel = lock(&self.0.kernel);
+        match &mut kernel.has {
+            Some(filter) if filter.ports.is_empty() => _ = kernel.table.as_ref().map(Table::remove),
             // It then equals no filter that is wanted.
-            filter.agent = None;
+            Some(filter) => filter.agent = None,
+            None => {}
         }
+        drop(kernel);
         self.enforce_or_warn();
     }
 
     /// Call it when the ports of recovered tasks are assigned. Blocks.
     pub(crate) fn open(&self, agent: SocketAddr, clients: &[Ipv4Net]) -> TableGuard {
-        let own = self.clone();
-        let guard = Chain { table: table(agent), name: "incoming" }.guard(move || own.restore());
+        let (own, table) = (self.clone(), table(agent));
+        lock(&self.0.kernel).table = Some(table.clone());
+        let guard = table.clone().guard(move || own.restore());
         let mut wanted = lock(&self.0.wanted);
         (wanted.agent, wanted.clients) = (Some(agent), clients.to_vec());
         if wanted.ports.is_empty() {
-            remove_table(agent);
+            table.remove();
         }
         guard
     }
@@ -125,7 +130,7 @@ impl PrivatePorts {
     pub(crate) fn close(&self) {
         let had_table = lock(&self.0.kernel).has.is_some();
         let agent = lock(&self.0.wanted).agent.take();
-        agent.filter(|_| had_table).into_iter().for_each(remove_table);
+        agent.filter(|_| had_table).map(|agent| table(agent).remove());
     }
 
     /// Waits until a task has a private port.
@@ -228,13 +233,8 @@ impl Filter {
 }
 
 /// It is named after the agent's port, so that a successor replaces it.
-fn table(agent: SocketAddr) -> String {
-    format!("inet meros_private_{}", agent.port())
-}
-
-fn remove_table(agent: SocketAddr) {
-    // There may be none.
-    let _ = run_nft(&[], &format!("delete table {}\n", table(agent)));
+fn table(agent: SocketAddr) -> Table {
+    Table::new(format!("inet meros_private_{}", agent.port()), "incoming")
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

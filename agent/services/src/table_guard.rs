@@ -1,37 +1,53 @@
-//! Notices that another program has removed one of our nftables tables, as `nft flush ruleset` does.
+//! Notices that another program has removed or replaced one of our nftables tables, as a firewall's reload does.
 //!
-//! The kernel announces each deleted rule. One chain that always has rules stands for its table, so flushing the
-//! table counts too. Our own replacements are announced as well, so the chain is read before anything is restored.
+//! The kernel announces each rule that is added or deleted. One chain that always has rules stands for its table.
+//! Our own changes are announced as well, so the table is read before anything is restored: it must have rules,
+//! and the handle that the kernel gave it when we wrote it. A saved copy that is loaded gets another one.
 
-use std::io;
 use std::os::fd::AsRawFd;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use std::{fmt, io};
 
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, socket,
 };
+use serde_json::Value;
 use tokio::net::UdpSocket;
 use tokio::task::spawn_blocking;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
+use crate::run_nft;
+
 /// The bit of `NFNLGRP_NFTABLES`.
 const GROUP: u32 = 1 << 6;
-/// `NFT_MSG_DELRULE` and `NFT_MSG_DESTROYRULE` of `NFNL_SUBSYS_NFTABLES`.
-const RULE_DELETED: [u16; 2] = [0x0a08, 0x0a1c];
+/// `NFT_MSG_NEWRULE`, `NFT_MSG_DELRULE` and `NFT_MSG_DESTROYRULE` of `NFNL_SUBSYS_NFTABLES`.
+const RULE_CHANGED: [u16; 3] = [0x0a06, 0x0a08, 0x0a1c];
 const RULE_TABLE: u16 = 1;
 const RULE_CHAIN: u16 = 2;
 /// `nlmsghdr` and `nfgenmsg`.
 const HEADER_BYTES: usize = 20;
 const DATAGRAM_BYTES: usize = 16 << 10;
+/// After each restoration, in case the other program restores its own version too.
+const PAUSE: Duration = Duration::from_millis(200);
 
-/// A chain that has rules whenever its table is intact.
+/// One of our tables. Clones are the same one.
 #[derive(Debug, Clone)]
-pub struct Chain {
+pub struct Table {
     /// With its family, such as `ip meros_forwarding`.
-    pub table: String,
-    pub name: &'static str,
+    name: String,
+    /// It has rules whenever the table is intact.
+    chain: &'static str,
+    /// `None` until it is written, and where nft has no JSON. Is locked while nft runs.
+    handle: Arc<Mutex<Option<u64>>>,
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
 }
 
 /// Dropping it ends the watch.
@@ -40,11 +56,45 @@ pub struct TableGuard {
     _watching: Option<AbortOnDropHandle<()>>,
 }
 
-impl Chain {
+impl Table {
+    pub fn new(name: String, chain: &'static str) -> Self {
+        Self { name, chain, handle: Arc::default() }
+    }
+
+    /// Runs a script that may create the table. Blocks.
+    ///
+    /// # Errors
+    /// As [`run_nft`].
+    pub fn write(&self, script: &str) -> io::Result<()> {
+        let mut handle = self.handle.lock().unwrap_or_else(PoisonError::into_inner);
+        run_nft(&[], script)?;
+        *handle = self.read_handle().or(*handle);
+        Ok(())
+    }
+
+    /// Blocks. There may be none.
+    pub fn remove(&self) -> bool {
+        run_nft(&[], &format!("delete table {}\n", self.name)).is_ok()
+    }
+
     /// Blocks.
-    pub(crate) fn has_rules(&self) -> bool {
+    pub(crate) fn is_intact(&self) -> bool {
+        let handle = self.handle.lock().unwrap_or_else(PoisonError::into_inner);
+        self.has_rules() && (handle.is_none() || self.read_handle() == *handle)
+    }
+
+    fn read_handle(&self) -> Option<u64> {
         let mut nft = Command::new("nft");
-        nft.args(["--terse", "list", "chain"]).args(self.table.split(' ')).arg(self.name);
+        let listed = nft.args(["--json", "list", "tables"]).stdin(Stdio::null()).output().ok()?;
+        let (listed, (family, name)) =
+            (serde_json::from_slice::<Value>(&listed.stdout).ok()?, self.name.split_once(' ')?);
+        let mut tables = listed["nftables"].as_array()?.iter().map(|it| &it["table"]);
+        tables.find(|it| it["family"] == family && it["name"] == name)?["handle"].as_u64()
+    }
+
+    fn has_rules(&self) -> bool {
+        let mut nft = Command::new("nft");
+        nft.args(["--terse", "list", "chain"]).args(self.name.split(' ')).arg(self.chain);
         let is_rule = |line: &str| {
             !["table", "chain", "type", "}"]
                 .contains(&line.split_whitespace().next().unwrap_or("}"))
@@ -53,8 +103,8 @@ impl Chain {
         listed.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).lines().any(is_rule))
     }
 
-    /// Calls `restore`, which may block, whenever the chain has lost its rules. That includes the owner's own
-    /// removal of the table. Does nothing without the right to change rules.
+    /// Calls `restore`, which may block, whenever the table is no longer intact. That includes the owner's own
+    /// removal of it. Does nothing without the right to change rules.
     pub fn guard(self, restore: impl Fn() + Send + Sync + 'static) -> TableGuard {
         let events = subscribe().inspect_err(|error| debug!(%error, "not watching nftables"));
         let watch = |events| AbortOnDropHandle::new(tokio::spawn(self.watch(events, restore)));
@@ -75,14 +125,18 @@ impl Chain {
                 while recv(events.as_raw_fd(), &mut datagram, MsgFlags::empty()).is_ok() {}
                 let shared = Arc::clone(&shared);
                 // An error is a panic, which was printed.
-                let _ = spawn_blocking(move || (!shared.0.has_rules()).then(&shared.1)).await;
+                let restored =
+                    spawn_blocking(move || (!shared.0.is_intact()).then(&shared.1)).await;
+                if matches!(restored, Ok(Some(()))) {
+                    tokio::time::sleep(PAUSE).await;
+                }
             }
         }
     }
 
-    /// Whether the kernel's messages announce that a rule of this chain was deleted.
+    /// Whether the kernel's messages announce a change of the chain.
     fn is_named_in(&self, datagram: &[u8]) -> bool {
-        let table = self.table.rsplit(' ').next().unwrap_or_default();
+        let table = self.name.rsplit(' ').next().unwrap_or_default();
         let length = |it: &[u8]| Some(u32::from_ne_bytes(*it.first_chunk()?) as usize);
         let has = |message: &[u8], kind: u16, text: &str| {
             let attributes = message.get(HEADER_BYTES..).unwrap_or_default();
@@ -92,9 +146,9 @@ impl Chain {
             })
         };
         parts(datagram, length).any(|message| {
-            number_at(message, 4).is_some_and(|kind| RULE_DELETED.contains(&kind))
+            number_at(message, 4).is_some_and(|kind| RULE_CHANGED.contains(&kind))
                 && has(message, RULE_TABLE, table)
-                && has(message, RULE_CHAIN, self.name)
+                && has(message, RULE_CHAIN, self.chain)
         })
     }
 }

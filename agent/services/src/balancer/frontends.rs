@@ -92,7 +92,7 @@ impl Balancer {
         &self,
         on_loss: impl Fn() + Send + Sync + 'static,
     ) -> Option<TableGuard> {
-        Some(self.kernel.as_ref()?.chain().guard(on_loss))
+        Some(self.kernel.as_ref()?.table().guard(on_loss))
     }
 
     pub(crate) fn restore_rules(&mut self) {

@@ -17,4 +17,4 @@ mod proxy;
 mod tools;
 
 pub(crate) use frontends::Balancer;
-pub use tools::run_nft;
+pub use tools::{forget_udp_flows, run_nft};

@@ -19,7 +19,7 @@ use super::pool::Pool;
 use super::routes::ANY_PORT;
 use super::tools::{self, MARK, run_nft};
 use crate::forwarding::from_containers;
-use crate::table_guard::Chain;
+use crate::table_guard::Table;
 
 /// Devices that lead only to containers of this host. A name like Docker's `br-*` may also be the LAN's.
 const BRIDGES: [&str; 2] = ["meros*", "docker0"];
@@ -36,7 +36,7 @@ pub(super) struct Destination {
 }
 
 pub(super) struct Nftables {
-    table: String,
+    table: Table,
     here: SocketAddr,
     range: Ipv4Net,
     pools: BTreeMap<Destination, Arc<Pool>>,
@@ -64,7 +64,7 @@ impl Nftables {
     /// The table is named after the agent's port, so that a successor replaces it.
     pub(super) fn new(here: SocketAddr, range: Ipv4Net) -> Self {
         Self {
-            table: format!("ip meros_services_{}", here.port()),
+            table: Table::new(format!("ip meros_services_{}", here.port()), "own"),
             here,
             range,
             pools: BTreeMap::new(),
@@ -81,15 +81,14 @@ impl Nftables {
         run_nft(&["--check"], &(self.skeleton() + &rules.concat()))
     }
 
-    /// The chain that stands for the table.
-    pub(super) fn chain(&self) -> Chain {
-        Chain { table: self.table.clone(), name: "own" }
+    pub(super) fn table(&self) -> Table {
+        self.table.clone()
     }
 
-    /// Writes the table anew if the kernel lacks it.
+    /// Writes the table anew if the kernel lacks it or has another.
     pub(super) fn restore(&mut self) {
-        if !self.chain().has_rules() {
-            if self.status == Status::Installed {
+        if !self.table.is_intact() {
+            if !self.has_failed() {
                 self.status = Status::Inherited;
             }
             self.commit();
@@ -97,8 +96,8 @@ impl Nftables {
     }
 
     pub(super) fn remove(&self) {
-        if run_nft(&[], &format!("delete table {}\n", self.table)).is_ok() {
-            tools::revoke_forwarding(&self.table);
+        if self.table.remove() {
+            tools::revoke_forwarding(&self.table.to_string());
         }
     }
 
@@ -161,7 +160,8 @@ impl Nftables {
         if !gone.is_empty() {
             // Each call reads the kernel's whole table of connections, and the next change must not wait for that.
             spawn_blocking(|| {
-                gone.into_iter().for_each(|(port, backend)| tools::forget_udp_flows(port, backend));
+                gone.into_iter()
+                    .for_each(|(port, backend)| tools::forget_udp_flows(port, Some(backend)));
             });
         }
     }
@@ -175,9 +175,13 @@ impl Nftables {
         }
         let all = self.pools.keys().map(|destination| (*destination, None)).collect();
         let script = self.skeleton() + &self.changes(&all, &self.rules.keys().cloned().collect());
-        match run_nft(&[], &script).and_then(|()| tools::allow_forwarding(&self.table)) {
+        match self
+            .table
+            .write(&script)
+            .and_then(|()| tools::allow_forwarding(&self.table.to_string()))
+        {
             Ok(()) => {
-                info!(table = self.table, "the kernel balances connections");
+                info!(table = %self.table, "the kernel balances connections");
                 Status::Installed
             }
             Err(_) if self.has_failed() => Status::Failed,

@@ -56,12 +56,12 @@ pub(super) fn revoke_forwarding(table: &str) {
     release_forwarding();
 }
 
-/// Makes the kernel choose a backend again for the UDP flows that went to one that is gone.
-pub(super) fn forget_udp_flows(port: u16, backend: SocketAddr) {
-    let (address, backend_port) = (backend.ip(), backend.port());
-    let flows = format!(
-        "--delete -p udp --orig-port-dst {port} --reply-src {address} --reply-port-src {backend_port}"
-    );
+/// Makes the kernel translate the UDP flows to a port anew: all of them, or those that went to a `backend`.
+/// A flow otherwise keeps its destination for as long as its client sends.
+pub fn forget_udp_flows(port: u16, backend: Option<SocketAddr>) {
+    let backend =
+        backend.map(|it| format!(" --reply-src {} --reply-port-src {}", it.ip(), it.port()));
+    let flows = format!("--delete -p udp --orig-port-dst {port}{}", backend.unwrap_or_default());
     // Fails if there are none.
     succeeds(Command::new("conntrack").args(flows.split(' ')));
 }

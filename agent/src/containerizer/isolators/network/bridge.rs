@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use std::os::fd::{AsFd, OwnedFd};
 
 use ipnet::Ipv4Net;
-use meros_agent_services::{Chain, release_forwarding};
+use meros_agent_services::{Table, release_forwarding};
 use meros_images::Digest;
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 use tracing::{info, warn};
@@ -30,6 +30,7 @@ pub(super) struct Bridge {
     access: Access,
     /// The device's own address and its index, once it exists.
     device: Option<(Ipv4Net, u32)>,
+    table: Table,
     nat: Option<Nat>,
     used: BTreeSet<Ipv4Addr>,
     /// Addresses are reused as late as possible, since peers remember them.
@@ -53,6 +54,7 @@ impl Bridge {
         let name =
             format!("meros{}", &Digest::of(format!("{instance}/{network}").as_bytes()).hex()[..10]);
         Self {
+            table: Nat::table(&name),
             name,
             subnet,
             access,
@@ -95,12 +97,15 @@ impl Bridge {
         self.nat.is_some()
     }
 
-    pub(super) fn nat_chain(&self) -> Chain {
-        Nat::chain(&self.name)
+    pub(super) fn table(&self) -> Table {
+        self.table.clone()
     }
 
-    /// Writes the table again, if there is to be one.
+    /// Writes the table again, or removes it if there is to be none.
     pub(super) fn restore_nat(&self) -> io::Result<()> {
+        if self.nat.is_none() {
+            self.table.remove();
+        }
         self.nat.as_ref().map_or(Ok(()), Nat::write)
     }
 
@@ -123,7 +128,7 @@ impl Bridge {
     pub(super) fn remove(&mut self) -> io::Result<()> {
         let Ok(index) = nix::net::if_::if_nametoindex(&*self.name) else { return Ok(()) };
         (self.device, self.nat) = (None, None);
-        Nat::remove(&self.name);
+        self.table.remove();
         Netlink::open()?.delete_link(index)?;
         release_forwarding();
         Ok(())
@@ -145,7 +150,7 @@ impl Bridge {
             .or_else(|_| netlink.add_bridge(&self.name, gateway.addr()))?;
         netlink.add_address(index, gateway)?;
         host.unlock()?;
-        self.nat = Nat::create(&self.name, subnet, self.access, members)
+        self.nat = Nat::create((&self.name, self.table()), subnet, self.access, members)
             .inspect_err(|error| warn!(%error, "no NAT: bridged containers reach only this host, and the agent forwards their ports"))
             .ok();
         info!(bridge = self.name, %subnet, "container network ready");

@@ -147,11 +147,11 @@ impl Isolator for Networks {
     }
 }
 
-/// Restores a bridge's table when another program has removed it.
+/// Restores a bridge's table when another program has removed or replaced it.
 fn guard(bridge: &Arc<Mutex<Bridge>>, resolver: &Resolver) -> TableGuard {
-    let chain = lock(bridge).nat_chain();
+    let table = lock(bridge).table();
     let (bridge, private_ports) = (Arc::clone(bridge), resolver.private_ports().clone());
-    chain.guard(move || {
+    table.guard(move || {
         // First, or they would be forwarded for every host.
         private_ports.restore();
         report(lock(&bridge).restore_nat());

@@ -6,10 +6,13 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use ipnet::Ipv4Net;
-use meros_agent_services::{Chain, run_nft, turn_forwarding_on};
+use meros_agent_services::{Table, forget_udp_flows, run_nft, turn_forwarding_on};
 
 use crate::containerizer::request::PortMapping;
 use crate::containerizer::state::State;
+
+/// A protocol and a port of the host.
+type Key = (i32, u16);
 
 /// How other hosts reach the containers of a bridge.
 #[derive(Debug, Clone, Copy)]
@@ -22,16 +25,16 @@ pub(super) struct Access {
 
 #[derive(Debug)]
 pub(super) struct Nat {
-    table: String,
+    table: Table,
     /// Replaces the table by one without ports.
     skeleton: String,
     /// The map. A port may be given to a new container before the old one is released.
-    ports: HashMap<String, SocketAddrV4>,
+    ports: HashMap<Key, SocketAddrV4>,
 }
 
 impl Nat {
     pub(super) fn create(
-        bridge: &str,
+        (bridge, table): (&str, Table),
         subnet: Ipv4Net,
         Access { publish_address, is_routed }: Access,
         members: &[&State],
@@ -75,7 +78,7 @@ impl Nat {
             .filter_map(|state| Some(elements(state.address?, &state.ports)))
             .flatten()
             .collect();
-        let nat = Self { table: bridge.to_owned(), skeleton, ports };
+        let nat = Self { table, skeleton, ports };
         nat.write()?;
         // For ports on 127.0.0.1. The chain `guard` keeps containers from using it to reach the host's loopback.
         fs::write(format!("/proc/sys/net/ipv4/conf/{bridge}/route_localnet"), "1")?;
@@ -83,38 +86,36 @@ impl Nat {
         Ok(nat)
     }
 
-    /// The chain that stands for a bridge's table.
-    pub(super) fn chain(bridge: &str) -> Chain {
-        Chain { table: format!("ip {bridge}"), name: "guard" }
-    }
-
-    pub(super) fn remove(bridge: &str) {
-        // There is none where `nft` is missing.
-        let _ = run_nft(&[], &format!("delete table ip {bridge}\n"));
+    pub(super) fn table(bridge: &str) -> Table {
+        Table::new(format!("ip {bridge}"), "guard")
     }
 
     /// Replaces the table in one transaction.
     pub(super) fn write(&self) -> io::Result<()> {
-        let additions = self.ports.iter().map(|(key, target)| self.addition(key, *target));
-        run_nft(&[], &(self.skeleton.clone() + &String::from_iter(additions)))
+        let additions = self.ports.iter().map(|(key, target)| self.addition(*key, *target));
+        self.table.write(&(self.skeleton.clone() + &String::from_iter(additions)))?;
+        redirect_flows(self.ports.keys().copied());
+        Ok(())
     }
 
     pub(super) fn publish(&mut self, address: Ipv4Addr, ports: &[PortMapping]) -> io::Result<()> {
         let mut script = String::new();
         for (key, target) in elements(address, ports) {
-            if self.ports.insert(key.clone(), target).is_some() {
-                script += &self.deletion(&key);
+            if self.ports.insert(key, target).is_some() {
+                script += &self.deletion(key);
             }
-            script += &self.addition(&key, target);
+            script += &self.addition(key, target);
         }
-        self.change(&script)
+        self.change(&script)?;
+        redirect_flows(elements(address, ports).map(|(key, _)| key));
+        Ok(())
     }
 
     pub(super) fn withdraw(&mut self, address: Ipv4Addr, ports: &[PortMapping]) -> io::Result<()> {
         let mut script = String::new();
         for (key, target) in elements(address, ports) {
             if self.ports.get(&key) == Some(&target) {
-                script += &self.deletion(&key);
+                script += &self.deletion(key);
                 self.ports.remove(&key);
             }
         }
@@ -126,23 +127,31 @@ impl Nat {
         run_nft(&[], script).or_else(|_| self.write())
     }
 
-    fn addition(&self, key: &str, target: SocketAddrV4) -> String {
+    fn addition(&self, (protocol, host): Key, target: SocketAddrV4) -> String {
         let (table, address, port) = (&self.table, target.ip(), target.port());
-        format!("add element ip {table} ports {{ {key} : {address} . {port} }}\n")
+        format!("add element {table} ports {{ {protocol} . {host} : {address} . {port} }}\n")
     }
 
-    fn deletion(&self, key: &str) -> String {
-        format!("delete element ip {} ports {{ {key} }}\n", self.table)
+    fn deletion(&self, (protocol, host): Key) -> String {
+        format!("delete element {} ports {{ {protocol} . {host} }}\n", self.table)
+    }
+}
+
+/// Clients that were already sending to these ports reach their new containers.
+fn redirect_flows(keys: impl Iterator<Item = Key>) {
+    let ports = Vec::from_iter(keys.filter(|it| it.0 == libc::IPPROTO_UDP).map(|it| it.1));
+    if !ports.is_empty() {
+        // Each call reads the kernel's whole table of connections, and no start must wait for that.
+        tokio::task::spawn_blocking(|| {
+            ports.into_iter().for_each(|port| forget_udp_flows(port, None));
+        });
     }
 }
 
 /// Keys and values of the map for a container's ports.
-fn elements(
-    address: Ipv4Addr,
-    ports: &[PortMapping],
-) -> impl Iterator<Item = (String, SocketAddrV4)> {
+fn elements(address: Ipv4Addr, ports: &[PortMapping]) -> impl Iterator<Item = (Key, SocketAddrV4)> {
     ports.iter().map(move |port| {
         let protocol = if port.udp { libc::IPPROTO_UDP } else { libc::IPPROTO_TCP };
-        (format!("{protocol} . {}", port.host), SocketAddrV4::new(address, port.container))
+        ((protocol, port.host), SocketAddrV4::new(address, port.container))
     })
 }
