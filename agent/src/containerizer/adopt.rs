@@ -10,12 +10,14 @@ use std::{
     time::Duration,
 };
 
+use meros_proto::ids::ContainerId;
 use tracing::{debug, info, warn};
 
 use super::{
     config::{ContainerizerConfig, StartError},
     instance,
     isolators::Cgroups,
+    main_processes::MainProcesses,
     program,
     provisioner::Provisioner,
     survivors::{self, Survivor},
@@ -41,6 +43,7 @@ pub(super) struct Base {
     pub(super) mark: Arc<str>,
     pub(super) cgroups: Arc<Cgroups>,
     pub(super) provisioner: Arc<Provisioner>,
+    pub(super) main_processes: MainProcesses,
 }
 
 /// A launcher that was found or started.
@@ -62,12 +65,34 @@ impl Base {
         let cgroups = Arc::new(cgroups);
         let provisioner = Provisioner::new(config.clone(), Arc::clone(&cgroups))
             .inspect_err(|_| cgroups.withdraw())?;
-        Ok(Self { config, instance, mark, cgroups, provisioner: Arc::new(provisioner) })
+        let main_processes = MainProcesses::in_dir(&config.work_dir);
+        Ok(Self {
+            config,
+            instance,
+            mark,
+            cgroups,
+            provisioner: Arc::new(provisioner),
+            main_processes,
+        })
     }
 
     /// How the variable begins that all processes of this agent's tasks have.
     pub(super) fn marker(&self) -> Vec<u8> {
         format!("{}={}", program::MARK, self.mark).into_bytes()
+    }
+
+    /// A container's main process runs.
+    pub(super) fn note_process(&self, container: &ContainerId, pid: i32) {
+        if !self.cgroups.tracks_processes() {
+            self.main_processes.add(container, pid);
+        }
+    }
+
+    /// It has ended.
+    pub(super) fn forget_process(&self, pid: i32) {
+        if !self.cgroups.tracks_processes() {
+            self.main_processes.remove(pid);
+        }
     }
 
     /// Takes over the launcher that runs, or starts one.
@@ -129,8 +154,7 @@ impl Base {
     /// The tasks that run and that no launcher knows; ends all that is neither among these nor
     /// `known`.
     pub(super) fn survivors(&self, known: &HashSet<String>) -> Vec<Survivor> {
-        let survivors =
-            survivors::find(&self.cgroups, &self.marker(), |task| !known.contains(task));
+        let survivors = survivors::find(self, |task| !known.contains(task));
         let followed: HashSet<&str> =
             survivors.iter().map(|survivor| survivor.container.as_str()).collect();
         debug!(known = known.len(), followed = followed.len(), "tasks of before");

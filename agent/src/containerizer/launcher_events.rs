@@ -103,6 +103,7 @@ impl Actor {
         let running =
             Stage::Running { pid, process: HeldProcess::open(pid, identity), kill_at: *kill_at };
         self.unanswered -= 1;
+        self.base.note_process(&container, pid);
         self.containers.insert(container.clone(), running);
         self.report(ContainerEvent::Started { container, pid });
     }
@@ -123,7 +124,7 @@ impl Actor {
         let container = ContainerId::parse(container).ok()?;
         match self.containers.remove(&container) {
             Some(Stage::Sent { .. }) => self.unanswered -= 1,
-            Some(Stage::Running { .. }) => {}
+            Some(Stage::Running { pid, .. }) => self.base.forget_process(pid),
             Some(Stage::Abandoned) => {
                 self.order(&Order::Forget { container: container.as_str().to_owned() });
                 return None;
@@ -154,6 +155,7 @@ impl Actor {
         match notice {
             Notice::Started { container, pid, identity } => {
                 let container = ContainerId::parse(&container).ok()?;
+                self.base.note_process(&container, pid);
                 let process = HeldProcess::open(pid, identity);
                 let stage = Stage::Running { pid, process, kill_at: None };
                 self.containers.insert(container.clone(), stage);

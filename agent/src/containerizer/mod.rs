@@ -33,6 +33,7 @@ mod launcher_events;
 mod launching;
 
 mod adopt;
+mod main_processes;
 mod reconnect;
 mod survivors;
 

@@ -76,7 +76,7 @@ impl Actor {
                     |task: &str| sought.contains(task) && !connected.told.contains_key(task);
                 let found = if sought.iter().any(|task| is_missing(task)) {
                     std::thread::sleep(EXEC_PATIENCE);
-                    survivors::find(&base.cgroups, &base.marker(), is_missing)
+                    survivors::find(&base, is_missing)
                 } else {
                     Vec::new()
                 };

@@ -7,10 +7,7 @@ use std::{collections::BTreeMap, os::fd::AsFd, time::Duration};
 
 use meros_proto::ids::ContainerId;
 
-use super::{
-    held_process::HeldProcess,
-    isolators::{Cgroups, subordinate_ids},
-};
+use super::{adopt::Base, held_process::HeldProcess, isolators::subordinate_ids};
 use crate::launcher::{pidfd, tree};
 
 /// The main process of a task that was found.
@@ -21,21 +18,20 @@ pub(super) struct Survivor {
     pub(super) process: HeldProcess,
 }
 
-/// Looks for the tasks that `is_wanted` names. `mark` is how the mark of each begins.
-pub(super) fn find(
-    cgroups: &Cgroups,
-    mark: &[u8],
-    is_wanted: impl Fn(&str) -> bool,
-) -> Vec<Survivor> {
+/// Looks for the tasks that `is_wanted` names.
+pub(super) fn find(base: &Base, is_wanted: impl Fn(&str) -> bool) -> Vec<Survivor> {
     let mut processes: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for (pid, task) in tree::marked(mark, subordinate_ids::environment_of) {
+    for (pid, task) in tree::marked(&base.marker(), subordinate_ids::environment_of) {
         if let Ok(task) = String::from_utf8(task) {
             processes.entry(task).or_default().push(pid);
         }
     }
-    // A program may have written over its environment; its cgroup it keeps.
-    for (task, pids) in cgroups.tracked() {
+    // A program may have written over its environment; it keeps its cgroup and its id.
+    for (task, pids) in base.cgroups.tracked() {
         processes.entry(task).or_default().extend(pids);
+    }
+    for (task, pid) in base.main_processes.list() {
+        processes.entry(task).or_default().push(pid);
     }
     let wanted = processes.into_iter().filter(|(task, _)| is_wanted(task));
     wanted.filter_map(|(task, pids)| main_process(&task, &pids)).collect()

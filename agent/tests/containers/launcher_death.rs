@@ -202,6 +202,24 @@ async fn tasks_are_followed_after_agent_and_launcher_died() {
 }
 
 #[tokio::test]
+async fn a_task_that_overwrote_its_environment_is_found_too() {
+    for mut host in Host::all().await {
+        let line = r#"exec env -i /bin/sh -c "echo \$\$ > $WORK/bare; exec /bin/sleep 1000""#;
+        let pid = host.running("a", line).await;
+        host.process("bare").await;
+        let launcher = host.launcher();
+        let meanwhile = async |_: &Path| {
+            kill(launcher);
+            gone(launcher).await;
+        };
+        let (host, found) = host.replaced(Leave::Killed, meanwhile, |_| {}).await;
+        assert_eq!(found, [Found::Running { container: container("a"), pid }]);
+        host.stop().await;
+        gone(pid).await;
+    }
+}
+
+#[tokio::test]
 async fn the_memory_of_a_task_without_a_launcher_is_judged() {
     let mut host = Host::start().await;
     if !is_root() || !host.containers.isolation_notices().is_empty() {

@@ -318,6 +318,11 @@ impl Cgroups {
         sweep::remove_instance(&self.mounts, &self.instance);
     }
 
+    /// Whether each container has a group with all its processes.
+    pub(crate) fn tracks_processes(&self) -> bool {
+        self.processes.is_some()
+    }
+
     /// The containers that have a group, with the processes in it.
     pub(crate) fn tracked(&self) -> Vec<(String, Vec<i32>)> {
         self.processes.as_ref().map(|it| it.tracked(&self.instance)).unwrap_or_default()
