@@ -154,6 +154,6 @@ async fn a_full_disk_blocks_no_task_and_logging_goes_on_once_there_is_room() {
     finished(&mut host).await;
     let output = host.output("a");
     unmount(&disk, UnmountFlags::DETACH).expect("it is mounted");
-    assert!(output.ends_with("again\n") && !output.starts_with("1\n2\n"));
+    assert!(output.ends_with(" bytes are missing here]\nagain\n") && !output.starts_with("1\n2\n"));
     stop(host).await;
 }

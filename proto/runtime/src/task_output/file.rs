@@ -25,12 +25,14 @@ pub struct OutputFile {
     stream: &'static str,
     /// The last mark.
     marked: Option<(u64, Timestamp)>,
+    /// The bytes that a full disk has refused since the last write.
+    dropped: u64,
 }
 
 impl OutputFile {
     /// `stream` is one of [`STREAMS`](super::STREAMS).
     pub fn new(stream: &'static str) -> Self {
-        Self { stream, marked: None }
+        Self { stream, marked: None, dropped: 0 }
     }
 
     /// Opens the stream's file to read and append. A new one belongs to the sandbox's owner.
@@ -41,14 +43,22 @@ impl OutputFile {
         open(sandbox, self.stream).map(|(file, _)| file)
     }
 
-    /// Appends `bytes`, which arrived at `time`.
+    /// Appends `bytes`, which arrived at `time`. A line says how much a full disk has refused before them.
     ///
     /// # Errors
     /// As [`OutputFile::open`]. A part may have been written.
     pub fn append(&mut self, sandbox: &File, bytes: &[u8], time: Timestamp) -> io::Result<()> {
-        if bytes.is_empty() {
-            return Ok(());
+        let mut rest = bytes;
+        let written = if bytes.is_empty() { Ok(()) } else { self.write(sandbox, &mut rest, time) };
+        let is_full = |it| [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded].contains(&it);
+        if written.as_ref().is_err_and(|error| is_full(error.kind())) {
+            self.dropped += rest.len() as u64;
         }
+        written
+    }
+
+    /// Leaves in `rest` what wasn't written.
+    fn write(&mut self, sandbox: &File, rest: &mut &[u8], time: Timestamp) -> io::Result<()> {
         let (mut file, length) = open(sandbox, self.stream)?;
         let is_marked = self.marked.is_some_and(|(offset, marked)| {
             offset < length && marked <= time && time - RESOLUTION < marked
@@ -58,7 +68,23 @@ impl OutputFile {
         if !is_marked && self.mark(sandbox, length, time).is_ok() {
             self.marked = Some((length, time));
         }
-        file.write_all(bytes)
+        if self.dropped > 0 {
+            let note = format!(
+                "\n[meros: the disk was full, and {} bytes are missing here]\n",
+                self.dropped
+            );
+            file.write_all(note.as_bytes()).inspect_err(|_| drop(file.set_len(length)))?;
+            self.dropped = 0;
+        }
+        while !rest.is_empty() {
+            match file.write(rest) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(count) => *rest = &rest[count..],
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     fn mark(&self, sandbox: &File, offset: u64, time: Timestamp) -> io::Result<()> {
