@@ -3,19 +3,20 @@
 mod follow;
 mod line_times;
 mod sandbox_file;
+mod stream;
 
 use std::collections::HashSet;
 use std::io::Write;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
 use meros_proto::ids::ContainerId;
 use meros_proto::time::Timestamp;
 use tokio::sync::watch;
 
 pub(super) use self::follow::{Following, LaterTasks};
-use self::line_times::LineTimes;
 use self::sandbox_file::SandboxFile;
+use self::stream::{Next, Selection, Stream};
 use super::agents::Agents;
 use super::tasks::{Task, Tasks, id_matches, in_task_id};
 use super::{Api, Cluster, Failure};
@@ -62,12 +63,15 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let name = if flags.stderr { "stderr" } else { "stdout" };
     let are_several = tasks.len() > 1;
     let opening = tasks.into_iter().map(async |task| {
-        let mut output = Output::of(&task, &agents, name, are_several)?;
+        let mut output =
+            Output::of(&task, &agents, name, are_several)?.stamped_if(flags.timestamps);
         output.select(&flags).await.map(|()| output)
     });
     // An agent that fails hides no output of the others.
     let (mut outputs, mut opened) = (Vec::new(), Ok(()));
-    for result in stream::iter(opening).buffered(OPENING_MAX).collect::<Vec<_>>().await {
+    for result in
+        futures_util::stream::iter(opening).buffered(OPENING_MAX).collect::<Vec<_>>().await
+    {
         match result {
             Ok(output) => outputs.push(output),
             Err(failure) => opened = opened.and(Err::<(), Failure>(failure)),
@@ -79,7 +83,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let (prefixes, has_timestamps) = (Vec::from_iter(app), flags.timestamps);
     let later = LaterTasks { prefixes, files: &[name], has_timestamps, known };
     print_all(&master, &mut outputs, flags.following, later).await.and(opened)?;
-    if !flags.stderr && outputs.iter().all(|output| output.offset == 0) {
+    if !flags.stderr && outputs.iter().all(|output| output.stream.is_at_start()) {
         errln!("standard output is empty; --stderr prints standard error");
     }
     Ok(())
@@ -112,10 +116,7 @@ pub(super) struct Output {
     /// Where it goes instead of standard output. The command goes on if that is closed.
     copy_to: Option<Box<dyn Write>>,
     task: String,
-    file: SandboxFile,
-    offset: u64,
-    /// Put before each line, if they are asked for.
-    times: Option<LineTimes>,
+    stream: Stream,
     /// Put before each line, if several tasks are shown.
     prefix: Option<String>,
     /// The beginning of a line whose end hasn't been written yet. Without a prefix nothing waits here.
@@ -142,54 +143,38 @@ impl Output {
             .map(|id| id.nested_path())
             .unwrap_or_default();
         Ok(Self {
-            file: SandboxFile {
+            stream: Stream::new(SandboxFile {
                 agent: Api::agent(agent.address()).into(),
                 path: format!("/framework/{framework}/executor/{executor}/latest{nested}/{name}"),
                 // The file of a container is created when it writes something.
                 may_be_missing: !task.has_ended(),
-            },
-            offset: 0,
-            times: None,
+            }),
             copy_to: None,
-            prefix: is_named.then(|| format!("{} | ", short_name(&task.id))),
+            prefix: is_named.then(|| prefix_of(&task.id)),
             line: Vec::new(),
             task: task.id.clone(),
         })
     }
 
-    fn stamped_if(self, has_timestamps: bool) -> Self {
-        Self { times: has_timestamps.then(|| LineTimes::of(&self.file)), ..self }
+    fn stamped_if(mut self, has_timestamps: bool) -> Self {
+        if has_timestamps {
+            self.stream.add_timestamps();
+        }
+        self
     }
 
-    /// Applies `--since`, `--tail` and `--timestamps`.
+    /// Applies `--since` and `--tail`.
     async fn select(&mut self, flags: &Flags) -> Result<(), Failure> {
-        let needs_times = flags.since.is_some() || flags.timestamps;
-        if !needs_times && flags.tail.is_none() {
-            return Ok(());
-        }
-        let size = self.file.read(0, Some(0)).await?.size;
-        if let Some(lines) = flags.tail {
-            self.offset = self.file.start_of_lines(size, lines).await?;
-        }
-        if !needs_times {
-            return Ok(());
-        }
-        let mut recorded = LineTimes::of(&self.file);
-        recorded.update().await?;
-        if recorded.times.is_empty() && size > 0 {
+        if (flags.since.is_some() || flags.timestamps) && self.stream.lacks_times().await? {
             errln!(
                 "the output of {} has no recorded times, and is printed without regard to them",
                 self.task
             );
-        } else if let Some(since) = flags.since {
-            let first = match recorded.times.first_since(since) {
-                Some(first) => self.file.start_of_lines(first + 1, 1).await?,
-                None => size,
-            };
-            self.offset = self.offset.max(first);
         }
-        self.times = flags.timestamps.then_some(recorded);
-        Ok(())
+        match (flags.since, flags.tail) {
+            (None, None) => Ok(()),
+            (since, tail) => self.stream.select(Selection { since, tail }).await,
+        }
     }
 
     /// Prints what is added until the task has ended, also through a restart of its agent.
@@ -218,23 +203,17 @@ impl Output {
     /// Prints what was added since the last call.
     pub(super) async fn print_new(&mut self) -> Result<(), Failure> {
         loop {
-            let (offset, piece) = (self.offset, self.file.read(self.offset, None).await?);
-            // The file was rotated.
-            if piece.size < offset {
-                self.offset = 0;
-                self.times.iter_mut().for_each(LineTimes::forget);
-                continue;
-            }
-            if piece.data.is_empty() {
-                return Ok(());
-            }
-            let length = piece.data.len() as u64;
-            let data = match &mut self.times {
-                Some(times) => times.update().await.map(|()| times.stamp(offset, &piece.data))?,
-                None => piece.data,
+            let data = match self.stream.next().await? {
+                Next::Data(data) => self.with_prefix(data),
+                Next::Gap => {
+                    errln!(
+                        "warning: rotation has deleted output of {} before it was read",
+                        self.task
+                    );
+                    continue;
+                }
+                Next::Nothing => return Ok(()),
             };
-            self.offset += length;
-            let data = self.with_prefix(data);
             match &mut self.copy_to {
                 Some(stream) => _ = write(stream, &data)?,
                 None => print(&data)?,
@@ -315,6 +294,15 @@ pub(super) fn find(tasks: Vec<Task>, wanted: &str, all: bool) -> Result<Vec<Task
     }
 }
 
+/// What each line of a task begins with. That of a pod's task also names its container.
+fn prefix_of(id: &str) -> String {
+    let container = id.split_once(".instance-").and_then(|(_, rest)| rest.split('.').nth(1));
+    match container.filter(|name| *name != "_app") {
+        Some(container) => format!("{} {container} | ", short_name(id)),
+        None => format!("{} | ", short_name(id)),
+    }
+}
+
 /// Distinguishes the instances of an app: `web.instance-1c4b19db-431f-...` is `web.1c4b19db`.
 pub(super) fn short_name(id: &str) -> String {
     match id.split_once(".instance-") {
@@ -365,15 +353,14 @@ mod tests {
     fn lines_of_several_tasks_have_their_names_before_them() {
         let id = "web.instance-1c4b19db-431f._app.1";
         assert_eq!((short_name(id), short_name("job")), ("web.1c4b19db".into(), "job".into()));
+        assert_eq!([id, "p.instance-1c-43.db.1"].map(prefix_of), ["web.1c4b19db | ", "p.1c db | "]);
         let mut output = Output {
             task: id.to_owned(),
-            file: SandboxFile {
+            stream: Stream::new(SandboxFile {
                 agent: Api::agent("127.0.0.1:9").into(),
                 path: String::new(),
                 may_be_missing: true,
-            },
-            offset: 0,
-            times: None,
+            }),
             copy_to: None,
             prefix: Some("a | ".to_owned()),
             line: Vec::new(),

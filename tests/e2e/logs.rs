@@ -229,3 +229,43 @@ async fn an_agent_that_is_down_hides_no_other_output_and_is_followed_after_its_r
     restarted.stop_allowing(AWAY).await;
     roles.stop_allowing(AWAY).await;
 }
+
+#[tokio::test]
+async fn output_is_read_completely_through_rotations() {
+    let roles = Roles::start(0).await;
+    let flags = [
+        "--container-log-max-size=16KB",
+        "--container-log-max-files=200",
+        "--container_disk_watch_interval=50ms",
+    ];
+    let agent = roles.agent(1, &flags).await;
+    let marathon = roles.marathon().await;
+    crate::marathons::leader(&marathon.api, "").await;
+    let (mut app, gate) = (sleeper("/talker", 1), roles.home.join("gate"));
+    // Each block waits for its rotation, so that file systems without collapsing lose nothing either.
+    app["cmd"] = json!(format!(
+        "echo 9999; until [ -e {gate} ]; do sleep 0.05; done; for n in 1 2 3 4 5 6; do seq ${{n}}0000 ${{n}}9999; \
+         while [ $(wc -c < stdout) -gt 16384 ]; do sleep 0.02; done; done; exec sleep 1000"
+    ));
+    deploy(&marathon.api, &app).await;
+    let line = ["logs", "talker", "--master", &roles.master.address()];
+    let mut follower = Process::start(&roles.home, &[&line[..], &["-f"]].concat());
+    follower.says("9999").await;
+    roles.home.write("gate", "");
+    follower.says("69999").await;
+    let from = |first: u32| String::from_iter((first..70_000).map(|number| format!("{number}\n")));
+    assert!(follower.stdout() == from(9_999), "{} lines", follower.stdout().lines().count());
+    for (more, first) in [(&[][..], 9_999), (&["--since", "1h"], 9_999), (&["-n", "25000"], 45_000)]
+    {
+        let printed = Process::run(&roles.home, &[&line, more].concat()).await.stdout;
+        assert!(printed == from(first), "{more:?}: {} lines", printed.lines().count());
+    }
+    let stamped = Process::run(&roles.home, &[&line[..], &["-t"]].concat()).await.stdout;
+    let unstamped = stamped.split_inclusive('\n').map(|it| it.split_once("Z ").unwrap().1);
+    assert!(String::from_iter(unstamped) == from(9_999));
+    deployed(&marathon.api, &marathon.api.delete("/v2/apps/talker").await).await;
+    follower.ended().await;
+    marathon.stop().await;
+    agent.stop_allowing(AWAY).await;
+    roles.stop_allowing(AWAY).await;
+}

@@ -89,23 +89,34 @@ fn rotate(path: &Path, bytes_max: u64, files: u8) -> io::Result<()> {
     if metadata.len() <= bytes_max || length == 0 {
         return Ok(());
     }
-    let numbered = |number: u8| path.with_extension(number.to_string());
-    // They may not exist yet.
-    let _ = fs::remove_file(numbered(files));
-    (1..files).rev().for_each(|number| drop(fs::rename(numbered(number), numbered(number + 1))));
-    let mut rotated = File::create_new(numbered(1))?;
-    fchown(&rotated, Some(metadata.uid()), Some(metadata.gid()))?;
-    io::copy(&mut (&log).take(length), &mut rotated)?;
-    let removed = match fallocate(&log, FallocateFlags::COLLAPSE_RANGE, 0, length) {
-        Ok(()) => length,
-        Err(_) => {
-            let more =
-                io::copy(&mut (&mut log).take(bytes_max + metadata.blksize()), &mut rotated)?;
-            log.set_len(0)?;
-            length + more
-        }
+    let (Some(folder), Some(stream)) = (path.parent(), path.file_name()) else { return Ok(()) };
+    let (sandbox, stream) =
+        (task_output::open_sandbox(&folder.canonicalize()?)?, stream.to_string_lossy());
+    let numbered = |number: u8| {
+        let name = format!("{stream}.{number}");
+        [task_output::times_file(&name), name].map(|name| folder.join(name))
     };
-    let (Some(sandbox), Some(stream)) = (path.parent(), path.file_name()) else { return Ok(()) };
-    let sandbox = task_output::open_sandbox(&sandbox.canonicalize()?)?;
-    task_output::shift_times(&sandbox, &stream.to_string_lossy(), removed)
+    task_output::count_rotation(&sandbox, &stream, || {
+        // They may not exist yet.
+        numbered(files).iter().for_each(|file| drop(fs::remove_file(file)));
+        for number in (1..files).rev() {
+            let pairs = numbered(number).into_iter().zip(numbered(number + 1));
+            pairs.for_each(|(from, to)| drop(fs::rename(from, to)));
+        }
+        let mut rotated = File::create_new(&numbered(1)[1])?;
+        fchown(&rotated, Some(metadata.uid()), Some(metadata.gid()))?;
+        // If the disk is full, the output stays where it is, and mustn't be there twice.
+        io::copy(&mut (&log).take(length), &mut rotated)
+            .inspect_err(|_| drop(rotated.set_len(0)))?;
+        let removed = match fallocate(&log, FallocateFlags::COLLAPSE_RANGE, 0, length) {
+            Ok(()) => length,
+            Err(_) => {
+                let more =
+                    io::copy(&mut (&mut log).take(bytes_max + metadata.blksize()), &mut rotated)?;
+                log.set_len(0)?;
+                length + more
+            }
+        };
+        task_output::shift_times(&sandbox, &stream, removed)
+    })
 }

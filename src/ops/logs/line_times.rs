@@ -10,26 +10,25 @@ use crate::ops::{Failure, units};
 /// A smaller number is a span without its unit rather than a time before 2001.
 const SECONDS_MIN: f64 = 1e9;
 
-/// The times of one stream, as far as they were read.
+/// The times of one file, as far as they were read.
+#[derive(Default)]
 pub(super) struct LineTimes {
-    file: SandboxFile,
     offset: u64,
     pub(super) times: Times,
     is_in_line: bool,
 }
 
 impl LineTimes {
-    pub(super) fn of(stream: &SandboxFile) -> Self {
-        let (sandbox, name) = stream.path.rsplit_once('/').unwrap_or_default();
-        let path = format!("{sandbox}/{}", times_file(name));
-        let file = SandboxFile { agent: stream.agent.clone(), path, may_be_missing: true };
-        Self { file, offset: 0, times: Times::default(), is_in_line: false }
+    pub(super) async fn read(output: &SandboxFile) -> Result<Self, Failure> {
+        let mut times = Self::default();
+        times.update(output).await.map(|()| times)
     }
 
-    /// Reads the times of all that the stream has now.
-    pub(super) async fn update(&mut self) -> Result<(), Failure> {
+    /// Reads the times of all that `output` has now.
+    pub(super) async fn update(&mut self, output: &SandboxFile) -> Result<(), Failure> {
+        let file = output.beside(&times_file(output.name()));
         loop {
-            let piece = self.file.read(self.offset, None).await?;
+            let piece = file.read(self.offset, None).await?;
             match self.times.extend(&piece.data) {
                 0 if piece.size < self.offset => self.forget(),
                 0 => return Ok(()),
@@ -38,7 +37,7 @@ impl LineTimes {
         }
     }
 
-    /// The stream was rotated.
+    /// The file was rotated, or another one follows.
     pub(super) fn forget(&mut self) {
         (self.offset, self.times) = (0, Times::default());
     }

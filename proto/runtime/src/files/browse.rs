@@ -128,7 +128,7 @@ impl Files {
         for found in rustix::fs::Dir::new(directory).map_err(|e| failed("list", &path, e.into()))? {
             let found = found.map_err(|e| failed("list", &path, e.into()))?;
             let name = found.file_name().to_string_lossy();
-            if name == "." || name == ".." || crate::task_output::is_times_file(&name) {
+            if name == "." || name == ".." || crate::task_output::is_hidden_file(&name) {
                 continue;
             }
             let child = format!("{path}/{name}");

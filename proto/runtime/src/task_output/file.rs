@@ -105,12 +105,15 @@ pub fn open_sandbox(path: &Path) -> io::Result<File> {
     Ok(rustix::fs::openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS)?.into())
 }
 
-/// Adjusts the times of a stream whose file has lost its first `removed` bytes.
+/// Adjusts the times of a stream whose file has lost its first `removed` bytes to `STREAM.1`, which gets a copy.
 ///
 /// # Errors
 /// As [`OutputFile::open`].
 pub fn shift_times(sandbox: &File, stream: &str, removed: u64) -> io::Result<()> {
     let (mut file, length) = open(sandbox, &times_file(stream))?;
+    let (mut copy, _) = open(sandbox, &times_file(&format!("{stream}.1")))?;
+    copy.set_len(0)?;
+    io::copy(&mut (&file).take(length), &mut copy)?;
     let start = length.saturating_sub(SHIFTED_BYTES_MAX) / MARK_BYTES * MARK_BYTES;
     let (mut bytes, mut times) = (Vec::new(), Times::default());
     file.seek(SeekFrom::Start(start))?;
@@ -121,7 +124,7 @@ pub fn shift_times(sandbox: &File, stream: &str, removed: u64) -> io::Result<()>
 }
 
 /// Returns the file and its length.
-fn open(sandbox: &File, name: &str) -> io::Result<(File, u64)> {
+pub(super) fn open(sandbox: &File, name: &str) -> io::Result<(File, u64)> {
     let flags = OFlags::RDWR
         | OFlags::APPEND
         | OFlags::NOFOLLOW

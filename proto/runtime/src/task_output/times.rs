@@ -6,20 +6,12 @@
 
 use meros_proto::time::Timestamp;
 
-use super::STREAMS;
-
 pub(super) const MARK_BYTES: u64 = 16;
-const SUFFIX: &str = ".times-v1";
+pub(super) const SUFFIX: &str = ".times-v1";
 
 /// The name of the file with the times of a stream such as `stdout`.
 pub fn times_file(stream: &str) -> String {
     format!(".{stream}{SUFFIX}")
-}
-
-/// Whether a file's name is that of [`times_file`].
-pub fn is_times_file(name: &str) -> bool {
-    let stream = name.strip_prefix('.').and_then(|name| name.strip_suffix(SUFFIX));
-    stream.is_some_and(|stream| STREAMS.contains(&stream))
 }
 
 /// Offsets and their times, by rising offset.
@@ -93,7 +85,10 @@ mod tests {
         assert_eq!(encode(5, Timestamp::from_nanos(0x201)), bytes[..16]);
         assert_eq!(Times::default().extend(bytes), 16);
         assert_eq!(decode(bytes), times(&[(5, 0x201)]));
-        assert!(is_times_file(&times_file("stderr")) && !is_times_file(".other.times-v1"));
+        assert!(
+            crate::task_output::is_hidden_file(&times_file("stderr"))
+                && !crate::task_output::is_hidden_file(".other.times-v1")
+        );
     }
 
     #[test]
