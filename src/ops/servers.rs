@@ -15,6 +15,8 @@ use meros_sdk::http::{HttpClient, HttpError, Limits, Method, Response, StatusCod
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Between the probes of a server whose answer is awaited.
+const PROBE_PAUSE: Duration = Duration::from_secs(1);
 /// A server that has answered within this time isn't probed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const REDIRECTS_MAX: usize = 3;
@@ -125,14 +127,20 @@ impl Servers {
         probing: Probing,
     ) -> Result<Streaming, SendError> {
         let mut bases = self.bases.borrow().clone();
-        with_silent(|silent| bases.sort_by_key(|base| silence_of(base, silent)));
+        with_silent(|silent| bases.sort_by_key(|base| rank_of(base, silent)));
         let mut failure: Option<SendError> = None;
         for base in bases {
             let sending = async {
                 if probing == Probing::First {
                     self.probe(&base).await.map_err(SendError::Silent)?;
                 }
-                self.send_to(base, request).await
+                let is_repeatable = probing == Probing::First && request.method.is_safe();
+                tokio::select! {
+                    biased;
+                    answer = self.send_to(base.clone(), request) => answer,
+                    // It may have gone silent since its last answer.
+                    error = self.silence_of(&base), if is_repeatable => Err(SendError::Silent(error)),
+                }
             };
             let error = match sending.await {
                 Ok(answer) => return Ok(answer),
@@ -156,10 +164,15 @@ impl Servers {
         if self.bases.borrow().len() == 1 {
             return std::future::pending().await;
         }
+        self.silence_of(&base).await;
+    }
+
+    /// Probes a server until it is silent.
+    async fn silence_of(&self, base: &str) -> HttpError {
         loop {
-            tokio::time::sleep(PROBE_TIMEOUT).await;
-            if self.probe(&base).await.is_err() {
-                return;
+            tokio::time::sleep(PROBE_PAUSE).await;
+            if let Err(error) = self.probe(base).await {
+                return error;
             }
         }
     }
@@ -241,7 +254,7 @@ fn with_silent(act: impl FnOnce(&mut Vec<String>)) {
 }
 
 /// Sorts a server last if it was silent, and before those if another role on its host was.
-fn silence_of(base: &str, silent: &[String]) -> (Option<usize>, bool) {
+fn rank_of(base: &str, silent: &[String]) -> (Option<usize>, bool) {
     let host = |base: &'_ str| base.rsplit_once(':').map(|(host, _)| host.to_owned());
     (silent.iter().position(|it| it == base), silent.iter().any(|it| host(it) == host(base)))
 }
