@@ -34,7 +34,7 @@ pub(super) const CREDENTIAL: &str = "MEROS_CREDENTIAL";
 pub(super) static CONTEXT_CREDENTIAL: OnceLock<String> = OnceLock::new();
 
 pub(super) const TASK_RIGHTS: &str =
-    "ACLs show a task by the user that it runs as, which `meros app update ID --user NAME` sets";
+    "ACLs show a task by the user that it runs as, which is the key \"user\" of its definition";
 
 /// For a body, after its headers. A backup may have gigabytes.
 const BODY_TIMEOUT: Duration = Duration::from_secs(600);
