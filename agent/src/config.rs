@@ -189,7 +189,7 @@ impl TryFrom<Flags> for Config {
 
     fn try_from(flags: Flags) -> Result<Self, ConfigError> {
         let named = flags.master.iter().map(String::as_str);
-        let invited = flags.join.iter().map(|invitation| invitation.master.as_str());
+        let invited = flags.join.iter().flat_map(|invitation| invitation.masters());
         let masters = named.chain(invited).map(master).collect::<Result<_, _>>()?;
         let resources = flags.resources.map(|text| value_or_file(text, "resources")).transpose()?;
         let attributes =

@@ -31,7 +31,8 @@ pub(crate) async fn join<M: StateMachine>(
     identities: &Identities,
 ) -> Result<(), String> {
     let mut status = node.status();
-    let mut asked = through.to_owned();
+    let mut masters = through.split(',').cycle().map(str::to_owned);
+    let mut asked = masters.next().unwrap_or_default();
     let mut was_logged = false;
     while *status.borrow_and_update() == RaftStatus::Electing {
         let connector = MasterConnector::new(identities.borrow().clone());
@@ -54,7 +55,7 @@ pub(crate) async fn join<M: StateMachine>(
                     );
                     was_logged = true;
                 }
-                asked = through.to_owned();
+                asked = masters.next().unwrap_or_default();
                 sleep(RETRY_DELAY).await;
             }
         }

@@ -23,7 +23,7 @@ const RENEWAL_MARGIN: Duration = Duration::from_secs(30 * 24 * 3_600);
 
 /// Loads the identity in `path`, or gets one with an invitation and saves it there.
 ///
-/// Retries while the master is unreachable. `names` are the host names under which tools reach this
+/// Tries the masters in turn while they are unreachable. `names` are the host names under which tools reach this
 /// host. Also returns the addresses of the masters if they were contacted.
 ///
 /// # Errors
@@ -41,7 +41,7 @@ pub async fn join(
         }
         return Ok((identity, Vec::new()));
     }
-    let Invitation { token, master } = invitation;
+    let (token, mut masters) = (&invitation.token, invitation.masters().cycle());
     let (key, connector) = (Key::new(), MasterConnector::Joining(token.authority));
     let request = EnrolRequest {
         hello: Some(versions::hello()),
@@ -51,13 +51,16 @@ pub async fn join(
     };
     let mut was_logged = false;
     let enrolled = loop {
+        let master = masters.next().unwrap_or_default();
         let why = match request_certificate(&connector, master, async |client| {
             client.enrol(request.clone()).await
         })
         .await
         {
             Ok(enrolled) => break enrolled,
-            Err(EnrolError::Permanent(why)) => return Err(JoinError::Refused(master.clone(), why)),
+            Err(EnrolError::Permanent(why)) => {
+                return Err(JoinError::Refused(master.to_owned(), why));
+            }
             Err(EnrolError::Temporary(why)) => why,
         };
         if !was_logged {

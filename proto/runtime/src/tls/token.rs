@@ -93,7 +93,14 @@ impl FromStr for JoinToken {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invitation {
     pub token: JoinToken,
+    /// `HOST:PORT` of a master, or of several separated by commas.
     pub master: String,
+}
+
+impl Invitation {
+    pub fn masters(&self) -> impl Iterator<Item = &str> + Clone {
+        self.master.split(',')
+    }
 }
 
 impl fmt::Display for Invitation {
@@ -116,10 +123,12 @@ impl FromStr for Invitation {
     fn from_str(text: &str) -> Result<Self, InvalidInvitation> {
         let (token, master) = text.split_once('@').ok_or(InvalidInvitation::Form)?;
         let token = token.parse()?;
-        let is_address = master.rsplit_once(':').is_some_and(|(host, port)| {
-            !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
-        });
-        if is_address {
+        let is_address = |master: &str| {
+            master.rsplit_once(':').is_some_and(|(host, port)| {
+                !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
+            })
+        };
+        if master.split(',').all(is_address) {
             Ok(Self { token, master: master.to_owned() })
         } else {
             Err(InvalidInvitation::Form)
@@ -146,6 +155,7 @@ mod tests {
         for (wrong, why) in [
             (token.to_string(), "TOKEN@HOST:PORT"),
             (format!("{token}@host"), "TOKEN@HOST:PORT"),
+            (format!("{token}@host,other:5050"), "TOKEN@HOST:PORT"),
             (format!("{token}@host:0"), "TOKEN@HOST:PORT"),
             (text.replace("agent", "king"), "a token has the form"),
             (text.replace("meros1", "meros2"), "a token has the form"),
