@@ -93,6 +93,21 @@ impl From<Container<'_>> for v1::ContainerInfo {
 }
 
 impl Container<'_> {
+    /// One that has nothing but its image.
+    pub fn only(engine: Engine) -> Self {
+        let (volumes, ports, networking) = (Vec::new(), Vec::new(), Some(Networking::Host));
+        Self {
+            engine,
+            volumes,
+            networking,
+            bridge_name: "",
+            ports,
+            ipc: None,
+            seccomp: None,
+            tty: false,
+        }
+    }
+
     fn docker_info(&self, docker: Docker) -> DockerInfo {
         let network = match self.networking {
             None => Network::None,

@@ -95,8 +95,8 @@ impl Marathon {
             Timer::ScaleCheck => self.check_all_apps(now),
             Timer::RefillTokens => self.refill_tokens(),
             Timer::Revive(_) => {}
-            Timer::Review(app) | Timer::Vacancy(app) => self.mark(&app),
             Timer::NoRoom(app, _) | Timer::Rebalance(app) => self.mark(&app),
+            Timer::Review(app) | Timer::Fetch(app, _) | Timer::Vacancy(app) => self.mark(&app),
             Timer::ReservationOverdue(instance) => self.reservation_overdue(now, &instance, out),
             Timer::ReviveAgain(role) => self.connection.demand.repeat(role),
         }

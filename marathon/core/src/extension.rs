@@ -13,6 +13,9 @@ impl Marathon {
         match event {
             ExtensionEvent::Hello { features } => {
                 self.eviction_requests = EvictionRequests::default();
+                for app in self.reconciler.fetches.start_over(features.contains(&Feature::Fetch)) {
+                    self.mark(&app);
+                }
                 if !features.contains(&Feature::Agents) {
                     let changed = self.agents.clear();
                     self.agents_changed(now, &changed, out);
@@ -29,7 +32,16 @@ impl Marathon {
             ExtensionEvent::Evictions { requested, withdrawn } => {
                 self.take_evictions(now, requested, &withdrawn, out);
             }
-            ExtensionEvent::Fetched(_) => {}
+            ExtensionEvent::Fetched(answer) => {
+                if let Some((app, has_failed)) =
+                    self.reconciler.fetches.take_answer(now.mono, answer)
+                {
+                    if has_failed {
+                        self.reconciler.note_failure(&app);
+                    }
+                    self.mark(&app);
+                }
+            }
         }
     }
 

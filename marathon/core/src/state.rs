@@ -165,6 +165,7 @@ impl Marathon {
             root_history: Arc::clone(&self.root_history),
             versions: Arc::clone(&self.history),
             revisions: self.reconciler.share(),
+            fetches: self.reconciler.fetches.waits(),
             instances: self.instances.share(),
             deployments: self.deployments.views(),
             queue: self.queue_items(now),

@@ -3,7 +3,7 @@
 //! A timer has one time: setting it again moves it. Its handler checks again whether there is still
 //! something to do.
 
-use meros_proto::ids::TaskId;
+use meros_proto::ids::{AgentId, TaskId};
 
 use crate::instances::InstanceId;
 use crate::path_id::PathId;
@@ -37,6 +37,8 @@ pub(crate) enum Timer {
     NoRoom(PathId, Reason),
     /// An app's pause after a useless move is over.
     Rebalance(PathId),
+    /// An agent is asked again to fetch what an app's update needs.
+    Fetch(PathId, AgentId),
     /// A global app stops waiting for an agent.
     Vacancy(PathId),
     /// The instances of a version of an app stop waiting for better agents.

@@ -22,8 +22,8 @@ use crate::health::ReadinessResult;
 use crate::instances::{Instance, InstanceId};
 use crate::launch_queue::QueueItem;
 use crate::path_id::PathId;
-use crate::reconciler::Revisions;
 use crate::reconciler::history::{self, Revision};
+use crate::reconciler::{FetchWait, Revisions};
 use crate::version::Version;
 
 /// The versions of one app.
@@ -47,6 +47,8 @@ pub struct View {
     pub versions: Arc<BTreeMap<PathId, VersionsOfApp>>,
     /// Stable revisions and allowances, of the apps that have any but the default.
     pub revisions: Arc<BTreeMap<PathId, Revisions>>,
+    /// The updates that wait for images or URIs before they stop an instance.
+    pub fetches: BTreeMap<PathId, FetchWait>,
     /// All instances, by app. Apps that are being removed are among them.
     pub instances: Arc<BTreeMap<PathId, InstancesOfApp>>,
     /// Running deployments, the oldest first.

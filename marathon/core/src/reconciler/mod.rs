@@ -15,6 +15,7 @@ mod allowance;
 pub mod capacity;
 mod census;
 mod evictions;
+mod fetches;
 mod global;
 pub mod history;
 mod keep;
@@ -28,6 +29,7 @@ use std::sync::Arc;
 use meros_proto::time::Now;
 
 pub use evictions::{Leaving, Reason, Wait};
+pub use fetches::{FetchProblem, FetchWait};
 pub(crate) use revisions::{Intent, Pace};
 pub use revisions::{Pause, Revisions};
 pub(crate) use state::Reconciler;

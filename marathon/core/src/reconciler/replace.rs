@@ -3,15 +3,18 @@
 
 use std::sync::Arc;
 
+use meros_proto::extension::call::Message;
 use meros_proto::time::Now;
 
 use super::allowance::Allowance;
 use super::capacity::{Bounds, Situation};
 use super::census::Among;
+use super::fetches::Readiness;
 use super::{Outcome, Revisions};
 use crate::apps::{Rollout, RunSpec};
 use crate::health::{self, Verdict};
-use crate::instances::{Instance, InstanceId};
+use crate::instances::{Condition, Instance, InstanceId};
+use crate::output::{Call, Effect};
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
 
@@ -107,7 +110,7 @@ impl Marathon {
         let surplus = bounds.kill_now.min(census.old.wanted.saturating_sub(old_min));
         let lacks_successors = census.old.wanted + census.new.counted < total + surplus;
         for id in self.choose(target, (surplus, usize::MAX), |it| Among::Old.has(target, it)) {
-            match lacks_successors {
+            match lacks_successors || census.new.up == 0 {
                 true => self.stop_for_successor(now, &id, target, out),
                 false => self.retire(now, &id, out),
             }
@@ -160,15 +163,30 @@ impl Marathon {
         self.add_instances(now, &stable, missing, total, out);
     }
 
-    /// Stops an old instance whose successor can only start afterwards. Every stop-first update of
-    /// apps, pods and global apps comes through here.
+    /// Stops an old instance before a successor is up, once its agent has the successor's images and URIs. Every
+    /// stop-first update of apps, pods and global apps comes through here.
     pub(super) fn stop_for_successor(
         &mut self,
         now: Now,
         id: &InstanceId,
-        _successor: &Arc<RunSpec>,
+        successor: &Arc<RunSpec>,
         out: &mut Out,
     ) {
-        self.retire(now, id, out);
+        let running = self.instances.get(id).filter(|it| it.condition() == Condition::Running);
+        let Some(agent) = running.and_then(|it| it.agent()).map(|it| it.id.clone()) else {
+            return self.retire(now, id, out);
+        };
+        let can_move = !successor.global && !successor.is_resident();
+        let runs_elsewhere =
+            can_move && self.instances.tally(&successor.id, successor.revision()..).up > 0;
+        match self.reconciler.fetches.check(now.mono, successor, &agent, runs_elsewhere) {
+            Readiness::Ready => self.retire(now, id, out),
+            Readiness::Waiting(requests, again) => {
+                for request in requests {
+                    out.effect(Effect::Call(Call::Extension(Message::Fetch(request))));
+                }
+                self.timers.set(Timer::Fetch(successor.id.clone(), agent), again);
+            }
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::fetches::Fetches;
 use super::watch::Watch;
 use super::{Revisions, Wait};
 use crate::instances::InstanceId;
@@ -15,6 +16,7 @@ pub(crate) struct Reconciler {
     revisions: Arc<BTreeMap<PathId, Revisions>>,
     unsaved: BTreeSet<PathId>,
     watches: BTreeMap<PathId, Watch>,
+    pub(crate) fetches: Fetches,
     /// What each instance that is to be replaced waits for.
     waits: BTreeMap<PathId, BTreeMap<InstanceId, Wait>>,
     reviewed: BTreeSet<PathId>,
@@ -69,6 +71,7 @@ impl Reconciler {
     /// An update has ended, or another has taken its place.
     pub(crate) fn end_watch(&mut self, app: &PathId) {
         self.watches.remove(app);
+        self.fetches.forget(app);
     }
 
     pub(super) fn suspend_deadline(&mut self, app: &PathId) {

@@ -9,6 +9,7 @@ mod containers;
 mod deployments;
 mod drains;
 mod evictions;
+mod fetches;
 mod global;
 mod health;
 mod idle;

@@ -1,0 +1,193 @@
+//! Has an agent pull a revision's images and fetch its URIs before an old instance there is stopped. So a
+//! mistyped tag or URL costs no downtime.
+//!
+//! Nothing is stored. A new leader asks again, and so does this one while an answer is missing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_proto::extension::fetched::Outcome;
+use meros_proto::extension::{Fetch, Fetched};
+use meros_proto::ids::AgentId;
+use meros_proto::time::Mono;
+use meros_proto::v1;
+use meros_proto::wire::{self, Encoding};
+use meros_task::{Container, Engine};
+
+use crate::apps::RunSpec;
+use crate::path_id::PathId;
+use crate::version::Version;
+
+/// An answer may get lost with a connection. An agent ignores a request that it still works on.
+const REPEAT_AFTER: Duration = Duration::from_secs(30);
+/// The pause after a failure doubles up to this.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// After so many failures with a revision that runs elsewhere, the fault is taken for the agent's.
+const FAILURES_MAX: u32 = 3;
+
+/// The fetches of all running updates.
+#[derive(Debug, Default)]
+pub(crate) struct Fetches {
+    /// Whether the master passes requests on.
+    is_supported: bool,
+    apps: BTreeMap<PathId, OfApp>,
+}
+
+#[derive(Debug)]
+struct OfApp {
+    revision: Version,
+    /// One for each container that has something to fetch, without its agent.
+    requests: Vec<Fetch>,
+    agents: BTreeMap<AgentId, OnAgent>,
+    /// How many of them have open requests.
+    waiting: usize,
+    problem: Option<Arc<FetchProblem>>,
+}
+
+#[derive(Debug)]
+struct OnAgent {
+    /// The ids of the requests that haven't succeeded.
+    open: BTreeSet<String>,
+    /// When they are sent next.
+    due: Mono,
+    failures: u32,
+}
+
+/// An update that waits for its images or URIs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FetchWait {
+    /// How many agents have yet to get them.
+    pub agents: usize,
+    /// The last failure, until that agent has succeeded.
+    pub problem: Option<Arc<FetchProblem>>,
+}
+
+/// The last failure to fetch an update's images or URIs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FetchProblem {
+    /// Where it failed.
+    pub agent: AgentId,
+    /// The agent's words.
+    pub message: String,
+    /// How often it has failed there.
+    pub failures: u32,
+}
+
+/// Whether an old instance may stop.
+pub(super) enum Readiness {
+    Ready,
+    /// Send these, and ask again at that time.
+    Waiting(Vec<Fetch>, Mono),
+}
+
+impl Fetches {
+    /// A master has greeted. Returns the apps that waited for the last one.
+    pub(crate) fn start_over(&mut self, is_supported: bool) -> Vec<PathId> {
+        self.is_supported = is_supported;
+        std::mem::take(&mut self.apps).into_keys().collect()
+    }
+
+    /// `runs_elsewhere`: the target has an instance that is up, and the successor can go to another agent too.
+    pub(super) fn check(
+        &mut self,
+        now: Mono,
+        target: &RunSpec,
+        agent: &AgentId,
+        runs_elsewhere: bool,
+    ) -> Readiness {
+        if !self.is_supported {
+            return Readiness::Ready;
+        }
+        let of_app = self.apps.entry(target.id.clone()).or_insert_with(|| OfApp::new(target));
+        if of_app.revision != target.revision() {
+            *of_app = OfApp::new(target);
+        }
+        let OfApp { requests, agents, waiting, problem, .. } = of_app;
+        if requests.is_empty() {
+            return Readiness::Ready;
+        }
+        let state = agents.entry(agent.clone()).or_insert_with(|| {
+            *waiting += 1;
+            let open = requests.iter().map(|it| it.request_id.clone()).collect();
+            OnAgent { open, due: now, failures: 0 }
+        });
+        if runs_elsewhere && state.failures >= FAILURES_MAX && !state.open.is_empty() {
+            state.open.clear();
+            (*waiting, *problem) = (*waiting - 1, None);
+        }
+        if state.open.is_empty() {
+            return Readiness::Ready;
+        }
+        if state.due > now {
+            return Readiness::Waiting(Vec::new(), state.due);
+        }
+        state.due = now + REPEAT_AFTER;
+        let open = requests.iter().filter(|it| state.open.contains(&it.request_id));
+        let sent = open.map(|it| Fetch { agent_id: agent.to_string(), ..it.clone() });
+        Readiness::Waiting(sent.collect(), state.due)
+    }
+
+    /// Returns the app that an awaited answer is about, and whether it is a failure.
+    pub(crate) fn take_answer(&mut self, now: Mono, answer: Fetched) -> Option<(PathId, bool)> {
+        let app = PathId::parse(answer.request_id.splitn(3, ' ').nth(2)?).ok()?;
+        let (of_app, agent) = (self.apps.get_mut(&app)?, AgentId::parse(&answer.agent_id).ok()?);
+        let state =
+            of_app.agents.get_mut(&agent).filter(|it| it.open.contains(&answer.request_id))?;
+        let has_failed = answer.outcome() == Outcome::Failed;
+        if has_failed {
+            state.due = now + PAUSE_MAX.min(Duration::from_secs(1 << state.failures.min(8)));
+            state.failures += 1;
+            let problem = FetchProblem { agent, message: answer.message, failures: state.failures };
+            of_app.problem = Some(Arc::new(problem));
+        } else {
+            // An agent that can't tell doesn't hold the update up.
+            state.open.remove(&answer.request_id);
+            of_app.waiting -= usize::from(state.open.is_empty());
+            of_app.problem.take_if(|it| it.agent == agent && state.open.is_empty());
+        }
+        Some((app, has_failed))
+    }
+
+    /// For a snapshot.
+    pub(crate) fn waits(&self) -> BTreeMap<PathId, FetchWait> {
+        let wait = |it: &OfApp| FetchWait { agents: it.waiting, problem: it.problem.clone() };
+        let waiting = self.apps.iter().filter(|(_, it)| it.waiting > 0);
+        waiting.map(|(app, it)| (app.clone(), wait(it))).collect()
+    }
+
+    /// The app's update has ended, or another has taken its place.
+    pub(crate) fn forget(&mut self, app: &PathId) {
+        self.apps.remove(app);
+    }
+}
+
+impl OfApp {
+    fn new(target: &RunSpec) -> Self {
+        let of_pod = target.containers().iter().map(|container| &container.task);
+        let tasks = target.pod.is_none().then_some(target).into_iter().chain(of_pod);
+        let revision = target.revision();
+        let request = |(index, task)| request(format!("{index} {revision} {}", target.id), task);
+        let requests = tasks.enumerate().filter_map(request).collect();
+        Self { revision, requests, agents: BTreeMap::new(), waiting: 0, problem: None }
+    }
+}
+
+/// `None`: the task has neither an image nor URIs.
+fn request(request_id: String, task: &RunSpec) -> Option<Fetch> {
+    let engine = task.container.as_ref().map(|it| &it.engine).filter(|it| **it != Engine::Mesos);
+    if engine.is_none() && task.fetch.is_empty() {
+        return None;
+    }
+    let uris = task.fetch.iter().cloned().map(Into::into).collect();
+    let command = v1::CommandInfo { uris, ..v1::CommandInfo::default() };
+    let container = engine.map(|it| v1::ContainerInfo::from(Container::only(it.clone())));
+    let container = container.map(|it| wire::encode(Encoding::Protobuf, &it));
+    Some(Fetch {
+        request_id,
+        agent_id: String::new(),
+        user: task.user.clone().unwrap_or_default(),
+        command_info: wire::encode(Encoding::Protobuf, &command).into(),
+        container_info: container.unwrap_or_default().into(),
+    })
+}

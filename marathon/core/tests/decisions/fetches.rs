@@ -1,0 +1,126 @@
+//! Updates that stop an instance first have its agent fetch the successor's images and URIs before.
+
+use std::time::Duration;
+
+use meros_marathon_core::apps::{Fetch, Rollout, RunSpec, UpgradeStrategy};
+use meros_marathon_core::input::{Input, MasterEvent};
+use meros_marathon_core::output::Call;
+use meros_proto::extension::call::Message;
+use meros_proto::extension::fetched::Outcome;
+use meros_proto::extension::{Feature, Fetched};
+use meros_service_core::ExtensionEvent;
+
+use crate::world::{World, app, changed, id};
+
+const MOMENT: Duration = Duration::from_secs(3);
+
+fn stop_first(instances: u32, revision: usize, over_capacity: f64) -> RunSpec {
+    let uri = format!("http://files/{revision}");
+    let fetch = Fetch { uri, extract: false, executable: false, cache: false, dest_path: None };
+    let upgrade =
+        UpgradeStrategy { minimum_health_capacity: 0.0, maximum_over_capacity: over_capacity };
+    RunSpec { fetch: vec![fetch], upgrade, ..changed(app("/a", instances), revision) }
+}
+
+impl World {
+    /// Runs `first`, and has begun the update to `second`.
+    fn updating(features: &[Feature], first: RunSpec, second: RunSpec) -> Self {
+        let mut world = Self::with_feed(1, 2);
+        let features = [features, &[Feature::Agents]].concat();
+        world.tell(ExtensionEvent::Hello { features });
+        world.deploy(&[first]);
+        world.take_kills();
+        world.put(second).unwrap();
+        world
+    }
+
+    fn tell(&mut self, event: ExtensionEvent) {
+        self.batch(vec![Input::Master(MasterEvent::Extension(event))]);
+    }
+
+    /// Answers the requests since the last call, and returns their number.
+    fn answer_fetches(&mut self, outcome: Option<Outcome>) -> usize {
+        let is_fetch = |call: &mut Call| matches!(call, Call::Extension(Message::Fetch(_)));
+        let calls = Vec::from_iter(self.calls.extract_if(.., is_fetch));
+        for call in &calls {
+            let (Call::Extension(Message::Fetch(request)), Some(outcome)) = (call, outcome) else {
+                continue;
+            };
+            self.tell(ExtensionEvent::Fetched(Fetched {
+                request_id: request.request_id.clone(),
+                agent_id: request.agent_id.clone(),
+                outcome: outcome.into(),
+                message: "404".into(),
+            }));
+        }
+        calls.len()
+    }
+}
+
+#[test]
+fn nothing_stops_until_its_agent_has_the_files() {
+    for global in [false, true] {
+        let spec = |revision| RunSpec { global, ..stop_first(1, revision, 0.0) };
+        let mut world = World::updating(&[Feature::Fetch], spec(1), spec(2));
+        world.run_for(Duration::from_secs(20));
+        assert_eq!(world.answer_fetches(None), 1);
+        world.run_for(Duration::from_secs(20));
+        assert_eq!(
+            world.answer_fetches(Some(Outcome::Failed)),
+            1,
+            "a lost answer is asked for again"
+        );
+        let wait = world.view().fetches[&id("/a")].clone();
+        assert_eq!((wait.agents, &*wait.problem.unwrap().message), (1, "404"));
+        assert!(world.take_kills().is_empty());
+        world.run_for(MOMENT);
+        while world.answer_fetches(Some(Outcome::Succeeded)) > 0 {
+            world.run_for(MOMENT);
+        }
+        assert_eq!(world.revisions("/a"), if global { "22" } else { "2" });
+        assert!(world.view().deployments.is_empty() && world.view().fetches.is_empty());
+    }
+}
+
+#[test]
+fn an_old_instance_stays_while_successors_start_beside_it() {
+    let mut world =
+        World::updating(&[Feature::Fetch], stop_first(2, 1, 1.0), stop_first(2, 2, 1.0));
+    assert_eq!(world.answer_fetches(Some(Outcome::Failed)), 2);
+    assert!(world.take_kills().is_empty());
+    assert_eq!(world.revisions("/a"), "22", "they came up, so nothing needs to be fetched ahead");
+}
+
+#[test]
+fn a_failed_fetch_is_rolled_back_without_touching_an_instance() {
+    let rollout = Rollout { max_failure_ratio: Some(0.0), rolls_back: true, ..Rollout::default() };
+    let second = RunSpec { rollout: Some(rollout), ..stop_first(1, 2, 0.0) };
+    let mut world = World::updating(&[Feature::Fetch], stop_first(1, 1, 0.0), second);
+    assert_eq!(world.answer_fetches(Some(Outcome::Failed)), 1);
+    assert_eq!(world.revisions("/a"), "1");
+    assert!(world.take_kills().is_empty() && world.view().deployments.is_empty());
+}
+
+#[test]
+fn one_agent_that_keeps_failing_holds_up_no_revision_that_runs_elsewhere() {
+    let spec = |revision| {
+        let upgrade = UpgradeStrategy { minimum_health_capacity: 0.5, maximum_over_capacity: 0.0 };
+        RunSpec { upgrade, ..stop_first(2, revision, 0.0) }
+    };
+    let mut world = World::updating(&[Feature::Fetch], spec(1), spec(2));
+    assert_eq!(world.answer_fetches(Some(Outcome::Succeeded)), 1);
+    for _ in 0..3 {
+        world.run_for(Duration::from_secs(10));
+        assert_eq!(world.answer_fetches(Some(Outcome::Failed)), 1);
+    }
+    assert_eq!(world.revisions("/a"), "22");
+}
+
+#[test]
+fn masters_and_agents_that_cannot_fetch_ahead_hold_nothing_up() {
+    for (features, requests) in [(&[][..], 0), (&[Feature::Fetch], 1)] {
+        let mut world = World::updating(features, stop_first(1, 1, 0.0), stop_first(1, 2, 0.0));
+        assert_eq!(world.answer_fetches(Some(Outcome::Unavailable)), requests);
+        assert_eq!(world.revisions("/a"), "2");
+    }
+}
