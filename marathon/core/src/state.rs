@@ -131,7 +131,8 @@ impl Marathon {
 
     /// The roles to subscribe with: the framework's own, and those of all apps and instances.
     pub fn roles(&self) -> BTreeSet<String> {
-        let of_apps = self.root.apps.values().map(|spec| spec.role.clone());
+        let revisions = self.root.apps.values().flat_map(|spec| [spec, self.stable_of(spec)]);
+        let of_apps = revisions.map(|spec| spec.role.clone());
         let of_instances = self.instances.all().map(|instance| instance.spec.role.clone());
         of_apps
             .chain(of_instances)

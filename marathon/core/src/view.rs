@@ -18,7 +18,7 @@ use crate::apps::RunSpec;
 use crate::deployment::Plan;
 use crate::groups::Root;
 use crate::groups::history::RootHistory;
-use crate::health::ReadinessResult;
+use crate::health::{self, ReadinessResult, Verdict};
 use crate::instances::{Instance, InstanceId};
 use crate::launch_queue::QueueItem;
 use crate::path_id::PathId;
@@ -79,6 +79,25 @@ impl View {
         self.revisions.get(app).unwrap_or(Revisions::settled())
     }
 
+    /// How far the update of an app is. `None` if it has none, or no instances to replace.
+    pub fn progress_of(&self, app: &RunSpec) -> Option<Progress> {
+        let revisions = self.revisions_of(&app.id);
+        if !revisions.is_unfinished() || app.instances == 0 {
+            return None;
+        }
+        let all = || self.instances_of(&app.id).filter(|it| !it.is_parked());
+        let is_new = |it: &&Arc<Instance>| it.spec.version >= app.revision();
+        // Readiness isn't asked while an update is stopped.
+        let is_up = |it: &&Arc<Instance>| match revisions.is_stopped() {
+            true => health::verdict(it) == Verdict::Healthy,
+            false => health::is_up(it),
+        };
+        let instances = if app.global { all().count() } else { app.instances as usize };
+        let updated = all().filter(is_new).filter(is_up).filter(|it| it.counts()).count();
+        let is_update = revisions.other_stable(app).is_some() || !all().all(|it| is_new(&it));
+        is_update.then_some(Progress { updated: updated.min(instances), instances })
+    }
+
     /// The revisions of an app that are still kept, the oldest first. The last one is the target.
     pub fn history_of(&self, app: &PathId) -> Vec<Revision> {
         let versions = self.versions.get(app);
@@ -101,6 +120,15 @@ impl View {
     pub fn app_version(&self, app: &PathId, version: Version) -> Option<&Arc<RunSpec>> {
         self.versions.get(app)?.get(&version)
     }
+}
+
+/// How far an update is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+pub struct Progress {
+    /// The instances of the target revision that are healthy and ready.
+    pub updated: usize,
+    /// How many are wanted.
+    pub instances: usize,
 }
 
 /// A running deployment.

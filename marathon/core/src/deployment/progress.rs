@@ -183,9 +183,7 @@ impl Marathon {
         if !self.stop_all(now, app, out) {
             return Outcome::Underway;
         }
-        if self.history.contains_key(app) {
-            self.publish(now, EventKind::AppTerminated { app: app.clone() }, out);
-        }
+        self.publish(now, EventKind::AppTerminated { app: app.clone() }, out);
         Outcome::Done
     }
 

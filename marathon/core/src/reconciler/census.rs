@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::allowance::Allowance;
 use crate::apps::RunSpec;
 use crate::health::{self, Verdict};
 use crate::instances::tally::Tally;
@@ -63,6 +64,30 @@ impl Marathon {
     pub(super) fn successor_of(&self, leaving: &Instance) -> Option<&Arc<Instance>> {
         let id = leaving.leaving.as_ref()?.successor.as_ref().filter(|_| leaving.counts())?;
         self.instances.get(id).filter(|it| it.counts())
+    }
+
+    /// Chooses up to `count` old instances to be replaced among those that `may_go`. If all will go
+    /// and are alike, any will do: a large update doesn't sort its instances for each one.
+    pub(super) fn choose_old(
+        &self,
+        target: &Arc<RunSpec>,
+        count: usize,
+        allowance: Allowance,
+        may_go: impl Fn(&Instance) -> bool,
+    ) -> Vec<InstanceId> {
+        let (app, stable) = (&target.id, self.stable_of(target));
+        let may_go = |it: &Instance| Among::Old.has(target, it) && may_go(it);
+        let old = self.instances.tally(app, ..target.revision());
+        let are_alike = old.healthy == old.wanted
+            && self.instances.leaving_of(app).next().is_none()
+            && (Arc::ptr_eq(stable, target)
+                || self.instances.tally(app, stable.revision()..=stable.version).wanted
+                    == old.wanted);
+        if !allowance.is_final || !are_alike {
+            return self.choose(target, (count, usize::MAX), may_go);
+        }
+        let all = self.instances.of(app).filter(|it| it.goal == Goal::Running && may_go(it));
+        all.take(count).map(|it| it.id.clone()).collect()
     }
 
     /// Chooses up to `count` instances to stop among those that `may_go`, and at most `spare` that

@@ -56,7 +56,7 @@ impl Marathon {
         let stage = self.stage(now, target, (wanted, reachable))?;
         if !self.vacancies.is_surveying(app) {
             let surplus = census.old.wanted.saturating_sub(wanted.saturating_sub(stage.paced));
-            for id in self.choose(target, (surplus, usize::MAX), |it| can_go(self, it)) {
+            for id in self.choose_old(target, surplus, stage.allowance, |it| can_go(self, it)) {
                 self.stop_for_successor(now, &id, target, out);
             }
         }

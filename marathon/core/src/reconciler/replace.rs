@@ -109,7 +109,7 @@ impl Marathon {
         bounds.max_capacity = bounds.max_capacity.max(stage.allowance.most());
         let surplus = bounds.kill_now.min(census.old.wanted.saturating_sub(old_min));
         let lacks_successors = census.old.wanted + census.new.counted < total + surplus;
-        for id in self.choose(target, (surplus, usize::MAX), |it| Among::Old.has(target, it)) {
+        for id in self.choose_old(target, surplus, stage.allowance, |_| true) {
             match lacks_successors || census.new.up == 0 {
                 true => self.stop_for_successor(now, &id, target, out),
                 false => self.retire(now, &id, out),
