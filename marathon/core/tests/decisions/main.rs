@@ -10,6 +10,7 @@ mod deployments;
 mod drains;
 mod evictions;
 mod fetches;
+mod formats;
 mod global;
 mod health;
 mod idle;

@@ -1,0 +1,38 @@
+//! Rows that release 0.3.0 wrote: see `tests/formats`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use meros_marathon_core::Marathon;
+use meros_marathon_core::apps::{Budget, Share};
+use meros_marathon_core::deployment::Pause;
+use meros_marathon_core::reconciler::history::RevisionState::{Abandoned, Stable, Updating};
+use meros_marathon_core::reconciler::{Reason, Wait};
+use serde_json::Value;
+
+use crate::world::{World, id};
+
+#[test]
+fn stored_revisions_allowances_budgets_and_evictions_are_found_again() {
+    let sample = include_str!("../../../../tests/formats/0.3.0/marathon-rows.json");
+    let rows: BTreeMap<String, Value> = serde_json::from_str(sample).unwrap();
+    let rows = rows.into_iter().map(|(key, value)| (key, serde_json::to_vec(&value).unwrap()));
+    let mut world = World::new(1, 0);
+    world.run_for(Duration::from_secs(600));
+    world.marathon = Marathon::recover(world.config.clone(), 1, world.now, rows).unwrap();
+    let before = world.view();
+    world.batch(Vec::new());
+    let view = world.view();
+    assert_eq!(view.instances, before.instances, "nothing is started or stopped");
+
+    let history = view.history_of(&id("/db"));
+    let states = Vec::from_iter(history.iter().map(|it| (it.number, it.state)));
+    assert_eq!(states, [(1, Stable), (2, Abandoned), (3, Updating)]);
+    assert_eq!(history[2].spec.budget, Some(Budget::MaxUnavailable(Share::Count(1))));
+    assert!(!history[2].spec.placement.is_default());
+    assert_eq!(view.revisions_of(&id("/db")).pause(), Some(&Pause::Approval));
+    assert!(view.revisions_of(&id("/web")).is_held());
+    let web = view.instances_of(&id("/web")).find(|it| it.leaving.is_some()).unwrap();
+    assert_eq!(web.leaving.as_ref().unwrap().reason, Reason::Drain);
+    assert_eq!(world.marathon.wait_of(&web.id), Some(Wait::Room));
+}
