@@ -459,6 +459,63 @@ paths:
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
         default: {$ref: '#/components/responses/Error'}
+  /v2/revisions/{app}:
+    parameters:
+    - {$ref: '#/components/parameters/app'}
+    get:
+      operationId: listRevisions
+      summary: List the revisions of an app or pod, the newest first (only in Meros)
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [id, revisions]
+                properties:
+                  id: {type: string}
+                  revisions:
+                    type: array
+                    items:
+                      type: object
+                      required: [revision, state]
+                      properties:
+                        revision: {type: integer}
+                        state: {enum: [updating, stable, superseded, abandoned]}
+                        createdAt: {type: string}
+                        version: {type: string, description: Its last version}
+                        diff: {type: [string, 'null'], description: A unified diff from the revision before}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/rollbacks/{app}:
+    parameters:
+    - {$ref: '#/components/parameters/app'}
+    - {name: to, in: query, description: 'The revision. Default: the previous stable one', schema: {type: integer}}
+    get:
+      operationId: previewRollback
+      summary: Show what a rollback of an app or pod would change (only in Meros)
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [id, revision, diff]
+                properties:
+                  id: {type: string}
+                  revision: {type: integer}
+                  state: {type: string}
+                  diff: {type: string}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      operationId: rollBack
+      summary: Deploy an earlier revision with today's number of instances (only in Meros)
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        default: {$ref: '#/components/responses/Error'}
   /v2/queue:
     get:
       operationId: listQueue

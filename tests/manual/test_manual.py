@@ -166,6 +166,8 @@ class Manual(unittest.TestCase):
             versions = api(f"list{kind}Versions")
             api.names["version"] = (versions["versions"] if kind == "App" else versions)[0]
             api(f"get{kind}Version")
+        api("previewRollback", query="to=1")
+        api("rollBack", query="to=1")
         api.remaining_reads()
         api.names.update(task=api("listAppTasks")["tasks"][0]["id"], instance=api("getPodStatus")["instances"][0]["id"])
         api.each("killTask killPodInstance killAppTasks restartApp rebalanceApp")

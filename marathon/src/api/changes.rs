@@ -270,13 +270,22 @@ pub(crate) async fn from_snapshot(
     request: &Request,
     compute: impl Fn(&View) -> Result<RootChange, ApiError>,
 ) -> Result<ChangeDone, ApiError> {
+    from_snapshot_with(api, request, |view| Ok((compute(view)?, force(request)))).await
+}
+
+/// The same, where `compute` also decides whether the change is forced.
+pub(super) async fn from_snapshot_with(
+    api: &Api,
+    request: &Request,
+    compute: impl Fn(&View) -> Result<(RootChange, bool), ApiError>,
+) -> Result<ChangeDone, ApiError> {
     let mut races = 0;
     loop {
         let view = api.view().await?;
-        let change = compute(&view)?;
+        let (change, force) = compute(&view)?;
         check_links(api, request, &view, &change)?;
         drop(view);
-        match api.change(&request.caller, force(request), change).await? {
+        match api.change(&request.caller, force, change).await? {
             Ok(done) => return Ok(done),
             Err(ChangeError::Raced(_) | ChangeError::AppExists(_)) if races < RACES_MAX => {
                 races += 1;

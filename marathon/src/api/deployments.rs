@@ -8,19 +8,18 @@ use meros_service::http::{ApiError, Reply, Request};
 use super::apps::sees;
 use super::changes::deployed;
 use super::context::Api;
-use super::model::deployment_view::DeploymentView;
+use super::model::deployment_view::{Additions, DeploymentView};
 
 /// GET `/v2/deployments`
 pub(crate) async fn list(api: &Api, request: &Request) -> Result<Reply, ApiError> {
     let view = api.view().await?;
-    let with_pauses = request.query.all("embed").any(|embed| embed == "paused");
+    let has = |name| request.query.all("embed").any(|embed| embed == name);
+    let with = Additions { paused: has("paused"), progress: has("progress") };
     let seen = view.deployments.iter().filter(|deployment| {
         deployment.plan.affected.keys().all(|app| sees(api, &request.caller, app))
     });
     Ok(Reply::ok(
-        &seen
-            .map(|deployment| DeploymentView::new(&view, deployment, with_pauses))
-            .collect::<Vec<_>>(),
+        &seen.map(|deployment| DeploymentView::new(&view, deployment, with)).collect::<Vec<_>>(),
     ))
 }
 

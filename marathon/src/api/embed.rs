@@ -17,6 +17,8 @@ pub(crate) struct Embed {
     pub(crate) last_task_failure: bool,
     /// `tasksStats`.
     pub(crate) task_stats: bool,
+    /// `progress` of an update. Only in Meros.
+    pub(crate) progress: bool,
 }
 
 impl Embed {
@@ -28,6 +30,7 @@ impl Embed {
         readiness: false,
         last_task_failure: false,
         task_stats: false,
+        progress: false,
     };
 
     /// What is always shown of one app.
@@ -49,6 +52,7 @@ impl Embed {
                     (self.tasks, self.last_task_failure, self.deployments) = (true, true, true);
                 }
                 "taskStats" => self.task_stats = true,
+                "progress" => self.progress = true,
                 _ => {}
             }
         }

@@ -8,6 +8,7 @@
 //! Invariant: a client's mistake is never answered with a 5xx.
 
 pub(crate) mod context;
+mod revisions;
 mod routes;
 
 mod apps;

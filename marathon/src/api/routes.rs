@@ -14,7 +14,7 @@ use meros_service::http::{ApiError, Reply, Request};
 use super::context::Api;
 use super::{
     apps, changes, deployments, events, groups, hints, ids, info, kills, logging, metrics, pages,
-    pods, preview, queue, tasks,
+    pods, preview, queue, revisions, tasks,
 };
 
 impl Handler for Api {
@@ -51,6 +51,15 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         ["v2", "deployments", id, "resume"] if method == Method::POST => {
             deployments::resume(api, &request, id).await
         }
+        ["v2", "revisions", id @ ..] if get => {
+            revisions::list(api, &request, &ids::from_segments(id)).await
+        }
+        ["v2", "rollbacks", id @ ..] if get => {
+            revisions::preview(api, &request, &ids::from_segments(id)).await
+        }
+        ["v2", "rollbacks", id @ ..] if method == Method::POST => {
+            revisions::roll_back(api, &request, &ids::from_segments(id)).await
+        }
         ["v2", "queue"] if get => queue::list(api, &request).await,
         ["v2", "queue", id @ .., "delay"] if method == Method::DELETE => {
             queue::reset_delay(api, &request, &ids::from_segments(id)).await
@@ -71,6 +80,7 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         | ["v2", "tasks" | "deployments" | "queue" | "info" | "leader" | "plugins" | "events"]
         | ["v2", "tasks", "delete"]
         | ["v2", "deployments", _]
+        | ["v2", "revisions" | "rollbacks", ..]
         | ["v2", "queue", _, .., "delay"] => Err(method_not_allowed(&method)),
         _ => Err(unknown_path(&request)),
     }

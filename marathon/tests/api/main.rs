@@ -40,6 +40,7 @@ transcripts! {
     checks_are_completed_shown_and_refused: "health.txt",
     groups_are_created_replaced_scaled_and_rolled_back: "groups.txt",
     pods_are_created_replaced_shown_and_deleted: "pods.txt",
+    revisions_are_listed_previewed_and_rolled_back_to: "revisions.txt",
     what_surrounds_the_apps_is_shown: "system.txt",
 }
 

@@ -237,6 +237,7 @@ const KNOWN: &[&str] = &[
     "cpus",
     "dependencies",
     "disk",
+    "disruptionBudget",
     "env",
     "executor",
     "executorResources",

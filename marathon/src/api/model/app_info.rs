@@ -4,7 +4,7 @@ use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::instances::Instance;
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
-use meros_marathon_core::view::{TaskFailure, View};
+use meros_marathon_core::view::{Progress, TaskFailure, View};
 use meros_proto::time::Timestamp;
 use serde::Serialize;
 
@@ -33,6 +33,8 @@ pub(crate) struct AppInfoView<'a> {
     last_task_failure: Option<TaskFailureView<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tasks_stats: Option<TaskStatsView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    progress: Option<Progress>,
 }
 
 impl<'a> AppInfoView<'a> {
@@ -58,6 +60,7 @@ impl<'a> AppInfoView<'a> {
             tasks_stats: embed
                 .task_stats
                 .then(|| TaskStatsView::new(spec, &instances().collect::<Vec<&Instance>>(), now)),
+            progress: embed.progress.then(|| view.progress_of(spec)).flatten(),
         }
     }
 
@@ -71,6 +74,7 @@ impl<'a> AppInfoView<'a> {
             tasks: Some(Vec::new()),
             last_task_failure: None,
             tasks_stats: None,
+            progress: None,
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Deployments as they are shown, in lists and in events.
 
-use meros_marathon_core::deployment::{Action, DeploymentId, Pause, Plan, Step};
+use meros_marathon_core::deployment::{Action, ActionKind, DeploymentId, Pause, Plan};
 use meros_marathon_core::output::ChangeDone;
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
-use meros_marathon_core::view::{DeploymentView as Deployment, View};
+use meros_marathon_core::view::{DeploymentView as Deployment, Progress, View};
 use serde::Serialize;
 
 use super::readiness_check::ReadinessResultView;
@@ -25,6 +25,36 @@ pub(crate) struct DeploymentView<'a> {
     /// Only with `embed=paused`: Marathon's clients fail on fields that they don't know.
     #[serde(skip_serializing_if = "Option::is_none")]
     paused: Option<Vec<PauseView<'a>>>,
+    /// Only with `embed=progress`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    progress: Option<Vec<ProgressView<'a>>>,
+}
+
+/// What is shown of a deployment in addition to Marathon's fields.
+#[derive(Clone, Copy)]
+pub(crate) struct Additions {
+    pub(crate) paused: bool,
+    pub(crate) progress: bool,
+}
+
+#[derive(Serialize)]
+struct ProgressView<'a> {
+    app: &'a PathId,
+    #[serde(flatten)]
+    progress: Progress,
+}
+
+/// An app whose update has finished counts, too, so that the sum doesn't fall.
+fn progress<'a>(view: &View, plan: &'a Plan) -> Vec<ProgressView<'a>> {
+    let actions = plan.steps.iter().flat_map(|step| &step.actions);
+    let shown = |Action { app, kind }: &'a Action| {
+        let spec = view.root.apps.get(app).filter(|_| *kind == ActionKind::Restart)?;
+        let all = view.instances_of(app).filter(|it| it.counts()).count();
+        let updated = if view.revisions_of(app).is_unfinished() { 0 } else { all };
+        let progress = view.progress_of(spec).unwrap_or(Progress { updated, instances: all });
+        Some(ProgressView { app, progress })
+    };
+    actions.filter_map(shown).collect()
 }
 
 /// An update that waits for a decision.
@@ -47,7 +77,9 @@ fn pauses<'a>(view: &'a View, plan: &'a Plan) -> Vec<PauseView<'a>> {
         },
         new_tasks: view
             .instances_of(app)
-            .filter(|it| it.spec.version >= plan.version)
+            .filter(|it| {
+                view.root.apps.get(app).is_some_and(|app| it.spec.version >= app.revision())
+            })
             .filter_map(|it| TaskView::new(it))
             .collect(),
     };
@@ -56,18 +88,19 @@ fn pauses<'a>(view: &'a View, plan: &'a Plan) -> Vec<PauseView<'a>> {
 
 impl<'a> DeploymentView<'a> {
     /// Shows a deployment that runs in `view`.
-    pub(crate) fn new(view: &'a View, deployment: &'a Deployment, with_pauses: bool) -> Self {
+    pub(crate) fn new(view: &'a View, deployment: &'a Deployment, with: Additions) -> Self {
         let plan = &deployment.plan;
         let (affected_pods, affected_apps) = plan.affected.keys().partition(|id| plan.is_pod(id));
-        let current = deployment.step.and_then(|step| plan.steps.get(step));
         Self {
             id: plan.id.as_str(),
             version: plan.version,
             affected_apps,
             affected_pods,
-            paused: with_pauses.then(|| pauses(view, plan)),
+            paused: with.paused.then(|| pauses(view, plan)),
+            progress: with.progress.then(|| progress(view, plan)),
             steps: StepView::all(plan),
-            current_actions: current
+            current_actions: deployment
+                .step
                 .map(|step| current_actions(view, plan, step))
                 .unwrap_or_default(),
             current_step: deployment.step.map_or(0, |step| step + 1),
@@ -76,9 +109,11 @@ impl<'a> DeploymentView<'a> {
     }
 }
 
-fn current_actions<'a>(view: &'a View, plan: &Plan, step: &'a Step) -> Vec<CurrentActionView<'a>> {
-    step.actions
-        .iter()
+/// Those of `step`, and those of later steps that don't wait for another app.
+fn current_actions<'a>(view: &'a View, plan: &'a Plan, step: usize) -> Vec<CurrentActionView<'a>> {
+    let mut steps = plan.steps.iter().skip(step).map(|step| &step.actions);
+    let own = steps.next().into_iter().flatten();
+    own.chain(steps.flatten().filter(|it| !view.revisions_of(&it.app).is_held()))
         .map(|action| CurrentActionView {
             readiness_check_results: view
                 .readiness_of(&action.app)

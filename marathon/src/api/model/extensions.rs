@@ -1,12 +1,12 @@
-//! `rollout` and `global`, which Marathon doesn't have.
+//! `rollout`, `placement`, `disruptionBudget` and `global`, which Marathon doesn't have.
 //!
-//! Both are kept and shown as labels. Marathon's clients fail on fields that they don't know, or
+//! They are kept and shown as labels. Marathon's clients fail on fields that they don't know, or
 //! drop them when they send an app back; labels pass through all of them.
 
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use meros_marathon_core::apps::{Rollback, Rollout, RunSpec, Share, UpgradeStrategy};
+use meros_marathon_core::apps::{Rollback, Rollout, RunSpec, UpgradeStrategy};
 use meros_placement::Operator;
 use meros_proto::spans;
 use meros_service::http::ApiError;
@@ -14,12 +14,14 @@ use meros_service::json::{
     At, Faults, Fields, MAX_INT, boolean, count, integer, list, number, one_of, parse,
 };
 
+use super::budget::{self, share};
 use super::placement;
 use super::unsupported::unless_empty;
 use crate::api::changes;
 
 const ROLLOUT: &str = "MEROS_ROLLOUT";
 const PLACEMENT: &str = "MEROS_PLACEMENT";
+const BUDGET: &str = "MEROS_DISRUPTION_BUDGET";
 const GLOBAL: &str = "MEROS_GLOBAL";
 /// A task without health checks is up as soon as it runs, so it needs time in which it can fail.
 const WATCHED_FOR: Duration = Duration::from_secs(5);
@@ -37,9 +39,12 @@ pub(crate) fn read(fields: &Fields<'_>) -> Extensions {
         fields.optional("placement", |at| placement::read(at.clone()).map(|_| at.value()));
     let placement =
         placement.map(|given| (PLACEMENT, unless_empty(given).then(|| given.to_string())));
+    let budget =
+        fields.optional("disruptionBudget", |at| budget::read(at.clone()).map(|_| at.value()));
+    let budget = budget.map(|given| (BUDGET, unless_empty(given).then(|| given.to_string())));
     let global =
         fields.optional("global", boolean).map(|given| (GLOBAL, given.then(|| given.to_string())));
-    rollout.into_iter().chain(placement).chain(global).collect()
+    rollout.into_iter().chain(placement).chain(budget).chain(global).collect()
 }
 
 /// Puts `given` into the labels of `spec`, and sets its fields from its labels.
@@ -51,6 +56,7 @@ pub(crate) fn apply(given: Extensions, spec: &mut RunSpec, faults: &mut Faults) 
     spec.rollout = of_label(spec, ROLLOUT, rollout, faults);
     let given = of_label(spec, PLACEMENT, placement::read, faults).unwrap_or_default();
     spec.placement = placement::resolve(given, spec);
+    spec.budget = of_label(spec, BUDGET, budget::read, faults).flatten();
     spec.global = of_label(spec, GLOBAL, boolean, faults).unwrap_or(false);
 }
 
@@ -79,7 +85,7 @@ fn rollout(at: At<'_>) -> Option<Rollout> {
         rolls_back: fields
             .optional("onFailure", one_of(&[("pause", false), ("rollback", true)]))
             .unwrap_or(false),
-        steps: fields.optional("steps", list(share)).unwrap_or_default(),
+        steps: fields.optional("steps", list(share(1))).unwrap_or_default(),
         blue_green: fields.optional("blueGreen", boolean).unwrap_or(false),
         rollback: fields.optional("rollback", rollback).map(Box::new),
         ..pace
@@ -119,19 +125,6 @@ fn span(at: At<'_>) -> Option<Duration> {
     };
     let span = span.filter(|span| span.as_secs() <= MAX_INT.unsigned_abs());
     span.or_else(|| at.explained("error.pattern", "seconds, or a text such as \"5m\""))
-}
-
-fn share(at: At<'_>) -> Option<Share> {
-    let Some(text) = at.value().as_str() else {
-        return integer(1, MAX_INT)(at).map(count).map(Share::Count);
-    };
-    let percent = text
-        .strip_suffix('%')
-        .and_then(|number| number.trim().parse().ok())
-        .filter(|it| (1..=100).contains(it));
-    percent.map(Share::Percent).or_else(|| {
-        at.explained("error.pattern", "a number of instances, or a text such as \"25%\"")
-    })
 }
 
 pub(crate) fn validate(spec: &RunSpec, faults: &mut Faults) {

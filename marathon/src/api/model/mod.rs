@@ -3,6 +3,7 @@
 //! Core types are never serialised themselves: what a view doesn't name, no client comes to rest on.
 
 pub(crate) mod app;
+mod budget;
 pub(crate) mod check;
 pub(crate) mod constraint;
 pub(crate) mod container;

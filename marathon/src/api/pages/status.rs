@@ -20,6 +20,9 @@ pub(super) struct Status {
     serving: usize,
     unhealthy: usize,
     starting: usize,
+    /// Of the instances of apps that are being updated.
+    updated: usize,
+    to_update: usize,
     cpus: f64,
     mem: f64,
 }
@@ -31,6 +34,8 @@ impl Status {
         serving: 0,
         unhealthy: 0,
         starting: 0,
+        updated: 0,
+        to_update: 0,
         cpus: 0.0,
         mem: 0.0,
     };
@@ -41,13 +46,22 @@ impl Status {
         self.serving += other.serving;
         self.unhealthy += other.unhealthy;
         self.starting += other.starting;
+        self.updated += other.updated;
+        self.to_update += other.to_update;
         self.cpus += other.cpus;
         self.mem += other.mem;
     }
 
     pub(super) fn bar(&self) -> Markup {
         let parts = [("good", self.serving), ("bad", self.unhealthy), ("busy", self.starting)];
-        let text = format!("{} of {} up", show::count(self.serving), show::count(self.wanted));
+        let mut text = format!("{} of {} up", show::count(self.serving), show::count(self.wanted));
+        if self.to_update > 0 {
+            text += &format!(
+                ", {} of {} updated",
+                show::count(self.updated),
+                show::count(self.to_update)
+            );
+        }
         show::bar(&text, &parts.map(|(tone, count)| (tone, count as f64)), self.wanted as f64)
     }
 
@@ -94,6 +108,9 @@ impl<'a> Statuses<'a> {
         } else {
             app.instances as usize
         };
+        if let Some(progress) = self.view.progress_of(app) {
+            (status.updated, status.to_update) = (progress.updated, progress.instances);
+        }
         let own = match status {
             Status { unhealthy: 1.., .. } => "unhealthy",
             _ if app.instances == 0 => "suspended",

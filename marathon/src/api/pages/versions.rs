@@ -11,9 +11,11 @@ use crate::api::preview::definition;
 pub(super) fn list(cx: &Context) -> Option<Page> {
     let app = cx.app()?;
     let versions = cx.view.versions.get(&app.id)?;
-    let table = cx.table("Versions", &["Change", "Version", "Actions"]).without_heading().rows(
-        versions.values().rev(),
-        |spec| {
+    let revisions = cx.view.history_of(&app.id);
+    let table = cx
+        .table("Versions", &["Change", "Version", "Revision", "Actions"])
+        .without_heading()
+        .rows(versions.values().rev(), |spec| {
             let own = definition(spec);
             let change =
                 match versions.range(..spec.version).next_back().map(|(_, it)| definition(it)) {
@@ -33,8 +35,14 @@ pub(super) fn list(cx: &Context) -> Option<Page> {
                 true => show::state("current"),
                 false => show::list(cx.may(Action::UpdateRunSpec, &app.id).then_some(restore)),
             };
-            cells![change, show::time(spec.version.timestamp()), action]
-        },
-    );
+            let revision = revisions.iter().find(|it| it.spec.revision() == spec.revision());
+            let revision = revision.map(|it| format!("{}, {}", it.number, it.state.as_str()));
+            cells![
+                change,
+                show::time(spec.version.timestamp()),
+                revision.unwrap_or_default(),
+                action
+            ]
+        });
     Some(Page::within("Apps", "Versions").below([app_link(&app.id)]).with(table))
 }

@@ -1,0 +1,112 @@
+//! The revisions of an app or a pod, and rollbacks to them. Only in Meros.
+//!
+//! They have paths of their own: a word after an app's id would hide the apps of that name.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use meros_marathon_core::apps::RunSpec;
+use meros_marathon_core::input::{Expect, PutApp, RootChange};
+use meros_marathon_core::reconciler::history::{Revision, RevisionState, rollback_target};
+use meros_marathon_core::view::View;
+use meros_plugin_api::authz::Action;
+use meros_service::http::{ApiError, Reply, Request, render};
+use meros_service::json::Faults;
+use meros_web::diff;
+use serde_json::{Value, json};
+
+use super::changes::{deployed, force, from_snapshot_with};
+use super::context::{Api, app_id, no_app};
+use super::normalise::AppDefaults;
+use super::preview::definition;
+use super::validate;
+
+/// GET `/v2/revisions/{id}`: the newest first, each with its difference from the one before.
+pub(super) async fn list(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
+    api.term.gate.check(&request.caller, Action::ViewRunSpec, id)?;
+    let view = api.view().await?;
+    let current = Arc::clone(known(&view, id)?);
+    let all = view.history_of(&current.id);
+    render(move || {
+        let shown = all.iter().enumerate().rev().map(|(at, it)| {
+            let before = at.checked_sub(1).map(|before| &all[before].spec);
+            json!({
+                "revision": it.number,
+                "state": it.state.as_str(),
+                "createdAt": it.spec.revision(),
+                "version": it.spec.version,
+                "diff": before.map(|before| difference(before, &it.spec)),
+            })
+        });
+        Ok(Reply::ok(&json!({"id": current.id, "revisions": Value::from_iter(shown)})))
+    })
+    .await
+}
+
+/// GET `/v2/rollbacks/{id}`: what the rollback would change.
+pub(super) async fn preview(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
+    api.term.gate.check(&request.caller, Action::ViewRunSpec, id)?;
+    let view = api.view().await?;
+    let current = Arc::clone(known(&view, id)?);
+    let chosen = chosen(&view, &current, request)?;
+    render(move || {
+        Ok(Reply::ok(&json!({
+            "id": current.id,
+            "revision": chosen.number,
+            "state": chosen.state.as_str(),
+            "diff": difference(&current, &chosen.spec),
+        })))
+    })
+    .await
+}
+
+/// POST `/v2/rollbacks/{id}`: deploys an earlier configuration with today's number of instances.
+pub(super) async fn roll_back(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
+    api.term.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
+    let done = from_snapshot_with(api, request, |view| {
+        let current = known(view, id)?;
+        let chosen = chosen(view, current, request)?;
+        let spec = RunSpec { instances: current.instances, ..RunSpec::clone(&chosen.spec) };
+        if spec.instances > chosen.spec.instances && spec.pod.is_none() {
+            let mut faults = Faults::default();
+            let defaults = AppDefaults::of(&api.config).within(&view.root.groups, id);
+            validate::app(&spec, &defaults, Some(&chosen.spec), &mut faults);
+            if !faults.is_empty() {
+                return Err(ApiError::NotValid(faults));
+            }
+        }
+        let put = PutApp { spec: Arc::new(spec), expect: Expect::Version(current.version) };
+        // A revision that never finished has to pass its steps again.
+        let change = match chosen.state {
+            RevisionState::Stable | RevisionState::Superseded => RootChange::RestoreApp(put),
+            RevisionState::Updating | RevisionState::Abandoned => RootChange::PutApps(vec![put]),
+        };
+        let is_own = view.deployments_of(&current.id).any(|it| it.plan.affected.len() == 1);
+        Ok((change, is_own || force(request)))
+    });
+    Ok(deployed(StatusCode::OK, &done.await?))
+}
+
+/// The revision that `to` names, or the default.
+fn chosen(view: &View, current: &RunSpec, request: &Request) -> Result<Revision, ApiError> {
+    let (id, all) = (&current.id, view.history_of(&current.id));
+    let Some(text) = request.query.get("to") else {
+        let none = || format!("'{id}' has no earlier revision whose update finished");
+        let none = || ApiError::Message(StatusCode::CONFLICT, none());
+        return rollback_target(&all).cloned().ok_or_else(none);
+    };
+    let number: u32 =
+        text.parse().map_err(|_| ApiError::bad_request("to must be the number of a revision"))?;
+    let found = all.into_iter().find(|it| it.number == number);
+    found.ok_or_else(|| ApiError::not_found(format!("'{id}' has no revision {number}")))
+}
+
+/// A unified diff of two configurations. The number of instances is no part of them.
+fn difference(before: &RunSpec, after: &RunSpec) -> String {
+    let after = RunSpec { instances: before.instances, ..after.clone() };
+    diff::unified(Some(&definition(before)), Some(&definition(&after)))
+}
+
+fn known<'a>(view: &'a View, id: &str) -> Result<&'a Arc<RunSpec>, ApiError> {
+    view.root.apps.get(&app_id(id)?).ok_or_else(|| no_app(id))
+}
