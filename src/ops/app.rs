@@ -33,6 +33,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::app_state::{AppState, items, text};
+use super::deployment::updated;
 use super::listing::Listing;
 use super::table::Table;
 use super::terminal::escape;
@@ -102,13 +103,17 @@ Examples:
         #[command(flatten)]
         listing: Listing,
     },
-    /// Return an app to its previous version
-    Rollback {
-        /// The app's id
+    /// List the revisions of an app or pod, with what changed in each
+    History {
+        /// The id of the app or pod
         id: String,
         #[command(flatten)]
-        change: Change,
+        listing: Listing,
     },
+    /// Return an app or pod to its previous stable revision, with today's number of instances
+    ///
+    /// Prints the difference first. During an update, instances of the stable revision keep running.
+    Rollback(rollback::Flags),
     /// Change the number of an app's instances
     Scale {
         /// The app's id
@@ -174,7 +179,8 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         Verb::Why { id, listing: Listing { cluster, format, .. } } => {
             why::run(&cluster, &id, format).await
         }
-        Verb::Rollback { id, change } => rollback::run(&change.app_id(&id).await?, change).await,
+        Verb::History { id, listing } => rollback::history(&id, listing).await,
+        Verb::Rollback(flags) => rollback::run(flags).await,
         Verb::Scale { id, instances, change } => {
             let id = change.app_id(&id).await?;
             let body = update::scaling(&change, &id, instances).await?;
@@ -212,6 +218,7 @@ struct Listed {
     args: Vec<String>,
     container: show::Container,
     deployments: Vec<Value>,
+    progress: Value,
     labels: Value,
     role: String,
     version: String,
@@ -229,14 +236,15 @@ async fn list(marathon: &Api, format: Format) -> Result<(), Failure> {
     }
     let mut table = Table::new(&["ID", "RUNNING", "STATE", "CPUS", "MEM(MB)", "COMMAND"])
         .wide(format, &["ROLE", "VERSION", "LABELS"]);
-    let apps = marathon.get::<AppList>("/v2/apps").await?.apps;
+    let apps = marathon.get::<AppList>("/v2/apps?embed=progress").await?.apps;
     let has_trouble = apps.iter().any(|app| !matches!(app.state(), "running" | "suspended"));
     for app in apps {
         let running = match app.labels["MEROS_GLOBAL"] == "true" {
             true => format!("{}/global", app.tasks_running),
             false => format!("{}/{}", app.tasks_running, app.instances),
         };
-        let (state, command) = (app.state().to_owned(), app.command());
+        let (mut state, command) = (app.state().to_owned(), app.command());
+        state.extend(updated([&app.progress]).map(|progress| format!(", {progress}")));
         table.row(vec![
             app.id,
             running,
@@ -290,7 +298,9 @@ impl Listed {
 
 /// Reads the app whose id is `wanted`, or the only one whose id begins with it.
 async fn read_app(marathon: &Api, wanted: &str) -> Result<Value, Failure> {
-    let read = async |id| marathon.get::<Value>(&format!("{}?embed=readiness", path(id))).await;
+    let read = async |id| {
+        marathon.get::<Value>(&format!("{}?embed=readiness&embed=progress", path(id))).await
+    };
     let found;
     let mut answer = match read(wanted).await {
         Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
@@ -299,7 +309,7 @@ async fn read_app(marathon: &Api, wanted: &str) -> Result<Value, Failure> {
                 .await
                 .is_ok_and(|pod| pod.is_object())
             {
-                let hint = "`meros pods` shows it, `meros app deploy` changes it, `meros deployments rollback` undoes a change, `meros pods remove` removes it";
+                let hint = "`meros pods` shows it, `meros app deploy` changes it, `meros app rollback` undoes a change, `meros pods remove` removes it";
                 return Err(Failure::new(format!("{} is a pod", escape(wanted))).hint(hint));
             }
             let all = marathon.get::<AppList>("/v2/apps").await?.apps;

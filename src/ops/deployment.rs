@@ -22,7 +22,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// An app counts as crashing when this many tasks for each instance end after its deployment.
 const FAILURES_MAX: u64 = 3;
 
-pub(super) const RUNNING: &str = "/v2/deployments?embed=paused";
+pub(super) const RUNNING: &str = "/v2/deployments?embed=paused&embed=progress";
 const WAY_OUT: &str =
     "Marathon keeps trying; `meros app why ID` explains, `meros app rollback ID` goes back";
 
@@ -77,6 +77,11 @@ impl Follower {
                 };
                 if self.is_paused(deployment)? {
                     return Ok(false);
+                }
+                if let Some(line) = updated(items(&deployment["progress"]))
+                    && self.printed.insert(line.clone())
+                {
+                    self.say(&format!("    {line}"));
                 }
                 self.look(marathon).await?;
                 next_look = Instant::now() + LOOK_INTERVAL;
@@ -150,8 +155,14 @@ impl Follower {
         if text(&state.app["version"]) > version {
             return Err(Failure::new(format!("another request has changed {id}")));
         }
+        if state.is_outdated()
+            && items(&state.queued["blockers"]).any(|it| it["reason"] == "outdated")
+        {
+            return Err(self.giving_up(&format!("some agents have no room to update {id}")));
+        }
         if state.is_outdated() && !state.is_as_requested() {
-            let hint = format!("`meros app restart {id}` replaces them");
+            let hint =
+                format!("sending its definition again, or `meros app restart {id}`, replaces them");
             return Err(Failure::new(format!("tasks of {id} run an earlier version")).hint(hint));
         }
         match self.failed.get(id).is_some_and(|count| *count >= FAILURES_MAX * instances.max(1)) {
@@ -289,5 +300,22 @@ pub(super) fn state(deployment: &Value) -> String {
         None => format!("{} waits for approval", text(&pause["app"])),
     };
     let pauses: Vec<_> = items(&deployment["paused"]).map(pause).collect();
-    if pauses.is_empty() { "running".to_owned() } else { format!("paused: {}", pauses.join("; ")) }
+    let state = if pauses.is_empty() {
+        "running".to_owned()
+    } else {
+        format!("paused: {}", pauses.join("; "))
+    };
+    match updated(items(&deployment["progress"])) {
+        Some(progress) => format!("{state}, {progress}"),
+        None => state,
+    }
+}
+
+/// `1 of 4 updated`, summed over the `progress` of some apps. `None`: nothing is being updated.
+pub(super) fn updated<'a>(all: impl IntoIterator<Item = &'a Value>) -> Option<String> {
+    let count = |it: &Value, key| it[key].as_u64().unwrap_or(0);
+    let (updated, instances) = all
+        .into_iter()
+        .fold((0, 0), |sum, it| (sum.0 + count(it, "updated"), sum.1 + count(it, "instances")));
+    (instances > 0).then(|| format!("{updated} of {instances} updated"))
 }

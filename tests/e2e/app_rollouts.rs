@@ -61,11 +61,39 @@ async fn each_canary_step_waits_for_approval() {
     let canary = json!({"instances": 4, "rollout": {"steps": [1, "50%"]}});
     check(&deploy_with(&dev, canary, &[]).await, 0, &["waits for approval"]);
     assert_eq!(kept(&dev, 4, &old).await, 3);
+    for verb in ["deployments", "app list", "app show shop/web", "app why shop/web"] {
+        check(&dev.verb(&Vec::from_iter(verb.split(' '))).await, 0, &["1 of 4 updated"]);
+    }
 
     for (says, left) in [("waits for approval", 2), ("done", 0)] {
         check(&dev.verb(&["deployments", "resume", "/shop/web"]).await, 0, &[says]);
         assert_eq!(kept(&dev, 4, &old).await, left);
     }
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn a_rollback_shows_the_difference_and_keeps_todays_number_of_instances() {
+    let (dev, _) = with_app(1).await;
+    let app = async |line: &str| {
+        dev.verb(&Vec::from_iter(["app"].into_iter().chain(line.split(' ')))).await
+    };
+    let state = async || {
+        let app = dev.marathon.get("/v2/apps/shop/web").await["app"].take();
+        json!([app["env"]["V"], app["tasksRunning"], app["labels"]["MEROS_DISRUPTION_BUDGET"]])
+    };
+    check(&app("rollback shop/web").await, 1, &["no earlier revision", "meros app history"]);
+    check(&app("update shop/web -e V=2 --min-available 50% --monitor 0s").await, 0, &["done"]);
+    check(&app("scale shop/web 3 --monitor 0s").await, 0, &["done"]);
+    let second = json!(["2", 3, r#"{"minAvailable":"50%"}"#]);
+    check(&app("rollback shop/web --dry-run").await, 0, &["revision 1", r#"-    "V": "2""#]);
+    assert_eq!(state().await, second);
+    check(&app("rollback shop/web --monitor 0s").await, 0, &["revision 1", "done"]);
+    assert_eq!(state().await, json!([null, 3, null]));
+    check(&app("history shop/web").await, 0, &["superseded", "stable", r#""V": "2""#]);
+    check(&app("rollback shop/web --to 9").await, 1, &["no revision 9"]);
+    check(&app("rollback shop/web --to 2 --monitor 0s").await, 0, &["done"]);
+    assert_eq!(state().await, second);
     dev.stop().await;
 }
 

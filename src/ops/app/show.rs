@@ -76,6 +76,7 @@ pub(super) async fn run(marathon: &Api, id: &str, format: Format) -> Result<(), 
         format.print(&value);
         return Ok(());
     }
+    let progress = crate::ops::deployment::updated([&value["progress"]]);
     let volumes = super::removal::persistent_volumes(&value);
     let app: App =
         serde_json::from_value(value).map_err(|error| Failure::new(error.to_string()))?;
@@ -100,6 +101,9 @@ pub(super) async fn run(marathon: &Api, id: &str, format: Format) -> Result<(), 
         app.tasks_running,
         app.tasks_staged
     );
+    if let Some(progress) = progress {
+        outln!("update     {progress}");
+    }
     for volume in volumes {
         outln!("volume     {}, persistent", escape(&volume));
     }

@@ -37,6 +37,12 @@ pub(super) struct UpgradeFlags {
     /// What happens when an update fails; by itself it allows no failed instance [default: pause]
     #[arg(long, help_heading = "Updates", value_name = "ACTION", value_parser = ["pause", "rollback"])]
     update_failure_action: Option<String>,
+    /// So many instances stay available during drains, rebalancing and preemption, such as 2 or 50%
+    #[arg(long, help_heading = "Updates", value_name = "N", conflicts_with = "max_unavailable")]
+    min_available: Option<String>,
+    /// The same as the most instances that may be missing
+    #[arg(long, help_heading = "Updates", value_name = "N")]
+    max_unavailable: Option<String>,
     /// With global, one instance runs on each agent that meets the constraints
     #[arg(long, value_name = "MODE", value_parser = ["replicated", "global"])]
     mode: Option<String>,
@@ -71,6 +77,15 @@ impl UpgradeFlags {
     /// Sets the upgrade strategy of an app whose number of instances is final.
     pub(super) fn apply(&self, draft: &mut Draft) {
         self.apply_rollout(draft);
+        for (field, option, given) in [
+            ("minAvailable", "--min-available", &self.min_available),
+            ("maxUnavailable", "--max-unavailable", &self.max_unavailable),
+        ] {
+            if let Some(text) = given {
+                let share = text.parse::<u32>().map_or_else(|_| json!(text), Value::from);
+                draft.set("disruptionBudget", json!({field: share}), option);
+            }
+        }
         if let Some(mode) = &self.mode {
             draft.set("global", json!(mode == "global"), "--mode");
         }

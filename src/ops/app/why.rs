@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::ops::app_state::{AppState, items, text};
+use crate::ops::deployment::updated;
 use crate::ops::services::Services;
 use crate::ops::table::Table;
 use crate::ops::terminal::escape;
@@ -28,6 +29,7 @@ pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(
             "id": state.id(),
             "asRequested": state.is_as_requested(),
             "reasons": state.reasons(),
+            "progress": app["progress"],
             "portProblems": port_problems,
             "delay": queued["delay"],
             "blockers": queued["blockers"],
@@ -37,7 +39,8 @@ pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(
         return Ok(());
     }
     outln!("{}: {} of {} instances are up", state.id(), state.serving().count(), state.wanted());
-    for reason in state.reasons().into_iter().chain(port_problems) {
+    let progress = updated([&app["progress"]]);
+    for reason in progress.into_iter().chain(state.reasons()).chain(port_problems) {
         outln!("  {}", escape(&reason));
     }
     if queued["delay"]["overdue"] == false {
