@@ -213,6 +213,7 @@ Placement:
   type: object
   properties:
     strategy: {enum: [spread, pack]}
+    rebalance: {type: boolean}
     affinity: {type: array, items: {$ref: '#/Affinity'}}
     antiAffinity: {type: array, items: {$ref: '#/Affinity'}}
 Affinity:

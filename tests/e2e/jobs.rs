@@ -12,7 +12,7 @@ use crate::wait::until;
 #[path = "../formats/samples.rs"]
 pub(crate) mod samples;
 
-async fn start() -> (Dev, Api) {
+pub(crate) async fn start() -> (Dev, Api) {
     let mut dev = Dev::start(&["--agents", "1", "--batch-port", "0"]).await;
     let batch = Api::at(&dev.process.says("batch     ").await);
     (dev, batch)

@@ -33,6 +33,7 @@ mod health;
 mod jobs;
 mod kill;
 mod maintenance;
+mod moving;
 mod placement;
 mod queue;
 mod readiness;

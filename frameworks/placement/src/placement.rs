@@ -14,6 +14,9 @@ pub struct Placement {
     pub strategy: Strategy,
     /// Its rules about other apps.
     pub affinities: Vec<Affinity>,
+    /// Whether running instances move by themselves to stay evenly spread.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rebalance: bool,
 }
 
 impl Placement {

@@ -68,7 +68,7 @@ impl Marathon {
         let mut changed = changed.iter().filter_map(|id| self.agents.get(id));
         if changed.any(|it| it.state == AgentState::Active) {
             self.rebalancer = Rebalancer::default();
-            let apps = self.root.apps.values().filter(|it| it.rebalances());
+            let apps = self.root.apps.values().filter(|it| it.placement.rebalance);
             self.dirty.extend(apps.map(|it| it.id.clone()));
         }
     }
@@ -78,7 +78,7 @@ impl Marathon {
         for id in self.without_room_for(now, app, Reason::Rebalance, ROOM_WAIT) {
             self.keep_instance(now, &id, out);
         }
-        let Some(spec) = self.root.apps.get(app).filter(|it| it.rebalances()) else {
+        let Some(spec) = self.root.apps.get(app).filter(|it| it.placement.rebalance) else {
             self.rebalancer.0.remove(app);
             return;
         };
@@ -114,6 +114,7 @@ impl Marathon {
         let all = self.instances.tally(&spec.id, ..);
         self.connection.is_up()
             && self.deployments.lock_of(&spec.id).is_none()
+            && !self.is_between_revisions(&spec.id)
             && self.instances.leaving_of(&spec.id).next().is_none()
             && all.all == spec.instances as usize
             && all.healthy == all.all

@@ -1,4 +1,4 @@
-//! `--placement`, `--affinity` and `--anti-affinity`, and how an app's rules read.
+//! `--placement`, `--rebalance`, `--affinity` and `--anti-affinity`, and how an app's rules read.
 
 use serde_json::{Value, json};
 
@@ -17,6 +17,9 @@ pub(super) struct PlacementFlags {
     /// Keep away from the agents of another app, or from those with the same value of a field
     #[arg(long, value_name = RULE, value_parser = rule)]
     anti_affinity: Vec<Value>,
+    /// Move running instances to keep them evenly spread; --rebalance=false turns it off
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    rebalance: Option<bool>,
 }
 
 const RULE: &str = "APP[,field=NAME][,preferred]";
@@ -29,6 +32,10 @@ impl PlacementFlags {
         if let Some(strategy) = &self.placement {
             placement["strategy"] = json!(strategy);
             option = Some("--placement");
+        }
+        if let Some(rebalance) = self.rebalance {
+            placement["rebalance"] = json!(rebalance);
+            option = Some("--rebalance");
         }
         let affinities = self.affinity.iter().map(|rule| (rule, "affinity", "--affinity"));
         let anti = self.anti_affinity.iter().map(|rule| (rule, "antiAffinity", "--anti-affinity"));
@@ -90,8 +97,15 @@ mod tests {
         let before = json!({"affinity": ["db", {"app": "db", "field": "@zone"}]});
         let mut draft = Draft::of(json!({"labels": {"MEROS_PLACEMENT": before.to_string()}}));
         let anti_affinity = ["db", "/log,field=rack,preferred"].map(|it| rule(it).unwrap()).into();
-        PlacementFlags { placement: None, affinity: Vec::new(), anti_affinity }.apply(&mut draft);
+        PlacementFlags {
+            placement: None,
+            affinity: Vec::new(),
+            anti_affinity,
+            rebalance: Some(true),
+        }
+        .apply(&mut draft);
         let after = json!({
+            "rebalance": true,
             "affinity": [{"app": "db", "field": "@zone"}],
             "antiAffinity": [{"app": "db"}, {"app": "/log", "field": "rack", "required": false}],
         });

@@ -15,14 +15,6 @@ pub enum Budget {
 }
 
 impl RunSpec {
-    /// With the value `true`, the app's instances move by themselves to stay evenly spread.
-    pub const REBALANCE_LABEL: &str = "MEROS_REBALANCE";
-
-    /// Whether the app has opted in to rebalancing.
-    pub fn rebalances(&self) -> bool {
-        self.labels.get(Self::REBALANCE_LABEL).is_some_and(|value| value.trim() == "true")
-    }
-
     /// Whether an instance has to end before its replacement starts, outside of updates.
     pub fn stops_first(&self) -> bool {
         self.global || self.has_exclusive_volumes() || self.upgrade.maximum_over_capacity == 0.0

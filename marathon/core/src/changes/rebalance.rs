@@ -29,9 +29,7 @@ impl Marathon {
             return refuse("its instances are bound to their agents");
         }
         // Without force, the lock of the update's deployment refuses the change.
-        if self.reconciler.of(app).is_unfinished()
-            && (force || self.deployments.lock_of(app).is_none())
-        {
+        if self.is_between_revisions(app) && (force || self.deployments.lock_of(app).is_none()) {
             return refuse("it has an unfinished update");
         }
         let mut present = BTreeMap::<_, Vec<_>>::new();

@@ -133,7 +133,7 @@ impl Marathon {
             if instance.spec.global || instance.spec.is_resident() {
                 return Err(Wait::Bound);
             }
-            if self.reconciler.of(id.app()).is_unfinished() {
+            if self.is_between_revisions(id.app()) {
                 return Err(Wait::Update);
             }
         }
@@ -144,6 +144,17 @@ impl Marathon {
             self.retire(now, id, out);
         }
         Ok(())
+    }
+
+    /// Whether an app has an unfinished update, other than a stopped one that had nothing left to do.
+    pub(crate) fn is_between_revisions(&self, app: &PathId) -> bool {
+        let revisions = self.reconciler.of(app);
+        let has_arrived = |target: &Arc<RunSpec>| {
+            revisions.is_stopped()
+                && !self.has_outdated(target)
+                && revisions.allowance(target, revisions.wanted(target)).is_final
+        };
+        revisions.is_unfinished() && !self.root.apps.get(app).is_some_and(has_arrived)
     }
 
     /// Withdraws [`Self::replace_instance`], unless the instance is stopping already.

@@ -13,7 +13,7 @@ use crate::world::{World, app, changed, id};
 const SECOND: Duration = Duration::from_secs(1);
 
 fn rebalancing(mut spec: RunSpec) -> RunSpec {
-    spec.labels.insert(RunSpec::REBALANCE_LABEL.into(), "true".into());
+    spec.placement.rebalance = true;
     spec
 }
 
@@ -54,7 +54,7 @@ fn apps_that_opted_in_spread_to_agents_that_join_with_the_fewest_moves() {
         (rebalancing(stopping_first(None)), [2, 2, 2], 5, 10),
         (rebalancing(stopping_first(none)), [6, 0, 0], 6, 6),
     ] {
-        let name = format!("{:?} {:?} {:?}", spec.labels, spec.upgrade, spec.budget);
+        let name = format!("{:?} {:?} {:?}", spec.placement, spec.upgrade, spec.budget);
         let mut world = crowded(spec);
         world.list_agents(&[Active; 3]);
         assert_eq!(fewest(&mut world, 60 * SECOND), least, "{name}");
@@ -62,6 +62,21 @@ fn apps_that_opted_in_spread_to_agents_that_join_with_the_fewest_moves() {
         world.run_for(3_600 * SECOND);
         assert_eq!(world.master.launched.len(), launches, "{name}");
         assert!(world.view().instances_of(&id("/a")).all(|it| it.leaving.is_none()), "{name}");
+    }
+}
+
+#[test]
+fn a_stopped_update_keeps_an_app_in_place_only_while_old_instances_are_left() {
+    for (minimum_health_capacity, counts) in [(1.0, [4, 0, 0]), (0.0, [2, 2, 0])] {
+        let mut world = crowded(rebalancing(app("/a", 4)));
+        world.lend(0, 10_000);
+        let upgrade = UpgradeStrategy { minimum_health_capacity, maximum_over_capacity: 1.0 };
+        world.put(RunSpec { upgrade, ..changed(rebalancing(app("/a", 4)), 2) }).unwrap();
+        world.end_deployment(true);
+        world.run_for(60 * SECOND);
+        world.list_agents(&[Active, Active, Disconnected]);
+        world.run_for(60 * SECOND);
+        assert_eq!(world.counts("/a"), counts);
     }
 }
 

@@ -20,7 +20,8 @@ pub(super) fn read(at: At<'_>) -> Option<Placement> {
         return at.explained("error.maxLength", &format!("at most {AFFINITIES_MAX} rules"));
     }
     let strategy = fields.optional("strategy", one_of(STRATEGIES)).unwrap_or_default();
-    Some(Placement { strategy, affinities })
+    let rebalance = fields.optional("rebalance", boolean).unwrap_or(false);
+    Some(Placement { strategy, affinities, rebalance })
 }
 
 /// An id alone stands for a required rule about the same agent.
@@ -48,6 +49,13 @@ pub(super) fn resolve(mut given: Placement, spec: &RunSpec) -> Placement {
 pub(super) fn validate(spec: &RunSpec, faults: &mut Faults) {
     if spec.global && !spec.placement.is_default() {
         faults.add("/placement", "a global app runs on every agent that meets its constraints");
+    }
+    if spec.placement.rebalance && (spec.is_resident() || spec.placement.strategy == Strategy::Pack)
+    {
+        faults.add(
+            "/placement/rebalance",
+            "not allowed with persistent volumes or the strategy pack",
+        );
     }
     for (name, is_anti) in [("affinity", false), ("antiAffinity", true)] {
         let all = &spec.placement.affinities;
