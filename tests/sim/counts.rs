@@ -49,6 +49,7 @@ pub(crate) const EXPECTED: &[&str] = &[
     "killed between two effects",
     "killed in the middle of a sync",
     "operation was refused",
+    "operator cancelled a drain",
     "marathon adopted instances",
     "marathon resumed deployments",
     "operator deactivated an agent",

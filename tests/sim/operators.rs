@@ -20,6 +20,9 @@ impl World {
         let for_good = self.faults.stop_agents();
         match self.chance.random_range(0..10) {
             0..7 => {
+                if self.chance.random_bool(0.3) && self.cancel_a_drain() {
+                    return;
+                }
                 let Some(agent) = self.pick_known_agent() else { return };
                 let max_grace = self.chance.random_bool(0.5).then(|| Duration::from_secs(2));
                 let move_within =
@@ -27,9 +30,8 @@ impl World {
                 let move_within = move_within.map(Duration::from_secs);
                 let drain =
                     |mark_gone| AgentOrder::Drain(DrainOrder { max_grace, mark_gone, move_within });
-                let order = match self.chance.random_range(0..11) {
+                let order = match self.chance.random_range(0..10) {
                     0..2 => AgentOrder::Deactivate,
-                    10 => AgentOrder::CancelDrain,
                     2..5 => AgentOrder::Reactivate,
                     5 if for_good => AgentOrder::MarkGone,
                     6 if for_good => drain(true),
@@ -48,6 +50,15 @@ impl World {
                 self.maintain(order);
             }
         }
+    }
+
+    /// Whether there was one to cancel.
+    fn cancel_a_drain(&mut self) -> bool {
+        let mut known = self.kernel.truth.registry.admitted().iter();
+        let draining = known.find(|(_, agent)| matches!(agent.activity, Activity::Draining(_)));
+        let Some(agent) = draining.map(|(agent, _)| agent.clone()) else { return false };
+        self.order(agent, AgentOrder::CancelDrain);
+        true
     }
 
     /// Undoes all orders, as far as possible by now.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use meros_marathon_core::apps::{KillSelection, RunSpec, UnreachableStrategy, UpgradeStrategy};
 use meros_marathon_core::health::{CheckPort, HealthCheck, HealthCheckKind};
 use meros_marathon_core::input::{Expect, Input, KillMode, KillTargets, PutApp, RootChange};
+use meros_marathon_core::instances::Agent;
 use meros_marathon_core::path_id::PathId;
 use meros_proto::caller::Caller;
 use meros_proto::ids::TaskId;
@@ -41,7 +42,7 @@ impl World {
             }
             16..80 if self.has_groups => self.use_groups(),
             16..80 => self.use_marathon(),
-            80..90 => self.give_random_order(),
+            80..94 => self.give_random_order(),
             _ => {}
         }
         let wait = Duration::from_millis(self.chance.random_range(200..12_000));
@@ -55,7 +56,8 @@ impl World {
         let force = self.chance.random_bool(0.4);
         let caller = Caller::default();
         let instances = self.chance.random_range(0..6);
-        let change = match self.chance.random_range(0..20) {
+        let change = match self.chance.random_range(0..22) {
+            20..22 => RootChange::Rebalance { app, agents: self.active_agents() },
             0..8 => RootChange::PutApps(vec![PutApp {
                 spec: Arc::new(self.random_app(app)),
                 expect: Expect::Any,
@@ -74,6 +76,13 @@ impl World {
         self.kernel.trace.note(now, 9, &[], || format!("user: force={force} {change:?}"));
         let ask = |reply| Input::Change { caller, reply, force, change };
         self.marathon.ask(&mut self.kernel, ask);
+    }
+
+    /// What the operator API lists for a request to rebalance.
+    fn active_agents(&mut self) -> Vec<Agent> {
+        let Some(master) = self.look() else { return Vec::new() };
+        let active = master.agents.iter().filter(|it| it.activity.is_active());
+        active.map(|it| Agent::new(it.id.clone(), &it.spec.hostname, &[], None)).collect()
     }
 
     pub(crate) fn kill_tasks(&mut self, app: PathId, force: bool) {
@@ -139,6 +148,8 @@ impl World {
             false => KillSelection::YoungestFirst,
         };
         let change = chance.random_range(0..4).to_string();
+        let mut plain = plain_app(id.as_str());
+        plain.placement.rebalance = chance.random_bool(0.5);
         RunSpec {
             cpus: f64::from(chance.random_range(1..=2)) / 10.0,
             instances: chance.random_range(0..6),
@@ -148,7 +159,7 @@ impl World {
             kill_selection,
             unreachable,
             health_checks: random_checks(chance),
-            ..plain_app(id.as_str())
+            ..plain
         }
     }
 }

@@ -181,6 +181,9 @@ fn marathon_differs(world: &mut World, master: &Snapshot) -> Option<String> {
         let (condition, healthy) = (bad.condition(), bad.healthy());
         return Some(format!("{} is {condition:?}, to be {:?}, {healthy:?}", bad.id, bad.goal));
     }
+    if let Some(uneven) = super::balance::find_uneven(&view, master) {
+        return Some(uneven);
+    }
     let Some(id) = &view.framework else { return Some("marathon has no id".to_owned()) };
     let Some(known) = master.frameworks.iter().find(|one| one.id == *id) else {
         return Some(format!("the master doesn't have marathon, {id}"));

@@ -5,6 +5,7 @@
 //! [`marathon`] its guarantees to users; [`convergence`] compares all processes once no more faults occur.
 
 pub(crate) mod agent_ids;
+mod balance;
 pub(crate) mod convergence;
 pub(crate) mod executors;
 pub(crate) mod groups;
