@@ -186,6 +186,21 @@ class Faults(unittest.TestCase):
             host.switch_on()
         self.recover()
 
+    def test_draining_every_agent_in_turn_fails_no_request(self):
+        # nginx runs once on a host, so its replacements need a host without it.
+        self.cluster.meros("app", "scale", WEB, "2")
+        for host in self.cluster.agents:
+            began = time.monotonic()
+            self.cluster.meros("drain", host.address)
+            self.report(f"{host} is drained after {time.monotonic() - began:.1f} s")
+            hosts = list(self.cluster.tasks(WEB).values())
+            self.assertEqual((len(hosts), host in hosts), (2, False))
+            self.cluster.meros("reactivate", host.address)
+        self.cluster.meros("app", "scale", WEB, "3")
+        self.recover()
+        self.assertEqual(self.load.web.failures(self.began), [])
+        self.assertEqual(list(self.cluster.tasks(REDIS).values()), [self.database_host])
+
     def test_full_disks_on_the_leader_and_an_agent_disturb_no_task(self):
         full = (self.cluster.leader(), self.other_agent)
         for host in full:
