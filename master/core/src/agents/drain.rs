@@ -50,11 +50,11 @@ impl DrainOrder {
         let mut others = registry.admitted().iter().filter(|(other, _)| *other != agent);
         let time = match (self.move_within, self.max_grace, registry.activity(agent)) {
             (Some(time), ..) => time,
+            (None, None, Some(Activity::Draining(earlier))) => return earlier.deadline,
             // Waiting would only delay the last agent's drain.
             _ if !others.any(|(_, other)| other.activity.is_active()) => Duration::ZERO,
             // An operator who limits the grace period is short of time.
             (None, Some(grace), _) => grace.min(Duration::from_secs(MOVE_SECONDS_MAX)),
-            (None, None, Some(Activity::Draining(earlier))) => return earlier.deadline,
             (None, None, _) => Duration::from_secs(MOVE_SECONDS),
         };
         (!time.is_zero()).then(|| now + time)

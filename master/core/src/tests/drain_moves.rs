@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use meros_proto::extension::Feature;
 use meros_proto::extension::event::Message;
+use meros_proto::record::{Record, RecordKind};
+use meros_proto::time::Timestamp;
 use meros_proto::v1::TaskState;
 
 use super::extension::{events, opted_in};
-use crate::registry::Activity;
+use crate::registry::{Activity, DrainConfig, Op, State};
 use crate::testing::{
     Cluster, Effects, Scheduler, TestAgent, agent_spec, aware, config, reported, task_id, uuid,
 };
@@ -168,10 +170,26 @@ fn the_deadline_depends_on_the_order_and_on_the_cluster() {
 fn a_repeated_order_keeps_the_deadline_unless_it_names_one() {
     let mut cluster = Cluster::new();
     let (mover, on) = cluster.running(moving());
-    cluster.agent(TOTAL);
     cluster.order(&on.id, drain_within(30));
     cluster.wait(seconds(10));
     let (_, seen) = cluster.order(&on.id, AgentOrder::Drain(DrainOrder::default()));
     assert_eq!(evictions(&seen, &mover).0, [20]);
     assert!(kills_all(&cluster.order(&on.id, drain_within(0)).1, &on));
+}
+
+#[test]
+fn a_deadline_is_stored_as_in_0_3_0_and_needs_the_new_snapshot_layout_only_while_it_applies() {
+    let mut cluster = Cluster::new();
+    let (on, _) = cluster.agent(TOTAL);
+    let (id, deadline) = (on.id.as_str(), Timestamp::from_millis(7));
+    let length = u32::try_from(id.len()).unwrap().to_le_bytes();
+    let body = [&length, id.as_bytes(), &[0, 1], &7_000_000_u64.to_le_bytes()].concat();
+    let mut state = State::fold(&cluster.log).unwrap();
+    state.apply(&Op::decode(RecordKind { number: 30, version: 1 }, &body).unwrap()).unwrap();
+    let config = DrainConfig { max_grace: None, mark_gone: true, deadline: Some(deadline) };
+    assert_eq!(state.activity(&on.id), Some(Activity::Draining(config)));
+    assert_eq!(state.snapshot_kind().version, 4);
+    assert_eq!(State::decode(state.snapshot_kind(), &state.encode()).unwrap(), state);
+    state.apply(&crate::registry::ops::DrainFinished { agent: on.id }.into()).unwrap();
+    assert_eq!(state.snapshot_kind(), State::SNAPSHOT);
 }
