@@ -176,12 +176,37 @@ paths:
   /why:
     get:
       operationId: explainOffers
-      summary: Why a framework isn't offered more
+      summary: Why a framework isn't offered more, and what is held or preempted for it
       parameters:
       - {$ref: '#/components/parameters/framework_id'}
       - {$ref: '#/components/parameters/role'}
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Explanation'}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /priority-classes:
+    get:
+      operationId: listPriorityClasses
+      summary: List the priority classes, highest first
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/PriorityClass'}}}}}
+        default: {$ref: '#/components/responses/Error'}
+    put:
+      operationId: setPriorityClass
+      summary: Create or replace a priority class
+      requestBody:
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/PriorityClass'}
+      responses:
+        '200': {description: OK}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      operationId: removePriorityClass
+      summary: Remove a priority class
+      parameters:
+        - {name: name, in: query, required: true, schema: {type: string}}
+      responses:
+        '200': {description: OK}
         default: {$ref: '#/components/responses/Error'}
   /services:
     get:
@@ -304,3 +329,57 @@ components:
                     reason: {type: string}
                     message: {type: string}
                     first_again_in_secs: {type: number}
+        demands:
+          type: array
+          description: The first 1,000, in the order in which they are served
+          items:
+            type: object
+            properties:
+              id: {type: string}
+              role: {type: string}
+              count: {type: integer}
+              resources: {type: string}
+              priority_class: {anyOf: [{type: string}, {type: 'null'}]}
+              priority: {type: integer}
+              preempts: {type: boolean}
+              waited_secs: {type: number}
+              state: {enum: [DELAYED, HELD, FITS, BLOCKED, DECLINED, IMPOSSIBLE]}
+              message: {type: string}
+        holds:
+          type: array
+          items:
+            type: object
+            properties:
+              demand: {anyOf: [{type: string}, {type: 'null'}]}
+              agent_id: {type: string}
+              hostname: {type: string}
+              wanted: {type: string}
+              held: {type: string}
+              ends_in_secs: {type: number}
+              reason: {enum: [ENDED, PLACE, OVERTAKEN, PREEMPTION]}
+              message: {type: string}
+        preemptions:
+          type: array
+          description: The latest 100 for the framework or of its tasks. Another framework is named only if the caller may view it
+          items:
+            type: object
+            properties:
+              timestamp: {type: number}
+              agent_id: {type: string}
+              hostname: {type: string}
+              framework_id: {type: string}
+              demand: {type: string}
+              priority: {type: integer}
+              victim_framework_id: {type: string}
+              victim_task_ids: {type: array, items: {type: string}}
+              victim_priority: {type: integer}
+              outcome: {enum: [REQUESTED, EVICTED, REFUSED, WITHDRAWN]}
+              message: {type: string}
+    PriorityClass:
+      type: object
+      required: [name, priority]
+      properties:
+        name: {type: string, pattern: '^[a-z0-9-]{1,63}$'}
+        priority: {type: integer, description: Higher values come first; tasks without a class have 0}
+        preempts: {type: boolean, default: false}
+        roles: {type: array, items: {type: string}, description: "The roles that may use the class, with their subroles; empty: all"}

@@ -9,6 +9,7 @@ use meros_proto::time::Now;
 use crate::Master;
 use crate::allocator::RoleExplanation;
 use crate::arena::AgentIx;
+use crate::demand::{DemandExplanation, HoldExplanation, Preemption};
 use crate::output::{Answer, Refusal};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -18,6 +19,11 @@ pub struct Explanation {
     /// Offers without an answer yet.
     pub offers: usize,
     pub roles: Vec<RoleExplanation>,
+    /// What the framework waits for, in the order in which it is served.
+    pub demands: Vec<DemandExplanation>,
+    pub holds: Vec<HoldExplanation>,
+    /// The latest ones for its demand or of its tasks, newest first.
+    pub preemptions: Vec<Preemption>,
     /// Ids and host names of the roles' examples.
     pub agents: BTreeMap<AgentIx, (AgentId, Arc<str>)>,
     /// The time of the explanation, for comparison with `Obstacle::Refused`.
@@ -25,7 +31,7 @@ pub struct Explanation {
 }
 
 impl Master {
-    pub(crate) fn explain(&self, now: Now, id: &FrameworkId) -> Answer {
+    pub(crate) fn explain(&mut self, now: Now, id: &FrameworkId) -> Answer {
         let Some((index, framework)) = self.frameworks.find(id) else {
             return Answer::Refused(Refusal::NoSuchFramework);
         };
@@ -34,13 +40,18 @@ impl Master {
             let agent = self.agents.get(*index)?;
             Some((*index, (agent.id.clone(), Arc::clone(&agent.spec.hostname))))
         });
-        Answer::Explanation(Arc::new(Explanation {
+        let mut explanation = Explanation {
             framework: id.clone(),
             name: Arc::clone(&framework.spec.name),
             offers: framework.offers.len(),
             agents: named.collect(),
             roles,
+            demands: Vec::new(),
+            holds: Vec::new(),
+            preemptions: Vec::new(),
             at: now,
-        }))
+        };
+        self.explain_demand(index, &mut explanation);
+        Answer::Explanation(Arc::new(explanation))
     }
 }

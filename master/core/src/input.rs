@@ -29,6 +29,7 @@ use crate::model::{
 };
 use crate::output::Refusal;
 use crate::quota::QuotaOrder;
+use crate::registry::ops::PriorityClassSet;
 use crate::registry::{MachineId, Window};
 use crate::trust::TrustOrder;
 use crate::watch::WatcherRef;
@@ -134,6 +135,10 @@ pub enum Input {
         /// Each must be finite and above zero.
         weights: BTreeMap<Role, f64>,
     },
+    /// Sets or removes a priority class.
+    SetPriorityClass { caller: Caller, reply: ReplyTo, change: PriorityClassSet },
+    /// Requests the priority classes.
+    ViewPriorityClasses { reply: ReplyTo },
     /// Sets or removes quotas.
     OrderQuota { caller: Caller, reply: ReplyTo, order: QuotaOrder },
     /// Creates or changes the certificate authority and the join secrets of the masters.

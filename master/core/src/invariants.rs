@@ -21,7 +21,7 @@ impl fmt::Display for BrokenInvariant {
 }
 
 impl Master {
-    /// Returns the first violated invariant. For each agent, free, offered and used resources add
+    /// Returns the first violated invariant. For each agent, free, held, offered and used resources add
     /// up to its total. Each task and offer is listed with its framework and its agent, and counted
     /// in the sums of both.
     pub fn broken_invariant(&self) -> Option<BrokenInvariant> {
@@ -34,6 +34,7 @@ impl Master {
             .or_else(|| self.broken_offer())
             .or_else(|| self.broken_inverse_offer())
             .or_else(|| self.broken_reclaim_request())
+            .or_else(|| self.demands.broken())
             .or_else(|| self.broken_registry())
             .or_else(|| self.operations.broken())
             .map(BrokenInvariant)
@@ -141,10 +142,10 @@ impl Master {
         let taken = (used.non_shared() + &offered).unallocated();
         let total = &agent.spec.resources;
         let free = self.allocator.free(index).cloned().unwrap_or_default();
-        let sum = taken.clone() + &free;
+        let sum = taken.clone() + &free + self.demands.held_on(&self.allocator, index);
         let overfull = !total.contains(&taken);
         (!overfull && sum != *total)
-            .then(|| format!("{id}: {taken} taken + {free} free are not {total}"))
+            .then(|| format!("{id}: {taken} taken + {free} free + holds are not {total}"))
     }
 
     /// `awaits_agents` compares counts, which requires that all registered agents are admitted.

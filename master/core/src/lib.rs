@@ -17,6 +17,7 @@ mod input;
 mod output;
 
 mod agents;
+mod demand;
 mod executors;
 mod extension;
 mod frameworks;
@@ -54,6 +55,10 @@ pub use agents::{DrainOrder, DrainWait, RemainingTask};
 pub use arena::{AgentIx, Dense, FrameworkIx};
 pub use config::Config;
 pub use constraints::{ConstraintError, OfferConstraints, PatternError, PatternLimits};
+pub use demand::{
+    Demand, DemandExplanation, DemandReport, DemandState, HoldExplanation, HoldReason, Preemption,
+    PreemptionOutcome, Shape,
+};
 pub use explain::Explanation;
 pub use extension::{EvictionAnswer, ExtensionCall, FetchRequest};
 pub use input::{
@@ -78,6 +83,7 @@ pub use watch::{Change, WatcherRef};
 
 use agents::{Agents, RemovalQueue};
 use allocator::{Allocator, AllocatorInput, Settings};
+use demand::Demands;
 use extension::{AgentFeed, Evictions};
 use frameworks::Frameworks;
 use maintenance::InverseOffers;
@@ -102,6 +108,7 @@ pub struct Master {
     agent_feed: AgentFeed,
     evictions: Evictions,
     offers: Offers,
+    demands: Demands,
     inverse_offers: InverseOffers,
     reclaim_requests: ReclaimRequests,
     operations: Operations,
@@ -139,6 +146,7 @@ impl Master {
             agent_feed: AgentFeed::default(),
             evictions: Evictions::default(),
             offers: Offers::new(&config.master_id),
+            demands: Demands::new(now.mono),
             inverse_offers: InverseOffers::default(),
             reclaim_requests: ReclaimRequests::new(),
             operations: Operations::default(),
@@ -244,6 +252,14 @@ impl Core for Master {
             Input::UpdateWeights { reply, weights, .. } => {
                 self.update_weights(now, reply, weights, out);
             }
+            Input::SetPriorityClass { reply, change, .. } => {
+                self.set_priority_class(now, reply, change, out);
+            }
+            Input::ViewPriorityClasses { reply } => {
+                let answer =
+                    Answer::PriorityClasses(self.registry.state().priority_classes().clone());
+                out.effect(Effect::Reply { to: reply, answer });
+            }
             Input::OrderQuota { reply, order, .. } => self.order_quota(now, reply, order, out),
             Input::OrderTrust { reply, order } => self.order_trust(now, reply, order, out),
             Input::MastersSupport { version } => self.masters_support(now, version, out),
@@ -270,9 +286,14 @@ impl Core for Master {
     }
 
     fn deadline(&self) -> Option<Mono> {
-        [self.timers.next_due(), self.allocator.deadline(), self.next_offer_expiry()]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.timers.next_due(),
+            self.allocator.deadline(),
+            self.demands.deadline(),
+            self.next_offer_expiry(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 }

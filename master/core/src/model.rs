@@ -261,6 +261,8 @@ pub struct Offer {
     pub unavailability: Option<Unavailability>,
     /// The framework's executors on the agent.
     pub executors: Vec<ExecutorId>,
+    /// The id of the demand for which these resources were held.
+    pub held_for: Option<Arc<str>>,
     /// When the offer was made.
     pub made: Timestamp,
 }

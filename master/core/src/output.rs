@@ -4,6 +4,7 @@
 //! thread. What must be durable is in [`crate::registry`], what operators see in
 //! [`crate::snapshot`].
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use crate::explain::Explanation;
 use crate::input::{LinkRef, ReplyTo, StreamRef};
 use crate::maintenance::{InverseOffer, MaintenanceView};
 use crate::model::{Offer, OperationStatus, Status, Uuid};
+use crate::registry::PriorityClass;
 use crate::snapshot::Snapshot;
 use crate::watch::{Change, WatcherRef};
 
@@ -72,6 +74,8 @@ pub enum Answer {
     View(Arc<Snapshot>),
     Maintenance(Arc<MaintenanceView>),
     Explanation(Arc<Explanation>),
+    /// By name.
+    PriorityClasses(BTreeMap<String, PriorityClass>),
 }
 
 /// Why a call was refused. `Display` is the body of the response.

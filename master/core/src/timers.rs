@@ -32,32 +32,44 @@ pub(crate) enum Timer {
     RegistryGc,
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct Timers {
-    queue: BTreeSet<(Mono, Timer)>,
-    set: BTreeMap<Timer, Mono>,
+/// The master's timers, or those of a component with a type of its own.
+#[derive(Debug)]
+pub(crate) struct Timers<T = Timer> {
+    queue: BTreeSet<(Mono, T)>,
+    set: BTreeMap<T, Mono>,
 }
 
-impl Timers {
+impl<T> Default for Timers<T> {
+    fn default() -> Self {
+        Self { queue: BTreeSet::new(), set: BTreeMap::new() }
+    }
+}
+
+impl<T: Copy + Ord> Timers<T> {
+    /// When `timer` is due, if it is set.
+    pub(crate) fn get(&self, timer: T) -> Option<Mono> {
+        self.set.get(&timer).copied()
+    }
+
     /// Sets `timer`, and replaces an earlier setting.
-    pub(crate) fn set(&mut self, timer: Timer, at: Mono) {
+    pub(crate) fn set(&mut self, timer: T, at: Mono) {
         self.cancel(timer);
         self.set.insert(timer, at);
         self.queue.insert((at, timer));
     }
 
-    pub(crate) fn cancel(&mut self, timer: Timer) {
+    pub(crate) fn cancel(&mut self, timer: T) {
         if let Some(at) = self.set.remove(&timer) {
             self.queue.remove(&(at, timer));
         }
     }
 
-    pub(crate) fn is_set(&self, timer: Timer) -> bool {
+    pub(crate) fn is_set(&self, timer: T) -> bool {
         self.set.contains_key(&timer)
     }
 
     /// Removes and returns one timer that is due.
-    pub(crate) fn pop_due(&mut self, now: Mono) -> Option<Timer> {
+    pub(crate) fn pop_due(&mut self, now: Mono) -> Option<T> {
         let (_, timer) = *self.queue.first().filter(|(at, _)| *at <= now)?;
         self.cancel(timer);
         Some(timer)

@@ -11,6 +11,9 @@ use meros_proto::wire::Wire;
 
 use crate::api::maintenance::unavailability;
 
+/// The attribute of an offer that names the demand for which its resources were held.
+const HELD_FOR: &str = "meros_demand";
+
 /// Decodes a message that the core keeps encoded.
 pub(crate) fn kept<T: Wire>(raw: &[u8]) -> T {
     T::parse_protobuf(raw).unwrap_or_default()
@@ -67,7 +70,15 @@ fn format(refined: bool) -> ReservationFormat {
 
 /// An offer as sent to its framework.
 pub(crate) fn offer(offer: &Offer) -> v1::Offer {
-    let agent: v1::AgentInfo = kept(&offer.agent_spec.raw);
+    let mut agent: v1::AgentInfo = kept(&offer.agent_spec.raw);
+    // No agent may pass its offers off as held.
+    agent.attributes.retain(|attribute| attribute.name() != HELD_FOR);
+    agent.attributes.extend(offer.held_for.as_deref().map(|demand| v1::Attribute {
+        name: Some(HELD_FOR.to_owned()),
+        r#type: Some(v1::value::Type::Text.into()),
+        text: Some(v1::value::Text { value: Some(demand.to_owned()) }),
+        ..Default::default()
+    }));
     let mut resources = offer.resources.to_protos(format(offer.refined));
     // Frameworks without MULTI_ROLE may compare whole resources, and would find none that fits.
     if !offer.multi_role {

@@ -28,6 +28,7 @@ mod masters;
 mod operator;
 pub(crate) mod operator_events;
 mod operator_stream;
+mod priority_classes;
 mod quota;
 mod reads;
 mod resource_operations;
@@ -35,6 +36,7 @@ mod services;
 mod teardown;
 mod weights;
 mod why;
+mod why_demand;
 
 pub(crate) mod legacy;
 mod pages;

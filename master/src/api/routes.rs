@@ -20,8 +20,9 @@ use crate::api::request::{self, Request};
 use crate::api::respond::Rejection;
 use crate::api::views::ViewRequest;
 use crate::api::{
-    Api, agent_lifecycle, drains, files, logging, maintenance, masters, operator, pages, quota,
-    resource_operations, respond, scheduler, services, teardown, weights, why,
+    Api, agent_lifecycle, drains, files, logging, maintenance, masters, operator, pages,
+    priority_classes, quota, resource_operations, respond, scheduler, services, teardown, weights,
+    why,
 };
 use crate::metrics::Counter;
 
@@ -56,6 +57,7 @@ async fn answer(api: Arc<Api>, mut request: Request) -> Response {
         }
         "/services" => services::answer(&api, request).await,
         "/why" => why::answer(&api, request).await,
+        "/priority-classes" => priority_classes::answer(&api, request).await,
         path @ ("/masters" | "/masters/remove" | "/masters/promote" | "/masters/transfer"
         | "/masters/tokens" | "/masters/renew-ca" | "/masters/backup") => {
             masters::answer(&api, path, request).await
@@ -136,7 +138,8 @@ pub fn has_endpoint(path: &str) -> bool {
     let path = canonical(path);
     ENDPOINTS.contains(&path)
         || Resource::at(path).is_some()
-        || ["/agents/labels", "/masters", "/services", "/sign-in", "/why"].contains(&path)
+        || ["/agents/labels", "/masters", "/priority-classes", "/services", "/sign-in", "/why"]
+            .contains(&path)
         || ["/agents/cancel-drain", "/agents/drain", "/agents/drains"].contains(&path)
         || path.starts_with("/quota/")
         || path.strip_prefix("/masters/").is_some_and(|order| {

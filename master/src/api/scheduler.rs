@@ -256,9 +256,13 @@ async fn forward(api: &Api, request: &Request, framework: &str, call: SchedulerC
 pub(crate) fn respond_with(answer: Result<Answer, Rejection>) -> Response {
     match answer {
         Ok(Answer::Accepted) => respond::empty(StatusCode::ACCEPTED),
-        Ok(Answer::Done | Answer::View(_) | Answer::Maintenance(_) | Answer::Explanation(_)) => {
-            respond::empty(StatusCode::OK)
-        }
+        Ok(
+            Answer::Done
+            | Answer::View(_)
+            | Answer::Maintenance(_)
+            | Answer::Explanation(_)
+            | Answer::PriorityClasses(_),
+        ) => respond::empty(StatusCode::OK),
         Ok(Answer::Refused(refusal)) => refusal_response(&refusal),
         Err(rejection) => rejection.into_response(),
     }

@@ -14,7 +14,7 @@ use warp::reply::Response;
 
 use crate::api::request::Request;
 use crate::api::respond::Rejection;
-use crate::api::{Api, respond, routes, scheduler, teardown};
+use crate::api::{Api, respond, routes, scheduler, teardown, why_demand};
 
 /// The role is optional.
 pub(crate) async fn answer(api: &Arc<Api>, request: Request) -> Response {
@@ -38,8 +38,11 @@ pub(crate) async fn answer(api: &Arc<Api>, request: Request) -> Response {
     }
     match api.ask(false, |reply| Input::Explain { reply, framework }).await {
         Ok(Answer::Explanation(why)) => {
-            let text = render(&why, request.query.filled("role")).to_string();
-            routes::json(&request, text.into_bytes())
+            let role = request.query.filled("role");
+            let mut json = render(&why, role);
+            let visible = why_demand::visible_frameworks(api, &request.caller, &why).await;
+            why_demand::add(&mut json, &why, role, &visible);
+            routes::json(&request, json.to_string().into_bytes())
         }
         other => scheduler::respond_with(other),
     }
@@ -94,6 +97,7 @@ pub(super) fn reason(obstacle: Obstacle) -> (&'static str, &'static str) {
         Obstacle::Full => {
             ("FULL", "all resources are in use, or offered to frameworks with a smaller share")
         }
+        Obstacle::Held => ("HELD_FOR_DEMAND", "what isn't in use is held for tasks that wait"),
         Obstacle::Delayed => {
             ("HELD", "tasks are just ending there, and their resources are offered in a moment")
         }
@@ -145,6 +149,9 @@ mod tests {
             framework: FrameworkId::parse("f").expect("a valid id"),
             name: "test".into(),
             offers: 1,
+            demands: Vec::new(),
+            holds: Vec::new(),
+            preemptions: Vec::new(),
             roles: vec![
                 role("eng", SubscriptionState::Wants, Obstacle::Refused { until }, 3),
                 role("ops", SubscriptionState::Suppressed, Obstacle::Unwanted, 0),

@@ -106,6 +106,7 @@ const ACTIONS: &[(&str, &str)] = &[
     ("reactivate_agents", "agents"),
     ("mark_agents_gone", "agents"),
     ("label_agents", "agents"),
+    ("update_priority_classes", "classes"),
     ("use_state", "namespaces"),
     // Marathon and the batch framework ask for these.
     ("create_apps", "ids"),
@@ -373,6 +374,7 @@ fn name_of(action: Action) -> Option<&'static str> {
         Action::DestroyVolume => "destroy_volumes",
         Action::ResizeVolume => "resize_volumes",
         Action::UpdateWeight => "update_weights",
+        Action::UpdatePriorityClass => "update_priority_classes",
         Action::ViewRole => "view_roles",
         Action::GetQuota => "get_quotas",
         Action::UpdateQuota => "update_quotas",

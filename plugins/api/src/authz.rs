@@ -134,6 +134,8 @@ pub enum Action {
     ViewStandaloneContainer,
     /// `prune_images`.
     PruneImages,
+    /// `update_priority_classes`: set or remove a priority class.
+    UpdatePriorityClass,
 }
 
 /// What it is asked of.

@@ -1,6 +1,7 @@
 //! Invariants of offers: how often an agent is offered to a framework.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use meros_master_core::registry::Unavailability;
@@ -25,6 +26,8 @@ struct OfferContents {
     /// The agent's maintenance window. A framework that declined the agent is offered it again when
     /// this changes (Mesos: the inverse offers of a new schedule).
     unavailability: Option<Unavailability>,
+    /// The demand for which it was held. The framework has asked for that, whatever else it declined.
+    held_for: Option<Arc<str>>,
 }
 
 /// What a framework has declined of an agent since its resources last grew.
@@ -36,7 +39,9 @@ struct Refused {
 
 impl OfferContents {
     fn covers(&self, other: &Self) -> bool {
-        self.unavailability == other.unavailability && self.resources.contains(&other.resources)
+        self.unavailability == other.unavailability
+            && (other.held_for.is_none() || self.held_for == other.held_for)
+            && self.resources.contains(&other.resources)
     }
 }
 
@@ -114,7 +119,11 @@ impl OfferWatch {
             SchedulerEvent::Offers(offers) => offers.iter().find_map(|offer| {
                 let pair = (offer.agent.clone(), offer.framework.clone());
                 let unavailability = offer.unavailability;
-                let told = OfferContents { resources: offer.resources.clone(), unavailability };
+                let told = OfferContents {
+                    resources: offer.resources.clone(),
+                    unavailability,
+                    held_for: offer.held_for.clone(),
+                };
                 self.offers.insert(offer.id.clone(), (pair.clone(), told.clone()));
                 let refused = self.refused.get_mut(&pair)?;
                 refused.refusals.retain(|(at, _)| now.since(*at) < INTERVAL);

@@ -413,9 +413,11 @@ impl Leadership {
         let Some((conn, number)) = self.calls.remove(&to) else { return };
         let (status, text) = match answer {
             Answer::Accepted => (202, String::new()),
-            Answer::Done | Answer::View(_) | Answer::Maintenance(_) | Answer::Explanation(_) => {
-                (200, String::new())
-            }
+            Answer::Done
+            | Answer::View(_)
+            | Answer::Maintenance(_)
+            | Answer::Explanation(_)
+            | Answer::PriorityClasses(_) => (200, String::new()),
             Answer::Refused(refusal) => (refusal.status(), refusal.to_string()),
         };
         kernel.send(

@@ -36,6 +36,8 @@ pub enum Obstacle {
     Inactive,
     /// The agent has no free resources.
     Full,
+    /// What isn't in use is held for tasks that wait, or too little remains beside that.
+    Held,
     /// Tasks of the agent are ending one after the other; it is offered in a moment.
     Delayed,
     /// The agent has GPUs, and the framework lacks GPU_RESOURCES.
@@ -222,7 +224,7 @@ impl Allocator {
 
     /// Whether a client may be offered the agent at all, whatever is free there.
     #[inline]
-    fn check_agent(&self, client: &Client, agent: &Agent) -> Result<(), Obstacle> {
+    pub(super) fn check_agent(&self, client: &Client, agent: &Agent) -> Result<(), Obstacle> {
         let capabilities = &client.capabilities;
         if agent.has_gpus && !capabilities.gpu_resources && self.settings.filter_gpu_resources {
             return Err(Obstacle::Gpus);
@@ -254,10 +256,12 @@ impl Allocator {
         if let Err(obstacle) = self.check_agent(client, agent) {
             return Some(obstacle);
         }
-        let Some(free) = agent.free() else { return Some(Obstacle::Full) };
+        let held = self.holds.has_any_of(index).then_some(Obstacle::Held);
+        let Some(free) = agent.free() else { return held.or(Some(Obstacle::Full)) };
         let refusals = self.refusals.of(index);
         let part = self.portion_for_role(client, free);
         match self.portion(at, client, agent, &part, refusals) {
+            Err(Obstacle::TooLittle) if held.is_some() => held,
             Err(obstacle) => Some(obstacle),
             Ok(Portion::All) => {
                 let until = refusals.and_then(|refusals| refusals.refused_until(at, free));

@@ -34,5 +34,6 @@ impl Allocator {
             .broken(clients, &cluster)
             .or_else(|| self.quotas.broken(&self.recounted_quotas()))
             .or_else(|| self.refusals.broken())
+            .or_else(|| self.broken_hold())
     }
 }

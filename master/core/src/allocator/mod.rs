@@ -6,7 +6,7 @@
 //! [`candidates`], and the checks between an agent and a client in [`eligibility`].
 //!
 //! An agent is offered whole, to the first client that may have it; only quotas and reservations
-//! split it.
+//! split it. Before that, [`holds`] collect what they want of it.
 //!
 //! Performance: a round costs as much as has changed. Offers share their resources instead of
 //! copying them ([`AgentResources`]), and agents and frameworks have small numbers instead of
@@ -24,6 +24,7 @@ mod clients;
 mod candidates;
 mod eligibility;
 mod filters;
+mod holds;
 mod quota;
 mod revivals;
 mod rounds;
@@ -63,6 +64,7 @@ use bit_set::BitSet;
 use candidates::Candidates;
 use clients::{Client, Framework};
 use filters::Refusals;
+use holds::Holds;
 use node::NodeIx;
 use quota::Quotas;
 use shares::Shares;
@@ -73,6 +75,8 @@ pub use clients::FrameworkOptions;
 pub use eligibility::Obstacle;
 pub use explain::{RoleExplanation, SubscriptionState};
 pub use fair_shares::Surplus;
+pub(crate) use holds::common;
+pub use holds::{Hold, HoldId};
 pub use sorter::Sorter;
 
 /// The allocator's part of [`crate::Config`], where each setting is explained.
@@ -153,6 +157,10 @@ pub enum AllocatorInput {
         resources: Resources,
         reason: ReturnReason,
     },
+    /// Adds a hold, or replaces the one with this id.
+    HoldSet { id: HoldId, hold: Box<Hold> },
+    /// Ends a hold, and frees what it has collected.
+    HoldReleased { id: HoldId },
     /// Sets the weights of these roles; others keep theirs.
     WeightsSet {
         /// Each is above zero.
@@ -215,6 +223,7 @@ pub struct Allocator {
     shares: Shares,
     quotas: Quotas,
     refusals: Refusals,
+    holds: Holds,
     candidates: Candidates,
     /// Revivals that wait, by the time at which they are due.
     revivals: BTreeSet<(Mono, NodeIx)>,
@@ -256,6 +265,7 @@ impl Allocator {
             shares: Shares::new(excluded, sorters),
             quotas: Quotas::default(),
             refusals: Refusals::default(),
+            holds: Holds::default(),
             candidates: Candidates::default(),
             revivals: BTreeSet::new(),
             withheld: BitSet::default(),
@@ -271,34 +281,69 @@ impl Allocator {
         match input {
             Input::FrameworkDescribed { framework, options } => {
                 self.describe_framework(now.mono, framework, *options);
+                self.check_holds_of(now.mono, framework);
             }
             Input::FrameworkActivated { framework } => self.set_active(framework, true),
-            Input::FrameworkDeactivated { framework } => self.set_active(framework, false),
-            Input::FrameworkRemoved { framework } => self.remove_framework(framework),
+            Input::FrameworkDeactivated { framework } => {
+                self.set_active(framework, false);
+                self.check_holds_of(now.mono, framework);
+            }
+            Input::FrameworkRemoved { framework } => {
+                self.set_active(framework, false);
+                self.check_holds_of(now.mono, framework);
+                self.remove_framework(framework);
+            }
             Input::Revived { framework, role } => self.revive(now.mono, framework, &role),
             Input::OfferUsed { framework, role } => self.note_offer_used(framework, &role),
             Input::Suppressed { framework, role } => self.suppress(framework, &role),
             Input::AgentAdded { agent, total, multi_role, hierarchical_role } => {
                 self.add_agent(agent, total, Agent::new(multi_role, hierarchical_role));
             }
-            Input::AgentDescribed { agent, spec } => self.describe_agent(agent, spec),
-            Input::AgentChanged { agent, total } => self.change_agent(agent, total),
-            Input::AgentResized { agent, total } => self.resize_agent(agent, total),
+            Input::AgentDescribed { agent, spec } => {
+                self.describe_agent(agent, spec);
+                self.check_holds_on(now.mono, agent);
+            }
+            Input::AgentChanged { agent, total } => {
+                self.change_agent(agent, total);
+                self.check_holds_on(now.mono, agent);
+            }
+            Input::AgentResized { agent, total } => {
+                self.resize_agent(agent, total);
+                self.check_holds_on(now.mono, agent);
+            }
             Input::OfferDetailsChanged { agent } => self.clear_agent_refusals(agent),
             Input::Converted { framework, role, agent, conversion } => {
                 self.convert(framework, &role, agent, &conversion);
+                self.check_holds_on(now.mono, agent);
             }
-            Input::AgentActivated { agent } => self.activate_agent(agent),
-            Input::AgentDeactivated { agent } => self.deactivate_agent(agent),
-            Input::AgentRemoved { agent } => self.remove_agent(agent),
+            Input::AgentActivated { agent } => {
+                self.activate_agent(agent);
+                self.check_holds_on(now.mono, agent);
+            }
+            Input::AgentDeactivated { agent } => {
+                self.deactivate_agent(agent);
+                self.check_holds_on(now.mono, agent);
+            }
+            Input::AgentRemoved { agent } => {
+                self.deactivate_agent(agent);
+                self.check_holds_on(now.mono, agent);
+                self.remove_agent(agent);
+            }
             Input::Claimed { framework, role, agent, resources } => {
                 self.claim(framework, &role, agent, &resources);
             }
             Input::Returned { framework, role, agent, resources, reason } => {
                 self.deallocate(now.mono, framework, &role, agent, &resources, reason);
             }
+            Input::HoldSet { id, hold } => self.set_hold(now.mono, id, *hold),
+            Input::HoldReleased { id } => self.release_hold(now.mono, id),
             Input::WeightsSet { weights } => self.shares.set_weights(weights),
-            Input::Whitelisted { hosts } => self.set_whitelist(hosts),
+            Input::Whitelisted { hosts } => {
+                self.set_whitelist(hosts);
+                for agent in Vec::from_iter(self.agents.iter().map(|(index, _)| index)) {
+                    self.check_holds_on(now.mono, agent);
+                }
+            }
             Input::QuotasChanged { quotas } => self.set_quotas(&quotas),
             Input::Recovering { agents, until } => {
                 self.recovery = Some(Recovery { agents, until });

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use meros_proto::resources::{Resource, Resources, Role, Scalar, Value};
+use meros_proto::resources::{Name, Resource, Resources, Role, Scalar, Value};
 
 use crate::allocator::Allocator;
 use crate::allocator::agent_resources::counts_toward_quota;
@@ -75,6 +75,12 @@ impl Allocator {
         let is_owed = own.is_some_and(|own| !own.open_guarantees().is_zero());
         own.is_some_and(Budget::is_exceeded)
             || (!is_owed && !self.quotas.headroom.covers(&self.quotas.required))
+    }
+
+    /// How much of a scalar counts toward the quota of `role`, offers and holds included.
+    pub(crate) fn consumed(&self, role: &Role, name: &Name) -> Scalar {
+        let budget = self.shares.budget_of(role).and_then(|at| self.quotas.budgets.get(at.at()));
+        budget.zip(self.kinds.find(name)).map_or(Scalar::ZERO, |(it, at)| it.consumed.get(at))
     }
 
     /// Recomputes headroom and consumption from all agents.

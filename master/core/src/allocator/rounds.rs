@@ -227,7 +227,7 @@ impl Allocator {
     }
 
     /// Whether, after the master's start, too few agents have re-registered to apply quotas.
-    fn awaits_agents(&mut self, now: Mono) -> bool {
+    pub(super) fn awaits_agents(&mut self, now: Mono) -> bool {
         let waits = |recovery: &Recovery| {
             recovery.until > now
                 && self.agents.iter().take(recovery.agents).count() < recovery.agents

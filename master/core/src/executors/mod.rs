@@ -16,6 +16,7 @@ use meros_proto::time::Now;
 
 use crate::allocator::{AllocatorInput, ReturnReason};
 use crate::arena::{AgentIx, FrameworkIx};
+use crate::demand::Ended;
 use crate::frameworks::summable;
 use crate::input::ExecutorReport;
 use crate::model::ExecutorSpec;
@@ -71,12 +72,16 @@ impl Master {
         }
         let returned = AllocatorInput::Returned {
             framework: index,
-            role: executor.role,
+            role: executor.role.clone(),
             agent,
             resources: executor.resources.non_shared(),
             reason: ReturnReason::TaskEnded,
         };
         self.allocator.handle(now, returned);
+        let LiveExecutor { role, resources, .. } = &executor;
+        let ended =
+            Ended { framework: index, agent, task: None, executor: Some(id), role, resources };
+        self.keep_place(now, &ended);
     }
 
     /// Removes the executors of a removed agent.

@@ -16,12 +16,14 @@ pub(crate) use evictions::Evictions;
 pub use fetches::FetchRequest;
 
 use crate::arena::FrameworkIx;
+use crate::demand::DemandReport;
 use crate::input::LinkRef;
 use crate::output::SchedulerEvent;
 use crate::{Master, Out};
 
 /// What this master implements.
-const FEATURES: &[Feature] = &[Feature::Agents, Feature::Evictions, Feature::Fetch];
+const FEATURES: &[Feature] =
+    &[Feature::Agents, Feature::Evictions, Feature::Demand, Feature::Fetch];
 
 /// A call of the extension. The shell has checked its size.
 #[derive(Debug, Clone)]
@@ -29,7 +31,7 @@ pub enum ExtensionCall {
     /// What evicted tasks wait for, or why they have to stay.
     AnswerEvictions(Vec<(TaskId, EvictionAnswer)>),
     /// What the framework waits for.
-    ReportDemand(extension::DemandReport),
+    ReportDemand(DemandReport),
     /// An agent is to fetch what a task will need.
     Fetch(FetchRequest),
 }
@@ -67,7 +69,7 @@ impl Master {
 
     pub(crate) fn extension_call(
         &mut self,
-        _now: Now,
+        now: Now,
         index: FrameworkIx,
         call: ExtensionCall,
         out: &mut Out,
@@ -83,9 +85,7 @@ impl Master {
                     fetches::forward((index, framework), &self.agents, request, out);
                 }
             }
-            ExtensionCall::ReportDemand(_) => {
-                self.drop_call(index, "REQUEST", "the feature is not implemented".into(), out);
-            }
+            ExtensionCall::ReportDemand(report) => self.report_demand(now, index, report, out),
         }
     }
 }

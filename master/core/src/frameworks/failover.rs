@@ -57,6 +57,7 @@ impl Master {
         self.timers.cancel(Timer::Heartbeat(index));
         self.agent_feed.unsubscribe(index);
         self.discard_offers_to(now, index);
+        self.forget_demand(now, index);
         self.discard_inverse_offers_to(index);
         self.allocator.handle(now, AllocatorInput::FrameworkDeactivated { framework: index });
     }

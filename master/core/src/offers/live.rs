@@ -67,6 +67,11 @@ impl Offers {
         id.as_str().strip_prefix(&self.prefix)?.parse().ok()
     }
 
+    /// The number that the next offer gets.
+    pub(crate) fn next_number(&self) -> u64 {
+        self.minted
+    }
+
     /// A new number and id for an offer or inverse offer.
     pub(crate) fn mint(&mut self) -> (u64, OfferId) {
         let number = self.minted;
@@ -79,13 +84,14 @@ impl Offers {
 impl Master {
     /// Runs an allocation round and sends the offers, in one event per framework.
     pub(crate) fn allocate(&mut self, now: Now, out: &mut Out) {
+        let held = self.serve_demand(now, out).into_iter().map(|(offer, id)| (offer, Some(id)));
         let mut new = Vec::new();
         if self.allocator.round(now, &mut new) {
             self.counters.allocation_runs += 1;
         }
         let mut events: BTreeMap<FrameworkIx, Vec<Arc<Offer>>> = BTreeMap::new();
-        for offer in new {
-            if let Some((framework, offer)) = self.make_offer(now, offer) {
+        for (offer, held_for) in held.chain(new.into_iter().map(|offer| (offer, None))) {
+            if let Some((framework, offer)) = self.make_offer(now, offer, held_for) {
                 events.entry(framework).or_default().push(offer);
             }
         }
@@ -97,7 +103,12 @@ impl Master {
         }
     }
 
-    fn make_offer(&mut self, now: Now, new: NewOffer) -> Option<(FrameworkIx, Arc<Offer>)> {
+    fn make_offer(
+        &mut self,
+        now: Now,
+        new: NewOffer,
+        held_for: Option<Arc<str>>,
+    ) -> Option<(FrameworkIx, Arc<Offer>)> {
         let NewOffer { framework: index, agent: agent_index, role, resources } = new;
         let resources = resources.allocated_to(&role);
         let framework = self.frameworks.all.get_mut(index)?;
@@ -111,6 +122,7 @@ impl Master {
         let executors = here.map(|(_, executor)| executor.clone()).collect();
         let offer = Arc::new(Offer {
             executors,
+            held_for,
             id,
             framework: framework.id.clone(),
             agent: agent.id.clone(),
@@ -136,8 +148,11 @@ impl Master {
     }
 
     /// Removes an offer. The caller must return or use its resources.
-    pub(crate) fn take_offer(&mut self, number: u64) -> Option<LiveOffer> {
+    pub(crate) fn take_offer(&mut self, now: Now, number: u64) -> Option<LiveOffer> {
         let live = self.offers.live.remove(&number)?;
+        if live.offer.held_for.is_some() {
+            self.demands.offer_ended(now.mono, number);
+        }
         if let Some(framework) = self.frameworks.all.get_mut(live.framework) {
             framework.offers.remove(&number);
             framework.offered -= &summable(&live.offer.resources);
@@ -156,7 +171,7 @@ impl Master {
         number: u64,
         reason: ReturnReason,
     ) -> Option<LiveOffer> {
-        let live = self.take_offer(number)?;
+        let live = self.take_offer(now, number)?;
         let returned = AllocatorInput::Returned {
             framework: live.framework,
             role: live.offer.role.clone(),
@@ -229,6 +244,7 @@ impl Master {
             if let Some((number, live)) = self.offers.find(id)
                 && live.offer.framework == *from
             {
+                self.demands.offer_declined(now.mono, number);
                 self.return_offer(now, number, reason);
             }
         }

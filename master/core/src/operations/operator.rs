@@ -72,15 +72,19 @@ impl Master {
         Ok(())
     }
 
-    /// Rescinds offers until `wanted` is free on an agent. Returns `false`, without rescinding any,
+    /// Ends holds and rescinds offers until `wanted` is free on an agent. Returns `false`, without rescinding any,
     /// if that isn't possible.
     fn free_up(&mut self, now: Now, index: AgentIx, wanted: &Resources, out: &mut Out) -> bool {
         let Some(agent) = self.agents.get(index) else { return false };
         let free = |master: &Self| master.allocator.free(index).cloned().unwrap_or_default();
-        if !(free(self) + agent.offered.unallocated()).contains(wanted) {
-            return false;
+        let (unheld, offers) = (free(self) + agent.offered.unallocated(), agent.offers.clone());
+        if !unheld.contains(wanted) {
+            if !(unheld + self.demands.held_on(&self.allocator, index)).contains(wanted) {
+                return false;
+            }
+            self.release_holds_on(now, index);
         }
-        for number in agent.offers.clone() {
+        for number in offers {
             let missing = wanted.clone() - &free(self);
             if missing.is_empty() {
                 break;

@@ -24,7 +24,7 @@ pub(super) trait Field: Sized {
 
 /// Implements [`Field`] for a struct, with its fields in the given order.
 macro_rules! field_struct {
-    ($name:ident { $($field:ident),* $(,)? } $(without $other:ident)?) => {
+    ($name:ident { $($field:ident),* $(,)? } $(without $($other:ident),+)?) => {
         impl $crate::registry::field::Field for $name {
             fn put(&self, out: &mut Vec<u8>) {
                 $($crate::registry::field::Field::put(&self.$field, out);)*
@@ -35,7 +35,7 @@ macro_rules! field_struct {
             ) -> Result<Self, meros_proto::record::BadRecord> {
                 Ok(Self {
                     $($field: $crate::registry::field::Field::take(fields)?,)*
-                    $($other: Default::default(),)?
+                    $($($other: Default::default(),)+)?
                 })
             }
         }

@@ -1,6 +1,6 @@
 //! The registry: the part of the master's state that is replicated and survives all masters. It
-//! contains which agents are admitted, unreachable, gone or drained, weights, quotas, maintenance,
-//! certificates, allocated ids and removed frameworks.
+//! contains which agents are admitted, unreachable, gone or drained, weights, quotas, priority classes,
+//! maintenance, certificates, allocated ids and removed frameworks.
 //!
 //! Start at [`State`], which only [`Op`]s change. [`State::apply`] checks an operation against the
 //! state and applies it, or rejects it without changes. It reads no clock and generates no ids: the
@@ -34,6 +34,7 @@ mod state;
 
 mod agent;
 mod maintenance;
+mod priority_class;
 mod quota;
 mod trust;
 
@@ -49,6 +50,7 @@ mod timestamped_map;
 pub use agent::{Activity, AdmittedAgent, DrainConfig};
 pub use maintenance::{MachineId, MachineMode, Maintenance, Unavailability, Window};
 pub use op::Op;
+pub use priority_class::{CLASS_ROLES_MAX, PRIORITY_CLASSES_MAX, PriorityClass};
 pub use quota::Quota;
 pub use rejected::Rejected;
 pub use state::{Cluster, State, VERSION};

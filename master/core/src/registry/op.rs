@@ -12,8 +12,8 @@ use crate::registry::ops::{
     AgentReactivated, AgentRemoved, AgentUnreachable, AuthorityRenewed, ClusterCreated,
     ClusterVersionRaised, DrainFinished, DrainStarted, DrainStartedUntil, DrainStopped,
     FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed, JoinSecretsChanged, MachinesDown, MachinesUp,
-    MaintenanceScheduled, QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed, TrustEstablished,
-    UnreachableTrimmed, WeightsSet,
+    MaintenanceScheduled, PriorityClassSet, QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed,
+    TrustEstablished, UnreachableTrimmed, WeightsSet,
 };
 use crate::registry::{Rejected, State};
 
@@ -143,6 +143,7 @@ operations! {
     26 JoinSecretsChanged,
     27 AuthorityRenewed,
     28 AgentLabelled,
+    29 PriorityClassSet,
     30 DrainStartedUntil,
 }
 

@@ -77,6 +77,10 @@ pub enum Rejected {
     InvalidQuota { role: Role, why: &'static str },
     #[error("role '{0}' has no quota")]
     NoQuota(Role),
+    #[error("the priority class is invalid: {0}")]
+    InvalidPriorityClass(String),
+    #[error("there is no priority class '{0}'")]
+    NoPriorityClass(String),
 
     #[error("a maintenance window names no machine")]
     EmptyWindow,

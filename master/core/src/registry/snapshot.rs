@@ -13,7 +13,8 @@ const NUMBER: u16 = 1_000;
 const FORMAT: u16 = 2;
 /// The labels of agents, followed by [`FORMAT`].
 const WITH_LABELS: u16 = 3;
-/// As [`WITH_LABELS`], with what version 5 of the registry adds: deadlines of drains.
+/// As [`WITH_LABELS`], with what version 5 of the registry adds: deadlines of drains, and priority
+/// classes after the labels.
 const LAYOUT_4: u16 = 4;
 
 field_struct!(State {
@@ -28,7 +29,7 @@ field_struct!(State {
     quotas,
     maintenance,
     trust,
-} without labels);
+} without labels, priority_classes);
 
 impl<T: Field> Field for Arc<T> {
     fn put(&self, out: &mut Vec<u8>) {
@@ -57,7 +58,7 @@ impl State {
     fn needs_layout_4(&self) -> bool {
         let unreachable = self.unreachable().filter_map(|(agent, _)| self.activity(agent));
         let admitted = self.admitted.values().map(|agent| agent.activity);
-        admitted.chain(unreachable).any(Activity::has_deadline)
+        !self.priority_classes.is_empty() || admitted.chain(unreachable).any(Activity::has_deadline)
     }
 
     /// Encodes the state. Equal states give equal bytes.
@@ -68,6 +69,9 @@ impl State {
         let mut bytes = Vec::new();
         if self.snapshot_kind().version >= WITH_LABELS {
             self.labels.put(&mut bytes);
+        }
+        if self.needs_layout_4() {
+            self.priority_classes.put(&mut bytes);
         }
         self.put(&mut bytes);
         if let Some(former) = self.trust.as_ref().and_then(|trust| trust.former.as_ref()) {
@@ -90,7 +94,12 @@ impl State {
         };
         let mut fields = Fields::new(kind, bytes);
         let labels = (kind.version >= WITH_LABELS).then(|| Field::take(&mut fields)).transpose()?;
-        let mut state = Self { labels: labels.unwrap_or_default(), ..Self::take(&mut fields)? };
+        let classes = (kind.version >= LAYOUT_4).then(|| Field::take(&mut fields)).transpose()?;
+        let mut state = Self {
+            labels: labels.unwrap_or_default(),
+            priority_classes: classes.unwrap_or_default(),
+            ..Self::take(&mut fields)?
+        };
         if let Some(trust) = state.trust.as_mut().filter(|_| !fields.is_at_end()) {
             Arc::make_mut(trust).former = Some(FormerAuthority::take(&mut fields)?);
         }

@@ -9,7 +9,9 @@ use meros_proto::time::Timestamp;
 
 use crate::registry::field::field_struct;
 use crate::registry::timestamped_map::TimestampedMap;
-use crate::registry::{Activity, AdmittedAgent, Maintenance, Op, Quota, Rejected, Trust};
+use crate::registry::{
+    Activity, AdmittedAgent, Maintenance, Op, PriorityClass, Quota, Rejected, Trust,
+};
 
 /// The cluster version of this release: it increases when operations are added or change their
 /// effect.
@@ -34,6 +36,7 @@ pub struct State {
     /// Shared with the code that checks certificates.
     pub(super) trust: Option<Arc<Trust>>,
     pub(super) labels: BTreeMap<AgentId, BTreeMap<String, String>>,
+    pub(super) priority_classes: BTreeMap<String, PriorityClass>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -130,6 +133,11 @@ impl State {
         &self.quotas
     }
 
+    /// By name.
+    pub fn priority_classes(&self) -> &BTreeMap<String, PriorityClass> {
+        &self.priority_classes
+    }
+
     /// The maintenance schedule, and the machines that are down.
     pub fn maintenance(&self) -> &Maintenance {
         &self.maintenance
@@ -148,6 +156,7 @@ impl State {
             + self.removed_frameworks.len()
             + self.weights.len()
             + self.quotas.len()
+            + self.priority_classes.len()
             + self.maintenance.len()
     }
 

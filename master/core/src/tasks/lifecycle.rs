@@ -18,6 +18,7 @@ use meros_proto::v1::task_status::{Reason, Source};
 
 use crate::allocator::{AllocatorInput, ReturnReason};
 use crate::arena::{AgentIx, FrameworkIx};
+use crate::demand::{Ended, class_of};
 use crate::frameworks::summable;
 use crate::model::{GeneratedStatus, Status, Task, Uuid};
 use crate::output::SchedulerEvent;
@@ -35,6 +36,9 @@ pub(crate) struct LiveTask {
     pub(crate) forwarded: Option<(TaskState, Uuid)>,
     /// A requested kill, repeated when the agent re-registers.
     pub(crate) kill: Option<Kill>,
+    /// Greater for tasks that this master learned of later.
+    pub(crate) number: u64,
+    pub(crate) priority_class: Option<Arc<str>>,
 }
 
 /// A requested kill.
@@ -63,7 +67,16 @@ pub(crate) struct MasterUpdate<'a> {
 impl LiveTask {
     pub(crate) fn new(task: Task, agent: AgentIx) -> Self {
         let uses_resources = holds_resources(task.state);
-        Self { task: Arc::new(task), agent, uses_resources, forwarded: None, kill: None }
+        let priority_class = class_of(&task.raw);
+        Self {
+            task: Arc::new(task),
+            agent,
+            uses_resources,
+            forwarded: None,
+            kill: None,
+            number: 0,
+            priority_class,
+        }
     }
 }
 
@@ -131,7 +144,8 @@ impl Counters {
 
 impl Master {
     /// Adds a task, whose resources are already allocated.
-    pub(crate) fn add_task(&mut self, index: FrameworkIx, live: LiveTask, out: &mut Out) {
+    pub(crate) fn add_task(&mut self, index: FrameworkIx, mut live: LiveTask, out: &mut Out) {
+        live.number = self.demands.count_task(live.agent);
         let Some(framework) = self.frameworks.all.get_mut(index) else { return };
         let Some(agent) = self.agents.get_mut(live.agent) else { return };
         if live.uses_resources {
@@ -179,19 +193,29 @@ impl Master {
         if !std::mem::take(&mut live.uses_resources) {
             return;
         }
-        let resources = live.task.resources.clone();
-        framework.used -= &summable(&resources);
-        if let Some(agent) = self.agents.get_mut(live.agent) {
-            agent.used -= &resources;
+        let (task, agent) = (Arc::clone(&live.task), live.agent);
+        let resources = &task.resources;
+        framework.used -= &summable(resources);
+        if let Some(agent) = self.agents.get_mut(agent) {
+            agent.used -= resources;
         }
         let returned = AllocatorInput::Returned {
             framework: index,
-            role: live.task.role.clone(),
-            agent: live.agent,
+            role: task.role.clone(),
+            agent,
             resources: resources.non_shared(),
             reason: ReturnReason::TaskEnded,
         };
         self.allocator.handle(now, returned);
+        let ended = Ended {
+            framework: index,
+            agent,
+            task: Some((&task.id, task.state)),
+            executor: task.executor.as_ref(),
+            role: &task.role,
+            resources,
+        };
+        self.keep_place(now, &ended);
     }
 
     /// Ends a task or marks it unreachable, and informs its framework. Does nothing if the task is

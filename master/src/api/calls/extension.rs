@@ -1,6 +1,6 @@
 //! Converts the calls of Meros's extension, which travel in REQUEST.
 
-use meros_master_core::{EvictionAnswer, ExtensionCall, FetchRequest, SchedulerCall};
+use meros_master_core::{DemandReport, EvictionAnswer, ExtensionCall, FetchRequest, SchedulerCall};
 use meros_proto::extension::{self, call::Message};
 use meros_proto::ids::{AgentId, TaskId};
 use meros_proto::v1::scheduler::call::Request;
@@ -19,7 +19,9 @@ pub(super) fn request(request: &Request, may_run: MayRunAs<'_>) -> Result<Schedu
     let call = match message {
         None => return Ok(SchedulerCall::Request),
         Some(Message::EvictionAnswers(all)) => answers(all.answers)?,
-        Some(Message::Demand(report)) => ExtensionCall::ReportDemand(report),
+        Some(Message::Demand(report)) => {
+            ExtensionCall::ReportDemand(DemandReport::from_proto(report)?)
+        }
         Some(Message::Fetch(fetch)) => ExtensionCall::Fetch(fetch_request(fetch, may_run)?),
     };
     Ok(SchedulerCall::Extension(Box::new(call)))

@@ -1,7 +1,7 @@
 //! Random histories: the allocator and a simple model get the same events and must agree.
 //!
 //! After every round: each offer went to the client that the model names first and contains what
-//! the model says; allocations are equal; no limit is exceeded; and no possible offer is missing.
+//! the model says; allocations and holds are equal; no limit is exceeded; and no possible offer is missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +15,8 @@ use rand::{RngExt, SeedableRng};
 use super::model::{Client, Model, name_of};
 use super::{resources, role, settings};
 use crate::allocator::{
-    Allocator, AllocatorInput as Input, FrameworkOptions, NewOffer, ReturnReason, Settings, Sorter,
+    Allocator, AllocatorInput as Input, FrameworkOptions, Hold, HoldId, NewOffer, ReturnReason,
+    Settings, Sorter,
 };
 use crate::arena::{AgentIx, Dense, FrameworkIx};
 use crate::constraints::OfferConstraints;
@@ -45,6 +46,9 @@ struct History {
     offers: Vec<NewOffer>,
     tasks: Vec<(Client, AgentIx, Resources)>,
     has_quotas: bool,
+    holds: u64,
+    /// The number of holds that were offered.
+    completed: usize,
 }
 
 impl History {
@@ -71,6 +75,8 @@ impl History {
             offers: Vec::new(),
             tasks: Vec::new(),
             has_quotas: false,
+            holds: 0,
+            completed: 0,
         }
     }
 
@@ -85,7 +91,7 @@ impl History {
 
     /// A random event that could happen to a master.
     fn step(&mut self) {
-        match self.rng.random_range(0..100) {
+        match self.rng.random_range(0..115) {
             0..8 => self.agent_comes(),
             8..16 => self.framework_comes(),
             16..20 => self.framework_changes(),
@@ -95,6 +101,7 @@ impl History {
             36..40 => self.operator_orders(),
             40..70 => self.offer_is_answered(),
             70..85 => self.task_ends(),
+            85..100 => self.hold_changes(),
             _ => {
                 let millis = 10 * self.rng.random_range(1..300);
                 self.wait(millis);
@@ -300,6 +307,29 @@ impl History {
         }
     }
 
+    fn hold_changes(&mut self) {
+        let known: Vec<_> = self.model.holds().clone().into_iter().collect();
+        let known = known.choose(&mut self.rng).filter(|_| self.rng.random_bool(0.4));
+        if let Some((id, _)) = known.filter(|_| self.rng.random_bool(0.4)) {
+            return self.tell(Input::HoldReleased { id: *id });
+        }
+        let (clients, agents): (Vec<_>, Vec<_>) =
+            (self.model.clients().cloned().collect(), self.model.agents().collect());
+        let new = clients.choose(&mut self.rng).cloned().zip(agents.choose(&mut self.rng).copied());
+        let old = known.map(|(_, (it, _))| ((it.role.clone(), it.framework), it.agent));
+        let Some(((role, framework), agent)) = old.or(new) else { return };
+        self.holds += 1;
+        let id = known.map_or(HoldId(self.holds), |(id, _)| *id);
+        let size = ["cpus:1", "cpus:2;mem:300", "cpus:0.5;ports:[2-3]", "cpus(eng):1;cpus:1"];
+        let size = resources(size.choose(&mut self.rng).expect("there are some"));
+        let wanted = crate::allocator::common(&size.for_role(&role), self.model.total(agent));
+        let (rank, is_due) = (self.rng.random_range(0..3), self.rng.random_bool(0.6));
+        if !wanted.is_empty() {
+            let hold = Box::new(Hold { framework, role, agent, wanted, rank, is_due });
+            self.tell(Input::HoldSet { id, hold });
+        }
+    }
+
     fn task_ends(&mut self) {
         if !self.tasks.is_empty() {
             let at = self.rng.random_range(0..self.tasks.len());
@@ -325,6 +355,13 @@ impl History {
 
     /// Runs a round, and checks each offer.
     fn round(&mut self) {
+        let lost = BTreeSet::from_iter(self.allocator.take_lost_holds());
+        assert_eq!(lost, std::mem::take(&mut self.model.lost_holds));
+        let complete = self.allocator.fill_holds(self.now.mono);
+        let made = complete.iter().map(|(id, offer)| (*id, Resources::clone(&offer.resources)));
+        assert_eq!(made.collect::<Vec<_>>(), self.model.fill_holds());
+        self.completed += complete.len();
+        self.offers.extend(complete.into_iter().map(|(_, offer)| offer));
         let mut offers = Vec::new();
         self.allocator.round(self.now, &mut offers);
         self.model.pass(self.now.mono);
@@ -350,6 +387,9 @@ impl History {
             let free = self.allocator.free(agent).cloned().unwrap_or_default();
             assert_eq!(free, self.model.free(agent), "{agent:?}");
         }
+        for (id, (_, held)) in self.model.holds() {
+            assert_eq!(self.allocator.held(*id), Some(held), "{id:?}");
+        }
     }
 
     /// No client could be offered anything more.
@@ -362,6 +402,7 @@ impl History {
 
 #[test]
 fn random_histories_match_the_model() {
+    let mut completed = 0;
     for seed in 0..SEEDS {
         let mut history = History::new(seed);
         for step in 0..STEPS {
@@ -381,5 +422,7 @@ fn random_histories_match_the_model() {
                 std::panic::resume_unwind(panic);
             }
         }
+        completed += history.completed;
     }
+    assert!(completed > 20, "only {completed} holds were offered");
 }

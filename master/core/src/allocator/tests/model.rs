@@ -10,7 +10,8 @@ use meros_proto::time::Mono;
 
 use crate::allocator::revivals::{EARLY_REVIVALS_MAX, PAUSE_PER_AGENT};
 use crate::allocator::{
-    AllocatorInput as Input, FrameworkOptions, NewOffer, ReturnReason, Settings, Sorter,
+    AllocatorInput as Input, FrameworkOptions, Hold, HoldId, NewOffer, ReturnReason, Settings,
+    Sorter,
 };
 use crate::arena::{AgentIx, Dense, FrameworkIx};
 use crate::registry::Quota;
@@ -52,6 +53,9 @@ pub(super) struct Model {
     early_revivals: BTreeMap<Client, u8>,
     weights: BTreeMap<Role, f64>,
     quotas: BTreeMap<Role, Quota>,
+    /// Each with what it has collected, which is also among what its client was given.
+    holds: BTreeMap<HoldId, (Hold, Resources)>,
+    pub(super) lost_holds: BTreeSet<HoldId>,
     /// The number of allocations by path in the tree.
     allocation_count: BTreeMap<String, u64>,
 }
@@ -71,6 +75,8 @@ impl Model {
             early_revivals: BTreeMap::new(),
             weights: BTreeMap::new(),
             quotas: BTreeMap::new(),
+            holds: BTreeMap::new(),
+            lost_holds: BTreeSet::new(),
             allocation_count: BTreeMap::new(),
         }
     }
@@ -138,7 +144,20 @@ impl Model {
             }
             Input::WeightsSet { weights } => self.weights.extend(weights.clone()),
             Input::QuotasChanged { quotas } => self.quotas = quotas.clone(),
+            Input::HoldSet { id, hold } => {
+                let held = self.release(*id);
+                let kept = held.clone() - &(held - &hold.wanted);
+                self.give(hold, &kept);
+                self.holds.insert(*id, (Hold::clone(hold), kept));
+            }
+            Input::HoldReleased { id } => drop(self.release(*id)),
             other => panic!("no history has {other:?}"),
+        }
+        for (id, (hold, _)) in self.holds.clone() {
+            if !self.is_possible(&hold) {
+                self.release(id);
+                self.lost_holds.insert(id);
+            }
         }
     }
 
@@ -181,11 +200,15 @@ impl Model {
     /// Applies an offer.
     pub(super) fn allocate(&mut self, offer: &NewOffer) {
         let client = (offer.role.clone(), offer.framework);
-        for place in self.path(&client) {
-            *self.allocation_count.entry(place).or_default() += 1;
-        }
+        self.count_allocation(&client);
         let agent = self.agents.get_mut(&offer.agent).expect("a known agent is offered");
         *agent.given.entry(client).or_default() += &*offer.resources;
+    }
+
+    fn count_allocation(&mut self, client: &Client) {
+        for place in self.path(client) {
+            *self.allocation_count.entry(place).or_default() += 1;
+        }
     }
 
     pub(super) fn agents(&self) -> impl Iterator<Item = AgentIx> {
@@ -302,6 +325,60 @@ impl Model {
     }
 }
 
+/// Holds.
+impl Model {
+    /// Lets every hold collect, and returns the offers of the complete ones.
+    pub(super) fn fill_holds(&mut self) -> Vec<(HoldId, Resources)> {
+        let mut order: Vec<_> = self.holds.clone().into_iter().collect();
+        order.sort_by_key(|(id, (hold, _))| (std::cmp::Reverse(hold.rank), *id));
+        let mut complete = Vec::new();
+        for (id, (hold, held)) in order {
+            let missing = hold.wanted.clone() - &held;
+            let free = missing.clone() - &(missing - &self.free(hold.agent));
+            let part: Resources = free.iter().map(|one| self.allowed(&hold.role, one)).collect();
+            if !part.is_empty() {
+                self.count_allocation(&(hold.role.clone(), hold.framework));
+                self.give(&hold, &part);
+            }
+            let held = held + part;
+            self.holds.remove(&id);
+            match hold.is_due && held == hold.wanted {
+                true => complete.push((id, held)),
+                false => drop(self.holds.insert(id, (hold, held))),
+            }
+        }
+        complete
+    }
+
+    pub(super) fn holds(&self) -> &BTreeMap<HoldId, (Hold, Resources)> {
+        &self.holds
+    }
+
+    fn is_possible(&self, hold: &Hold) -> bool {
+        let (agent, options) = (self.agents.get(&hold.agent), self.frameworks.get(&hold.framework));
+        let (Some(agent), Some(options)) = (agent, options) else { return false };
+        agent.is_active
+            && agent.total.contains(&hold.wanted)
+            && self.active.contains(&hold.framework)
+            && options.roles.contains(&hold.role)
+            && (options.capabilities.gpu_resources || agent.total.gpus().is_zero())
+    }
+
+    fn give(&mut self, hold: &Hold, resources: &Resources) {
+        let agent = self.agents.get_mut(&hold.agent).expect("it is known");
+        *agent.given.entry((hold.role.clone(), hold.framework)).or_default() += resources;
+    }
+
+    /// Returns what the hold had.
+    fn release(&mut self, id: HoldId) -> Resources {
+        let Some((hold, held)) = self.holds.remove(&id) else { return Resources::new() };
+        if let Some(agent) = self.agents.get_mut(&hold.agent) {
+            *agent.given.entry((hold.role, hold.framework)).or_default() -= &held;
+        }
+        held
+    }
+}
+
 /// Rules.
 impl Model {
     /// What a client may be offered of an agent now.
@@ -321,13 +398,7 @@ impl Model {
                 && (capabilities.revocable_resources || !one.is_revocable())
                 && (capabilities.reservation_refinement || one.reservations().len() < 2)
         };
-        let allowed = |one: &Resource| match one.as_scalar() {
-            Some(amount) if counts_toward_quota(one) => {
-                let amount = amount.min(self.allowance(role, one.name()));
-                one.clone().with_value(Value::Scalar(amount))
-            }
-            _ => one.clone(),
-        };
+        let allowed = |one: &Resource| self.allowed(role, one);
         let portion: Resources =
             self.free(index).iter().filter(|one| may_have(one)).map(allowed).collect();
         let sets = options.min_allocatable.get(role).unwrap_or(&self.settings.min_allocatable);
@@ -339,6 +410,17 @@ impl Model {
         });
         let is_enough = sets.is_empty() || sets.iter().any(holds);
         (!portion.is_empty() && is_enough && !is_refused).then_some(portion)
+    }
+
+    /// The part of a free resource that quotas allow a role.
+    fn allowed(&self, role: &Role, one: &Resource) -> Resource {
+        match one.as_scalar() {
+            Some(amount) if counts_toward_quota(one) => {
+                let amount = amount.min(self.allowance(role, one.name()));
+                one.clone().with_value(Value::Scalar(amount))
+            }
+            _ => one.clone(),
+        }
     }
 
     /// How much of a scalar a role may be allocated in all, beside reservations.

@@ -70,7 +70,10 @@ impl Master {
             Ok(numbers) => numbers,
             Err(error) => return self.refuse_accept(now, index, offers, operations, &error, out),
         };
-        let Some(mut pool) = self.take_offers(&numbers) else { return };
+        if operations.is_empty() {
+            numbers.iter().for_each(|number| self.demands.offer_declined(now.mono, *number));
+        }
+        let Some(mut pool) = self.take_offers(now, &numbers) else { return };
         let offered = pool.remaining.clone();
         for operation in operations {
             match operation {
@@ -147,10 +150,10 @@ impl Master {
     }
 
     /// Removes the offers, and puts their resources into the pool.
-    fn take_offers(&mut self, numbers: &[u64]) -> Option<OfferPool> {
+    fn take_offers(&mut self, now: Now, numbers: &[u64]) -> Option<OfferPool> {
         let mut pool: Option<OfferPool> = None;
         for number in numbers {
-            let live = self.take_offer(*number)?;
+            let live = self.take_offer(now, *number)?;
             let pool = pool.get_or_insert_with(|| OfferPool {
                 framework: live.framework,
                 agent: live.agent,

@@ -18,6 +18,7 @@ mod labels;
 mod framework;
 
 mod maintenance;
+mod priority_class;
 mod quota;
 mod weights;
 
@@ -34,6 +35,7 @@ pub use gone::AgentGone;
 pub use ids::{AgentIdsTaken, FrameworkIdsTaken};
 pub use labels::AgentLabelled;
 pub use maintenance::{MachinesDown, MachinesUp, MaintenanceScheduled};
+pub use priority_class::PriorityClassSet;
 pub use quota::{QuotaRemoved, QuotasSet};
 pub use trim::{GoneTrimmed, RemovedFrameworksTrimmed, UnreachableTrimmed};
 pub use trust::{AuthorityRenewed, JoinSecretsChanged, TrustEstablished};

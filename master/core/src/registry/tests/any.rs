@@ -16,11 +16,12 @@ use crate::registry::ops::{
     AgentReactivated, AgentRemoved, AgentUnreachable, AuthorityRenewed, ClusterCreated,
     ClusterVersionRaised, DrainFinished, DrainStarted, DrainStartedUntil, DrainStopped,
     FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed, JoinSecretsChanged, MachinesDown, MachinesUp,
-    MaintenanceScheduled, QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed, TrustEstablished,
-    UnreachableTrimmed, WeightsSet,
+    MaintenanceScheduled, PriorityClassSet, QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed,
+    TrustEstablished, UnreachableTrimmed, WeightsSet,
 };
 use crate::registry::{
-    DrainConfig, JoinSecrets, MachineId, Op, Quota, Secret, Trust, Unavailability, Window,
+    DrainConfig, JoinSecrets, MachineId, Op, PriorityClass, Quota, Secret, Trust, Unavailability,
+    Window,
 };
 
 pub(super) fn op() -> impl Strategy<Value = Op> {
@@ -103,7 +104,11 @@ fn role_op() -> impl Strategy<Value = Op> {
         guarantees: scalars(guarantees).into_iter().collect::<Quantities>(),
         limits: scalars(limits),
     });
+    let class = (-2..2, any::<bool>(), btree_set(role(), 0..2))
+        .prop_map(|(priority, preempts, roles)| PriorityClass { priority, preempts, roles });
     prop_oneof![
+        ("[abA]", option::of(class))
+            .prop_map(|(name, class)| PriorityClassSet { name, class }.into()),
         btree_map(role(), weight, 0..3).prop_map(|weights| WeightsSet { weights }.into()),
         btree_map(role(), quota, 0..3).prop_map(|quotas| QuotasSet { quotas }.into()),
         role().prop_map(|role| QuotaRemoved { role }.into()),

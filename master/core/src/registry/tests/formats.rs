@@ -7,9 +7,9 @@ use meros_proto::resources::Role;
 use meros_proto::time::Timestamp;
 
 use crate::registry::ops::{
-    AgentAdmitted, AgentRemoved, AgentUnreachable, FrameworkRemoved, WeightsSet,
+    AgentAdmitted, AgentRemoved, AgentUnreachable, FrameworkRemoved, PriorityClassSet, WeightsSet,
 };
-use crate::registry::{Op, State};
+use crate::registry::{Op, PriorityClass, State};
 
 fn text(text: &str) -> Vec<u8> {
     [&(text.len() as u32).to_le_bytes()[..], text.as_bytes()].concat()
@@ -58,7 +58,7 @@ fn records_of_newer_releases_are_refused() {
         let newer = RecordKind { number, version: op.kind().version + 1 };
         assert!(matches!(Op::decode(newer, &body), Err(BadRecord::Unknown(_))), "{op:?}");
     }
-    for number in [0, 29, State::SNAPSHOT.number] {
+    for number in [0, 999, State::SNAPSHOT.number] {
         let unknown = RecordKind { number, version: 1 };
         assert!(matches!(Op::decode(unknown, &[]), Err(BadRecord::Unknown(_))), "{number}");
     }
@@ -86,4 +86,21 @@ fn invalid_ids_are_refused() {
     for body in [&[1, 0, 0, 0, 0xff][..], &[1, 0, 0, 0, b'/'], &[0, 0, 0, 0]] {
         assert!(matches!(Op::decode(removed, body), Err(BadRecord::Body { .. })), "{body:?}");
     }
+}
+
+#[test]
+fn a_snapshot_with_priority_classes_can_be_read() {
+    let roles = [Role::parse("eng/web").expect("a valid role")].into();
+    let mut state = State::default();
+    for (name, class) in [
+        ("high", PriorityClass { priority: 100, preempts: true, roles }),
+        ("spare", PriorityClass { priority: -10, ..PriorityClass::default() }),
+    ] {
+        let set = PriorityClassSet { name: name.to_owned(), class: Some(class) };
+        assert_eq!(state.apply(&set.into()), Ok(()));
+    }
+    let kind = RecordKind { version: 4, ..State::SNAPSHOT };
+    assert_eq!(state.snapshot_kind(), kind);
+    let sample = include_bytes!("../../../../../tests/formats/0.3.0/registry-snapshot");
+    assert_eq!(State::decode(kind, sample).expect("it is known"), state);
 }
