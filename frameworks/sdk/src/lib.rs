@@ -55,11 +55,13 @@
 //! which Marathon uses. All of them use the [`http`] client. [`testing`] has a fake master for tests.
 //!
 //! Frameworks use the Mesos v1 scheduler API, so they run on Mesos, too. Only the masters' store for
-//! frameworks ([`state::Masters`]) and the leader [`election`] that uses it need Meros's masters.
+//! frameworks ([`state::Masters`]) and the leader [`election`] that uses it need Meros's masters,
+//! and only they act on reported [`demand`].
 
 pub mod run_command;
 pub mod scheduler;
 
+pub mod demand;
 pub mod election;
 pub mod matching;
 pub mod offers;

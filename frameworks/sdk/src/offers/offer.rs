@@ -101,6 +101,12 @@ impl Offer {
         &self.agent
     }
 
+    /// The id of the [demand](crate::demand) for which the master has held these resources.
+    pub fn held_for(&self) -> Option<&str> {
+        let mut attributes = self.message.attributes.iter();
+        Some(attributes.find(|it| it.name() == crate::demand::HELD_FOR)?.text.as_ref()?.value())
+    }
+
     /// The role that the resources are offered to.
     pub fn role(&self) -> &Role {
         &self.role

@@ -5,6 +5,7 @@ use meros_proto::resources::Role;
 use meros_proto::v1;
 
 use super::stored_state::StoredState;
+use crate::demand::{Demand, Demands};
 use crate::driver::{Calls, SendError};
 use crate::offers::{Offer, Policy, Pool};
 use crate::state::StateError;
@@ -14,6 +15,7 @@ use crate::state::StateError;
 pub struct Cluster {
     pub(super) calls: Calls,
     pub(super) pool: Pool,
+    pub(super) demands: Demands,
     pub(super) policy: Policy,
     pub(super) stored_state: StoredState,
     pub(super) roles: Vec<Role>,
@@ -93,6 +95,12 @@ impl Cluster {
     /// As [`Cluster::want`], for one role.
     pub fn want_for(&mut self, role: &Role, amount: u64) {
         self.pool.want(role, amount);
+    }
+
+    /// Reports what waits, in place of the earlier [demand](crate::demand) with the same id. It is
+    /// sent after the handler's launches, and again to each new master.
+    pub fn demand(&mut self, demand: Demand) {
+        self.demands.set(demand);
     }
 
     /// Ends the scheduler after the current call of the handler. An ephemeral one kills its tasks;

@@ -72,6 +72,7 @@ pub(super) async fn run(
         calls: calls.clone(),
         pool: Pool::new(scheduler.policy.clone(), roles.clone(), seed.wrapping_add(1)),
         policy: scheduler.policy,
+        demands: Default::default(),
         stored_state,
         roles,
         finished: false,
@@ -181,6 +182,7 @@ impl Runner {
     ) -> Result<(), RunError> {
         info!(master = subscribed.master, framework = %subscribed.framework_id, "subscribed");
         self.cluster.stored_state.named(&subscribed.framework_id).await?;
+        self.cluster.demands.repeat();
         self.cluster.pool.restart(&self.suppressed);
         self.reconcile();
         log_failure("subscribed", handler.subscribed(&mut self.cluster)).await;
@@ -241,6 +243,9 @@ impl Runner {
                 // All offers are invalid, and a new subscription starts without filters.
                 Err(SendError::Disconnected | SendError::Ended) => self.unsent.clear(),
             }
+        }
+        if matches!(self.cluster.demands.send(&self.cluster.calls), Err(SendError::Full)) {
+            return Some(now + RETRY_DELAY);
         }
         if self.reconciler.is_due(now) {
             self.reconcile();
