@@ -216,6 +216,7 @@ components:
         retry: {$ref: '#/components/schemas/Retry'}
         softError: {type: boolean}
         priority: {type: integer}
+        priorityClass: {type: string, pattern: '^[a-z0-9-]{1,63}$'}
         unreachableSeconds: {type: number}
         historyLimit: {type: integer}
         deleteAfterSeconds: {type: number}

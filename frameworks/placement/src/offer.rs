@@ -10,6 +10,9 @@ use meros_proto::v1;
 
 use crate::agent::Agent;
 
+/// The attribute that carries [`Offer::held_for`]. It isn't one of the agent.
+const HELD_FOR: &str = "meros_demand";
+
 /// Resources of one agent, offered to one role.
 #[derive(Debug, Clone)]
 pub struct Offer {
@@ -25,6 +28,8 @@ pub struct Offer {
     pub role: String,
     /// When the agent is to be taken down.
     pub maintenance: Option<Maintenance>,
+    /// The id of the demand for which the master has held these resources.
+    pub held_for: Option<String>,
 }
 
 /// A maintenance window of an agent.
@@ -65,18 +70,20 @@ impl Offer {
     /// When its ids, attributes or resources break the rules.
     pub fn parse(offer: &v1::Offer) -> Result<Self, BadOffer> {
         // Constraints know sets, attributes don't.
-        let others: Vec<_> =
-            offer.attributes.iter().filter(|it| it.set.is_none()).cloned().collect();
+        let others = offer.attributes.iter().filter(|it| it.set.is_none() && it.name() != HELD_FOR);
+        let others: Vec<_> = others.cloned().collect();
         let attributes = Attributes::from_protos(&others)?;
         let allocation = offer.allocation_info.as_ref().and_then(|info| info.role.clone());
+        let mut agent = Agent::new(
+            AgentId::from_proto(offer.agent_id.as_ref())?,
+            offer.hostname(),
+            &offer.attributes,
+            offer.domain.as_ref(),
+        );
         Ok(Self {
             id: OfferId::from_proto(offer.id.as_ref())?,
-            agent: Agent::new(
-                AgentId::from_proto(offer.agent_id.as_ref())?,
-                offer.hostname(),
-                &offer.attributes,
-                offer.domain.as_ref(),
-            ),
+            held_for: agent.attributes.remove(HELD_FOR),
+            agent,
             attributes,
             resources: Resources::from_protos(&offer.resources)?,
             role: allocation.unwrap_or_else(|| "*".into()),
@@ -102,7 +109,9 @@ mod tests {
 
     #[test]
     fn an_offer_is_read_with_its_agent_as_constraints_see_it() {
-        let attributes = Attributes::parse("rack:r1;size:4.50;rack:r2;free:[3-9,1-1]").unwrap();
+        let attributes =
+            Attributes::parse("rack:r1;size:4.50;meros_demand:/web;rack:r2;free:[3-9,1-1]")
+                .unwrap();
         let wire = v1::Offer {
             id: Some(v1::OfferId { value: Some("o".into()) }),
             agent_id: Some(v1::AgentId { value: Some("a".into()) }),
@@ -120,6 +129,7 @@ mod tests {
         let known: Vec<_> =
             offer.agent.attributes.iter().map(|(name, text)| format!("{name}={text}")).collect();
         assert_eq!(known, ["free=[1-1,3-9]", "rack=r1", "size=4.5"]);
+        assert_eq!(offer.held_for.as_deref(), Some("/web"));
         let window = offer.maintenance.unwrap();
         let on = |draining| {
             [2, 3, 4, 5, 9, 10].map(|at| window.is_on(Timestamp::from_nanos(at), draining))

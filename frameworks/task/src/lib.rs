@@ -12,6 +12,7 @@ mod container;
 mod engine;
 mod limits;
 mod networking;
+mod priority;
 mod process;
 mod volume;
 
@@ -19,6 +20,7 @@ pub use container::{Container, Ipc, IpcMode, Seccomp};
 pub use engine::{Docker, Engine, Image, Parameter};
 pub use limits::{Limit, LimitsJson, ResourceLimits};
 pub use networking::{ContainerNetwork, Networking, PublishedPort};
+pub use priority::{PRIORITY_CLASS_LABEL, check_priority_class};
 pub use process::{Oversized, check_process};
 pub use template::{Command, Fetch, Template, environment, labels};
 pub use volume::{Volume, VolumeSource};

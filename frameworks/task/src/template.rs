@@ -8,7 +8,7 @@ use meros_proto::resources::{ReservationFormat, Resources};
 use meros_proto::v1;
 use serde::{Deserialize, Serialize};
 
-use crate::{Container, ResourceLimits};
+use crate::{Container, PRIORITY_CLASS_LABEL, ResourceLimits};
 
 /// What a task runs. Each framework names all fields, so that none can forget a new one.
 #[derive(Debug, Clone)]
@@ -27,6 +27,8 @@ pub struct Template<'a> {
     pub container: Option<Container<'a>>,
     /// Those of its definition.
     pub labels: &'a BTreeMap<String, String>,
+    /// Takes the place of a class in `labels`. `None`: the default priority.
+    pub priority_class: Option<&'a str>,
     /// Upper bounds above the requests.
     pub limits: ResourceLimits,
     /// From SIGTERM to SIGKILL. `None`: Mesos's default.
@@ -108,7 +110,7 @@ impl Template<'_> {
                 user: self.user,
             }),
             container: self.container.map(|container| Box::new(container.into())),
-            labels: labels(self.labels),
+            labels: with_priority_class(self.labels, self.priority_class),
             limits: self.limits.to_proto(),
             kill_policy: self
                 .kill_grace
@@ -135,6 +137,16 @@ pub fn labels(labels: &BTreeMap<String, String>) -> Option<v1::Labels> {
         .iter()
         .map(|(key, value)| v1::Label { key: Some(key.clone()), value: Some(value.clone()) });
     (!labels.is_empty()).then(|| v1::Labels { labels: all.collect() })
+}
+
+fn with_priority_class(own: &BTreeMap<String, String>, class: Option<&str>) -> Option<v1::Labels> {
+    if own.get(PRIORITY_CLASS_LABEL).map(String::as_str) == class {
+        return labels(own);
+    }
+    let mut all = own.clone();
+    all.remove(PRIORITY_CLASS_LABEL);
+    all.extend(class.map(|class| (PRIORITY_CLASS_LABEL.to_owned(), class.to_owned())));
+    labels(&all)
 }
 
 fn duration(span: Duration) -> v1::DurationInfo {

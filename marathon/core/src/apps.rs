@@ -219,6 +219,13 @@ impl RunSpec {
         })
     }
 
+    /// The name of its priority class, which is one of its labels.
+    pub fn priority_class(&self) -> Option<&str> {
+        let name = self.labels.get(meros_task::PRIORITY_CLASS_LABEL)?;
+        // Earlier releases took any value.
+        meros_task::check_priority_class(name).is_ok().then_some(name)
+    }
+
     /// Whether its instances have data on their agents.
     pub fn is_resident(&self) -> bool {
         self.persistent_volumes().next().is_some()

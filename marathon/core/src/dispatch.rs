@@ -71,11 +71,12 @@ impl Core for Marathon {
         self.report_readiness(out);
         self.send_kills(now, out);
         self.answer_evictions(out);
+        self.report_demand(now, out);
         self.revive_or_suppress(now, out);
     }
 
     fn deadline(&self) -> Option<Mono> {
-        self.timers.next()
+        self.timers.next().into_iter().chain(self.demand.deadline()).min()
     }
 }
 

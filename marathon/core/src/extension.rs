@@ -16,6 +16,7 @@ impl Marathon {
                 for app in self.reconciler.fetches.start_over(features.contains(&Feature::Fetch)) {
                     self.mark(&app);
                 }
+                self.begin_reporting(&features);
                 if !features.contains(&Feature::Agents) {
                     let changed = self.agents.clear();
                     self.agents_changed(now, &changed, out);
@@ -48,5 +49,6 @@ impl Marathon {
     fn agents_changed(&mut self, now: Now, changed: &[AgentId], out: &mut Out) {
         self.review_agents(now, changed, out);
         self.reconsider_balance(changed);
+        self.review_demand(now, changed);
     }
 }

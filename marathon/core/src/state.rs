@@ -25,6 +25,7 @@ use crate::instances::kill::Kills;
 use crate::instances::registry::Registry;
 use crate::launch_queue::LaunchQueue;
 use crate::offers::Offer;
+use crate::offers::demand::ReportedDemand;
 use crate::offers::placer::Placer;
 use crate::offers::vacancies::Vacancies;
 use crate::output::Effect;
@@ -57,6 +58,7 @@ pub struct Marathon {
     pub(crate) releases: Releases,
     pub(crate) vacancies: Vacancies,
     pub(crate) placer: Placer,
+    pub(crate) demand: ReportedDemand,
     pub(crate) probes: Probes,
     pub(crate) announced: Announced,
     pub(crate) reported: Reported,
@@ -109,6 +111,7 @@ impl Marathon {
             releases: Releases::default(),
             vacancies: Vacancies::default(),
             placer: Placer::default(),
+            demand: ReportedDemand::default(),
             root_history: Arc::default(),
             probes: Probes::default(),
             announced: Announced::default(),

@@ -81,7 +81,10 @@ impl Batch {
         if attempt.place.is_some() {
             self.tasks.insert(run.info.task_id(attempt), (id, index));
         }
-        if attempt.state == AttemptState::Running && run.info.state != RunState::Stopping {
+        if attempt.state == AttemptState::Running
+            && run.info.state != RunState::Stopping
+            && !attempt.preempted
+        {
             self.timers.cancel(&Timer::Attempt(id, index));
         } else {
             self.timers
@@ -106,7 +109,7 @@ impl Batch {
         if attempt.state == AttemptState::AwaitingReport {
             return self.end_as_reported(id, index);
         }
-        if run.info.state == RunState::Stopping {
+        if run.info.state == RunState::Stopping || attempt.preempted {
             self.kill(id, index);
         }
         // Also at the end of the wait for an unreachable agent: it may be back, and we haven't heard.
@@ -199,6 +202,11 @@ impl Batch {
         self.change_attempt(id, index, |attempt| {
             attempt.message = update.message.chars().take(MESSAGE_CHARS_MAX).collect();
             attempt.reason = update.reason.map(|reason| reason.as_str_name().into());
+            attempt.preempted &= update.state == TaskState::TaskKilled;
+            if attempt.preempted {
+                attempt.message = "Preempted for a task with a higher priority".into();
+                attempt.reason = Some(Reason::ContainerPreempted.as_str_name().into());
+            }
         });
         let run = &self.runs[&id];
         let (spec, is_stopping) =
@@ -259,7 +267,8 @@ impl Batch {
         let policy = &info.spec.retry;
         let never_ran = ended.started_at.is_none()
             && matches!(state, TaskState::TaskDropped | TaskState::TaskUnknown);
-        let counts = ended.state == AttemptState::Failed || (policy.count_lost && !never_ran);
+        let counts = ended.state == AttemptState::Failed
+            || (policy.count_lost && !never_ran && !ended.preempted);
         let is_final = state == TaskState::TaskError
             || ended.failures >= policy.limit
             || ended.exit_code().is_some_and(|code| policy.not_on_exit_codes.contains(&code))

@@ -27,6 +27,7 @@ mod avoidance;
 mod clock;
 mod deadlines;
 mod definitions;
+mod demand;
 mod dependents;
 mod every_agent;
 mod jobs;

@@ -183,6 +183,7 @@ impl Batch {
             }
             MasterEvent::Disconnected => {
                 self.is_connected = false;
+                self.queue.reporter.disconnected();
                 self.offers.clear();
             }
             MasterEvent::Offers(offers) => self.offers.extend(offers),
@@ -245,6 +246,7 @@ impl Core for Batch {
         if !declined.is_empty() {
             self.call(Call::Decline { offers: declined, refuse: None });
         }
+        self.report_demand();
         match self.queue.demand(now.mono) {
             Ok(Some(call)) => self.call(call),
             Ok(None) => {}
@@ -255,7 +257,8 @@ impl Core for Batch {
     }
 
     fn deadline(&self) -> Option<Mono> {
-        let wait = (self.timers.next()? - self.now()).clamp(0, SLEEP_MAX);
-        Some(self.clock.mono + Duration::from_millis(wait.unsigned_abs()))
+        let wait = self.timers.next().map(|at| (at - self.now()).clamp(0, SLEEP_MAX));
+        let timer = wait.map(|wait| self.clock.mono + Duration::from_millis(wait.unsigned_abs()));
+        timer.into_iter().chain(self.queue.reporter.deadline()).min()
     }
 }

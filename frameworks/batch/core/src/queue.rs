@@ -6,14 +6,16 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use meros_placement::{Agent, Constraint, Offer, Operator, ResourceNeeds, Rules, Shortage};
+use meros_proto::extension::Feature;
 use meros_proto::ids::AgentId;
 use meros_proto::resources::{Name, Resources, Scalar};
 use meros_proto::time::{Mono, Timestamp};
-use meros_service_core::Call;
+use meros_service_core::{AgentFeed, Call, DemandReporter, Qualifying, Waiting};
 use rand::rngs::StdRng;
 
 use crate::Millis;
@@ -33,10 +35,33 @@ struct Needs {
     /// A run on every agent has a class of its own.
     pinned_run: Option<RunId>,
     avoided: BTreeSet<AgentId>,
+    priority_class: Option<String>,
+}
+
+/// Names a class as a demand, after the job that began it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ClassKey {
+    /// Counts the classes: a job may begin several.
+    number: u64,
+    job: Arc<str>,
+    needs: Arc<Needs>,
+}
+
+impl ClassKey {
+    pub(crate) fn has_priority_class(&self) -> bool {
+        self.needs.priority_class.is_some()
+    }
+}
+
+impl fmt::Display for ClassKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}#{}", self.job, self.number)
+    }
 }
 
 #[derive(Debug)]
 struct Class {
+    key: ClassKey,
     rules: Rules,
     /// Never empty.
     runs: BTreeSet<Rank>,
@@ -63,6 +88,8 @@ pub(crate) struct LaunchQueue {
     needs_revive: bool,
     revived_at: Option<Mono>,
     is_suppressed: bool,
+    pub(crate) reporter: DemandReporter<ClassKey>,
+    last_class: u64,
 }
 
 /// One offer while it is being filled.
@@ -91,7 +118,9 @@ impl LaunchQueue {
     }
 
     pub(crate) fn add(&mut self, run: &RunInfo, avoided: impl FnOnce() -> BTreeSet<AgentId>) {
-        if self.members.contains_key(&run.id) {
+        if let Some((needs, _)) = self.members.get(&run.id) {
+            // It may have more or fewer tasks to launch.
+            self.classes.get(needs).inspect(|class| self.reporter.touch(&class.key));
             return;
         }
         let task = &run.spec.task;
@@ -110,24 +139,30 @@ impl LaunchQueue {
             constraints: task.constraints.clone(),
             pinned_run: run.spec.every_agent.then_some(run.id),
             avoided: avoided(),
+            priority_class: run.spec.priority_class().map(str::to_owned),
         }));
         let rank = (Reverse(run.spec.priority), run.id);
         self.members.insert(run.id, (Arc::clone(class.key()), rank));
-        let class = class.or_insert_with(|| {
+        let class = class.or_insert_with_key(|needs| {
             self.needs_revive = true;
+            self.last_class += 1;
+            let job = run.spec.id.as_str().into();
             Class {
+                key: ClassKey { number: self.last_class, job, needs: Arc::clone(needs) },
                 rules: rules(&task.constraints),
                 runs: BTreeSet::new(),
                 rejections: BTreeMap::new(),
             }
         });
         class.runs.insert(rank);
+        self.reporter.touch(&class.key);
     }
 
     pub(crate) fn remove(&mut self, run: RunId) {
         let Some((needs, rank)) = self.members.remove(&run) else { return };
         let Some(class) = self.classes.get_mut(&needs) else { return };
         class.runs.remove(&rank);
+        self.reporter.touch(&class.key);
         if class.runs.is_empty() {
             self.classes.remove(&needs);
         }
@@ -143,7 +178,8 @@ impl LaunchQueue {
             .collect()
     }
 
-    /// Finds the classes that may use the agent of `offer`. `has_pinned` says whether a run on every
+    /// Finds the classes that may use `offer`: only its own, if it was held for one.
+    /// `has_pinned` says whether a run on every
     /// agent has a task for this one.
     pub(crate) fn begin<'a>(
         &mut self,
@@ -154,8 +190,11 @@ impl LaunchQueue {
         let is_in_maintenance =
             offer.maintenance.is_some_and(|window| window.is_on(now, Duration::ZERO));
         let mut candidates = BTreeMap::new();
+        let held_for = offer.held_for.as_deref().and_then(|id| self.reporter.held_for(id));
         for (needs, class) in &mut self.classes {
-            if needs.pinned_run.is_some_and(|run| !has_pinned(run)) {
+            if needs.pinned_run.is_some_and(|run| !has_pinned(run))
+                || held_for.as_ref().is_some_and(|key| *key != class.key)
+            {
                 continue;
             }
             let rejection = exclusion(&class.rules, &offer.agent, self.region.as_deref())
@@ -189,6 +228,7 @@ impl LaunchQueue {
             match needs.resources.take(&matching.free, rng) {
                 Ok(taken) => {
                     matching.free -= &taken.resources;
+                    self.reporter.launched(&class.key);
                     class.rejections.remove(&matching.offer.agent.id);
                     if needs.pinned_run.is_none() {
                         matching.candidates.insert(rank, needs);
@@ -204,6 +244,45 @@ impl LaunchQueue {
                 }
             }
         }
+    }
+
+    /// A master has said what it supports.
+    pub(crate) fn begin_reporting(&mut self, features: &[Feature]) {
+        self.reporter.subscribed(features, self.classes.values().map(|class| class.key.clone()));
+    }
+
+    /// The runs of a class, in their order; none if it has ended.
+    pub(crate) fn runs_of(&self, key: &ClassKey) -> impl Iterator<Item = RunId> + use<'_> {
+        let class = self.classes.get(&key.needs).filter(|class| class.key == *key);
+        class.into_iter().flat_map(|class| &class.runs).map(|(_, run)| *run)
+    }
+
+    /// A class as a demand for `count` tasks.
+    pub(crate) fn describe(
+        &self,
+        key: &ClassKey,
+        count: usize,
+        feed: &AgentFeed,
+    ) -> Option<Waiting> {
+        let (needs, class, region) =
+            (&key.needs, self.classes.get(&key.needs)?, self.region.as_deref());
+        let agents =
+            match needs.constraints.is_empty() && needs.avoided.is_empty() && region.is_none() {
+                true => Qualifying::default(),
+                false => Qualifying::those(feed, |agent| {
+                    exclusion(&class.rules, agent, region).is_none()
+                        && !needs.avoided.contains(&agent.id)
+                }),
+            };
+        Some(Waiting {
+            role: self.role.clone(),
+            count,
+            needs: needs.resources.clone(),
+            priority_class: needs.priority_class.clone(),
+            agents,
+            one_per_agent: false,
+            is_delayed: false,
+        })
     }
 
     /// The call that turns offers on or off, if one is needed.

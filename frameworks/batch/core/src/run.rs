@@ -122,6 +122,9 @@ pub struct Attempt {
     /// When it was killed for its time limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timed_out_at: Option<Millis>,
+    /// It was stopped for a task with a higher priority.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub preempted: bool,
     /// The only agent that it may run on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pinned_to: Option<String>,
@@ -154,7 +157,8 @@ pub enum AttemptState {
     Succeeded,
     Failed,
     Stopped,
-    /// Ended by the cluster: an agent was drained or lost, or the launch never arrived.
+    /// Ended by the cluster: an agent was drained or lost, the task was preempted, or the launch
+    /// never arrived.
     Lost,
 }
 
@@ -217,6 +221,20 @@ impl Run {
                         || (has_room(self.live.len()) && *next_index < spec.completions)
                 }
             }
+    }
+
+    /// How many tasks it would launch now.
+    pub(crate) fn launchable(&self) -> usize {
+        let RunInfo { spec, next_index, .. } = &self.info;
+        let room =
+            |used| spec.parallelism.map_or(usize::MAX, |it| (it as usize).saturating_sub(used));
+        match spec.every_agent {
+            true => self.ready.len().min(room(self.live.len() - self.ready.len())),
+            false => {
+                let new = spec.completions.saturating_sub(*next_index) as usize;
+                self.ready.len() + new.min(room(self.live.len()))
+            }
+        }
     }
 
     /// The first entry of `ready` that may run on `agent`.

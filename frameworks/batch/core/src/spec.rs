@@ -35,6 +35,9 @@ pub struct JobSpec {
     pub soft_error: bool,
     /// Higher ones get offers first.
     pub priority: i32,
+    /// Its priority among the tasks of all frameworks. `None`: as its labels say, or the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub priority_class: Option<String>,
     /// How long a task on an unreachable agent is waited for.
     pub unreachable_seconds: f64,
     /// The number of finished runs that are kept.
@@ -66,12 +69,22 @@ impl Default for JobSpec {
             retry: Retry::default(),
             soft_error: false,
             priority: 0,
+            priority_class: None,
             unreachable_seconds: 600.0,
             history_limit: 100,
             delete_after_seconds: None,
             suspend_after_failures: None,
             notify: Notify::default(),
         }
+    }
+}
+
+impl JobSpec {
+    /// The class of its tasks. The APIs of Chronos and Metronome can only name it in a label.
+    pub fn priority_class(&self) -> Option<&str> {
+        let name =
+            self.priority_class.as_ref().or(self.labels.get(meros_task::PRIORITY_CLASS_LABEL))?;
+        meros_task::check_priority_class(name).is_ok().then_some(name)
     }
 }
 

@@ -36,6 +36,7 @@ pub(crate) fn task_info(
         fetch: task.fetch.iter().cloned().map(fetch).collect(),
         container: task.docker.as_ref().map(container),
         labels: &spec.labels,
+        priority_class: spec.priority_class(),
         limits: task.resource_limits.unwrap_or_default().limits(),
         kill_grace: task.kill_grace_seconds.map(duration),
         time_limit: task.time_limit_seconds.map(duration),

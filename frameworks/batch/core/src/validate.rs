@@ -55,6 +55,15 @@ pub(crate) fn job(spec: &JobSpec, old: Option<&JobSpec>, now: Millis) -> Result<
         "/completions",
         "can't be combined with everyAgent",
     )?;
+    let label = meros_task::PRIORITY_CLASS_LABEL;
+    for (path, class) in [
+        ("/priorityClass".into(), spec.priority_class.as_ref()),
+        (format!("/labels/{label}"), spec.labels.get(label)),
+    ] {
+        if let Some(Err(rule)) = class.map(|name| meros_task::check_priority_class(name)) {
+            return Err(Refusal::Invalid { path, message: rule.into() });
+        }
+    }
     let recipients = spec.notify.webhooks.len() + spec.notify.mail.len();
     Refusal::unless(
         recipients <= RECIPIENTS_MAX,

@@ -4,6 +4,7 @@
 
 mod agent_feed;
 mod call;
+mod demand;
 mod event;
 mod extension;
 mod timers;
@@ -11,6 +12,7 @@ mod update;
 
 pub use agent_feed::{AgentChanges, AgentFeed, AgentState, KnownAgent};
 pub use call::{Call, tasks_of};
+pub use demand::{DemandReporter, DemandSource, Qualifying, Waiting};
 pub use event::{MasterEvent, ReplyTo};
 pub use extension::{
     BadEvent, Eviction, EvictionReason, ExtensionEvent, WANTED_FEATURES, eviction_answers,

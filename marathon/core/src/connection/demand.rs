@@ -220,6 +220,7 @@ impl Marathon {
     pub(crate) fn refresh_demand(&mut self, now: Now) {
         self.review_moved_apps();
         for (app, is_woken) in std::mem::take(&mut self.connection.demand.touched) {
+            self.demand.touch(&app);
             let ready =
                 self.waiting_specs(&app).filter(|spec| !self.queue.delays().holds(now.mono, spec));
             let specs: Vec<_> = ready.map(|spec| (spec.version, spec.role.clone())).collect();

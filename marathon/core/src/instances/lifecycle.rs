@@ -52,6 +52,7 @@ impl Marathon {
             // Its instance has another task by now, or nobody can reach it.
             _ => {}
         }
+        self.keep_place(now, &update);
         if let (true, Some(agent), Some(uuid)) =
             (self.connection.is_up(), update.agent, update.uuid)
         {

@@ -88,6 +88,14 @@ impl Candidate {
         (self.spec.id.clone(), self.spec.version)
     }
 
+    /// Notes for constraints and affinities that an instance was placed on `agent`.
+    pub(super) fn add_instance(&mut self, locations: &mut Locations, agent: &Agent) {
+        locations.add(&self.spec.id, agent);
+        self.rules.add(&mut self.neighbours, agent);
+        self.rules.add(&mut self.with_old, agent);
+        self.has_placed = true;
+    }
+
     /// Notes that an offer didn't suit.
     pub(super) fn reject(&mut self, choice: Choice, agent: &AgentId, is_too_small: bool) {
         let finding =
@@ -196,10 +204,7 @@ impl Marathon {
         let (agent, load) = (&round.offers[at].offer.agent, self.load(&round.offers[at]));
         round.by_load.remove(&(std::mem::replace(&mut round.loads[at], load), at));
         round.by_load.insert((load, at));
-        round.locations.add(&candidate.spec.id, agent);
-        candidate.rules.add(&mut candidate.neighbours, agent);
-        candidate.rules.add(&mut candidate.with_old, agent);
-        candidate.has_placed = true;
+        candidate.add_instance(&mut round.locations, agent);
         rank.instances += usize::from(candidate.spec.placement.strategy == Strategy::Spread);
         if let Some(survey) = &mut candidate.survey {
             survey.update(&agent.id, rank, Finding::Offered);

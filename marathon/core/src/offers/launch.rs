@@ -163,6 +163,7 @@ impl Marathon {
             bridge_name: &self.config.bridge_name,
             enforces_role: self.root.enforces_role(id.app()),
             reports_readiness: spec.reports_readiness(),
+            priority_class: spec.priority_class(),
             link_variables: &tasks::services::link_variables(
                 spec,
                 &self.root,
@@ -186,6 +187,7 @@ impl Marathon {
         self.watch_launch(now, &instance);
         self.launch_went_on(now, &instance.spec);
         self.connection.demand.note_launch(&open.offer.role);
+        self.demand.launched(instance.id.app());
         self.queue.take_token();
         self.timers.set_once(Timer::RefillTokens, now.mono + self.config.launch_token_refresh);
     }

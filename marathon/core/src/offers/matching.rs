@@ -29,6 +29,7 @@ pub(super) const REPEATED_REFUSAL: Duration = Duration::from_hours(1);
 impl Marathon {
     /// Uses or declines all offers of this batch.
     pub(crate) fn match_offers(&mut self, now: Now, out: &mut Out) {
+        self.use_held_offers(now, out);
         let rooms = &self.placer.rooms;
         let open = self.offers.drain(..).map(|offer| OpenOffer::of(rooms.compared(&offer), offer));
         let mut offers: Vec<_> = open.collect();
@@ -98,15 +99,10 @@ impl Marathon {
         out: &mut Out,
     ) -> bool {
         let spec = Arc::clone(&candidate.spec);
-        let Some(waiting) = self.instances.waiting(&spec.id).and_then(|all| all.get(&spec.version))
-        else {
+        if !self.instances.waiting(&spec.id).is_some_and(|all| all.contains_key(&spec.version)) {
             return false;
-        };
-        let instance = waiting
-            .iter()
-            .filter_map(|id| self.instances.get(id))
-            .find(|it| it.reservation.is_none())
-            .cloned();
+        }
+        let instance = self.unplaced(&spec).next().cloned();
         while let Some(choice) = self.next_choice(now, round, candidate) {
             let open = &round.offers[choice.at];
             let Some(instance) = &instance else {
@@ -124,13 +120,7 @@ impl Marathon {
                 return false;
             }
             let open = &mut round.offers[choice.at];
-            let placed = taken.and_then(|taken| {
-                if spec.is_resident() {
-                    return self.reserve(now, instance, open, &taken.resources, out);
-                }
-                self.launch(now, Instance::clone(instance), open, taken, out);
-                Ok(())
-            });
+            let placed = taken.and_then(|taken| self.start_on(now, instance, open, taken, out));
             let Err(reasons) = placed else {
                 if !choice.was_used {
                     self.queue.stats_mut(&spec.id, now.wall).used(&open.offer.agent.id, now.wall);
@@ -149,8 +139,24 @@ impl Marathon {
         false
     }
 
+    /// Launches an instance, or reserves what it needs if it has volumes.
+    pub(super) fn start_on(
+        &mut self,
+        now: Now,
+        instance: &Arc<Instance>,
+        open: &mut OpenOffer,
+        taken: TakenResources,
+        out: &mut Out,
+    ) -> Result<(), Vec<NoMatch>> {
+        if instance.spec.is_resident() {
+            return self.reserve(now, instance, open, &taken.resources, out);
+        }
+        self.launch(now, Instance::clone(instance), open, taken, out);
+        Ok(())
+    }
+
     /// What an instance of a candidate would take of an offer, or why it doesn't suit.
-    fn fits(
+    pub(super) fn fits(
         &mut self,
         now: Now,
         round: &mut Round,

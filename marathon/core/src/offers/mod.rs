@@ -2,11 +2,13 @@
 //!
 //! An offer is never kept: in the round in which it comes it is used or declined. `matching`
 //! decides, `candidate` orders the offers for an app, `spread` waits for better agents, `resources`
-//! says what fits, and [`explain`] and [`blockers`] say why an instance waits.
+//! says what fits, `demand` has the master make room,
+//! and [`explain`] and [`blockers`] say why an instance waits.
 
 mod affinity;
 pub mod blockers;
 mod candidate;
+pub(crate) mod demand;
 pub mod explain;
 pub(crate) mod global;
 pub(crate) mod launch;
@@ -48,6 +50,7 @@ pub(crate) mod tests {
             resources: Resources::parse(resources, &Role::star()).unwrap(),
             role: "*".into(),
             maintenance: None,
+            held_for: None,
         }
     }
 }

@@ -62,6 +62,7 @@ impl Marathon {
 
     /// Keeps a survey while its instances wait, and requests the offers that it needs.
     pub(super) fn advance_survey(&mut self, now: Now, key: SurveyKey, mut survey: Survey) {
+        self.demand.touch(&key.0);
         let timer = Timer::Survey(key.0.clone(), key.1);
         let waiting = self.waiting_specs(&key.0).find(|spec| spec.version == key.1).cloned();
         let Some(spec) = waiting else { return self.timers.cancel(&timer) };

@@ -171,6 +171,7 @@ mod tests {
             bridge_name: "",
             enforces_role: true,
             reports_readiness: false,
+            priority_class: None,
             link_variables: &[],
         };
         let variables = of(&launch, &assigned(spec, &task.id, &task.ports));

@@ -32,6 +32,8 @@ pub(crate) struct Launch<'a> {
     pub(crate) enforces_role: bool,
     /// Whether load balancers wait for Marathon's report on the task.
     pub(crate) reports_readiness: bool,
+    /// That of the app or of the whole pod.
+    pub(crate) priority_class: Option<&'a str>,
     /// The variables for the apps that it links to.
     pub(crate) link_variables: &'a [(String, String)],
 }
@@ -49,6 +51,7 @@ pub(crate) fn task_info(launch: &Launch<'_>) -> v1::TaskInfo {
         fetch: spec.fetch.clone(),
         container: container::of(launch, &ports),
         labels: &spec.labels,
+        priority_class: launch.priority_class,
         limits: spec.limits,
         kill_grace: spec.kill_grace,
         time_limit: None,
@@ -196,6 +199,7 @@ pub(crate) mod tests {
             bridge_name: "mesos-bridge",
             enforces_role: false,
             reports_readiness: false,
+            priority_class: None,
             link_variables: &[],
         })
     }

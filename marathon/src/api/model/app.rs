@@ -243,6 +243,7 @@ const KNOWN: &[&str] = &[
     "executorResources",
     "fetch",
     "global",
+    "priorityClass",
     "gpus",
     "healthChecks",
     "instances",

@@ -13,6 +13,7 @@ use meros_service::http::ApiError;
 use meros_service::json::{
     At, Faults, Fields, MAX_INT, boolean, count, integer, list, number, one_of, parse,
 };
+use meros_task::{PRIORITY_CLASS_LABEL, check_priority_class};
 
 use super::budget::{self, share};
 use super::placement;
@@ -44,7 +45,24 @@ pub(crate) fn read(fields: &Fields<'_>) -> Extensions {
     let budget = budget.map(|given| (BUDGET, unless_empty(given).then(|| given.to_string())));
     let global =
         fields.optional("global", boolean).map(|given| (GLOBAL, given.then(|| given.to_string())));
-    rollout.into_iter().chain(placement).chain(budget).chain(global).collect()
+    rollout
+        .into_iter()
+        .chain(placement)
+        .chain(budget)
+        .chain(global)
+        .chain(priority_class(fields))
+        .collect()
+}
+
+/// The label of `priorityClass`. Tasks carry it as it is, so it isn't JSON.
+fn priority_class(fields: &Fields<'_>) -> Option<(&'static str, Option<String>)> {
+    let name = fields.optional("priorityClass", |at| match at.value().as_str() {
+        Some(name) if name.is_empty() || check_priority_class(name).is_ok() => {
+            Some(name.to_owned())
+        }
+        _ => at.explained("error.pattern", "a name of 1 to 63 of a-z, 0-9 and -"),
+    })?;
+    Some((PRIORITY_CLASS_LABEL, Some(name).filter(|name| !name.is_empty())))
 }
 
 /// Puts `given` into the labels of `spec`, and sets its fields from its labels.
@@ -129,6 +147,11 @@ fn span(at: At<'_>) -> Option<Duration> {
 
 pub(crate) fn validate(spec: &RunSpec, faults: &mut Faults) {
     placement::validate(spec, faults);
+    if let Some(Err(rule)) =
+        spec.labels.get(PRIORITY_CLASS_LABEL).map(|it| check_priority_class(it))
+    {
+        faults.add(&format!("/labels/{PRIORITY_CLASS_LABEL}"), rule);
+    }
     let compares = spec.constraints.iter().any(|it| match it.operator {
         Operator::Like | Operator::Unlike | Operator::Is => false,
         Operator::Cluster => it.value.as_ref().is_none_or(String::is_empty),

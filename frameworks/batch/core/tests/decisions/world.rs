@@ -216,6 +216,7 @@ impl World {
             resources: Resources::parse(&free, &Role::star()).unwrap(),
             role: "*".into(),
             maintenance: None,
+            held_for: None,
         }
     }
 
