@@ -11,6 +11,7 @@ mod confirmation;
 mod constraints;
 pub(crate) mod context;
 mod debug;
+mod demand;
 pub(crate) mod deployment;
 mod drain;
 mod event_feed;
@@ -26,6 +27,7 @@ mod logs;
 mod maintenance;
 pub(crate) mod masters;
 mod names;
+pub(crate) mod priorities;
 mod quota;
 mod reserve;
 mod roles;
@@ -124,7 +126,7 @@ pub(crate) enum Verb {
     Maintenance(OrderOrList<maintenance::Order>),
     /// List frameworks, show one, or tear one down
     Frameworks(OrderOrList<frameworks::Order>),
-    /// Explain why a framework gets the offers that it gets, and no others
+    /// Explain why a framework gets the offers that it gets, and what is held or preempted for it
     Why(why::Flags),
     /// List roles and their resources
     Roles(Listing),
@@ -132,6 +134,8 @@ pub(crate) enum Verb {
     Quota(OrderOrList<quota::Order>),
     /// List or set the weights of roles
     Weights(OrderOrList<weights::Order>),
+    /// List, set or remove the priority classes of apps, pods and jobs
+    Priorities(OrderOrList<priorities::Order>),
     /// List the masters, with the leader and the replication lag
     Masters(Listing),
     /// Back up the masters: apps, state of frameworks, agents, quota, weights, certificates
@@ -211,6 +215,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Roles(flags) => roles::run(flags).await,
         Verb::Quota(flags) => quota::run(flags).await,
         Verb::Weights(flags) => weights::run(flags).await,
+        Verb::Priorities(flags) => priorities::run(flags).await,
         Verb::Frameworks(flags) => frameworks::run(flags).await,
         Verb::Masters(flags) => masters::list(flags).await,
         Verb::Backup(flags) => backup::backup(flags).await,

@@ -1,8 +1,9 @@
-//! `meros why`: what a framework is offered, and why agents aren't.
+//! `meros why`: what a framework is offered, why agents aren't, and what is held for it.
 
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::demand::Demands;
 use super::frameworks::id_of;
 use super::listing::Listing;
 use super::table::Table;
@@ -26,6 +27,8 @@ struct Explanation {
     name: String,
     offers: u64,
     roles: Vec<Role>,
+    #[serde(flatten)]
+    demands: Demands,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -82,6 +85,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         }
         table.print("there are no agents");
     }
+    explanation.demands.print();
     if explanation.name.contains("marathon") {
         outln!("\n`meros app why ID` shows why Marathon doesn't use offers for an app");
     }

@@ -58,6 +58,9 @@ pub(super) struct Settings {
     /// Disk space that each instance gets, such as 1g
     #[arg(long, value_name = "SIZE", value_parser = mebibytes)]
     disk: Option<f64>,
+    /// Priority class, as `meros priorities` lists them
+    #[arg(long, value_name = "NAME", value_parser = crate::ops::priorities::name)]
+    priority_class: Option<String>,
     /// User to run as
     #[arg(short, long, value_name = "USER")]
     user: Option<String>,
@@ -118,6 +121,9 @@ impl Settings {
             if let Some(value) = value {
                 draft.set(field, value, option);
             }
+        }
+        if let Some(class) = &self.priority_class {
+            draft.set("priorityClass", class.as_str(), "--priority-class");
         }
         if let Some(time) = self.stop_grace_period {
             draft.set("taskKillGracePeriodSeconds", seconds(time), "--stop-grace-period");

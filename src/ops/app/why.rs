@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::ops::app_state::{AppState, items, text};
+use crate::ops::demand::Demands;
 use crate::ops::deployment::updated;
 use crate::ops::services::Services;
 use crate::ops::table::Table;
@@ -10,7 +11,8 @@ use crate::ops::terminal::escape;
 use crate::ops::{Api, Cluster, Failure, Format, number, waiting};
 
 pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(), Failure> {
-    let state = super::find(&Api::marathon(&cluster.marathon), id).await?;
+    let marathon = Api::marathon(&cluster.marathon);
+    let state = super::find(&marathon, id).await?;
     let AppState { app, queued } = &state;
     let has_ports = items(&app["container"]["portMappings"])
         .chain(items(&app["portDefinitions"]))
@@ -24,6 +26,7 @@ pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(
             .unwrap_or_default(),
         false => Vec::new(),
     };
+    let holds = holds(cluster, &marathon, state.id()).await;
     if format.is_data() {
         format.print(&json!({
             "id": state.id(),
@@ -31,6 +34,7 @@ pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(
             "reasons": state.reasons(),
             "progress": app["progress"],
             "portProblems": port_problems,
+            "demand": holds,
             "delay": queued["delay"],
             "blockers": queued["blockers"],
             "lastUnusedOffers": queued["lastUnusedOffers"],
@@ -40,7 +44,7 @@ pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(
     }
     outln!("{}: {} of {} instances are up", state.id(), state.serving().count(), state.wanted());
     let progress = updated([&app["progress"]]);
-    for reason in progress.into_iter().chain(state.reasons()).chain(port_problems) {
+    for reason in progress.into_iter().chain(state.reasons()).chain(port_problems).chain(holds) {
         outln!("  {}", escape(&reason));
     }
     if queued["delay"]["overdue"] == false {
@@ -54,6 +58,15 @@ pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(
         print_agents(app, queued);
     }
     Ok(())
+}
+
+/// What the master holds or preempts for an app, and of it. Nothing if it doesn't say.
+async fn holds(cluster: &Cluster, marathon: &Api, app: &str) -> Vec<String> {
+    let info: Value = marathon.get("/v2/info").await.unwrap_or_default();
+    let Some(framework) = info["frameworkId"].as_str() else { return Vec::new() };
+    let tasks = format!("{}.instance-", app.trim_start_matches('/').replace('/', "_"));
+    let demands = Demands::read(&Api::master(&cluster.master), framework).await;
+    demands.sentences(app, |task| task.starts_with(&tasks))
 }
 
 fn print_agents(app: &Value, queued: &Value) {

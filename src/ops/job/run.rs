@@ -80,6 +80,9 @@ struct Settings {
     /// Kill a task after this time, such as 10m
     #[arg(long, value_parser = units::span)]
     time_limit: Option<Duration>,
+    /// Priority class, as `meros priorities` lists them
+    #[arg(long, value_name = "NAME", value_parser = crate::ops::priorities::name)]
+    priority_class: Option<String>,
 }
 
 fn variable(text: &str) -> Result<(String, String), &'static str> {
@@ -142,7 +145,7 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
         task["env"]["JOB_SCRIPT"] = json!(script(path)?);
         (task["cmd"], task["args"]) = (json!(RUN_SCRIPT), json!(args));
     }
-    Ok(json!({
+    let mut job = json!({
         "description": command.join(" "),
         "task": task,
         "completions": settings.array,
@@ -150,7 +153,12 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
         "parallelism": settings.parallelism,
         "retry": {"limit": settings.retries},
         "deleteAfterSeconds": KEPT.as_secs(),
-    }))
+    });
+    // Earlier releases refuse the key, even with null.
+    if let Some(class) = settings.priority_class {
+        job["priorityClass"] = json!(class);
+    }
+    Ok(job)
 }
 
 /// Entries of `fetch` that hold the files themselves.
