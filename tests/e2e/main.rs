@@ -35,6 +35,7 @@ mod kill;
 mod maintenance;
 mod moving;
 mod placement;
+mod priorities;
 mod queue;
 mod readiness;
 mod removing;

@@ -16,6 +16,7 @@ pub(crate) mod log;
 pub(crate) mod marathon;
 pub(crate) mod offers;
 pub(crate) mod operators;
+pub(crate) mod priorities;
 pub(crate) mod revisions;
 pub(crate) mod spread;
 pub(crate) mod tasks;

@@ -102,13 +102,25 @@ impl JobsProcess {
         if jobs.is_empty() {
             return;
         }
-        let put = |batch: &mut Batch| {
+        self.request(kernel, |batch| {
             jobs.into_iter().for_each(|job| batch.put_job(job, "".into()).expect("it is valid"));
-            Box::new(()) as _
-        };
-        gate.feed(kernel, Input::Request(ReplyTo(0), Box::new(put)));
+        });
         let pause = kernel.micros(1_000..30_000_000);
         kernel.after(pause, self.node, Timer::Tick);
+    }
+
+    /// Sends a user's request, if the process runs.
+    pub(crate) fn request(
+        &mut self,
+        kernel: &mut Kernel,
+        request: impl FnOnce(&mut Batch) + Send + 'static,
+    ) {
+        let Some((gate, _)) = &mut self.running else { return };
+        let answered = |batch: &mut Batch| {
+            request(batch);
+            Box::new(()) as _
+        };
+        gate.feed(kernel, Input::Request(ReplyTo(0), Box::new(answered)));
     }
 
     pub(crate) fn arrived(&mut self, kernel: &mut Kernel, arrival: Arrival) {

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meros_agent_core::task::TaskKey;
+use meros_master_core::registry::PriorityClass;
 use meros_master_core::registry::State;
+use meros_master_core::registry::ops::PriorityClassSet;
 use meros_master_core::{
     AgentMessage, AgentOrder, Answer, Call, Config, Effect, Input, LinkRef, MaintenanceOrder,
     Master, ReplyTo, SchedulerCall, Snapshot, StreamRef, Subscribe,
@@ -243,6 +245,18 @@ impl Leadership {
         let reply = ReplyTo(self.number());
         kernel.counts.add("operator maintained machines");
         self.feed(kernel, Input::Maintain { caller: Caller::default(), reply, order });
+    }
+
+    /// An operator sets a priority class.
+    pub(crate) fn set_priority_class(
+        &mut self,
+        kernel: &mut Kernel,
+        name: &str,
+        class: PriorityClass,
+    ) {
+        let (caller, reply) = (Caller::default(), ReplyTo(self.number()));
+        let change = PriorityClassSet { name: name.to_owned(), class: Some(class) };
+        self.feed(kernel, Input::SetPriorityClass { caller, reply, change });
     }
 
     fn feed(&mut self, kernel: &mut Kernel, input: Input) {

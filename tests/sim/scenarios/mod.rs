@@ -4,6 +4,7 @@ mod crashes;
 mod jobs;
 mod late_messages;
 mod masters;
+mod priorities;
 mod spread;
 
 use std::collections::BTreeSet;
