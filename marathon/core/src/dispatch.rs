@@ -84,7 +84,7 @@ impl Marathon {
     fn act_on(&mut self, now: Now, timer: Timer, out: &mut Out) {
         match timer {
             Timer::DelayOver(app) | Timer::ShareHosts(app) => self.request_offers(&app),
-            Timer::Survey(app, version) => self.survey_due(now, app, version),
+            Timer::Survey(app, revision) => self.survey_due(now, app, revision),
             Timer::DelayForgotten(app) => self.forget_delay(&app),
             Timer::HealthCheck(instance, at) => self.health_check_due(now, &instance, at, out),
             Timer::Readiness(instance, at) => self.readiness_due(now, &instance, at, out),

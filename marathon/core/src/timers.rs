@@ -41,7 +41,7 @@ pub(crate) enum Timer {
     Fetch(PathId, AgentId),
     /// A global app stops waiting for an agent.
     Vacancy(PathId),
-    /// The instances of a version of an app stop waiting for better agents.
+    /// The instances of a revision of an app stop waiting for better agents.
     Survey(PathId, Version),
     /// A new reservation should have been offered by now.
     ReservationOverdue(InstanceId),

@@ -41,7 +41,7 @@ pub(super) struct Round {
     compared: Option<Change>,
 }
 
-/// The waiting instances of one version of an app.
+/// The waiting instances of one revision of an app.
 pub(super) struct Candidate {
     pub(super) spec: Arc<RunSpec>,
     pub(super) rules: Arc<Rules>,
@@ -85,7 +85,7 @@ pub(super) struct Choice {
 
 impl Candidate {
     pub(super) fn key(&self) -> SurveyKey {
-        (self.spec.id.clone(), self.spec.version)
+        (self.spec.id.clone(), self.spec.revision())
     }
 
     /// Notes for constraints and affinities that an instance was placed on `agent`.

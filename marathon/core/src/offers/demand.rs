@@ -200,13 +200,12 @@ impl Marathon {
         specs.min_by_key(|spec| self.queue.delays().holds(now.mono, spec)).cloned()
     }
 
-    /// The waiting instances of `spec` that may go to any agent.
+    /// The waiting instances of the revision of `spec` that may go to any agent.
     pub(super) fn unplaced(
         &self,
         spec: &RunSpec,
     ) -> impl Iterator<Item = &Arc<Instance>> + use<'_> {
-        let waiting = self.instances.waiting(&spec.id).and_then(|all| all.get(&spec.version));
-        let instances = waiting.into_iter().flatten().filter_map(|id| self.instances.get(id));
+        let instances = self.waiting_of(spec).flatten().filter_map(|id| self.instances.get(id));
         instances.filter(|instance| instance.reservation.is_none())
     }
 
@@ -265,7 +264,7 @@ impl DemandSource<Key> for Source<'_> {
             let count = marathon.unplaced(&spec).take(Waiting::COUNT_MAX).count();
             // During a survey it has room, and waits for a better agent.
             let is_delayed = marathon.queue.delays().holds(now.mono, &spec)
-                || marathon.placer.surveys.contains_key(&(spec.id.clone(), spec.version));
+                || marathon.placer.surveys.contains_key(&(spec.id.clone(), spec.revision()));
             (count, marathon.qualifying(&spec), is_delayed)
         };
         let is_unique = spec.constraints.iter().any(|it| it.operator == Operator::Unique);

@@ -65,6 +65,8 @@ impl Marathon {
         mut specs: Vec<(Arc<RunSpec>, Change)>,
         out: &mut Out,
     ) -> Vec<OpenOffer> {
+        specs.sort_by_key(|(spec, change)| (*change, spec.revision()));
+        specs.dedup_by_key(|(spec, change)| (*change, spec.revision()));
         specs.shuffle(&mut self.generators.matching);
         let (mut round, mut turns) = (self.round_of(offers), VecDeque::new());
         for (spec, change) in specs {
@@ -99,7 +101,7 @@ impl Marathon {
         out: &mut Out,
     ) -> bool {
         let spec = Arc::clone(&candidate.spec);
-        if !self.instances.waiting(&spec.id).is_some_and(|all| all.contains_key(&spec.version)) {
+        if self.waiting_of(&spec).next().is_none() {
             return false;
         }
         let instance = self.unplaced(&spec).next().cloned();

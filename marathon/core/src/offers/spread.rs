@@ -3,6 +3,7 @@
 //! An app needs one only when an instance is about to join another one, or to miss a preference.
 //! Without the master's list of agents there are none, and only the offers at hand count.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meros_proto::ids::AgentId;
@@ -11,14 +12,15 @@ use meros_service_core::KnownAgent;
 
 use super::candidate::{Candidate, Round};
 use super::survey::{Finding, Rank, SECOND_OFFER_WAIT, Step, Survey};
-use crate::instances::Instance;
+use crate::apps::RunSpec;
+use crate::instances::{Instance, InstanceId};
 use crate::launch_queue::ALL_OFFERS_WAIT;
 use crate::path_id::PathId;
 use crate::state::Marathon;
 use crate::timers::Timer;
 use crate::version::Version;
 
-/// An app, and the version of its waiting instances.
+/// An app, and the revision of its waiting instances.
 pub(super) type SurveyKey = (PathId, Version);
 
 impl Marathon {
@@ -38,7 +40,7 @@ impl Marathon {
             candidate.survey = Some(self.begin_survey(now, round, candidate, instance));
             self.note_offers(now, round, candidate);
         }
-        let waiting = self.waiting_count(&candidate.key());
+        let waiting = self.waiting_of(&candidate.spec).map(BTreeSet::len).sum();
         candidate.survey.as_mut().is_none_or(|survey| survey.admit(rank, waiting))
     }
 
@@ -64,7 +66,7 @@ impl Marathon {
     pub(super) fn advance_survey(&mut self, now: Now, key: SurveyKey, mut survey: Survey) {
         self.demand.touch(&key.0);
         let timer = Timer::Survey(key.0.clone(), key.1);
-        let waiting = self.waiting_specs(&key.0).find(|spec| spec.version == key.1).cloned();
+        let waiting = self.waiting_specs(&key.0).find(|spec| spec.revision() == key.1).cloned();
         let Some(spec) = waiting else { return self.timers.cancel(&timer) };
         let (step, silent) = survey.advance(now.mono, self.offers_wait());
         for agent in silent {
@@ -80,8 +82,8 @@ impl Marathon {
         self.placer.surveys.insert(key, survey);
     }
 
-    pub(crate) fn survey_due(&mut self, now: Now, app: PathId, version: Version) {
-        if let Some((key, survey)) = self.placer.surveys.remove_entry(&(app, version)) {
+    pub(crate) fn survey_due(&mut self, now: Now, app: PathId, revision: Version) {
+        if let Some((key, survey)) = self.placer.surveys.remove_entry(&(app, revision)) {
             // Offers don't count for an app that is in back-off or lacks launch tokens.
             let is_delayed = |spec: &_| self.queue.delays().holds(now.mono, spec);
             let is_delayed = self.waiting_specs(&key.0).any(|spec| is_delayed(spec));
@@ -159,8 +161,18 @@ impl Marathon {
         is_eligible.then(|| self.rank(now, &mut round.locations, candidate, agent))
     }
 
-    fn waiting_count(&self, (app, version): &SurveyKey) -> usize {
-        self.instances.waiting(app).and_then(|all| all.get(version)).map_or(0, |ids| ids.len())
+    /// The waiting instances of the revision of `spec`, by version. Scaling makes a new version, but
+    /// its instances are placed together with the earlier ones.
+    pub(super) fn waiting_of(
+        &self,
+        spec: &RunSpec,
+    ) -> impl Iterator<Item = &BTreeSet<InstanceId>> + use<'_> {
+        let revision = spec.revision();
+        let all = self.instances.waiting(&spec.id).into_iter().flat_map(|all| all.values());
+        all.filter(move |ids| {
+            let first = ids.first().and_then(|id| self.instances.get(id));
+            first.is_some_and(|instance| instance.spec.revision() == revision)
+        })
     }
 
     /// How long it may take from a request until all agents are offered.

@@ -50,6 +50,23 @@ fn instances_stay_spread_while_other_frameworks_hold_offers() {
 }
 
 #[test]
+fn instances_from_before_and_after_a_scaling_are_placed_as_one_app() {
+    for seed in 0..20 {
+        let (mut rng, mut world) = (StdRng::seed_from_u64(seed), World::with_feed(seed, 3));
+        let mut instances = 0;
+        for _ in 0..4 {
+            instances += rng.random_range(1..5);
+            world.put(app("/a", instances)).unwrap();
+            world.run_until_deployed();
+        }
+        (0..3).for_each(|nth| _ = world.fail_on("/a", nth));
+        (0..3).for_each(|nth| world.lend(nth, 1_000 + rng.random_range(0..2) * 100));
+        world.run_for(10 * SECOND);
+        assert_even(&mut world, instances);
+    }
+}
+
+#[test]
 fn each_offer_takes_its_whole_share_at_once() {
     let mut world = World::with_feed(1, 3);
     world.lend(1, 10);
