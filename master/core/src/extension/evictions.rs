@@ -87,7 +87,6 @@ impl Evictions {
     }
 
     /// The tasks whose preemption was refused since the last call. Their requests are still open.
-    #[allow(dead_code, reason = "preemption follows")]
     pub(crate) fn take_refusals(&mut self) -> Vec<(FrameworkIx, TaskId)> {
         std::mem::take(&mut self.refusals)
     }
