@@ -38,7 +38,9 @@ pub mod wire;
 
 pub mod attributes;
 pub mod containers;
+pub mod docker_options;
 pub mod docker_values;
+pub mod labels;
 mod operation_uuid;
 pub use operation_uuid::operation_uuid;
 pub mod resources;

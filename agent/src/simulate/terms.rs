@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
+use meros_proto::labels::SIMULATE_PREFIX as PREFIX;
 use meros_proto::wire::{self, Encoding};
 use meros_proto::{spans, v1};
 
 use super::flags::Flags;
 use crate::flag_value::{ConfigError, bad};
-
-/// What every label of ours begins with. The rest is the name of a flag.
-const PREFIX: &str = "MEROS_SIMULATE_";
 
 /// A herd of hollow agents.
 #[derive(Debug, Clone, PartialEq)]

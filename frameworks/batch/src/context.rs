@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use meros_batch_core::spec::Dialect;
+use meros_batch_core::spec::{Dialect, JobSpec};
 use meros_batch_core::{Answer, Batch, Input, Job, Refusal};
 use meros_plugin_api::authz::Action;
+use meros_proto::{docker_options, labels};
 use meros_runtime::inbox::{Inbox, Refused};
 use meros_service::http::{ApiError, Reply, Request};
-use meros_service::json::VALUES_FREE;
+use meros_service::json::{VALUES_FREE, WARNINGS_MAX};
 use meros_service::{PendingReplies, Term};
 use serde::Deserialize;
 use serde_json::Value;
@@ -175,6 +176,24 @@ impl Context<'_> {
     /// For a request that creates or replaces a job.
     pub(crate) fn authorize_put(self, id: &str) -> Result<(), ApiError> {
         self.authorize(Action::CreateRunSpec, id).and(self.authorize(Action::UpdateRunSpec, id))
+    }
+
+    /// Warns of labels and options of Docker that may not work, after `first`.
+    pub(crate) fn warn_of(self, spec: &JobSpec, first: Option<String>) {
+        let path = match spec.api {
+            Dialect::Native => "/task/docker/parameters",
+            Dialect::Chronos => "/container/parameters",
+            Dialect::Metronome => "/run/docker/parameters",
+        };
+        let options = spec.task.docker.iter().flat_map(|docker| &docker.parameters);
+        let options = docker_options::warnings(options.map(|it| (&*it.key, &*it.value)));
+        let all = (first.into_iter())
+            .chain(options.into_iter().map(|text| format!("{path}: {text}")))
+            .chain(
+                labels::warnings(&spec.labels, labels::Owner::Job)
+                    .map(|text| format!("/labels: {text}")),
+            );
+        self.request.warnings.get_or_init(|| all.take(WARNINGS_MAX).collect());
     }
 
     /// The body. A definition is small, but may come with the history that a client has read.

@@ -17,7 +17,7 @@ use meros_marathon_core::version::Version;
 use meros_marathon_core::view::View;
 use meros_plugin_api::authz::Action;
 use meros_service::http::{ApiError, Reply, Request};
-use meros_service::json::{At, Faults, Findings, list};
+use meros_service::json::{At, Faults, Findings, WARNINGS_MAX, list};
 
 use super::apps::{existing_app, no_version};
 use super::context::{Api, app_id, no_app, refused};
@@ -170,8 +170,10 @@ fn read_sized<T>(
             "The request has too many items or patterns for its size: send less at once.",
         ));
     }
-    let Findings { faults, broken, asked, .. } = findings.into_inner();
-    warnings.get_or_init(|| asked.warnings(body, HARMLESS_KEYS));
+    let Findings { faults, broken, asked, warnings: noted, .. } = findings.into_inner();
+    warnings.get_or_init(|| {
+        asked.warnings(body, HARMLESS_KEYS).into_iter().chain(noted).take(WARNINGS_MAX).collect()
+    });
     match (value, faults) {
         (_, faults) if faults.is_empty() && !broken.is_empty() => Err(ApiError::NotValid(broken)),
         (Some(value), faults) if faults.is_empty() => Ok(value),

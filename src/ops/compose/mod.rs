@@ -34,6 +34,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
+use super::terminal::escape;
 use super::{Failure, Format, Listing};
 use project::{ProjectFlags, Sources};
 use stack::Stack;
@@ -132,6 +133,12 @@ pub(crate) async fn run(Flags { file, project, strict, verb }: Flags) -> Result<
                 id(files).map_err(|failure| failure.hint("--service NAME selects a service"))?;
             inspect::logs(&id, flags).await
         }
-        Verb::Config { files, format } => stack(files).map(|stack| format.print(&stack.group())),
+        Verb::Config { files, format } => {
+            let stack = stack(files)?;
+            // `up` gets the same from Marathon. They depend on the agents, so `--strict` passes them.
+            stack.option_warnings().iter().for_each(|line| errln!("warning: {}", escape(line)));
+            format.print(&stack.group());
+            Ok(())
+        }
     }
 }

@@ -130,3 +130,16 @@ fn pairs(node: &Node) -> Checked<Vec<String>> {
     all.sort();
     Ok(all)
 }
+
+#[cfg(test)]
+mod tests {
+    use meros_proto::containers::RuntimeKind;
+    use meros_proto::docker_options::check;
+
+    #[test]
+    fn docker_supports_every_option_that_a_key_becomes() {
+        for (key, option, _) in super::OPTIONS {
+            assert_eq!(check(RuntimeKind::Docker, option, ""), Ok(()), "{key}");
+        }
+    }
+}

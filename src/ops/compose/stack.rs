@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meros_proto::docker_options;
 use serde_json::{Value, json};
 
 use super::names::Names;
@@ -97,6 +98,20 @@ impl Stack {
 
     pub(super) fn ids(&self) -> Vec<String> {
         self.apps.iter().map(|app| text(app.get("id")).to_owned()).collect()
+    }
+
+    /// Names the services whose options not every agent supports.
+    pub(super) fn option_warnings(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (index, app) in self.apps.iter().enumerate() {
+            let options = items(&app.get("container")["docker"]["parameters"]);
+            let place =
+                self.locate(&format!("({index})/container/docker/parameters")).unwrap_or_default();
+            let warnings =
+                docker_options::warnings(options.map(|it| (text(&it["key"]), text(&it["value"]))));
+            lines.extend(warnings.iter().map(|warning| format!("{place}: {warning}")));
+        }
+        lines
     }
 
     /// The place in the files for a path in [`Self::definitions`], such as `(0)/cpus`.

@@ -264,6 +264,7 @@ async fn submit(batch: &Api, files: &[PathBuf]) -> Result<(), Failure> {
             let locate = |path: &str| Some(format!("{}: {id}: {path}", file.display()));
             let answer = batch.call(Method::PUT, &job_path(&id), Some(&job)).await;
             let job = answer.map_err(|failure| failure.name_fields(locate))?;
+            batch.print_warnings(&locate);
             outln!("submitted {id}; next run: {}", report::next_run(&job));
         }
     }

@@ -4,23 +4,23 @@
 
 use std::str::FromStr;
 
+use meros_proto::containers::RuntimeKind;
 use meros_proto::docker_values::{boolean, bytes, integer};
 use meros_proto::v1::capability_info::Capability;
 use meros_proto::v1::linux_info::IpcMode;
 use meros_proto::v1::r_limit_info::{RLimit, r_limit};
-use meros_proto::{spans, v1};
+use meros_proto::{docker_options, labels, spans, v1};
 use nix::sys::signal::Signal;
 
 use super::types::{IoLimit, Request, Volume, VolumeSource};
 use super::volumes;
 
-const LABEL_PREFIX: &str = "MEROS_CONTAINER_";
+const UNREAD: &str = "it is not supported";
 
 /// Labels are unique, so spaces separate several values.
 pub(super) fn apply_labels(request: &mut Request, labels: &[v1::Label]) -> Result<(), String> {
     for label in labels {
-        let Some(key) = label.key().strip_prefix(LABEL_PREFIX) else { continue };
-        let key = key.to_ascii_lowercase().replace('_', "-");
+        let Some(key) = labels::container_option(label.key()) else { continue };
         for value in label.value().split_whitespace() {
             apply(request, &key, value).map_err(|why| format!("label {:?}: {why}", label.key()))?;
         }
@@ -29,6 +29,7 @@ pub(super) fn apply_labels(request: &mut Request, labels: &[v1::Label]) -> Resul
 }
 
 pub(super) fn apply(request: &mut Request, key: &str, value: &str) -> Result<(), String> {
+    docker_options::check(RuntimeKind::Mesos, key, value)?;
     let mut limit_io = |kind| {
         let (device, rate) = pair(value, ':', "/dev/sda:10m")?;
         size(rate).map(|rate| request.io_limits.push((kind, device.into(), rate)))
@@ -70,7 +71,7 @@ pub(super) fn apply(request: &mut Request, key: &str, value: &str) -> Result<(),
                 false,
             )?);
         }
-        ("volume", _) if value.starts_with('/') => request.volumes.push(host_volume(value)?),
+        ("volume", _) => request.volumes.push(host_volume(value)?),
         ("device", _) => request.devices.push(match value.split(':').collect::<Vec<_>>()[..] {
             [host, inside, access] => (host.into(), inside.into(), access.to_owned()),
             [host, inside] if inside.starts_with('/') => {
@@ -95,19 +96,18 @@ pub(super) fn apply(request: &mut Request, key: &str, value: &str) -> Result<(),
 
         ("cap-add", _) => request.added_capabilities |= capability(value)?,
         ("cap-drop", _) => request.dropped_capabilities |= capability(value)?,
-        (
-            "security-opt",
-            "no-new-privileges" | "no-new-privileges:true" | "no-new-privileges=true",
-        ) => request.no_new_privileges = true,
-        ("security-opt", "seccomp=unconfined" | "seccomp:unconfined") => {
+        ("security-opt", _) if value.starts_with("no-new-privileges") => {
+            request.no_new_privileges = true;
+        }
+        ("security-opt", _) if value.starts_with("seccomp") => {
             request.linux.seccomp.get_or_insert_default().unconfined = Some(true);
         }
         ("pid", "host") => request.linux.share_pid_namespace = Some(true),
         ("ipc", "host") => request.linux.set_ipc_mode(IpcMode::ShareParent),
 
         // They only concern what a daemon keeps.
-        ("label" | "expose" | "log-opt", _) | ("log-driver", "json-file" | "local" | "none") => {}
-        _ => return Err("it is unknown or needs a Docker daemon".to_owned()),
+        ("label" | "expose" | "log-opt" | "log-driver", _) => {}
+        _ => return Err(UNREAD.to_owned()),
     }
     Ok(())
 }
@@ -135,12 +135,8 @@ fn pair<'a>(text: &'a str, separator: char, example: &str) -> Result<(&'a str, &
 
 fn host_volume(text: &str) -> Result<Volume, String> {
     let (host, rest) = pair(text, ':', "/srv:/data:ro")?;
-    match rest.split_once(':').unwrap_or((rest, "rw")) {
-        (path, mode @ ("ro" | "rw")) => {
-            volumes::at(VolumeSource::Host(host.into()), path, mode == "ro")
-        }
-        (_, mode) => Err(format!("the mode {mode:?} needs a Docker daemon")),
-    }
+    let (path, mode) = rest.split_once(':').unwrap_or((rest, "rw"));
+    volumes::at(VolumeSource::Host(host.into()), path, mode == "ro")
 }
 
 fn capability(text: &str) -> Result<u64, String> {
@@ -159,4 +155,21 @@ fn ulimit(text: &str) -> Result<RLimit, String> {
     let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
     let number = |text| if text == "-1" { Ok(u64::MAX) } else { integer(text) };
     Ok(RLimit { r#type: Some(kind.into()), soft: Some(number(soft)?), hard: Some(number(hard)?) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_option_that_the_table_promises_is_read() {
+        let values = ["host", "/a:/b", "local", "no-new-privileges", "seccomp=unconfined"];
+        for (name, value) in docker_options::names().flat_map(|name| values.map(|it| (name, it))) {
+            let result = apply(&mut Request::default(), name, value);
+            match docker_options::check(RuntimeKind::Mesos, name, value) {
+                Ok(()) => assert_ne!(result, Err(UNREAD.to_owned()), "{name}={value}"),
+                refusal => assert_eq!(result, refusal, "{name}={value}"),
+            }
+        }
+    }
 }

@@ -93,9 +93,7 @@ async fn put(cx: Context<'_>, version: Version, is_dependent: bool) -> Outcome<(
     // Chronos took any text as the owner.
     let unreachable =
         spec.notify.mail.iter().find_map(|owner| cx.api.config.notify.mailbox(owner).err());
-    cx.request
-        .warnings
-        .get_or_init(|| Vec::from_iter(unreachable.map(|why| format!("/owner: {why}"))));
+    cx.warn_of(&spec, unreachable.map(|why| format!("/owner: {why}")));
     let document = json!(job).to_string();
     cx.ask(move |batch| {
         let id = spec.id.clone();

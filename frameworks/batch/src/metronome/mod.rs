@@ -135,6 +135,7 @@ async fn create(cx: Context<'_>) -> Outcome<Value> {
     cx.names().id.iter().try_for_each(|id| cx.authorize(CreateRunSpec, id))?;
     let (spec, document) = MetronomeJob::read(cx.json()?)?;
     cx.authorize(CreateRunSpec, &spec.id)?;
+    cx.warn_of(&spec, None);
     let info = cx.ask(move |batch| match batch.job(&spec.id) {
         Ok(_) => Err(Refusal::Conflict("Job with this id already exists".into()).into()),
         Err(_) => put(batch, spec, &document),
@@ -145,6 +146,7 @@ async fn create(cx: Context<'_>) -> Outcome<Value> {
 async fn update(cx: Context<'_>, id: &str, with_schedules: bool) -> Outcome<Value> {
     cx.authorize(UpdateRunSpec, id)?;
     let (mut spec, document) = MetronomeJob::read(body_with_id(cx, id)?)?;
+    cx.warn_of(&spec, None);
     let info = cx.with_job(Metronome, UpdateRunSpec, id, move |batch, id| {
         let old = &batch.job(id)?.spec;
         spec.suspended = old.suspended;

@@ -131,6 +131,7 @@ fn definition(cx: Context<'_>) -> Outcome<(JobSpec, bool)> {
     let spec: JobSpec = document::read(body)?;
     Refusal::unless(spec.api == Native, "/api", "change this job through that API")?;
     cx.api.config.notify.check_job(&spec.notify)?;
+    cx.warn_of(&spec, None);
     Ok((spec, sets_suspended))
 }
 

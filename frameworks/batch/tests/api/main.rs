@@ -68,6 +68,16 @@ impl Server {
         )
     }
 
+    fn warnings(&self, request: &str, body: &Value) -> Vec<String> {
+        let (method, path) = request.split_once(' ').unwrap();
+        let url = format!("{}{path}", self.url);
+        let sent = self.http.request(method.parse().unwrap(), &url, &[], body.to_string());
+        let answer = self.runtime.block_on(sent).unwrap();
+        assert!(answer.status.is_success(), "{}", answer.text());
+        let all = answer.headers.get_all(meros_proto::versions::WARNING_HEADER);
+        all.iter().map(|it| it.to_str().unwrap().to_owned()).collect()
+    }
+
     fn get(&self, path: &str) -> Value {
         self.call(&format!("GET {path}"), &Value::Null).1
     }

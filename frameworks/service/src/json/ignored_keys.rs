@@ -9,7 +9,7 @@ use meros_proto::spelling::suggestion;
 use serde_json::{Map, Value};
 
 /// Warnings travel in response headers, which proxies limit to a few KiB.
-const WARNINGS_MAX: usize = 16;
+pub const WARNINGS_MAX: usize = 16;
 const KEY_CHARS_MAX: usize = 60;
 
 /// The keys that were asked for, by the address of their object. Maps such as `env` have no entry.

@@ -22,7 +22,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 
 pub use bounded::{ParseError, VALUES_FREE, parse, values_max};
-pub use ignored_keys::AskedKeys;
+pub use ignored_keys::{AskedKeys, WARNINGS_MAX};
 pub use natural::natural;
 
 /// The greatest whole number of Marathon's schema.
@@ -59,6 +59,8 @@ pub struct Findings {
     pub broken: Faults,
     /// The keys that were read.
     pub asked: AskedKeys,
+    /// `PATH: TEXT` for values that are taken, but may not work.
+    pub warnings: Vec<String>,
     /// The estimated memory for what was read.
     cost: usize,
     document_bytes: usize,
@@ -177,6 +179,14 @@ impl<'a> At<'a> {
     /// Notes that the value here has the right shape, but breaks a rule.
     pub fn breaks(&self, rule: &str) {
         self.findings.borrow_mut().broken.add(&self.path, rule);
+    }
+
+    /// Notes that the value at `below`, from here, may not work. Both texts are printable ASCII.
+    pub fn warn(&self, below: &str, text: &str) {
+        let warnings = &mut self.findings.borrow_mut().warnings;
+        if warnings.len() < WARNINGS_MAX {
+            warnings.push(format!("{}{below}: {text}", self.path));
+        }
     }
 
     /// Notes `message` for this place and gives nothing.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use meros_marathon_core::apps::{ExecutorResources, Fetch, Limit, PortDefinition, ResourceLimits};
 use meros_marathon_core::health::ReadinessCheck;
 use meros_service::json::{
-    At, Fields, MAX_INT, boolean, costing, integer, list, map, nonempty_text, number, text,
+    At, Fields, MAX_INT, boolean, costing, integer, list, nonempty_text, number, text,
 };
 use serde_json::Value;
 
@@ -18,6 +18,7 @@ use super::container::{ContainerBody, container};
 use super::extensions::{self, Extensions};
 use super::fetch::{FETCH_COST, fetch};
 use super::health_check::{HealthCheckBody, health_check};
+use super::labels::labels;
 use super::literal::one_of;
 use super::network::{IpAddressBody, NetworkBody, ip_address, network};
 use super::port::{self, port_definition};
@@ -190,7 +191,7 @@ pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
         extensions: extensions::read(&fields),
         user: fields.optional("user", text),
         env,
-        labels: fields.optional("labels", map(text)),
+        labels: fields.optional("labels", labels),
         constraints: fields.optional("constraints", list(constraint)),
         dependencies: fields.optional("dependencies", list(ids::in_json)),
         fetch: fields.optional("fetch", list(fetch)),

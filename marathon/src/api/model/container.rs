@@ -67,6 +67,10 @@ pub(crate) fn container(at: At<'_>) -> Option<ContainerBody> {
     let in_docker = fields.optional("type", one_of(&[("DOCKER", true), ("MESOS", false)]));
     let in_docker = in_docker.unwrap_or(true);
     let docker = if in_docker { fields.required("docker", docker) } else { None };
+    let options = docker.iter().flat_map(|it| &it.parameters).map(|it| (&*it.key, &*it.value));
+    for warning in meros_proto::docker_options::warnings(options) {
+        at.warn("/docker/parameters", &warning);
+    }
     let unsupported = if in_docker { UNSUPPORTED_IN_DOCKER } else { UNSUPPORTED_IN_MESOS };
     let asks = |path: &str| at.value().pointer(path).is_some_and(unless_empty);
     let mut unsupported: Vec<Unsupported> = unsupported

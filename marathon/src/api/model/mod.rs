@@ -10,6 +10,7 @@ pub(crate) mod container;
 pub(crate) mod extensions;
 pub(crate) mod fetch;
 pub(crate) mod health_check;
+pub(crate) mod labels;
 pub(crate) mod literal;
 pub(crate) mod network;
 pub(crate) mod persistent_volume;

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use meros_marathon_core::apps::{PortDefinition, PortMapping, Protocol};
-use meros_service::json::{At, integer, list, map, text};
+use meros_service::json::{At, integer, list, text};
 use serde::Serialize;
 
+use super::labels::labels;
 use super::literal::one_of;
 
 const PROTOCOLS: &[(&str, Protocol)] = &[
@@ -32,7 +33,7 @@ pub(crate) fn port_definition(at: At<'_>) -> Option<PortDefinition> {
         port: fields.optional("port", number).unwrap_or(0),
         protocol: fields.optional("protocol", one_of(PROTOCOLS)).unwrap_or_default(),
         name: fields.optional("name", port_name),
-        labels: fields.optional("labels", map(text)).unwrap_or_default(),
+        labels: fields.optional("labels", labels).unwrap_or_default(),
     })
 }
 
@@ -51,7 +52,7 @@ pub(crate) fn port_mapping(at: At<'_>) -> Option<PortMapping> {
         service_port: fields.optional("servicePort", number).unwrap_or(0),
         protocol: fields.optional("protocol", one_of(PROTOCOLS)).unwrap_or_default(),
         name: fields.optional("name", port_name),
-        labels: fields.optional("labels", map(text)).unwrap_or_default(),
+        labels: fields.optional("labels", labels).unwrap_or_default(),
         networks: fields.optional("networkNames", list(text)).unwrap_or_default(),
     })
 }
@@ -63,7 +64,7 @@ pub(crate) fn discovery_port(at: At<'_>) -> Option<PortMapping> {
         container_port: fields.optional("number", number).unwrap_or(0),
         protocol: fields.optional("protocol", one_of(PROTOCOLS)).unwrap_or_default(),
         name: fields.required("name", port_name),
-        labels: fields.optional("labels", map(text)).unwrap_or_default(),
+        labels: fields.optional("labels", labels).unwrap_or_default(),
         ..PortMapping::unnamed()
     })
 }

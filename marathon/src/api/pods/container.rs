@@ -11,8 +11,8 @@ use meros_marathon_core::health::{
 };
 use meros_marathon_core::path_id::PathId;
 use meros_service::json::{
-    At, Fields, MAX_INT, boolean, costing, count, integer, list, map, nonempty_text, number,
-    seconds, text,
+    At, Fields, MAX_INT, boolean, costing, count, integer, list, nonempty_text, number, seconds,
+    text,
 };
 use serde_json::{Value, json};
 
@@ -21,6 +21,7 @@ use crate::api::model::app::resource_limits;
 use crate::api::model::check::command;
 use crate::api::model::container::{LinuxInfo, linux_info};
 use crate::api::model::fetch::{FetchView, fetch};
+use crate::api::model::labels::labels;
 use crate::api::model::literal::one_of;
 use crate::api::model::network::NetworkMode;
 use crate::api::model::port;
@@ -66,7 +67,7 @@ pub(super) fn container(at: At<'_>, mode: NetworkMode) -> Option<(PodContainer, 
         limits: fields.optional("resourceLimits", resource_limits).unwrap_or_default(),
         require_ports: true,
         env: fields.optional("environment", environment).unwrap_or_default(),
-        labels: fields.optional("labels", map(text)).unwrap_or_default(),
+        labels: fields.optional("labels", labels).unwrap_or_default(),
         user: fields.optional("user", nonempty_text),
         fetch: fields.optional("artifacts", list(costing(PART_COST, fetch))).unwrap_or_default(),
         kill_grace: fields.optional("lifecycle", grace),
@@ -236,7 +237,7 @@ fn endpoint(at: At<'_>, mode: NetworkMode) -> Option<PortMapping> {
         networks: fields.optional("networkNames", list(text)).unwrap_or_default(),
         protocol,
         name: fields.required("name", name),
-        labels: fields.optional("labels", map(text)).unwrap_or_default(),
+        labels: fields.optional("labels", labels).unwrap_or_default(),
     })
 }
 

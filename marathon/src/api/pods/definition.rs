@@ -7,7 +7,7 @@ use meros_marathon_core::apps::{
 };
 use meros_service::http::ApiError;
 use meros_service::json::{
-    At, Faults, Fields, MAX_INT, boolean, costing, integer, list, map, nonempty_text, number, text,
+    At, Faults, Fields, MAX_INT, boolean, costing, integer, list, nonempty_text, number, text,
 };
 use serde_json::{Value, json};
 
@@ -18,6 +18,7 @@ use crate::api::model::app_view::{
     ExecutorResourcesView, KillSelectionView, UnreachableView, UpgradeView,
 };
 use crate::api::model::container::{LinuxInfo, linux_info};
+use crate::api::model::labels::labels;
 use crate::api::model::literal::one_of;
 use crate::api::model::network::{NetworkBody, NetworkMode, NetworkView, network};
 use crate::api::model::persistent_volume::{self, PersistentView, persistent};
@@ -83,7 +84,7 @@ pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
         fields.at("linuxInfo")?.breaks("seccomp can only be set for containers");
     }
     let mut common = AppBody {
-        labels: fields.optional("labels", map(text)),
+        labels: fields.optional("labels", labels),
         env: fields.optional("environment", environment),
         user: fields.optional("user", nonempty_text),
         role: fields.optional("role", nonempty_text),

@@ -1,7 +1,7 @@
 //! `DockerInfo.parameters`: options of `docker run`, written into a request as Docker's command line would.
 //!
 //! Start at [`apply`]. Options that only the command line can carry out, or that would break how a task is
-//! watched, are refused by name.
+//! watched, are refused by the table in [`docker_options`].
 
 mod isolation;
 mod limits;
@@ -9,7 +9,8 @@ mod network;
 mod process;
 mod storage;
 
-use meros_proto::v1;
+use meros_proto::containers::RuntimeKind;
+use meros_proto::{docker_options, v1};
 
 pub(crate) use limits::set_ulimit;
 pub(crate) use meros_proto::docker_values::whole_seconds;
@@ -26,15 +27,20 @@ type Applied = Option<Result<(), String>>;
 pub(crate) fn apply(draft: &mut Draft, parameters: &[v1::Parameter]) -> Result<(), String> {
     for parameter in parameters {
         let (key, value) = (parameter.key(), parameter.value());
-        let applied = process::apply(draft, key, value)
-            .or_else(|| limits::apply(draft, key, value))
-            .or_else(|| network::apply(draft, key, value))
-            .or_else(|| storage::apply(draft, key, value))
-            .or_else(|| isolation::apply(draft, key, value))
-            .unwrap_or_else(|| Err("it is not supported".to_owned()));
+        let applied = docker_options::check(RuntimeKind::Docker, key, value).and_then(|()| {
+            apply_one(draft, key, value).unwrap_or_else(|| Err("it is not supported".to_owned()))
+        });
         applied.map_err(|reason| format!("Docker option '{key}': {reason}"))?;
     }
     Ok(())
+}
+
+fn apply_one(draft: &mut Draft, key: &str, value: &str) -> Applied {
+    process::apply(draft, key, value)
+        .or_else(|| limits::apply(draft, key, value))
+        .or_else(|| network::apply(draft, key, value))
+        .or_else(|| storage::apply(draft, key, value))
+        .or_else(|| isolation::apply(draft, key, value))
 }
 
 /// Appends to a list of the request.

@@ -71,19 +71,10 @@ pub(super) fn apply(draft: &mut Draft, key: &str, value: &str) -> Applied {
         "pull" => pull(value).map(|pull| draft.pull = pull),
         // They only concern the command line, which nobody sees.
         "sig-proxy" | "disable-content-trust" | "quiet" | "detach-keys" => Ok(()),
-        "name" => Err("the agent names its containers".to_owned()),
-        "restart" if matches!(value, "" | "no") => Ok(()),
-        "restart" => Err("the framework restarts tasks, not the daemon".to_owned()),
-        "rm" => refuse_if_on(value, "containers are removed after --docker-remove-delay"),
-        "env-file" | "label-file" => {
-            Err("files of the host aren't read: write their lines into the task".to_owned())
-        }
+        // Only when they are turned off.
+        "restart" | "rm" => Ok(()),
         _ => return None,
     })
-}
-
-fn refuse_if_on(value: &str, reason: &str) -> Result<(), String> {
-    if boolean(value)? { Err(reason.to_owned()) } else { Ok(()) }
 }
 
 /// A name alone takes the variable's value from the agent's environment, or takes the variable out of the image's.

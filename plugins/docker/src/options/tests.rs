@@ -239,3 +239,17 @@ fn a_variable_without_a_value_comes_from_the_agents_environment_but_for_its_sett
     let all = applied(&[("env", "MEROS_TEST_DOCKER")]).expect("a valid option");
     assert_eq!(all["Env"], json!(["MEROS_TEST_DOCKER"]));
 }
+
+#[test]
+fn every_option_that_the_table_promises_is_read() {
+    let is_promised = |name| {
+        ["", "false"].iter().any(|it| docker_options::check(RuntimeKind::Docker, name, it).is_ok())
+    };
+    for name in docker_options::names() {
+        assert_eq!(
+            apply_one(&mut Draft::default(), name, "").is_some(),
+            is_promised(name),
+            "{name}"
+        );
+    }
+}

@@ -1,0 +1,133 @@
+//! All labels that Meros reads or writes. Each is parsed where it takes effect.
+
+use std::collections::BTreeMap;
+
+use crate::containers::RuntimeKind;
+use crate::docker_options::{self, shown};
+use crate::spelling::suggestion;
+
+const PREFIX: &str = "MEROS_";
+/// Followed by an option of `docker run`: `MEROS_CONTAINER_PIDS_LIMIT` is `pids-limit`.
+const CONTAINER_PREFIX: &str = "MEROS_CONTAINER_";
+
+/// Followed by a flag of simulated agents, which it overrides for a task.
+pub const SIMULATE_PREFIX: &str = "MEROS_SIMULATE_";
+
+/// What a user defines with labels.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Owner {
+    /// An app or a pod, with its ports.
+    App,
+    /// A job.
+    Job,
+}
+
+/// Defines a constant for each label, and a table with the definitions in which it has an effect.
+macro_rules! labels {
+    ($($(#[$doc:meta])* $name:ident = $key:literal, [$($owner:ident),*];)*) => {
+        $($(#[$doc])* pub const $name: &str = $key;)*
+        const ALL: &[(&str, &[Owner])] = &[$(($name, &[$(Owner::$owner),*])),*];
+    };
+}
+
+labels! {
+    /// Of a task: the name of its priority class.
+    PRIORITY_CLASS = "MEROS_PRIORITY_CLASS", [App, Job];
+    /// Of a task: the time between the order to kill it and its signal.
+    KILL_DELAY = "MEROS_KILL_DELAY", [App, Job];
+    /// Of a task: further names in its group, or as `/GROUP/NAME` in another, separated by commas.
+    DNS_ALIASES = "MEROS_DNS_ALIASES", [App, Job];
+    /// Of a task: the groups in which it looks up short names instead of its own, separated by commas.
+    DNS_SEARCH = "MEROS_DNS_SEARCH", [App, Job];
+
+    /// Of a port: ports that lead to it from every agent, separated by commas.
+    PUBLISH = "MEROS_PUBLISH", [App];
+    /// Of a port: the same, but only on each agent's 127.0.0.1.
+    PUBLISH_LOCAL = "MEROS_PUBLISH_LOCAL", [App];
+    /// Of a port: with `true`, only the cluster's hosts reach the port that the task has of its agent.
+    PRIVATE = "MEROS_PRIVATE", [App];
+    /// Of a port: the port that leads to it from the agents that serve one of its groups.
+    SERVICE_PORT = "MEROS_SERVICE_PORT", [App];
+    /// Of a port: those groups, separated by commas.
+    SERVICE_PORT_GROUPS = "MEROS_SERVICE_PORT_GROUPS", [App];
+    /// Of a port or task: its share of connections.
+    LB_WEIGHT = "MEROS_LB_WEIGHT", [App];
+    /// Of a port or task: `client` or `none`.
+    LB_AFFINITY = "MEROS_LB_AFFINITY", [App];
+    /// Of a port or task: `true` or `false`.
+    LB_PREFER_LOCAL = "MEROS_LB_PREFER_LOCAL", [App];
+
+    /// Of an app or pod: `APP[:ALIAS]`, separated by commas. A name without `/` is in its own group.
+    LINKS = "MEROS_LINKS", [App];
+    /// Of an app or pod: what is put before the variables `HOST` and `PORT*`.
+    ENV_PREFIX = "MEROS_ENV_PREFIX", [App];
+    /// Of an app or pod: its field `global`, for clients that drop unknown fields.
+    GLOBAL = "MEROS_GLOBAL", [App];
+    /// The same for `rollout`.
+    ROLLOUT = "MEROS_ROLLOUT", [App];
+    /// The same for `placement`.
+    PLACEMENT = "MEROS_PLACEMENT", [App];
+    /// The same for `disruptionBudget`.
+    DISRUPTION_BUDGET = "MEROS_DISRUPTION_BUDGET", [App];
+    /// Of an app: the service of a Compose file that it was made from.
+    COMPOSE_SERVICE = "MEROS_COMPOSE_SERVICE", [App];
+
+    /// Of DiscoveryInfo: the task isn't ready until its framework says so.
+    REPORTS_READINESS = "MEROS_REPORTS_READINESS", [];
+    /// Of FrameworkInfo: the features of the extension that it wants, separated by commas.
+    EXTENSIONS = "MEROS_EXTENSIONS", [];
+}
+
+/// The option of the agent's own runtime that the label `key` stands for.
+pub fn container_option(key: &str) -> Option<String> {
+    Some(key.strip_prefix(CONTAINER_PREFIX)?.to_ascii_lowercase().replace('_', "-"))
+}
+
+/// A line of printable ASCII for each label that looks like ours and won't work.
+pub fn warnings(labels: &BTreeMap<String, String>, owner: Owner) -> impl Iterator<Item = String> {
+    let is_checked = |key: &str| key.starts_with(PREFIX) && !key.starts_with(SIMULATE_PREFIX);
+    labels.iter().filter(move |it| is_checked(it.0)).filter_map(move |(key, values)| {
+        if let Some(option) = container_option(key) {
+            let check = |value| docker_options::check(RuntimeKind::Mesos, &option, value).err();
+            let why = values.split_whitespace().find_map(check)?;
+            return Some(docker_options::failure(key, &option, &why));
+        }
+        let hint = match ALL.iter().find(|label| label.0 == key) {
+            Some((_, owners)) if owners.contains(&owner) => return None,
+            Some(_) => " here".to_owned(),
+            // The common prefix would make all names look alike.
+            None => suggestion(&key[PREFIX.len()..], ALL.iter().map(|it| &it.0[PREFIX.len()..]))
+                .replacen('\'', &format!("'{PREFIX}"), 1),
+        };
+        Some(format!("'{}' has no effect{hint}", shown(key)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_labels_with_our_prefix_that_will_not_work_are_named() {
+        let labels = [
+            ("MEROS_CONTAINER_IPC", "private"),
+            ("MEROS_CONTAINER_PID_LIMIT", "9"),
+            ("MEROS_CONTAINER_TMPFS", "/a /b"),
+            (GLOBAL, "true"),
+            (KILL_DELAY, "1secs"),
+            ("MEROS_PUBLSH", "80"),
+            ("MEROS_TEAM", "a"),
+            ("team", "a"),
+        ];
+        let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        let expected = [
+            "tasks fail because of 'MEROS_CONTAINER_IPC': this value needs a Docker daemon",
+            "tasks fail because of 'MEROS_CONTAINER_PID_LIMIT': it is not supported; did you mean 'pids-limit'?",
+            "'MEROS_GLOBAL' has no effect here",
+            "'MEROS_PUBLSH' has no effect; did you mean 'MEROS_PUBLISH'?",
+            "'MEROS_TEAM' has no effect",
+        ];
+        assert_eq!(Vec::from_iter(warnings(&labels, Owner::Job)), expected);
+        assert_eq!(warnings(&labels, Owner::App).count(), 4);
+    }
+}
