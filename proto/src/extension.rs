@@ -14,10 +14,9 @@ pub use crate::generated::meros::scheduler::v1::{
     call, event, eviction, fetched,
 };
 use crate::ids::{AgentId, ExecutorId};
+pub use crate::labels::EXTENSIONS as LABEL;
 use crate::v1;
 
-/// The label of a FrameworkInfo with which it opts in.
-pub const LABEL: &str = "MEROS_EXTENSIONS";
 /// The agent id and the executor id of a MESSAGE that carries an event.
 pub const SENDER: &str = "meros.master";
 /// The size of an encoded call.

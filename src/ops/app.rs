@@ -27,6 +27,7 @@ use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use meros_proto::labels::GLOBAL;
 use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -239,7 +240,7 @@ async fn list(marathon: &Api, format: Format) -> Result<(), Failure> {
     let apps = marathon.get::<AppList>("/v2/apps?embed=progress").await?.apps;
     let has_trouble = apps.iter().any(|app| !matches!(app.state(), "running" | "suspended"));
     for app in apps {
-        let running = match app.labels["MEROS_GLOBAL"] == "true" {
+        let running = match app.labels[GLOBAL] == "true" {
             true => format!("{}/global", app.tasks_running),
             false => format!("{}/{}", app.tasks_running, app.instances),
         };

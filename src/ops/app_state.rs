@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meros_proto::labels::GLOBAL;
 use serde_json::{Value, json};
 
 use super::{Api, Failure, waiting};
@@ -53,7 +54,7 @@ impl AppState {
     /// How many instances should run. For a global app: one on each agent that has or awaits one.
     pub(super) fn wanted(&self) -> u64 {
         let instances = self.app["instances"].as_u64().unwrap_or_default();
-        if self.app["labels"]["MEROS_GLOBAL"] != "true" || instances == 0 {
+        if self.app["labels"][GLOBAL] != "true" || instances == 0 {
             return instances;
         }
         let with_task = items(&self.app["tasks"]).count() as u64;
@@ -64,7 +65,7 @@ impl AppState {
 
     /// Whether as many tasks serve as were requested.
     pub(super) fn is_as_requested(&self) -> bool {
-        if self.app["labels"]["MEROS_GLOBAL"] == "true" {
+        if self.app["labels"][GLOBAL] == "true" {
             return self.queued.is_null()
                 && self.serving().count() == items(&self.app["tasks"]).len();
         }
@@ -73,7 +74,7 @@ impl AppState {
 
     /// Whether exactly the requested tasks exist and serve, so that a deployment has nothing left to do.
     pub(super) fn is_settled(&self) -> bool {
-        let is_global = self.app["labels"]["MEROS_GLOBAL"] == "true";
+        let is_global = self.app["labels"][GLOBAL] == "true";
         // The status of a pod doesn't tell old instances from new ones.
         self.app["versionInfo"].is_object()
             && self.is_as_requested()

@@ -306,7 +306,7 @@ fn span(duration: &v1::DurationInfo) -> Duration {
 }
 
 fn kill_delay(info: &v1::TaskInfo) -> Result<Option<Duration>, String> {
-    const LABEL: &str = "MEROS_KILL_DELAY";
+    const LABEL: &str = meros_proto::labels::KILL_DELAY;
     let label = info.labels.iter().flat_map(|all| &all.labels).find(|label| label.key() == LABEL);
     let delay = label.map(|label| spans::parse(label.value())).transpose();
     delay.map_err(|error| format!("the label {LABEL}: {error}"))

@@ -2,32 +2,15 @@
 
 use std::net::Ipv4Addr;
 
+pub use meros_proto::labels::{
+    DNS_ALIASES as ALIASES, DNS_SEARCH as SEARCH, LB_AFFINITY as AFFINITY,
+    LB_PREFER_LOCAL as PREFER_LOCAL, LB_WEIGHT as WEIGHT, PRIVATE, PUBLISH, PUBLISH_LOCAL,
+    REPORTS_READINESS, SERVICE_PORT, SERVICE_PORT_GROUPS,
+};
 use meros_proto::services::{Port, VirtualAddress};
 
 use crate::names;
 
-/// Of a port: ports that lead to it from every agent, separated by commas.
-pub const PUBLISH: &str = "MEROS_PUBLISH";
-/// Of a port: the same, but only on each agent's 127.0.0.1.
-pub const PUBLISH_LOCAL: &str = "MEROS_PUBLISH_LOCAL";
-/// Of a port: with `true`, only the cluster's hosts reach the port that the task has of its agent.
-pub const PRIVATE: &str = "MEROS_PRIVATE";
-/// Of a port: the port that leads to it from the agents that serve one of its groups.
-pub const SERVICE_PORT: &str = "MEROS_SERVICE_PORT";
-/// Of a port: those groups, separated by commas.
-pub const SERVICE_PORT_GROUPS: &str = "MEROS_SERVICE_PORT_GROUPS";
-/// Of a port or task: its share of connections.
-pub const WEIGHT: &str = "MEROS_LB_WEIGHT";
-/// Of a port or task: `client` or `none`.
-pub const AFFINITY: &str = "MEROS_LB_AFFINITY";
-/// Of a port or task: `true` or `false`.
-pub const PREFER_LOCAL: &str = "MEROS_LB_PREFER_LOCAL";
-/// Of a task: further names in its group, or as `/GROUP/NAME` in another, separated by commas.
-pub const ALIASES: &str = "MEROS_DNS_ALIASES";
-/// Of a task: the groups in which it looks up short names instead of its own, separated by commas.
-pub const SEARCH: &str = "MEROS_DNS_SEARCH";
-/// Of DiscoveryInfo: the task isn't ready until its framework says so.
-pub const REPORTS_READINESS: &str = "MEROS_REPORTS_READINESS";
 /// Of a port, as in DC/OS: whether its number is at the `host`'s or the `container`'s address.
 pub const NETWORK_SCOPE: &str = "network-scope";
 

@@ -1,5 +1,6 @@
 //! `--placement`, `--rebalance`, `--affinity` and `--anti-affinity`, and how an app's rules read.
 
+use meros_proto::labels::PLACEMENT;
 use serde_json::{Value, json};
 
 use super::draft::{Draft, push};
@@ -67,7 +68,7 @@ pub(super) fn requirements(app: &Value) -> Vec<String> {
 }
 
 fn of(app: &Value) -> Value {
-    let label = serde_json::from_str(text(&app["labels"]["MEROS_PLACEMENT"]));
+    let label = serde_json::from_str(text(&app["labels"][PLACEMENT]));
     Value::Object(label.unwrap_or_default())
 }
 

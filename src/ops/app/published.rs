@@ -10,6 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use meros_proto::labels::GLOBAL;
 use meros_services::labels::{PUBLISH, PUBLISH_LOCAL, WEIGHT};
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -279,8 +280,7 @@ fn of_others<'a>(
     stored: &'a [&Value],
 ) -> impl Iterator<Item = Publication> + 'a {
     let is_suspended = |it: &Value| {
-        (it["instances"] == 0 || it["scaling"]["instances"] == 0)
-            && it["labels"]["MEROS_GLOBAL"] != "true"
+        (it["instances"] == 0 || it["scaling"]["instances"] == 0) && it["labels"][GLOBAL] != "true"
     };
     let running = stored.iter().filter(move |it| !is_suspended(it));
     running.flat_map(|it| publications(text(&it["id"]), it)).filter(|it| !ids.contains(&it.app))

@@ -1,5 +1,6 @@
 //! `meros app run`: an app from one line, as with `docker service create`.
 
+use meros_proto::labels::ENV_PREFIX;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -14,9 +15,6 @@ use crate::ops::{Api, Failure};
 
 /// CPUs of an instance unless they are named: it is guaranteed no more, and may use what is idle.
 const CPUS: f64 = 0.1;
-
-/// The label with the prefix of Marathon's variables `HOST` and `PORT*`.
-const ENV_PREFIX: &str = "MEROS_ENV_PREFIX";
 
 /// A new app.
 #[derive(Debug, clap::Args)]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use meros_proto::labels::ROLLOUT;
 use meros_proto::spans;
 use serde_json::{Value, json};
 
@@ -50,9 +51,8 @@ pub(super) struct UpgradeFlags {
 
 impl UpgradeFlags {
     fn apply_rollout(&self, draft: &mut Draft) {
-        let before = draft.get("labels")["MEROS_ROLLOUT"]
-            .as_str()
-            .and_then(|text| serde_json::from_str(text).ok());
+        let before =
+            draft.get("labels")[ROLLOUT].as_str().and_then(|text| serde_json::from_str(text).ok());
         let mut rollout: serde_json::Map<_, _> = before.unwrap_or_default();
         let given = [
             ("delay", json!(self.update_delay.map(spans::text))),

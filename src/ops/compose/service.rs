@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+pub(super) use meros_proto::labels::COMPOSE_SERVICE as SERVICE_LABEL;
+use meros_proto::labels::{ENV_PREFIX, LINKS};
 use meros_services::labels;
 use serde_json::{Value, json};
 
@@ -15,9 +17,6 @@ use super::variables::{self, Variables};
 use super::{deploy, options, ports, storage};
 use crate::ops::app::draft::{Draft, push};
 use crate::ops::units::{seconds, span};
-
-/// The label that marks an app as made from a Compose file. Its value is the service's name.
-pub(super) const SERVICE_LABEL: &str = "MEROS_COMPOSE_SERVICE";
 
 /// Beside those of [`options`].
 const KEYS: &str = "image build pull_policy privileged tty command entrypoint environment env_file \
@@ -103,11 +102,11 @@ fn identity(service: &mut Service<'_>) -> Checked {
     }
     service.label(SERVICE_LABEL, name);
     // Many images listen on `$HOST` and `$PORT`, which Marathon would set to the agent's.
-    service.label("MEROS_ENV_PREFIX", "MARATHON_");
+    service.label(ENV_PREFIX, "MARATHON_");
     for (label, values) in [
         (labels::SEARCH, &names.networks),
         (labels::ALIASES, &names.aliases),
-        ("MEROS_LINKS", &names.links),
+        (LINKS, &names.links),
     ] {
         if !values.is_empty() {
             service.label(label, &Vec::from_iter(values.iter().map(String::as_str)).join(","));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_placement::{Agent, Neighbours, Rules, TakenResources};
+use meros_proto::labels::ENV_PREFIX;
 use meros_proto::resources::{Resources, Scalar};
 use meros_proto::time::Now;
 use meros_proto::v1;
@@ -19,9 +20,6 @@ use crate::output::Call;
 use crate::state::{Marathon, Out};
 use crate::tasks;
 use crate::timers::Timer;
-
-/// The label with which an app overrides `--env_vars_prefix`.
-const ENV_PREFIX: &str = "MEROS_ENV_PREFIX";
 
 pub(crate) struct OpenOffer {
     pub(crate) offer: Arc<Offer>,

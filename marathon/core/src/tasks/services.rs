@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+pub use meros_proto::labels::LINKS;
 use meros_services::{labels, names};
 
 use super::env::escape;
@@ -9,8 +10,6 @@ use crate::apps::RunSpec;
 use crate::groups::Root;
 use crate::path_id::PathId;
 
-/// Of an app or pod: `APP[:ALIAS]`, separated by commas. A name without `/` is in its own group.
-pub const LINKS: &str = "MEROS_LINKS";
 const LINKS_MAX: usize = 64;
 /// Of each linked app's environment. Variables beyond it are left out.
 const ENV_BYTES_MAX: usize = 16 << 10;

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use meros_marathon_core::apps::{Rollback, Rollout, RunSpec, UpgradeStrategy};
 use meros_placement::Operator;
+use meros_proto::labels::DISRUPTION_BUDGET as BUDGET;
+use meros_proto::labels::{GLOBAL, PLACEMENT, ROLLOUT};
 use meros_proto::spans;
 use meros_service::http::ApiError;
 use meros_service::json::{
@@ -20,10 +22,6 @@ use super::placement;
 use super::unsupported::unless_empty;
 use crate::api::changes;
 
-const ROLLOUT: &str = "MEROS_ROLLOUT";
-const PLACEMENT: &str = "MEROS_PLACEMENT";
-const BUDGET: &str = "MEROS_DISRUPTION_BUDGET";
-const GLOBAL: &str = "MEROS_GLOBAL";
 /// A task without health checks is up as soon as it runs, so it needs time in which it can fail.
 const WATCHED_FOR: Duration = Duration::from_secs(5);
 
