@@ -64,7 +64,13 @@ impl World {
 
     /// Changes one app or pod, as an autoscaler or `meros app` does.
     fn change_member(&mut self, view: &View, force: bool) {
-        let id = MEMBERS[self.chance.random_range(0..MEMBERS.len())];
+        // Most can go wrong with one that is being deployed.
+        let is_locked = |id: &&str| view.deployments_of(&path(id)).next().is_some();
+        let locked: Vec<_> = MEMBERS.into_iter().filter(is_locked).collect();
+        let (id, force) = match locked.choose(&mut self.chance) {
+            Some(id) if self.chance.random_bool(0.7) => (*id, true),
+            _ => (MEMBERS[self.chance.random_range(0..MEMBERS.len())], force),
+        };
         let Some(current) = view.root.apps.get(&path(id)) else { return };
         let put = |spec| PutApp { spec: Arc::new(spec), expect: Expect::Any };
         let instances = self.chance.random_range(0..=if current.global { 1 } else { 3 });

@@ -209,6 +209,9 @@ impl App {
             return Some(format!("{app} serves from its new side before the switch"));
         }
         let allowed = own.allowed(if target.global { agents } else { target.instances as usize });
+        // A later step is left out while it covers all instances that there are.
+        let is_left_out = target.global && own.allowed(staying(before, app).count()).is_none();
+        let allowed = allowed.filter(|_| !own.has_finished && !is_left_out);
         let new = staying(after, app).filter(is_new).count();
         added(before, after, app).find_map(|instance| {
             if is_new(&instance) {
