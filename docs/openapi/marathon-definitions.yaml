@@ -29,6 +29,7 @@ App:
     rollout: {$ref: '#/Rollout'}
     global: {type: boolean}
     placement: {$ref: '#/Placement'}
+    disruptionBudget: {$ref: '#/DisruptionBudget'}
     portDefinitions:
       type: array
       items:
@@ -225,6 +226,11 @@ Affinity:
       app: {type: string}
       field: {type: string}
       required: {type: boolean}
+DisruptionBudget:
+  type: object
+  properties:
+    minAvailable: {anyOf: [{type: integer}, {type: string}]}
+    maxUnavailable: {anyOf: [{type: integer}, {type: string}]}
 UnreachableStrategy:
   anyOf:
   - enum: [disabled]
@@ -264,6 +270,7 @@ Pod:
           host: {type: string}
           persistent: {$ref: '#/PersistentVolume'}
     placement: {$ref: '#/Placement'}
+    disruptionBudget: {$ref: '#/DisruptionBudget'}
     scaling: {type: object, properties: {kind: {enum: [fixed]}, instances: {type: integer}}}
     scheduling:
       type: object
@@ -345,6 +352,7 @@ AppStatus:
       tasksRunning: {type: integer}
       tasksHealthy: {type: integer}
       tasksUnhealthy: {type: integer}
+      progress: {$ref: '#/Progress'}
       deployments: {type: array, items: {type: object, properties: {id: {type: string}}}}
       tasks: {type: array, items: {$ref: '#/Task'}}
       lastTaskFailure:
@@ -447,6 +455,7 @@ Deployment:
           pod: {type: string}
     currentStep: {type: integer}
     totalSteps: {type: integer}
+    progress: {type: array, items: {$ref: '#/Progress'}}
     paused:
       type: array
       items:
@@ -455,6 +464,13 @@ Deployment:
           app: {type: string}
           failure: {type: string}
           newTasks: {type: array, items: {$ref: '#/Task'}}
+Progress:
+  type: object
+  description: How far an update is. Only with embed=progress
+  properties:
+    app: {type: string}
+    updated: {type: integer}
+    instances: {type: integer}
 QueueItem:
   type: object
   required: [count]
