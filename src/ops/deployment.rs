@@ -84,6 +84,9 @@ impl Follower {
                     self.say(&format!("    {line}"));
                 }
                 self.look(marathon).await?;
+                for line in items(&deployment["progress"]).filter_map(fetch_wait) {
+                    self.add_reason(line);
+                }
                 next_look = Instant::now() + LOOK_INTERVAL;
                 continue;
             };
@@ -189,11 +192,7 @@ impl Follower {
         self.reasons.clear();
         for state in &states {
             for reason in state.reasons() {
-                let line = format!("{}: {}", state.id(), escape(&reason));
-                if self.printed.insert(line.clone()) {
-                    self.say(&format!("    waiting  {line}"));
-                }
-                self.reasons.push(line);
+                self.add_reason(format!("{}: {}", state.id(), escape(&reason)));
             }
         }
         if self.failed.values().any(|count| *count > FAILURES_MAX)
@@ -202,6 +201,13 @@ impl Follower {
             self.say(&format!("    hint: {WAY_OUT}"));
         }
         Ok(states)
+    }
+
+    fn add_reason(&mut self, line: String) {
+        if self.printed.insert(line.clone()) {
+            self.say(&format!("    waiting  {line}"));
+        }
+        self.reasons.push(line);
     }
 
     /// The next event before `until`. Prints it if it is about a task of the apps.
@@ -309,6 +315,14 @@ pub(super) fn state(deployment: &Value) -> String {
         Some(progress) => format!("{state}, {progress}"),
         None => state,
     }
+}
+
+/// What one app in the `progress` of a deployment waits for.
+fn fetch_wait(progress: &Value) -> Option<String> {
+    Some(
+        escape(&format!("{}: {}", text(&progress["app"]), progress["waitsFor"].as_str()?))
+            .into_owned(),
+    )
 }
 
 /// `1 of 4 updated`, summed over the `progress` of some apps. `None`: nothing is being updated.

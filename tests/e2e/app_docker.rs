@@ -152,3 +152,28 @@ async fn exec_passes_input_output_and_the_exit_code() {
     }
     dev.stop().await;
 }
+
+#[tokio::test]
+async fn a_mistyped_tag_stops_no_instance() {
+    let Some(dev) = with_docker().await else { return };
+    let mut app = crate::marathon::sleeper("/db", 1);
+    app["container"] = json!({"docker": {"image": "busybox"}});
+    app["taskKillGracePeriodSeconds"] = json!(1);
+    app["upgradeStrategy"] = json!({"minimumHealthCapacity": 0, "maximumOverCapacity": 0});
+    let before = crate::marathon::ids(&crate::marathon::deploy(&dev.marathon, &app).await);
+    // Nothing listens at this registry.
+    let wrong = json!({"container": {"docker": {"image": "127.0.0.1:1/busybox:typo"}}});
+    dev.marathon.put("/v2/apps/db", &wrong).await;
+    crate::wait::until("the error", async || {
+        let why = dev.verb(&["app", "why", "/db"]).await.stdout;
+        why.find("Failed to pull the image '127.0.0.1:1/busybox:typo'").ok_or(why)
+    })
+    .await;
+    assert_eq!(crate::marathon::ids(&running(&dev.marathon, "/db", 1).await), before);
+
+    app["env"] = json!({"V": "2"});
+    let changed = dev.marathon.put("/v2/apps/db?force=true", &app).await;
+    crate::marathon::deployed(&dev.marathon, &changed).await;
+    assert_ne!(crate::marathon::ids(&running(&dev.marathon, "/db", 1).await), before);
+    dev.stop().await;
+}

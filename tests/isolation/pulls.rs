@@ -201,3 +201,42 @@ async fn pruning_keeps_images_that_are_excluded_or_used_since_an_earlier_agent()
     host.call("KILL_CONTAINER", "user", json!({})).await.expect(200);
     host.stop().await;
 }
+
+#[tokio::test]
+async fn a_pod_runs_on_until_all_its_new_images_and_files_are_there() {
+    let Some(mut host) = Host::start(&[]).await else { return };
+    let (marathon, file) = (host.framework("marathon").await, host.home.write("note", "x"));
+    let pod = |image: &str, artifacts: Value| {
+        let container = |name: &str, image: &str, artifacts: Value| {
+            json!({
+                "name": name, "resources": {"cpus": 0.1, "mem": 32}, "artifacts": artifacts,
+                "image": {"kind": "DOCKER", "id": image}, "exec": {"command": {"shell": "exec sleep 600"}},
+            })
+        };
+        json!({
+            "id": "/p", "containers": [container("a", "busybox", artifacts), container("b", image, json!([]))],
+            "scheduling": {"upgrade": {"minimumHealthCapacity": 0, "maximumOverCapacity": 0}},
+        })
+    };
+    crate::marathon::deployed(
+        &marathon,
+        &marathon.post("/v2/pods", &pod("busybox", json!([]))).await,
+    )
+    .await;
+    let instance = async || marathon.get("/v2/pods/p::status").await["instances"][0]["id"].clone();
+    let before = instance().await;
+    let changed = marathon.put("/v2/pods/p", &pod("later", json!([{"uri": file}]))).await;
+    let waits_for = async |text: &str| {
+        until(text, async || {
+            let running = marathon.get("/v2/deployments?embed=progress").await;
+            running[0]["progress"][0]["waitsFor"].to_string().find(text).ok_or(running)
+        })
+        .await;
+        assert_eq!(instance().await, before);
+    };
+    waits_for("later").await;
+    Image::busybox().save_as_layout(&host.home, "later");
+    crate::marathon::deployed(&marathon, &changed).await;
+    assert_ne!(instance().await, before);
+    host.stop().await;
+}

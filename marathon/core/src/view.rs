@@ -95,7 +95,8 @@ impl View {
         let instances = if app.global { all().count() } else { app.instances as usize };
         let updated = all().filter(is_new).filter(is_up).filter(|it| it.counts()).count();
         let is_update = revisions.other_stable(app).is_some() || !all().all(|it| is_new(&it));
-        is_update.then_some(Progress { updated: updated.min(instances), instances })
+        let waits_for = self.fetches.get(&app.id).map(FetchWait::to_string);
+        is_update.then_some(Progress { updated: updated.min(instances), instances, waits_for })
     }
 
     /// The revisions of an app that are still kept, the oldest first. The last one is the target.
@@ -123,12 +124,15 @@ impl View {
 }
 
 /// How far an update is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Progress {
     /// The instances of the target revision that are healthy and ready.
     pub updated: usize,
     /// How many are wanted.
     pub instances: usize,
+    /// Why no old instance stops, if agents have yet to get the images or URIs.
+    #[serde(rename = "waitsFor", skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
 }
 
 /// A running deployment.

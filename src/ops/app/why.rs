@@ -44,7 +44,9 @@ pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(
     }
     outln!("{}: {} of {} instances are up", state.id(), state.serving().count(), state.wanted());
     let progress = updated([&app["progress"]]);
-    for reason in progress.into_iter().chain(state.reasons()).chain(port_problems).chain(holds) {
+    let waits_for = app["progress"]["waitsFor"].as_str().map(str::to_owned);
+    let reasons = progress.into_iter().chain(waits_for).chain(state.reasons());
+    for reason in reasons.chain(port_problems).chain(holds) {
         outln!("  {}", escape(&reason));
     }
     if queued["delay"]["overdue"] == false {

@@ -4,6 +4,7 @@
 //! Nothing is stored. A new leader asks again, and so does this one while an answer is missing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,8 +58,6 @@ struct OnAgent {
 /// An update that waits for its images or URIs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchWait {
-    /// How many agents have yet to get them.
-    pub agents: usize,
     /// The last failure, until that agent has succeeded.
     pub problem: Option<Arc<FetchProblem>>,
 }
@@ -70,8 +69,13 @@ pub struct FetchProblem {
     pub agent: AgentId,
     /// The agent's words.
     pub message: String,
-    /// How often it has failed there.
-    pub failures: u32,
+}
+
+impl fmt::Display for FetchWait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("old instances stay until their agents have the new image and files")?;
+        self.problem.iter().try_for_each(|it| write!(f, "; on {}: {}", it.agent, it.message))
+    }
 }
 
 /// Whether an old instance may stop.
@@ -138,7 +142,7 @@ impl Fetches {
         if has_failed {
             state.due = now + PAUSE_MAX.min(Duration::from_secs(1 << state.failures.min(8)));
             state.failures += 1;
-            let problem = FetchProblem { agent, message: answer.message, failures: state.failures };
+            let problem = FetchProblem { agent, message: answer.message };
             of_app.problem = Some(Arc::new(problem));
         } else {
             // An agent that can't tell doesn't hold the update up.
@@ -151,7 +155,7 @@ impl Fetches {
 
     /// For a snapshot.
     pub(crate) fn waits(&self) -> BTreeMap<PathId, FetchWait> {
-        let wait = |it: &OfApp| FetchWait { agents: it.waiting, problem: it.problem.clone() };
+        let wait = |it: &OfApp| FetchWait { problem: it.problem.clone() };
         let waiting = self.apps.iter().filter(|(_, it)| it.waiting > 0);
         waiting.map(|(app, it)| (app.clone(), wait(it))).collect()
     }

@@ -70,8 +70,7 @@ fn nothing_stops_until_its_agent_has_the_files() {
             1,
             "a lost answer is asked for again"
         );
-        let wait = world.view().fetches[&id("/a")].clone();
-        assert_eq!((wait.agents, &*wait.problem.unwrap().message), (1, "404"));
+        assert!(world.view().fetches[&id("/a")].to_string().ends_with(": 404"));
         assert!(world.take_kills().is_empty());
         world.run_for(MOMENT);
         while world.answer_fetches(Some(Outcome::Succeeded)) > 0 {

@@ -51,7 +51,8 @@ fn progress<'a>(view: &View, plan: &'a Plan) -> Vec<ProgressView<'a>> {
         let spec = view.root.apps.get(app).filter(|_| *kind == ActionKind::Restart)?;
         let all = view.instances_of(app).filter(|it| it.counts()).count();
         let updated = if view.revisions_of(app).is_unfinished() { 0 } else { all };
-        let progress = view.progress_of(spec).unwrap_or(Progress { updated, instances: all });
+        let progress =
+            view.progress_of(spec).unwrap_or(Progress { updated, instances: all, waits_for: None });
         Some(ProgressView { app, progress })
     };
     actions.filter_map(shown).collect()

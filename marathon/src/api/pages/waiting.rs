@@ -15,6 +15,9 @@ use super::status;
 pub(super) fn last_failure(cx: &Context, app: &RunSpec) -> Markup {
     let failure = cx.view.failures.get(&app.id).filter(|_| status::has_failed(&cx.view, app));
     html! {
+        @if let Some(wait) = cx.view.fetches.get(&app.id) {
+            p.notice.warn { b { "The update waits: " } (wait) }
+        }
         @if let Some(failure) = failure {
             p.notice.bad {
                 b { "Last failure" } " on " (failure.host) ", " (show::time(failure.at)) ": "
