@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::app_docker::with_docker;
 use crate::cluster::Dev;
 use crate::marathon::{deploy, ids, running, sleeper};
-use crate::process::Ended;
+use crate::process::{Ended, Process};
 use crate::wait::until;
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/compose.yaml");
@@ -162,5 +162,26 @@ async fn only_a_valid_project_changes_anything_and_only_its_own_apps() {
     write("not: [valid");
     succeeds(&dev, "down --project-name shop").await;
     assert_eq!(app_ids(&dev).await, ["/shop/other"]);
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn options_and_labels_that_agents_would_refuse_are_named_before_a_launch() {
+    let dev = Dev::start(&["--agents", "1"]).await;
+    let file = "services: {web: {image: busybox, user: nobody, sysctls: {a.b: 1}}}";
+    dev.home.write("compose.yaml", file);
+    let warning = "parameters): on agents without Docker, tasks fail because of 'sysctl'\n";
+    let config = Process::run(&dev.home, &["compose", "-p", "shop", "--strict", "config"]).await;
+    assert_eq!(config.code, Some(0), "{config:?}");
+    for printed in [config.stderr, succeeds(&dev, "-p shop up --dry-run").await] {
+        assert_eq!(printed.matches(warning).count(), 1, "{printed}");
+    }
+    let app = json!({"id": "/a", "cmd": "true", "instances": 0, "labels": {"MEROS_GLOBL": "true"}});
+    dev.home.write("app.json", app.to_string());
+    let printed = dev.verb(&["app", "deploy", "app.json"]).await.stderr;
+    assert!(
+        printed.contains("'MEROS_GLOBL' has no effect; did you mean 'MEROS_GLOBAL'?"),
+        "{printed}"
+    );
     dev.stop().await;
 }
