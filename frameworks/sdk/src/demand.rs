@@ -29,7 +29,7 @@ use crate::driver::{Calls, SendError};
 
 /// The attribute of an offer that names the demand for which it was held.
 pub(crate) const HELD_FOR: &str = "meros_demand";
-const CLASS_LABEL: &str = "MEROS_PRIORITY_CLASS";
+const CLASS_LABEL: &str = meros_proto::labels::PRIORITY_CLASS;
 
 /// Tasks of one shape that wait for resources.
 #[derive(Debug, Clone, PartialEq)]

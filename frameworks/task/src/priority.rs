@@ -1,7 +1,7 @@
 //! A task's priority class: a name that the masters map to a priority.
 
 /// The label of a task, an app, a pod or a job that names its class.
-pub const PRIORITY_CLASS_LABEL: &str = "MEROS_PRIORITY_CLASS";
+pub const PRIORITY_CLASS_LABEL: &str = meros_proto::labels::PRIORITY_CLASS;
 
 /// Checks the name of a class. Only the masters know whether it exists.
 ///

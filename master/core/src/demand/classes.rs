@@ -9,7 +9,7 @@ use meros_proto::wire::{self, Encoding};
 use crate::demand::{Cluster, Demand, Demands};
 
 /// The label of a TaskInfo that names its class.
-const LABEL: &str = "MEROS_PRIORITY_CLASS";
+const LABEL: &str = meros_proto::labels::PRIORITY_CLASS;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Priority {
