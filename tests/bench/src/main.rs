@@ -16,6 +16,7 @@ mod latency;
 mod launch;
 mod memory;
 mod placement;
+mod preempt;
 mod registry;
 mod rude;
 mod services;
@@ -80,6 +81,8 @@ enum Bench {
     Launch(launch::Flags),
     /// Time from ACCEPT to TASK_RUNNING on an idle cluster
     Latency(latency::Flags),
+    /// An app with priority on a full cluster: time until its victims are signalled
+    Preempt(preempt::Flags),
     /// GET /state of a large cluster, and its effect on schedulers' calls
     State(state::Flags),
     /// Memory of the master, an agent and the launcher
@@ -105,6 +108,7 @@ impl Bench {
             Self::Spawn(_) => "spawn",
             Self::Launch(_) => "launch",
             Self::Latency(_) => "latency",
+            Self::Preempt(_) => "preempt",
             Self::State(_) => "state",
             Self::Memory(_) => "memory",
             Self::Failover(_) => "failover",
@@ -144,6 +148,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Bench::Spawn(flags) => spawn::run(&flags, &place, &mut report).await?,
         Bench::Launch(flags) => launch::run(&flags, &place, &mut report).await?,
         Bench::Latency(flags) => latency::run(&flags, &place, &mut report).await?,
+        Bench::Preempt(flags) => preempt::run(&flags, &place, &mut report).await?,
         Bench::State(flags) => state::run(&flags, &place, &mut report).await?,
         Bench::Memory(flags) => memory::run(&flags, &place, &mut report).await?,
         Bench::Failover(flags) => failover::run(&flags, &place, &mut report).await?,
