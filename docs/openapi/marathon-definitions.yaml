@@ -30,6 +30,7 @@ App:
     global: {type: boolean}
     placement: {$ref: '#/Placement'}
     disruptionBudget: {$ref: '#/DisruptionBudget'}
+    priorityClass: {type: string, pattern: '^[a-z0-9-]{0,63}$'}
     portDefinitions:
       type: array
       items:
