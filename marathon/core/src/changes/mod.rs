@@ -241,7 +241,7 @@ impl Marathon {
         }
         if let RootChange::Rebalance { app, agents } = change {
             result = result.and_then(|()| {
-                draft.moves = Some((app.clone(), self.choose_moves(app, agents, force)?));
+                draft.moves = Some((app.clone(), self.choose_moves(app, agents)?));
                 Ok(())
             });
         }

@@ -21,16 +21,15 @@ impl Marathon {
         &self,
         app: &PathId,
         agents: &[Agent],
-        force: bool,
     ) -> Result<Vec<InstanceId>, ChangeError> {
         let spec = &self.root.apps[app];
         let refuse = |why| Err(ChangeError::Invalid(vec![Violation::new("/", why)]));
         if spec.global || spec.is_resident() {
             return refuse("its instances are bound to their agents");
         }
-        // Without force, the lock of the update's deployment refuses the change.
-        if self.is_between_revisions(app) && (force || self.deployments.lock_of(app).is_none()) {
-            return refuse("it has an unfinished update");
+        // The new deployment takes the update over, which spreads the new instances.
+        if self.is_between_revisions(app) {
+            return Ok(Vec::new());
         }
         let mut present = BTreeMap::<_, Vec<_>>::new();
         for instance in self.instances.of(app).filter(|it| it.counts() && it.leaving.is_none()) {

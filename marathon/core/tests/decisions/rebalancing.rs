@@ -144,5 +144,7 @@ fn a_request_that_could_move_nothing_is_refused() {
     let mut world = crowded(app("/a", 6));
     world.put(changed(app("/a", 6), 2)).unwrap();
     assert!(matches!(ask(&mut world, false), Err(ChangeError::Locked(_))));
-    assert!(matches!(ask(&mut world, true), Err(ChangeError::Invalid(_))));
+    ask(&mut world, true).unwrap();
+    world.run_until_deployed();
+    assert_eq!(world.revisions("/a"), "222222", "a forced request takes the update over");
 }
