@@ -200,6 +200,9 @@ class Manual(unittest.TestCase):
         api("labelAgent", {"agent_id": agent, "labels": {"a": "b", "c": None}})
         api("drainAgent", {"agent_id": "unknown", "deadline_seconds": 60}, refused=400)
         api("cancelDrain", {"agent_id": agent}, refused=409)
+        api("setPriorityClass", {"name": "high", "priority": 10})
+        api("listPriorityClasses")
+        api("removePriorityClass", query="name=high")
         api("backUp", query="format=2")
         # It is the only master, and has no certificate authority.
         for name, status in (("removeMaster", 409), ("promoteMaster", 409), ("transferLeadership", 0)):
