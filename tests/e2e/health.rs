@@ -125,12 +125,14 @@ async fn an_unhealthy_upgrade_keeps_the_minimum_capacity_and_can_be_reverted() {
 
     let back = dev.marathon.delete(&format!("/v2/deployments/{id}")).await;
     assert_ne!(back.expect(200)["deploymentId"], id);
+    let began = std::time::Instant::now();
     let restored = loop {
         let shown = dev.marathon.get("/v2/apps/web").await["app"].take();
         assert!(shown["tasksHealthy"].as_u64().is_some_and(|healthy| healthy >= 3), "{shown}");
         if list(&shown["deployments"]).is_empty() {
             break shown;
         }
+        assert!(began.elapsed() < crate::wait::PATIENCE, "the rollback doesn't end: {shown}");
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     };
     assert_eq!((&restored["cmd"], &restored["tasksHealthy"]), (&app["cmd"], &json!(4)));

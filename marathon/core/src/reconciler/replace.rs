@@ -107,7 +107,14 @@ impl Marathon {
         };
         let mut bounds = Bounds::of(&revisions.strategy(target), situation);
         bounds.max_capacity = bounds.max_capacity.max(stage.allowance.most());
-        let surplus = bounds.kill_now.min(census.old.wanted.saturating_sub(old_min));
+        // Old instances in their grace period may take all the room, although enough others are healthy.
+        let is_stuck = situation.healthy >= bounds.min_healthy
+            && census.old.counted > census.old.healthy
+            && census.all().ending == 0
+            && census.new.counted == census.new.up
+            && bounds.may_start(total, census.old.active, census.new.counted) == 0;
+        let surplus =
+            bounds.kill_now.max(is_stuck.into()).min(census.old.wanted.saturating_sub(old_min));
         let lacks_successors = census.old.wanted + census.new.counted < total + surplus;
         for id in self.choose_old(target, surplus, stage.allowance, |_| true) {
             match lacks_successors || census.new.up == 0 {
