@@ -126,9 +126,18 @@ impl Demands {
             }
             space.select(&coming)
         })?;
-        let until = match record.purpose {
-            Purpose::Place(_) => record.until,
-            _ => cluster.now.mono + PLACE_MAX,
+        // The last task's connections may linger on its ports, and keep the next one from binding them.
+        let with_other_ports = || {
+            let room = self.room(cluster, record.agent)?;
+            let space = self.space(cluster, &room, entry, Some(hold));
+            shape.select_other_ports(role, &wanted, &space.available(&Resources::new()))
+        };
+        let (wanted, until) = match record.purpose {
+            Purpose::Place(_) => (wanted, record.until),
+            _ => {
+                let other = (shape.any_ports > 0).then(with_other_ports).flatten();
+                (other.unwrap_or(wanted), cluster.now.mono + PLACE_MAX)
+            }
         };
         let (purpose, priority) = (Purpose::Place(demand), entry.priority().value);
         Some(HoldRecord { role: role.clone(), wanted, purpose, priority, until, ..*record })

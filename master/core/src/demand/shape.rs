@@ -45,6 +45,24 @@ impl Shape {
             .then_some(selected)
     }
 
+    /// Exchanges the ports of `selected` that could be any for others of `room`, preferably the next higher ones.
+    /// `None`: it has too few.
+    pub(super) fn select_other_ports(
+        &self,
+        role: &Role,
+        selected: &Resources,
+        room: &Resources,
+    ) -> Option<Resources> {
+        let (mut old, mut others) = (selected.ports(), room.ports());
+        others -= &old;
+        old -= &self.fixed_ports;
+        let higher = Ranges::from_pairs([(old.iter().last()?.end(), u16::MAX.into())]).ok()?;
+        let kept = selected.filter(|one| *one.name() != Name::Ports)
+            + ports_of(selected, &self.fixed_ports);
+        let preferred = kept.clone() + ports_of(room, &others.intersection(&higher));
+        self.select(role, &(kept + ports_of(room, &others)), &preferred)
+    }
+
     /// Takes what is still needed from one entry.
     fn take_from(&mut self, one: &Resource) -> Option<Resource> {
         let value = match one.value() {
@@ -76,6 +94,18 @@ impl Shape {
     }
 }
 
+/// The part of `resources` that are these ports.
+fn ports_of(resources: &Resources, ports: &Ranges) -> Resources {
+    let part = |one: &Resource| match one.value() {
+        Value::Ranges(there) if *one.name() == Name::Ports => {
+            let both = Some(there.intersection(ports)).filter(|it| !it.is_empty())?;
+            Some(one.clone().with_value(Value::Ranges(both)))
+        }
+        _ => None,
+    };
+    resources.iter().filter_map(part).collect()
+}
+
 /// Whether a resource can be held. Revocable ones may vanish, and volumes, disks of their own and
 /// labelled reservations are meant for particular tasks.
 pub(super) fn is_ordinary(one: &Resource) -> bool {
@@ -90,6 +120,24 @@ pub(super) fn is_ordinary(one: &Resource) -> bool {
 mod tests {
     use super::*;
     use crate::testing::{resources, role};
+
+    #[test]
+    fn only_ports_that_could_be_any_are_exchanged() {
+        let (scalars, fixed_ports) =
+            (resources("cpus:1").quantities(), resources("ports:[1-1]").ports());
+        let shape = Shape { scalars, fixed_ports, any_ports: 1, ..Shape::default() };
+        for (room, selected) in [
+            ("cpus:9;ports:[1-9]", Some("cpus:1;ports:[1-1,6-6]")),
+            ("ports:[3-5]", Some("cpus:1;ports:[1-1,3-3]")),
+            ("ports:[1-1,5-5]", None),
+        ] {
+            let (old, room) = (resources("cpus:1;ports:[1-1,5-5]"), resources(room));
+            assert_eq!(
+                shape.select_other_ports(&role("web"), &old, &room),
+                selected.map(resources)
+            );
+        }
+    }
 
     #[test]
     fn preferred_and_reserved_resources_are_selected_first() {
