@@ -1,8 +1,6 @@
 //! Instances whose volumes are on an agent that is lost. The tests play the master themselves.
 
-use meros_marathon_core::apps::{
-    Container, DiskType, PersistentVolume, RunSpec, UnreachableStrategy, Volume, VolumeSource,
-};
+use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::input::{Input, MasterEvent, RootChange};
 use meros_marathon_core::instances::Instance;
 use meros_marathon_core::offers::Offer;
@@ -16,25 +14,12 @@ use meros_service_core::AgentState::{self, Active, Draining, Gone, Unreachable};
 
 use crate::agent_feed::snapshot;
 use crate::master::TOTAL;
+use crate::removals::with_volume;
 use crate::wire::{update, wire_offer};
 use crate::world::{World, app, id, task_of};
 
 fn database() -> RunSpec {
-    let volume = PersistentVolume {
-        size: 10,
-        disk: DiskType::Root,
-        max_size: None,
-        profile: None,
-        constraints: Vec::new(),
-    };
-    let source = VolumeSource::Persistent(volume);
-    let volumes = vec![Volume { container_path: "data".into(), read_only: false, source }];
-    RunSpec {
-        role: "db".into(),
-        container: Some(Container { volumes, ..Container::plain() }),
-        unreachable: UnreachableStrategy::Disabled,
-        ..app("/db", 1)
-    }
+    with_volume(RunSpec { role: "db".into(), ..app("/db", 1) })
 }
 
 /// Offers resources of an agent, and returns what is then reserved there.

@@ -14,23 +14,28 @@ use meros_marathon_core::records::Record;
 use crate::revisions::{after, canary, huge, plain};
 use crate::world::{World, id, put, task_of};
 
+/// `spec` with a persistent volume, whose instances wait for an unreachable agent.
+pub(crate) fn with_volume(spec: RunSpec) -> RunSpec {
+    let volume = PersistentVolume {
+        size: 10,
+        disk: DiskType::Root,
+        max_size: None,
+        profile: None,
+        constraints: Vec::new(),
+    };
+    let source = VolumeSource::Persistent(volume);
+    let volumes = vec![Volume { container_path: "data".into(), read_only: false, source }];
+    RunSpec {
+        container: Some(Container { volumes, ..Container::plain() }),
+        unreachable: UnreachableStrategy::Disabled,
+        ..spec
+    }
+}
+
 impl World {
     /// Gives a running app a persistent volume. The pretended master can't make one.
     pub(crate) fn give_volumes(&mut self, app: &str) -> RunSpec {
-        let volume = PersistentVolume {
-            size: 10,
-            disk: DiskType::Root,
-            max_size: None,
-            profile: None,
-            constraints: Vec::new(),
-        };
-        let source = VolumeSource::Persistent(volume);
-        let volumes = vec![Volume { container_path: "data".into(), read_only: false, source }];
-        let spec = Arc::new(RunSpec {
-            container: Some(Container { volumes, ..Container::plain() }),
-            unreachable: UnreachableStrategy::Disabled,
-            ..RunSpec::clone(&self.view().root.apps[&id(app)])
-        });
+        let spec = Arc::new(with_volume(RunSpec::clone(&self.view().root.apps[&id(app)])));
         let mut records = vec![Record::App(Arc::clone(&spec))];
         for old in self.running(app) {
             self.store.remove(&format!("instance:{}", old.id));
