@@ -19,17 +19,22 @@ fn lines(word: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_starts_at_most_once_whenever_the_agent_ends() {
     let Some(socket) = socket() else { return };
-    let mut ran = 0;
-    // From before the first request until the end of the process.
-    for delay in [0, 3, 10, 20, 40, 80, 160, 400, 900, 2_500] {
-        let agent = Agent::start(&socket, "--docker-remove-delay=0secs");
+    // From before the first request until the end of the process. A busy daemon takes seconds to
+    // start a container, so the later moments count from the start.
+    let early = [0, 3, 10, 20, 40, 80, 160, 400].map(|delay| (false, delay));
+    for (has_started, delay) in early.into_iter().chain([(true, 0), (true, 500), (true, 2_000)]) {
+        let mut agent = Agent::start(&socket, "--docker-remove-delay=0secs");
         let id = agent.run("a", COMMAND);
+        if has_started {
+            agent.started().await;
+        }
         tokio::time::sleep(Duration::from_millis(delay)).await;
         let mut agent = agent.crash();
         let found = agent.runtime.recover(vec![id.clone()]).await;
         let ended = match found.into_iter().next() {
             // It was never started, and doesn't start any more.
             None => {
+                assert!(!has_started, "{delay} ms: a container that had started was lost");
                 // The daemon may still make a container that the first agent asked for.
                 tokio::time::sleep(Duration::from_secs(2)).await;
                 nothing_left(&socket, &agent).await;
@@ -44,7 +49,6 @@ async fn a_container_starts_at_most_once_whenever_the_agent_ends() {
             Some((_, Recovered::Exited(ended))) => ended,
             Some((_, other)) => panic!("{delay} ms: {other:?}"),
         };
-        ran += 1;
         assert_eq!(ended, exit(ExitStatus::Code(7)), "{delay} ms");
         assert_eq!(agent.read("a", "starts"), "started\n", "{delay} ms");
         assert_eq!(agent.read("a", "stdout"), lines("line"), "{delay} ms");
@@ -52,7 +56,6 @@ async fn a_container_starts_at_most_once_whenever_the_agent_ends() {
         agent.runtime.forget(id);
         nothing_left(&socket, &agent).await;
     }
-    assert!(ran >= 3, "the agent always ended before the container started");
 }
 
 #[tokio::test(flavor = "multi_thread")]
