@@ -94,6 +94,11 @@ async fn a_rollback_shows_the_difference_and_keeps_todays_number_of_instances() 
     check(&app("rollback shop/web --to 9").await, 1, &["no revision 9"]);
     check(&app("rollback shop/web --to 2 --monitor 0s").await, 0, &["done"]);
     assert_eq!(state().await, second);
+
+    let tasks = ids(&running(&dev.marathon, "shop/web", 3).await);
+    check(&app("update shop/web --min-available 1 --rebalance --monitor 0s").await, 0, &["done"]);
+    assert_eq!(state().await, json!(["2", 3, r#"{"minAvailable":1}"#]));
+    assert_eq!(kept(&dev, 3, &tasks).await, 3, "rules for evictions restart nothing");
     dev.stop().await;
 }
 

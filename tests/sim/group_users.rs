@@ -74,7 +74,13 @@ impl World {
         let Some(current) = view.root.apps.get(&path(id)) else { return };
         let put = |spec| PutApp { spec: Arc::new(spec), expect: Expect::Any };
         let instances = self.chance.random_range(0..=if current.global { 1 } else { 3 });
-        let change = match self.chance.random_range(0..6) {
+        let change = match self.chance.random_range(0..7) {
+            6 => {
+                let mut spec = RunSpec::clone(current);
+                spec.budget = random_budget(&mut self.chance);
+                spec.placement.rebalance = self.chance.random();
+                RootChange::PutApps(vec![put(spec)])
+            }
             0..3 => RootChange::ScaleApp { app: path(id), instances },
             3 => RootChange::PutApps(vec![put(self.random_member(id))]),
             4 => RootChange::RestartApp(path(id)),
@@ -154,9 +160,7 @@ impl World {
             .chance
             .random_bool(0.5)
             .then(|| random_rollout(&mut self.chance, id.contains("web")));
-        let budgets =
-            [Budget::MinAvailable(Share::Percent(50)), Budget::MaxUnavailable(Share::Count(1))];
-        spec.budget = budgets.get(self.chance.random_range(0..4)).copied();
+        spec.budget = random_budget(&mut self.chance);
         if id.contains("data") {
             let volume = PersistentVolume {
                 size: self.chance.random_range(1..4) * 10,
@@ -195,6 +199,11 @@ impl World {
         }
         spec
     }
+}
+
+fn random_budget(chance: &mut StdRng) -> Option<Budget> {
+    let all = [Budget::MinAvailable(Share::Percent(50)), Budget::MaxUnavailable(Share::Count(1))];
+    all.get(chance.random_range(0..4)).copied()
 }
 
 fn random_rollout(chance: &mut StdRng, may_run_twice: bool) -> Rollout {

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use meros_placement::{Constraint, Placement};
+use meros_proto::labels;
 use meros_proto::resources::{Name, Scalar};
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +33,9 @@ pub use meros_task::{
 };
 pub use pod::{ExecutorResources, Mount, Pod, PodContainer};
 pub use rollout::{Rollback, Rollout, Share};
+
+/// The labels that hold the text of `budget` and `placement`.
+const EVICTION_LABELS: [&str; 2] = [labels::DISRUPTION_BUDGET, labels::PLACEMENT];
 
 /// The definition of an app or a pod. The core says "app" for both where they don't differ.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -192,13 +196,26 @@ impl RunSpec {
         }
     }
 
-    /// Whether `other` differs in more than the number of instances and the stamps.
+    /// Whether `other` differs in more than the number of instances, the rules for evictions and the
+    /// stamps. Only such a change replaces the instances.
     pub fn config_differs(&self, other: &Self) -> bool {
-        let mut same_but_count = other.clone();
-        same_but_count.instances = self.instances;
-        same_but_count.version = self.version;
-        same_but_count.version_info = self.version_info;
-        *self != same_but_count
+        let mut alike = other.clone();
+        alike.instances = self.instances;
+        alike.version = self.version;
+        alike.version_info = self.version_info;
+        alike.budget = self.budget;
+        alike.placement.rebalance = self.placement.rebalance;
+        for label in EVICTION_LABELS {
+            alike.labels.remove(label);
+            alike.labels.extend(self.labels.get(label).map(|it| (label.to_owned(), it.clone())));
+        }
+        *self != alike
+    }
+
+    /// Whether `other` has another disruption budget or rebalances otherwise, be it only in words.
+    pub(crate) fn eviction_rules_differ(&self, other: &Self) -> bool {
+        (self.budget, self.placement.rebalance) != (other.budget, other.placement.rebalance)
+            || EVICTION_LABELS.iter().any(|it| self.labels.get(*it) != other.labels.get(*it))
     }
 
     /// The image and its options, for an app that runs in Docker.
@@ -278,7 +295,7 @@ pub(crate) fn sum_amounts(parts: impl IntoIterator<Item = [f64; 4]>) -> Vec<(Nam
 /// Versions of the last scaling and the last configuration change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct VersionInfo {
-    /// The version that last changed the number of instances.
+    /// The version that last changed the number of instances, or the rules for evictions.
     pub last_scaling: Version,
     /// The version that last changed anything else, or restarted the app.
     pub last_config_change: Version,

@@ -236,7 +236,10 @@ fn kind_of(
     if replaced && after.instances > 0 {
         return Some(ActionKind::Restart);
     }
-    let scaled = replaced || before.instances != after.instances || !victims.is_empty();
+    let scaled = replaced
+        || before.instances != after.instances
+        || !victims.is_empty()
+        || (!Arc::ptr_eq(before, after) && before.eviction_rules_differ(after));
     scaled.then_some(ActionKind::Scale { victims })
 }
 
