@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meros_master_core::registry::{Activity, MachineId, MachineMode, Unavailability, Window};
+use meros_master_core::registry::{
+    Activity, MachineId, MachineMode, PriorityClass, Unavailability, Window,
+};
 use meros_master_core::{AgentOrder, DrainOrder, MaintenanceOrder};
 use meros_proto::ids::AgentId;
 use rand::RngExt;
@@ -12,7 +14,22 @@ use rand::RngExt;
 use crate::processes::master::FIRST;
 use crate::world::World;
 
+/// The names and priorities of the classes that apps name.
+pub(crate) const PRIORITY_CLASSES: [(&str, i32); 3] =
+    [("spare", -10), ("middle", 50), ("high", 99)];
+
 impl World {
+    /// Creates or changes the priority classes.
+    pub(crate) fn set_random_classes(&mut self) {
+        for (name, priority) in PRIORITY_CLASSES {
+            let preempts = self.chance.random_bool(0.7);
+            if let Some((leads, kernel)) = self.leading() {
+                let class = PriorityClass { priority, preempts, roles: [].into() };
+                leads.set_priority_class(kernel, name, class);
+            }
+        }
+    }
+
     /// Gives a random order for an agent or machine. The master may refuse it.
     pub(crate) fn give_random_order(&mut self) {
         // Removed agents take their tasks with them, and a framework may wait for those: see

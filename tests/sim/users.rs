@@ -14,6 +14,7 @@ use meros_proto::ids::TaskId;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
+use crate::operators::PRIORITY_CLASSES;
 use crate::schedule::{Event, SimulationEvent};
 use crate::world::World;
 
@@ -43,7 +44,7 @@ impl World {
             16..80 if self.has_groups => self.use_groups(),
             16..80 => self.use_marathon(),
             80..94 => self.give_random_order(),
-            _ => {}
+            _ => self.set_random_classes(),
         }
         let wait = Duration::from_millis(self.chance.random_range(200..12_000));
         let at = self.kernel.now() + wait;
@@ -147,13 +148,15 @@ impl World {
             true => KillSelection::OldestFirst,
             false => KillSelection::YoungestFirst,
         };
-        let change = chance.random_range(0..4).to_string();
+        let change: usize = chance.random_range(0..4);
         let mut plain = plain_app(id.as_str());
+        let class = PRIORITY_CLASSES.get(change).map(|(name, _)| (*name).to_owned());
+        plain.labels.extend(class.map(|it| ("MEROS_PRIORITY_CLASS".to_owned(), it)));
         plain.placement.rebalance = chance.random_bool(0.5);
         RunSpec {
             cpus: f64::from(chance.random_range(1..=2)) / 10.0,
             instances: chance.random_range(0..6),
-            env: BTreeMap::from([("CHANGE".to_owned(), change)]),
+            env: BTreeMap::from([("CHANGE".to_owned(), change.to_string())]),
             dependencies,
             upgrade,
             kill_selection,

@@ -119,14 +119,13 @@ impl RevisionWatch {
 
     /// Whether a revision has the configuration of an earlier one.
     pub(super) fn is_return(&self, spec: &RunSpec) -> bool {
-        let earlier = self.apps.get(&spec.id).map(|it| it.revisions.range(..revision(spec)));
-        earlier.into_iter().flatten().any(|(_, it)| !it.spec.config_differs(spec))
+        self.apps.get(&spec.id).is_some_and(|it| it.has_had(spec))
     }
 
     /// Learns the definitions of a batch. Comes before the checks.
     pub(super) fn learn(&mut self, before: Option<&View>, after: &View) {
         for spec in after.root.apps.values() {
-            let (id, is_return) = (&spec.id, self.is_return(spec));
+            let id = &spec.id;
             let app = self.apps.entry(id.clone()).or_default();
             let previous = before.map(|it| it.root.apps.get(id));
             let instances = spec.instances as usize;
@@ -136,9 +135,11 @@ impl RevisionWatch {
                 (app.created, app.wanted) = (revision(spec), Some((0, most.max(instances))));
             }
             let is_known = |it: &Revision| !it.spec.config_differs(spec);
-            if app.revisions.get(&revision(spec)).is_some_and(is_known) {
+            let is_same = previous.flatten().is_some_and(|it| Arc::ptr_eq(it, spec));
+            if app.revisions.get(&revision(spec)).is_some_and(|it| is_same || is_known(it)) {
                 continue;
             }
+            let is_return = app.has_had(spec);
             let was_running = before.is_some_and(|it| staying(it, id).next().is_some());
             let is_staged =
                 previous.flatten().is_some() && was_running && instances > 0 && !is_return;
@@ -161,7 +162,7 @@ impl RevisionWatch {
             own.has_finished |= is_alone && is_approved && (spec.instances > 0 || !own.is_staged);
             // A rollback is stable from its beginning.
             let is_back = |it: &Revision| it.has_finished && !it.spec.config_differs(spec);
-            if app.revisions.values().any(is_back) {
+            if !own.has_finished && app.revisions.values().any(is_back) {
                 app.revisions.entry(revision(spec)).and_modify(|it| it.has_finished = true);
             }
             if is_alone && view.deployments_of(&spec.id).next().is_none() {
@@ -197,6 +198,10 @@ impl RevisionWatch {
 }
 
 impl App {
+    fn has_had(&self, spec: &RunSpec) -> bool {
+        self.revisions.range(..revision(spec)).any(|(_, it)| !it.spec.config_differs(spec))
+    }
+
     fn beyond_approval(
         &self,
         (before, after): (&View, &View),
@@ -237,7 +242,7 @@ impl App {
         target: &RunSpec,
         requests: Requests,
     ) -> Option<String> {
-        if requests.changes || !previous.config_differs(target) {
+        if requests.changes || std::ptr::eq(previous, target) || !previous.config_differs(target) {
             return None;
         }
         let finished = || self.revisions.values().filter(|it| it.has_finished);

@@ -7,8 +7,9 @@ use std::time::Duration;
 use meros_marathon_core::events::EventKind;
 use meros_marathon_core::health::{ProbeId, ProbeOutcome, ReadinessOutcome};
 use meros_marathon_core::input::{Input, KillMode, MasterEvent, ReplyTo};
-use meros_marathon_core::instances::{Instance, InstanceId};
+use meros_marathon_core::instances::{Goal, Instance, InstanceId};
 use meros_marathon_core::output::{Answer, Call, Effect};
+use meros_marathon_core::reconciler::Reason;
 use meros_marathon_core::records::Record;
 use meros_marathon_core::view::View;
 use meros_marathon_core::{Config, Marathon};
@@ -179,6 +180,13 @@ impl MarathonProcess {
             && before.as_ref().is_none_or(|before| !Arc::ptr_eq(before, after))
         {
             let breach = kernel.truth.marathon.check_batch(before.as_deref(), after, requests);
+            let is_preempted = |it: &Instance| {
+                it.goal != Goal::Running
+                    && it.leaving.as_ref().is_some_and(|it| it.reason == Reason::Preemption)
+            };
+            if groups::instances(after).any(is_preempted) {
+                kernel.counts.add("a preempted instance was stopping");
+            }
             let is_abandoned = |it: &&Instance| {
                 it.agent().is_some_and(|agent| kernel.truth.registry.is_gone(&agent.id))
             };
