@@ -47,7 +47,9 @@ pub(crate) fn find_difference(batch: &Batch, truth: &TaskWatch) -> Option<String
         [("array", SLOTS), ("child", SLOTS), ("early", 1), ("failing", 1), ("join", 1)]
     {
         let Ok(job) = batch.job(id) else { return Some(format!("{id} is lost")) };
-        let runs: Vec<&Run> = job.history.iter().flat_map(|run| batch.run(*run)).collect();
+        let mut runs: Vec<&Run> = job.history.iter().flat_map(|run| batch.run(*run)).collect();
+        // In the order of their creation. The history is in that of their ends, by a clock that jumps.
+        runs.sort_by_key(|run| run.info.id);
         if runs.len() as i64 != count || !job.active.is_empty() {
             let active: Vec<_> = job
                 .active
