@@ -102,7 +102,10 @@ impl Marathon {
         if count == 0 {
             return Vec::new();
         }
-        let (successors, stable) = (self.census(target).successors, self.stable_of(target));
+        let leaving = self.instances.leaving_of(&target.id);
+        let successors: BTreeSet<_> =
+            leaving.filter_map(|it| self.successor_of(it)).map(|it| &it.id).collect();
+        let stable = self.stable_of(target);
         let rank = |it: &Instance| {
             let health = match health::verdict(it) {
                 _ if !it.counts() => 0,

@@ -94,7 +94,7 @@ impl fmt::Display for Wait {
     }
 }
 
-/// An app's instances, as its budget sees them.
+/// An app's instances, as its budget sees them: successors count as soon as they are available.
 struct Availability {
     available: usize,
     required: usize,
@@ -107,10 +107,9 @@ impl Availability {
         if self.asks_readiness { tally.up } else { tally.healthy }
     }
 
-    /// Takes `leaving` out and its `successor` in, if the budget allows it.
-    fn spend(&mut self, leaving: &Instance, successor: Option<&Arc<Instance>>) -> Result<(), Wait> {
-        let gained = successor.map_or(0, |it| self.count(Tally::of(it)));
-        let available = (self.available + gained).saturating_sub(self.count(Tally::of(leaving)));
+    /// Takes `leaving` out, if the budget allows it.
+    fn spend(&mut self, leaving: &Instance) -> Result<(), Wait> {
+        let available = self.available.saturating_sub(self.count(Tally::of(leaving)));
         if available < self.required {
             return Err(Wait::Budget { available, required: self.required });
         }
@@ -186,15 +185,29 @@ impl Marathon {
 
     /// Whether the budget allows to stop an instance without a replacement.
     pub fn may_stop_now(&self, id: &InstanceId) -> Result<(), Wait> {
-        let instance = self.instances.get(id).filter(|it| it.task.is_some()).ok_or(Wait::NoTask)?;
-        match self.root.apps.get(id.app()) {
-            _ if instance.condition().ignores_kills() => Err(Wait::Agent),
-            Some(target) if self.is_needed(instance, target) => {
-                let mut budget = self.availability(target, self.reconciler.is_evicting(id.app()));
-                budget.spend(instance, self.successor_of(instance))
+        self.may_stop_together(id.app(), [id]).into_iter().collect()
+    }
+
+    /// The same for each of several instances of an app, if those before it stop too.
+    pub(crate) fn may_stop_together<'a>(
+        &self,
+        app: &PathId,
+        ids: impl IntoIterator<Item = &'a InstanceId>,
+    ) -> Vec<Result<(), Wait>> {
+        let (target, asks_readiness) = (self.root.apps.get(app), self.reconciler.is_evicting(app));
+        let mut budget = target.map(|it| (it, self.availability(it, asks_readiness)));
+        let may_stop = |id| {
+            let instance = self.instances.get(id).filter(|it| it.task.is_some());
+            let instance = instance.ok_or(Wait::NoTask)?;
+            match &mut budget {
+                _ if instance.condition().ignores_kills() => Err(Wait::Agent),
+                Some((target, budget)) if self.is_needed(instance, target) => {
+                    budget.spend(instance)
+                }
+                _ => Ok(()),
             }
-            _ => Ok(()),
-        }
+        };
+        ids.into_iter().map(may_stop).collect()
     }
 
     /// Takes the next step for each instance of an app that is to be replaced.
@@ -273,9 +286,9 @@ impl Marathon {
         }
         let stops_first = target.stops_first() || instance.spec.has_exclusive_volumes();
         if stops_first || successor.is_some_and(|it| health::is_up(it)) {
-            return budget.spend(instance, successor);
+            return budget.spend(instance);
         }
-        if is_preempted && budget.spend(instance, successor).is_ok() {
+        if is_preempted && budget.spend(instance).is_ok() {
             return Ok(());
         }
         Err(successor.map_or(Wait::Turn, |it| match it.task {
@@ -299,6 +312,8 @@ impl Marathon {
             false => revisions.wanted(target),
         };
         let serving = if revisions.standby(target).is_some() { census.old } else { census.all() };
+        let successors = census.successors.iter().filter_map(|id| self.instances.get(id));
+        let serving = successors.fold(serving, |sum, it| sum + Tally::of(it));
         let available = if asks_readiness { serving.up } else { serving.healthy };
         Availability { available, required: target.min_available(wanted), asks_readiness }
     }
