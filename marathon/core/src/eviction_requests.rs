@@ -30,7 +30,8 @@ pub(crate) struct EvictionRequests {
     open: BTreeMap<PathId, BTreeMap<(InstanceId, TaskId), Option<Wait>>>,
     /// Apps with requests that have no answer yet.
     unanswered: BTreeSet<PathId>,
-    refusals: Vec<(TaskId, Wait)>,
+    /// Refusals, and answers to inquiries. Nothing follows them.
+    closed: Vec<(TaskId, Result<(), Wait>)>,
 }
 
 impl EvictionRequests {
@@ -46,8 +47,10 @@ impl EvictionRequests {
         mut reviewed: BTreeSet<PathId>,
         wait_of: impl Fn(&InstanceId) -> Option<Wait>,
     ) -> Vec<(TaskId, Result<String, String>)> {
-        let refusals = self.refusals.drain(..).map(|(task, why)| (task, Err(why.to_string())));
-        let mut answers = Vec::from_iter(refusals);
+        let in_words =
+            |it: Result<(), Wait>| it.map(|()| String::new()).map_err(|it| it.to_string());
+        let mut answers =
+            Vec::from_iter(self.closed.drain(..).map(|(task, it)| (task, in_words(it))));
         reviewed.append(&mut self.unanswered);
         for app in reviewed {
             let Some(mut open) = self.open.remove(&app) else { continue };
@@ -78,6 +81,7 @@ impl Marathon {
                 self.keep_instance(now, &id, out);
             }
         }
+        let mut inquiries: BTreeMap<PathId, BTreeMap<InstanceId, Vec<TaskId>>> = BTreeMap::new();
         for Eviction { task, reason, .. } in requested {
             // Reconciliation kills a task that belongs to no instance.
             let Some(instance) = self.instance_running(&task) else { continue };
@@ -88,10 +92,26 @@ impl Marathon {
                 EvictionReason::Preemption => self
                     .may_stop_now(&id)
                     .and_then(|()| self.replace_instance(now, &id, Reason::Preemption, out)),
+                EvictionReason::PreemptionInquiry => {
+                    inquiries
+                        .entry(id.app().clone())
+                        .or_default()
+                        .entry(id)
+                        .or_default()
+                        .push(task);
+                    continue;
+                }
             };
             match taken {
                 Ok(()) => self.eviction_requests.add(id, task),
-                Err(why) => self.eviction_requests.refusals.push((task, why)),
+                Err(why) => self.eviction_requests.closed.push((task, Err(why))),
+            }
+        }
+        for (app, instances) in inquiries {
+            let verdicts = self.may_stop_together(&app, instances.keys());
+            for (tasks, verdict) in instances.into_values().zip(verdicts) {
+                let answers = tasks.into_iter().map(|task| (task, verdict.clone()));
+                self.eviction_requests.closed.extend(answers);
             }
         }
     }

@@ -26,6 +26,7 @@ impl Batch {
                     // kills it, and it is repeated elsewhere.
                     EvictionReason::Drain => (it.task, Ok(MAY_FINISH.to_owned())),
                     EvictionReason::Preemption => (it.task.clone(), self.preempt(&it.task)),
+                    EvictionReason::PreemptionInquiry => (it.task, Ok(String::new())),
                 };
                 let answers: Vec<_> = requested.into_iter().map(answer).collect();
                 eviction_answers(answers).into_iter().for_each(|call| self.call(call));

@@ -58,6 +58,9 @@ pub enum EvictionReason {
     Drain,
     /// A task with a higher priority needs its resources.
     Preemption,
+    /// The master only asks whether a preemption would be accepted, together with the other
+    /// inquiries of the event.
+    PreemptionInquiry,
 }
 
 /// Why an event can't be read.
@@ -116,6 +119,7 @@ fn parsed(wire: extension::Eviction) -> Result<Option<Eviction>, IdError> {
     let reason = match wire.reason() {
         eviction::Reason::Drain => EvictionReason::Drain,
         eviction::Reason::Preemption => EvictionReason::Preemption,
+        eviction::Reason::PreemptionInquiry => EvictionReason::PreemptionInquiry,
         eviction::Reason::Unspecified => return Ok(None),
     };
     Ok(Some(Eviction {

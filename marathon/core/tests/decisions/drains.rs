@@ -30,10 +30,15 @@ impl World {
     }
 
     fn request(&mut self, instance: &Instance, reason: EvictionReason) {
-        let (task, agent) = (task_of(instance), instance.agent().unwrap().id.clone());
-        let eviction =
-            Eviction { task, agent, reason, remaining: 600 * SECOND, message: String::new() };
-        self.extension(ExtensionEvent::Evictions { requested: vec![eviction], withdrawn: vec![] });
+        self.request_all(&[instance], reason);
+    }
+
+    fn request_all(&mut self, instances: &[&Instance], reason: EvictionReason) {
+        let requested = Vec::from_iter(instances.iter().map(|instance| {
+            let (task, agent) = (task_of(instance), instance.agent().unwrap().id.clone());
+            Eviction { task, agent, reason, remaining: 600 * SECOND, message: String::new() }
+        }));
+        self.extension(ExtensionEvent::Evictions { requested, withdrawn: vec![] });
     }
 
     /// The answers since the last call; refusals begin with `no:`.
@@ -141,4 +146,17 @@ fn preemption_stops_an_instance_at_once_or_is_refused() {
     assert_eq!(world.answers(), ["it is stopping", refusal]);
     world.run_for(60 * SECOND);
     assert_eq!([world.runs(&all[0]), world.runs(&all[1])], [false, true]);
+}
+
+#[test]
+fn inquiries_share_the_budget_and_stop_nothing() {
+    let mut world = World::with_feed(1, 2);
+    let budget = Some(Budget::MinAvailable(Share::Count(1)));
+    world.deploy(&[RunSpec { budget, ..app("/a", 2) }]);
+    let all = world.running("/a");
+    world.request_all(&[&all[0], &all[1]], EvictionReason::PreemptionInquiry);
+    let refusal = "no: its disruption budget needs 1 available, and 0 would be left";
+    assert_eq!(world.answers(), ["", refusal]);
+    world.run_for(60 * SECOND);
+    assert!(all.iter().all(|it| world.runs(it)));
 }

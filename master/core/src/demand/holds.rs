@@ -241,6 +241,7 @@ impl Demands {
             && let Some(agent) = entry.offers.get(&number).copied()
         {
             entry.offer_declined(now, agent);
+            self.declined.insert((self.offers[&number], agent));
         }
     }
 

@@ -75,6 +75,8 @@ pub(crate) struct Demands {
     changed: BTreeSet<AgentIx>,
     /// Agents on which tasks were launched beside holds since the last round.
     crowded: BTreeSet<AgentIx>,
+    /// Agents whose held offer a demand has declined since the last round.
+    declined: BTreeSet<(DemandId, AgentIx)>,
     timers: Timers<Due>,
     /// The number of tasks that this master has seen.
     tasks: u64,

@@ -48,8 +48,18 @@ impl Demands {
         for hold in cluster.allocator.take_lost_holds() {
             self.give_up(cluster, hold, RETRY_DELAY);
         }
-        for (framework, task) in cluster.evictions.take_refusals() {
-            self.note_refusal(cluster, framework, &task);
+        for (framework, task) in cluster.evictions.take_decisions() {
+            self.note_answer(cluster, framework, &task);
+        }
+        // Its other holds there would be filled with what it has just declined.
+        for (demand, agent) in std::mem::take(&mut self.declined) {
+            let own = self
+                .holds
+                .on(agent)
+                .filter(|(_, it)| it.demand() == Some(demand) && !it.is_place());
+            for hold in Vec::from_iter(own.map(|(id, _)| id)) {
+                self.give_up(cluster, hold, RETRY_DELAY);
+            }
         }
         for agent in std::mem::take(&mut self.crowded) {
             self.check_holds(cluster, agent);

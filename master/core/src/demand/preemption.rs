@@ -1,14 +1,18 @@
 //! Preemption: makes room for a demand by asking frameworks to evict tasks with a lower priority.
 //!
 //! ```text
-//! chosen ──request──▶ asked ──accepted──▶ evicting ──the task ends──▶ evicted
-//!                       ├── refused, or no answer in time ──▶ spared for a while; others are chosen
-//!                       └── the hold has ended ──▶ withdrawn
+//! chosen ──▶ inquired ──all agree──▶ asked ──accepted──▶ evicting ──the task ends──▶ evicted
+//!               └──────────────────────┼── refused, or no answer in time ──▶ spared for a while
+//!                                      └── the hold has ended ──▶ withdrawn
 //! ```
+//! The inquiry ends no task, so a victim that refuses costs the others of its hold nothing. A single
+//! victim is asked at once.
+//!
 //! The master never kills a victim: only its framework knows whether its service can spare it. So
 //! tasks of frameworks that don't answer evictions and report demand are never chosen.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,6 +71,12 @@ pub enum PreemptionOutcome {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct VictimId(AgentIx, u64);
 
+impl VictimId {
+    fn all_on(agent: AgentIx) -> RangeInclusive<Self> {
+        Self(agent, 0)..=Self(agent, u64::MAX)
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Victim {
     framework: FrameworkIx,
@@ -76,9 +86,26 @@ pub(super) struct Victim {
     pub(super) role: Role,
     hold: HoldId,
     asked: Mono,
+    /// That of its last request: an inquiry, or the preemption.
+    reason: Reason,
+    message: String,
 }
 
 impl Victim {
+    fn is_inquired(&self) -> bool {
+        self.reason == Reason::PreemptionInquiry
+    }
+
+    /// Sends its request. Returns the deadline for the answer.
+    fn ask(&mut self, cluster: &mut Cluster<'_>) -> Mono {
+        self.asked = cluster.now.mono;
+        let (reason, deadline) = (self.reason, self.asked + ANSWER_WITHIN);
+        for task in &self.tasks {
+            cluster.evictions.request(self.framework, task, reason, self.message.clone(), deadline);
+        }
+        deadline
+    }
+
     /// The resources that it still uses.
     pub(super) fn used(&self, cluster: &Cluster<'_>) -> Resources {
         if let Some(executor) = &self.executor {
@@ -136,7 +163,7 @@ impl Preemptions {
     }
 
     fn on(&self, agent: AgentIx) -> impl Iterator<Item = (&VictimId, &Victim)> {
-        self.victims.range(VictimId(agent, 0)..=VictimId(agent, u64::MAX))
+        self.victims.range(VictimId::all_on(agent))
     }
 
     fn find(&self, framework: FrameworkIx, agent: AgentIx, task: &TaskId) -> Option<VictimId> {
@@ -346,17 +373,17 @@ impl Demands {
         self.extend_hold(cluster, hold, now.mono + EVICTION_MAX);
         let (entry, agent) = (self.queue.get(demand)?, cluster.agents.get(index)?);
         let requester = cluster.frameworks.all.get(entry.framework)?;
-        let (priority, deadline) = (entry.priority().value, now.mono + ANSWER_WITHIN);
+        let priority = entry.priority().value;
+        let reason = match proposal.victims.len() {
+            1 => Reason::Preemption,
+            _ => Reason::PreemptionInquiry,
+        };
         let class = entry.demand.priority_class.as_deref().unwrap_or_default();
         // The victim's owner may not be allowed to see the other framework.
         let message = format!("Preempted for a task of priority class '{class}' ({priority})");
         for candidate in proposal.victims {
             let Candidate { framework, tasks, executor, role, resources, .. } = candidate;
             quotas.subtract(&role, &resources);
-            for task in &tasks {
-                let (reason, message) = (Reason::Preemption, message.clone());
-                cluster.evictions.request(framework, task, reason, message, deadline);
-            }
             let preemption = Preemption {
                 at: now.wall,
                 agent: agent.id.clone(),
@@ -375,10 +402,21 @@ impl Demands {
             if all.history.len() > HISTORY_MAX {
                 all.history.pop_front();
             }
-            let (id, asked) = (VictimId(index, all.last_number), now.mono);
-            let victim = Victim { framework, agent: index, tasks, executor, role, hold, asked };
+            let (id, asked, message) =
+                (VictimId(index, all.last_number), now.mono, message.clone());
+            let mut victim = Victim {
+                framework,
+                agent: index,
+                tasks,
+                executor,
+                role,
+                hold,
+                asked,
+                reason,
+                message,
+            };
+            self.timers.set(Due::Victim(id), victim.ask(cluster));
             all.victims.insert(id, victim);
-            self.timers.set(Due::Victim(id), deadline);
         }
         Some(())
     }
@@ -402,12 +440,18 @@ impl Demands {
         });
         let Some((&id, victim)) = found else { return false };
         if victim.used(cluster).is_empty() {
-            self.end_victim(cluster, id, PreemptionOutcome::Evicted);
+            let (hold, outcome) = match victim.is_inquired() {
+                true => (victim.hold, PreemptionOutcome::Withdrawn),
+                false => (victim.hold, PreemptionOutcome::Evicted),
+            };
+            self.end_victim(cluster, id, outcome);
+            self.evict_if_all_agree(cluster, hold, ended.agent);
         }
         true
     }
 
-    pub(super) fn note_refusal(
+    /// A framework has refused a preemption, or answered an inquiry.
+    pub(super) fn note_answer(
         &mut self,
         cluster: &mut Cluster<'_>,
         framework: FrameworkIx,
@@ -415,9 +459,26 @@ impl Demands {
     ) {
         let live = cluster.frameworks.all.get(framework).and_then(|it| it.tasks.get(task));
         let id = live.and_then(|live| self.preemptions.find(framework, live.agent, task));
-        if let (Some(id), Some(answer)) = (id, cluster.evictions.answer_of(framework, task)) {
+        let Some((id, answer)) = id.zip(cluster.evictions.answer_of(framework, task)) else {
+            return;
+        };
+        if answer.refused {
             let why = Arc::clone(&answer.message);
-            self.spare(cluster, id, why);
+            return self.spare(cluster, id, why);
+        }
+        self.evict_if_all_agree(cluster, self.preemptions.victims[&id].hold, id.0);
+    }
+
+    /// Turns the inquiries of a hold into preemptions, once all of them are accepted.
+    fn evict_if_all_agree(&mut self, cluster: &mut Cluster<'_>, hold: HoldId, agent: AgentIx) {
+        let inquired = self.preemptions.victims.range_mut(VictimId::all_on(agent));
+        let inquired =
+            Vec::from_iter(inquired.filter(|(_, it)| it.hold == hold && it.is_inquired()));
+        if inquired.iter().all(|(_, victim)| victim.is_accepted(cluster)) {
+            for (id, victim) in inquired {
+                victim.reason = Reason::Preemption;
+                self.timers.set(Due::Victim(*id), victim.ask(cluster));
+            }
         }
     }
 
@@ -430,11 +491,14 @@ impl Demands {
         } else if cluster.now.mono >= limit {
             self.spare(cluster, id, "it did not end in time".into());
         } else {
+            let hold = victim.hold;
             self.timers.set(Due::Victim(id), limit);
+            // Another victim may be being killed for some other reason, and have got no answer.
+            self.evict_if_all_agree(cluster, hold, id.0);
         }
     }
 
-    /// Withdraws the unanswered requests of a hold that has ended. Victims that are being evicted
+    /// Withdraws the inquiries and unanswered requests of a hold that has ended. Victims that are being evicted
     /// count as idle, so that the next choice uses their resources.
     pub(super) fn spare_victims_of(
         &mut self,
@@ -443,7 +507,7 @@ impl Demands {
         agent: AgentIx,
     ) {
         let own = self.preemptions.on(agent).filter(|(_, victim)| victim.hold == hold);
-        let unanswered = own.filter(|(_, victim)| !victim.is_accepted(cluster));
+        let unanswered = own.filter(|(_, it)| it.is_inquired() || !it.is_accepted(cluster));
         for id in Vec::from_iter(unanswered.map(|(id, _)| *id)) {
             self.end_victim(cluster, id, PreemptionOutcome::Withdrawn);
         }
@@ -470,12 +534,16 @@ impl Demands {
         self.timers.cancel(Due::Victim(id));
         if outcome != PreemptionOutcome::Evicted {
             for task in &victim.tasks {
-                cluster.evictions.withdraw(victim.framework, task, Reason::Preemption);
+                cluster.evictions.withdraw(victim.framework, task, victim.reason);
             }
         }
         let history = &mut self.preemptions.history;
         if let Ok(at) = history.binary_search_by_key(&id.1, |(number, _)| *number) {
-            history[at].1.outcome = outcome;
+            // Nothing has happened to a task that was only inquired about.
+            match victim.is_inquired() && outcome == PreemptionOutcome::Withdrawn {
+                true => drop(history.remove(at)),
+                false => history[at].1.outcome = outcome,
+            }
         }
         Some(victim)
     }

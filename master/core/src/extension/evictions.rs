@@ -39,8 +39,8 @@ pub(crate) struct Evictions {
     open: BTreeMap<FrameworkIx, BTreeMap<TaskId, Request>>,
     /// Tasks whose request was made or withdrawn since the last round.
     unsent: BTreeMap<FrameworkIx, BTreeSet<TaskId>>,
-    /// Preemptions that were refused since they were last taken.
-    refusals: Vec<(FrameworkIx, TaskId)>,
+    /// Preemptions that were refused, and inquiries that were answered, since they were last taken.
+    decisions: Vec<(FrameworkIx, TaskId)>,
 }
 
 impl Evictions {
@@ -86,18 +86,24 @@ impl Evictions {
         self.open.get(&framework)?.get(task)?.answer.as_ref()
     }
 
-    /// The tasks whose preemption was refused since the last call. Their requests are still open.
-    pub(crate) fn take_refusals(&mut self) -> Vec<(FrameworkIx, TaskId)> {
-        std::mem::take(&mut self.refusals)
+    /// The tasks whose preemption was refused, or whose inquiry was answered, since the last call.
+    /// Their requests are still open.
+    pub(crate) fn take_decisions(&mut self) -> Vec<(FrameworkIx, TaskId)> {
+        std::mem::take(&mut self.decisions)
     }
 
     /// Ignores an answer without an open request: it may have crossed the withdrawal.
     pub(super) fn answer(&mut self, framework: FrameworkIx, task: TaskId, answer: EvictionAnswer) {
         let request = self.open.get_mut(&framework).and_then(|open| open.get_mut(&task));
         let Some(request) = request else { return };
-        let was_refused = request.answer.as_ref().is_some_and(|earlier| earlier.refused);
-        if answer.refused && !was_refused && request.reason == Reason::Preemption {
-            self.refusals.push((framework, task));
+        let is_new = request.answer.as_ref().map(|it| it.refused) != Some(answer.refused);
+        let decides = match request.reason {
+            Reason::Preemption => answer.refused,
+            Reason::PreemptionInquiry => true,
+            Reason::Drain | Reason::Unspecified => false,
+        };
+        if is_new && decides {
+            self.decisions.push((framework, task));
         }
         request.answer = Some(answer);
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use meros_proto::caller::Caller;
 use meros_proto::extension::event::Message;
+use meros_proto::extension::eviction::Reason;
 use meros_proto::extension::{self, Feature, KeepPlaces};
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
@@ -140,6 +141,32 @@ fn after_a_refusal_or_silence_another_victim_is_chosen_and_the_first_is_asked_ag
         );
         assert_eq!(explained.holds, []);
         assert_eq!(evictions(&cluster.wait(31 * SECOND), &owner).0, ["a"]);
+    }
+}
+
+#[test]
+fn several_victims_are_evicted_only_if_all_of_them_agree() {
+    let evicted = |seen: &Effects, of: &Scheduler| -> Vec<String> {
+        let requested = events(seen, of).into_iter().flat_map(|message| match message {
+            Message::Evictions(it) => it.requested,
+            _ => Vec::new(),
+        });
+        requested.filter(|it| it.reason() == Reason::Preemption).map(|it| it.task_id).collect()
+    };
+    for (case, expected) in
+        [("agrees", &["a", "b"][..]), ("ends", &["a"]), ("refuses", &["c"]), ("silent", &["c"])]
+    {
+        let (mut cluster, [agent, _], owner, other) = full_cluster();
+        let mut seen = want(&mut cluster, &other, urgent(1, 4.0));
+        seen.0.extend(answer(&mut cluster, &owner, "a", false).0);
+        assert_eq!(evictions(&seen, &owner).0, ["a", "b"]);
+        assert_eq!(evicted(&seen, &owner), [""; 0]);
+        let seen = match case {
+            "silent" => cluster.wait(5 * SECOND),
+            "ends" => cluster.update(&agent, &owner.id, "b", v1::TaskState::TaskFinished),
+            _ => answer(&mut cluster, &owner, "b", case == "refuses"),
+        };
+        assert_eq!(evicted(&seen, &owner), expected, "{case}");
     }
 }
 
