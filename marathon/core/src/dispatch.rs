@@ -83,9 +83,9 @@ impl Core for Marathon {
 impl Marathon {
     fn act_on(&mut self, now: Now, timer: Timer, out: &mut Out) {
         match timer {
-            Timer::DelayOver(app) | Timer::ShareHosts(app) => self.request_offers(&app),
+            Timer::DelayOver(app, _) | Timer::ShareHosts(app) => self.request_offers(&app),
             Timer::Survey(app, revision) => self.survey_due(now, app, revision),
-            Timer::DelayForgotten(app) => self.forget_delay(&app),
+            Timer::DelayForgotten(app, config) => self.expire_delay(&app, config),
             Timer::HealthCheck(instance, at) => self.health_check_due(now, &instance, at, out),
             Timer::Readiness(instance, at) => self.readiness_due(now, &instance, at, out),
             Timer::LaunchOverdue(instance) => self.launch_overdue(now, &instance),
@@ -95,8 +95,11 @@ impl Marathon {
             Timer::Reconcile => self.reconcile(now, out),
             Timer::ScaleCheck => self.check_all_apps(now),
             Timer::RefillTokens => self.refill_tokens(),
+            Timer::TokensBack => self.use_returned_tokens(),
             Timer::Revive(_) => {}
-            Timer::NoRoom(app, _) | Timer::Rebalance(app) => self.mark(&app),
+            Timer::NoRoom(app, _) | Timer::Rebalance(app) | Timer::Successor(app) => {
+                self.mark(&app);
+            }
             Timer::Review(app) | Timer::Fetch(app, _) | Timer::Vacancy(app) => self.mark(&app),
             Timer::ReservationOverdue(instance) => self.reservation_overdue(now, &instance, out),
             Timer::ReviveAgain(role) => self.connection.demand.repeat(role),

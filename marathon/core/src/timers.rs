@@ -14,11 +14,11 @@ use crate::version::Version;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
     /// An app's launches need wait no longer.
-    DelayOver(PathId),
+    DelayOver(PathId, Version),
     /// An app's new instances may be placed beside its old ones.
     ShareHosts(PathId),
     /// An app has run for so long that its delay is forgotten.
-    DelayForgotten(PathId),
+    DelayForgotten(PathId, Version),
     /// A launch takes too long.
     LaunchOverdue(InstanceId),
     /// An unreachable instance is replaced.
@@ -49,8 +49,12 @@ pub(crate) enum Timer {
     Reconcile,
     /// All apps are compared with their goals.
     ScaleCheck,
+    /// The successor of an evicted instance has lasted long enough.
+    Successor(PathId),
     /// Launch tokens are filled up.
     RefillTokens,
+    /// The launch tokens that have come back are used, however few they are.
+    TokensBack,
     /// A role may be revived again.
     Revive(String),
     /// A role was revived a while ago and still has no offers that fit.

@@ -265,9 +265,11 @@ impl Marathon {
                 self.reconciler.note_failure(instance.id.app());
             }
         }
+        // Holds rescind offers, and a launch that crosses with that is no fault of the app.
+        let is_rescinded = update.reason == Some(Reason::InvalidOffers);
         if drained {
             self.forget_delay(instance.id.app());
-        } else if condition.backs_off() {
+        } else if condition.backs_off() && instance.goal == Goal::Running && !is_rescinded {
             self.launch_failed(now, instance);
         } else if matches!(condition, Condition::Staging | Condition::Starting | Condition::Running)
         {
@@ -275,7 +277,8 @@ impl Marathon {
         }
         let first = |task: &Task| task.started_at.is_none();
         if condition == Condition::Running && instance.task.as_ref().is_some_and(first) {
-            self.give_token_back();
+            self.give_token_back(now);
+            self.demand.note_progress(instance.id.app());
         }
     }
 

@@ -14,10 +14,10 @@ use crate::path_id::PathId;
 use crate::version::Version;
 use crate::view::DelayLeft;
 
-/// Back-off delays by app.
+/// Back-off delays by app and configuration. During an update both revisions may be failing.
 #[derive(Debug, Default)]
 pub(crate) struct Delays {
-    of: BTreeMap<PathId, Delay>,
+    of: BTreeMap<PathId, BTreeMap<Version, Delay>>,
 }
 
 #[derive(Debug)]
@@ -49,21 +49,27 @@ impl Delays {
         let mut times = delay.times(spec);
         // The next task can only prove itself after the pause.
         times.forgotten = times.forgotten + delay.length;
-        self.of.insert(spec.id.clone(), delay);
+        self.of.entry(spec.id.clone()).or_default().insert(spec.revision(), delay);
         times
     }
 
     /// Notes that a launch came a step further: a pause that there is begins anew.
     pub(crate) fn went_on(&mut self, now: Mono, spec: &RunSpec) -> Option<Times> {
-        let config = spec.version_info.last_config_change;
-        let delay = self.of.get_mut(&spec.id).filter(|delay| delay.config == config)?;
+        let delay = self.of.get_mut(&spec.id)?.get_mut(&spec.revision())?;
         delay.since = now;
         Some(delay.times(spec))
     }
 
-    /// Forgets an app's delay. Returns whether there was one.
-    pub(crate) fn forget(&mut self, app: &PathId) -> bool {
-        self.of.remove(app).is_some()
+    /// Forgets an app's delays. Returns their configurations.
+    pub(crate) fn forget(&mut self, app: &PathId) -> Vec<Version> {
+        self.of.remove(app).unwrap_or_default().into_keys().collect()
+    }
+
+    /// Forgets the delay of one configuration.
+    pub(crate) fn forget_one(&mut self, app: &PathId, config: Version) {
+        if self.of.get_mut(app).is_some_and(|all| all.remove(&config).is_some() && all.is_empty()) {
+            self.of.remove(app);
+        }
     }
 
     /// Whether launches of `spec` have to wait.
@@ -79,8 +85,7 @@ impl Delays {
     }
 
     fn find(&self, spec: &RunSpec) -> Option<&Delay> {
-        let config = spec.version_info.last_config_change;
-        self.of.get(&spec.id).filter(|delay| delay.config == config)
+        self.of.get(&spec.id)?.get(&spec.revision())
     }
 }
 
@@ -205,7 +210,7 @@ mod tests {
         let times = delays.went_on(at(10), &spec).unwrap();
         assert_eq!(times.over, at(11));
         assert!(times.forgotten > at(310) && times.forgotten < at(311));
-        assert!(delays.forget(&spec.id));
+        assert_eq!(delays.forget(&spec.id).len(), 1);
         assert!(!delays.holds(at(10), &spec));
     }
 

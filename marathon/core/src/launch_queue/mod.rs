@@ -1,7 +1,7 @@
 //! What waits to be launched: every scheduled instance, unless its app's launches are delayed.
 //!
 //! The queue holds no list of its own: it is the index of scheduled instances. What it adds is
-//! `backoff`, a bound on launches under way, and what is shown of both.
+//! `backoff`, a bound on launches under way (`tokens`), and what is shown of both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,11 +17,13 @@ use crate::output::ChangeError;
 use crate::path_id::PathId;
 use crate::state::Marathon;
 use crate::timers::Timer;
+use crate::version::Version;
 use crate::view::DelayLeft;
 
 pub(crate) mod backoff;
 
 mod state;
+mod tokens;
 
 pub(crate) use state::{ALL_OFFERS_WAIT, LaunchQueue};
 
@@ -116,20 +118,21 @@ impl Marathon {
             return;
         }
         let times = self.queue.delays_mut().failed(now, launched, spec);
-        self.set_delay_timers(&spec.id, times);
+        self.set_delay_timers(spec, times);
     }
 
     /// A launch of an app came a step further: its delay, if it has one, begins anew.
     pub(crate) fn launch_went_on(&mut self, now: Now, spec: &RunSpec) {
         if let Some(times) = self.queue.delays_mut().went_on(now.mono, spec) {
-            self.set_delay_timers(&spec.id, times);
+            self.set_delay_timers(spec, times);
         }
     }
 
-    fn set_delay_timers(&mut self, app: &PathId, times: backoff::Times) {
+    fn set_delay_timers(&mut self, spec: &RunSpec, times: backoff::Times) {
+        let (app, config) = (&spec.id, spec.revision());
         self.connection.demand.touch(app);
-        self.timers.set(Timer::DelayOver(app.clone()), times.over);
-        self.timers.set(Timer::DelayForgotten(app.clone()), times.forgotten);
+        self.timers.set(Timer::DelayOver(app.clone(), config), times.over);
+        self.timers.set(Timer::DelayForgotten(app.clone(), config), times.forgotten);
     }
 
     /// Has all offers made again and compared with an app, if something of it waits.
@@ -142,26 +145,21 @@ impl Marathon {
 
     /// Forgets an app's delay: its next failure is its first.
     pub(crate) fn forget_delay(&mut self, app: &PathId) {
-        self.timers.cancel(&Timer::DelayOver(app.clone()));
-        self.timers.cancel(&Timer::DelayForgotten(app.clone()));
+        let configs = self.queue.delays_mut().forget(app);
+        for config in &configs {
+            self.timers.cancel(&Timer::DelayOver(app.clone(), *config));
+            self.timers.cancel(&Timer::DelayForgotten(app.clone(), *config));
+        }
         let of_agents = self.vacancies.delays_mut(app).is_some_and(backoff::AgentDelays::clear);
-        if self.queue.delays_mut().forget(app) || of_agents {
+        if !configs.is_empty() || of_agents {
             self.request_offers(app);
         }
     }
 
-    /// A launch has come to an end, well: another may begin.
-    pub(crate) fn give_token_back(&mut self) {
-        if self.queue.add_tokens(1) {
-            self.connection.demand.refresh_all();
-        }
-    }
-
-    /// Fills up the launch tokens.
-    pub(crate) fn refill_tokens(&mut self) {
-        if self.queue.add_tokens(u64::MAX) {
-            self.connection.demand.refresh_all();
-        }
+    /// A configuration has not failed for long enough.
+    pub(crate) fn expire_delay(&mut self, app: &PathId, config: Version) {
+        self.queue.delays_mut().forget_one(app, config);
+        self.request_offers(app);
     }
 }
 

@@ -9,6 +9,7 @@ use meros_proto::ids::AgentId;
 use meros_proto::time::{Mono, Timestamp};
 
 use super::backoff::Delays;
+use super::tokens::LaunchTokens;
 use crate::apps::RunSpec;
 use crate::offers::explain::OfferStats;
 use crate::path_id::PathId;
@@ -24,8 +25,7 @@ pub(crate) struct LaunchQueue {
     stats: BTreeMap<PathId, (Timestamp, Arc<OfferStats>)>,
     rules: BTreeMap<PathId, (Version, Arc<Rules>)>,
     avoids_old_until: BTreeMap<PathId, Mono>,
-    tokens: u64,
-    tokens_max: u64,
+    tokens: LaunchTokens,
 }
 
 impl LaunchQueue {
@@ -35,8 +35,7 @@ impl LaunchQueue {
             stats: BTreeMap::new(),
             rules: BTreeMap::new(),
             avoids_old_until: BTreeMap::new(),
-            tokens,
-            tokens_max: tokens,
+            tokens: LaunchTokens::new(tokens),
         }
     }
 
@@ -93,17 +92,15 @@ impl LaunchQueue {
     }
 
     pub(crate) fn has_token(&self) -> bool {
-        self.tokens > 0
+        self.tokens.has_one()
     }
 
     pub(crate) fn take_token(&mut self) {
-        self.tokens -= 1;
+        self.tokens.take();
     }
 
-    /// Returns whether there were none before.
-    pub(super) fn add_tokens(&mut self, count: u64) -> bool {
-        let sum = self.tokens.saturating_add(count).min(self.tokens_max);
-        std::mem::replace(&mut self.tokens, sum) == 0
+    pub(super) fn tokens_mut(&mut self) -> &mut LaunchTokens {
+        &mut self.tokens
     }
 
     pub(crate) fn forget(&mut self, app: &PathId) {

@@ -57,7 +57,9 @@ impl ReportedDemand {
         self.reporter.touch_from(&Key(app.clone(), None), |key| key.0 == *app);
     }
 
-    pub(crate) fn launched(&mut self, app: &PathId) {
+    /// A task was launched, or has begun to run. Thousands of launches take seconds to reach the master,
+    /// and holds would only be in their way.
+    pub(crate) fn note_progress(&mut self, app: &PathId) {
         self.reporter.launched(&Key(app.clone(), None));
     }
 
@@ -261,7 +263,11 @@ impl DemandSource<Key> for Source<'_> {
             let until = key.1.as_ref().and_then(|agent| delays.end(agent, &spec));
             (agents.len(), Qualifying::only(agents), until > Some(now.mono))
         } else {
-            let count = marathon.unplaced(&spec).take(Waiting::COUNT_MAX).count();
+            let count = match spec.is_resident() {
+                true => marathon.unplaced(&spec).take(Waiting::COUNT_MAX).count(),
+                false => marathon.waiting_of(&spec).map(BTreeSet::len).sum(),
+            };
+            let count = count.min(Waiting::COUNT_MAX);
             // During a survey it has room, and waits for a better agent.
             let is_delayed = marathon.queue.delays().holds(now.mono, &spec)
                 || marathon.placer.surveys.contains_key(&(spec.id.clone(), spec.revision()));

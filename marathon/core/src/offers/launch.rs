@@ -185,7 +185,7 @@ impl Marathon {
         self.watch_launch(now, &instance);
         self.launch_went_on(now, &instance.spec);
         self.connection.demand.note_launch(&open.offer.role);
-        self.demand.launched(instance.id.app());
+        self.demand.note_progress(instance.id.app());
         self.queue.take_token();
         self.timers.set_once(Timer::RefillTokens, now.mono + self.config.launch_token_refresh);
     }

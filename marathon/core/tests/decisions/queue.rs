@@ -8,6 +8,7 @@ use meros_marathon_core::output::Call;
 use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
 
+use crate::revisions::paused;
 use crate::wire::update;
 use crate::world::{World, app, changed, id, put, task_of};
 
@@ -112,6 +113,40 @@ fn as_many_launches_are_under_way_as_there_are_tokens_and_running_gives_one_back
 }
 
 #[test]
+fn a_launch_on_a_rescinded_offer_delays_nothing() {
+    let mut world = World::new(1, 1);
+    world.master.behaviour.sluggish = Duration::from_secs(100_000);
+    world.put(app("/a", 1)).unwrap();
+    world.run_for(Duration::from_secs(1));
+    let task = world.master.launched.first().unwrap().clone();
+    world.master.becomes(world.now, &task, TaskState::TaskDropped, Some(Reason::InvalidOffers));
+    world.run_for(Duration::from_millis(300));
+    assert_eq!(world.master.launched.len(), 2);
+}
+
+#[test]
+fn tokens_that_come_back_one_by_one_share_a_revive() {
+    let mut world = World::with(1, 3, |config| config.launch_tokens = 8);
+    world.master.behaviour.sluggish = Duration::from_secs(100_000);
+    world.put(app("/a", 20)).unwrap();
+    world.run_for(Duration::from_secs(1));
+    let (first, revives) = (world.master.launched.clone(), world.master.revives);
+    for task in first.iter().take(3) {
+        world.master.becomes(world.now, task, TaskState::TaskRunning, None);
+        world.run_for(Duration::from_millis(100));
+    }
+    assert_eq!((world.master.launched.len(), world.master.revives), (8, revives));
+    world.run_for(Duration::from_millis(400));
+    assert_eq!((world.master.launched.len(), world.master.revives), (11, revives + 1));
+
+    for task in first.iter().skip(3) {
+        world.master.becomes(world.now, task, TaskState::TaskRunning, None);
+    }
+    world.run_for(Duration::from_millis(200));
+    assert_eq!(world.master.launched.len(), 16, "more than half are back, so none waits");
+}
+
+#[test]
 fn a_launch_that_nobody_confirms_or_that_never_runs_is_killed_in_time() {
     for (state, at_least) in [(None, 300), (Some(TaskState::TaskStarting), 300)] {
         let mut world = World::new(1, 1);
@@ -170,4 +205,19 @@ fn a_task_that_began_to_run_while_marathon_was_away_is_not_taken_for_overdue() {
     world.run_for(Duration::from_secs(1_000));
     assert_eq!(task_of(&world.only("/a")), task);
     assert!(world.take_kills().is_empty());
+}
+
+#[test]
+fn two_revisions_that_both_fail_each_have_their_pauses() {
+    let mut world = paused(3);
+    let before = world.master.launched.len();
+    for _ in 0..300 {
+        let live = world.master.tasks.iter().filter(|(_, task)| task.is_live());
+        for task in Vec::from_iter(live.map(|(id, _)| id.clone())) {
+            world.master.becomes(world.now, &task, TaskState::TaskFailed, None);
+        }
+        world.run_for(Duration::from_millis(100));
+    }
+    let launched = world.master.launched.len() - before;
+    assert!((8..=60).contains(&launched), "{launched} launches in 30 s");
 }
