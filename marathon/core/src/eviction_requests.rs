@@ -135,8 +135,10 @@ impl Marathon {
     /// Stops the drained instances of an app whose replacements fit nowhere, within its budget.
     pub(crate) fn stop_without_replacement(&mut self, now: Now, app: &PathId, out: &mut Out) {
         for id in self.without_room_for(now, app, Reason::Drain, ROOM_WAIT) {
-            if self.may_stop_now(&id).is_ok() {
-                self.retire(now, &id, out);
+            match self.may_stop_now(&id) {
+                Ok(()) => self.retire(now, &id, out),
+                Err(Wait::Budget { .. }) => self.reconciler.refine_wait(&id, Wait::RoomAndBudget),
+                Err(_) => {}
             }
         }
     }

@@ -55,7 +55,7 @@ impl Marathon {
         now: Now,
         rows: impl IntoIterator<Item = (String, Vec<u8>)>,
     ) -> Result<Self, RecoverError> {
-        let mut marathon = Self::new(config, seed);
+        let mut marathon = Self::new(config, seed, now.wall);
         let mut root = Root::default();
         let (mut current, mut instances) = (Vec::new(), Vec::new());
         let (mut plans, mut revisions) = (Vec::new(), BTreeMap::new());

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use meros_proto::ids::FrameworkId;
 use meros_proto::machine::Outputs;
 use meros_proto::time::Now;
+use meros_proto::time::Timestamp;
 use meros_service_core::AgentFeed;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -45,6 +46,8 @@ pub(crate) type Out = Outputs<Record, Effect>;
 #[derive(Debug)]
 pub struct Marathon {
     pub(crate) config: Config,
+    /// When it began to lead.
+    pub(crate) started: Timestamp,
     pub(crate) generators: Generators,
     pub(crate) versions: Versions,
     pub(crate) root: Arc<Root>,
@@ -95,10 +98,11 @@ impl Generators {
 
 impl Marathon {
     /// A Marathon that has never run anything.
-    pub(crate) fn new(config: Config, seed: u64) -> Self {
+    pub(crate) fn new(config: Config, seed: u64, started: Timestamp) -> Self {
         Self {
             queue: LaunchQueue::new(config.launch_tokens),
             config,
+            started,
             generators: Generators::new(seed),
             versions: Versions::default(),
             root: Arc::default(),

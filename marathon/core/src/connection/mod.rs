@@ -143,6 +143,8 @@ impl Marathon {
 
 #[cfg(test)]
 mod tests {
+    use meros_proto::time::Timestamp;
+
     use meros_proto::caller::Caller;
     use meros_proto::machine::{Core, Outputs};
     use std::sync::Arc;
@@ -194,7 +196,7 @@ mod tests {
 
     #[test]
     fn an_idle_marathon_asks_for_all_tasks_and_wants_no_offers() {
-        let mut marathon = Marathon::new(Config::default(), 1);
+        let mut marathon = Marathon::new(Config::default(), 1, Timestamp::default());
         marathon.connection.roles = marathon.roles();
         let (calls, records, events) = batch(&mut marathon, vec![registered()]);
         let all = Call::Reconcile { tasks: Vec::new() };
@@ -218,7 +220,7 @@ mod tests {
 
     #[test]
     fn a_role_is_announced_once_and_revived_when_something_waits_for_it() {
-        let mut marathon = Marathon::new(Config::default(), 1);
+        let mut marathon = Marathon::new(Config::default(), 1, Timestamp::default());
         marathon.connection.roles = marathon.roles();
         // Without a connection there are no calls.
         assert_eq!(batch(&mut marathon, vec![put("/a", "dev")]).0, []);

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use meros_proto::ids::AgentId;
 use meros_proto::time::Now;
@@ -21,6 +22,10 @@ use crate::instances::tally::Tally;
 use crate::instances::{Goal, Instance, InstanceId};
 use crate::path_id::PathId;
 use crate::state::{Marathon, Out};
+use crate::timers::Timer;
+
+/// A successor without checks is up as soon as it runs, so it needs time in which it can fail.
+const WATCHED_FOR: Duration = Duration::from_secs(3);
 
 /// Why an instance is replaced, the most urgent last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -57,6 +62,8 @@ pub enum Wait {
     Turn,
     /// Its successor fits on no agent yet.
     Room,
+    /// The same for some time, and the budget doesn't let it go without one.
+    RoomAndBudget,
     /// Its successor isn't healthy and ready yet.
     Replacement,
     /// Too few instances would stay available.
@@ -81,6 +88,10 @@ impl fmt::Display for Wait {
             Self::Agent => "its agent is unreachable",
             Self::Turn => "other instances of its app are being replaced first",
             Self::Room => "its replacement waits for an agent with room",
+            Self::RoomAndBudget => {
+                "its replacement waits for an agent with room that meets its constraints, and its \
+                 disruption budget doesn't let it stop first"
+            }
             Self::Replacement => "its replacement isn't healthy yet",
             Self::Budget { available, required } => {
                 return write!(
@@ -232,8 +243,17 @@ impl Marathon {
         let mut waits = BTreeMap::new();
         for instance in leaving {
             let is_extra = census.successors.contains(&instance.id);
+            let watched = self.successor_of(&instance).and_then(|it| watch_left(now, it));
             let verdict = match is_extra {
+                true if self.is_needed(&instance, target) && health::is_up(&instance) => {
+                    budget.spend(&instance)
+                }
                 true => Ok(()),
+                false if watched.is_some() && self.is_needed(&instance, target) => {
+                    let until = now.mono + watched.unwrap_or_default();
+                    self.timers.set_once(Timer::Successor(app.clone()), until);
+                    Err(Wait::Replacement)
+                }
                 false => self.may_leave(&instance, target, &mut budget, &busy),
             };
             let wait = match verdict {
@@ -300,8 +320,15 @@ impl Marathon {
     /// Whether an instance serves, or may do so for all that is known.
     fn is_needed(&self, instance: &Instance, target: &RunSpec) -> bool {
         let standby = self.reconciler.of(&target.id).standby(target);
+        // A new leader has yet to learn the health of the tasks that it has taken over.
+        let is_taken_over = instance.task.as_ref().is_some_and(|it| it.staged_at <= self.started);
+        let may_serve = match health::verdict(instance) {
+            Verdict::Healthy => true,
+            Verdict::Unknown => is_taken_over,
+            Verdict::Unhealthy => false,
+        };
         instance.goal == Goal::Running
-            && health::verdict(instance) != Verdict::Unhealthy
+            && may_serve
             && standby.is_none_or(|from| instance.spec.version < from)
     }
 
@@ -353,4 +380,14 @@ impl Marathon {
             self.save(Arc::new(Instance { leaving, ..Instance::clone(instance) }), out);
         }
     }
+}
+
+/// How much longer a running successor without checks has to last before it counts.
+fn watch_left(now: Now, successor: &Instance) -> Option<Duration> {
+    let spec = &successor.spec;
+    let is_unchecked = spec.health_checks.is_empty() && spec.readiness_checks.is_empty();
+    let started = successor.task.as_ref()?.started_at.filter(|_| is_unchecked)?;
+    let left = (started + WATCHED_FOR).as_nanos().saturating_sub(now.wall.as_nanos());
+    // After a step of the clock it isn't watched any longer.
+    Some(Duration::from_nanos(left)).filter(|left| !left.is_zero() && *left <= WATCHED_FOR)
 }

@@ -109,6 +109,14 @@ impl Reconciler {
         self.waits.extend((!waits.is_empty()).then(|| (app.clone(), waits)));
     }
 
+    /// Says more exactly what one instance waits for, until the next review.
+    pub(crate) fn refine_wait(&mut self, id: &InstanceId, wait: Wait) {
+        if let Some(known) = self.waits.get_mut(id.app()).and_then(|all| all.get_mut(id)) {
+            *known = wait;
+            self.reviewed.insert(id.app().clone());
+        }
+    }
+
     /// The apps for which [`wait_of`](crate::Marathon::wait_of) has changed since the last call.
     pub(super) fn take_reviewed(&mut self) -> BTreeSet<PathId> {
         std::mem::take(&mut self.reviewed)

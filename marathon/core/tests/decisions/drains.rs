@@ -73,7 +73,11 @@ fn stuck(spec: RunSpec) -> (World, Vec<std::sync::Arc<Instance>>) {
 fn the_master_hears_each_thing_that_a_drained_instance_waits_for_once() {
     let (mut world, all) = stuck(app("/a", 1));
     world.run_for(300 * SECOND);
-    assert_eq!(world.answers(), [NO_ROOM]);
+    let answers = world.answers();
+    assert!(
+        matches!(&answers[..], [first, then] if first == NO_ROOM && then.contains("budget")),
+        "{answers:?}"
+    );
     assert!(world.runs(&all[0]));
     world.set_states(&[Draining, Active]);
     world.run_for(30 * SECOND);

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_marathon_core::apps::{Budget, RunSpec, Share, UpgradeStrategy};
-use meros_marathon_core::health;
+use meros_marathon_core::health::{self, CheckPort, HealthCheck, HealthCheckKind};
+use meros_marathon_core::input::RootChange;
 use meros_marathon_core::instances::{Goal, Instance};
 use meros_marathon_core::reconciler::{Reason, Wait};
+use meros_proto::labels;
 use meros_proto::machine::Outputs;
 use meros_proto::v1::TaskState;
 
@@ -106,6 +108,81 @@ fn a_budget_without_room_keeps_an_instance_that_would_have_to_stop_first() {
     assert_eq!(extremes(&mut world), (2, 2));
     let wait = Wait::Budget { available: 1, required: 2 };
     assert_eq!(world.marathon.wait_of(&all[0].id), Some(wait));
+}
+
+#[test]
+fn a_new_budget_restarts_nothing_and_applies_to_the_evictions_that_wait() {
+    let with_budget = |least: u32| {
+        let labels = [(labels::DISRUPTION_BUDGET.to_owned(), least.to_string())].into();
+        let budget = Some(Budget::MinAvailable(Share::Count(least)));
+        RunSpec { budget, labels, ..with(2, 0.0, 0.0) }
+    };
+    let (mut world, all) = running(with(2, 0.0, 0.0));
+    world.deploy(&[with_budget(2)]);
+    world.restart();
+    evict(&mut world, &all[..1], Reason::Drain).unwrap();
+    assert_eq!(extremes(&mut world), (2, 2));
+    assert_eq!(world.master.launched.len(), 2);
+
+    world.deploy(&[with_budget(1)]);
+    world.run_for(Duration::from_secs(10));
+    assert!(are_gone(&mut world, &all[..1]) && !are_gone(&mut world, &all[1..]));
+    assert_eq!((world.running("/a").len(), world.master.launched.len()), (2, 3));
+    assert_eq!(world.view().history_of(&id("/a")).len(), 1);
+}
+
+#[test]
+fn an_app_without_over_capacity_that_is_scaled_down_and_up_does_not_run_twice() {
+    let (mut world, all) = running(with(1, 0.0, 0.0));
+    world.master.behaviour.sluggish = Duration::from_secs(20);
+    for instances in [0, 1] {
+        world.change(RootChange::ScaleApp { app: id("/a"), instances }, true).unwrap();
+    }
+    assert_eq!(extremes(&mut world).1, 1);
+    assert!(are_gone(&mut world, &all) && world.running("/a").len() == 1);
+}
+
+#[test]
+fn an_instance_stays_while_its_successors_without_checks_fail_at_once() {
+    let (mut world, all) = running(with(1, 1.0, 1.0));
+    evict(&mut world, &all, Reason::Drain).unwrap();
+    let mut failed = 0;
+    for _ in 0..30 {
+        world.run_for(Duration::from_secs(1));
+        for successor in world.running("/a").iter().filter(|it| it.id != all[0].id) {
+            world.master.becomes(world.now, &task_of(successor), TaskState::TaskFailed, None);
+            failed += 1;
+        }
+    }
+    assert!(failed > 3 && world.take_kills().is_empty());
+    world.run_for(Duration::from_secs(60));
+    assert!(are_gone(&mut world, &all));
+}
+
+#[test]
+fn an_instance_that_has_never_been_healthy_holds_up_no_drain_unless_it_was_taken_over() {
+    for is_taken_over in [false, true] {
+        let check = HealthCheck {
+            kind: HealthCheckKind::Tcp { port: CheckPort::Index(0) },
+            grace_period: Duration::from_secs(300),
+            interval: Duration::from_secs(200),
+            timeout: Duration::from_secs(1),
+            max_consecutive_failures: 3,
+            ipv6: false,
+            delay: Duration::from_secs(200),
+        };
+        let mut world = World::new(1, 3);
+        world.services.manners.sluggish = Duration::from_secs(1_000);
+        world.run_for(Duration::from_secs(1));
+        world.put(RunSpec { health_checks: vec![check], ..with(1, 1.0, 1.0) }).unwrap();
+        world.run_for(Duration::from_secs(5));
+        if is_taken_over {
+            world.restart();
+        }
+        let all = world.running("/a");
+        evict(&mut world, &all, Reason::Drain).unwrap();
+        assert_eq!(world.take_kills().is_empty(), is_taken_over);
+    }
 }
 
 #[test]
