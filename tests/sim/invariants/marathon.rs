@@ -158,8 +158,13 @@ impl MarathonWatch {
                 && after.deployments_of(app).any(|it| restarts(&it.plan, app))
                 && !self.revisions.is_return(target)
                 && !is_blue_green(target);
-            let takes_room =
-                |it: &&Arc<Instance>| starts_new && is_old(it) && it.condition().is_active();
+            // So does any that is ending, if the app never runs more than it wants.
+            let is_strict = target.stops_first() && !all().any(|it| is_old(it));
+            let takes_room = |it: &&Arc<Instance>| {
+                let is_reachable = !it.condition().ignores_kills();
+                ((is_strict && is_reachable) || (starts_new && is_old(it)))
+                    && it.condition().is_active()
+            };
             let there =
                 all().filter(|it| it.counts() || takes_room(it)).count() - successors(after, app);
             (there > bound).then(|| format!("{app} has {there}, at most {bound}"))
@@ -213,8 +218,10 @@ fn not_kept(view: &View) -> Option<String> {
         let counted = all().filter(|it| it.counts()).count() - successors(view, &spec.id);
         // Volumes that are about to be free are used again, and some apps never run twice.
         let waits = |it: &Instance| {
+            let is_stopping = it.goal != Goal::Running && it.condition().is_active();
             spec.is_resident()
-                || (spec.stops_first() && (it.leaving.is_some() || spec.rollout.is_some()))
+                || (spec.stops_first()
+                    && (is_stopping || it.leaving.is_some() || spec.rollout.is_some()))
         };
         let ending = all().filter(|it| !it.counts() && !it.is_parked() && waits(it)).count();
         // A stopped rollout leaves old and new instances side by side.

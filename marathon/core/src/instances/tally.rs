@@ -24,6 +24,8 @@ pub(crate) struct Tally {
     pub(crate) active: usize,
     /// Those that are to end, unless they keep their volumes on an agent that nobody can reach.
     pub(crate) ending: usize,
+    /// Those that are to end, on an agent that can be reached.
+    pub(crate) stopping: usize,
     /// Those that only keep their volumes.
     pub(crate) parked: usize,
 }
@@ -35,7 +37,8 @@ impl Tally {
         let counted = instance.counts();
         let verdict = health::verdict(instance);
         let healthy = counted && verdict == Verdict::Healthy;
-        let is_stranded = instance.goal == Goal::Stopped && instance.condition().ignores_kills();
+        let (ends, is_cut_off) =
+            (!wanted && !instance.is_parked(), instance.condition().ignores_kills());
         Self {
             all: 1,
             wanted: usize::from(wanted),
@@ -44,7 +47,8 @@ impl Tally {
             up: usize::from(healthy && health::is_ready(instance)),
             broken: usize::from(wanted && verdict == Verdict::Unhealthy),
             active: usize::from(instance.condition().is_active()),
-            ending: usize::from(!wanted && !instance.is_parked() && !is_stranded),
+            ending: usize::from(ends && !(is_cut_off && instance.goal == Goal::Stopped)),
+            stopping: usize::from(ends && !is_cut_off),
             parked: usize::from(instance.is_parked()),
         }
     }
@@ -69,6 +73,7 @@ impl AddAssign for Tally {
         self.broken += other.broken;
         self.active += other.active;
         self.ending += other.ending;
+        self.stopping += other.stopping;
         self.parked += other.parked;
     }
 }
@@ -84,6 +89,7 @@ impl SubAssign for Tally {
         self.broken -= other.broken;
         self.active -= other.active;
         self.ending -= other.ending;
+        self.stopping -= other.stopping;
         self.parked -= other.parked;
     }
 }

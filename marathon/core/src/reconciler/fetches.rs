@@ -26,6 +26,8 @@ const REPEAT_AFTER: Duration = Duration::from_secs(30);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// After so many failures with a revision that runs elsewhere, the fault is taken for the agent's.
 const FAILURES_MAX: u32 = 3;
+/// How long a failure is believed if no agent tries again.
+const FAILURE_KEPT: Duration = Duration::from_secs(120);
 
 /// The fetches of all running updates.
 #[derive(Debug, Default)]
@@ -44,6 +46,8 @@ struct OfApp {
     /// How many of them have open requests.
     waiting: usize,
     problem: Option<Arc<FetchProblem>>,
+    /// Set by a failure, while no agent has succeeded.
+    failing_until: Option<Mono>,
 }
 
 #[derive(Debug)]
@@ -150,7 +154,22 @@ impl Fetches {
             of_app.waiting -= usize::from(state.open.is_empty());
             of_app.problem.take_if(|it| it.agent == agent && state.open.is_empty());
         }
+        let is_failing = of_app.problem.is_some() && of_app.waiting == of_app.agents.len();
+        of_app.failing_until = is_failing.then_some(now + FAILURE_KEPT);
         Some((app, has_failed))
+    }
+
+    /// The last failure, if every agent that has answered for `target` has failed.
+    pub(super) fn failure(&self, target: &RunSpec) -> Option<&FetchProblem> {
+        let of_app = self.apps.get(&target.id).filter(|it| it.revision == target.revision())?;
+        of_app.failing_until.and(of_app.problem.as_deref())
+    }
+
+    /// Forgets a failure that is too old. Otherwise returns its agent, and when it will be.
+    pub(super) fn expire_failure(&mut self, now: Mono, app: &PathId) -> Option<(AgentId, Mono)> {
+        let of_app = self.apps.get_mut(app)?;
+        of_app.failing_until.take_if(|until| *until <= now);
+        Some((of_app.problem.as_ref()?.agent.clone(), of_app.failing_until?))
     }
 
     /// For a snapshot.
@@ -173,7 +192,14 @@ impl OfApp {
         let revision = target.revision();
         let request = |(index, task)| request(format!("{index} {revision} {}", target.id), task);
         let requests = tasks.enumerate().filter_map(request).collect();
-        Self { revision, requests, agents: BTreeMap::new(), waiting: 0, problem: None }
+        Self {
+            revision,
+            requests,
+            agents: BTreeMap::new(),
+            waiting: 0,
+            problem: None,
+            failing_until: None,
+        }
     }
 }
 

@@ -20,7 +20,11 @@ impl Marathon {
         }
         let allowance = revisions.allowance(target, self.agents_to_cover(target));
         let is_allowed = allowance.is_final || self.census(target).new.counted < allowance.new_max;
-        Some(if is_allowed { target } else { self.stable_of(target) })
+        Some(if is_allowed && !self.is_unfetchable(target) {
+            target
+        } else {
+            self.stable_of(target)
+        })
     }
 
     /// The agents that have an instance of a global app, or had one a moment ago.

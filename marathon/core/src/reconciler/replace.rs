@@ -33,6 +33,9 @@ pub(super) struct Stage {
 impl Marathon {
     /// Done when only instances of `target` are left, and all are up.
     pub(super) fn replace(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) -> Outcome {
+        if let Some((agent, at)) = self.reconciler.fetches.expire_failure(now.mono, &target.id) {
+            self.timers.set_once(Timer::Fetch(target.id.clone(), agent), at);
+        }
         let outcome = match target.global {
             true => self.replace_on_agents(now, target, out),
             false => self.exchange(now, target, out),
@@ -43,7 +46,10 @@ impl Marathon {
                 Outcome::Done
             }
             Ok(false) => Outcome::Underway,
-            Err(why) => {
+            Err(mut why) => {
+                if let Some(problem) = self.reconciler.fetches.failure(target) {
+                    why = format!("{why}; on {}: {}", problem.agent, problem.message);
+                }
                 let census = self.census(target);
                 let counts = (census.old.counted, census.new.counted);
                 self.reconciler.change(&target.id, |it| it.fail(why.clone(), counts));
@@ -87,13 +93,25 @@ impl Marathon {
         Ok(Stage { allowance, proven, paced, may_finish: allowance.is_final && !is_paused })
     }
 
+    /// Whether the images or URIs of `target` can't be had, as far as is known. Instances that are
+    /// lost or drained meanwhile get the stable revision.
+    pub(super) fn is_unfetchable(&self, target: &RunSpec) -> bool {
+        self.reconciler.fetches.failure(target).is_some()
+            && self.instances.tally(&target.id, target.revision()..).up == 0
+    }
+
     /// Returns whether the update has finished.
     fn exchange(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) -> Result<bool, String> {
         let wanted = target.instances as usize;
-        let stage = self.stage(now, target, (wanted, wanted))?;
-        let old_min = stage.allowance.old_min.max(stage.allowance.total - stage.paced);
+        let mut stage = self.stage(now, target, (wanted, wanted))?;
+        let old_min_at = |it: Stage| it.allowance.old_min.max(it.allowance.total - it.paced);
+        // The old instances that would go are still chosen, because their agents try to fetch again.
+        let old_min = old_min_at(stage);
+        if self.is_unfetchable(target) {
+            stage.paced = 0;
+        }
         self.trim_new(now, target, stage.allowance, out);
-        self.retire_broken(now, target, old_min, out);
+        self.retire_broken(now, target, old_min_at(stage), out);
 
         let (census, revisions) = (self.census(target), self.reconciler.of(&target.id));
         let Allowance { total, is_standby, .. } = stage.allowance;
@@ -107,6 +125,10 @@ impl Marathon {
         };
         let mut bounds = Bounds::of(&revisions.strategy(target), situation);
         bounds.max_capacity = bounds.max_capacity.max(stage.allowance.most());
+        // The one instance beyond the capacity is only for taking an old one's place.
+        if target.stops_first() && census.old.wanted + census.old.ending == 0 {
+            bounds.max_capacity = stage.allowance.most();
+        }
         // Old instances in their grace period may take all the room, although enough others are healthy.
         let is_stuck = situation.healthy >= bounds.min_healthy
             && census.old.counted > census.old.healthy
@@ -181,7 +203,10 @@ impl Marathon {
     ) {
         let running = self.instances.get(id).filter(|it| it.condition() == Condition::Running);
         let Some(agent) = running.and_then(|it| it.agent()).map(|it| it.id.clone()) else {
-            return self.retire(now, id, out);
+            if !self.is_unfetchable(successor) {
+                self.retire(now, id, out);
+            }
+            return;
         };
         let can_move = !successor.global && !successor.is_resident();
         let runs_elsewhere =

@@ -5,9 +5,11 @@ use std::time::Duration;
 use meros_marathon_core::apps::{Fetch, Rollout, RunSpec, UpgradeStrategy};
 use meros_marathon_core::input::{Input, MasterEvent};
 use meros_marathon_core::output::Call;
+use meros_marathon_core::reconciler::Reason;
 use meros_proto::extension::call::Message;
 use meros_proto::extension::fetched::Outcome;
 use meros_proto::extension::{Feature, Fetched};
+use meros_proto::machine::Outputs;
 use meros_service_core::ExtensionEvent;
 
 use crate::world::{World, app, changed, id};
@@ -88,6 +90,32 @@ fn an_old_instance_stays_while_successors_start_beside_it() {
     assert_eq!(world.answer_fetches(Some(Outcome::Failed)), 2);
     assert!(world.take_kills().is_empty());
     assert_eq!(world.revisions("/a"), "22", "they came up, so nothing needs to be fetched ahead");
+}
+
+#[test]
+fn an_instance_that_leaves_while_the_files_are_missing_comes_back_with_the_stable_revision() {
+    for (instances, global) in [(1, false), (3, false), (1, true)] {
+        let spec = |revision| RunSpec { global, ..stop_first(instances, revision, 0.0) };
+        let mut world = World::updating(&[Feature::Fetch], spec(1), spec(2));
+        world.run_for(MOMENT);
+        let count = world.running("/a").len();
+        assert!(world.answer_fetches(Some(Outcome::Failed)) > 0);
+        let (mut out, first) = (Outputs::default(), world.running("/a")[0].id.clone());
+        world.marathon.replace_instance(world.now, &first, Reason::Drain, &mut out).unwrap();
+        world.end_batch(out);
+        for _ in 0..100 {
+            world.run_for(MOMENT);
+            world.answer_fetches(Some(Outcome::Failed));
+        }
+        assert_eq!(world.revisions("/a"), "1".repeat(count), "{instances} {global}");
+        assert_eq!(world.master.launched.len(), count + 1, "{instances} {global}");
+
+        for _ in 0..50 {
+            world.run_for(MOMENT);
+            world.answer_fetches(Some(Outcome::Succeeded));
+        }
+        assert_eq!(world.revisions("/a"), "2".repeat(count), "{instances} {global}");
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! What must hold after every step.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::deployment::ActionKind;
@@ -140,7 +141,14 @@ fn not_kept(view: &View) -> Option<String> {
         view.root.apps.values().filter(|spec| view.deployments_of(&spec.id).next().is_none());
     for spec in unlocked {
         let counted = view.instances_of(&spec.id).filter(|instance| instance.counts()).count();
-        if counted != spec.instances as usize {
+        // An app without over-capacity fills a place once the instance there has ended.
+        let is_stopping = |it: &&Arc<Instance>| {
+            let condition = it.condition();
+            it.goal != Goal::Running && condition.is_active() && !condition.ignores_kills()
+        };
+        let stopping = view.instances_of(&spec.id).filter(is_stopping).count();
+        let awaited = if spec.upgrade.maximum_over_capacity == 0.0 { stopping } else { 0 };
+        if !(counted..=counted + awaited).contains(&(spec.instances as usize)) {
             return Some(format!("{} has {counted} of {}", spec.id, spec.instances));
         }
     }
