@@ -482,7 +482,7 @@ paths:
                       required: [revision, state]
                       properties:
                         revision: {type: integer}
-                        state: {enum: [updating, stable, superseded, abandoned]}
+                        state: {enum: [updating, stable, superseded, abandoned, untried]}
                         createdAt: {type: string}
                         version: {type: string, description: Its last version}
                         diff: {type: [string, 'null'], description: A unified diff from the revision before}

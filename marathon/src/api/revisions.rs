@@ -79,7 +79,9 @@ pub(super) async fn roll_back(api: &Api, request: &Request, id: &str) -> Result<
         // A revision that never finished has to pass its steps again.
         let change = match chosen.state {
             RevisionState::Stable | RevisionState::Superseded => RootChange::RestoreApp(put),
-            RevisionState::Updating | RevisionState::Abandoned => RootChange::PutApps(vec![put]),
+            RevisionState::Updating | RevisionState::Abandoned | RevisionState::Untried => {
+                RootChange::PutApps(vec![put])
+            }
         };
         let is_own = view.deployments_of(&current.id).any(|it| it.plan.affected.len() == 1);
         Ok((change, is_own || force(request)))

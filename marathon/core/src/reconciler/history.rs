@@ -29,6 +29,8 @@ pub enum RevisionState {
     Superseded,
     /// It was replaced before its update finished.
     Abandoned,
+    /// It was set while the app had no instances, and none has been up with it.
+    Untried,
 }
 
 impl RevisionState {
@@ -39,6 +41,7 @@ impl RevisionState {
             Self::Stable => "stable",
             Self::Superseded => "superseded",
             Self::Abandoned => "abandoned",
+            Self::Untried => "untried",
         }
     }
 }
@@ -51,12 +54,17 @@ pub(crate) fn list(
     let Some(target) = versions.values().next_back() else { return Vec::new() };
     let mut all: Vec<Revision> = Vec::new();
     for spec in versions.values().cloned() {
+        let same = all.pop_if(|last| last.spec.revision() == spec.revision());
+        let was_never_started = spec.instances == 0
+            && same
+                .as_ref()
+                .map_or(spec.version == spec.revision(), |it| it.state == RevisionState::Untried);
         let state = match revisions.has_finished(&spec, target) {
+            true if was_never_started || revisions.is_untried(&spec) => RevisionState::Untried,
             true => RevisionState::Superseded,
             false if spec.revision() == target.revision() => RevisionState::Updating,
             false => RevisionState::Abandoned,
         };
-        let same = all.pop_if(|last| last.spec.revision() == spec.revision());
         let next = all.last().map_or(1, |last| last.number.saturating_add(1));
         let number = same.map_or(next, |it| it.number).max(spec.version_info.revision);
         all.push(Revision { number, spec, state });
@@ -68,12 +76,14 @@ pub(crate) fn list(
 }
 
 /// The revision that a rollback returns to by default: the stable one during an update, otherwise
-/// the last one that was stable with another configuration.
+/// the last one that was stable with another configuration. An untried one is the last resort.
 pub fn rollback_target(all: &[Revision]) -> Option<&Revision> {
     let (target, earlier) = all.split_last()?;
-    earlier.iter().rfind(|it| match it.state {
+    let differs = |it: &Revision| it.spec.config_differs(&target.spec);
+    let tried = earlier.iter().rfind(|it| match it.state {
         RevisionState::Stable => true,
-        RevisionState::Superseded => it.spec.config_differs(&target.spec),
-        RevisionState::Updating | RevisionState::Abandoned => false,
-    })
+        RevisionState::Superseded => differs(it),
+        RevisionState::Updating | RevisionState::Abandoned | RevisionState::Untried => false,
+    });
+    tried.or_else(|| earlier.iter().rfind(|it| it.state == RevisionState::Untried && differs(it)))
 }

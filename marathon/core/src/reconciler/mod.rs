@@ -61,6 +61,9 @@ impl Marathon {
         out: &mut Out,
     ) -> Outcome {
         self.review_evictions(now, target, out);
+        if self.reconciler.of(&target.id).is_untried(target) && self.census(target).new.up > 0 {
+            self.reconciler.change(&target.id, |it| it.note_tried(target));
+        }
         let outcome = match self.reconciler.of(&target.id).replaces(target) {
             true => self.replace(now, target, out),
             false => self.keep(now, target, out),

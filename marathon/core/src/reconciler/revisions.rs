@@ -25,6 +25,9 @@ pub struct Revisions {
     /// Earlier revisions whose update didn't finish.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     abandoned: BTreeSet<Version>,
+    /// Revisions that became stable while the app had no instances, and have not been up since.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    untried: BTreeSet<Version>,
 }
 
 /// An unfinished update, or the first start.
@@ -100,8 +103,12 @@ impl Update {
 impl Revisions {
     /// The default.
     pub(crate) fn settled() -> &'static Self {
-        static SETTLED: Revisions =
-            Revisions { update: None, held: None, abandoned: BTreeSet::new() };
+        static SETTLED: Revisions = Revisions {
+            update: None,
+            held: None,
+            abandoned: BTreeSet::new(),
+            untried: BTreeSet::new(),
+        };
         &SETTLED
     }
 
@@ -153,6 +160,15 @@ impl Revisions {
             }
             _ => !self.abandoned.contains(&spec.revision()),
         }
+    }
+
+    pub(super) fn is_untried(&self, spec: &RunSpec) -> bool {
+        self.untried.contains(&spec.revision())
+    }
+
+    /// An instance of `target` is up.
+    pub(super) fn note_tried(&mut self, target: &RunSpec) {
+        self.untried.remove(&target.revision());
     }
 
     /// The number of instances to run now.
@@ -275,6 +291,9 @@ impl Revisions {
 
     /// The target is stable from now on. With `has_outdated`, some agents have no room for it yet.
     pub(super) fn finish(&mut self, target: &RunSpec, has_outdated: bool) {
+        if target.instances == 0 && self.other_stable(target).is_some() {
+            self.untried.insert(target.revision());
+        }
         self.update = None;
         if has_outdated {
             self.reopen(target);
@@ -282,9 +301,10 @@ impl Revisions {
         }
     }
 
-    /// Forgets the abandoned revisions of which no version is kept.
+    /// Forgets the revisions of which no version is kept.
     pub(crate) fn prune(&mut self, is_kept: impl Fn(Version) -> bool) {
         self.abandoned.retain(|it| is_kept(*it));
+        self.untried.retain(|it| is_kept(*it));
     }
 
     /// For an update that a release before 0.3.0 began: its original is the stable revision.

@@ -7,6 +7,7 @@ use meros_marathon_core::apps::{Rollout, RunSpec, Share};
 use meros_marathon_core::deployment::Pause;
 use meros_marathon_core::input::{Expect, Input, PutApp, RootChange};
 use meros_marathon_core::instances::Instance;
+use meros_marathon_core::reconciler::history::rollback_target;
 use meros_proto::caller::Caller;
 use meros_proto::v1::TaskState;
 
@@ -350,4 +351,21 @@ fn old_instances_that_an_earlier_release_left_are_replaced_only_on_request() {
     assert_eq!(world.revisions("/a"), "112");
     world.put(canary("/a", 3, 2)).unwrap();
     assert_eq!(world.revisions("/a"), "222");
+}
+
+#[test]
+fn a_rollback_passes_over_a_revision_that_was_set_without_instances_until_it_has_been_up() {
+    for has_been_up in [false, true] {
+        let mut world = World::new(1, 3);
+        for spec in [plain("/a", 1, 1), plain("/a", 0, 1), plain("/a", 0, 2)] {
+            world.deploy(&[spec]);
+        }
+        if has_been_up {
+            world.deploy(&[plain("/a", 1, 2)]);
+        }
+        world.restart();
+        world.put(RunSpec { cpus: 1e3, ..plain("/a", 1, 3) }).unwrap();
+        let all = world.view().history_of(&id("/a"));
+        assert_eq!(rollback_target(&all).unwrap().number, if has_been_up { 2 } else { 1 });
+    }
 }
