@@ -8,13 +8,15 @@ use meros_proto::time::{Mono, Now};
 use serde::{Deserialize, Serialize};
 
 use super::{disks, operations};
+use crate::Config;
 use crate::instances::{Instance, InstanceId};
 use crate::offers::launch::OpenOffer;
 use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
 
-/// Offers may lack a reservation for a while: a returned agent's task may still use it.
+/// Offers may lack a reservation while a task uses it that Marathon has given up. Reconciliation finds
+/// that task, and this is the time for it to end.
 const ABSENT_FOR: Duration = Duration::from_secs(300);
 /// As long as the master remembers an unreachable agent by default.
 const KEPT_FOR: Duration = Duration::from_hours(14 * 24);
@@ -69,7 +71,7 @@ impl Releases {
     /// Frees what is released of `reserved`, the offer's resources by instance.
     pub(super) fn apply(
         &mut self,
-        now: Mono,
+        (now, config): (Mono, &Config),
         open: &mut OpenOffer,
         reserved: &BTreeMap<InstanceId, Resources>,
         out: &mut Out,
@@ -87,7 +89,8 @@ impl Releases {
                     .push(operations::unreserve(&own.iter().map(disks::without_volume).collect()));
                 *absent_since = None;
             }
-            keep_if(now < *absent_since.get_or_insert(now) + ABSENT_FOR, id, out)
+            let absent = now.since(*absent_since.get_or_insert(now));
+            keep_if(absent < config.reconcile_every.saturating_add(ABSENT_FOR), id, out)
         });
         agents.extend((!pending.is_empty()).then_some((agent, pending)));
     }

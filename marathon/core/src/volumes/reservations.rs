@@ -127,7 +127,7 @@ impl Marathon {
         for id in reserved.keys().filter(|id| self.instances.get(id).is_none()) {
             self.releases.follow(id, &open.offer);
         }
-        self.releases.apply(now.mono, open, &reserved, out);
+        self.releases.apply((now.mono, &self.config), open, &reserved, out);
         for (id, own) in reserved {
             let waiting = self.instances.get(&id).filter(|it| {
                 it.is_scheduled()
