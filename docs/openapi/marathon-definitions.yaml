@@ -465,6 +465,15 @@ Deployment:
           app: {type: string}
           failure: {type: string}
           newTasks: {type: array, items: {$ref: '#/Task'}}
+    removedVolumes:
+      description: What is deleted when the deployment ends or is stopped. Only with embed=removedVolumes
+      type: array
+      items:
+        type: object
+        properties:
+          app: {type: string}
+          containerPath: {type: string}
+          size: {type: integer}
 Progress:
   type: object
   description: How far an update is. Only with embed=progress

@@ -74,6 +74,10 @@ impl Agents {
 }
 
 impl Agent {
+    pub(super) fn has_tasks(&self) -> bool {
+        self.used_resources.cpus + self.used_resources.mem > 0.0
+    }
+
     pub(super) fn state(&self) -> State {
         match self.drain_info.as_ref().map(|info| info.state.as_str()) {
             Some("DRAINED") => State::Drained,

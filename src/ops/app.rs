@@ -315,7 +315,10 @@ async fn read_app(marathon: &Api, wanted: &str) -> Result<Value, Failure> {
             }
             let all = marathon.get::<AppList>("/v2/apps").await?.apps;
             let id = definitions::absolute_id("/", wanted);
-            found = names::find(("app", "app list"), &id, all, |app| vec![&app.id])?;
+            found = match names::find(("app", "app list"), &id, all, |app| vec![&app.id]) {
+                Ok(found) => found,
+                Err(failure) => return Err(removal::explain_absence(marathon, &id, failure).await),
+            };
             read(&found.id).await?
         }
         answer => answer?,

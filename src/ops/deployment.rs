@@ -22,9 +22,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// An app counts as crashing when this many tasks for each instance end after its deployment.
 const FAILURES_MAX: u64 = 3;
 
-pub(super) const RUNNING: &str = "/v2/deployments?embed=paused&embed=progress";
-const WAY_OUT: &str =
-    "Marathon keeps trying; `meros app why ID` explains, `meros app rollback ID` goes back";
+pub(super) const RUNNING: &str = "/v2/deployments?embed=paused&embed=progress&embed=removedVolumes";
 
 /// Whether progress is printed: not if the output is JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -179,7 +177,15 @@ impl Follower {
     /// A failure with what the apps waited for last.
     pub(super) fn giving_up(&self, what: &str) -> Failure {
         let reasons: String = self.reasons.iter().flat_map(|reason| ["\n  ", reason]).collect();
-        Failure::new(format!("{what}{reasons}")).hint(WAY_OUT)
+        Failure::new(format!("{what}{reasons}")).hint(self.way_out())
+    }
+
+    fn way_out(&self) -> String {
+        let id = self.apps.first().filter(|_| self.apps.len() == 1).map_or("ID", String::as_str);
+        format!(
+            "Marathon keeps trying; `meros app why {id}` explains, and \
+             `meros app rollback {id}` undoes an update"
+        )
     }
 
     pub(crate) fn say_done(&self, id: &str) {
@@ -196,9 +202,9 @@ impl Follower {
             }
         }
         if self.failed.values().any(|count| *count > FAILURES_MAX)
-            && self.printed.insert(WAY_OUT.to_owned())
+            && self.printed.insert(self.way_out())
         {
-            self.say(&format!("    hint: {WAY_OUT}"));
+            self.say(&format!("    hint: {}", self.way_out()));
         }
         Ok(states)
     }

@@ -55,12 +55,21 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.which.cluster.master);
     let agent = flags.which.find(&master).await?;
     if flags.cancel {
-        post(&master, "/agents/cancel-drain", &json!({ "agent_id": agent.id })).await?;
+        let answer = post(&master, "/agents/cancel-drain", &json!({ "agent_id": agent.id })).await;
+        answer.map_err(|failure| match agent.state() {
+            State::Drained => {
+                failure.hint(format!("it is drained: `meros reactivate {}`", agent.id))
+            }
+            _ => failure,
+        })?;
         outln!("agent {} on {} is offered again", agent.id, escape(&agent.hostname));
         return Ok(());
     }
     if flags.gone {
         confirm_data_loss(&master, &agent, flags.which.confirmation).await?;
+    }
+    if flags.deadline.is_none() {
+        confirm_last_agent(&master, &agent, flags.which.confirmation).await?;
     }
     start(&master, &agent.id, &flags).await?;
     outln!("draining agent {} on {}", agent.id, escape(&agent.hostname));
@@ -96,6 +105,29 @@ async fn post(master: &Api, path: &str, body: &Value) -> Result<Value, Failure> 
             true => failure.hint("--deadline and --cancel need masters of Meros 0.3.0 or later"),
             false => failure,
         }
+    })
+}
+
+/// Asks before the only active one of several agents is drained, whose tasks can't move.
+async fn confirm_last_agent(
+    master: &Api,
+    agent: &Agent,
+    confirmation: Confirmation,
+) -> Result<(), Failure> {
+    let mut others = Agents::of(master).await?.slaves;
+    others.retain(|it| it.id != agent.id);
+    let is_active = |it: &Agent| matches!(it.state(), State::Active);
+    let is_last = is_active(agent) && !others.is_empty() && !others.iter().any(is_active);
+    if !is_last || !agent.has_tasks() {
+        return Ok(());
+    }
+    let concern = format!(
+        "{} is the only active agent, so its tasks are killed at once, whatever their budgets",
+        agent.hostname
+    );
+    confirmation.ask_or_warn(&concern).map_err(|failure| {
+        failure
+            .hint("`meros reactivate` another agent first, or let the tasks wait with --deadline")
     })
 }
 

@@ -12,15 +12,15 @@ use meros_sdk::http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::agents::Agents;
+use super::agents::{Agent, Agents};
 use super::listing::{Listing, OrderOrList};
 use super::table::Table;
-use super::{Api, Cluster, Failure, elapsed};
+use super::{Api, Cluster, Confirmation, Failure, elapsed};
 
 /// Subcommands of `meros maintenance`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Order {
-    /// Schedule maintenance of machines: frameworks are asked to move their tasks away by then
+    /// Schedule maintenance of machines: frameworks are told, and `meros drain` moves apps away
     Schedule {
         #[command(flatten)]
         machines: Machines,
@@ -34,7 +34,12 @@ pub(crate) enum Order {
     /// Remove machines from the schedule
     Cancel(Machines),
     /// Take scheduled machines down: their agents end all tasks and stop
-    Start(Machines),
+    Start {
+        #[command(flatten)]
+        machines: Machines,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Bring machines back up
     Stop(Machines),
 }
@@ -99,7 +104,10 @@ pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
             outln!("not planned any more: {}", machines.hosts.join(", "));
             Ok(())
         }
-        Some(Order::Start(machines)) => machines.put("/machine/down", "down").await,
+        Some(Order::Start { machines, confirmation }) => {
+            confirm_kills(&machines, confirmation).await?;
+            machines.put("/machine/down", "down").await
+        }
         Some(Order::Stop(machines)) => machines.put("/machine/up", "up again").await,
     }
 }
@@ -160,6 +168,20 @@ impl Machines {
         outln!("{state}: {}", self.hosts.join(", "));
         Ok(())
     }
+}
+
+/// Asks before machines go down whose agents still have tasks.
+async fn confirm_kills(machines: &Machines, confirmation: Confirmation) -> Result<(), Failure> {
+    let agents = Agents::of(&Api::master(&machines.cluster.master)).await?.slaves;
+    let is_meant =
+        |it: &&Agent| machines.hosts.iter().any(|host| host.eq_ignore_ascii_case(&it.hostname));
+    let Some(Agent { hostname, .. }) = agents.iter().filter(is_meant).find(|it| it.has_tasks())
+    else {
+        return Ok(());
+    };
+    confirmation
+        .ask_or_warn(&format!("this kills the tasks on {hostname} at once"))
+        .map_err(|failure| failure.hint(format!("`meros drain {hostname}` moves them first")))
 }
 
 async fn list(listing: &Listing) -> Result<(), Failure> {

@@ -1,10 +1,14 @@
 //! `meros priorities`: the priority classes of apps, pods and jobs.
 
+use std::collections::BTreeSet;
+
 use clap::Subcommand;
+use meros_proto::labels::PRIORITY_CLASS;
 use meros_sdk::http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::app_state::items;
 use super::listing::{Listing, OrderOrList};
 use super::table::Table;
 use super::{Api, Cluster, Failure};
@@ -87,6 +91,26 @@ async fn list(listing: &Listing) -> Result<(), Failure> {
     }
     table.print("all tasks have priority 0; add a class with `meros priorities set high 100`");
     Ok(())
+}
+
+/// Warns of the classes that definitions name and the master doesn't have. They may be added later.
+pub(super) async fn warn_of_unknown(master: &Api, definitions: &Value) {
+    let (mut named, mut open) = (BTreeSet::new(), vec![definitions]);
+    while let Some(value) = open.pop() {
+        let classes = [&value["priorityClass"], &value["labels"][PRIORITY_CLASS]];
+        named.extend(classes.into_iter().filter_map(Value::as_str).filter(|it| name(it).is_ok()));
+        open.extend(["apps", "pods", "groups"].into_iter().flat_map(|key| items(&value[key])));
+        open.extend(items(value));
+    }
+    if !named.is_empty()
+        && let Ok(known) = master.get::<Vec<Class>>(PATH).await
+    {
+        for name in named.into_iter().filter(|name| known.iter().all(|it| it.name != *name)) {
+            errln!(
+                "warning: there is no priority class {name}, so it means priority 0; see `meros priorities`"
+            );
+        }
+    }
 }
 
 /// Parses the name of a class.

@@ -107,6 +107,50 @@ async fn data_is_deleted_only_after_a_question_or_with_a_warning() {
 }
 
 #[tokio::test]
+async fn a_database_that_was_left_out_of_its_group_is_not_lost_without_a_question() {
+    let (dev, _) = start().await;
+    let volume = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": 5}});
+    let db = json!({
+        "id": "/shop/db", "cmd": "touch data/db-$MESOS_TASK_ID; exec sleep 1000",
+        "cpus": 0.1, "container": {"type": "MESOS", "volumes": [volume]},
+    });
+    deploy(&dev.marathon, &db).await;
+    until_stored(&dev, "db-*", 1).await;
+    let first = stored(&dev, "db-*");
+    let without = json!({"id": "/shop", "apps": [too_big("/shop/new")]});
+    dev.marathon.put("/v2/groups", &without).await.expect(200);
+
+    let warning = "deletes the data in the persistent volumes of /shop/db: data (5 MiB)";
+    for line in
+        ["deployments stop shop/new", "app remove shop/new --force", "app scale shop/new 0 --force"]
+    {
+        check(&typing(&dev, "n", line).await, 1, &[warning, "meros deployments rollback"]);
+    }
+    check(&run(&dev, "app rollback shop/db").await, 1, &["meros deployments rollback"]);
+    check(&run(&dev, "deployments rollback shop/db").await, 0, &["done"]);
+    until_stored(&dev, "db-*", 2).await;
+    assert!(first[0].exists());
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn tasks_that_cannot_move_first_are_killed_only_after_a_question() {
+    let dev = Dev::start(&["--agents", "2"]).await;
+    dev.is_whole().await;
+    check(&dev.verb(&["drain", "S0"]).await, 0, &["is drained"]);
+    check(&dev.verb(&["drain", "S0", "--cancel"]).await, 1, &["meros reactivate"]);
+    let before = ids(&deploy(&dev.marathon, &sleeper("/web", 1)).await);
+    let line = format!("drain S1 --master {}", dev.master.address);
+    check(&typing(&dev, "n", &line).await, 1, &["the only active agent", "nothing was changed"]);
+    let host = text(&running(&dev.marathon, "web", 1).await[0]["host"]).to_owned();
+    check(&dev.verb(&["maintenance", "schedule", &host, "--in", "1h"]).await, 0, &["planned"]);
+    let line = format!("maintenance start {host} --master {}", dev.master.address);
+    check(&typing(&dev, "n", &line).await, 1, &["kills the tasks", "meros drain"]);
+    assert_eq!(ids(&running(&dev.marathon, "web", 1).await), before);
+    dev.stop().await;
+}
+
+#[tokio::test]
 async fn a_short_name_changes_nothing_at_a_terminal_without_consent() {
     let (dev, batch) = start().await;
     let tasks = ids(&deploy(&dev.marathon, &sleeper("/web-shop", 1)).await);

@@ -14,7 +14,11 @@ use super::model::deployment_view::{Additions, DeploymentView};
 pub(crate) async fn list(api: &Api, request: &Request) -> Result<Reply, ApiError> {
     let view = api.view().await?;
     let has = |name| request.query.all("embed").any(|embed| embed == name);
-    let with = Additions { paused: has("paused"), progress: has("progress") };
+    let with = Additions {
+        paused: has("paused"),
+        progress: has("progress"),
+        removed_volumes: has("removedVolumes"),
+    };
     let seen = view.deployments.iter().filter(|deployment| {
         deployment.plan.affected.keys().all(|app| sees(api, &request.caller, app))
     });

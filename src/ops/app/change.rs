@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::published::{PublishedPorts, REPORT_DELAY};
 use crate::ops::app_state::text;
 use crate::ops::deployment::{Follower, Progress};
-use crate::ops::{Api, Cluster, Confirmation, Failure, Format};
+use crate::ops::{Api, Cluster, Confirmation, Failure, Format, priorities};
 
 /// Arguments of all verbs that change something.
 #[derive(Debug, Clone, clap::Args)]
@@ -84,6 +84,12 @@ impl Change {
     pub(crate) async fn make(self, request: ChangeRequest<'_>) -> Result<(), Failure> {
         let ChangeRequest { method, path, body, apps, name_field } = request;
         let marathon = Api::marathon(&self.cluster.marathon);
+        if self.force {
+            super::removal::confirm_override(&marathon, self.confirmation, &apps).await?;
+        }
+        if let Some(body) = &body {
+            priorities::warn_of_unknown(&Api::master(&self.cluster.master), body).await;
+        }
         // Always sent, since DELETE defaults to true.
         let path =
             format!("{path}{}force={}", if path.contains('?') { '&' } else { '?' }, self.force);

@@ -42,7 +42,9 @@ pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
         Some(Order::Rollback(decision)) => (decision, Method::DELETE, ""),
         Some(Order::Stop { id, confirmation, cluster }) => {
             let marathon = Api::marathon(&cluster.marathon);
-            let id = text(&find(&marathon, &id, confirmation).await?["id"]).to_owned();
+            let deployment = find(&marathon, &id, confirmation).await?;
+            super::removal::confirm_pending_removals(confirmation, &deployment, &[])?;
+            let id = text(&deployment["id"]);
             marathon
                 .call(Method::DELETE, &format!("/v2/deployments/{id}?force=true"), None)
                 .await?;

@@ -9,7 +9,7 @@ use super::change::{Change, ChangeRequest};
 use super::deployments::affected;
 use crate::ops::app_state::{AppState, items, text};
 use crate::ops::deployment::RUNNING;
-use crate::ops::{Api, Failure};
+use crate::ops::{Api, Confirmation, Failure};
 
 /// Removes the app or pod `definition`, which is at `path`.
 pub(super) async fn remove(
@@ -51,6 +51,56 @@ pub(super) fn confirm_data_loss<'a>(
     let concern = format!("this deletes the data in the persistent volumes of {losses}");
     let answer = change.confirmation.ask_or_warn(&concern);
     answer.map_err(|failure| failure.hint("scaling to 0 instances keeps the data"))
+}
+
+/// Asks before `deployment` is stopped or overridden, if it removes other apps with data than `kept`.
+/// Undoing it is the only way to bring them back.
+pub(super) fn confirm_pending_removals(
+    confirmation: Confirmation,
+    deployment: &Value,
+    kept: &[String],
+) -> Result<(), Failure> {
+    let lost =
+        items(&deployment["removedVolumes"]).filter(|it| kept.iter().all(|id| it["app"] != **id));
+    let named = |it: &Value| {
+        format!("{}: {} ({} MiB)", text(&it["app"]), text(&it["containerPath"]), it["size"])
+    };
+    let (losses, id) = (Vec::from_iter(lost.map(named)).join("; "), text(&deployment["id"]));
+    if losses.is_empty() {
+        return Ok(());
+    }
+    let concern = format!(
+        "this completes the removals of deployment {id}, and deletes the data in the persistent volumes of {losses}"
+    );
+    confirmation.ask_or_warn(&concern).map_err(|failure| failure.hint(way_back(id)))
+}
+
+/// The same for the deployments that a forced change of `apps` overrides.
+pub(super) async fn confirm_override(
+    marathon: &Api,
+    confirmation: Confirmation,
+    apps: &[String],
+) -> Result<(), Failure> {
+    // If these can't be read, the change itself fails.
+    let running: Value = marathon.get(RUNNING).await.unwrap_or_default();
+    items(&running)
+        .filter(|deployment| affected(deployment).any(|id| apps.iter().any(|app| app == id)))
+        .try_for_each(|deployment| confirm_pending_removals(confirmation, deployment, apps))
+}
+
+/// How to get an app back that a running deployment has removed.
+pub(super) async fn explain_absence(marathon: &Api, id: &str, failure: Failure) -> Failure {
+    let running: Value = marathon.get(RUNNING).await.unwrap_or_default();
+    match items(&running).find(|deployment| affected(deployment).any(|it| it == id)) {
+        Some(deployment) => failure.hint(way_back(text(&deployment["id"]))),
+        None => failure,
+    }
+}
+
+fn way_back(deployment: &str) -> String {
+    format!(
+        "`meros deployments rollback {deployment}` brings back what it has removed, with the data"
+    )
 }
 
 /// The persistent volumes of an app or pod, as `data (500 MiB)`.

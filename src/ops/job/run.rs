@@ -94,13 +94,9 @@ pub(super) async fn run(batch: &Api, master: &Api, flags: Flags) -> Result<(), F
         Some(job) => (job, flags.command),
         None => {
             let job = new_id(flags.command.first().or(flags.settings.image.as_ref()));
-            batch
-                .call(
-                    Method::PUT,
-                    &job_path(&job),
-                    Some(&definition(flags.settings, &flags.command)?),
-                )
-                .await?;
+            let definition = definition(flags.settings, &flags.command)?;
+            crate::ops::priorities::warn_of_unknown(master, &definition).await;
+            batch.call(Method::PUT, &job_path(&job), Some(&definition)).await?;
             (job, Vec::new())
         }
     };

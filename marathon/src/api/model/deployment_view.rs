@@ -1,5 +1,8 @@
 //! Deployments as they are shown, in lists and in events.
 
+use std::sync::Arc;
+
+use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::deployment::{Action, ActionKind, DeploymentId, Pause, Plan};
 use meros_marathon_core::output::ChangeDone;
 use meros_marathon_core::path_id::PathId;
@@ -28,6 +31,9 @@ pub(crate) struct DeploymentView<'a> {
     /// Only with `embed=progress`.
     #[serde(skip_serializing_if = "Option::is_none")]
     progress: Option<Vec<ProgressView<'a>>>,
+    /// Only with `embed=removedVolumes`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    removed_volumes: Option<Vec<RemovedVolumeView<'a>>>,
 }
 
 /// What is shown of a deployment in addition to Marathon's fields.
@@ -35,6 +41,29 @@ pub(crate) struct DeploymentView<'a> {
 pub(crate) struct Additions {
     pub(crate) paused: bool,
     pub(crate) progress: bool,
+    pub(crate) removed_volumes: bool,
+}
+
+/// A persistent volume of a removed app. Its data is deleted when the deployment ends or is stopped.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct RemovedVolumeView<'a> {
+    app: &'a PathId,
+    container_path: &'a str,
+    size: u32,
+}
+
+fn removed_volumes<'a>(view: &View, plan: &'a Plan) -> Vec<RemovedVolumeView<'a>> {
+    let removed = plan.affected.values().filter(|it| it.after.is_none()).flat_map(|it| &it.before);
+    let with_data = removed.filter(|spec| view.instances_of(&spec.id).any(|it| it.has_data()));
+    let shown = |spec: &'a Arc<RunSpec>| {
+        spec.persistent_volumes().map(|(container_path, volume)| RemovedVolumeView {
+            app: &spec.id,
+            container_path,
+            size: volume.size,
+        })
+    };
+    with_data.flat_map(shown).collect()
 }
 
 #[derive(Serialize)]
@@ -99,6 +128,7 @@ impl<'a> DeploymentView<'a> {
             affected_pods,
             paused: with.paused.then(|| pauses(view, plan)),
             progress: with.progress.then(|| progress(view, plan)),
+            removed_volumes: with.removed_volumes.then(|| removed_volumes(view, plan)),
             steps: StepView::all(plan),
             current_actions: deployment
                 .step
