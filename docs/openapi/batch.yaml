@@ -327,6 +327,12 @@ components:
         failed: {type: integer}
         running: {type: integer}
         waiting: {type: array, items: {type: string}}
+        demand:
+          description: Under which the master's `/why` lists the tasks that wait
+          type: object
+          properties:
+            frameworkId: {type: string}
+            id: {type: string}
         attempts: {type: array, items: {$ref: '#/components/schemas/Attempt'}}
     Attempt:
       type: object

@@ -51,6 +51,15 @@ impl AppState {
         items(&self.app["tasks"]).filter(serves).map(|task| text(&task["id"]))
     }
 
+    /// How many tasks of earlier revisions run, and fail no health check.
+    pub(super) fn count_earlier_up(&self) -> usize {
+        let is_up = |task: &&Value| {
+            task["state"] == "TASK_RUNNING"
+                && items(&task["healthCheckResults"]).all(|result| result["alive"] != false)
+        };
+        items(&self.app["tasks"]).filter(|task| !self.is_current(task)).filter(is_up).count()
+    }
+
     /// How many instances should run. For a global app: one on each agent that has or awaits one.
     pub(super) fn wanted(&self) -> u64 {
         let instances = self.app["instances"].as_u64().unwrap_or_default();

@@ -56,7 +56,7 @@ impl Demands {
         master.get(&format!("/why?framework_id={framework}")).await.unwrap_or_default()
     }
 
-    /// Sentences about an app's demand, and about preempted tasks that are its own.
+    /// Sentences about the demand of an app or a run, and about preempted tasks that are its own.
     pub(super) fn sentences(&self, id: &str, is_own_task: impl Fn(&str) -> bool) -> Vec<String> {
         // A global app has a demand for each agent that has lost its instance.
         let is_own = |demand: &str| demand.split('@').next() == Some(id);

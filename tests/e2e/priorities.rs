@@ -10,6 +10,7 @@ use meros_sdk::offers::Offer;
 use meros_sdk::scheduler::{Cluster, Handler, HandlerResult, Scheduler, command_task};
 use serde_json::{Value, json};
 
+use crate::app_waiting::check;
 use crate::cluster::{Role, Roles, registered};
 use crate::home::Home;
 use crate::http::{list, text};
@@ -297,6 +298,35 @@ async fn a_job_with_priority_preempts_an_app_only_within_its_budget() {
     cluster.until_tasks("urgent", "TASK_FINISHED", 1).await;
     cluster.replaced("spare", &before).await;
     assert_eq!(cluster.count("needed", "TASK_KILLED").await, 0);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn no_job_is_preempted_in_vain_beside_an_app_that_refuses() {
+    let cluster = Crowded::start().await;
+    cluster.meros(&["priorities", "set", "high", "100", "--preempt"]).await;
+    deploy(&cluster.marathon.api, &app("/needed", 0.5)).await;
+    let (master, batch) = (cluster.roles.master.address(), cluster.batch.address());
+    let line = format!(
+        "job run --priority-class hihg --cpus 0.1 --master {master} --batch {batch} -- true"
+    );
+    let mistyped = Process::run(&cluster.roles.home, &Vec::from_iter(line.split(' '))).await;
+    check(&mistyped, 0, &["there is no priority class hihg"]);
+    cluster.queue_long_jobs(2).await;
+    let task = json!({"cmd": "true", "cpus": 1, "mem": 16});
+    cluster.run_job("whole", json!({"task": task, "priorityClass": "high"})).await;
+    until("the refusal", async || {
+        let why = cluster.meros(&["job", "why", "whole"]).await;
+        if why.contains("refused: ") { Ok(()) } else { Err(why) }
+    })
+    .await;
+    assert!(!cluster.meros(&["job", "why", "long"]).await.contains("reempted"));
+
+    // This one needs only the two tasks of the job, which both agree.
+    let task = json!({"cmd": "true", "cpus": 0.5, "mem": 16});
+    cluster.run_job("half", json!({"task": task, "priorityClass": "high"})).await;
+    cluster.until_tasks("half", "TASK_FINISHED", 1).await;
+    assert_eq!(cluster.count("long", "TASK_KILLED").await, 2);
     cluster.stop().await;
 }
 

@@ -95,7 +95,9 @@ impl View {
         let instances = if app.global { all().count() } else { app.instances as usize };
         let updated = all().filter(is_new).filter(is_up).filter(|it| it.counts()).count();
         let is_update = revisions.other_stable(app).is_some() || !all().all(|it| is_new(&it));
-        let waits_for = self.fetches.get(&app.id).map(FetchWait::to_string);
+        let held =
+            || revisions.is_held().then(|| "it waits for the apps that it depends on".to_owned());
+        let waits_for = self.fetches.get(&app.id).map(FetchWait::to_string).or_else(held);
         is_update.then_some(Progress { updated: updated.min(instances), instances, waits_for })
     }
 

@@ -54,7 +54,10 @@ fn demand(it: &DemandExplanation) -> Value {
         }
         DemandState::Blocked => ("BLOCKED", "no agent has room; it waits for tasks to end"),
         DemandState::Declined => ("DECLINED", "the framework declined what was held for it"),
-        DemandState::Impossible => ("IMPOSSIBLE", "no agent that qualifies is large enough"),
+        DemandState::Impossible => (
+            "IMPOSSIBLE",
+            "no agent both meets its constraints and has enough that isn't reserved for others",
+        ),
     };
     let class = it.demand.priority_class.as_deref();
     let note = class.filter(|_| it.lacks_class).map(|class| {

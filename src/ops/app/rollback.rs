@@ -108,7 +108,13 @@ fn summary(diff: &str) -> String {
     };
     // A line that only gains or loses its comma is on both sides.
     let only = |one: Vec<&str>, other: Vec<&str>| {
-        Vec::from_iter(one.into_iter().filter(|it| !other.contains(it)).map(escape)).join(" ")
+        let mut joined = String::new();
+        for line in one.into_iter().filter(|it| !other.contains(it)) {
+            let is_at_edge = joined.ends_with(['[', '{']) || line.starts_with([']', '}']);
+            joined += if joined.is_empty() || is_at_edge { "" } else { ", " };
+            joined += &escape(line);
+        }
+        joined
     };
     match (only(lines('+'), lines('-')), only(lines('-'), lines('+'))) {
         (added, _) if !added.is_empty() => added,

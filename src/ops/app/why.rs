@@ -42,7 +42,15 @@ pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(
         }));
         return Ok(());
     }
-    outln!("{}: {} of {} instances are up", state.id(), state.serving().count(), state.wanted());
+    let (up, wanted) = (state.serving().count(), state.wanted());
+    match state.count_earlier_up() {
+        0 => outln!("{}: {up} of {wanted} instances are up", state.id()),
+        old => outln!(
+            "{}: {} of {wanted} instances are up, {old} with an earlier revision",
+            state.id(),
+            up + old
+        ),
+    }
     let progress = updated([&app["progress"]]);
     let waits_for = app["progress"]["waitsFor"].as_str().map(str::to_owned);
     let reasons = progress.into_iter().chain(waits_for).chain(state.reasons());
@@ -50,7 +58,7 @@ pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(
         outln!("  {}", escape(&reason));
     }
     if queued["delay"]["overdue"] == false {
-        let left = &queued["delay"]["timeLeftSeconds"];
+        let left = queued["delay"]["timeLeftSeconds"].as_u64().unwrap_or_default().max(1);
         outln!("  next try in {left} s; a restart or a changed definition starts at once");
     }
     for deployment in items(&app["deployments"]) {

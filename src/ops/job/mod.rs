@@ -145,12 +145,12 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
     }
     match flags.order {
         Order::Run(flags) => run::run(batch, master, *flags).await,
-        Order::Submit { files } => submit(batch, &files).await,
+        Order::Submit { files } => submit(batch, master, &files).await,
         Order::List { format, .. } => report::list(batch, format).await,
         Order::Show { name, format } => {
             batch.get(&job_path(&name.job)).await.map(|job| format.print(&job))
         }
-        Order::Why(name) => report::why(batch, &name).await,
+        Order::Why(name) => report::why(batch, master, &name).await,
         Order::History { name, format, .. } => report::history(batch, &name.job, format).await,
         Order::Logs { name, index, follow } => {
             follow::logs(batch, master, name.get(batch).await?, index, follow).await
@@ -170,9 +170,12 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
             let force = force || only_waits(batch, &name.job).await?;
             let removed =
                 change(Method::DELETE, &name.job, &format!("?force={force}"), "removed").await;
-            removed.map_err(|failure| match failure.has_status(StatusCode::CONFLICT) && !force {
-                true => failure.or_hint("wait for them, or stop them with --force"),
-                false => failure,
+            removed.map_err(|failure| match failure.has_status(StatusCode::CONFLICT) {
+                true if failure.to_string().contains(" depends on ") => {
+                    failure.or_hint("remove that job first, or change its `after`")
+                }
+                true if !force => failure.or_hint("wait for them, or stop them with --force"),
+                _ => failure,
             })
         }
     }
@@ -231,7 +234,11 @@ async fn whole_id(batch: &Api, wanted: &str) -> Result<String, Failure> {
     // Ids are sorted, so those with this beginning come right after it.
     let page = report::page_after(batch, wanted).await?;
     let ids = items(&page["jobs"]).map(|job| text(&job["id"])).collect();
-    names::find(("job", "job list"), wanted, ids, |id| vec![id])
+    let found = names::find(("job", "job list"), wanted, ids, |id| vec![id]);
+    found.map_err(|failure| match wanted.parse::<u64>() {
+        Ok(run) => failure.hint(format!("a run's number follows its job's id: JOB {run}")),
+        Err(_) => failure,
+    })
 }
 
 impl RunName {
@@ -254,12 +261,13 @@ impl RunName {
 }
 
 /// Reads all files first. Then the jobs are sent in order, up to the first that is refused.
-async fn submit(batch: &Api, files: &[PathBuf]) -> Result<(), Failure> {
+async fn submit(batch: &Api, master: &Api, files: &[PathBuf]) -> Result<(), Failure> {
     let read = |file: &PathBuf| {
         read_jobs(file).map_err(|why| Failure::new(format!("{}: {why}", file.display())))
     };
     for (file, jobs) in files.iter().zip(files.iter().map(read).collect::<Result<Vec<_>, _>>()?) {
         for job in jobs {
+            super::priorities::warn_of_unknown(master, &job).await;
             let id = text(&job["id"]);
             let locate = |path: &str| Some(format!("{}: {id}: {path}", file.display()));
             let answer = batch.call(Method::PUT, &job_path(&id), Some(&job)).await;

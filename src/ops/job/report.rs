@@ -5,7 +5,9 @@ use serde_json::Value;
 
 use super::{RunName, job_path, text, title};
 use crate::ops::app_state::items;
+use crate::ops::demand::Demands;
 use crate::ops::table::Table;
+use crate::ops::terminal::escape;
 use crate::ops::{Api, Failure, Format};
 
 const ATTEMPTS_SHOWN: usize = 20;
@@ -72,7 +74,7 @@ pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<()
     Ok(())
 }
 
-pub(super) async fn why(batch: &Api, name: &RunName) -> Result<(), Failure> {
+pub(super) async fn why(batch: &Api, master: &Api, name: &RunName) -> Result<(), Failure> {
     let job: Value = batch.get(&job_path(&name.job)).await?;
     outln!("next run: {}", next_run(&job));
     for (key, what) in [("lastSkipped", "skipped"), ("lastUndelivered", "notification failed")] {
@@ -90,6 +92,11 @@ pub(super) async fn why(batch: &Api, name: &RunName) -> Result<(), Failure> {
         .map(text)
         .chain((run["completions"] != 1).then(|| progress(&run)))
         .for_each(|line| outln!("  {line}"));
+    if let Some(framework) = run["demand"]["frameworkId"].as_str() {
+        let demands = Demands::read(master, framework).await;
+        let sentences = demands.sentences(&text(&run["demand"]["id"]), |_| false);
+        sentences.iter().for_each(|line| outln!("  {}", escape(line)));
+    }
     outln!();
     let (failed, others): (Vec<_>, Vec<_>) =
         items(&run["attempts"]).cloned().partition(|attempt| attempt["state"] == "failed");

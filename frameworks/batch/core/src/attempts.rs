@@ -206,6 +206,8 @@ impl Batch {
             if attempt.preempted {
                 attempt.message = "Preempted for a task with a higher priority".into();
                 attempt.reason = Some(Reason::ContainerPreempted.as_str_name().into());
+            } else if update.reason == Some(Reason::AgentDraining) {
+                attempt.message = "Stopped because its agent was drained".into();
             }
         });
         let run = &self.runs[&id];

@@ -70,6 +70,7 @@ impl Batch {
         is_over.then(|| TaskUpdate {
             state: TaskState::TaskFailed,
             reason: Some(Reason::MaxCompletionTimeReached),
+            message: "Killed at its time limit".into(),
             ..update.clone()
         })
     }

@@ -8,7 +8,7 @@ use meros_service_core::{DemandSource, Qualifying, Waiting};
 
 use crate::machine::Batch;
 use crate::queue::ClassKey;
-use crate::run::{AttemptState, Run};
+use crate::run::{AttemptState, Run, RunId};
 
 impl Batch {
     /// Sends what has changed in this round.
@@ -16,6 +16,11 @@ impl Batch {
         let mut reporter = std::mem::take(&mut self.queue.reporter);
         reporter.flush(self.mono(), self).into_iter().for_each(|call| self.call(call));
         self.queue.reporter = reporter;
+    }
+
+    /// The id of the demand under which a run's waiting tasks are reported.
+    pub fn demand_of(&self, run: RunId) -> Option<String> {
+        self.queue.class_of(run).map(ToString::to_string)
     }
 
     /// Ends a task whose resources are needed. Its index is tried again, whatever the retry policy.

@@ -158,6 +158,10 @@ impl LaunchQueue {
         self.reporter.touch(&class.key);
     }
 
+    pub(crate) fn class_of(&self, run: RunId) -> Option<&ClassKey> {
+        Some(&self.classes.get(&self.members.get(&run)?.0)?.key)
+    }
+
     pub(crate) fn remove(&mut self, run: RunId) {
         let Some((needs, rank)) = self.members.remove(&run) else { return };
         let Some(class) = self.classes.get_mut(&needs) else { return };

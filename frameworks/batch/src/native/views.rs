@@ -3,6 +3,7 @@
 use meros_batch_core::calendar::iso_text;
 use meros_batch_core::run::{Attempt, Run, RunId, RunInfo, RunResult, RunState, Trigger};
 use meros_batch_core::{Batch, Job, Millis, Round};
+use meros_proto::ids::FrameworkId;
 use meros_proto::v1::task_status::Reason;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -42,6 +43,7 @@ pub(super) struct RunView {
     pub(super) info: RunInfo,
     running: usize,
     pub(super) waiting: Vec<String>,
+    demand: Option<(FrameworkId, String)>,
     /// It has waited long enough to ask the master why.
     pub(super) lacks_offers: bool,
     attempts: Option<Vec<Attempt>>,
@@ -53,6 +55,7 @@ impl RunView {
             info: run.info.clone(),
             running: run.running(),
             waiting: batch.why_waiting(run),
+            demand: batch.framework().cloned().zip(batch.demand_of(run.info.id)),
             lacks_offers: run.wants_offer() && batch.now() - run.info.created_at > 500,
             attempts: with_attempts.then(|| run.attempts().into_iter().cloned().collect()),
         }
@@ -62,6 +65,9 @@ impl RunView {
         let mut view = json!(run(&self.info));
         view["running"] = json!(self.running);
         view["waiting"] = json!(self.waiting);
+        if let Some((framework, id)) = &self.demand {
+            view["demand"] = json!({"frameworkId": framework.as_str(), "id": id});
+        }
         if let Some(attempts) = &self.attempts {
             view["attempts"] = attempts.iter().map(|it| attempt(&self.info, it)).collect();
         }

@@ -50,8 +50,10 @@ impl fmt::Display for Blocker {
                     Some(AgentState::Disconnected | AgentState::Recovered) => {
                         ", which is disconnected"
                     }
-                    Some(AgentState::Deactivated) => ", which is deactivated",
-                    Some(AgentState::Draining) => ", which is drained",
+                    Some(AgentState::Deactivated) => {
+                        ", which is deactivated until `meros reactivate`"
+                    }
+                    Some(AgentState::Draining) => ", which is drained until `meros reactivate`",
                     Some(AgentState::Unreachable) => ", which is unreachable",
                     Some(AgentState::Gone) => ", which is gone",
                 };
