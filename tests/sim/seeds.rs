@@ -144,6 +144,13 @@ impl World {
     fn show(&mut self) {
         if let Some(view) = self.marathon.look(&self.kernel) {
             println!("marathon: {:#?}\n{:#?}", view.deployments, view.queue);
+            for app in view.root.apps.values() {
+                let (revisions, revision) = (view.revisions_of(&app.id), app.revision());
+                println!(
+                    "{} wants {} of {revision}, {:?}: {revisions:?}",
+                    app.id, app.instances, app.upgrade
+                );
+            }
             for instance in view.instances.values().flat_map(|instances| instances.values()) {
                 println!(
                     "{} version {} {:?} {:?} healthy: {:?} since {} task {:?}",

@@ -165,7 +165,8 @@ impl RevisionWatch {
             if !own.has_finished && app.revisions.values().any(is_back) {
                 app.revisions.entry(revision(spec)).and_modify(|it| it.has_finished = true);
             }
-            if is_alone && view.deployments_of(&spec.id).next().is_none() {
+            let is_settled = app.revisions[&revision(spec)].has_finished || is_approved;
+            if is_alone && is_settled && view.deployments_of(&spec.id).next().is_none() {
                 app.wanted = Some((spec.instances as usize, spec.instances as usize));
             }
         }

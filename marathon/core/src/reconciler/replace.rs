@@ -146,7 +146,9 @@ impl Marathon {
         }
 
         let ending_new = if target.stops_first() { census.new.ending } else { 0 };
-        let others = census.old.active + census.successors.len() + ending_new;
+        // An old instance that is between two tasks keeps its room.
+        let old = census.old.active.max(census.old.counted + census.old.stopping);
+        let others = old + census.successors.len() + ending_new;
         let room = bounds.may_start(total, others, census.new.counted);
         let starts = room.min(stage.paced.saturating_sub(census.new.counted));
         self.add_instances(now, target, starts, total, out);
@@ -187,7 +189,8 @@ impl Marathon {
         let before = self.reconciler.of(&target.id).update().map_or(0, |it| it.protected as usize);
         let new = stage.paced.max(census.new.counted.min(new_max));
         let floor = old_min.max(total.min(before).saturating_sub(new));
-        let missing = floor.saturating_sub(census.old.counted + census.old.ending);
+        let stopping = if target.stops_first() { census.new.stopping } else { 0 };
+        let missing = floor.saturating_sub(census.old.counted + census.old.ending + stopping);
         let stable = Arc::clone(self.stable_of(target));
         self.add_instances(now, &stable, missing, total, out);
     }
