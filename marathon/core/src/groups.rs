@@ -140,14 +140,15 @@ impl Root {
     }
 
     /// How deep each app stands: 1 when it depends on nothing, else one more than the deepest that
-    /// it depends on. `None` when apps depend on each other in a circle.
+    /// it depends on. `None` when apps depend on each other in a circle, and empty when none depends
+    /// on anything.
     pub fn layers(&self) -> Option<BTreeMap<&PathId, usize>> {
         let named = self.apps.values().map(|app| &app.dependencies);
         if named
             .chain(self.groups.values().map(|group| &group.dependencies))
             .all(BTreeSet::is_empty)
         {
-            return Some(self.apps.keys().map(|id| (id, 1)).collect());
+            return Some(BTreeMap::new());
         }
         let edges = self.dependencies();
         let mut open: BTreeMap<&PathId, usize> =

@@ -301,7 +301,7 @@ impl Marathon {
         draft.stamp(&self.root, version);
         self.number_revisions(&mut draft);
         validate::dependency_pairs(&self.root, &draft.root).map_err(ChangeError::Invalid)?;
-        validate::root(&draft.root).map_err(ChangeError::Invalid)?;
+        validate::root(&self.root, &draft.root).map_err(ChangeError::Invalid)?;
         self.validate_updates(&draft)?;
 
         let id = DeploymentId::new(

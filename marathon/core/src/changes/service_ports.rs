@@ -26,16 +26,13 @@ impl Draft {
         if incomplete.is_empty() {
             return Ok(());
         }
-        let all_ports = self.root.apps.values().flat_map(|spec| spec.service_ports());
-        let mut taken: BTreeSet<u16> = all_ports.collect();
-        // These are used again by their own apps.
-        taken.extend(
-            incomplete
-                .iter()
-                .filter_map(|id| old.apps.get(id))
-                .flat_map(|spec| spec.service_ports()),
-        );
-        let mut free = range.clone().filter(|number| !taken.contains(number));
+        // Their earlier ports are used again by their own apps.
+        let earlier = incomplete.iter().filter_map(|id| old.apps.get(id));
+        let mut is_taken = vec![false; usize::from(u16::MAX) + 1];
+        for spec in self.root.apps.values().chain(earlier) {
+            spec.service_ports().for_each(|port| is_taken[usize::from(port)] = true);
+        }
+        let mut free = range.clone().filter(|number| !is_taken[usize::from(*number)]);
         for id in incomplete {
             let Some(spec) = self.root.apps.get_mut(&id) else { continue };
             let spec = Arc::make_mut(spec);

@@ -1,9 +1,11 @@
 //! What must be true of a whole root, whatever each app looks like.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::apps::{DiskType, ExternalVolume, Limit, PersistentVolume, RunSpec, VolumeSource};
 use crate::groups::Root;
+use crate::groups::history::replaced;
 use crate::output::Violation;
 use crate::path_id::PathId;
 
@@ -40,10 +42,12 @@ fn pairs(root: &Root) -> usize {
     of_apps + of_groups.map(|(group, on)| size(group) * size(on)).sum::<usize>()
 }
 
-/// Validates the rules that concern all apps together.
-pub(super) fn root(root: &Root) -> Result<(), Vec<Violation>> {
+/// Validates the rules that concern all apps together, and the apps that differ from those of `old`.
+pub(super) fn root(old: &Root, root: &Root) -> Result<(), Vec<Violation>> {
     let mut violations = Vec::new();
-    for (id, spec) in &root.apps {
+    let changed = replaced(&old.apps, &root.apps, Arc::ptr_eq);
+    let suspects = BTreeSet::from_iter(changed.keys().chain(root.groups.keys()));
+    for (id, spec) in suspects.into_iter().filter_map(|id| root.apps.get_key_value(id)) {
         let mut refuse = |message: String| {
             violations.push(Violation { path: "/id".into(), message });
         };
@@ -191,7 +195,7 @@ mod tests {
             spec.dependencies = [id(on)].into();
             all.put_app(Arc::new(spec));
         }
-        let violations = root(&all).err().unwrap_or_default();
+        let violations = root(&Root::default(), &all).err().unwrap_or_default();
         violations.into_iter().map(|violation| violation.message).collect()
     }
 
@@ -203,7 +207,7 @@ mod tests {
             spec.cpus = cpus;
             spec.limits.mem = Some(Limit::Amount(cpus));
             all.put_app(Arc::new(spec));
-            let violations = root(&all).unwrap_err();
+            let violations = root(&Root::default(), &all).unwrap_err();
             let paths: Vec<_> = violations.iter().map(|violation| &*violation.path).collect();
             assert_eq!(paths, ["/cpus", "/resourceLimits/mem"]);
         }
@@ -225,7 +229,7 @@ mod tests {
             let mut all = Root::default();
             all.put_app(Arc::new(with_volume("/a", shared[0])));
             all.put_app(Arc::new(with_volume("/b", shared[1])));
-            let violations = root(&all).err().unwrap_or_default();
+            let violations = root(&Root::default(), &all).err().unwrap_or_default();
             assert_eq!(violations.len(), conflicts, "{shared:?}: {violations:?}");
         }
     }

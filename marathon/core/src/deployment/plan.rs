@@ -140,14 +140,16 @@ impl Plan {
         added_groups: BTreeSet<PathId>,
     ) -> Self {
         let mut affected = BTreeMap::new();
-        let gone = current.apps.iter().filter(|(id, _)| !target.apps.contains_key(id));
+        let changed = replaced(&current.apps, &target.apps, Arc::ptr_eq);
+        let changed = BTreeSet::from_iter(changed.into_keys().chain(victims.keys().cloned()));
+        let gone = changed.iter().filter(|id| !target.apps.contains_key(id));
         let mut actions = Vec::new();
-        for (app, before) in gone {
+        for (app, before) in gone.filter_map(|id| current.apps.get_key_value(id)) {
             actions.push(Action { app: app.clone(), kind: ActionKind::Stop });
             let change = Affected { before: Some(Arc::clone(before)), after: None };
             affected.insert(app.clone(), change);
         }
-        for (app, after) in &target.apps {
+        for (app, after) in changed.iter().filter_map(|id| target.apps.get_key_value(id)) {
             let before = current.apps.get(app);
             let victims = victims.remove(app).unwrap_or_default();
             let Some(kind) = kind_of(before, after, victims) else { continue };
@@ -239,7 +241,7 @@ fn kind_of(
     let scaled = replaced
         || before.instances != after.instances
         || !victims.is_empty()
-        || (!Arc::ptr_eq(before, after) && before.eviction_rules_differ(after));
+        || before.eviction_rules_differ(after);
     scaled.then_some(ActionKind::Scale { victims })
 }
 

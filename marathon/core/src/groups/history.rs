@@ -82,7 +82,8 @@ pub(crate) fn replaced<T: Clone>(
 ) -> BTreeMap<PathId, Option<T>> {
     let (mut found, mut new) = (BTreeMap::new(), new.iter().peekable());
     for (id, before) in old {
-        while let Some((added, _)) = new.next_if(|(other, _)| *other < id) {
+        // Most ids are shared, and equality sees that without reading them.
+        while let Some((added, _)) = new.next_if(|(other, _)| *other != id && *other < id) {
             found.insert(added.clone(), None);
         }
         if new.next_if(|(other, _)| *other == id).is_none_or(|(_, after)| !is_same(before, after)) {
