@@ -9,7 +9,7 @@
 //!   ended that were launched after it began to wait ([`planner`]). Older tasks may never end, and
 //!   waiting for them would keep resources idle for nothing.
 //! - A hold that waits for *victims*: tasks with a lower priority, which their framework is asked
-//!   to evict ([`preemption`], [`victims`]).
+//!   to evict ([`proposals`], [`victims`], [`preemption`]).
 //!
 //! Start at [`Demands`], which [`wiring`] connects to the master. The allocator does the collecting.
 //!
@@ -28,6 +28,7 @@ mod queue;
 mod places;
 mod planner;
 mod preemption;
+mod proposals;
 mod quota_use;
 mod room;
 mod victims;
