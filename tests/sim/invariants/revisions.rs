@@ -12,6 +12,7 @@ use meros_marathon_core::deployment::{ActionKind, Plan};
 use meros_marathon_core::health::{self, Verdict};
 use meros_marathon_core::instances::{Goal, Instance};
 use meros_marathon_core::path_id::PathId;
+use meros_marathon_core::reconciler::Reason;
 use meros_marathon_core::version::Version;
 use meros_marathon_core::view::View;
 
@@ -166,7 +167,12 @@ impl RevisionWatch {
                 app.revisions.entry(revision(spec)).and_modify(|it| it.has_finished = true);
             }
             let is_settled = app.revisions[&revision(spec)].has_finished || is_approved;
-            if is_alone && is_settled && view.deployments_of(&spec.id).next().is_none() {
+            let is_complete = staying(view, &spec.id).count() == wanted;
+            if is_alone
+                && is_settled
+                && is_complete
+                && view.deployments_of(&spec.id).next().is_none()
+            {
                 app.wanted = Some((spec.instances as usize, spec.instances as usize));
             }
         }
@@ -214,6 +220,8 @@ impl App {
         if own.is_standby() && after.serving_instances_of(app).any(|it| is_new(&it)) {
             return Some(format!("{app} serves from its new side before the switch"));
         }
+        // A host that came back under a new id counts twice until the old one is given up.
+        let agents = agents.max(staying(after, app).count());
         let allowed = own.allowed(if target.global { agents } else { target.instances as usize });
         // A later step is left out while it covers all instances that there are.
         let is_left_out = target.global && own.allowed(staying(before, app).count()).is_none();
@@ -271,7 +279,13 @@ impl App {
             _ => &[],
         });
         let named: BTreeSet<_> = named.collect();
-        let stopped = after.instances_of(app).filter(|it| it.goal != Goal::Running);
+        // A preemption is decided when it arrives, which may be before the news of the same batch.
+        let was_spare = |it: &Instance| {
+            it.leaving.as_ref().is_some_and(|it| it.reason == Reason::Preemption)
+                && !before.instances_of(app).filter(is_healthy).any(|old| old.id == it.id)
+        };
+        let stopped =
+            after.instances_of(app).filter(|it| it.goal != Goal::Running && !was_spare(it));
         let stopped =
             stopped.filter(is_healthy).filter(served).find(|it| !named.contains(&it.id))?;
 

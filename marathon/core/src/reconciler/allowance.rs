@@ -44,7 +44,9 @@ impl Revisions {
             return Allowance { new_max: 0, old_min: wanted, ..limited };
         }
         let total = if target.global { wanted } else { wanted.max(update.protected as usize) };
-        let step = self.policy(target).and_then(|it| next_step(it, update.approved, wanted));
+        // An app that is held at more instances than it is to have gets no larger steps for that.
+        let base = if target.global { wanted } else { wanted.min(target.instances as usize) };
+        let step = self.policy(target).and_then(|it| next_step(it, update.approved, base));
         let allowance = match step {
             _ if is_standby => Allowance { total, old_min: total, ..limited },
             Some(new_max) => {
