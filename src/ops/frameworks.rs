@@ -92,6 +92,10 @@ async fn teardown(master: &Api, wanted: &str, confirmation: Confirmation) -> Res
     if id != wanted {
         confirmation.ask_or_refuse(wanted, name)?;
     }
+    let tasks = items(&found["tasks"]).len();
+    if tasks > 0 {
+        confirmation.ask_or_warn(&format!("this ends all tasks of {name}, which has {tasks}"))?;
+    }
     let call = serde_json::json!({"type": "TEARDOWN", "teardown": {"framework_id": {"value": id}}});
     master.call(meros_sdk::http::Method::POST, "/api/v1", Some(&call)).await?;
     outln!("framework {} is removed, and its tasks are being ended", escape(name));

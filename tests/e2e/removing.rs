@@ -126,6 +126,8 @@ async fn a_database_that_was_left_out_of_its_group_is_not_lost_without_a_questio
     {
         check(&typing(&dev, "n", line).await, 1, &[warning, "meros deployments rollback"]);
     }
+    let page = dev.marathon.send(meros_sdk::http::Method::GET, "/ui/deployments", "").await.text;
+    assert!(page.contains("volumes of removed apps are deleted: /shop/db"), "{page}");
     check(&run(&dev, "app rollback shop/db").await, 1, &["meros deployments rollback"]);
     check(&run(&dev, "deployments rollback shop/db").await, 0, &["done"]);
     until_stored(&dev, "db-*", 2).await;
@@ -146,6 +148,8 @@ async fn tasks_that_cannot_move_first_are_killed_only_after_a_question() {
     check(&dev.verb(&["maintenance", "schedule", &host, "--in", "1h"]).await, 0, &["planned"]);
     let line = format!("maintenance start {host} --master {}", dev.master.address);
     check(&typing(&dev, "n", &line).await, 1, &["kills the tasks", "meros drain"]);
+    let line = format!("frameworks teardown marathon --master {}", dev.master.address);
+    check(&typing(&dev, "n", &line).await, 1, &["ends all tasks of marathon"]);
     assert_eq!(ids(&running(&dev.marathon, "web", 1).await), before);
     dev.stop().await;
 }

@@ -105,8 +105,15 @@ fn buttons(cx: &Context, plan: &Plan) -> Markup {
     }
     let resume = Button::new("Continue", "POST", format!("{url}/resume"))
         .ask(format!("Continue the update of {apps}?"));
-    let stop = Button::new("Stop", "DELETE", format!("{url}?force=true"))
-        .warn(format!("Stop the deployment of {apps} where it is? The new definitions stay."));
+    let removed = plan.affected.values().filter(|it| it.after.is_none()).flat_map(|it| &it.before);
+    let with_data = removed.filter(|it| it.is_resident()).map(|it| it.id.as_str());
+    let loss = match &Vec::from_iter(with_data.take(ACTIONS_SHOWN))[..] {
+        [] => String::new(),
+        ids => format!(" The persistent volumes of removed apps are deleted: {}.", ids.join(", ")),
+    };
+    let stop = Button::new("Stop", "DELETE", format!("{url}?force=true")).warn(format!(
+        "Stop the deployment of {apps} where it is? The new definitions stay.{loss}"
+    ));
     let undo = Button::new("Roll back", "DELETE", url)
         .warn(format!("Undo the deployment of {apps}? Apps that it created are deleted, with their persistent volumes."));
     html! {
