@@ -207,7 +207,7 @@ impl Batch {
                 attempt.message = "Preempted for a task with a higher priority".into();
                 attempt.reason = Some(Reason::ContainerPreempted.as_str_name().into());
             } else if update.reason == Some(Reason::AgentDraining) {
-                attempt.message = "Stopped because its agent was drained".into();
+                attempt.message.insert_str(0, "Its agent was drained: ");
             }
         });
         let run = &self.runs[&id];

@@ -70,7 +70,11 @@ impl Batch {
         is_over.then(|| TaskUpdate {
             state: TaskState::TaskFailed,
             reason: Some(Reason::MaxCompletionTimeReached),
-            message: "Killed at its time limit".into(),
+            // That of a killed task names the signal.
+            message: match update.state {
+                TaskKilled => update.message.clone(),
+                _ => "Given up at its time limit".into(),
+            },
             ..update.clone()
         })
     }
