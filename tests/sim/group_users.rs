@@ -11,6 +11,7 @@ use meros_marathon_core::groups::Group;
 use meros_marathon_core::input::{
     Expect, Input, KillMode, KillTargets, PutApp, PutGroup, RootChange,
 };
+use meros_marathon_core::instances::Instance;
 use meros_marathon_core::reconciler::history::rollback_target;
 use meros_marathon_core::view::View;
 use meros_proto::caller::Caller;
@@ -99,11 +100,14 @@ impl World {
     pub(crate) fn send_stopped_again(&mut self) {
         let Some(view) = self.marathon.look(&self.kernel) else { return };
         for spec in view.root.apps.values() {
+            let is_old = |it: &Arc<Instance>| it.counts() && it.spec.version < spec.revision();
+            // Without old instances it may still wait for an approval, and isn't rebalanced then.
+            let revisions = view.revisions_of(&spec.id);
+            let is_unapproved =
+                revisions.is_stopped() && spec.rollout.is_some() && spec.instances > 0;
             if self.kernel.truth.marathon.was_stopped(&spec.id)
                 && view.deployments_of(&spec.id).next().is_none()
-                && view
-                    .instances_of(&spec.id)
-                    .any(|it| it.counts() && it.spec.version < spec.revision())
+                && (is_unapproved || view.instances_of(&spec.id).any(is_old))
             {
                 let put = PutApp { spec: Arc::clone(spec), expect: Expect::Version(spec.version) };
                 self.send(RootChange::PutApps(vec![put]), false);

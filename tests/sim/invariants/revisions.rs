@@ -131,6 +131,10 @@ impl RevisionWatch {
             let previous = before.map(|it| it.root.apps.get(id));
             let instances = spec.instances as usize;
             let (least, most) = app.wanted.unwrap_or((0, instances));
+            // A definition may have been rolled back in the batch that brought it.
+            let since = previous.flatten().map_or(spec.version, |it| it.version).min(spec.version);
+            let passed = after.versions.get(id).into_iter().flat_map(|all| all.range(since..));
+            let least = passed.map(|(_, it)| it.instances as usize).fold(least, usize::min);
             app.wanted = Some((least.min(instances), most.max(instances)));
             if previous == Some(None) {
                 (app.created, app.wanted) = (revision(spec), Some((0, most.max(instances))));

@@ -107,7 +107,7 @@ impl AgentProcess {
         let config = Config { resources, ..Config::default() };
         let core = Agent::recover(config, kernel.chance.random(), records);
         let mut gate = Gate::new(self.node, core, Record::may_be_late);
-        self.launcher.forget_kills();
+        self.launcher.forget_kills(kernel);
         let found = self.launcher.found(kernel);
         if !found.is_empty() {
             kernel.counts.add("agent started and found containers");

@@ -126,9 +126,13 @@ impl Launcher {
         })
     }
 
-    /// The agent restarted: it must repeat its kills.
-    pub(crate) fn forget_kills(&mut self) {
-        self.containers.values_mut().for_each(|one| one.asked = false);
+    /// The agent restarted: it must repeat its kills. An executor whose end it decides only later is
+    /// first asked to shut down, so no kill is owed for it.
+    pub(crate) fn forget_kills(&mut self, kernel: &Kernel) {
+        for (id, one) in &mut self.containers {
+            one.asked = matches!(one.workload, Workload::CustomExecutor(_))
+                && !kernel.truth.executors.is_ending(id);
+        }
     }
 
     /// Results that were not forgotten yet.

@@ -43,7 +43,11 @@ impl Marathon {
         let deployment = self.deployments.add(Arc::clone(&plan), &self.root);
         let first: BTreeSet<_> = deployment.first_apps().iter().collect();
         for app in plan.affected.keys().filter(|app| !plan.removes(app)) {
-            let had = old.apps.get(app).map_or(0, |it| it.instances);
+            // Instances that an overridden deployment was about to stop stay, if they are wanted again.
+            let [before, after] =
+                [old, &self.root].map(|root| root.apps.get(app).map_or(0, |it| it.instances));
+            let running = u32::try_from(self.instances.tally(app, ..).counted).unwrap_or(u32::MAX);
+            let had = before.max(running.min(after));
             self.reconciler
                 .change(app, |it| if first.contains(app) { it.open() } else { it.hold(had) });
         }

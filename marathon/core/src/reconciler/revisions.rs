@@ -231,7 +231,14 @@ impl Revisions {
         }
         let was_approved = self.allowance(previous, previous.instances as usize).is_final;
         let protected = match &self.update {
-            Some(update) if !was_approved => update.protected.max(previous.instances),
+            // An update that is held, or was stopped before it began, may run fewer than it protects.
+            Some(update) if !was_approved => {
+                let running = self.allowance(previous, self.wanted(previous)).total;
+                update
+                    .protected
+                    .min(u32::try_from(running).unwrap_or(u32::MAX))
+                    .max(previous.instances)
+            }
             _ => previous.instances,
         };
         let (stable, pace) = match intent {
