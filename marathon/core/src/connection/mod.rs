@@ -143,10 +143,9 @@ impl Marathon {
 
 #[cfg(test)]
 mod tests {
-    use meros_proto::time::Timestamp;
-
     use meros_proto::caller::Caller;
     use meros_proto::machine::{Core, Outputs};
+    use meros_proto::time::Timestamp;
     use std::sync::Arc;
 
     use super::*;

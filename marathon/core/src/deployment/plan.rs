@@ -182,6 +182,11 @@ impl Plan {
             .is_some_and(|spec| spec.pod.is_some())
     }
 
+    /// The last definitions of the apps that it removes.
+    pub fn removed(&self) -> impl Iterator<Item = &RunSpec> {
+        self.affected.values().filter(|it| it.after.is_none()).filter_map(|it| it.before.as_deref())
+    }
+
     /// Whether it removes an app.
     pub(crate) fn removes(&self, app: &PathId) -> bool {
         self.affected.get(app).is_some_and(|it| it.after.is_none())

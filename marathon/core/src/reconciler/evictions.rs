@@ -244,17 +244,15 @@ impl Marathon {
         for instance in leaving {
             let is_extra = census.successors.contains(&instance.id);
             let watched = self.successor_of(&instance).and_then(|it| watch_left(now, it));
-            let verdict = match is_extra {
-                true if self.is_needed(&instance, target) && health::is_up(&instance) => {
-                    budget.spend(&instance)
-                }
-                true => Ok(()),
-                false if watched.is_some() && self.is_needed(&instance, target) => {
-                    let until = now.mono + watched.unwrap_or_default();
-                    self.timers.set_once(Timer::Successor(app.clone()), until);
+            let is_needed = self.is_needed(&instance, target);
+            let verdict = match (is_extra, watched) {
+                (true, _) if is_needed && health::is_up(&instance) => budget.spend(&instance),
+                (true, _) => Ok(()),
+                (false, Some(left)) if is_needed => {
+                    self.timers.set_once(Timer::Successor(app.clone()), now.mono + left);
                     Err(Wait::Replacement)
                 }
-                false => self.may_leave(&instance, target, &mut budget, &busy),
+                (false, _) => self.may_leave(&instance, target, &mut budget, &busy),
             };
             let wait = match verdict {
                 Ok(()) => {

@@ -1,7 +1,5 @@
 //! Deployments as they are shown, in lists and in events.
 
-use std::sync::Arc;
-
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::deployment::{Action, ActionKind, DeploymentId, Pause, Plan};
 use meros_marathon_core::output::ChangeDone;
@@ -54,9 +52,9 @@ struct RemovedVolumeView<'a> {
 }
 
 fn removed_volumes<'a>(view: &View, plan: &'a Plan) -> Vec<RemovedVolumeView<'a>> {
-    let removed = plan.affected.values().filter(|it| it.after.is_none()).flat_map(|it| &it.before);
-    let with_data = removed.filter(|spec| view.instances_of(&spec.id).any(|it| it.has_data()));
-    let shown = |spec: &'a Arc<RunSpec>| {
+    let with_data =
+        plan.removed().filter(|spec| view.instances_of(&spec.id).any(|it| it.has_data()));
+    let shown = |spec: &'a RunSpec| {
         spec.persistent_volumes().map(|(container_path, volume)| RemovedVolumeView {
             app: &spec.id,
             container_path,

@@ -105,8 +105,7 @@ fn buttons(cx: &Context, plan: &Plan) -> Markup {
     }
     let resume = Button::new("Continue", "POST", format!("{url}/resume"))
         .ask(format!("Continue the update of {apps}?"));
-    let removed = plan.affected.values().filter(|it| it.after.is_none()).flat_map(|it| &it.before);
-    let with_data = removed.filter(|it| it.is_resident()).map(|it| it.id.as_str());
+    let with_data = plan.removed().filter(|it| it.is_resident()).map(|it| it.id.as_str());
     let loss = match &Vec::from_iter(with_data.take(ACTIONS_SHOWN))[..] {
         [] => String::new(),
         ids => format!(" The persistent volumes of removed apps are deleted: {}.", ids.join(", ")),
