@@ -149,8 +149,8 @@ fn a_framework_can_keep_only_the_places_of_tasks_that_failed() {
     assert_eq!(reasons, [crate::HoldReason::Ended(vec![crate::testing::task_id("b")])]);
 }
 
-#[test]
-fn a_place_is_bounded_in_time() {
+/// [`service_and_rival`] after the service's task has ended, and its place was claimed for later.
+fn place_in_back_off() -> (Cluster, TestAgent, Scheduler, Scheduler) {
     let (mut cluster, agent, service, rival) = service_and_rival();
     end(&mut cluster, &agent, &service, "web");
     claim(
@@ -159,6 +159,12 @@ fn a_place_is_bounded_in_time() {
         "web",
         extension::Demand { delayed: true, ..demand("/", 1, 3.0) },
     );
+    (cluster, agent, service, rival)
+}
+
+#[test]
+fn a_place_is_bounded_in_time() {
+    let (mut cluster, agent, _, rival) = place_in_back_off();
     let offers = (0..61).map(|_| {
         cluster.pong(&agent);
         cluster.wait(10 * SECOND).offers()
@@ -185,14 +191,7 @@ fn a_larger_successor_waits_for_a_job_and_a_smaller_one_frees_the_rest() {
 
 #[test]
 fn a_hold_ends_with_its_agents_activity() {
-    let (mut cluster, agent, service, _) = service_and_rival();
-    end(&mut cluster, &agent, &service, "web");
-    claim(
-        &mut cluster,
-        &service,
-        "web",
-        extension::Demand { delayed: true, ..demand("/", 1, 3.0) },
-    );
+    let (mut cluster, agent, service, _) = place_in_back_off();
     cluster.order(&agent.id, AgentOrder::Deactivate);
     assert_eq!(why(&mut cluster, &service).holds, []);
 }
