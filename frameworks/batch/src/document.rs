@@ -42,20 +42,25 @@ fn without_type_names(message: &str) -> String {
 }
 
 /// Removes null fields, which mean the same as absent ones, and writes `1.0` as `1`.
-pub(crate) fn tidy(value: Value) -> Value {
+pub(crate) fn tidy(mut value: Value) -> Value {
+    tidy_in_place(&mut value);
+    value
+}
+
+/// A copy would double the memory that a large document takes.
+fn tidy_in_place(value: &mut Value) {
     match value {
-        Value::Object(fields) => fields
-            .into_iter()
-            .filter(|field| !field.1.is_null())
-            .map(|(key, value)| (key, tidy(value)))
-            .collect(),
-        Value::Array(items) => items.into_iter().map(tidy).collect(),
-        other => match other.as_f64() {
-            Some(number) if other.is_f64() => {
-                natural(&number, serde_json::value::Serializer).unwrap_or(other)
+        Value::Object(fields) => {
+            fields.retain(|_, value| !value.is_null());
+            fields.values_mut().for_each(tidy_in_place);
+        }
+        Value::Array(items) => items.iter_mut().for_each(tidy_in_place),
+        other => {
+            let number = other.as_f64().filter(|_| other.is_f64());
+            if let Some(Ok(plain)) = number.map(|it| natural(&it, serde_json::value::Serializer)) {
+                *other = plain;
             }
-            _ => other,
-        },
+        }
     }
 }
 

@@ -102,7 +102,7 @@ impl Batch {
     /// Creates or replaces a job. Its runs keep the definitions that they have.
     pub fn put_job(&mut self, spec: JobSpec, document: Arc<str>) -> Result<(), Refusal> {
         self.check_job(&spec)?;
-        validate::size(&document, "/")?;
+        validate::check_size(&document, "/")?;
         let (now, id) = (self.now(), spec.id.clone());
         // A time that is due belongs to the schedule that is replaced.
         if self.jobs.get(&id).is_some_and(|job| {

@@ -52,6 +52,7 @@ pub use refusal::Refusal;
 pub use rounds::{Arrivals, Round};
 pub use rows::{BadRow, FRAMEWORK_ROW, Row};
 pub use timetable::{Cursor, Timetable};
+pub use validate::check_size;
 
 /// Milliseconds since 1970. Schedules reach beyond what `meros_proto`'s timestamps hold.
 pub type Millis = i64;

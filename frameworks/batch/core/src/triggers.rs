@@ -27,7 +27,7 @@ impl Batch {
         parameters: Parameters,
     ) -> Result<(RunId, bool), Refusal> {
         let job = self.job(id)?;
-        validate::size(&parameters, "/args")?;
+        validate::check_size(&parameters, "/args")?;
         if !parameters.args.is_empty() {
             validate::process(&job.spec, &parameters.args)?;
         }

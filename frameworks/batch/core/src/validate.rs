@@ -27,7 +27,7 @@ pub(crate) fn job(spec: &JobSpec, old: Option<&JobSpec>, now: Millis) -> Result<
     let rule =
         format!("must be 1 to {ID_BYTES_MAX} letters, digits and . _ -, such as daily-report");
     Refusal::unless(is_name, "/id", &rule)?;
-    size(spec, "/")?;
+    check_size(spec, "/")?;
     let (task, retry) = (&spec.task, &spec.retry);
     for (path, value, range) in [
         ("/task/cpus", Some(task.cpus), 0.001..=1e6),
@@ -201,7 +201,11 @@ fn schedules(spec: &JobSpec, now: Millis) -> Result<(), Refusal> {
     Ok(())
 }
 
-pub(crate) fn size(value: &impl serde::Serialize, path: &str) -> Result<(), Refusal> {
+/// Checks the size of a definition, or of a run's arguments, as JSON.
+///
+/// # Errors
+/// It is too large. The refusal names `path`.
+pub fn check_size(value: &impl serde::Serialize, path: &str) -> Result<(), Refusal> {
     let fits = serde_json::to_vec(value).is_ok_and(|json| json.len() <= JSON_BYTES_MAX);
     Refusal::unless(fits, path, "is larger than 256 KiB")
 }

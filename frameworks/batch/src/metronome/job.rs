@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use meros_batch_core::Refusal;
 use meros_batch_core::spec::{
     Dependencies, Dialect, Docker, Fetch, JobSpec, Missed, Overlap, Parameter, Retry, Schedule,
     Template, Volume,
 };
+use meros_batch_core::{Refusal, check_size};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -148,6 +148,7 @@ impl MetronomeJob {
         )?;
         job.run.normalise();
         let document = tidy(json!(job)).to_string();
+        check_size(&document, "/")?;
         let Restart { policy, active_deadline_seconds } = &job.run.restart;
         let retry = Retry {
             limit: if *policy == RestartPolicy::OnFailure { u32::MAX } else { 0 },
