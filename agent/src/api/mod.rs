@@ -74,13 +74,14 @@ pub(crate) struct Api {
     access: Option<ContainerAccess>,
 }
 
-/// A request, whole.
+/// A request. Its body is read once its caller is authenticated.
 #[derive(Clone)]
 pub(crate) struct Request {
     pub(crate) method: Method,
     pub(crate) path: String,
     pub(crate) query: Query,
     pub(crate) headers: HeaderMap,
+    unread: Option<serve::UnreadBody>,
     pub(crate) body: Bytes,
     /// Instead of `body`, if that is a stream of records.
     pub(crate) records: Option<session_input::Records>,
@@ -151,21 +152,23 @@ impl Api {
             }
             None => Authenticated::Anonymous,
         };
+        let mut request = request.clone();
         match authenticated {
-            Authenticated::Anonymous => self.route(&path, request).await,
-            Authenticated::Principal(principal) => {
-                let caller = Caller { principal: Some(principal), ..request.caller.clone() };
-                self.route(&path, &Request { caller, ..request.clone() }).await
-            }
-            Authenticated::Claims(claims) => {
-                let caller = Caller { claims, ..request.caller.clone() };
-                self.route(&path, &Request { caller, ..request.clone() }).await
-            }
+            Authenticated::Anonymous => {}
+            Authenticated::Principal(principal) => request.caller.principal = Some(principal),
+            Authenticated::Claims(claims) => request.caller.claims = claims,
             Authenticated::Refused { challenge } => {
-                Answer::text(StatusCode::UNAUTHORIZED, "Missing or wrong credentials")
-                    .with("www-authenticate", challenge)
+                return Answer::text(StatusCode::UNAUTHORIZED, "Missing or wrong credentials")
+                    .with("www-authenticate", challenge);
             }
         }
+        if let Some(unread) = request.unread.take() {
+            match unread.await {
+                Ok(body) => request.body = body,
+                Err(error) => return serve::refusal(&error),
+            }
+        }
+        self.route(&path, &request).await
     }
 
     async fn route(&self, path: &[&str], request: &Request) -> Answer {

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use bytes::Buf;
-use futures_util::Stream;
+use bytes::{Buf, Bytes};
+use futures_util::future::{BoxFuture, Shared};
+use futures_util::{FutureExt, Stream};
 use http::{HeaderMap, Method, StatusCode};
 use meros_proto::caller::Caller;
 use meros_runtime::http::browser::BrowserPolicy;
@@ -52,6 +53,9 @@ impl Answers for ForExecutors {
 /// As for schedulers: a status update carries a task's result, and a SUBSCRIBE all unacknowledged ones.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
+/// Reads a body when it is first awaited.
+pub(super) type UnreadBody = Shared<BoxFuture<'static, Result<Bytes, BodyError>>>;
+
 /// Serves what `api` answers until `done` is cancelled.
 pub(crate) async fn serve(
     api: impl Answers,
@@ -84,22 +88,22 @@ async fn respond(
     body: impl Stream<Item = Result<impl Buf, warp::Error>> + Send + 'static,
 ) -> Response {
     let takes_gzip = accepts_gzip(&headers);
-    let (body, records) = if headers.get("content-type").is_some_and(|it| it == RECORDIO) {
-        (bytes::Bytes::new(), Some(Records::new(body)))
+    let (unread, records) = if headers.get("content-type").is_some_and(|it| it == RECORDIO) {
+        (None, Some(Records::new(body)))
     } else {
-        match read_body(&headers, body, BODY_BYTES_MAX).await {
-            Ok(body) => (body, None),
-            Err(error) => return refusal(&error).into_response(takes_gzip),
-        }
+        let headers = headers.clone();
+        let reading = async move { read_body(&headers, body, BODY_BYTES_MAX).await };
+        (Some(reading.boxed().shared()), None)
     };
     let (path, query) = (path.as_str().to_owned(), Query::parse(&query));
     let peer = Some(connection.peer).filter(|peer| !peer.ip().is_unspecified());
     let caller = Caller::anonymous(peer);
-    let request = Request { method, path, query, headers, body, records, caller };
+    let request =
+        Request { method, path, query, headers, unread, body: Bytes::new(), records, caller };
     api.answer(&request).await.into_response(takes_gzip)
 }
 
-fn refusal(error: &BodyError) -> Answer {
+pub(super) fn refusal(error: &BodyError) -> Answer {
     let status = match error {
         BodyError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
         BodyError::Busy => StatusCode::SERVICE_UNAVAILABLE,

@@ -1,8 +1,13 @@
 //! The APIs of master and agent, and the state store.
 
+use std::time::Duration;
+
 use meros_sdk::state::{Masters, Transaction};
 use prost::encoding::encode_varint;
 use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use super::{Input, Meter, capped, input, many};
 use crate::cluster::{Role, Roles};
@@ -135,6 +140,27 @@ async fn the_agent_refuses_calls_past_its_limits_and_takes_those_below_in_bounde
         }
         agent.stop().await;
     }
+}
+
+#[tokio::test]
+async fn an_agent_refuses_a_caller_without_a_credential_before_the_body_arrives() {
+    let roles = Roles::start(0).await;
+    let (master, work_dir) = (roles.master.address(), roles.home.join("agent"));
+    let users = roles.home.write("users", "ops s3cret");
+    let line = ["--master", &master, "--work-dir", &work_dir, "--hostname", "127.0.0.1"];
+    let line = [&line[..], &["--http-credentials", &users, "--authenticate-http-readwrite"]];
+    let agent = capped(&roles.home, "agent", &line.concat(), "/state").await;
+
+    let mut stream = TcpStream::connect(agent.address()).await.expect("it listens");
+    let head =
+        format!("{OPERATOR} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 50000000\r\n\r\n");
+    stream.write_all(head.as_bytes()).await.expect("it reads");
+    let mut status = [0; 12];
+    let reading = timeout(Duration::from_secs(30), stream.read_exact(&mut status));
+    reading.await.expect("it doesn't wait for the body").expect("it answers");
+    assert_eq!(&status, b"HTTP/1.1 401");
+    drop(stream);
+    agent.stop().await;
 }
 
 #[tokio::test]

@@ -23,7 +23,7 @@ const BUDGET_KIB: usize = 256 << 10;
 
 static BUDGET: Semaphore = Semaphore::const_new(BUDGET_KIB);
 
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
     /// It exceeds this number of bytes.
     #[error("the body is larger than {0} bytes")]
