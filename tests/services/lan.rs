@@ -199,7 +199,11 @@ impl Member {
     }
 
     pub(crate) async fn start_again(&mut self, home: &Home) {
-        *self = Self::start(home, self.line.clone()).await;
+        self.start_again_with(home, "").await;
+    }
+
+    pub(crate) async fn start_again_with(&mut self, home: &Home, flags: &str) {
+        *self = Self::start(home, format!("{} {flags}", self.line)).await;
     }
 }
 

@@ -2,13 +2,15 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
-use crate::containers::prints;
+use crate::containers::{prints, server};
 use crate::forwarding::{closes, is_closed, is_open};
 use crate::http::text;
-use crate::lan::{Host, Lan, Plan};
-use crate::marathon::{deployed, ids, running};
+use crate::lan::{Host, Lan, Plan, shell};
+use crate::marathon::{deploy, deployed, ids, running};
+use crate::wait::until;
 
 /// A service on a host, with further `keys`.
 fn service(host: &Host, mut keys: Value) -> Value {
@@ -105,6 +107,54 @@ async fn exposed_and_loopback_ports_are_closed_to_hosts_outside_the_cluster() {
 }
 
 #[tokio::test]
+async fn an_agent_without_nft_starts_only_the_tasks_whose_private_ports_it_can_close() {
+    let has_docker = std::env::var_os("MEROS_TEST_DOCKER").is_some();
+    let plan = Plan { agents: 1, strangers: 1, has_docker, ..Plan::default() };
+    let Some(mut lan) = Lan::start(plan).await else { return };
+    let (host, stranger) = (lan.hosts[0].clone(), lan.strangers[0].clone());
+    lan.agents[0].kill().await;
+    shell("mount --bind /bin/false $(command -v nft)");
+    lan.agents[0].start_again(&lan.home).await;
+    let app = |id: &str, runtime: &str| {
+        let mut app = server(id, host.address, &json!({}));
+        app["container"]["type"] = runtime.into();
+        app["container"]["portMappings"][0]["labels"] = json!({"MEROS_PRIVATE": "true"});
+        app
+    };
+
+    deploy(&lan.marathon.api, &app("/proxied", "MESOS")).await;
+    let fetch = format!("busybox wget -Y off -qO- http://{}/", host_port(&lan, "/proxied").await);
+    until("the agent's host to be admitted", async || {
+        let page = host.shell(&format!("{fetch} || true"));
+        if page == "/proxied" { Ok(()) } else { Err(page) }
+    })
+    .await;
+    assert_eq!(stranger.shell(&format!("{fetch} || true")), "");
+
+    let on_host = lan.app("/on-host", 1, json!({"MEROS_PRIVATE": "true"}));
+    let refused = [Some(on_host), has_docker.then(|| app("/docker", "DOCKER"))];
+    for app in refused.iter().flatten() {
+        let (marathon, id) = (&lan.marathon.api, text(&app["id"]));
+        marathon.send(Method::POST, "/v2/apps", &app.to_string()).await.expect(201);
+        until("the cause of the failure", async || {
+            let failure =
+                marathon.get(&format!("/v2/apps{id}")).await["app"]["lastTaskFailure"].take();
+            let message = failure["message"].as_str().unwrap_or_default();
+            let is_told =
+                message.contains("would be open to every host") && message.contains("nftables");
+            if is_told { Ok(()) } else { Err(failure) }
+        })
+        .await;
+    }
+
+    lan.agents[0].kill().await;
+    lan.agents[0].start_again_with(&lan.home, "--private-port-clients 0.0.0.0/0").await;
+    is_open(&stranger, host_port(&lan, "/on-host").await).await;
+    shell("umount $(command -v nft)");
+    lan.stop(&["overlayfs", "nft", "private port"]).await;
+}
+
+#[tokio::test]
 async fn an_unchanged_file_restarts_no_service_that_an_earlier_release_left_open() {
     let Some(lan) = Lan::start(Plan { agents: 1, strangers: 1, ..Plan::default() }).await else {
         return;
@@ -131,9 +181,9 @@ async fn an_unchanged_file_restarts_no_service_that_an_earlier_release_left_open
 
     // The next task that gets the port is public.
     deployed(marathon, &marathon.delete("/v2/apps/shop/db").await).await;
-    let mut app = crate::containers::server("/next", lan.hosts[0].address, &json!({}));
+    let mut app = server("/next", lan.hosts[0].address, &json!({}));
     app["container"]["portMappings"][0]["hostPort"] = private.port().into();
-    crate::marathon::deploy(marathon, &app).await;
+    deploy(marathon, &app).await;
     is_open(stranger, private).await;
     lan.stop(&["overlayfs"]).await;
 }

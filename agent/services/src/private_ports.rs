@@ -100,6 +100,25 @@ impl PrivatePorts {
         Ok(())
     }
 
+    /// Closes the private ones among `ports`, for a container whose connections don't pass the agent's proxy.
+    ///
+    /// # Errors
+    /// One would be open to other hosts. The text is for the task's user.
+    pub fn close_for_launch(&self, ports: &Ranges) -> Result<(), String> {
+        let port = {
+            let wanted = lock(&self.0.wanted);
+            let private = wanted.ports.iter().find(|port| ports.has((**port).into()));
+            private.copied().filter(|_| wanted.has_strangers())
+        };
+        let Some(port) = port else { return Ok(()) };
+        self.enforce().map_err(|error| {
+            format!(
+                "the private port {port} would be open to every host ({error}). Run the agent as root \
+                 and install nftables, or accept that with its flag --private-port-clients 0.0.0.0/0"
+            )
+        })
+    }
+
     /// Writes the kernel's filter again, which another program may have removed or replaced. Blocks.
     pub fn restore(&self) {
         let mut kernel = lock(&self.0.kernel);
@@ -174,17 +193,23 @@ impl PrivatePorts {
     }
 
     fn enforce_or_warn(&self) {
-        let is_exposed = lock(&self.0.wanted).agent.is_some_and(|it| !it.ip().is_loopback());
+        let is_exposed = lock(&self.0.wanted).has_strangers();
         if let Err(error) = self.enforce()
             && is_exposed
             && !std::mem::replace(&mut lock(&self.0.kernel).is_warned, true)
         {
-            warn!(%error, "private ports are open to other hosts, unless the agent itself forwards them");
+            warn!(%error, "can't filter private ports; tasks that have any start only if the agent itself forwards them");
         }
     }
 }
 
 impl Filter {
+    /// Whether hosts that have to be kept out can reach the agent's address.
+    fn has_strangers(&self) -> bool {
+        self.agent.is_some_and(|it| !it.ip().is_loopback())
+            && self.clients.iter().all(|it| it.prefix_len() > 0)
+    }
+
     /// Keeps the members that an earlier agent left, until the current ones are known.
     fn script(&self, agent: SocketAddr) -> String {
         let table = table(agent);

@@ -23,6 +23,7 @@ pub(crate) fn prepare(
     launch: &Launch,
 ) -> Result<ContainerLaunch, String> {
     let spec = command::launch_spec(host, settings, launch)?;
+    settings.resolver.private_ports().close_for_launch(&spec.ports)?;
     lay_out(&spec)?;
     let info: v1::TaskInfo =
         wire::decode(Encoding::Protobuf, &launch.task.encoded).map_err(|it| it.to_string())?;
@@ -62,6 +63,7 @@ pub(crate) fn prepare_executor(
     token: Option<String>,
 ) -> Result<ContainerLaunch, String> {
     let spec = launch::launch_spec(host, settings, launch).map_err(|it| it.to_string())?;
+    settings.resolver.private_ports().close_for_launch(&spec.ports)?;
     lay_out(&spec)?;
     let info: v1::ExecutorInfo =
         wire::decode(Encoding::Protobuf, &launch.executor.encoded).map_err(|it| it.to_string())?;

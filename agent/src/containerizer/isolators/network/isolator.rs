@@ -106,6 +106,10 @@ impl Isolator for Networks {
             Network::Inherited => {
                 plan.share_namespaces(container, libc::CLONE_NEWNET);
                 plan.state.address = container.parent.and_then(|(_, parent)| parent.address);
+                let is_on_host = plan.state.namespaces & libc::CLONE_NEWNET == 0;
+                if is_on_host && container.spec.exec().is_none() {
+                    self.resolver.private_ports().close_for_launch(&container.spec.ports)?;
+                }
                 return Ok(());
             }
             Network::LoopbackOnly => plan.create_namespace(libc::CLONE_NEWNET),
