@@ -199,7 +199,8 @@ impl Marathon {
         }
         let condition = task.condition;
         // Another has taken its place already.
-        let was_replaced = instance.condition() == Condition::UnreachableInactive;
+        let was_replaced = instance.condition() == Condition::UnreachableInactive
+            || self.successor_of(&instance).is_some();
         if instance.spec.global {
             self.vacate(now, &instance.spec, &task.agent);
         }

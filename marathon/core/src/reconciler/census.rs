@@ -61,7 +61,7 @@ impl Marathon {
     }
 
     /// The instance that is to take the place of one that still runs.
-    pub(super) fn successor_of(&self, leaving: &Instance) -> Option<&Arc<Instance>> {
+    pub(crate) fn successor_of(&self, leaving: &Instance) -> Option<&Arc<Instance>> {
         let id = leaving.leaving.as_ref()?.successor.as_ref().filter(|_| leaving.counts())?;
         self.instances.get(id).filter(|it| it.counts())
     }
