@@ -231,12 +231,7 @@ impl Marathon {
             _ => {}
         }
         let census = self.census(target);
-        let wanted = self.reconciler.of(app).wanted(target) as f64;
-        let capacity = (wanted * (1.0 + target.upgrade.maximum_over_capacity)).floor() as usize;
-        let present = census.all().counted + census.all().ending + census.successors.len();
-        // One at a time is always possible, or a small app could never move.
-        let is_idle = census.successors.is_empty() && census.departing == 0;
-        let mut room = capacity.saturating_sub(present).max(is_idle.into());
+        let mut room = self.room(target, &census).for_successors();
         let mut budget = self.availability(target, true);
         let busy = if target.global { self.agents_being_left() } else { BTreeSet::new() };
 

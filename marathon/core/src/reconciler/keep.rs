@@ -6,7 +6,7 @@ use meros_proto::time::Now;
 
 use super::Outcome;
 use super::allowance::Allowance;
-use super::census::{Among, Census};
+use super::census::Among;
 use crate::apps::RunSpec;
 use crate::state::{Marathon, Out};
 
@@ -95,37 +95,10 @@ impl Marathon {
 
     /// Starts the missing instances: of the target within the allowance, otherwise stable ones.
     fn fill(&mut self, now: Now, target: &Arc<RunSpec>, allowance: Allowance, out: &mut Out) {
-        let census = self.census(target);
-        let ending = self.awaited_ends(target, &census, allowance.total);
-        let serving = if allowance.is_standby { census.old } else { census.all() };
-        let missing = allowance.total.saturating_sub(serving.counted + ending);
-        let old_missing = allowance.old_min.saturating_sub(census.old.counted + ending);
-        let new = match allowance.is_standby {
-            true => 0,
-            false => allowance.new_max.saturating_sub(census.new.counted),
-        };
-        let new = new.min(missing.saturating_sub(old_missing));
+        let (old, new) = self.room(target, &self.census(target)).for_missing(allowance);
         let stable = Arc::clone(self.stable_of(target));
-        self.add_instances(now, &stable, old_missing.max(missing - new), allowance.total, out);
+        self.add_instances(now, &stable, old, allowance.total, out);
         self.add_instances(now, target, new, allowance.total, out);
-    }
-
-    /// How many instances have to end before their places are filled, to stay within the capacity.
-    fn awaited_ends(&self, target: &RunSpec, census: &Census, total: usize) -> usize {
-        let (revisions, all) = (self.reconciler.of(&target.id), census.all());
-        let is_frozen = revisions.update().is_some_and(|it| it.frozen.is_some());
-        let of_update = match revisions.is_unfinished() && !revisions.is_stopped() {
-            true => {
-                let over = (total as f64 * target.upgrade.maximum_over_capacity) as usize;
-                census.old.ending.min(census.old.active).saturating_sub(over)
-            }
-            false => 0,
-        };
-        match target.stops_first() {
-            true if is_frozen || target.has_exclusive_volumes() => all.ending,
-            true => census.departing.max(all.stopping).max(of_update),
-            false => of_update,
-        }
     }
 
     /// Makes the target the stable revision.

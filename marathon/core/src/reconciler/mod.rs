@@ -21,6 +21,7 @@ pub mod history;
 mod keep;
 mod replace;
 mod revisions;
+mod room;
 mod state;
 mod watch;
 

@@ -145,14 +145,11 @@ impl Marathon {
             }
         }
 
-        let ending_new = if target.stops_first() { census.new.ending } else { 0 };
-        // An old instance that is between two tasks keeps its room.
-        let old = census.old.active.max(census.old.counted + census.old.stopping);
-        let others = old + census.successors.len() + ending_new;
-        let room = bounds.may_start(total, others, census.new.counted);
-        let starts = room.min(stage.paced.saturating_sub(census.new.counted));
+        let starts = self.room(target, &census).for_new(&bounds, stage);
         self.add_instances(now, target, starts, total, out);
-        self.replace_lost(now, target, stage, out);
+        let lost = self.room(target, &self.census(target)).for_lost(stage);
+        let stable = Arc::clone(self.stable_of(target));
+        self.add_instances(now, &stable, lost, total, out);
 
         let census = self.census(target);
         Ok(stage.may_finish
@@ -180,19 +177,6 @@ impl Marathon {
         for id in self.choose(target, (surplus, 0), is_broken) {
             self.retire(now, &id, out);
         }
-    }
-
-    /// Starts stable instances for the old ones that were lost before their turn.
-    fn replace_lost(&mut self, now: Now, target: &Arc<RunSpec>, stage: Stage, out: &mut Out) {
-        let (census, Allowance { total, new_max, old_min, .. }) =
-            (self.census(target), stage.allowance);
-        let before = self.reconciler.of(&target.id).update().map_or(0, |it| it.protected as usize);
-        let new = stage.paced.max(census.new.counted.min(new_max));
-        let floor = old_min.max(total.min(before).saturating_sub(new));
-        let stopping = if target.stops_first() { census.new.stopping } else { 0 };
-        let missing = floor.saturating_sub(census.old.counted + census.old.ending + stopping);
-        let stable = Arc::clone(self.stable_of(target));
-        self.add_instances(now, &stable, missing, total, out);
     }
 
     /// Stops an old instance before a successor is up, once its agent has the successor's images and URIs. Every
