@@ -192,6 +192,12 @@ impl Plan {
         self.affected.get(app).is_some_and(|it| it.after.is_none())
     }
 
+    /// The apps that it creates, also those whose removal was unfinished.
+    pub(crate) fn created(&self) -> impl Iterator<Item = &PathId> {
+        let actions = self.steps.iter().flat_map(|step| &step.actions);
+        actions.filter(|it| it.kind == ActionKind::Start).map(|it| &it.app)
+    }
+
     /// Adds an app that doesn't change: it is locked until its instances have settled.
     pub(crate) fn include(&mut self, target: &Root, app: &PathId) {
         let spec = target.apps.get(app).cloned();

@@ -3,6 +3,7 @@
 //! Only that: what others changed since stays. The revert is a deployment of its own, to the
 //! revisions that were stable when the undone one began.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meros_proto::time::Now;
@@ -60,8 +61,11 @@ impl Marathon {
             return;
         }
         // No user has asked for it, so new apps with data stay, and apps that were never stable go on.
+        let created: BTreeSet<_> = plan.created().collect();
         let mut plan = Plan::clone(plan);
         plan.affected.retain(|app, it| match (&it.before, &it.after) {
+            // It has the data of a removed app, of whose revisions a new leader knows nothing.
+            (Some(_), Some(_)) if created.contains(app) => false,
             (Some(before), Some(after)) => self.reconciler.of(app).has_finished(before, after),
             (None, Some(new)) => !new.is_resident(),
             (_, None) => true,
