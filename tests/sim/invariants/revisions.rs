@@ -78,6 +78,13 @@ fn revision(spec: &RunSpec) -> Version {
     spec.version_info.last_config_change
 }
 
+/// Whether the deployment that brought a revision creates its app.
+fn is_started(view: &View, spec: &RunSpec) -> bool {
+    let plans = view.deployments_of(&spec.id).filter(|it| it.plan.version == revision(spec));
+    let mut actions = plans.flat_map(|it| &it.plan.steps).flat_map(|step| &step.actions);
+    actions.any(|it| it.app == spec.id && it.kind == ActionKind::Start)
+}
+
 fn staying<'a>(view: &'a View, app: &PathId) -> impl Iterator<Item = &'a Arc<Instance>> + use<'a> {
     view.instances_of(app).filter(|it| it.counts())
 }
@@ -136,7 +143,10 @@ impl RevisionWatch {
             let passed = after.versions.get(id).into_iter().flat_map(|all| all.range(since..));
             let least = passed.map(|(_, it)| it.instances as usize).fold(least, usize::min);
             app.wanted = Some((least.min(instances), most.max(instances)));
-            if previous == Some(None) {
+            // It may have been removed in the batch that created it again.
+            let is_created = previous == Some(None)
+                || (!app.revisions.contains_key(&revision(spec)) && is_started(after, spec));
+            if is_created {
                 (app.created, app.wanted) = (revision(spec), Some((0, most.max(instances))));
             }
             let is_known = |it: &Revision| !it.spec.config_differs(spec);
@@ -146,8 +156,7 @@ impl RevisionWatch {
             }
             let is_return = app.has_had(spec);
             let was_running = before.is_some_and(|it| staying(it, id).next().is_some());
-            let is_staged =
-                previous.flatten().is_some() && was_running && instances > 0 && !is_return;
+            let is_staged = !is_created && was_running && instances > 0 && !is_return;
             let new =
                 Revision { spec: Arc::clone(spec), is_staged, approvals: 0, has_finished: false };
             app.revisions.insert(revision(spec), new);
@@ -236,8 +245,16 @@ impl App {
                 let allowed = allowed.filter(|allowed| new > *allowed)?;
                 return Some(format!("{app} has {new} new instances, {allowed} are allowed"));
             }
-            // An app that has never been stable has nothing better to fall back on.
             let old = self.revisions.get(&revision(&instance.spec))?;
+            // An offer brings a global app's instance at once, also before the batch ends its revision.
+            let was_target =
+                before.root.apps.get(app).map(|it| revision(it)) == Some(revision(&old.spec));
+            let alike =
+                staying(after, app).filter(|it| revision(&it.spec) == revision(&old.spec)).count();
+            if target.global && was_target && old.allowed(agents).is_none_or(|most| alike <= most) {
+                return None;
+            }
+            // An app that has never been stable has nothing better to fall back on.
             (!old.has_finished
                 && self.has_been_stable()
                 && self.deployed < Some(revision(&old.spec)))
