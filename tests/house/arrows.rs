@@ -17,6 +17,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-web", &["meros-proto", "meros-runtime"]),
     ("meros-plugin-api", &["meros-proto"]),
     ("meros-access", &["meros-plugin-api", "meros-proto"]),
+    ("meros-launcher", &["meros-proto", "meros-runtime"]),
     ("meros-images", &["meros-runtime"]),
     ("meros-docker", &["meros-images", "meros-plugin-api", "meros-proto", "meros-runtime"]),
     ("meros-master-core", &["meros-proto"]),
@@ -76,6 +77,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-agent-services",
             "meros-services",
             "meros-images",
+            "meros-launcher",
             "meros-plugin-api",
             "meros-proto",
             "meros-runtime",
@@ -240,6 +242,16 @@ fn no_core_has_a_dependency_that_touches_the_world() {
             assert!(!found.contains(crate_name), "{core} depends on {crate_name}:\n{tree}");
         }
     }
+}
+
+#[test]
+fn the_launcher_uses_no_async_runtime() {
+    let launcher = members().into_iter().find(|it| it.name == "meros-launcher").expect("a member");
+    let names = Vec::from_iter(launcher.dependencies.into_iter().map(|it| it.name));
+    assert!(
+        !names.iter().any(|it| it.starts_with("tokio") || it.starts_with("futures")),
+        "{names:?}"
+    );
 }
 
 #[test]

@@ -68,9 +68,14 @@ fn cores_use_no_clock_thread_file_or_socket() {
 fn unsafe_code_is_only_in_the_launcher_and_the_isolators() {
     for file in rust_files("") {
         let path = file.to_string_lossy().into_owned();
-        let allowed = ["agent/src/launcher/", "agent/src/containerizer/isolators/", "tests/house/"]
-            .iter()
-            .any(|place| path.contains(place));
+        let allowed = [
+            "agent/launcher/",
+            "agent/src/launcher/",
+            "agent/src/containerizer/isolators/",
+            "tests/house/",
+        ]
+        .iter()
+        .any(|place| path.contains(place));
         let has = text(&file).lines().any(|line| line.trim_start().contains("unsafe {"));
         assert!(allowed || !has, "{path} has an unsafe block");
     }

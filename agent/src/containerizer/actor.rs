@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use meros_launcher::wire::{Order, Start};
 use meros_proto::{containers::Limits, ids::ContainerId};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -31,10 +32,7 @@ use super::{
     spec::LaunchSpec,
     state::State,
 };
-use crate::launcher::{
-    client::Launcher,
-    wire::{Order, Start},
-};
+use crate::launcher::client::Launcher;
 
 /// With so many events unread the launcher's are left in its socket.
 const PENDING_MAX: usize = 1024;

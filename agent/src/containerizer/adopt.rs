@@ -10,6 +10,8 @@ use std::{
     time::Duration,
 };
 
+use meros_launcher::build;
+use meros_launcher::wire::{Notice, Order};
 use meros_proto::ids::ContainerId;
 use tracing::{debug, info, warn};
 
@@ -22,11 +24,8 @@ use super::{
     provisioner::Provisioner,
     survivors::{self, Survivor},
 };
-use crate::launcher::{
-    attach::{self, Attached},
-    build, spawn,
-    wire::{Notice, Order},
-};
+use crate::launcher::attach::{self, Attached};
+use crate::launcher::spawn;
 
 /// How long starts that an earlier agent ordered are waited for.
 const STARTS_PATIENCE: Duration = Duration::from_secs(5);

@@ -12,9 +12,8 @@ use std::{
     },
 };
 
+use meros_launcher::pidfd;
 use rustix::process::{Resource, getrlimit};
-
-use crate::launcher::pidfd;
 
 /// So many are held in this process, by all agents in it.
 static HELD: AtomicU64 = AtomicU64::new(0);

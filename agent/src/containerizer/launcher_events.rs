@@ -6,6 +6,7 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::{io, time::Duration};
 
+use meros_launcher::wire::{Notice, Order};
 use meros_proto::containers::ContainerExit;
 use meros_proto::ids::ContainerId;
 use tracing::{debug, info, warn};
@@ -19,7 +20,6 @@ use super::{
     isolators::Outcome,
     orphans,
 };
-use crate::launcher::wire::{Notice, Order};
 
 impl Actor {
     /// True when the launcher says that it has ended.

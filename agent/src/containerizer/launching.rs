@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use meros_launcher::wire::{Order, Start};
 use meros_proto::ids::ContainerId;
 use tokio::task::JoinHandle;
 use tracing::error;
@@ -20,7 +21,6 @@ use super::{
     request::Request,
     spec::LaunchSpec,
 };
-use crate::launcher::wire::{Order, Start};
 
 /// So many starts may be at the launcher unanswered.
 const WINDOW: usize = 128;

@@ -3,13 +3,13 @@
 use std::fs::{File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 
+use meros_launcher::wire::Credentials;
 use rustix::fs::{Mode, OFlags};
 
 use super::process_user::{ROOT, Users, describe};
 use super::request::shared_directories;
 use super::spec::{LaunchSpec, Nesting};
 use super::user::UserError;
-use crate::launcher::wire::Credentials;
 use crate::sandbox::access::{TaskAccess, Way};
 use crate::sandbox::paths;
 use crate::sandbox::volumes::{self, VolumeLink};

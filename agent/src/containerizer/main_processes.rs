@@ -7,11 +7,11 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
+use meros_launcher::tree;
 use meros_proto::ids::ContainerId;
 use meros_runtime::private;
 
 use crate::host;
-use crate::launcher::tree;
 
 const FOLDER: &str = "processes-v1";
 

@@ -11,6 +11,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use meros_launcher::cgroups::{self, Removal};
+use meros_launcher::pidfd::{self, Fate};
+use meros_launcher::tree;
+use meros_launcher::wire::End;
 use meros_proto::ids::ContainerId;
 use rustix::process::{Pid, Signal};
 
@@ -19,12 +23,6 @@ use super::{
     held_process::HeldProcess,
     isolators::{Cgroups, Remains},
     program,
-};
-use crate::launcher::{
-    cgroups::{self, Removal},
-    pidfd::{self, Fate},
-    tree,
-    wire::End,
 };
 
 /// How long the parent of the main process may take to reap it.

@@ -2,6 +2,8 @@
 
 use std::{collections::HashMap, os::fd::AsFd, path::Path, sync::Arc, time::Duration};
 
+use meros_launcher::output::Pipes;
+use meros_launcher::pidfd;
 use meros_proto::ids::ContainerId;
 use rustix::process::Signal;
 use tokio::{
@@ -12,7 +14,7 @@ use tokio::{
 use tracing::error;
 
 use super::{event::WaitStatus, held_process::HeldProcess, isolators::Cgroups, orphan::Orphan};
-use crate::launcher::{output::Pipes, pidfd, watch::EndWatch};
+use crate::launcher::watch::EndWatch;
 
 /// After SIGKILL it is sent again so often: to what was forked meanwhile.
 const AGAIN: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
-use crate::launcher::setup::SetupStep;
+use meros_launcher::setup::SetupStep;
 
 /// Takes a container's changes, and is the mount point too.
 pub(super) const UPPER: &str = "root";

@@ -6,13 +6,13 @@
 use std::collections::HashMap;
 
 use meros_images::{Image, ImageUser};
+use meros_launcher::wire::Credentials;
 
 use super::isolators::{Privileges, subordinate_ids};
 use super::request::Request;
 use super::spec::LaunchSpec;
 use super::state::State;
 use super::user::{self, User, UserError};
-use crate::launcher::wire::Credentials;
 
 pub(super) const ROOT: &str = "root";
 

@@ -8,6 +8,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use meros_images::{Image, tree};
+use meros_launcher::setup::Setup;
+use meros_launcher::wire::Start;
 use meros_proto::containers::Limits;
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
@@ -25,8 +27,6 @@ use super::spec::{LaunchSpec, Nesting};
 use super::state::State;
 use super::{command, entrypoint, layout, program};
 use crate::host_probes::SEE_DOCTOR;
-use crate::launcher::setup::Setup;
-use crate::launcher::wire::Start;
 use crate::sandbox::paths;
 
 /// So many isolated containers are prepared at a time.

@@ -10,6 +10,8 @@ use std::{
     time::Duration,
 };
 
+use meros_launcher::output::Pipes;
+use meros_launcher::wire::Notice;
 use meros_proto::ids::ContainerId;
 use tokio::time::Instant;
 use tracing::{error, warn};
@@ -23,7 +25,7 @@ use super::{
     orphan::Orphan,
     survivors::{self, Survivor},
 };
-use crate::launcher::{client::Launcher, output::Pipes, wire::Notice};
+use crate::launcher::client::Launcher;
 
 /// So many launchers may be lost within [`LOSSES_SPAN`].
 const LOSSES_MAX: usize = 5;

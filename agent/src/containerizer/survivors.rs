@@ -5,10 +5,10 @@
 
 use std::{collections::BTreeMap, os::fd::AsFd, time::Duration};
 
+use meros_launcher::{pidfd, tree};
 use meros_proto::ids::ContainerId;
 
 use super::{adopt::Base, held_process::HeldProcess, isolators::subordinate_ids};
-use crate::launcher::{pidfd, tree};
 
 /// The main process of a task that was found.
 #[derive(Debug)]

@@ -9,11 +9,10 @@
 
 use std::{io, thread};
 
+use meros_launcher::wire::Credentials;
 use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities, set_thread_groups};
 use tokio::sync::oneshot;
-
-use crate::launcher::wire::Credentials;
 
 /// Whose rights; `None`: the agent's own.
 pub(super) type Rights = Option<Credentials>;

@@ -12,14 +12,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use meros_launcher::codec::Frames;
+use meros_launcher::pidfd;
+use meros_launcher::socket::{self, Noted, Socket};
+use meros_launcher::wire::{Hello, Notice, Order, PROTOCOL_MAX, PROTOCOL_MIN};
 use rustix::process::Signal;
 
-use super::{
-    codec::Frames,
-    pidfd,
-    socket::{self, Noted, Socket},
-    wire::{Hello, Notice, Order, PROTOCOL_MAX, PROTOCOL_MIN},
-};
 use crate::containerizer::StartError;
 
 /// How long a launcher may take to answer the greeting.

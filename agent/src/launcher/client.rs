@@ -2,10 +2,14 @@
 
 use std::{io, os::fd::AsFd, process::Child, time::Duration};
 
+use meros_launcher::codec::Frames;
+use meros_launcher::pidfd;
+use meros_launcher::wire::Notice;
 use rustix::process::Signal;
 use tokio::io::Interest;
 
-use super::{attach::Attached, codec::Frames, pidfd, watch::EndWatch, wire::Notice};
+use super::attach::Attached;
+use super::watch::EndWatch;
 
 /// Normally a launcher exits within a moment after its stream ended.
 const COLLECT_PATIENCE: Duration = Duration::from_secs(1);

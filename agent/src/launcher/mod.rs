@@ -1,78 +1,11 @@
-//! The launcher: a small process of our own that is the parent of the tasks.
+//! The agent's side of the launcher, the process that is the parent of its tasks ([`meros_launcher`]).
 //!
-//! It outlives the agent, so that an agent can be stopped, upgraded or killed without its tasks; it
-//! has little memory and few files, so that starting a process from it is cheap; and it alone
-//! reaps, so that an exit status is never lost. It doesn't use tokio, holds no lock for long, and
-//! makes no decisions: the agent's orders say what to start, and in which sandbox and cgroups.
-//!
-//! The agent's side consists of `attach` (finds the running launcher), `spawn` (starts one),
-//! `client` (the stream to it) and `watch` (waits for its end). `wire` is the protocol between the
-//! two, `socket` the files by which they find each other. The process begins in [`main()`], then
-//! stays in `event_loop`; `peers` has its connections, `tasks` its table, `ends` the results of
-//! ended tasks, and `ending` ends tasks. `start` starts tasks (`clone` creates each `child`, and
-//! `setup` makes it a container) on the
-//! threads of `workers`; `reap` reaps them; `tree` finds the descendants of a process; `pidfd`
-//! identifies a process and its exit status; `cgroups` creates, empties and removes control groups.
-//! `output` copies what tasks write to their sandboxes.
-//! `upgrade` lets another build replace the program, which takes over by a `state_file`.
-//! `executable` keeps containers from changing the program's file.
-//!
-//! ```text
-//! an agent's life      ├─ attach ── launch, kill, forget ──┤          ├─ attach ──▶
-//! the launcher's       ├─ tasks and ends ─────────────── alone ────── list ─ upgrade ──▶
-//! ```
-//!
-//! Invariants: the event thread never blocks and never starts a process; it alone reaps children;
-//! between vfork and exec only the kernel is called; the result of a task is kept until the agent
-//! confirms it.
-//!
-//! Launch latency: between ACCEPT and TASK_RUNNING a task passes some twenty threads. Processes
-//! start directly in their v2 cgroup (moving them sometimes waits for an RCU grace period). Masters
-//! and agents ask the kernel's scheduler for short time slices, so that a task that just started
-//! doesn't delay the message about it.
-
-/// Replaces the standard macro, which panics when the launcher's log is on a full disk.
-macro_rules! eprintln {
-    ($($line:tt)*) => {{
-        use std::io::Write as _;
-        let _ = writeln!(std::io::stderr(), $($line)*);
-    }};
-}
+//! `attach` finds the one that runs, `spawn` starts one, `client` is the stream to it, and `watch`
+//! waits for its end.
 
 pub(crate) mod attach;
 pub(crate) mod client;
-pub(crate) mod socket;
 pub(crate) mod spawn;
 pub(crate) mod watch;
-pub(crate) mod wire;
 
-pub(crate) mod build;
-pub(crate) mod cgroups;
-pub(crate) mod output;
-pub(crate) mod pidfd;
-pub(crate) mod tree;
-
-mod child;
-pub(crate) mod clone;
-mod codec;
-mod connection;
-mod ending;
-mod ends;
-pub(crate) mod event_loop;
-mod executable;
-mod main;
-mod options;
-mod peers;
-mod reap;
-pub(crate) mod setup;
-mod start;
-mod state_file;
-pub(crate) mod sys;
-mod tasks;
-mod traces;
-mod turns;
-mod upgrade;
-mod workers;
-
-pub use main::main;
-pub use turns::take_with_heirs as take_short_turns;
+pub use meros_launcher::{main, take_short_turns};

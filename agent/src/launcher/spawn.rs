@@ -13,10 +13,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{
-    attach::{Attached, Ungreeted},
-    socket::{self, Socket},
-};
+use meros_launcher::socket::{self, Socket};
+
+use super::attach::{Attached, Ungreeted};
 use crate::containerizer::{ContainerizerConfig, StartError};
 
 /// The launcher's log.

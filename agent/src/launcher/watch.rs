@@ -1,4 +1,4 @@
-//! Waits for the end of a process without holding a thread: the agent's side of [`pidfd`](super::pidfd).
+//! Waits for the end of a process without holding a thread: the agent's side of [`pidfd`](meros_launcher::pidfd).
 
 use std::{
     io,

@@ -1,10 +1,10 @@
 //! Capabilities, and whether a task can gain privileges through setuid programs.
 
+use meros_launcher::setup::CapabilitySets;
 use meros_proto::v1::CapabilityInfo;
 use meros_proto::v1::capability_info::Capability;
 
 use super::isolator::{Container, Isolator, Plan};
-use crate::launcher::setup::CapabilitySets;
 
 /// Docker's defaults without MKNOD, since a node in a volume would outlive the device cgroup.
 const OF_IMAGES: [Capability; 13] = [

@@ -5,8 +5,9 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 use std::sync::OnceLock;
 
+use meros_launcher::setup::{DevicePrograms, MountSource, SetupStep};
+
 use super::isolator::{Container, Isolator, Plan, c_text};
-use crate::launcher::setup::{DevicePrograms, MountSource, SetupStep};
 
 #[derive(Debug, Default)]
 pub(super) struct Devices {

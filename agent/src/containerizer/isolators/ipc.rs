@@ -1,11 +1,11 @@
 //! The IPC namespace, and the `/dev/shm` that goes with it.
 
+use meros_launcher::setup::MountSource;
 use meros_proto::v1::linux_info::IpcMode;
 
 use super::isolator::{Container, Isolator, Plan, c_text, file_system};
 use super::privileges::Privileges;
 use crate::containerizer::spec::Nesting;
-use crate::launcher::setup::MountSource;
 
 #[derive(Debug)]
 pub(super) struct Ipc;

@@ -9,6 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use meros_images::{Image, Store};
+use meros_launcher::pidfd;
+use meros_launcher::setup::{
+    CapabilitySets, Missing, Mount, MountSource, Parent, Setup, SetupStep,
+};
 use meros_proto::containers::Limits;
 use rustix::mount::MountFlags;
 
@@ -20,10 +24,6 @@ use crate::containerizer::process_user::ProcessUser;
 use crate::containerizer::request::Request;
 use crate::containerizer::spec::LaunchSpec;
 use crate::containerizer::state::State;
-use crate::launcher::pidfd;
-use crate::launcher::setup::{
-    CapabilitySets, Missing, Mount, MountSource, Parent, Setup, SetupStep,
-};
 
 /// Isolates containers in one respect. All methods may block.
 pub(crate) trait Isolator: fmt::Debug + Send + Sync {

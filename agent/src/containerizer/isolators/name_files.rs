@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use meros_images::small_file;
+use meros_launcher::setup::{Missing, MountSource, SetupStep};
 
 use super::isolator::{Container, Isolator, Plan, c_text};
 use crate::containerizer::request::Network;
 use crate::executor::names::search_domains_in;
-use crate::launcher::setup::{Missing, MountSource, SetupStep};
 
 const FILES: [&str; 3] = ["hostname", "hosts", "resolv.conf"];
 /// The servers behind systemd's resolver on the host's loopback.

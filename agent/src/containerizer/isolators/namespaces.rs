@@ -7,9 +7,9 @@ use std::sync::LazyLock;
 use meros_proto::containers::{Capabilities, Feature};
 use meros_proto::v1;
 use meros_proto::v1::linux_info::IpcMode;
+use meros_launcher::setup::SetupStep;
 
 use super::mounts::{self, Mount};
-use crate::launcher::setup::SetupStep;
 
 /// Root is not enough within most containers, so a thread tries it. That affects no other thread.
 pub(crate) fn are_available() -> bool {

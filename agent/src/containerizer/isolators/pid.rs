@@ -2,9 +2,10 @@
 
 use std::ffi::CStr;
 
+use meros_launcher::setup::{Missing, MountSource};
+
 use super::isolator::{Container, Isolator, Plan, c_text, file_system};
 use super::privileges::Privileges;
-use crate::launcher::setup::{Missing, MountSource};
 
 /// Root could change the host through these without any capability.
 const READ_ONLY: [&CStr; 5] =

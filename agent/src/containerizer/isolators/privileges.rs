@@ -4,6 +4,8 @@ use std::ffi::CString;
 use std::sync::LazyLock;
 use std::{fs, io};
 
+use meros_launcher::clone::in_helper_process;
+use meros_launcher::setup::{Child, Missing, Mount, MountSource, SetupStep};
 use meros_proto::containers::{Capabilities, Feature};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
@@ -12,8 +14,6 @@ use rustix::thread::{UnshareFlags, unshare_unsafe};
 
 use super::obstacle;
 use super::subordinate_ids::SubordinateIds;
-use crate::launcher::clone::in_helper_process;
-use crate::launcher::setup::{Child, Missing, Mount, MountSource, SetupStep};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Privileges {

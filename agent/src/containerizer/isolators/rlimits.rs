@@ -1,11 +1,11 @@
 //! POSIX resource limits of a container's processes.
 
+use meros_launcher::setup::SetupStep;
 use meros_proto::v1;
 use meros_proto::v1::r_limit_info::r_limit::Type;
 use rustix::process::{Resource, getrlimit};
 
 use super::isolator::{Container, Isolator, Plan};
-use crate::launcher::setup::SetupStep;
 
 /// Only a task of root may exceed the agent's hard limits.
 #[derive(Debug)]

@@ -7,12 +7,12 @@ use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 
 use meros_images::{Image, owner, tree};
+use meros_launcher::setup::{MountSource, SetupStep};
 use rustix::mount::MountFlags;
 
 use super::isolator::{Container, Isolator, Plan, c_text, file_system};
 use super::privileges::Privileges;
 use crate::containerizer::overlay;
-use crate::launcher::setup::{MountSource, SetupStep};
 use crate::sandbox::paths;
 
 #[derive(Debug)]

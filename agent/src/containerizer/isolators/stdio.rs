@@ -10,6 +10,8 @@ use std::process::Command;
 use std::time::Duration;
 use std::{fs, io};
 
+use meros_launcher::pidfd;
+use meros_launcher::setup::{MountSource, SetupStep};
 use meros_plugin_api::container_runtime::TerminalSize;
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
 use rustix::process::Signal;
@@ -19,8 +21,6 @@ use rustix::termios::{Winsize, tcsetwinsize};
 use super::isolator::{Container, Isolator, Plan, c_text};
 use crate::containerizer::spec::Nesting;
 use crate::containerizer::state::State;
-use crate::launcher::pidfd;
-use crate::launcher::setup::{MountSource, SetupStep};
 
 const RELAY_PATIENCE: Duration = Duration::from_secs(1);
 

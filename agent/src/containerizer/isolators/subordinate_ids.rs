@@ -11,6 +11,8 @@ use std::process::Command;
 use std::sync::LazyLock;
 use std::{fs, io, ptr, slice};
 
+use meros_launcher::clone::{in_helper_process, in_helper_process_on};
+use meros_launcher::pidfd;
 use rustix::fs::{Mode, OFlags};
 use rustix::process::{Signal, getegid, geteuid, set_parent_process_death_signal};
 use rustix::thread::{
@@ -18,8 +20,6 @@ use rustix::thread::{
 };
 
 use super::{Privileges, user_namespace};
-use crate::launcher::clone::{in_helper_process, in_helper_process_on};
-use crate::launcher::pidfd;
 
 const COUNT: u32 = 65_535;
 /// Removal recurses as deep as a container has nested its directories. Only what is used takes memory.

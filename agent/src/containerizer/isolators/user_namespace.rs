@@ -9,13 +9,13 @@ use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
+use meros_launcher::setup::SetupStep;
 use rustix::process::{getegid, geteuid};
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 
 use super::isolator::{Container, Isolator, Plan, c_text, fd_path};
 use super::privileges::{Privileges, id_maps, write_id_maps};
 use crate::containerizer::config::ContainerizerConfig;
-use crate::launcher::setup::SetupStep;
 
 #[derive(Debug)]
 pub(super) struct UserNamespace(Option<OwnedFd>);

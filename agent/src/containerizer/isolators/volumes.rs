@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Component, Path};
 
 use meros_images::owner;
+use meros_launcher::setup::{Missing, MountSource, SetupStep};
 use rustix::mount::MountFlags;
 
 use super::isolator::{Container, Isolator, Plan, c_text};
@@ -14,7 +15,6 @@ use super::privileges::Privileges;
 use super::root_file_system::mount_image;
 use crate::containerizer::layout;
 use crate::containerizer::request::{Volume, VolumeSource};
-use crate::launcher::setup::{Missing, MountSource, SetupStep};
 use crate::sandbox::directory::Directory;
 use crate::sandbox::volumes::unlink;
 

@@ -10,6 +10,7 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::sync::Mutex;
 
+use meros_launcher::sys::check;
 use meros_proto::containers::Limits;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
@@ -19,7 +20,6 @@ use super::isolator::{Container, Isolator, Plan};
 use crate::containerizer::config::ContainerizerConfig;
 use crate::containerizer::live::lock;
 use crate::containerizer::state::State;
-use crate::launcher::sys::check;
 
 const PROJECT_QUOTA: i32 = 2;
 const GET_ATTRIBUTES: u32 = 0x801c_581f;

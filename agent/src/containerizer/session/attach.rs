@@ -4,6 +4,7 @@ use std::io::{self, SeekFrom};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
+use meros_launcher::pidfd;
 use meros_plugin_api::container_runtime::{Output, Session};
 use meros_proto::ids::ContainerId;
 use rustix::fs::{Mode, OFlags, inotify};
@@ -17,7 +18,6 @@ use super::streams::{self, PIECE_BYTES, Stream};
 use crate::containerizer::handle::Containerizer;
 use crate::containerizer::isolators::fd_path;
 use crate::containerizer::live::LiveContainer;
-use crate::launcher::pidfd;
 use crate::launcher::watch::register;
 use crate::sandbox::logs;
 

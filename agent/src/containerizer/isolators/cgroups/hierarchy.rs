@@ -5,8 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use meros_launcher::cgroups;
+
 use super::on_demand;
-use crate::launcher::cgroups;
 
 /// The two interfaces that Linux has had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use meros_launcher::cgroups;
+
 use super::hierarchy::{self, Hierarchy, Mount, Version};
-use crate::launcher::cgroups;
 
 /// Takes the processes of a v2 cgroup whose children have limits. No container has this name.
 const LEAF: &str = "main.leaf";

@@ -3,13 +3,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use meros_launcher::LAUNCHER_GROUP;
+use meros_launcher::{cgroups, tree};
 use meros_proto::containers::Limits;
 use meros_proto::v1::ResourceStatistics;
 
 use super::controller::{Controller, Settings, Setup, set};
 use super::hierarchy::{self, Hierarchy};
 use super::{cpu, statistics::TICKS_PER_SECOND};
-use crate::launcher::{cgroups, event_loop::LAUNCHER_GROUP, tree};
 
 /// The controller.
 #[derive(Debug)]

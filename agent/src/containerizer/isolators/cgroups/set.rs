@@ -6,6 +6,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use meros_launcher::LAUNCHER_GROUP;
+use meros_launcher::cgroups;
+use meros_launcher::wire::Group;
 use meros_proto::containers::Limits;
 use meros_proto::v1::ResourceStatistics;
 use tracing::debug;
@@ -20,10 +23,8 @@ use super::{
     sweep, systemd,
     totals::Totals,
 };
-use crate::{
-    containerizer::{ContainerizerConfig, WaitStatus, isolators::network},
-    launcher::{cgroups, event_loop::LAUNCHER_GROUP, wire::Group},
-};
+use crate::containerizer::isolators::network;
+use crate::containerizer::{ContainerizerConfig, WaitStatus};
 
 /// What this host can isolate.
 #[derive(Debug)]

@@ -8,13 +8,11 @@ use std::{
     time::Duration,
 };
 
+use meros_launcher::cgroups::{self, Removal};
+use meros_launcher::tree;
 use rustix::process::{Pid, Signal};
 
 use crate::containerizer::isolators::subordinate_ids;
-use crate::launcher::{
-    cgroups::{self, Removal},
-    tree,
-};
 
 /// How often, [`PAUSE`] apart, it is looked whether what was killed is gone.
 const ROUNDS: u32 = 200;

@@ -7,10 +7,10 @@ use std::io;
 use std::path::Path;
 use std::process::Command;
 
+use meros_launcher::cgroups;
 use tracing::info;
 
 use super::hierarchy::Mount;
-use crate::launcher::cgroups;
 
 const SLICE: &str = "tasks.slice";
 const UNIT: &str = "tasks-of-meros.service";

@@ -8,12 +8,13 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
+use meros_launcher::LAUNCHER_GROUP;
+use meros_launcher::cgroups;
 use tracing::warn;
 
 use super::hierarchy::Hierarchy;
 use super::statistics::number;
 use super::systemd;
-use crate::launcher::{cgroups, event_loop::LAUNCHER_GROUP};
 
 /// The least and the most time between two updates. An update on a busy host is slow too.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

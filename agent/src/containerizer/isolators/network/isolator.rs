@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 
 use meros_agent_services::{Resolver, TableGuard};
+use meros_launcher::setup::SetupStep;
 use tracing::warn;
 
 use super::bridge::Bridge;
@@ -17,7 +18,6 @@ use crate::containerizer::isolators::privileges::Privileges;
 use crate::containerizer::live::{LiveContainer, lock};
 use crate::containerizer::request::{Network, PortMapping};
 use crate::containerizer::state::State;
-use crate::launcher::setup::SetupStep;
 
 #[derive(Debug)]
 pub(crate) struct Networks {

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_agent_services::PrivatePorts;
+use meros_launcher::clone::in_helper_process;
+use meros_launcher::pidfd;
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use rustix::thread::{ThreadNameSpaceType, move_into_thread_name_spaces};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 
 use crate::containerizer::live::LiveContainer;
-use crate::launcher::clone::in_helper_process;
-use crate::launcher::pidfd;
 
 /// For each port. They take the agent's descriptors.
 const CONNECTIONS_MAX: usize = 1024;

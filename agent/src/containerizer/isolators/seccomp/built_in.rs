@@ -1,9 +1,9 @@
 //! The profiles that need no file.
 
+use meros_launcher::setup::Instruction;
 use meros_proto::v1::capability_info::Capability;
 
 use super::filter::{self, ALLOW, Comparison, Condition, fail_with};
-use crate::launcher::setup::Instruction;
 
 /// The last call that was reviewed, `removexattrat`. Newer ones have the same number everywhere, and are refused.
 const NEWEST: u32 = 466;

@@ -2,9 +2,8 @@
 //!
 //! The kernel translates the filter at every start, so its length matters.
 
+use meros_launcher::setup::Instruction;
 use serde::Deserialize;
-
-use crate::launcher::setup::Instruction;
 
 pub(super) const IS_SUPPORTED: bool = cfg!(any(target_arch = "x86_64", target_arch = "aarch64"));
 pub(super) const ALLOW: u32 = libc::SECCOMP_RET_ALLOW;

@@ -2,6 +2,7 @@
 
 use std::sync::Mutex;
 
+use meros_launcher::setup::{Instruction, SetupStep};
 use meros_runtime::text_file;
 
 use super::{built_in, filter, profile};
@@ -9,7 +10,6 @@ use crate::containerizer::config::ContainerizerConfig;
 use crate::containerizer::isolators::isolator::{Container, Isolator, Plan};
 use crate::containerizer::live::lock;
 use crate::containerizer::process_user::Mapping;
-use crate::launcher::setup::{Instruction, SetupStep};
 use crate::sandbox::paths::within;
 
 const DEFAULT: &str = "default";

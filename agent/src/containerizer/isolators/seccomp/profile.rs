@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use meros_launcher::setup::Instruction;
 use meros_proto::spelling::closest;
 use meros_proto::v1::capability_info::Capability;
 use meros_runtime::relaxed_json;
@@ -9,7 +10,6 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::filter::{self, ALLOW, Condition, fail_with};
-use crate::launcher::setup::Instruction;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]

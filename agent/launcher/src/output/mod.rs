@@ -1,0 +1,17 @@
+//! Tasks' standard output and error: named pipes that one thread copies to the sandboxes.
+//!
+//! With files in their place, `echo >/dev/stdout` would open the file again and truncate it.
+//!
+//! A task holds its pipes open for reading too, so it never gets SIGPIPE. Without a launcher its
+//! output waits in the pipe, and the next launcher finds that in the work directory (`pipes`).
+//! `task` copies the output of one task, and [`Outputs`] that of all.
+//!
+//! Invariants: what can't be written to the sandbox is dropped, so a full disk blocks no task; a
+//! pipe is read until its last writer has closed it, and is removed then.
+
+mod outputs;
+mod pipes;
+mod task;
+
+pub(crate) use outputs::Outputs;
+pub use pipes::Pipes;
