@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meros_draft::json::{items, text};
 use meros_proto::labels::GLOBAL;
 use serde_json::{Value, json};
 
@@ -172,14 +173,4 @@ fn as_app(pod: &Value) -> Value {
         "instances": spec["scaling"]["instances"],
         "tasks": Value::from_iter(items(&pod["instances"]).map(task)),
     })
-}
-
-/// The elements of a JSON list; none of anything else.
-pub(super) fn items(value: &Value) -> std::slice::Iter<'_, Value> {
-    value.as_array().map(|list| list.iter()).unwrap_or_default()
-}
-
-/// A JSON string; empty for anything else.
-pub(super) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::{ArgMatches, Command};
 use clap_complete::env::Shells;
 use clap_complete::{ArgValueCandidates, CompleteEnv, CompletionCandidate};
+use meros_draft::json::{items, text};
 use serde_json::Value;
 
-use super::app_state::{items, text};
 use super::{Failure, context};
 
 const VARIABLE: &str = "MEROS_COMPLETE";

@@ -7,10 +7,11 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use meros_agent::host_probes::SEE_DOCTOR;
+use meros_draft::json::{items, text};
 use serde_json::Value;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::app_state::{AppState, items, text};
+use super::app_state::AppState;
 use super::events::Events;
 use super::table::{colours, painted};
 use super::terminal::escape;

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use meros_draft::json::items;
+use meros_draft::units;
 use meros_proto::spans;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::agents::{Agent, Agents, State};
-use super::app_state::items;
 use super::terminal::escape;
-use super::{Api, Cluster, Confirmation, Failure, names, number, units};
+use super::{Api, Cluster, Confirmation, Failure, names, number};
 
 /// How often the progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

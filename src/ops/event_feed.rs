@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use meros_draft::json::{items, text};
 use meros_proto::v1::master;
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::clock::Clock;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
-use super::app_state::{items, text};
 use super::events::{Events, Records};
 use super::terminal::escape;
 use super::{Api, BatchAddress, Cluster, Failure, Format, logs, tasks};

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use meros_draft::Mistake;
 use meros_sdk::http::StatusCode;
 use serde_json::Value;
 
@@ -98,6 +99,12 @@ impl Failure {
             }
         }
         self
+    }
+}
+
+impl From<Mistake> for Failure {
+    fn from(Mistake { what, hint }: Mistake) -> Self {
+        Self { hint, ..Self::new(what) }
     }
 }
 

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use clap::Subcommand;
+use meros_draft::json::{items, text};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::Confirmation;
 use super::agents::Agents;
-use super::app_state::{items, text};
 use super::listing::{Amounts, Listing, OrderOrList};
 use super::table::Table;
 use super::terminal::escape;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use clap::Subcommand;
+use meros_draft::json::items;
 use meros_proto::labels::PRIORITY_CLASS;
 use meros_sdk::http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::app_state::items;
 use super::listing::{Listing, OrderOrList};
 use super::table::Table;
 use super::{Api, Cluster, Failure};

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meros_draft::json::{items, text};
 use serde_json::Value;
 
 use super::api::TASK_RIGHTS;
-use super::app_state::{items, text};
 use super::listing::Listing;
 use super::table::Table;
 use super::tasks::in_task_id;

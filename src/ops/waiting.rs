@@ -1,8 +1,7 @@
 //! Why an app's instances aren't started yet, from Marathon's launch queue.
 
+use meros_draft::json::{items, text};
 use serde_json::Value;
-
-use super::app_state::{items, text};
 
 const BLOCKERS_SHOWN: usize = 10;
 

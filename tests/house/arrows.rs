@@ -100,9 +100,13 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-runtime",
         ],
     ),
+    ("meros-draft", &["meros-proto", "meros-services"]),
+    ("meros-compose", &["meros-draft", "meros-proto", "meros-runtime", "meros-services"]),
     (
         "meros",
         &[
+            "meros-compose",
+            "meros-draft",
             "meros-services",
             "meros-access",
             "meros-batch",

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use meros_draft::json::{items, text};
 use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use super::Definitions;
 use super::change::{Change, ChangeRequest};
-use crate::ops::app_state::{items, text};
 use crate::ops::terminal::escape;
 use crate::ops::{Api, BatchAddress, Failure, job, table};
 

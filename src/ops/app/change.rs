@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use meros_draft::json::text;
 use meros_proto::spans;
 use meros_sdk::http::Method;
 use serde_json::Value;
 
 use super::published::{PublishedPorts, REPORT_DELAY};
-use crate::ops::app_state::text;
 use crate::ops::deployment::{Follower, Progress};
 use crate::ops::{Api, Cluster, Confirmation, Failure, Format, priorities};
 

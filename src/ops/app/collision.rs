@@ -1,8 +1,8 @@
 //! Names the app, pod or group whose id is in the way. Marathon's refusal only states the rule.
 
+use meros_draft::json::{items, text};
 use serde_json::Value;
 
-use crate::ops::app_state::{items, text};
 use crate::ops::{Api, Failure};
 
 /// Parts of Marathon's messages.

@@ -1,10 +1,10 @@
 //! `meros deployments`: the changes that Marathon is carrying out.
 
+use meros_draft::json::{items, text};
 use meros_sdk::http::Method;
 use serde_json::Value;
 
 use super::change::{Change, ChangeRequest};
-use crate::ops::app_state::{items, text};
 use crate::ops::deployment::{RUNNING, state};
 use crate::ops::listing::{Listing, OrderOrList};
 use crate::ops::table::Table;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use meros_draft::Draft;
+use meros_draft::units::{seconds, span};
 use serde_json::{Value, json};
 
-use super::draft::Draft;
 use crate::ops::Failure;
-use crate::ops::units::{seconds, span};
 
 /// A health check, as `docker service create` names its parts.
 #[derive(Debug, clap::Args)]

@@ -3,13 +3,13 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use meros_draft::json::{items, text};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::ops::Api;
-use crate::ops::app_state::{items, text};
 
 /// A port that is silent for this long may be behind a firewall, and isn't reported.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);

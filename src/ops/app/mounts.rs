@@ -1,8 +1,8 @@
 //! `--volume` and `--mount`: directories of the agent and Docker's volumes in an app's containers.
 
+use meros_draft::{Draft, push};
 use serde_json::{Value, json};
 
-use super::draft::{Draft, push};
 use crate::ops::Failure;
 
 /// Something to mount into each container, and how it was typed.

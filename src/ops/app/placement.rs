@@ -1,10 +1,9 @@
 //! `--placement`, `--rebalance`, `--affinity` and `--anti-affinity`, and how an app's rules read.
 
+use meros_draft::json::{items, text};
+use meros_draft::{Draft, push};
 use meros_proto::labels::PLACEMENT;
 use serde_json::{Value, json};
-
-use super::draft::{Draft, push};
-use crate::ops::app_state::{items, text};
 
 /// Which of the agents that meet the constraints an instance goes to.
 #[derive(Debug, clap::Args)]

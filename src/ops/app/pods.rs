@@ -1,9 +1,9 @@
 //! `meros pods`: lists and removes pods.
 
+use meros_draft::json::{items, text};
 use serde_json::Value;
 
 use super::change::Change;
-use crate::ops::app_state::{items, text};
 use crate::ops::listing::OrderOrList;
 use crate::ops::table::Table;
 use crate::ops::{Api, Failure};

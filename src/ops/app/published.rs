@@ -10,13 +10,13 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use meros_draft::json::{items, text};
 use meros_proto::labels::GLOBAL;
 use meros_services::labels::{PUBLISH, PUBLISH_LOCAL, WEIGHT};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::ops::app_state::{items, text};
 use crate::ops::services::{self, Services};
 use crate::ops::terminal::escape;
 use crate::ops::{Api, Cluster, Confirmation, Failure};

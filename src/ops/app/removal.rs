@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use meros_draft::json::{items, text};
 use meros_sdk::http::Method;
 use serde_json::Value;
 
 use super::change::{Change, ChangeRequest};
 use super::deployments::affected;
-use crate::ops::app_state::{AppState, items, text};
+use crate::ops::app_state::AppState;
 use crate::ops::deployment::RUNNING;
 use crate::ops::{Api, Confirmation, Failure};
 

@@ -1,12 +1,12 @@
 //! `meros app history` and `meros app rollback`: the revisions of an app or a pod.
 
+use meros_draft::json::{items, text};
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::change::{Change, ChangeRequest};
 use super::definitions::absolute_id;
 use super::{apply, path_in};
-use crate::ops::app_state::{items, text};
 use crate::ops::listing::Listing;
 use crate::ops::table::Table;
 use crate::ops::terminal::escape;

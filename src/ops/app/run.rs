@@ -1,5 +1,7 @@
 //! `meros app run`: an app from one line, as with `docker service create`.
 
+use meros_draft::Draft;
+use meros_draft::json::items;
 use meros_proto::labels::ENV_PREFIX;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -7,10 +9,8 @@ use serde_json::{Value, json};
 use super::Change;
 use super::change::ChangeRequest;
 use super::definitions::absolute_id;
-use super::draft::Draft;
 use super::settings::Settings;
 use super::upgrade::{Order, strategy};
-use crate::ops::app_state::items;
 use crate::ops::{Api, Failure};
 
 /// CPUs of an instance unless they are named: it is guaranteed no more, and may use what is idle.

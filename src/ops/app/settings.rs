@@ -3,17 +3,17 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use meros_draft::Draft;
+use meros_draft::constraints::{Constraint, constraint};
+use meros_draft::ports::{Published, published};
+use meros_draft::units::{cpus, mebibytes, seconds, span};
 use serde_json::{Value, json};
 
-use super::draft::Draft;
 use super::health::HealthFlags;
 use super::mounts::{Mount, mount, volume};
 use super::placement::PlacementFlags;
-use super::ports::{Published, published};
 use super::upgrade::UpgradeFlags;
 use crate::ops::Failure;
-use crate::ops::constraints::{Constraint, constraint};
-use crate::ops::units::{cpus, mebibytes, seconds, span};
 
 /// What an app is to be like.
 #[derive(Debug, clap::Args)]

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use meros_draft::json::text;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::definitions::{Definitions, absolute_id};
 use super::path_in;
-use crate::ops::app_state::text;
 use crate::ops::table::Table;
 use crate::ops::{Api, Cluster, Failure, Format, print_json};
 

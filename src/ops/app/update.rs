@@ -1,15 +1,15 @@
 //! `meros app update`: changes what was named of an app, and nothing else.
 
+use meros_draft::Draft;
+use meros_draft::constraints::{Constraint, constraint};
+use meros_draft::ports::unpublish;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use super::change::ChangeRequest;
-use super::draft::Draft;
 use super::mounts::unmount;
-use super::ports::unpublish;
 use super::settings::Settings;
 use super::{Change, read_app};
-use crate::ops::constraints::{Constraint, constraint};
 use crate::ops::{Api, Failure};
 
 /// What changes.

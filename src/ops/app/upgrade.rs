@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use meros_draft::Draft;
 use meros_proto::labels::ROLLOUT;
 use meros_proto::spans;
 use serde_json::{Value, json};
-
-use super::draft::Draft;
 
 /// Whether a new instance starts before or after the one that it replaces has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

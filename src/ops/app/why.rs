@@ -1,8 +1,9 @@
 //! `meros app why`: what an app waits for, and why each agent was turned down.
 
+use meros_draft::json::{items, text};
 use serde_json::{Value, json};
 
-use crate::ops::app_state::{AppState, items, text};
+use crate::ops::app_state::AppState;
 use crate::ops::demand::Demands;
 use crate::ops::deployment::updated;
 use crate::ops::services::Services;

@@ -1,16 +1,17 @@
 //! `up` and `down`: changes a project's group in Marathon.
 //!
-//! Only apps with [`SERVICE_LABEL`] are replaced or removed. Removing an app deletes its persistent volumes, so
+//! Only apps with [`COMPOSE_SERVICE`] are replaced or removed. Removing an app deletes its persistent volumes, so
 //! such an app is suspended instead, unless the user asks for that.
 
+use meros_compose::Stack;
+use meros_draft::has_persistent_volume;
+use meros_draft::json::{items, text};
+use meros_proto::labels::COMPOSE_SERVICE;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::service::SERVICE_LABEL;
-use super::stack::Stack;
 use crate::ops::app::change::{Change, ChangeRequest};
 use crate::ops::app::{self, apply, collision, removal};
-use crate::ops::app_state::{items, text};
 use crate::ops::{Api, Failure};
 
 /// Longer lines of a difference are cut: they hold whole configs.
@@ -197,11 +198,7 @@ pub(super) async fn read_group(marathon: &Api, id: &str) -> Result<Value, Failur
 
 /// The name of the service that an app was made from.
 pub(super) fn service_of(app: &Value) -> Option<&str> {
-    app["labels"][SERVICE_LABEL].as_str()
-}
-
-pub(super) fn has_persistent_volume(container: &Value) -> bool {
-    items(&container["volumes"]).any(|volume| volume["persistent"].is_object())
+    app["labels"][COMPOSE_SERVICE].as_str()
 }
 
 fn has_docker_volume(app: &Value) -> bool {

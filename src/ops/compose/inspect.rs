@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use meros_draft::json::{items, text};
+use meros_draft::ports::{ingress_ports, local_ports};
 use meros_services::labels::PRIVATE;
 use serde_json::Value;
 
 use super::cluster::{read_group, service_of};
 use crate::ops::agents::Agents;
-use crate::ops::app::ports::{ingress_ports, local_ports};
-use crate::ops::app_state::{items, text};
 use crate::ops::listing::Listing;
 use crate::ops::logs::{self, Output, short_name};
 use crate::ops::services::Services;

@@ -1,43 +1,20 @@
 //! `meros compose`: runs the services of Compose files as a group of apps.
 //!
-//! [`project`] reads the files into one tree, [`stack`] maps that to apps without asking the cluster, and
-//! [`cluster`] sends them. Marathon knows nothing of Compose.
+//! [`meros_compose`] maps the files to apps, and [`cluster`] sends them. Marathon knows nothing of Compose.
 //!
-//! Invariants: every key is mapped or reported; the same files always give the same apps; nothing changes
-//! before all apps have passed Marathon's validation.
-
-mod node;
-mod report;
-
-mod merge;
-mod project;
-mod variables;
-mod yaml;
-
-mod deploy;
-mod names;
-mod networks;
-mod open_ports;
-mod options;
-mod ports;
-mod service;
-mod stack;
-mod storage;
+//! Invariant: nothing changes before all apps have passed Marathon's validation.
 
 mod cluster;
 mod inspect;
-
-#[cfg(test)]
-mod tests;
+mod open_ports;
 
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use meros_compose::{ProjectFlags, Report, Sources, Stack, group_id};
 
 use super::terminal::escape;
 use super::{Failure, Format, Listing};
-use project::{ProjectFlags, Sources};
-use stack::Stack;
 
 /// Arguments of `meros compose`.
 #[derive(Debug, clap::Args)]
@@ -116,13 +93,13 @@ pub(crate) async fn run(Flags { file, project, strict, verb }: Flags) -> Result<
     };
     // A project can be inspected and removed without its files, or with files that no longer map.
     let id = |files| match &project.project_name {
-        Some(name) => names::group_id(name).map_err(Failure::new),
+        Some(name) => group_id(name).map_err(Failure::new),
         None => sources(files).map(|sources| sources.id),
     };
     let stack = |files| -> Result<Stack, Failure> {
         let (project, mut report) = sources(files)?.into_project().map_err(Failure::new)?;
         let stack = Stack::of(&project, &mut report);
-        report.finish(strict).map(|()| stack)
+        finish(report, strict).map(|()| stack)
     };
     match verb {
         Verb::Up { files, up, flags } => cluster::up(&stack(files)?, up, flags).await,
@@ -140,5 +117,20 @@ pub(crate) async fn run(Flags { file, project, strict, verb }: Flags) -> Result<
             format.print(&stack.group());
             Ok(())
         }
+    }
+}
+
+/// Prints the warnings, and fails if there are errors. With `strict`, warnings are errors.
+fn finish(Report { mut errors, mut warnings }: Report, strict: bool) -> Result<(), Failure> {
+    if strict {
+        errors.append(&mut warnings);
+    }
+    for warning in &warnings {
+        errln!("warning: {}", escape(warning));
+    }
+    match &errors[..] {
+        [] => Ok(()),
+        [only] => Err(Failure::new(only)),
+        all => Err(Failure::new(format!("{} errors\n  {}", all.len(), all.join("\n  ")))),
     }
 }

@@ -1,11 +1,11 @@
 //! Keeps an unchanged file from restarting services of a release whose private ports were open.
 
+use meros_draft::json::{items, text};
 use meros_sdk::http::Method;
 use meros_services::labels::{PRIVATE, PUBLISH_LOCAL};
 use serde_json::Value;
 
 use crate::ops::Api;
-use crate::ops::app_state::{items, text};
 
 /// Leaves the labels of private ports out of those `definitions` in which they are the only change that would
 /// replace the tasks of an app in `group`.

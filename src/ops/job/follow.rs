@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use meros_draft::json::items;
 use meros_sdk::http::StatusCode;
 use serde_json::Value;
 
 use super::{report, run_path, text, title};
 use crate::EXIT_FAILED;
 use crate::ops::agents::Agents;
-use crate::ops::app_state::items;
 use crate::ops::logs::{Output, POLL_INTERVAL};
 use crate::ops::tasks::Task;
 use crate::ops::{Api, Failure};

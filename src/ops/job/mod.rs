@@ -8,11 +8,11 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use meros_draft::json::items;
 use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
-use super::app_state::items;
 use super::{Api, Confirmation, Failure, json_text, names};
 
 /// Arguments of `meros job`.

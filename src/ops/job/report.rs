@@ -1,10 +1,10 @@
 //! `meros job list`, `history` and `why`.
 
+use meros_draft::json::items;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::{RunName, job_path, text, title};
-use crate::ops::app_state::items;
 use crate::ops::demand::Demands;
 use crate::ops::table::Table;
 use crate::ops::terminal::escape;

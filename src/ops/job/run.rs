@@ -8,12 +8,13 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use meros_draft::constraints::{Constraint, constraint};
+use meros_draft::units;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use super::{follow, job_path, run_path, title};
-use crate::ops::constraints::{Constraint, constraint};
-use crate::ops::{Api, Confirmation, Failure, units};
+use crate::ops::{Api, Confirmation, Failure};
 
 /// A job that was made from a command is deleted so long after its run.
 const KEPT: Duration = Duration::from_hours(24);

@@ -1,11 +1,12 @@
 //! When a task's lines arrived, for `--since` and `--timestamps`.
 
+use meros_draft::units;
 use meros_proto::time::Timestamp;
 use meros_runtime::clock::Clock;
 use meros_runtime::task_output::{Times, times_file};
 
 use super::sandbox_file::SandboxFile;
-use crate::ops::{Failure, units};
+use crate::ops::Failure;
 
 /// A smaller number is a span without its unit rather than a time before 2001.
 const SECONDS_MIN: f64 = 1e9;

@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use crate::ops::Failure;
+use crate::Mistake;
+use crate::json::items;
 
 /// An app in Marathon's JSON, which of its fields were changed, and by which options.
 ///
 /// Marathon replaces a field that is sent as a whole, and keeps those that aren't. So only changed fields are
 /// sent, each with all that it had before.
 #[derive(Debug, Default)]
-pub(crate) struct Draft {
+pub struct Draft {
     app: Map<String, Value>,
     changed: BTreeSet<&'static str>,
     /// What the user typed for the fields below a path, in the order of setting.
@@ -20,7 +21,7 @@ pub(crate) struct Draft {
 
 impl Draft {
     /// Starts from an app as Marathon returns it.
-    pub(crate) fn of(app: Value) -> Self {
+    pub fn of(app: Value) -> Self {
         let app = match app {
             Value::Object(app) => app,
             _ => Map::new(),
@@ -29,35 +30,35 @@ impl Draft {
     }
 
     /// A field's value; null if it has none.
-    pub(crate) fn get(&self, field: &str) -> &Value {
+    pub fn get(&self, field: &str) -> &Value {
         self.app.get(field).unwrap_or(&Value::Null)
     }
 
     /// Sets a field because of `option`.
-    pub(crate) fn set(&mut self, field: &'static str, value: impl Into<Value>, option: &str) {
+    pub fn set(&mut self, field: &'static str, value: impl Into<Value>, option: &str) {
         *self.edit(field, option) = value.into();
     }
 
     /// A field's value to be changed because of `option`.
-    pub(crate) fn edit(&mut self, field: &'static str, option: &str) -> &mut Value {
+    pub fn edit(&mut self, field: &'static str, option: &str) -> &mut Value {
         self.changed.insert(field);
         self.name(format!("/{field}"), option);
         self.app.entry(field).or_insert(Value::Null)
     }
 
     /// Notes that what is at `path` was typed as `option`.
-    pub(crate) fn name(&mut self, path: impl Into<String>, option: &str) {
+    pub fn name(&mut self, path: impl Into<String>, option: &str) {
         self.options.push((path.into(), option.to_owned()));
     }
 
     /// Appends to a field that is a list, unless the item is there already.
-    pub(crate) fn append(&mut self, field: &'static str, item: Value, option: &str) {
+    pub fn append(&mut self, field: &'static str, item: Value, option: &str) {
         let index = push(self.edit(field, option), item);
         self.name(format!("/{field}({index})"), option);
     }
 
     /// Whether the app has an image.
-    pub(crate) fn has_image(&self) -> bool {
+    pub fn has_image(&self) -> bool {
         self.get("container")["docker"]["image"].is_string()
     }
 
@@ -65,20 +66,15 @@ impl Draft {
     ///
     /// # Errors
     /// The app has no image, so that `option` can't be honoured.
-    pub(crate) fn docker(&mut self, option: &str) -> Result<&mut Value, Failure> {
+    pub fn docker(&mut self, option: &str) -> Result<&mut Value, Mistake> {
         match self.has_image() {
             true => Ok(&mut self.edit("container", option)["docker"]),
-            false => Err(Failure::new(format!("{option} needs an image"))),
+            false => Err(Mistake::new(format!("{option} needs an image"))),
         }
     }
 
     /// Sets an option of `docker run` that Marathon has no field for.
-    pub(crate) fn set_parameter(
-        &mut self,
-        key: &str,
-        value: &str,
-        option: &str,
-    ) -> Result<(), Failure> {
+    pub fn set_parameter(&mut self, key: &str, value: &str, option: &str) -> Result<(), Mistake> {
         let parameters = &mut self.docker(option)?["parameters"];
         if let Value::Array(all) = parameters {
             all.retain(|one| one["key"] != key);
@@ -88,29 +84,29 @@ impl Draft {
     }
 
     /// Whether the app uses the network of its agent.
-    pub(crate) fn has_host_network(&self) -> bool {
+    pub fn has_host_network(&self) -> bool {
         let networks = self.get("networks").as_array();
         networks.is_none_or(|all| all.is_empty() || all.iter().any(|one| one["mode"] == "host"))
     }
 
     /// Whether any field was changed.
-    pub(crate) fn is_changed(&self) -> bool {
+    pub fn is_changed(&self) -> bool {
         !self.changed.is_empty()
     }
 
     /// The whole definition.
-    pub(crate) fn definition(&self) -> Value {
+    pub fn definition(&self) -> Value {
         Value::Object(self.app.clone())
     }
 
     /// The changed fields.
-    pub(crate) fn changes(&self) -> Value {
+    pub fn changes(&self) -> Value {
         let changed = self.changed.iter();
         changed.map(|field| ((*field).to_owned(), self.get(field).clone())).collect()
     }
 
     /// What the user typed for the field at `path`, an error's.
-    pub(crate) fn option(&self, path: &str) -> Option<String> {
+    pub fn option(&self, path: &str) -> Option<String> {
         let is_below = |start: &str| {
             path.strip_prefix(start)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '(']))
@@ -120,8 +116,13 @@ impl Draft {
     }
 }
 
+/// Whether an app's `container` has a persistent volume.
+pub fn has_persistent_volume(container: &Value) -> bool {
+    items(&container["volumes"]).any(|volume| volume["persistent"].is_object())
+}
+
 /// Appends an item to a list unless it has it; returns its place.
-pub(crate) fn push(list: &mut Value, item: Value) -> usize {
+pub fn push(list: &mut Value, item: Value) -> usize {
     if !list.is_array() {
         *list = json!([]);
     }

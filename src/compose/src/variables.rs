@@ -2,28 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use super::report::Checked;
+use crate::report::Checked;
 
 const NESTING_MAX: usize = 32;
 /// Of one value, and of all values in a file of variables.
 const BYTES_MAX: usize = 1 << 20;
 
-pub(super) type Variables = BTreeMap<String, String>;
+pub(crate) type Variables = BTreeMap<String, String>;
 
 /// Replaces variables by their values.
-pub(super) struct Interpolation<'a> {
+pub(crate) struct Interpolation<'a> {
     /// The first that has a variable counts.
     sources: [&'a Variables; 2],
     /// Variables that were needed and not set.
-    pub(super) unset: Vec<String>,
+    pub(crate) unset: Vec<String>,
 }
 
 impl<'a> Interpolation<'a> {
-    pub(super) fn new(first: &'a Variables, second: &'a Variables) -> Self {
+    pub(crate) fn new(first: &'a Variables, second: &'a Variables) -> Self {
         Self { sources: [first, second], unset: Vec::new() }
     }
 
-    pub(super) fn apply(&mut self, text: &str) -> Result<String, String> {
+    pub(crate) fn apply(&mut self, text: &str) -> Result<String, String> {
         self.expand(text, 0)
     }
 
@@ -100,7 +100,7 @@ fn closing_brace(text: &str) -> Option<usize> {
 
 /// Reads the `NAME=VALUE` lines of `file` into `into`. Values may be quoted, and may use the variables of
 /// `outer` and of earlier lines. Returns warnings.
-pub(super) fn read_file(
+pub(crate) fn read_file(
     file: &str,
     text: &str,
     outer: &Variables,
@@ -127,7 +127,7 @@ pub(super) fn read_file(
     Ok(warnings)
 }
 
-pub(super) fn unset_warning(name: &str) -> String {
+pub(crate) fn unset_warning(name: &str) -> String {
     format!("the variable {name} is not set, and counts as empty")
 }
 

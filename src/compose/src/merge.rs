@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::node::{Content, Merge, Node};
-use super::report::Checked;
+use crate::node::{Content, Merge, Node};
+use crate::report::Checked;
 
 /// Keys of a service that have a list of `NAME=VALUE` or a mapping.
 const PAIRS: [&str; 7] =
@@ -12,7 +12,7 @@ const PAIRS: [&str; 7] =
 const LISTS: [&str; 6] = ["dns", "dns_search", "dns_opt", "tmpfs", "env_file", "label_file"];
 
 /// Gives keys with two forms the one that can be merged.
-pub(super) fn normalise(service: &mut Node) -> Checked {
+pub(crate) fn normalise(service: &mut Node) -> Checked {
     for (key, value) in service.entries_mut() {
         match (key.as_str(), &value.content) {
             ("deploy", _) => value.get_mut("labels").map_or(Ok(()), to_mapping)?,
@@ -59,12 +59,12 @@ fn host_list(hosts: &[(String, Node)]) -> Checked<Content> {
 }
 
 /// Merges a whole file into `base`.
-pub(super) fn project(base: &mut Node, later: Node) {
+pub(crate) fn project(base: &mut Node, later: Node) {
     merge(base, later, &[]);
 }
 
 /// Merges a service into the one that it extends.
-pub(super) fn service(base: &mut Node, later: Node) {
+pub(crate) fn service(base: &mut Node, later: Node) {
     merge(base, later, &["services", ""]);
 }
 
@@ -110,7 +110,7 @@ fn merge(base: &mut Node, later: Node, path: &[&str]) {
 }
 
 /// Removes what is tagged with `!reset`.
-pub(super) fn remove_reset(node: &mut Node) {
+pub(crate) fn remove_reset(node: &mut Node) {
     match &mut node.content {
         Content::List(items) => items.retain(|item| item.merge != Merge::Remove),
         Content::Map(entries) => entries.retain(|(_, value)| value.merge != Merge::Remove),

@@ -7,8 +7,8 @@ use std::fs;
 
 use serde_json::Value;
 
-use super::project::{ProjectFlags, Sources};
-use super::stack::Stack;
+use crate::project::{ProjectFlags, Sources};
+use crate::stack::Stack;
 
 struct Mapped {
     group: Value,

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use meros_draft::push;
+use meros_draft::units::mebibytes;
 use serde_json::json;
 
-use super::node::{Node, switch};
-use super::project::{Project, read_bytes};
-use super::report::Checked;
-use super::service::Service;
-use crate::ops::app::draft::push;
-use crate::ops::units::mebibytes;
+use crate::node::{Node, switch};
+use crate::project::{Project, read_bytes};
+use crate::report::Checked;
+use crate::service::Service;
 
 /// The key of a top-level volume that makes it a persistent volume of Marathon.
 const SIZE: &str = "x-meros-size";
@@ -27,7 +27,7 @@ struct Mount<'a> {
     no_copy: bool,
 }
 
-pub(super) fn volumes(service: &mut Service<'_>) -> Checked {
+pub(crate) fn volumes(service: &mut Service<'_>) -> Checked {
     let node = service.node;
     if let Some(from) = node.get("volumes_from") {
         return Err(from.message("isn't supported: name the volumes in both services"));
@@ -226,7 +226,7 @@ fn persistent(service: &mut Service<'_>, mount: &Mount<'_>, volume: &Node, size:
 }
 
 /// Each config is fetched into the sandbox from a `data:` URI, and mounted from there.
-pub(super) fn configs(service: &mut Service<'_>) -> Checked {
+pub(crate) fn configs(service: &mut Service<'_>) -> Checked {
     let (node, mut by_target) = (service.node, BTreeMap::new());
     for item in node.items_at("configs")? {
         let name = if item.is_map() { item.required("source")? } else { item }.text()?;
@@ -297,7 +297,7 @@ fn definition<'a>(
 }
 
 /// Docker's name for a volume or network of the project.
-pub(super) fn docker_name(
+pub(crate) fn docker_name(
     project: &Project,
     key: &str,
     definition: Option<&Node>,

@@ -2,13 +2,13 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use meros_draft::json::items;
+use meros_draft::ports::{OFFERED, published};
 use serde_json::json;
 
-use super::node::Node;
-use super::report::Checked;
-use super::service::Service;
-use crate::ops::app::ports::{OFFERED, published};
-use crate::ops::app_state::items;
+use crate::node::Node;
+use crate::report::Checked;
+use crate::service::Service;
 
 /// As many as a container of the agent's own runtime can publish.
 const PORTS_MAX: usize = 1_024;
@@ -24,7 +24,7 @@ struct Port<'a> {
     is_private: bool,
 }
 
-pub(super) fn map(service: &mut Service<'_>) -> Checked {
+pub(crate) fn map(service: &mut Service<'_>) -> Checked {
     let node = service.node;
     let mode = node.word_at("network_mode", &["bridge", "host", "default"])?;
     if mode == Some("host") {

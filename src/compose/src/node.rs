@@ -5,31 +5,31 @@ use std::fmt::Display;
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 
-use super::report::Checked;
+use crate::report::Checked;
 
 /// Longer paths of keys are cut in messages.
 const PATH_BYTES_MAX: usize = 200;
 
 /// A file that nodes come from.
 #[derive(Debug)]
-pub(super) struct Origin {
-    pub(super) name: String,
+pub(crate) struct Origin {
+    pub(crate) name: String,
     /// Absolute. Relative paths in the file begin here.
-    pub(super) directory: PathBuf,
+    pub(crate) directory: PathBuf,
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Node {
-    pub(super) content: Content,
-    pub(super) origin: Rc<Origin>,
-    pub(super) line: usize,
+pub(crate) struct Node {
+    pub(crate) content: Content,
+    pub(crate) origin: Rc<Origin>,
+    pub(crate) line: usize,
     /// Such as `services.web.ports`; set by [`Node::name_paths`].
-    pub(super) path: String,
-    pub(super) merge: Merge,
+    pub(crate) path: String,
+    pub(crate) merge: Merge,
 }
 
 #[derive(Debug, Clone)]
-pub(super) enum Content {
+pub(crate) enum Content {
     Null,
     Text(String),
     List(Vec<Node>),
@@ -38,7 +38,7 @@ pub(super) enum Content {
 
 /// What a value does to the one of an earlier file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Merge {
+pub(crate) enum Merge {
     Combine,
     /// The tag `!override`.
     Replace,
@@ -48,55 +48,55 @@ pub(super) enum Merge {
 
 impl Node {
     /// Another value at the same place.
-    pub(super) fn with(&self, content: Content) -> Self {
+    pub(crate) fn with(&self, content: Content) -> Self {
         let Self { origin, line, path, merge, .. } = self;
         Self { content, origin: origin.clone(), line: *line, path: path.clone(), merge: *merge }
     }
 
     /// `FILE:LINE: PATH`
-    pub(super) fn place(&self) -> String {
+    pub(crate) fn place(&self) -> String {
         let separator = if self.path.is_empty() { "" } else { ": " };
         format!("{}:{}{separator}{}", self.origin.name, self.line, self.path)
     }
 
-    pub(super) fn message(&self, text: impl Display) -> String {
+    pub(crate) fn message(&self, text: impl Display) -> String {
         format!("{}: {text}", self.place())
     }
 
-    pub(super) fn is_null(&self) -> bool {
+    pub(crate) fn is_null(&self) -> bool {
         matches!(self.content, Content::Null)
     }
 
-    pub(super) fn is_map(&self) -> bool {
+    pub(crate) fn is_map(&self) -> bool {
         matches!(self.content, Content::Map(_))
     }
 
     /// The value of a key, which may be null.
-    pub(super) fn entry(&self, key: &str) -> Option<&Self> {
+    pub(crate) fn entry(&self, key: &str) -> Option<&Self> {
         let Content::Map(entries) = &self.content else { return None };
         entries.iter().find(|(other, _)| other == key).map(|(_, value)| value)
     }
 
     /// The value at keys that are separated by dots, unless it is null.
-    pub(super) fn get(&self, keys: &str) -> Option<&Self> {
+    pub(crate) fn get(&self, keys: &str) -> Option<&Self> {
         keys.split('.').try_fold(self, Self::entry).filter(|value| !value.is_null())
     }
 
-    pub(super) fn get_mut(&mut self, key: &str) -> Option<&mut Self> {
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut Self> {
         self.entries_mut().find(|(other, _)| other == key).map(|(_, value)| value)
     }
 
-    pub(super) fn remove(&mut self, key: &str) -> Option<Self> {
+    pub(crate) fn remove(&mut self, key: &str) -> Option<Self> {
         let Content::Map(entries) = &mut self.content else { return None };
         let index = entries.iter().position(|(other, _)| other == key)?;
         Some(entries.remove(index).1)
     }
 
-    pub(super) fn required(&self, key: &str) -> Checked<&Self> {
+    pub(crate) fn required(&self, key: &str) -> Checked<&Self> {
         self.get(key).ok_or_else(|| self.message(format_args!("'{key}' is missing")))
     }
 
-    pub(super) fn entries(&self) -> Checked<&[(String, Self)]> {
+    pub(crate) fn entries(&self) -> Checked<&[(String, Self)]> {
         match &self.content {
             Content::Map(entries) => Ok(entries),
             Content::Null => Ok(&[]),
@@ -105,7 +105,7 @@ impl Node {
     }
 
     /// None of anything but a mapping.
-    pub(super) fn entries_mut(&mut self) -> std::slice::IterMut<'_, (String, Self)> {
+    pub(crate) fn entries_mut(&mut self) -> std::slice::IterMut<'_, (String, Self)> {
         match &mut self.content {
             Content::Map(entries) => entries.iter_mut(),
             _ => Default::default(),
@@ -113,12 +113,12 @@ impl Node {
     }
 
     /// The entries of the mapping at `keys`, if there is one.
-    pub(super) fn entries_at(&self, keys: &str) -> Checked<&[(String, Self)]> {
+    pub(crate) fn entries_at(&self, keys: &str) -> Checked<&[(String, Self)]> {
         self.get(keys).map_or(Ok(&[]), Self::entries)
     }
 
     /// The items of the list at `keys`. A single value counts as a list of one.
-    pub(super) fn items_at(&self, keys: &str) -> Checked<&[Self]> {
+    pub(crate) fn items_at(&self, keys: &str) -> Checked<&[Self]> {
         let Some(node) = self.get(keys) else { return Ok(&[]) };
         match &node.content {
             Content::List(items) => Ok(items),
@@ -127,7 +127,7 @@ impl Node {
         }
     }
 
-    pub(super) fn text(&self) -> Checked<&str> {
+    pub(crate) fn text(&self) -> Checked<&str> {
         match &self.content {
             Content::Text(text) => Ok(text),
             Content::Null => Err(self.message("has no value")),
@@ -136,15 +136,15 @@ impl Node {
         }
     }
 
-    pub(super) fn text_at(&self, keys: &str) -> Checked<Option<&str>> {
+    pub(crate) fn text_at(&self, keys: &str) -> Checked<Option<&str>> {
         self.get(keys).map(Self::text).transpose()
     }
 
-    pub(super) fn parse<T>(&self, parse: impl FnOnce(&str) -> Result<T, String>) -> Checked<T> {
+    pub(crate) fn parse<T>(&self, parse: impl FnOnce(&str) -> Result<T, String>) -> Checked<T> {
         parse(self.text()?).map_err(|why| self.message(why))
     }
 
-    pub(super) fn parse_at<T>(
+    pub(crate) fn parse_at<T>(
         &self,
         keys: &str,
         parse: impl FnOnce(&str) -> Result<T, String>,
@@ -153,7 +153,7 @@ impl Node {
     }
 
     /// The value at `keys`, which must be one of `words`.
-    pub(super) fn word_at(
+    pub(crate) fn word_at(
         &self,
         keys: &str,
         words: &[&'static str],
@@ -164,19 +164,19 @@ impl Node {
         })
     }
 
-    pub(super) fn is_on(&self, keys: &str) -> Checked<bool> {
+    pub(crate) fn is_on(&self, keys: &str) -> Checked<bool> {
         Ok(self.parse_at(keys, switch)?.unwrap_or(false))
     }
 
     /// `path` as an absolute path without `.` and `..`, so that it doesn't depend on the working directory.
-    pub(super) fn resolve(&self, path: &str) -> PathBuf {
+    pub(crate) fn resolve(&self, path: &str) -> PathBuf {
         let in_home = Path::new(path).strip_prefix("~").ok().zip(std::env::home_dir());
         let whole = in_home.map_or_else(|| path.into(), |(rest, home)| home.join(rest));
         normalised(&self.origin.directory.join(whole))
     }
 
     /// Roughly its bytes in memory.
-    pub(super) fn weight(&self) -> usize {
+    pub(crate) fn weight(&self) -> usize {
         size_of::<Self>()
             + match &self.content {
                 Content::Null => 0,
@@ -187,7 +187,7 @@ impl Node {
     }
 
     /// Gives all nodes their paths. Anchors and merges move nodes, so this comes after them.
-    pub(super) fn name_paths(&mut self, path: &str) {
+    pub(crate) fn name_paths(&mut self, path: &str) {
         let path = &path[..path.floor_char_boundary(PATH_BYTES_MAX)];
         path.clone_into(&mut self.path);
         if let Content::List(items) = &mut self.content {
@@ -200,7 +200,7 @@ impl Node {
     }
 }
 
-pub(super) fn normalised(path: &Path) -> PathBuf {
+pub(crate) fn normalised(path: &Path) -> PathBuf {
     let mut result = PathBuf::new();
     for part in path.components() {
         match part {
@@ -213,7 +213,7 @@ pub(super) fn normalised(path: &Path) -> PathBuf {
 }
 
 /// Also the words of YAML 1.1.
-pub(super) fn switch(text: &str) -> Result<bool, String> {
+pub(crate) fn switch(text: &str) -> Result<bool, String> {
     match &*text.to_ascii_lowercase() {
         "true" | "yes" | "y" | "on" => Ok(true),
         "false" | "no" | "n" | "off" => Ok(false),
@@ -221,6 +221,6 @@ pub(super) fn switch(text: &str) -> Result<bool, String> {
     }
 }
 
-pub(super) fn count(text: &str) -> Result<u32, String> {
+pub(crate) fn count(text: &str) -> Result<u32, String> {
     text.trim().parse().map_err(|_| format!("{text:?} is not a whole number of 0 or more"))
 }

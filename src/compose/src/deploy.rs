@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use meros_draft::constraints::constraint;
+use meros_draft::has_persistent_volume;
+use meros_draft::json::items;
+use meros_draft::units::{cpus, mebibytes, seconds};
 use meros_proto::spans;
 use serde_json::{Value, json};
 
-use super::node::{Node, count};
-use super::report::Checked;
-use super::service::{Service, duration};
-use crate::ops::app_state::items;
-use crate::ops::constraints::constraint;
-use crate::ops::units::{cpus, mebibytes, seconds};
+use crate::node::{Node, count};
+use crate::report::Checked;
+use crate::service::{Service, duration};
 
 /// What an instance reserves unless the file says so, as with `meros app run`.
 const CPUS: f64 = 0.1;
@@ -18,7 +19,7 @@ const MEMORY_MIB: f64 = 128.0;
 const UPDATE_KEYS: &str = "parallelism delay failure_action monitor max_failure_ratio order";
 const ORDERS: [&str; 2] = ["stop-first", "start-first"];
 
-pub(super) fn replicas(service: &mut Service<'_>) -> Checked {
+pub(crate) fn replicas(service: &mut Service<'_>) -> Checked {
     let node = service.node;
     if let Some(deploy) = node.get("deploy") {
         let known = "mode replicas labels resources placement restart_policy update_config rollback_config endpoint_mode";
@@ -43,7 +44,7 @@ pub(super) fn replicas(service: &mut Service<'_>) -> Checked {
 }
 
 /// Without a limit a container may use all that its host has, as with Docker.
-pub(super) fn resources(service: &mut Service<'_>) -> Checked {
+pub(crate) fn resources(service: &mut Service<'_>) -> Checked {
     let node = service.node;
     for (keys, known, ignored) in [
         ("deploy.resources", "limits reservations", ""),
@@ -102,7 +103,7 @@ fn amount(
     Ok(())
 }
 
-pub(super) fn placement(service: &mut Service<'_>) -> Checked {
+pub(crate) fn placement(service: &mut Service<'_>) -> Checked {
     let Some(placement) = service.node.get("deploy.placement") else { return Ok(()) };
     service.report.keys(placement, "constraints preferences max_replicas_per_node", "")?;
     for item in placement.items_at("constraints")? {
@@ -176,7 +177,7 @@ fn comparison(service: &mut Service<'_>, item: &Node) -> Checked<Option<Value>> 
     Ok(Some(found))
 }
 
-pub(super) fn restarts(service: &mut Service<'_>) -> Checked {
+pub(crate) fn restarts(service: &mut Service<'_>) -> Checked {
     let node = service.node;
     if let Some(policy) = node.get("deploy.restart_policy") {
         service.report.keys(policy, "condition delay", "max_attempts window")?;
@@ -222,7 +223,7 @@ impl Update {
         config.map_or(Ok(()), |it| service.report.keys(it, UPDATE_KEYS, ""))?;
         let mut update = Self::read(service.node, key, actions)?;
         let container = service.draft.get("container");
-        let is_exclusive = super::cluster::has_persistent_volume(container)
+        let is_exclusive = has_persistent_volume(container)
             || items(&container["portMappings"]).any(|port| port["hostPort"] != 0);
         if let Some(config) = config.filter(|_| update.starts_first && is_exclusive) {
             let why = "stops first: a new instance needs the old one's host port or volume";
@@ -271,7 +272,7 @@ impl Update {
 
 /// The pace is `rollout.parallelism`, not a share in `upgradeStrategy`. A share would change with the number of
 /// replicas, and so scaling would restart all instances.
-pub(super) fn updates(service: &mut Service<'_>) -> Checked {
+pub(crate) fn updates(service: &mut Service<'_>) -> Checked {
     let update = Update::of(service, "update_config", &["pause", "continue", "rollback"])?;
     let back = Update::of(service, "rollback_config", &["pause", "continue"])?;
     let from = service.node.get("deploy.update_config").unwrap_or(service.node);

@@ -6,15 +6,15 @@ use std::rc::Rc;
 
 use granit_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
 
-use super::node::{Content, Merge, Node, Origin};
-use super::report::Checked;
+use crate::node::{Content, Merge, Node, Origin};
+use crate::report::Checked;
 
 const DEPTH_MAX: usize = 64;
 
 /// How many more bytes a project may take in memory. Aliases, `extends` and variables can each multiply a
 /// small file.
 #[derive(Debug)]
-pub(super) struct Budget(usize);
+pub(crate) struct Budget(usize);
 
 impl Default for Budget {
     fn default() -> Self {
@@ -23,7 +23,7 @@ impl Default for Budget {
 }
 
 impl Budget {
-    pub(super) fn spend(&mut self, bytes: usize) -> Result<(), String> {
+    pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), String> {
         let too_large = "the project is larger than 16 MiB with its aliases and variables expanded";
         self.0 = self.0.checked_sub(bytes).ok_or(too_large)?;
         Ok(())
@@ -31,7 +31,7 @@ impl Budget {
 }
 
 /// The documents of a file that aren't empty.
-pub(super) fn parse(text: &str, origin: &Rc<Origin>, budget: &mut Budget) -> Checked<Vec<Node>> {
+pub(crate) fn parse(text: &str, origin: &Rc<Origin>, budget: &mut Budget) -> Checked<Vec<Node>> {
     let parser = Parser::new_from_str(text);
     let mut reader = Reader { text, parser, origin, budget, anchors: BTreeMap::new(), line: 1 };
     let mut documents = Vec::new();

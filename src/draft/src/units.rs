@@ -10,7 +10,7 @@ const MIB: f64 = (1_u64 << 20) as f64;
 ///
 /// # Errors
 /// No number, or one that no agent can have.
-pub(super) fn cpus(text: &str) -> Result<f64, String> {
+pub fn cpus(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(number) if number.is_finite() && number >= 0.0 => Ok(number),
         _ => Err("expecting a number such as 0.5".to_owned()),
@@ -21,7 +21,7 @@ pub(super) fn cpus(text: &str) -> Result<f64, String> {
 ///
 /// # Errors
 /// No such amount. A small number without a unit was meant as megabytes, and isn't guessed at.
-pub(super) fn mebibytes(text: &str) -> Result<f64, String> {
+pub fn mebibytes(text: &str) -> Result<f64, String> {
     let lower = text.trim().to_ascii_lowercase();
     let digits = lower.trim_end_matches(|character: char| character.is_ascii_alphabetic());
     let unit = match &lower[digits.len()..] {
@@ -46,7 +46,7 @@ pub(super) fn mebibytes(text: &str) -> Result<f64, String> {
 ///
 /// # Errors
 /// No such span.
-pub(super) fn span(text: &str) -> Result<Duration, String> {
+pub fn span(text: &str) -> Result<Duration, String> {
     let is_letter = |character: char| character.is_ascii_alphabetic();
     let (mut total, mut rest) = (Duration::ZERO, text);
     loop {
@@ -62,7 +62,7 @@ pub(super) fn span(text: &str) -> Result<Duration, String> {
 }
 
 /// Whole seconds, as Marathon counts: a part of one counts as one.
-pub(super) fn seconds(span: Duration) -> u64 {
+pub fn seconds(span: Duration) -> u64 {
     span.as_secs() + u64::from(span.subsec_nanos() > 0)
 }
 

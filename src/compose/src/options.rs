@@ -1,8 +1,8 @@
 //! Keys of a service that are options of `docker run`. The agent checks their values.
 
-use super::node::{Node, switch};
-use super::report::Checked;
-use super::service::Service;
+use crate::node::{Node, switch};
+use crate::report::Checked;
+use crate::service::Service;
 
 #[derive(Clone, Copy)]
 enum Kind {
@@ -62,11 +62,11 @@ const OPTIONS: [(&str, &str, Kind); 43] = [
 ];
 
 /// The keys in the table, separated by spaces.
-pub(super) fn keys() -> String {
+pub(crate) fn keys() -> String {
     OPTIONS.map(|(key, ..)| key).join(" ")
 }
 
-pub(super) fn map(service: &mut Service<'_>) -> Checked {
+pub(crate) fn map(service: &mut Service<'_>) -> Checked {
     let node = service.node;
     for (key, option, kind) in OPTIONS {
         let Some(value) = node.get(key) else { continue };

@@ -2,21 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::networks;
-use super::node::Node;
-use super::project::Project;
-use super::report::{Checked, Report};
+use crate::networks;
+use crate::node::Node;
+use crate::project::Project;
+use crate::report::{Checked, Report};
 
 /// One of a port's virtual addresses is the app's own.
 const ALIASES_MAX: usize = meros_services::labels::ITEMS_MAX - 1;
 
 /// A project's name from that of its folder, as Docker Compose makes it.
-pub(super) fn of_folder(folder: &str) -> String {
+pub(crate) fn of_folder(folder: &str) -> String {
     let name = folder.to_ascii_lowercase().replace(|one| !is_name_character(one), "");
     name.trim_start_matches(['_', '-']).to_owned()
 }
 
-pub(super) fn group_id(project: &str) -> Checked<String> {
+pub fn group_id(project: &str) -> Checked<String> {
     match segment(project).filter(|_| project.chars().all(is_name_character)) {
         Some(segment) => Ok(format!("/{segment}")),
         None => Err(format!(
@@ -40,17 +40,17 @@ fn is_dns_name(name: &str) -> bool {
 
 /// What one service is called.
 #[derive(Debug, Default)]
-pub(super) struct ServiceNames {
+pub(crate) struct ServiceNames {
     /// The last part of its app's id.
-    pub(super) segment: String,
+    pub(crate) segment: String,
     /// The groups in which it looks up names.
-    pub(super) networks: BTreeSet<String>,
+    pub(crate) networks: BTreeSet<String>,
     /// Its names in these, as `/GROUP/NAME`.
-    pub(super) aliases: BTreeSet<String>,
+    pub(crate) aliases: BTreeSet<String>,
     /// `NAME[:ALIAS]` of the apps that it links to.
-    pub(super) links: BTreeSet<String>,
+    pub(crate) links: BTreeSet<String>,
     /// The last parts of the ids of the apps that start before it.
-    pub(super) dependencies: BTreeSet<String>,
+    pub(crate) dependencies: BTreeSet<String>,
 }
 
 impl ServiceNames {
@@ -69,11 +69,11 @@ impl ServiceNames {
 
 /// The names of the active services, by their keys in the file.
 #[derive(Debug, Default)]
-pub(super) struct Names<'a>(pub(super) BTreeMap<&'a str, ServiceNames>);
+pub(crate) struct Names<'a>(pub(crate) BTreeMap<&'a str, ServiceNames>);
 
 impl<'a> Names<'a> {
     /// Leaves out services whose names are invalid.
-    pub(super) fn of(
+    pub(crate) fn of(
         project: &Project,
         services: &[&'a (String, Node)],
         report: &mut Report,

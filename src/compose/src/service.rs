@@ -4,19 +4,19 @@
 
 use std::time::Duration;
 
-pub(super) use meros_proto::labels::COMPOSE_SERVICE as SERVICE_LABEL;
+use meros_draft::units::{seconds, span};
+use meros_draft::{Draft, push};
+use meros_proto::labels::COMPOSE_SERVICE as SERVICE_LABEL;
 use meros_proto::labels::{ENV_PREFIX, LINKS};
 use meros_services::labels;
 use serde_json::{Value, json};
 
-use super::names::ServiceNames;
-use super::node::{Content, Node, count};
-use super::project::{Project, read_text, shown};
-use super::report::{Checked, Report};
-use super::variables::{self, Variables};
-use super::{deploy, options, ports, storage};
-use crate::ops::app::draft::{Draft, push};
-use crate::ops::units::{seconds, span};
+use crate::names::ServiceNames;
+use crate::node::{Content, Node, count};
+use crate::project::{Project, read_text, shown};
+use crate::report::{Checked, Report};
+use crate::variables::{self, Variables};
+use crate::{deploy, options, ports, storage};
 
 /// Beside those of [`options`].
 const KEYS: &str = "image build pull_policy privileged tty command entrypoint environment env_file \
@@ -27,17 +27,17 @@ const IGNORED: &str = "attach blkio_config cpu_count cpu_percent credential_spec
     isolation models post_start pre_stop provider pull_refresh_after use_api_socket volume_driver";
 
 /// A service while it becomes an app.
-pub(super) struct Service<'a> {
-    pub(super) name: &'a str,
-    pub(super) node: &'a Node,
-    pub(super) names: &'a ServiceNames,
-    pub(super) project: &'a Project,
-    pub(super) draft: Draft,
-    pub(super) report: &'a mut Report,
+pub(crate) struct Service<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) node: &'a Node,
+    pub(crate) names: &'a ServiceNames,
+    pub(crate) project: &'a Project,
+    pub(crate) draft: Draft,
+    pub(crate) report: &'a mut Report,
 }
 
 impl Service<'_> {
-    pub(super) fn into_app(mut self) -> Draft {
+    pub(crate) fn into_app(mut self) -> Draft {
         // Later steps look at what earlier ones have set.
         let steps: [fn(&mut Service<'_>) -> Checked; 15] = [
             identity,
@@ -63,24 +63,24 @@ impl Service<'_> {
         self.draft
     }
 
-    pub(super) fn set(&mut self, field: &'static str, value: impl Into<Value>, from: &Node) {
+    pub(crate) fn set(&mut self, field: &'static str, value: impl Into<Value>, from: &Node) {
         self.draft.set(field, value, &from.place());
     }
 
-    pub(super) fn container(&mut self) -> &mut Value {
+    pub(crate) fn container(&mut self) -> &mut Value {
         self.draft.edit("container", &self.node.place())
     }
 
     /// Adds an option of `docker run`.
-    pub(super) fn parameter(&mut self, key: &str, value: &str) {
+    pub(crate) fn parameter(&mut self, key: &str, value: &str) {
         push(&mut self.container()["docker"]["parameters"], json!({"key": key, "value": value}));
     }
 
-    pub(super) fn label(&mut self, name: &str, value: &str) {
+    pub(crate) fn label(&mut self, name: &str, value: &str) {
         self.draft.edit("labels", &self.node.place())[name] = value.into();
     }
 
-    pub(super) fn warn_of_template(&mut self, node: &Node, text: &str) {
+    pub(crate) fn warn_of_template(&mut self, node: &Node, text: &str) {
         let is_template = |part: &str| {
             [".Node.", ".Service.", ".Task."].iter().any(|it| part.trim_start().starts_with(it))
         };
@@ -298,6 +298,6 @@ fn health_check(service: &mut Service<'_>) -> Checked {
     Ok(())
 }
 
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     if text == "0" { Ok(Duration::ZERO) } else { span(text) }
 }

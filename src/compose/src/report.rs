@@ -2,22 +2,20 @@
 
 use std::fmt::Display;
 
-use super::node::Node;
-use crate::ops::Failure;
-use crate::ops::terminal::escape;
+use crate::node::Node;
 
 /// An error with its place in the files.
-pub(super) type Checked<T = ()> = Result<T, String>;
+pub(crate) type Checked<T = ()> = Result<T, String>;
 
 /// All findings, so that one run names everything that has to change.
 #[derive(Debug, Default)]
-pub(super) struct Report {
-    pub(super) errors: Vec<String>,
-    pub(super) warnings: Vec<String>,
+pub struct Report {
+    pub errors: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 impl Report {
-    pub(super) fn warn(&mut self, node: &Node, text: impl Display) {
+    pub(crate) fn warn(&mut self, node: &Node, text: impl Display) {
         let line = node.message(text);
         if !self.warnings.contains(&line) {
             self.warnings.push(line);
@@ -25,7 +23,7 @@ impl Report {
     }
 
     /// Notes an error, and lets the caller go on.
-    pub(super) fn check<T>(&mut self, result: Checked<T>) -> Option<T> {
+    pub(crate) fn check<T>(&mut self, result: Checked<T>) -> Option<T> {
         match result {
             Ok(value) => return Some(value),
             Err(line) if self.errors.contains(&line) => {}
@@ -36,7 +34,7 @@ impl Report {
 
     /// Checks that `node` is a mapping of `known` and `ignored` keys, and warns of the latter. Both are
     /// separated by spaces.
-    pub(super) fn keys(&mut self, node: &Node, known: &str, ignored: &str) -> Checked {
+    pub(crate) fn keys(&mut self, node: &Node, known: &str, ignored: &str) -> Checked {
         for (key, value) in node.entries()? {
             let is_in = |list: &str| list.split_whitespace().any(|other| other == key);
             if key.starts_with("x-") || is_in(known) {
@@ -50,21 +48,6 @@ impl Report {
             }
         }
         Ok(())
-    }
-
-    /// Prints the warnings, and fails if there are errors. With `strict`, warnings are errors.
-    pub(super) fn finish(mut self, strict: bool) -> Result<(), Failure> {
-        if strict {
-            self.errors.append(&mut self.warnings);
-        }
-        for warning in &self.warnings {
-            errln!("warning: {}", escape(warning));
-        }
-        match &self.errors[..] {
-            [] => Ok(()),
-            [only] => Err(Failure::new(only)),
-            all => Err(Failure::new(format!("{} errors\n  {}", all.len(), all.join("\n  ")))),
-        }
     }
 }
 

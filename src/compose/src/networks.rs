@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 
 use meros_services::names::is_valid;
 
-use super::names::Names;
-use super::node::Node;
-use super::project::Project;
-use super::report::{Checked, Report};
-use super::storage::docker_name;
+use crate::names::Names;
+use crate::node::Node;
+use crate::project::Project;
+use crate::report::{Checked, Report};
+use crate::storage::docker_name;
 
 const MEMBER_KEYS_IGNORED: &str = "ipv4_address ipv6_address link_local_ips mac_address priority \
     gw_priority driver_opts interface_name";
 
 /// The groups of a service's networks, each with the aliases that it has there. A service with a
 /// `network_mode` is in the project's group.
-pub(super) fn joined<'a>(
+pub(crate) fn joined<'a>(
     project: &Project,
     service: &'a Node,
     report: &mut Report,
@@ -69,7 +69,7 @@ fn check(network: &Node, report: &mut Report) -> Checked {
     Ok(())
 }
 
-pub(super) fn warn_of_separation(project: &Project, names: &Names<'_>, report: &mut Report) {
+pub(crate) fn warn_of_separation(project: &Project, names: &Names<'_>, report: &mut Report) {
     let all = names.0.values().map(|it| &it.networks).filter(|it| !it.contains(&project.id));
     let all = BTreeSet::from_iter(all.filter(|it| !it.is_empty()));
     let separates = all.iter().any(|one| all.iter().any(|it| it.is_disjoint(one)));

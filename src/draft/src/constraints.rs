@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 
 /// A constraint, and how it was typed.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Constraint {
-    pub(super) text: String,
+pub struct Constraint {
+    pub text: String,
     /// `["rack", "IS", "r1"]`
-    pub(super) value: Value,
+    pub value: Value,
 }
 
 /// Operators of Marathon.
@@ -17,7 +17,7 @@ const OPERATORS: [&str; 7] = ["UNIQUE", "CLUSTER", "GROUP_BY", "LIKE", "UNLIKE",
 ///
 /// # Errors
 /// Neither of these, or something that agents don't have.
-pub(super) fn constraint(text: &str) -> Result<Constraint, String> {
+pub fn constraint(text: &str) -> Result<Constraint, String> {
     let value = match split_comparison(text) {
         Some((field, is_equal, value)) => compare(&field_of(field.trim())?, is_equal, value.trim()),
         None => marathon_constraint(text)?,

@@ -6,18 +6,17 @@ use std::ops::RangeInclusive;
 use meros_services::labels::{PRIVATE, PUBLISH, PUBLISH_LOCAL};
 use serde_json::{Value, json};
 
-use super::draft::{Draft, push};
-use crate::ops::Failure;
-use crate::ops::app_state::{items, text};
+use crate::json::{items, text};
+use crate::{Draft, Mistake, push};
 
 /// The ports that agents offer to frameworks by default, and therefore don't publish.
-pub(crate) const OFFERED: RangeInclusive<u16> = 31_000..=32_000;
+pub const OFFERED: RangeInclusive<u16> = 31_000..=32_000;
 /// Each port of a range takes a port of the agent and a service port.
 const RANGE_MAX: usize = 1_024;
 
 /// What one `--publish` asks for: one port, or a range of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Published {
+pub struct Published {
     text: String,
     ports: Vec<Port>,
 }
@@ -47,7 +46,7 @@ enum Mode {
 ///
 /// # Errors
 /// Neither of these, or something that can't be done.
-pub(crate) fn published(text: &str) -> Result<Published, String> {
+pub fn published(text: &str) -> Result<Published, String> {
     let ports = if text.contains('=') { long(text) } else { short(text) }?;
     Ok(Published { text: text.to_owned(), ports })
 }
@@ -138,38 +137,38 @@ impl Published {
     ///
     /// # Errors
     /// They can't be published in the app's network.
-    pub(super) fn add_to(&self, draft: &mut Draft) -> Result<(), Failure> {
+    pub fn add_to(&self, draft: &mut Draft) -> Result<(), Mistake> {
         let option = format!("--publish {}", self.text);
         for port in &self.ports {
             match draft.has_host_network() {
                 true => port.add_definition(draft, &option)?,
                 false => port
                     .add_mapping(draft, &option)
-                    .map_err(|why| Failure::new(format!("{option}: {why}")))?,
+                    .map_err(|why| Mistake::new(format!("{option}: {why}")))?,
             }
         }
         Ok(())
     }
 
     /// The same ports, closed to hosts outside the cluster.
-    pub(crate) fn private(mut self) -> Self {
+    pub fn private(mut self) -> Self {
         self.ports.iter_mut().for_each(|port| port.mode = Some(Mode::Private));
         self
     }
 
     /// Adds the ports to an app that has a network of its own, because of `option`.
-    pub(crate) fn add_mappings(&self, draft: &mut Draft, option: &str) -> Result<(), String> {
+    pub fn add_mappings(&self, draft: &mut Draft, option: &str) -> Result<(), String> {
         self.ports.iter().try_for_each(|port| port.add_mapping(draft, option))
     }
 }
 
 /// The ports on which all agents answer for a port mapping.
-pub(crate) fn ingress_ports(mapping: &Value) -> impl Iterator<Item = &str> {
+pub fn ingress_ports(mapping: &Value) -> impl Iterator<Item = &str> {
     listed(mapping, PUBLISH)
 }
 
 /// The same for their 127.0.0.1.
-pub(crate) fn local_ports(mapping: &Value) -> impl Iterator<Item = &str> {
+pub fn local_ports(mapping: &Value) -> impl Iterator<Item = &str> {
     listed(mapping, PUBLISH_LOCAL)
 }
 
@@ -245,16 +244,16 @@ impl Port {
     }
 
     /// Asks for a port of the agent, whose network the app uses.
-    fn add_definition(self, draft: &mut Draft, option: &str) -> Result<(), Failure> {
+    fn add_definition(self, draft: &mut Draft, option: &str) -> Result<(), Mistake> {
         let Self { target, host, protocol, mode } = self;
         if let Some(mode @ (Mode::Ingress | Mode::Private)) = mode {
             let what = if mode == Mode::Ingress { "mode=ingress" } else { "an address" };
-            return Err(Failure::new(format!(
+            return Err(Mistake::new(format!(
                 "{option}: {what} needs a container with a network of its own"
             )));
         }
         if host.is_some_and(|host| host != target && target != 0) {
-            return Err(Failure::new(format!(
+            return Err(Mistake::new(format!(
                 "{option}: the app uses its agent's network, so that ports can't be mapped"
             ))
             .hint(format!("name only the port that it listens on: --publish {target}")));
@@ -264,7 +263,7 @@ impl Port {
         let is_fixed = definitions.into_iter().flatten().any(|one| one["port"] != 0);
         let is_any = definitions.into_iter().flatten().any(|one| one["port"] == 0);
         if (is_fixed && port == 0) || (is_any && port != 0) {
-            return Err(Failure::new(format!(
+            return Err(Mistake::new(format!(
                 "{option}: an app in its agent's network has either fixed ports or any (0)"
             )));
         }
@@ -280,19 +279,19 @@ impl Port {
 ///
 /// # Errors
 /// It isn't published.
-pub(super) fn unpublish(draft: &mut Draft, target: u16) -> Result<(), Failure> {
+pub fn unpublish(draft: &mut Draft, target: u16) -> Result<(), Mistake> {
     let option = format!("--publish-rm {target}");
     let (list, key) = match draft.has_host_network() {
         true => (draft.edit("portDefinitions", &option), "port"),
         false => (&mut draft.edit("container", &option)["portMappings"], "containerPort"),
     };
     let Value::Array(ports) = list else {
-        return Err(Failure::new(format!("{option}: the app publishes no ports")));
+        return Err(Mistake::new(format!("{option}: the app publishes no ports")));
     };
     let before = ports.len();
     ports.retain(|port| port[key] != target);
     match ports.len() == before {
-        true => Err(Failure::new(format!("{option}: the app doesn't publish this port"))),
+        true => Err(Mistake::new(format!("{option}: the app doesn't publish this port"))),
         false => Ok(()),
     }
 }
@@ -311,7 +310,7 @@ mod tests {
         let mut draft =
             Draft::of(json!({"id": "/a/b", "networks": [{"mode": "container/bridge"}]}));
         for option in options {
-            published(option)?.add_to(&mut draft).map_err(|failure| failure.to_string())?;
+            published(option)?.add_to(&mut draft).map_err(|mistake| mistake.to_string())?;
         }
         Ok(draft.definition()["container"]["portMappings"].clone())
     }

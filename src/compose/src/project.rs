@@ -7,11 +7,11 @@ use std::rc::Rc;
 
 use meros_runtime::text_file;
 
-use super::node::{Content, Node, Origin, normalised};
-use super::report::{Checked, Report};
-use super::variables::{self, Interpolation, Variables, unset_warning};
-use super::yaml::{self, Budget};
-use super::{merge, names};
+use crate::node::{Content, Node, Origin, normalised};
+use crate::report::{Checked, Report};
+use crate::variables::{self, Interpolation, Variables, unset_warning};
+use crate::yaml::{self, Budget};
+use crate::{merge, names};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Of `include` and `extends`. A cycle ends here.
@@ -21,10 +21,10 @@ const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "configs", "secr
 
 /// Options that select and complete the files.
 #[derive(Debug, Default, clap::Args)]
-pub(super) struct ProjectFlags {
+pub struct ProjectFlags {
     /// The name of the group [default: COMPOSE_PROJECT_NAME, `name` in the file, or the file's folder]
     #[arg(short, long, global = true, value_name = "NAME")]
-    pub(super) project_name: Option<String>,
+    pub project_name: Option<String>,
     /// Where relative paths begin [default: the first file's folder]
     #[arg(long, global = true, value_name = "FOLDER")]
     project_directory: Option<PathBuf>,
@@ -38,19 +38,19 @@ pub(super) struct ProjectFlags {
 
 /// All files of a project, interpolated and merged.
 #[derive(Debug)]
-pub(super) struct Project {
+pub struct Project {
     /// Valid as the id of a group.
-    pub(super) id: String,
+    pub(crate) id: String,
     /// As Docker has it before the names of volumes.
-    pub(super) name: String,
-    pub(super) root: Node,
-    pub(super) variables: Variables,
-    pub(super) profiles: Vec<String>,
+    pub(crate) name: String,
+    pub(crate) root: Node,
+    pub(crate) variables: Variables,
+    pub(crate) profiles: Vec<String>,
 }
 
 /// The files as they were written. This is enough to know the project's name.
-pub(super) struct Sources {
-    pub(super) id: String,
+pub struct Sources {
+    pub id: String,
     name: String,
     documents: Vec<Node>,
     profiles: Vec<String>,
@@ -66,7 +66,7 @@ struct Loader {
 
 impl Sources {
     /// Reads `files`, or else the usual ones. `shell` has the variables of this process.
-    pub(super) fn read(files: &[PathBuf], flags: &ProjectFlags, shell: Variables) -> Checked<Self> {
+    pub fn read(files: &[PathBuf], flags: &ProjectFlags, shell: Variables) -> Checked<Self> {
         let mut loader = Loader {
             variables: shell,
             budget: Budget::default(),
@@ -100,7 +100,7 @@ impl Sources {
         Ok(Self { id, name, documents, profiles, loader })
     }
 
-    pub(super) fn into_project(self) -> Checked<(Project, Report)> {
+    pub fn into_project(self) -> Checked<(Project, Report)> {
         let Self { id, name, documents, profiles, mut loader } = self;
         let mut root = loader.combine(documents, 0)?;
         root.name_paths("");
@@ -286,7 +286,7 @@ fn absolute(directory: &Path) -> Checked<PathBuf> {
 }
 
 /// A file's name for messages: relative to the working directory if it is below that.
-pub(super) fn shown(file: &Path) -> String {
+pub(crate) fn shown(file: &Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     match file.strip_prefix(here).or(file.strip_prefix(".")).unwrap_or(file) {
         file if file == Path::new("-") => "standard input".to_owned(),
@@ -295,7 +295,7 @@ pub(super) fn shown(file: &Path) -> String {
 }
 
 /// Reads a file, or standard input for `-`.
-pub(super) fn read_bytes(file: &Path) -> Checked<Vec<u8>> {
+pub(crate) fn read_bytes(file: &Path) -> Checked<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut read = |from: &mut dyn Read| from.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
     let read = match file == Path::new("-") {
@@ -309,7 +309,7 @@ pub(super) fn read_bytes(file: &Path) -> Checked<Vec<u8>> {
     }
 }
 
-pub(super) fn read_text(file: &Path) -> Checked<String> {
+pub(crate) fn read_text(file: &Path) -> Checked<String> {
     let bytes = read_bytes(file)?;
     let text = text_file::decode(&bytes).map_err(|error| format!("{}: {error}", shown(file)))?;
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))

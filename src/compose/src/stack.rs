@@ -2,35 +2,35 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meros_draft::Draft;
+use meros_draft::json::{items, text};
+use meros_draft::ports::ingress_ports;
 use meros_proto::docker_options;
 use serde_json::{Value, json};
 
-use super::names::Names;
-use super::networks;
-use super::node::Node;
-use super::project::Project;
-use super::report::{Checked, Report};
-use super::service::Service;
-use super::yaml::Budget;
-use crate::ops::app::draft::Draft;
-use crate::ops::app::ports::ingress_ports;
-use crate::ops::app_state::{items, text};
+use crate::names::Names;
+use crate::networks;
+use crate::node::Node;
+use crate::project::Project;
+use crate::report::{Checked, Report};
+use crate::service::Service;
+use crate::yaml::Budget;
 
 const SERVICES_MAX: usize = 1_000;
 
 /// The apps of a project's active services.
 #[derive(Debug, Default)]
-pub(super) struct Stack {
-    pub(super) id: String,
+pub struct Stack {
+    pub id: String,
     /// Sorted by the services' names.
-    pub(super) apps: Vec<Draft>,
+    pub apps: Vec<Draft>,
     /// The names of the services whose profiles aren't active.
-    pub(super) inactive: BTreeSet<String>,
+    pub inactive: BTreeSet<String>,
 }
 
 impl Stack {
     /// The result is complete only if `report` gets no error.
-    pub(super) fn of(project: &Project, report: &mut Report) -> Self {
+    pub fn of(project: &Project, report: &mut Report) -> Self {
         let mut stack = Self { id: project.id.clone(), ..Self::default() };
         let mapped = stack.map(project, report);
         report.check(mapped);
@@ -87,21 +87,21 @@ impl Stack {
         }
     }
 
-    pub(super) fn definitions(&self) -> Value {
+    pub fn definitions(&self) -> Value {
         self.apps.iter().map(Draft::definition).collect()
     }
 
     /// The body for `PUT /v2/groups`.
-    pub(super) fn group(&self) -> Value {
+    pub fn group(&self) -> Value {
         json!({"id": self.id, "apps": self.definitions()})
     }
 
-    pub(super) fn ids(&self) -> Vec<String> {
+    pub fn ids(&self) -> Vec<String> {
         self.apps.iter().map(|app| text(app.get("id")).to_owned()).collect()
     }
 
     /// Names the services whose options not every agent supports.
-    pub(super) fn option_warnings(&self) -> Vec<String> {
+    pub fn option_warnings(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for (index, app) in self.apps.iter().enumerate() {
             let options = items(&app.get("container")["docker"]["parameters"]);
@@ -115,7 +115,7 @@ impl Stack {
     }
 
     /// The place in the files for a path in [`Self::definitions`], such as `(0)/cpus`.
-    pub(super) fn locate(&self, path: &str) -> Option<String> {
+    pub fn locate(&self, path: &str) -> Option<String> {
         let (index, field) = path.trim_start_matches('/').strip_prefix('(')?.split_once(')')?;
         let app = self.apps.get(index.parse::<usize>().ok()?)?;
         Some(format!("{} ({field})", app.option(field).or_else(|| app.option("/id"))?))

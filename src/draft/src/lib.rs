@@ -1,0 +1,16 @@
+//! An app's definition while options or a Compose file change it, and Docker's notations for its parts.
+//!
+//! The command line and Compose share it. Start at [`Draft`]. It reads no file and asks no cluster.
+
+#![allow(missing_docs, reason = "only the crates of this workspace use it")]
+
+mod draft;
+pub mod json;
+mod mistake;
+
+pub mod constraints;
+pub mod ports;
+pub mod units;
+
+pub use draft::{Draft, has_persistent_volume, push};
+pub use mistake::Mistake;
