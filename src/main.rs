@@ -5,10 +5,8 @@
 
 #![warn(clippy::print_stdout, clippy::print_stderr, reason = "they panic on a closed pipe")]
 
-#[macro_use]
-mod output;
-
 mod access;
+mod backup;
 mod containerizers;
 mod dev;
 mod doctor;
@@ -16,7 +14,6 @@ mod file_limit;
 mod log_file;
 mod log_line;
 mod mesos_flags;
-mod ops;
 mod role;
 mod serve;
 mod signal;
@@ -26,6 +23,7 @@ mod variables;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use meros_cli::{EXIT_FAILED, carry_out, completion, context, errln, fail, masters, transfer};
 use meros_plugin_api::Plugins;
 use meros_proto::versions::MEROS_VERSION;
 
@@ -57,13 +55,17 @@ enum Verb {
     /// Run the batch framework: jobs, also through the APIs of Chronos and Metronome
     Batch(Box<access::FrameworkLine<meros_batch::Flags>>),
     #[command(flatten)]
-    Ops(ops::Verb),
+    Client(meros_cli::Verb),
+    /// Back up the masters: apps, state of frameworks, agents, quota, weights, certificates
+    Backup(backup::Backup),
+    /// Create a new master from a backup
+    Restore(backup::Restore),
     /// Check this host: what won't work, and how to fix it
     Doctor(doctor::Flags),
     /// List, save or choose the clusters that commands go to
-    Context(ops::context::Flags),
+    Context(context::Flags),
     /// Print the script with which a shell completes commands and names
-    Completions(ops::completion::Flags),
+    Completions(completion::Flags),
     /// Write the manual pages of all commands
     Man {
         /// Where to write them, such as /usr/local/share/man/man1
@@ -78,9 +80,23 @@ enum Verb {
 #[command(args_conflicts_with_subcommands = true)]
 struct MasterLine {
     #[command(subcommand)]
-    order: Option<ops::masters::Order>,
+    order: Option<MasterOrder>,
     #[command(flatten)]
     flags: access::Guarded<meros_master::Flags, access::MasterFlags>,
+}
+
+#[derive(Debug, Subcommand)]
+enum MasterOrder {
+    #[command(flatten)]
+    Running(masters::Order),
+    /// Make a stopped master continue alone, when the majority of masters is permanently lost
+    Recover {
+        #[command(flatten)]
+        master: backup::Stopped,
+        /// Don't ask for confirmation
+        #[arg(long)]
+        others_are_lost: bool,
+    },
 }
 
 /// Marathon's command line: without an order it is run.
@@ -88,7 +104,7 @@ struct MasterLine {
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 struct MarathonLine {
     #[command(subcommand)]
-    order: Option<ops::app::transfer::Order>,
+    order: Option<transfer::Order>,
     #[command(flatten)]
     flags: access::FrameworkLine<meros_marathon::Flags>,
 }
@@ -108,7 +124,7 @@ fn main() -> ExitCode {
     if arguments.next().is_some_and(|verb| verb == "launcher") {
         return meros_agent::launcher::main(arguments);
     }
-    ops::completion::answer_shell(Cli::command);
+    completion::answer_shell(Cli::command);
     let mut words = std::env::args_os();
     let program = words.next();
     let variable = |name: &str| std::env::var(name).ok();
@@ -120,7 +136,7 @@ fn main() -> ExitCode {
         |command: clap::Command| command.get_matches_from(program.iter().chain(&line.arguments));
     let mut matches = parse(Cli::command());
     if is_client(&matches) {
-        matches = match ops::context::apply(Cli::command(), matches, parse) {
+        matches = match context::apply(Cli::command(), matches, parse) {
             Ok(matches) => matches,
             Err(failure) => return fail(EXIT_USAGE, failure),
         };
@@ -139,7 +155,12 @@ fn main() -> ExitCode {
             dev::run(flags)
         }
         Verb::Master(master) => match *master {
-            MasterLine { order: Some(order), .. } => ops::carry_out(ops::masters::order(order)),
+            MasterLine { order: Some(MasterOrder::Running(order)), .. } => {
+                carry_out(masters::order(order))
+            }
+            MasterLine {
+                order: Some(MasterOrder::Recover { master, others_are_lost }), ..
+            } => carry_out(async { backup::recover(&master, others_are_lost) }),
             MasterLine { order: None, flags } => {
                 let log = flags.log.open("master");
                 let plugins = || flags.access.plugins();
@@ -161,7 +182,7 @@ fn main() -> ExitCode {
         }
         Verb::Marathon(marathon) => {
             if let Some(order) = marathon.order {
-                return ops::carry_out(ops::app::transfer::order(order));
+                return carry_out(transfer::order(order));
             }
             let (flags, plugins) = marathon.flags.split();
             role::run(flags, Ok(None), &notes, plugins, meros_marathon::run)
@@ -170,10 +191,12 @@ fn main() -> ExitCode {
             let (flags, plugins) = flags.split();
             role::run(flags, Ok(None), &notes, plugins, meros_batch::run)
         }
-        Verb::Ops(_) => ops::run(&matches),
+        Verb::Client(_) => meros_cli::run(&matches),
+        Verb::Backup(flags) => carry_out(backup::backup(flags)),
+        Verb::Restore(flags) => carry_out(async { backup::restore(&flags) }),
         Verb::Doctor(flags) => doctor::run(&flags),
-        Verb::Context(flags) => ops::context::run(flags),
-        Verb::Completions(flags) => ops::carry_out(async { ops::completion::print_script(&flags) }),
+        Verb::Context(flags) => context::run(flags),
+        Verb::Completions(flags) => carry_out(async { completion::print_script(&flags) }),
         Verb::Man { folder } => match std::fs::create_dir_all(&folder)
             .and_then(|()| clap_mangen::generate_to(Cli::command(), &folder))
         {
@@ -188,19 +211,12 @@ fn main() -> ExitCode {
 fn is_client(line: &clap::ArgMatches) -> bool {
     line.subcommand().is_some_and(|(verb, inner)| match verb {
         "master" | "marathon" => inner.subcommand().is_some(),
-        other => ops::Verb::has_subcommand(other),
+        "backup" | "restore" => true,
+        other => meros_cli::Verb::has_subcommand(other),
     })
 }
 
-/// The role stopped in order, or failed while it ran.
-const EXIT_FAILED: u8 = 1;
 /// The command line can't be used, as clap says it.
 const EXIT_USAGE: u8 = 2;
 /// The role could not start: a flag, a port, a folder.
 const EXIT_NOT_STARTED: u8 = 3;
-
-/// Says in one line why the command ends, and with which code.
-fn fail(code: u8, error: impl std::fmt::Display) -> ExitCode {
-    errln!("error: {error}");
-    ExitCode::from(code)
-}

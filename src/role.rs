@@ -3,13 +3,14 @@
 use std::fmt::Display;
 use std::process::ExitCode;
 
+use meros_cli::{EXIT_FAILED, fail};
 use meros_plugin_api::Plugins;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::log_file::LogFile;
-use crate::{EXIT_FAILED, EXIT_NOT_STARTED, fail, file_limit, signal, telemetry};
+use crate::{EXIT_NOT_STARTED, file_limit, signal, telemetry};
 
 /// What was found in a role's command line and environment before it had a log.
 pub(crate) struct Notes {

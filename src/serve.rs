@@ -3,12 +3,13 @@
 use std::net::{IpAddr, SocketAddr};
 use std::process::ExitCode;
 
+use meros_cli::{EXIT_FAILED, fail, outln};
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::server;
 use tokio::net::TcpListener;
 use warp::Filter;
 
-use crate::{EXIT_FAILED, EXIT_NOT_STARTED, fail, signal};
+use crate::{EXIT_NOT_STARTED, signal};
 
 /// Arguments of `meros serve`.
 #[derive(Debug, clap::Args)]

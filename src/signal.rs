@@ -4,6 +4,7 @@
 use std::io;
 use std::time::Duration;
 
+use meros_cli::errln;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

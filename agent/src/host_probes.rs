@@ -6,9 +6,6 @@ use std::path::PathBuf;
 
 use crate::containerizer::{Cgroups, ContainerizerConfig, Privileges};
 
-/// Ends the message of a task that failed because of how the host is set up.
-pub const SEE_DOCTOR: &str = "(`meros doctor` checks the host)";
-
 /// Why the built-in runtime can't run images.
 pub fn without_namespaces() -> Option<&'static str> {
     Privileges::obstacle()

@@ -8,6 +8,9 @@ use std::fmt;
 
 use crate::ids::ContainerId;
 
+/// Ends the message of a task that failed because of how the host is set up.
+pub const SEE_DOCTOR: &str = "(`meros doctor` checks the host)";
+
 /// Selects a runtime: `ContainerInfo.type`, and the names in the agent's `--containerizers`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RuntimeKind {

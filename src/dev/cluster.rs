@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Parser};
+use meros_cli::Failure;
 use meros_plugin_api::Plugins;
 use meros_plugin_api::container_runtime::RuntimeFactory;
 use meros_proto::resources::Ranges;
@@ -17,7 +18,6 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{Flags, ports};
-use crate::ops::Failure;
 
 /// The ports that the agents offer, from the top down. The first agent gets the default range of a real one.
 /// The range ends below the ephemeral ports, which the kernel uses for outgoing connections.

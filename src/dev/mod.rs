@@ -12,15 +12,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use meros_cli::{Api, Definitions, EXIT_FAILED, Failure, Follower, Progress, fail, outln};
 use meros_plugin_api::container_runtime::RuntimeFactory;
 use meros_proto::containers::RuntimeKind;
 use meros_sdk::http::Method;
 use tokio_util::sync::CancellationToken;
 
-use crate::ops::app::Definitions;
-use crate::ops::deployment::{Follower, Progress};
-use crate::ops::{Api, Failure};
-use crate::{EXIT_FAILED, EXIT_NOT_STARTED, containerizers, fail, file_limit, signal, telemetry};
+use crate::{EXIT_NOT_STARTED, containerizers, file_limit, signal, telemetry};
 use cluster::{Cluster, Plan};
 use marathon_flags::MarathonFlags;
 

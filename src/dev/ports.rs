@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 
-use crate::ops::Failure;
+use meros_cli::{Failure, outln};
 
 /// How many ports after the default one are tried.
 const TRIED_AFTER_DEFAULT: u16 = 100;

@@ -1,10 +1,9 @@
 //! What `meros dev` prints.
 
+use meros_cli::{Api, Failure, Table, outln};
 use serde::Deserialize;
 
 use super::cluster::Cluster;
-use crate::ops::table::Table;
-use crate::ops::{Api, Failure};
 
 /// Prints the addresses of all roles.
 pub(super) fn addresses(cluster: &Cluster) {

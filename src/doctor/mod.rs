@@ -9,7 +9,7 @@ mod ports;
 
 use std::process::{Command, ExitCode};
 
-use crate::{EXIT_FAILED, fail};
+use meros_cli::{EXIT_FAILED, fail, outln};
 
 const APPARMOR_PROFILE: &str = include_str!("../packaging/apparmor/meros");
 

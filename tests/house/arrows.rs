@@ -103,10 +103,20 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-draft", &["meros-proto", "meros-services"]),
     ("meros-compose", &["meros-draft", "meros-proto", "meros-runtime", "meros-services"]),
     (
-        "meros",
+        "meros-cli",
         &[
             "meros-compose",
             "meros-draft",
+            "meros-proto",
+            "meros-runtime",
+            "meros-sdk",
+            "meros-services",
+        ],
+    ),
+    (
+        "meros",
+        &[
+            "meros-cli",
             "meros-services",
             "meros-access",
             "meros-batch",

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use meros_images::{Image, tree};
 use meros_launcher::setup::Setup;
 use meros_launcher::wire::Start;
-use meros_proto::containers::Limits;
+use meros_proto::containers::{Limits, SEE_DOCTOR};
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
 use rustix::fs::OFlags;
@@ -26,7 +26,6 @@ use super::request::{self, Request};
 use super::spec::{LaunchSpec, Nesting};
 use super::state::State;
 use super::{command, entrypoint, layout, program};
-use crate::host_probes::SEE_DOCTOR;
 use crate::sandbox::paths;
 
 /// So many isolated containers are prepared at a time.

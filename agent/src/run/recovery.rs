@@ -4,14 +4,13 @@ use meros_agent_core::input::Found;
 use meros_agent_core::record::Record;
 use meros_agent_core::{Agent, Input};
 use meros_plugin_api::Plugins;
-use meros_proto::containers::RuntimeKind;
+use meros_proto::containers::{RuntimeKind, SEE_DOCTOR};
 
 use super::runs_images;
 use crate::config::{Config, Recover};
 use crate::containerizer::{self, Containerizer, Privileges};
 use crate::error::RunError;
 use crate::host::Host;
-use crate::host_probes::SEE_DOCTOR;
 use crate::runtimes::Expected;
 use crate::sandbox::volumes;
 use crate::{effects, health, random};

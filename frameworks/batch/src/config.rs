@@ -8,7 +8,7 @@ use meros_service::{ConfigError, ServiceConfig, ServiceFlags};
 use crate::notify::NotifyFlags;
 
 /// The default port: Chronos's in DC/OS and in its packages.
-pub const PORT: u16 = 4400;
+pub const PORT: u16 = meros_runtime::host_name::BATCH_PORT;
 
 /// The flags of the batch framework.
 #[derive(Debug, Clone, clap::Args)]

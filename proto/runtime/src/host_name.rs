@@ -4,6 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 
 /// The port of a master whose address names none.
 pub const MASTER_PORT: u16 = 5050;
+/// The same for the batch framework.
+pub const BATCH_PORT: u16 = 4400;
 
 /// The host's own name.
 pub fn own() -> String {

@@ -1,0 +1,26 @@
+//! Reads arguments of a command line before it is parsed into a verb.
+
+use clap::ArgMatches;
+
+use crate::Api;
+
+/// An argument of the innermost subcommand, if that has it.
+pub(crate) fn argument<'a, T: Clone + Send + Sync + 'static>(
+    line: &'a ArgMatches,
+    id: &str,
+) -> Option<&'a T> {
+    match line.subcommand() {
+        Some((_, inner)) => argument(inner, id),
+        None => line.try_get_one(id).ok()?,
+    }
+}
+
+/// The API at the address in the flag `role`.
+pub(crate) fn api_in(line: &ArgMatches, role: &str) -> Option<Api> {
+    let address: &String = argument(line, role)?;
+    Some(match role {
+        "marathon" => Api::marathon(address),
+        "batch" => Api::batch(address),
+        _ => Api::master(address),
+    })
+}

@@ -1,0 +1,6 @@
+//! Talks HTTP to the roles. Start at [`api::Api`].
+
+pub(crate) mod addresses;
+pub(crate) mod api;
+pub(crate) mod servers;
+pub(crate) mod streams;

@@ -1,0 +1,177 @@
+//! Compares apps with what was requested, and says what they wait for.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use meros_draft::json::{items, text};
+use meros_proto::labels::GLOBAL;
+use serde_json::{Value, json};
+
+use super::waiting;
+use crate::{Api, Failure};
+
+/// An app with its tasks and its item in the launch queue.
+pub(crate) struct AppState {
+    pub(crate) app: Value,
+    /// Null if no instance waits.
+    pub(crate) queued: Value,
+}
+
+impl AppState {
+    /// Reads those of the apps and pods `ids` that exist.
+    pub(crate) async fn read(marathon: &Api, ids: &BTreeSet<String>) -> Result<Vec<Self>, Failure> {
+        let only = ids.first().filter(|_| ids.len() == 1).map(|id| format!("&id={id}"));
+        let path = format!(
+            "/v2/apps?embed=tasks&embed=readiness&embed=lastTaskFailure{}",
+            only.unwrap_or_default()
+        );
+        let (apps, queue): (Value, Value) =
+            (marathon.get(&path).await?, marathon.get("/v2/queue?embed=blockers").await?);
+        let queue: BTreeMap<&str, &Value> = items(&queue["queue"])
+            .map(|item| (item["pod"]["id"].as_str().unwrap_or(text(&item["app"]["id"])), item))
+            .collect();
+        let state = |app: &Value| Self {
+            app: app.clone(),
+            queued: queue.get(text(&app["id"])).copied().cloned().unwrap_or_default(),
+        };
+        let is_wanted = |it: &&Value| ids.contains(text(&it["id"]));
+        let mut states: Vec<_> = items(&apps["apps"]).filter(is_wanted).map(state).collect();
+        if states.len() < ids.len() {
+            // Older releases have no pods.
+            let pods: Value = marathon.get("/v2/pods/::status").await.unwrap_or_default();
+            states.extend(items(&pods).filter(is_wanted).map(|pod| state(&as_app(pod))));
+        }
+        Ok(states)
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        text(&self.app["id"])
+    }
+
+    /// The ids of the tasks that run the current definition and pass its health checks.
+    pub(crate) fn serving(&self) -> impl Iterator<Item = &str> {
+        let serves = |task: &&Value| self.is_current(task) && self.obstacle(task).is_none();
+        items(&self.app["tasks"]).filter(serves).map(|task| text(&task["id"]))
+    }
+
+    /// How many tasks of earlier revisions run, and fail no health check.
+    pub(crate) fn count_earlier_up(&self) -> usize {
+        let is_up = |task: &&Value| {
+            task["state"] == "TASK_RUNNING"
+                && items(&task["healthCheckResults"]).all(|result| result["alive"] != false)
+        };
+        items(&self.app["tasks"]).filter(|task| !self.is_current(task)).filter(is_up).count()
+    }
+
+    /// How many instances should run. For a global app: one on each agent that has or awaits one.
+    pub(crate) fn wanted(&self) -> u64 {
+        let instances = self.app["instances"].as_u64().unwrap_or_default();
+        if self.app["labels"][GLOBAL] != "true" || instances == 0 {
+            return instances;
+        }
+        let with_task = items(&self.app["tasks"]).count() as u64;
+        let outdated = items(&self.queued["blockers"]).filter(|it| it["reason"] == "outdated");
+        let waiting = self.queued["count"].as_u64().unwrap_or_default();
+        with_task + waiting.saturating_sub(outdated.count() as u64)
+    }
+
+    /// Whether as many tasks serve as were requested.
+    pub(crate) fn is_as_requested(&self) -> bool {
+        if self.app["labels"][GLOBAL] == "true" {
+            return self.queued.is_null()
+                && self.serving().count() == items(&self.app["tasks"]).len();
+        }
+        Some(self.serving().count() as u64) >= self.app["instances"].as_u64()
+    }
+
+    /// Whether exactly the requested tasks exist and serve, so that a deployment has nothing left to do.
+    pub(crate) fn is_settled(&self) -> bool {
+        let is_global = self.app["labels"][GLOBAL] == "true";
+        // The status of a pod doesn't tell old instances from new ones.
+        self.app["versionInfo"].is_object()
+            && self.is_as_requested()
+            && self.reasons().is_empty()
+            && (is_global || self.app["instances"] == self.serving().count())
+    }
+
+    /// Whether tasks of an earlier definition run that no deployment will replace.
+    pub(crate) fn is_outdated(&self) -> bool {
+        let is_old = |task| !self.is_current(task) && task["state"] == "TASK_RUNNING";
+        items(&self.app["deployments"]).next().is_none() && items(&self.app["tasks"]).any(is_old)
+    }
+
+    /// Why the app isn't as requested. The lines stay the same while nothing changes.
+    pub(crate) fn reasons(&self) -> Vec<String> {
+        let mut obstacles: BTreeMap<String, usize> = BTreeMap::new();
+        // An ended task only stands for its volumes.
+        for task in items(&self.app["tasks"]).filter(|task| task["state"] != "TASK_KILLED") {
+            let obstacle = match self.is_current(task) {
+                true => self.obstacle(task),
+                false => Some("of an earlier version".to_owned()),
+            };
+            if let Some(obstacle) = obstacle {
+                *obstacles.entry(obstacle).or_default() += 1;
+            }
+        }
+        let mut reasons = Vec::from_iter(waiting::reason(&self.queued));
+        reasons.extend(waiting::blockers(&self.queued));
+        reasons.extend(obstacles.into_iter().map(|(obstacle, count)| {
+            format!("{count} {} {obstacle}", if count == 1 { "task" } else { "tasks" })
+        }));
+        let failure = &self.app["lastTaskFailure"];
+        if !self.is_as_requested() && self.is_current(failure) {
+            let (message, id) = (text(&failure["message"]), self.id());
+            reasons.push(format!("last failure: {message} (see `meros logs {id} --stderr`)"));
+        }
+        reasons
+    }
+
+    /// Versions are times in one format, so they sort as text.
+    fn is_current(&self, task: &Value) -> bool {
+        task["version"].as_str() >= Some(text(&self.app["versionInfo"]["lastConfigChangeAt"]))
+    }
+
+    fn obstacle(&self, task: &Value) -> Option<String> {
+        let results = || items(&task["healthCheckResults"]);
+        let checks = || items(&self.app["healthChecks"]);
+        if task["state"] != "TASK_RUNNING" {
+            return Some(text(&task["state"]).trim_start_matches("TASK_").to_lowercase());
+        }
+        if let Some(failed) = results().find(|result| result["alive"] == false) {
+            let cause = Some(text(&failed["lastFailureCause"])).filter(|cause| !cause.is_empty());
+            return Some(format!("unhealthy: {}", cause.unwrap_or("a health check failed")));
+        }
+        if results().count() < checks().count() {
+            let most =
+                |field| checks().filter_map(|check| check[field].as_u64()).max().unwrap_or(0);
+            let [delay, interval, grace] =
+                ["delaySeconds", "intervalSeconds", "gracePeriodSeconds"].map(most);
+            return Some(format!(
+                "not healthy yet (delaySeconds {delay}, intervalSeconds {interval}, gracePeriodSeconds {grace})"
+            ));
+        }
+        let is_unready =
+            |result: &&Value| result["taskId"] == task["id"] && result["ready"] == false;
+        let unready = items(&self.app["readinessCheckResults"]).find(is_unready)?;
+        Some(format!("not ready by the check {}", unready["name"]))
+    }
+}
+
+/// The status of a pod as an app that has a task for each instance.
+fn as_app(pod: &Value) -> Value {
+    let spec = &pod["spec"];
+    let task = |instance: &Value| {
+        let state = match text(&instance["status"]) {
+            "STABLE" => "TASK_RUNNING",
+            "TERMINAL" => "TASK_KILLED",
+            other => other,
+        };
+        json!({"id": instance["containers"][0]["containerId"], "state": state, "version": spec["version"]})
+    };
+    json!({
+        "id": spec["id"],
+        "version": spec["version"],
+        "labels": spec["labels"],
+        "instances": spec["scaling"]["instances"],
+        "tasks": Value::from_iter(items(&pod["instances"]).map(task)),
+    })
+}

@@ -1,0 +1,342 @@
+//! Follows a deployment to its end, shows its progress, and checks its result.
+//!
+//! Events only make this prompt: without them, as during a failover, Marathon is asked every second.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use meros_draft::json::{items, text};
+use meros_proto::containers::SEE_DOCTOR;
+use serde_json::Value;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::apps::AppState;
+use crate::client::streams::Events;
+use crate::output::table::{colours, painted};
+use crate::output::terminal::escape;
+use crate::{Api, Failure};
+
+/// How often the apps are looked at while a deployment waits.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An app counts as crashing when this many tasks for each instance end after its deployment.
+const FAILURES_MAX: u64 = 3;
+
+pub(crate) const RUNNING: &str = "/v2/deployments?embed=paused&embed=progress&embed=removedVolumes";
+
+/// Whether progress is printed: not if the output is JSON.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Progress {
+    Shown,
+    Silent,
+}
+
+/// Watches events. It is created before a change is sent, so that no event of it is missed.
+pub struct Follower {
+    events: Option<Events>,
+    /// The absolute ids of the apps that the change is about.
+    apps: BTreeSet<String>,
+    /// What they waited for at the last look, and all such lines that were printed.
+    reasons: Vec<String>,
+    printed: BTreeSet<String>,
+    /// How many tasks of each app have failed.
+    failed: BTreeMap<String, u64>,
+    progress: Progress,
+    began: Instant,
+    /// Why a task of each app failed last.
+    failures: BTreeMap<String, String>,
+}
+
+impl Follower {
+    /// Opens the event stream. Call this before the change.
+    pub async fn start(marathon: &Api, apps: &[String], progress: Progress) -> Self {
+        Self {
+            events: Events::open(marathon).await,
+            apps: apps.iter().cloned().collect(),
+            reasons: Vec::new(),
+            printed: BTreeSet::new(),
+            failed: BTreeMap::new(),
+            progress,
+            began: Instant::now(),
+            failures: BTreeMap::new(),
+        }
+    }
+
+    /// Prints the deployment's steps and the states of its tasks until it has ended.
+    /// Returns false if it waits for approval instead.
+    pub async fn follow(&mut self, marathon: &Api, id: &str) -> Result<bool, Failure> {
+        let (mut step, mut next_look) = (0, Instant::now() + LOOK_INTERVAL);
+        loop {
+            let Some(event) = self.next_event(marathon, next_look).await? else {
+                let running: Value = marathon.get(RUNNING).await?;
+                let Some(deployment) = items(&running).find(|deployment| deployment["id"] == id)
+                else {
+                    break;
+                };
+                if self.is_paused(deployment)? {
+                    return Ok(false);
+                }
+                if let Some(line) = updated(items(&deployment["progress"]))
+                    && self.printed.insert(line.clone())
+                {
+                    self.say(&format!("    {line}"));
+                }
+                self.look(marathon).await?;
+                for line in items(&deployment["progress"]).filter_map(fetch_wait) {
+                    self.add_reason(line);
+                }
+                next_look = Instant::now() + LOOK_INTERVAL;
+                continue;
+            };
+            match event["eventType"].as_str().unwrap_or_default() {
+                "deployment_info" if event["plan"]["id"] == id => {
+                    step += 1;
+                    self.say_step(step, &event);
+                }
+                "deployment_success" if event["id"] == id => break,
+                "deployment_failed" if event["id"] == id => {
+                    let reason =
+                        event["reason"].as_str().unwrap_or("it was cancelled or overridden");
+                    return Err(Failure::new(format!("deployment {id} failed: {reason}")));
+                }
+                _ => {}
+            }
+        }
+        Ok(true)
+    }
+
+    /// Says so if `deployment` waits for approval, and fails if failures have paused it.
+    fn is_paused(&self, deployment: &Value) -> Result<bool, Failure> {
+        let app = deployment["paused"][0]["app"].as_str();
+        let Some(app) = app.map(escape) else { return Ok(false) };
+        let hint = format!(
+            "`meros deployments resume {app}` continues, `meros deployments rollback {app}` goes back"
+        );
+        if items(&deployment["paused"]).any(|pause| pause["failure"].is_string()) {
+            return Err(Failure::new(format!("the deployment is {}", state(deployment))).hint(hint));
+        }
+        self.say(&format!("the deployment is {}\nhint: {hint}", escape(&state(deployment))));
+        Ok(true)
+    }
+
+    /// Waits until the apps are as the change `version` requested, and their tasks have lasted for
+    /// `monitor`. A deployment proves less: it ends as soon as tasks start, and is empty if the
+    /// definition was stored before.
+    pub(crate) async fn verify(
+        &mut self,
+        marathon: &Api,
+        version: &str,
+        monitor: Duration,
+    ) -> Result<(), Failure> {
+        self.failed.clear();
+        let mut first_seen: BTreeMap<String, Instant> = BTreeMap::new();
+        loop {
+            let (states, now) = (self.look(marathon).await?, Instant::now());
+            if states.len() < self.apps.len() {
+                return Err(Failure::new("another request has removed the app"));
+            }
+            let mut is_done = true;
+            for state in &states {
+                self.check_progress(state, version)?;
+                is_done &= state.is_as_requested();
+                for task in state.serving() {
+                    is_done &= now - *first_seen.entry(task.to_owned()).or_insert(now) >= monitor;
+                }
+            }
+            if is_done {
+                return Ok(());
+            }
+            while self.next_event(marathon, now + LOOK_INTERVAL).await?.is_some() {}
+        }
+    }
+
+    /// Fails if waiting for an app is pointless.
+    fn check_progress(&self, state: &AppState, version: &str) -> Result<(), Failure> {
+        let (id, instances) = (state.id(), state.app["instances"].as_u64().unwrap_or(0));
+        if text(&state.app["version"]) > version {
+            return Err(Failure::new(format!("another request has changed {id}")));
+        }
+        if state.is_outdated()
+            && items(&state.queued["blockers"]).any(|it| it["reason"] == "outdated")
+        {
+            return Err(self.giving_up(&format!("some agents have no room to update {id}")));
+        }
+        if state.is_outdated() && !state.is_as_requested() {
+            let hint =
+                format!("sending its definition again, or `meros app restart {id}`, replaces them");
+            return Err(Failure::new(format!("tasks of {id} run an earlier version")).hint(hint));
+        }
+        match self.failed.get(id).is_some_and(|count| *count >= FAILURES_MAX * instances.max(1)) {
+            true => {
+                Err(self.giving_up(&format!("tasks of {id} keep ending: {}", self.failures[id])))
+            }
+            false => Ok(()),
+        }
+    }
+
+    /// A failure with what the apps waited for last.
+    pub(crate) fn giving_up(&self, what: &str) -> Failure {
+        let reasons: String = self.reasons.iter().flat_map(|reason| ["\n  ", reason]).collect();
+        Failure::new(format!("{what}{reasons}")).hint(self.way_out())
+    }
+
+    fn way_out(&self) -> String {
+        let id = self.apps.first().filter(|_| self.apps.len() == 1).map_or("ID", String::as_str);
+        format!(
+            "Marathon keeps trying; `meros app why {id}` explains, and \
+             `meros app rollback {id}` undoes an update"
+        )
+    }
+
+    pub fn say_done(&self, id: &str) {
+        self.say(&format!("deployment {id} done in {}", shown(self.began.elapsed())));
+    }
+
+    /// Reads the apps, and prints new reasons why they wait.
+    async fn look(&mut self, marathon: &Api) -> Result<Vec<AppState>, Failure> {
+        let states = AppState::read(marathon, &self.apps).await?;
+        self.reasons.clear();
+        for state in &states {
+            for reason in state.reasons() {
+                self.add_reason(format!("{}: {}", state.id(), escape(&reason)));
+            }
+        }
+        if self.failed.values().any(|count| *count > FAILURES_MAX)
+            && self.printed.insert(self.way_out())
+        {
+            self.say(&format!("    hint: {}", self.way_out()));
+        }
+        Ok(states)
+    }
+
+    fn add_reason(&mut self, line: String) {
+        if self.printed.insert(line.clone()) {
+            self.say(&format!("    waiting  {line}"));
+        }
+        self.reasons.push(line);
+    }
+
+    /// The next event before `until`. Prints it if it is about a task of the apps.
+    async fn next_event(
+        &mut self,
+        marathon: &Api,
+        until: Instant,
+    ) -> Result<Option<Value>, Failure> {
+        let Some(events) = &mut self.events else {
+            sleep_until(until).await;
+            self.events = Events::open(marathon).await;
+            return Ok(None);
+        };
+        let Ok(event) = timeout_at(until, events.next()).await else { return Ok(None) };
+        let Some(event) = event? else {
+            self.events = None;
+            return Ok(None);
+        };
+        if self.apps.contains(text(&event["appId"])) {
+            self.say_status(&event);
+            check_host(&event)?;
+        }
+        Ok(Some(event))
+    }
+
+    fn say_step(&self, step: usize, event: &Value) {
+        let total = event["plan"]["steps"].as_array().map_or(0, Vec::len);
+        let actions = event["currentStep"]["actions"].as_array().into_iter().flatten();
+        let actions: Vec<String> = actions
+            .map(|action| {
+                let app = action["pod"].as_str().unwrap_or(text(&action["app"]));
+                format!("{} {app}", text(&action["action"]))
+            })
+            .collect();
+        self.say(&format!("  step {step}/{total}  {}", escape(&actions.join(", "))));
+    }
+
+    fn say_status(&mut self, event: &Value) {
+        let (state, mut message) = match text(&event["eventType"]) {
+            "status_update_event" => (text(&event["taskStatus"]), text(&event["message"])),
+            "unhealthy_instance_kill_event" => ("unhealthy", text(&event["reason"])),
+            _ => return,
+        };
+        let app = text(&event["appId"]);
+        let ports = event["ports"].as_array().into_iter().flatten();
+        let ports: Vec<String> = ports.map(|port| format!(":{port}")).collect();
+        if matches!(state, "TASK_FAILED" | "TASK_ERROR" | "TASK_FINISHED" | "unhealthy") {
+            *self.failed.entry(app.to_owned()).or_default() += 1;
+            let last = self.failures.insert(app.to_owned(), message.to_owned());
+            if last.is_some_and(|last| last == message) {
+                message = "for the same reason";
+            }
+        }
+        self.say(&format!(
+            "    {}  {}  {}{}{}",
+            painted(state, colours()),
+            text(&event["taskId"]),
+            text(&event["host"]),
+            ports.join(","),
+            if message.is_empty() { String::new() } else { format!("  {}", escape(message)) }
+        ));
+    }
+
+    fn say(&self, line: &str) {
+        if self.progress == Progress::Shown {
+            outln!("{line}");
+        }
+    }
+}
+
+/// Fails if a task can't run on the cluster's only host. Elsewhere, another agent may still run it.
+fn check_host(event: &Value) -> Result<(), Failure> {
+    let is_only_host = text(&event["host"]).parse().is_ok_and(|it: IpAddr| it.is_loopback());
+    match text(&event["message"]).strip_suffix(SEE_DOCTOR).filter(|_| is_only_host) {
+        Some(why) => {
+            let app = escape(text(&event["appId"]));
+            Err(Failure::new(format!("{app} can't run: {}", escape(why.trim_end())))
+                .hint(format!("Marathon keeps trying until `meros app remove {app}`")))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Formats a short duration: `38 ms`, `1.5 s`.
+fn shown(took: Duration) -> String {
+    match took.as_secs_f64() {
+        seconds if seconds < 1.0 => format!("{:.0} ms", seconds * 1e3),
+        seconds => format!("{seconds:.1} s"),
+    }
+}
+
+/// What one of [`RUNNING`] is doing.
+pub(crate) fn state(deployment: &Value) -> String {
+    let pause = |pause: &Value| match pause["failure"].as_str() {
+        Some(why) => format!("{}: {why}", text(&pause["app"])),
+        None => format!("{} waits for approval", text(&pause["app"])),
+    };
+    let pauses: Vec<_> = items(&deployment["paused"]).map(pause).collect();
+    let state = if pauses.is_empty() {
+        "running".to_owned()
+    } else {
+        format!("paused: {}", pauses.join("; "))
+    };
+    match updated(items(&deployment["progress"])) {
+        Some(progress) => format!("{state}, {progress}"),
+        None => state,
+    }
+}
+
+/// What one app in the `progress` of a deployment waits for.
+fn fetch_wait(progress: &Value) -> Option<String> {
+    Some(
+        escape(&format!("{}: {}", text(&progress["app"]), progress["waitsFor"].as_str()?))
+            .into_owned(),
+    )
+}
+
+/// `1 of 4 updated`, summed over the `progress` of some apps. `None`: nothing is being updated.
+pub(crate) fn updated<'a>(all: impl IntoIterator<Item = &'a Value>) -> Option<String> {
+    let count = |it: &Value, key| it[key].as_u64().unwrap_or(0);
+    let (updated, instances) = all
+        .into_iter()
+        .fold((0, 0), |sum, it| (sum.0 + count(it, "updated"), sum.1 + count(it, "instances")));
+    (instances > 0).then(|| format!("{updated} of {instances} updated"))
+}

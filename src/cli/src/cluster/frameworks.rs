@@ -1,0 +1,75 @@
+//! The frameworks that the master knows, and how users name them.
+
+use meros_draft::json::{items, text};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::amounts::Amounts;
+use crate::{Api, Failure};
+
+/// The master's answer to `/frameworks`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Frameworks {
+    pub(crate) frameworks: Vec<Framework>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Framework {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    active: bool,
+    connected: bool,
+    role: Option<String>,
+    roles: Vec<String>,
+    pub(crate) tasks: Vec<Value>,
+    pub(crate) used_resources: Amounts,
+}
+
+impl Framework {
+    pub(crate) fn roles(&self) -> String {
+        let all = self.role.iter().chain(&self.roles).cloned();
+        all.collect::<Vec<_>>().join(",")
+    }
+
+    pub(crate) fn state(&self) -> &'static str {
+        match (self.connected, self.active) {
+            (true, true) => "active",
+            (true, false) => "inactive",
+            (false, _) => "disconnected",
+        }
+    }
+}
+
+/// Finds a framework in the answer to `/frameworks`. Active ones come before completed ones.
+pub(crate) fn find<'a>(all: &'a Value, wanted: &str) -> Result<&'a Value, Failure> {
+    let list = |name| all[name].as_array().into_iter().flatten();
+    let is_taken = |name: &Value| list("frameworks").any(|active| active["name"] == *name);
+    let completed =
+        list("completed_frameworks").filter(|one| one["id"] == wanted || !is_taken(&one["name"]));
+    super::names::find(
+        ("framework", "frameworks"),
+        wanted,
+        list("frameworks").chain(completed).collect(),
+        |one| {
+            let id = one["id"].as_str().unwrap_or_default();
+            vec![id, one["name"].as_str().unwrap_or(id), id.rsplit('-').next().unwrap_or(id)]
+        },
+    )
+}
+
+/// Resolves the id or unique name of a framework that hasn't ended to its id.
+pub(crate) async fn id_of(master: &Api, wanted: &str) -> Result<String, Failure> {
+    let all: Value = master.get("/frameworks").await?;
+    let id = find(&all, wanted).map(|found| text(&found["id"]));
+    let is_active =
+        |one: &Value| one["name"] == wanted || id.as_ref().is_ok_and(|id| one["id"] == *id);
+    // A framework that was run twice has its name twice among the ended ones.
+    let is_known = id.is_ok() || items(&all["completed_frameworks"]).any(|it| it["name"] == wanted);
+    if is_known && !items(&all["frameworks"]).any(is_active) {
+        return Err(Failure::new(format!("the framework {wanted} has ended"))
+            .hint("`meros tasks --all` lists what it ran"));
+    }
+    id.map(str::to_owned)
+}

@@ -1,0 +1,12 @@
+//! What several commands read of a cluster, and how they find what a user has named.
+
+pub(crate) mod agents;
+pub(crate) mod amounts;
+pub(crate) mod apps;
+pub(crate) mod demand;
+pub(crate) mod deployment;
+pub(crate) mod frameworks;
+pub(crate) mod names;
+pub(crate) mod services;
+pub(crate) mod tasks;
+pub(crate) mod waiting;

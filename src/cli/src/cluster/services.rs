@@ -1,0 +1,104 @@
+//! The virtual addresses, published ports and service ports, with their tasks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use meros_draft::json::{items, text};
+use serde_json::Value;
+
+use super::tasks::in_task_id;
+use crate::{Api, Failure};
+
+/// The most agents that a line names for one cause.
+const NAMED_MAX: usize = 5;
+
+/// The master's answer to `/services`. Earlier releases have no reports of agents in it.
+pub(crate) struct Services(pub(crate) Value);
+
+impl Services {
+    pub(crate) async fn read(master: &Api) -> Result<Self, Failure> {
+        master.get("/services").await.map(Self)
+    }
+
+    /// The ids of the agents whose heartbeats have stopped. None for a caller who may not read them.
+    pub(crate) async fn silent_agents(master: &Api) -> Vec<String> {
+        let answer: Value = master.get("/services?only=agents").await.unwrap_or_default();
+        items(&answer["silent_agents"]).map(|id| text(id).to_owned()).collect()
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Value> {
+        items(&self.0["services"])
+    }
+
+    /// The first of the agents that have a load balancer.
+    pub(crate) fn balancers(&self) -> impl Iterator<Item = &Value> {
+        items(&self.0["balancers"])
+    }
+
+    pub(crate) fn is_open_nowhere(&self, service: &Value) -> bool {
+        service["failed_agents"] != 0 && self.open_on(service) == Some(0)
+    }
+
+    /// What is wrong with the ports and virtual addresses of an app or pod.
+    pub(crate) fn problems_of(&self, app: &str) -> Vec<String> {
+        let mut lines = Vec::new();
+        for service in self.all().filter(|service| leads_to(service, app)) {
+            lines.extend(problem(service));
+            let suspect =
+                items(&service["backends"]).filter(|it| is_of(it, app) && it["suspect"] == true);
+            let suspect = list(suspect.map(|backend| text(&backend["address"])).take(NAMED_MAX));
+            if !suspect.is_empty() {
+                lines.push(format!("{} avoids {suspect}: the agent is silent", address(service)));
+            }
+            let others = items(&service["backends"]).filter(|it| !is_of(it, app));
+            let others = list(others.map(|backend| text(&backend["name"])));
+            if !others.is_empty() {
+                lines.push(format!("{} also leads to tasks of {others}", address(service)));
+            }
+        }
+        lines
+    }
+
+    pub(crate) fn open_on(&self, service: &Value) -> Option<u64> {
+        Some(
+            self.0["balancing_agents"].as_u64()?.saturating_sub(service["failed_agents"].as_u64()?),
+        )
+    }
+}
+
+/// Whether tasks of an app or pod are behind a service.
+pub(crate) fn leads_to(service: &Value, app: &str) -> bool {
+    items(&service["backends"]).any(|backend| is_of(backend, app))
+}
+
+/// Names the agents that couldn't open a service, and why.
+pub(crate) fn problem(service: &Value) -> Option<String> {
+    let mut agents = BTreeMap::<&str, Vec<&str>>::new();
+    for failure in items(&service["failures"]) {
+        let host = text(&failure["agent"]).rsplit_once(':').map_or("", |(host, _)| host);
+        agents.entry(text(&failure["cause"])).or_default().push(host);
+    }
+    let named: usize = agents.values().map(|hosts| hosts.len().min(NAMED_MAX)).sum();
+    let causes = agents
+        .iter()
+        .map(|(cause, hosts)| format!("{}: {cause}", list(hosts.iter().copied().take(NAMED_MAX))));
+    let mut line =
+        format!("{} isn't open on {}", address(service), Vec::from_iter(causes).join("; on "));
+    match service["failed_agents"].as_u64()?.saturating_sub(named as u64) {
+        0 => {}
+        more => line += &format!("; nor on {more} more"),
+    }
+    (named > 0).then_some(line)
+}
+
+pub(crate) fn address(service: &Value) -> String {
+    format!("{}:{}/{}", text(&service["host"]), service["port"], text(&service["protocol"]))
+}
+
+fn is_of(backend: &Value, app: &str) -> bool {
+    let rest = text(&backend["task_id"]).strip_prefix(&in_task_id(app));
+    rest.is_some_and(|rest| rest.starts_with(".instance-"))
+}
+
+pub(crate) fn list<'a>(items: impl Iterator<Item = &'a str>) -> String {
+    Vec::from_iter(BTreeSet::from_iter(items)).join(",")
+}

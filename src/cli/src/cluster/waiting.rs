@@ -1,0 +1,95 @@
+//! Why an app's instances aren't started yet, from Marathon's launch queue.
+
+use meros_draft::json::{items, text};
+use serde_json::Value;
+
+const BLOCKERS_SHOWN: usize = 10;
+
+/// Why the instances of an item of `/v2/queue` wait.
+pub(crate) fn reason(item: &Value) -> Option<String> {
+    let count = item["count"].as_u64().filter(|count| *count > 0)?;
+    let instances = if count == 1 { "instance" } else { "instances" };
+    let is_delayed =
+        item["delay"]["timeLeftSeconds"].as_u64() > Some(0) || item["delay"]["overdue"] == false;
+    let rejections = item["processedOffersSummary"]["rejectSummaryLastOffers"].as_array();
+    let rejections: Vec<String> = rejections.into_iter().flatten().filter_map(rejection).collect();
+    let why = match rejections.is_empty() {
+        // Without the time that is left, which would be a new line each time.
+        _ if is_delayed => "after failures, the next try is delayed".to_owned(),
+        true => "waiting for offers of agents".to_owned(),
+        false => format!("no agent fits: {}", rejections.join(", ")),
+    };
+    Some(format!("{count} {instances} to start: {why}"))
+}
+
+/// What else keeps the instances of an item from starting, if `embed=blockers` was given.
+pub(crate) fn blockers(item: &Value) -> Vec<String> {
+    let all = || items(&item["blockers"]);
+    let lines = all().take(BLOCKERS_SHOWN).map(|blocker| text(&blocker["message"]).to_owned());
+    let more = all().nth(BLOCKERS_SHOWN).map(|_| "and more on other agents".to_owned());
+    lines.chain(more).collect()
+}
+
+/// How many agents were turned down for one reason.
+fn rejection(line: &Value) -> Option<String> {
+    let count = line["declined"].as_u64().filter(|count| *count > 0)?;
+    Some(format!("{count} {}", in_words(line["reason"].as_str()?)))
+}
+
+/// Describes an agent that was turned down for `reason`.
+pub(crate) fn in_words(reason: &str) -> &str {
+    match reason {
+        "UnfulfilledRole" => "offered to another role",
+        "UnfulfilledConstraint" => "against the constraints",
+        "NoCorrespondingReservationFound" => "without the reservation",
+        "AgentMaintenance" => "in maintenance",
+        "InsufficientCpus" => "with too few CPUs",
+        "InsufficientMemory" => "with too little memory",
+        "InsufficientDisk" => "with too little disk",
+        "InsufficientGpus" => "with too few GPUs",
+        "InsufficientPorts" => {
+            "without the ports that it needs (`meros agents --wide` shows theirs)"
+        }
+        "DeclinedScarceResources" => "kept for apps that need GPUs",
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_an_app_waits_for_is_said_in_a_line() {
+        let item = |count: u32, delay: u32, rejections: Value| {
+            json!({
+                "app": {"id": "/web"}, "count": count, "delay": {"timeLeftSeconds": delay},
+                "processedOffersSummary": {"rejectSummaryLastOffers": rejections},
+            })
+        };
+        let rejections = json!([
+            {"reason": "UnfulfilledConstraint", "declined": 2, "processed": 3},
+            {"reason": "InsufficientCpus", "declined": 0, "processed": 1},
+            {"reason": "InsufficientPorts", "declined": 1, "processed": 1},
+        ]);
+        for (item, line) in [
+            (item(0, 0, json!([])), None),
+            (item(1, 0, json!([])), Some("1 instance to start: waiting for offers of agents")),
+            (
+                item(2, 9, json!([])),
+                Some("2 instances to start: after failures, the next try is delayed"),
+            ),
+            (
+                item(3, 0, rejections),
+                Some(
+                    "3 instances to start: no agent fits: 2 against the constraints, \
+                     1 without the ports that it needs (`meros agents --wide` shows theirs)",
+                ),
+            ),
+        ] {
+            assert_eq!(reason(&item).as_deref(), line, "{item}");
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Sends a change of apps, and waits until they are as requested.
+
+use std::time::Duration;
+
+use meros_draft::json::text;
+use meros_proto::spans;
+use meros_sdk::http::Method;
+use serde_json::Value;
+
+use super::published::{PublishedPorts, REPORT_DELAY};
+use crate::cluster::deployment::{Follower, Progress};
+use crate::commands::priorities;
+use crate::output::confirmation::Confirmation;
+use crate::output::format::Format;
+use crate::{Api, Cluster, Failure};
+
+/// Arguments of all verbs that change something.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct Change {
+    /// Override running deployments of the app
+    #[arg(long)]
+    force: bool,
+    /// Don't wait until the app is as requested
+    #[arg(short = 'd', long, visible_alias = "detach")]
+    no_wait: bool,
+    /// Fail if the app isn't as requested after this time, such as 5m. The deployment continues
+    #[arg(long, value_name = "TIME", value_parser = spans::parse)]
+    timeout: Option<Duration>,
+    /// How long all tasks must stay up before the change counts as done
+    #[arg(long, value_name = "TIME", value_parser = spans::parse, default_value = "2s")]
+    monitor: Duration,
+    #[command(flatten)]
+    pub(crate) confirmation: Confirmation,
+    #[command(flatten)]
+    pub(crate) cluster: Cluster,
+    #[command(flatten)]
+    pub(crate) format: Format,
+}
+
+/// A request that starts a deployment.
+pub(crate) struct ChangeRequest<'a> {
+    pub(crate) method: Method,
+    pub(crate) path: String,
+    pub(crate) body: Option<Value>,
+    /// The absolute ids of the apps.
+    pub(crate) apps: Vec<String>,
+    /// Names a field of the body as the user knows it.
+    pub(crate) name_field: &'a dyn Fn(&str) -> Option<String>,
+}
+
+impl ChangeRequest<'_> {
+    /// A request to the path of one app.
+    pub(crate) fn for_app(method: Method, id: &str, body: Option<Value>) -> Self {
+        let apps = vec![super::definitions::absolute_id("/", id)];
+        Self { method, path: super::path(id), body, apps, name_field: &|_| None }
+    }
+}
+
+impl Change {
+    /// Reads the app that `wanted` names. A short name needs a confirmation.
+    pub(super) async fn app(&self, wanted: &str) -> Result<Value, Failure> {
+        let app = super::read_app(&Api::marathon(&self.cluster.marathon), wanted).await?;
+        if app["id"] != super::definitions::absolute_id("/", wanted) {
+            self.confirmation.change_by_short_name(wanted, text(&app["id"]))?;
+        }
+        Ok(app)
+    }
+
+    /// The whole id of that app.
+    pub(crate) async fn app_id(&self, wanted: &str) -> Result<String, Failure> {
+        Ok(text(&self.app(wanted).await?["id"]).to_owned())
+    }
+
+    /// Whether the apps run once [`Self::make`] has succeeded.
+    pub(super) fn waits(&self) -> bool {
+        !self.no_wait
+    }
+
+    pub(super) fn forced(self) -> Self {
+        Self { force: true, ..self }
+    }
+
+    pub(crate) fn unforced(self) -> Self {
+        Self { force: false, ..self }
+    }
+
+    pub(crate) async fn make(self, request: ChangeRequest<'_>) -> Result<(), Failure> {
+        let ChangeRequest { method, path, body, apps, name_field } = request;
+        let marathon = Api::marathon(&self.cluster.marathon);
+        if self.force {
+            super::removal::confirm_override(&marathon, self.confirmation, &apps).await?;
+        }
+        if let Some(body) = &body {
+            priorities::warn_of_unknown(&Api::master(&self.cluster.master), body).await;
+        }
+        // Always sent, since DELETE defaults to true.
+        let path =
+            format!("{path}{}force={}", if path.contains('?') { '&' } else { '?' }, self.force);
+        let is_removal = method == Method::DELETE && !path.starts_with("/v2/deployments");
+        let (kept, sent) =
+            (if is_removal { &[][..] } else { &apps }, body.as_ref().unwrap_or(&Value::Null));
+        let ports = PublishedPorts::of(&self.cluster, kept, sent, self.confirmation).await?;
+        match ports.check_free(&marathon).await {
+            // The program that has the port may be about to be stopped.
+            Err(failure) if self.no_wait => errln!("warning: {failure}"),
+            result => result?,
+        }
+        let shown = if self.format.is_data() { Progress::Silent } else { Progress::Shown };
+        let follower = match self.no_wait {
+            true => None,
+            false => Some(Follower::start(&marathon, &apps, shown).await),
+        };
+        let answer = marathon.deploy(method.clone(), &path, body.as_ref()).await;
+        marathon.print_warnings(name_field);
+        let (ref id, answer) = match answer {
+            Ok(answer) => answer,
+            Err(failure) => {
+                let failure = failure.name_fields(name_field);
+                return Err(super::collision::explain(&marathon, failure, &path, &apps).await);
+            }
+        };
+        if self.format.is_data() {
+            self.format.print(&answer);
+        }
+        let Some(mut follower) = follower else {
+            if !self.format.is_data() {
+                outln!("deployment {id} is under way");
+            }
+            return Ok(());
+        };
+        let waiting = async {
+            if !follower.follow(&marathon, id).await? {
+                return Ok(false);
+            }
+            if !is_removal {
+                follower.verify(&marathon, text(&answer["version"]), self.monitor).await?;
+            }
+            if !ports.is_empty() {
+                tokio::time::sleep(REPORT_DELAY.saturating_sub(self.monitor)).await;
+            }
+            Ok(true)
+        };
+        let waiting = async {
+            tokio::select! {
+                result = waiting => result,
+                failure = ports.until_failure() => Err(failure),
+            }
+        };
+        let limit = self.timeout.unwrap_or(Duration::MAX);
+        let result =
+            tokio::time::timeout(limit, crate::output::print::with_progress("deploying", waiting))
+                .await;
+        let is_done = result.map_err(|_| {
+            follower.giving_up(&format!("not as requested after {}", spans::text(limit)))
+        })??;
+        if is_done {
+            let addresses =
+                crate::output::print::with_progress("checking ports", ports.verify()).await?;
+            follower.say_done(id);
+            for line in addresses.iter().filter(|_| !self.format.is_data()) {
+                outln!("{line}");
+            }
+        }
+        Ok(())
+    }
+}

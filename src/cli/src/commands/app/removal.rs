@@ -1,0 +1,137 @@
+//! Removes apps and pods: says which data goes with them, and overrides the deployments that are only about them.
+
+use std::collections::BTreeSet;
+
+use meros_draft::json::{items, text};
+use meros_sdk::http::Method;
+use serde_json::Value;
+
+use super::change::{Change, ChangeRequest};
+use super::deployments::affected;
+use crate::cluster::apps::AppState;
+use crate::cluster::deployment::RUNNING;
+use crate::output::confirmation::Confirmation;
+use crate::{Api, Failure};
+
+/// Removes the app or pod `definition`, which is at `path`.
+pub(super) async fn remove(
+    change: Change,
+    path: String,
+    definition: &Value,
+) -> Result<(), Failure> {
+    let id = text(&definition["id"]);
+    confirm_data_loss(&change, [definition])?;
+    let request = ChangeRequest { path, ..ChangeRequest::for_app(Method::DELETE, id, None) };
+    unlocking(change, &[id]).await.make(request).await.map_err(explain_wait)
+}
+
+/// A removal that takes too long has no use for the advice for updates.
+fn explain_wait(failure: Failure) -> Failure {
+    match failure.to_string().starts_with("not as requested") {
+        true => failure.hint(
+            "the removal goes on. It waits for grace periods, and for agents that don't answer: `meros agents` shows \
+             them, and `meros drain --gone HOST` gives one up",
+        ),
+        false => failure,
+    }
+}
+
+/// Asks before those of the apps and pods are removed that have persistent volumes.
+pub(super) fn confirm_data_loss<'a>(
+    change: &Change,
+    definitions: impl IntoIterator<Item = &'a Value>,
+) -> Result<(), Failure> {
+    let losses = definitions.into_iter().filter_map(|definition| {
+        let volumes = persistent_volumes(definition);
+        (!volumes.is_empty())
+            .then(|| format!("{}: {}", text(&definition["id"]), volumes.join(", ")))
+    });
+    let losses = Vec::from_iter(losses).join("; ");
+    if losses.is_empty() {
+        return Ok(());
+    }
+    let concern = format!("this deletes the data in the persistent volumes of {losses}");
+    let answer = change.confirmation.ask_or_warn(&concern);
+    answer.map_err(|failure| failure.hint("scaling to 0 instances keeps the data"))
+}
+
+/// Asks before `deployment` is stopped or overridden, if it removes other apps with data than `kept`.
+/// Undoing it is the only way to bring them back.
+pub(super) fn confirm_pending_removals(
+    confirmation: Confirmation,
+    deployment: &Value,
+    kept: &[String],
+) -> Result<(), Failure> {
+    let lost =
+        items(&deployment["removedVolumes"]).filter(|it| kept.iter().all(|id| it["app"] != **id));
+    let named = |it: &Value| {
+        format!("{}: {} ({} MiB)", text(&it["app"]), text(&it["containerPath"]), it["size"])
+    };
+    let (losses, id) = (Vec::from_iter(lost.map(named)).join("; "), text(&deployment["id"]));
+    if losses.is_empty() {
+        return Ok(());
+    }
+    let concern = format!(
+        "this completes the removals of deployment {id}, and deletes the data in the persistent volumes of {losses}"
+    );
+    confirmation.ask_or_warn(&concern).map_err(|failure| failure.hint(way_back(id)))
+}
+
+/// The same for the deployments that a forced change of `apps` overrides.
+pub(super) async fn confirm_override(
+    marathon: &Api,
+    confirmation: Confirmation,
+    apps: &[String],
+) -> Result<(), Failure> {
+    // If these can't be read, the change itself fails.
+    let running: Value = marathon.get(RUNNING).await.unwrap_or_default();
+    items(&running)
+        .filter(|deployment| affected(deployment).any(|id| apps.iter().any(|app| app == id)))
+        .try_for_each(|deployment| confirm_pending_removals(confirmation, deployment, apps))
+}
+
+/// How to get an app back that a running deployment has removed.
+pub(super) async fn explain_absence(marathon: &Api, id: &str, failure: Failure) -> Failure {
+    let running: Value = marathon.get(RUNNING).await.unwrap_or_default();
+    match items(&running).find(|deployment| affected(deployment).any(|it| it == id)) {
+        Some(deployment) => failure.hint(way_back(text(&deployment["id"]))),
+        None => failure,
+    }
+}
+
+fn way_back(deployment: &str) -> String {
+    format!(
+        "`meros deployments rollback {deployment}` brings back what it has removed, with the data"
+    )
+}
+
+/// The persistent volumes of an app or pod, as `data (500 MiB)`.
+pub(super) fn persistent_volumes(definition: &Value) -> Vec<String> {
+    let all = items(&definition["container"]["volumes"]).chain(items(&definition["volumes"]));
+    all.filter(|volume| volume["persistent"].is_object())
+        .map(|volume| {
+            let name = volume["name"].as_str().unwrap_or(text(&volume["containerPath"]));
+            format!("{name} ({} MiB)", volume["persistent"]["size"])
+        })
+        .collect()
+}
+
+/// Forces `change` if the deployments that lock the apps `removed` have nothing left to do for other apps. The
+/// deployment of an app that can't start never ends.
+pub(crate) async fn unlocking(change: Change, removed: &[&str]) -> Change {
+    let marathon = Api::marathon(&change.cluster.marathon);
+    // If these can't be read, the removal itself reports the lock.
+    let running: Value = marathon.get(RUNNING).await.unwrap_or_default();
+    let is_lock = |deployment: &&Value| affected(deployment).any(|id| removed.contains(&id));
+    let locked = BTreeSet::from_iter(items(&running).filter(is_lock).flat_map(affected));
+    if locked.is_empty() {
+        return change;
+    }
+    let others = locked.into_iter().filter(|id| !removed.contains(id)).map(str::to_owned);
+    let others = BTreeSet::from_iter(others);
+    let are_done = others.is_empty()
+        || AppState::read(&marathon, &others).await.is_ok_and(|states| {
+            states.len() == others.len() && states.iter().all(AppState::is_settled)
+        });
+    if are_done { change.forced() } else { change }
+}

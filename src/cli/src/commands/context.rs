@@ -1,0 +1,259 @@
+//! `meros context`: named addresses and credentials of clusters.
+//!
+//! The current context only replaces the defaults of flags. One that `--context` names also
+//! overrides variables, which would otherwise send the command to another cluster.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::{env, fs, io};
+
+use clap::{ArgMatches, Command};
+use meros_runtime::{text_file, whole_file};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::client::api;
+use crate::output::format::Format;
+use crate::output::table::Table;
+use crate::output::terminal::escape;
+use crate::output::watch::{self, Watch};
+use crate::{Failure, carry_out};
+
+#[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub struct Flags {
+    #[command(subcommand)]
+    order: Option<Order>,
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    watch: Watch,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Order {
+    /// List the contexts; the default
+    List {
+        #[command(flatten)]
+        format: Format,
+        #[command(flatten)]
+        watch: Watch,
+    },
+    /// Create or replace a context
+    Set {
+        #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        name: String,
+        #[command(flatten)]
+        settings: Context,
+    },
+    /// Send later commands to this cluster; `local` is that of `meros dev`
+    Use { name: String },
+    /// Remove a context
+    Remove { name: String },
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize, clap::Args)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct Context {
+    /// Addresses of the masters, separated by commas
+    #[arg(long, value_name = "HOST:PORT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    master: String,
+    /// Addresses of Marathon. Default: the masters' hosts
+    #[arg(long, value_name = "HOST:PORT")]
+    marathon: Option<String>,
+    /// Addresses of the batch framework. Default: the masters' hosts
+    #[arg(long, value_name = "HOST:PORT")]
+    batch: Option<String>,
+    /// A file with PRINCIPAL:SECRET. Only its path is stored
+    #[arg(long, value_name = "FILE")]
+    credential_file: Option<PathBuf>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Contexts {
+    current: Option<String>,
+    contexts: BTreeMap<String, Context>,
+}
+
+const LOCAL: &str = "local";
+
+pub fn run(flags: Flags) -> ExitCode {
+    carry_out(execute(
+        flags.order.unwrap_or(Order::List { format: flags.format, watch: flags.watch }),
+    ))
+}
+
+async fn execute(order: Order) -> Result<(), Failure> {
+    let mut all = Contexts::read()?;
+    let done = match order {
+        Order::List { format, watch: Watch { watch: true } } => {
+            return watch::repeat(None, async || Contexts::read().map(|now| now.print(format)))
+                .await;
+        }
+        Order::List { format, .. } => {
+            all.print(format);
+            return Ok(());
+        }
+        Order::Set { name, mut settings } => {
+            settings.credential()?;
+            settings.credential_file =
+                settings.credential_file.map(|file| std::path::absolute(&file).unwrap_or(file));
+            all.contexts.insert(name.clone(), settings);
+            format!("saved; choose it with `meros context use {name}` or --context {name}")
+        }
+        Order::Use { name } => {
+            all.get(&name)?;
+            for variable in ["MEROS_CONTEXT", "MEROS_MASTER", "MEROS_MARATHON", "MEROS_BATCH"]
+                .iter()
+                .filter(|it| env::var_os(it).is_some())
+            {
+                errln!("warning: {variable} is set, and takes precedence");
+            }
+            format!("commands now go to {}", all.current.insert(name))
+        }
+        Order::Remove { name } => {
+            all.get(&name)?;
+            all.contexts.remove(&name);
+            all.current.take_if(|current| *current == name);
+            format!("{name} is removed")
+        }
+    };
+    all.write().map_err(|error| in_file(&error))?;
+    outln!("{}", escape(&done));
+    Ok(())
+}
+
+pub(crate) fn names() -> Vec<String> {
+    Contexts::read().unwrap_or_default().contexts.into_keys().collect()
+}
+
+/// Parses the command line once more, with the addresses of the context as defaults.
+pub fn apply(
+    command: Command,
+    first: ArgMatches,
+    parse: impl Fn(Command) -> ArgMatches,
+) -> Result<ArgMatches, Failure> {
+    let all = Contexts::read()?;
+    let named =
+        crate::arguments::argument::<String>(&first, "context").filter(|name| !name.is_empty());
+    let Some(name) = named.or(all.current.as_ref()) else { return Ok(first) };
+    let context = all.get(name)?;
+    // clap keeps defaults for the life of the process.
+    let addresses = context.addresses().map(|(flag, address)| (flag, &*address.leak()));
+    let matches = parse(with_defaults(command, &addresses, named.is_some()));
+    // Its credential is never sent to other addresses.
+    let is_followed = addresses.iter().all(|(flag, own)| {
+        crate::arguments::argument::<String>(&matches, flag).is_none_or(|used| used == own)
+    });
+    if is_followed
+        && (named.is_some() || env::var_os(api::CREDENTIAL).is_none())
+        && let Some(credential) = context.credential()?
+    {
+        api::CONTEXT_CREDENTIAL.get_or_init(|| credential);
+    }
+    Ok(matches)
+}
+
+fn with_defaults(
+    command: Command,
+    addresses: &[(&str, &'static str)],
+    ignores_variables: bool,
+) -> Command {
+    let command =
+        command.mut_args(|arg| match addresses.iter().find(|(flag, _)| arg.get_id() == flag) {
+            Some(_) if arg.get_default_values().is_empty() => arg,
+            Some((_, address)) if ignores_variables => arg.default_value(*address).env(None),
+            Some((_, address)) => arg.default_value(*address),
+            None => arg,
+        });
+    command.mut_subcommands(|inner| with_defaults(inner, addresses, ignores_variables))
+}
+
+impl Context {
+    fn addresses(&self) -> [(&'static str, String); 3] {
+        let hosts = self.master.split(',').map(|address| {
+            let address = address.trim().trim_end_matches('/');
+            address
+                .rsplit_once(':')
+                .filter(|(_, port)| port.parse::<u16>().is_ok())
+                .map_or(address, |(host, _)| host)
+        });
+        let hosts = Vec::from_iter(hosts).join(",");
+        [
+            ("master", self.master.clone()),
+            ("marathon", self.marathon.clone().unwrap_or(hosts.clone())),
+            ("batch", self.batch.clone().unwrap_or(hosts)),
+        ]
+    }
+
+    fn credential(&self) -> Result<Option<String>, Failure> {
+        let Some(file) = &self.credential_file else { return Ok(None) };
+        let failed =
+            |why: &dyn std::fmt::Display| Failure::new(format!("{}: {why}", file.display()));
+        let text = text_file::read(file).map_err(|error| failed(&error))?;
+        let line = Some(text.trim()).filter(|it| !it.contains('\n') && !it.starts_with('{'));
+        // Mesos's files separate them by a space.
+        let (principal, secret) = line
+            .and_then(|it| it.split_once([':', ' ', '\t']))
+            .ok_or_else(|| failed(&"expected one line, PRINCIPAL:SECRET"))?;
+        Ok(Some(format!("{principal}:{}", secret.trim_start())))
+    }
+}
+
+impl Contexts {
+    fn read() -> Result<Self, Failure> {
+        // A home that the user can't enter, as under sudo, has no contexts.
+        let mut all: Self = match file().exists() {
+            true => {
+                serde_json::from_str(&text_file::read(file()).map_err(|error| in_file(&error))?)
+                    .map_err(|error| in_file(&error))?
+            }
+            false => Self::default(),
+        };
+        all.contexts
+            .entry(LOCAL.into())
+            .or_insert_with(|| Context { master: "127.0.0.1".into(), ..Context::default() });
+        Ok(all)
+    }
+
+    fn write(&self) -> io::Result<()> {
+        fs::create_dir_all(file().with_file_name(""))?;
+        whole_file::replace(&file(), format!("{:#}\n", json!(self)).as_bytes(), 0o600)
+    }
+
+    fn get(&self, name: &str) -> Result<&Context, Failure> {
+        self.contexts.get(name).ok_or_else(|| {
+            Failure::new(format!("there is no context {name}")).hint("`meros context` lists them")
+        })
+    }
+
+    fn print(&self, format: Format) {
+        if format.is_data() {
+            return format.print(&json!(self));
+        }
+        let mut table = Table::new(&["NAME", "CURRENT", "MASTER", "MARATHON", "BATCH"]);
+        for (name, context) in &self.contexts {
+            let current = if self.current.as_deref().unwrap_or(LOCAL) == name { "yes" } else { "" };
+            table.row(
+                [name.clone(), current.into()]
+                    .into_iter()
+                    .chain(context.addresses().map(|it| it.1))
+                    .collect(),
+            );
+        }
+        table.print("no contexts");
+    }
+}
+
+fn file() -> PathBuf {
+    let chosen = env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
+    chosen
+        .unwrap_or_else(|| env::home_dir().unwrap_or("/".into()).join(".config"))
+        .join("meros/contexts.json")
+}
+
+fn in_file(why: &dyn std::fmt::Display) -> Failure {
+    Failure::new(format!("{}: {why}", file().display()))
+}

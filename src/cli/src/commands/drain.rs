@@ -1,0 +1,278 @@
+//! `meros drain` and `meros reactivate`: moves or ends all tasks of an agent before maintenance, and offers it again.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use meros_draft::json::items;
+use meros_draft::units;
+use meros_proto::spans;
+use meros_sdk::http::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use crate::cluster::agents::{Agent, Agents, State};
+use crate::cluster::names;
+use crate::output::confirmation::Confirmation;
+use crate::output::numbers::number;
+use crate::output::terminal::escape;
+use crate::{Api, Cluster, Failure};
+
+/// How often the progress is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Arguments of `meros drain`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    #[command(flatten)]
+    which: Which,
+    /// The time that apps get to move and jobs to finish; then the rest is killed [default: 10m, or
+    /// --grace; 0 if no other agent is active]
+    #[arg(long, value_name = "TIME", value_parser = units::span)]
+    deadline: Option<Duration>,
+    /// The most time that a task gets to end once the drain kills it [default: that of its kill policy]
+    #[arg(long, value_name = "TIME", value_parser = span)]
+    grace: Option<Duration>,
+    /// Mark the agent as gone once it is drained: it can't return under its id
+    #[arg(long)]
+    gone: bool,
+    /// Don't wait until the agent is drained
+    #[arg(long)]
+    no_wait: bool,
+    /// Stop the drain, and offer the agent again
+    #[arg(long, conflicts_with_all = ["deadline", "grace", "gone", "no_wait"])]
+    cancel: bool,
+}
+
+/// An agent.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Which {
+    /// The agent's id, its end (S1) or its host name; a unique beginning is enough
+    #[arg(value_name = "AGENT")]
+    agent: String,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+/// Drains the agent, and waits until it is drained.
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
+    let master = Api::master(&flags.which.cluster.master);
+    let agent = flags.which.find(&master).await?;
+    if flags.cancel {
+        let answer = post(&master, "/agents/cancel-drain", &json!({ "agent_id": agent.id })).await;
+        answer.map_err(|failure| match agent.state() {
+            State::Drained => {
+                failure.hint(format!("it is drained: `meros reactivate {}`", agent.id))
+            }
+            _ => failure,
+        })?;
+        outln!("agent {} on {} is offered again", agent.id, escape(&agent.hostname));
+        return Ok(());
+    }
+    if flags.gone {
+        confirm_data_loss(&master, &agent, flags.which.confirmation).await?;
+    }
+    if flags.deadline.is_none() {
+        confirm_last_agent(&master, &agent, flags.which.confirmation).await?;
+    }
+    start(&master, &agent.id, &flags).await?;
+    outln!("draining agent {} on {}", agent.id, escape(&agent.hostname));
+    if flags.no_wait {
+        Ok(())
+    } else {
+        crate::output::print::with_progress("draining", follow(&master, &agent.id, flags.gone))
+            .await
+    }
+}
+
+/// Uses DRAIN_AGENT, which every master knows, unless there is a deadline.
+async fn start(master: &Api, agent: &str, flags: &Flags) -> Result<Value, Failure> {
+    if let Some(deadline) = flags.deadline {
+        let body = json!({
+            "agent_id": agent,
+            "deadline_seconds": deadline.as_secs_f64(),
+            "max_grace_period_seconds": flags.grace.map(|grace| grace.as_secs_f64()),
+            "mark_gone": flags.gone,
+        });
+        return post(master, "/agents/drain", &body).await;
+    }
+    let mut drain = json!({ "agent_id": { "value": agent }, "mark_gone": flags.gone });
+    if let Some(grace) = flags.grace {
+        drain["max_grace_period"] =
+            json!({ "seconds": grace.as_secs(), "nanos": grace.subsec_nanos() });
+    }
+    order(master, &json!({ "type": "DRAIN_AGENT", "drain_agent": drain })).await
+}
+
+async fn post(master: &Api, path: &str, body: &Value) -> Result<Value, Failure> {
+    master.call(Method::POST, path, Some(body)).await.map_err(|failure| {
+        match failure.has_status(StatusCode::NOT_FOUND) {
+            true => failure.hint("--deadline and --cancel need masters of Meros 0.3.0 or later"),
+            false => failure,
+        }
+    })
+}
+
+/// Asks before the only active one of several agents is drained, whose tasks can't move.
+async fn confirm_last_agent(
+    master: &Api,
+    agent: &Agent,
+    confirmation: Confirmation,
+) -> Result<(), Failure> {
+    let mut others = Agents::of(master).await?.slaves;
+    others.retain(|it| it.id != agent.id);
+    let is_active = |it: &Agent| matches!(it.state(), State::Active);
+    let is_last = is_active(agent) && !others.is_empty() && !others.iter().any(is_active);
+    if !is_last || !agent.has_tasks() {
+        return Ok(());
+    }
+    let concern = format!(
+        "{} is the only active agent, so its tasks are killed at once, whatever their budgets",
+        agent.hostname
+    );
+    confirmation.ask_or_warn(&concern).map_err(|failure| {
+        failure
+            .hint("`meros reactivate` another agent first, or let the tasks wait with --deadline")
+    })
+}
+
+/// Asks before an agent with persistent volumes is marked as gone.
+async fn confirm_data_loss(
+    master: &Api,
+    agent: &Agent,
+    confirmation: Confirmation,
+) -> Result<(), Failure> {
+    let answer: Value = master.get(&format!("/slaves?slave_id={}", agent.id)).await?;
+    let by_role = answer["slaves"][0]["reserved_resources_full"].as_object();
+    let reserved = by_role.into_iter().flat_map(|roles| roles.values()).flat_map(items);
+    let volumes =
+        Vec::from_iter(reserved.filter_map(|it| it["disk"]["persistence"]["id"].as_str()));
+    if volumes.is_empty() {
+        return Ok(());
+    }
+    let (host, volumes) = (&agent.hostname, volumes.join(", "));
+    let concern =
+        format!("--gone gives up the data in the persistent volumes on {host}: {volumes}");
+    let answer = confirmation.ask_or_warn(&concern);
+    answer.map_err(|failure| failure.hint("without --gone, their tasks wait for the agent"))
+}
+
+/// Reactivates the agent.
+pub(crate) async fn reactivate(which: Which) -> Result<(), Failure> {
+    let master = Api::master(&which.cluster.master);
+    let agent = which.find(&master).await?;
+    let order_of = json!({ "agent_id": { "value": agent.id } });
+    let answer =
+        order(&master, &json!({ "type": "REACTIVATE_AGENT", "reactivate_agent": order_of })).await;
+    answer.map_err(|failure| match agent.state() {
+        State::Draining => {
+            failure.or_hint(format!("`meros drain --cancel {}` stops the drain", agent.id))
+        }
+        _ => failure,
+    })?;
+    outln!("agent {} on {} is offered again", agent.id, escape(&agent.hostname));
+    Ok(())
+}
+
+async fn order(master: &Api, call: &Value) -> Result<Value, Failure> {
+    master.call(Method::POST, "/api/v1", Some(call)).await
+}
+
+impl Which {
+    /// Finds the agent by its id, the end of its id, its host name or its address.
+    pub(crate) async fn find(&self, master: &Api) -> Result<Agent, Failure> {
+        let all = Agents::of(master).await?.slaves;
+        names::find_to_change(("agent", "agents"), &self.agent, all, names_of, self.confirmation)
+    }
+
+    /// The master's address.
+    pub(crate) fn master(&self) -> &str {
+        &self.cluster.master
+    }
+}
+
+fn names_of(agent: &Agent) -> Vec<&str> {
+    let (end, address) = (agent.id.rsplit('-').next().unwrap_or_default(), agent.address());
+    vec![&agent.id, end, &agent.hostname, address]
+}
+
+/// Prints the resources in use and what the tasks wait for whenever they change, until the agent is drained.
+async fn follow(master: &Api, id: &str, is_gone_then: bool) -> Result<(), Failure> {
+    let (mut said, mut waits) = (String::new(), Waits::default());
+    loop {
+        let agents: Agents = master.get(&format!("/slaves?slave_id={id}")).await?;
+        if agents.recovered_slaves.iter().any(|agent| agent.id == id) {
+            // A new master leads, and the drain goes on once the agent has found it.
+            tokio::time::sleep(POLL_INTERVAL).await;
+            continue;
+        }
+        let Some(agent) = agents.find(id) else {
+            return match is_gone_then {
+                true => {
+                    outln!("agent {id} is drained and gone");
+                    Ok(())
+                }
+                false => Err(Failure::new(format!("the master lost agent {id}"))
+                    .hint("draining goes on when it is back")),
+            };
+        };
+        match agent.state() {
+            State::Drained if !is_gone_then => {
+                outln!("agent {id} is drained; `meros reactivate {id}` has it offered again");
+                return Ok(());
+            }
+            State::Draining | State::Drained => {}
+            other => {
+                return Err(Failure::new(format!("agent {id} is {other}, not draining any more")));
+            }
+        }
+        let used = &agent.used_resources;
+        let now = format!("still in use: {} cpus, {} MB", number(used.cpus), number(used.mem));
+        if now != said {
+            outln!("{now}");
+            said = now;
+        }
+        // Mesos and earlier releases don't say.
+        if let Ok(answer) = master.get::<Value>(&format!("/agents/drains?agent_id={id}")).await {
+            waits.news(&answer["drains"][0]).iter().for_each(|line| outln!("{}", escape(line)));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The lines that currently describe a drain.
+#[derive(Default)]
+struct Waits {
+    has_shown_deadline: bool,
+    lines: BTreeSet<String>,
+}
+
+impl Waits {
+    /// Those of `drain` that weren't true before.
+    fn news(&mut self, drain: &Value) -> Vec<String> {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let tasks = items(&drain["tasks"]).map(|task| {
+            format!(
+                "  {} ({}): {}",
+                text(&task["name"]),
+                text(&task["framework"]),
+                text(&task["waits_for"])
+            )
+        });
+        let away = (drain["connected"] == false).then(|| "  the agent is not connected".to_owned());
+        let lines: BTreeSet<_> = tasks.chain(away).collect();
+        let mut news = Vec::new();
+        let left = drain["remaining_seconds"].as_f64().unwrap_or_default().ceil() as u64;
+        if left > 0 && !lines.is_empty() && !std::mem::replace(&mut self.has_shown_deadline, true) {
+            let left = spans::text(Duration::from_secs(left));
+            news.push(format!("what is still there in {left} is killed"));
+        }
+        news.extend(lines.difference(&self.lines).cloned());
+        self.lines = lines;
+        news
+    }
+}
+
+fn span(text: &str) -> Result<Duration, String> {
+    spans::parse(text).map_err(|error| error.to_string())
+}

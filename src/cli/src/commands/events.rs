@@ -1,0 +1,216 @@
+//! `meros events`: one feed from the streams of the master, Marathon and the batch framework.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use meros_draft::json::{items, text};
+use meros_proto::v1::master;
+use meros_proto::wire::{self, Encoding};
+use meros_runtime::clock::Clock;
+use meros_sdk::http::Method;
+use serde_json::{Value, json};
+
+use super::logs;
+use crate::client::addresses::BatchAddress;
+use crate::client::streams::{Events, Records};
+use crate::cluster::tasks;
+use crate::output::format::Format;
+use crate::output::print;
+use crate::output::raw;
+use crate::output::terminal::escape;
+use crate::{Api, Cluster, Failure};
+
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    /// Only events whose subject contains this, such as an app's id
+    #[arg(value_name = "TEXT", default_value = "")]
+    filter: String,
+    /// The roles to listen to. Default: the master, and the frameworks that answer
+    #[arg(long, value_delimiter = ',', value_name = "ROLE,...")]
+    from: Vec<Source>,
+    #[command(flatten)]
+    cluster: Cluster,
+    #[command(flatten)]
+    batch: BatchAddress,
+    #[command(flatten)]
+    format: Format,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, clap::ValueEnum)]
+enum Source {
+    Master,
+    Marathon,
+    Batch,
+}
+
+enum Stream {
+    Master(Records),
+    Framework(Events),
+}
+
+/// An event's kind of subject, the subject, what happened, and a message.
+type Summary<'a> = (&'static str, String, &'a str, &'a str);
+
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
+    let all = [
+        (Source::Master, Api::master(&flags.cluster.master)),
+        (Source::Marathon, Api::marathon(&flags.cluster.marathon)),
+        (Source::Batch, flags.batch.api()),
+    ];
+    let (mut followers, mut addresses) = (Vec::new(), Vec::new());
+    for (source, api) in
+        all.iter().filter(|(it, _)| flags.from.is_empty() || flags.from.contains(it))
+    {
+        match Stream::open(*source, api).await {
+            Ok(stream) => {
+                addresses.push(api.address());
+                followers.push(follow(&flags, *source, api, stream));
+            }
+            Err(failure) if *source == Source::Master || !flags.from.is_empty() => {
+                return Err(failure);
+            }
+            Err(_) => errln!("warning: no events from {}", api.address()),
+        }
+    }
+    errln!("listening to {}; Ctrl-C stops", addresses.join(", "));
+    try_join_all(followers).await.map(drop)
+}
+
+async fn follow(
+    flags: &Flags,
+    source: Source,
+    api: &Api,
+    mut stream: Stream,
+) -> Result<(), Failure> {
+    let summarise = match source {
+        Source::Master => of_master,
+        Source::Marathon => of_marathon,
+        Source::Batch => of_batch,
+    };
+    loop {
+        while let Some(event) = api.unless_silent(stream.next()).await.flatten() {
+            let is_wanted = |it: &Summary<'_>| {
+                it.1.contains(&flags.filter) || tasks::id_matches(&it.1, &flags.filter)
+            };
+            let Some((kind, subject, what, message)) = summarise(&event).filter(is_wanted) else {
+                continue;
+            };
+            let (time, what) = (Clock::start().now().wall.to_string(), what.to_lowercase());
+            let line = if flags.format.is_data() {
+                flags.format.compact(&json!({
+                    "time": time, "kind": kind, "subject": subject, "event": what,
+                    "message": message, "original": event,
+                }))
+            } else {
+                let subject =
+                    if flags.format.is_wide() { subject } else { logs::short_name(&subject) };
+                let line = format!("{time}  {kind:10}  {what:10}  {subject}  {message}");
+                format!("{}\n", escape(line.trim_end()))
+            };
+            raw::print(line.as_bytes())?;
+        }
+        errln!("warning: lost {}; events are missing until it is back", api.address());
+        stream = loop {
+            tokio::time::sleep(RECONNECT_DELAY).await;
+            if let Ok(stream) = Stream::open(source, api).await {
+                break stream;
+            }
+        };
+        errln!("listening to {} again", api.address());
+    }
+}
+
+impl Stream {
+    async fn open(source: Source, api: &Api) -> Result<Self, Failure> {
+        let path = match source {
+            Source::Master => {
+                let mut records = Records::open(api, &json!({"type": "SUBSCRIBE"})).await?;
+                print::with_progress("reading the cluster", records.next::<master::Event>())
+                    .await?;
+                return Ok(Self::Master(records));
+            }
+            Source::Marathon => "/v2/events",
+            Source::Batch => "/v1/batch/events",
+        };
+        let stream = api
+            .stream(Method::GET, path, &[("Accept", "text/event-stream")], String::new())
+            .await?;
+        Ok(Self::Framework(Events::new(stream)))
+    }
+
+    async fn next(&mut self) -> Option<Value> {
+        match self {
+            Self::Framework(events) => events.next().await.ok()?,
+            Self::Master(records) => {
+                let event: master::Event = records.next().await.ok()??;
+                serde_json::from_slice(&wire::encode(Encoding::Json, &event)).ok()
+            }
+        }
+    }
+}
+
+fn of_master(event: &Value) -> Option<Summary<'_>> {
+    let (kind, what) = text(&event["type"]).split_once('_')?;
+    let body = &event[text(&event["type"]).to_lowercase()];
+    let at = |pointers: &[&str]| {
+        pointers.iter().find_map(|it| body.pointer(it)?.as_str()).unwrap_or_default()
+    };
+    Some(match kind {
+        "TASK" => (
+            "task",
+            at(&["/status/task_id/value", "/task/task_id/value"]).into(),
+            at(&["/status/state", "/task/state"]).trim_start_matches("TASK_"),
+            at(&["/status/message"]),
+        ),
+        "AGENT" => (
+            "agent",
+            at(&["/agent/agent_info/id/value", "/agent_id/value"]).into(),
+            what,
+            at(&["/agent/agent_info/hostname"]),
+        ),
+        _ => {
+            let state = if body["framework"]["connected"] == false { "disconnected" } else { "" };
+            (
+                "framework",
+                at(&["/framework/framework_info/name", "/framework_info/name"]).into(),
+                what,
+                state,
+            )
+        }
+    })
+}
+
+/// Without the states of tasks, which the master reports.
+fn of_marathon(event: &Value) -> Option<Summary<'_>> {
+    let what = match text(&event["eventType"]) {
+        "health_status_changed_event" => {
+            return Some((
+                "instance",
+                text(&event["instanceId"]).into(),
+                if event["alive"] == true { "healthy" } else { "unhealthy" },
+                "",
+            ));
+        }
+        "deployment_info" if event["currentStep"] == event["plan"]["steps"][0] => "began",
+        "deployment_success" => "succeeded",
+        "deployment_failed" => "failed",
+        _ => return None,
+    };
+    let actions = items(&event["plan"]["steps"]).flat_map(|step| items(&step["actions"]));
+    let apps: BTreeSet<&str> =
+        actions.filter_map(|it| it["app"].as_str().or(it["pod"].as_str())).collect();
+    (!apps.is_empty())
+        .then(|| ("deployment", Vec::from_iter(apps).join(","), what, text(&event["reason"])))
+}
+
+fn of_batch(run: &Value) -> Option<Summary<'_>> {
+    Some((
+        "run",
+        format!("{} #{}", run["job"].as_str()?, run["id"]),
+        text(&run["state"]),
+        text(&run["message"]),
+    ))
+}

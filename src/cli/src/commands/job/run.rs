@@ -1,0 +1,201 @@
+//! `meros job run`: starts a job, or makes one from a command.
+
+use std::fs::File;
+use std::hash::{BuildHasher, RandomState};
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use meros_draft::constraints::{Constraint, constraint};
+use meros_draft::units;
+use meros_sdk::http::Method;
+use serde_json::{Value, json};
+
+use super::{follow, job_path, run_path, title};
+use crate::output::confirmation::Confirmation;
+use crate::{Api, Failure};
+
+/// A job that was made from a command is deleted so long after its run.
+const KEPT: Duration = Duration::from_hours(24);
+/// A script travels in a variable, which Linux limits to 128 KiB.
+const SCRIPT_BYTES_MAX: u64 = 100_000;
+/// Files travel in the job's definition, which is limited to 256 KiB.
+const FILES_BYTES_MAX: u64 = 100_000;
+const RUN_SCRIPT: &str = r#"s=$MESOS_SANDBOX/script; printf %s "$JOB_SCRIPT" >"$s" && chmod +x "$s" && unset JOB_SCRIPT && exec "$s""#;
+/// As a shell reports SIGINT.
+const EXIT_INTERRUPTED: u8 = 130;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Flags {
+    /// A submitted job
+    #[arg(value_parser = super::job_id, conflicts_with = "Settings", required_unless_present_any = ["command", "image"])]
+    pub(super) job: Option<String>,
+    /// A program on the agents or a local script (./NAME), and its arguments. With JOB: more arguments for it
+    #[arg(last = true)]
+    command: Vec<String>,
+    /// Return once the run is accepted
+    #[arg(short = 'd', long, visible_alias = "detach")]
+    no_wait: bool,
+    /// Start JOB only if none of its runs has this token
+    #[arg(long, requires = "job")]
+    token: Option<String>,
+    #[command(flatten)]
+    pub(super) confirmation: Confirmation,
+    #[command(flatten)]
+    settings: Settings,
+}
+
+#[derive(Debug, clap::Args)]
+struct Settings {
+    /// CPUs of each task [default: 0.1]
+    #[arg(long, value_parser = units::cpus)]
+    cpus: Option<f64>,
+    /// Memory of each task, such as 512m [default: 128m]
+    #[arg(long, visible_alias = "mem", value_parser = units::mebibytes)]
+    memory: Option<f64>,
+    /// Run in a container of this Docker image
+    #[arg(long)]
+    image: Option<String>,
+    /// Set a variable
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
+    env: Vec<(String, String)>,
+    /// Send a local file into the sandbox of each task
+    #[arg(long, value_name = "FILE")]
+    file: Vec<PathBuf>,
+    /// Where it may run: rack==r1, rack!=r1
+    #[arg(long, value_parser = constraint)]
+    constraint: Vec<Constraint>,
+    /// Run N tasks, with JOB_COMPLETION_INDEX from 0
+    #[arg(long, value_name = "N")]
+    array: Option<u32>,
+    /// Run one task on each agent that meets the constraints
+    #[arg(long, conflicts_with = "array")]
+    every_agent: bool,
+    /// At most N tasks at once
+    #[arg(long, value_name = "N")]
+    parallelism: Option<u32>,
+    /// Try a failed task up to N more times
+    #[arg(long, value_name = "N")]
+    retries: Option<u32>,
+    /// Kill a task after this time, such as 10m
+    #[arg(long, value_parser = units::span)]
+    time_limit: Option<Duration>,
+    /// Priority class, as `meros priorities` lists them
+    #[arg(long, value_name = "NAME", value_parser = crate::commands::priorities::name)]
+    priority_class: Option<String>,
+}
+
+fn variable(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=').map(|(name, value)| (name.into(), value.into())).ok_or("write NAME=VALUE")
+}
+
+pub(super) async fn run(batch: &Api, master: &Api, flags: Flags) -> Result<(), Failure> {
+    let (job, args) = match flags.job {
+        Some(job) => (job, flags.command),
+        None => {
+            let job = new_id(flags.command.first().or(flags.settings.image.as_ref()));
+            let definition = definition(flags.settings, &flags.command)?;
+            crate::commands::priorities::warn_of_unknown(master, &definition).await;
+            batch.call(Method::PUT, &job_path(&job), Some(&definition)).await?;
+            (job, Vec::new())
+        }
+    };
+    let parameters = json!({"args": args, "token": flags.token});
+    let run = batch.call(Method::POST, &(job_path(&job) + "/runs"), Some(&parameters)).await?;
+    if flags.no_wait {
+        outln!("{job} {}", run["id"]);
+        return Ok(());
+    }
+    errln!("{}", title(&run));
+    tokio::select! {
+        result = follow::wait(batch, master, &run) => result,
+        Ok(()) = tokio::signal::ctrl_c() => {
+            batch.call(Method::POST, &(run_path(&run["id"]) + "/stop"), None).await?;
+            Err(Failure::new(format!("{} is being stopped", title(&run))).exit_code(EXIT_INTERRUPTED))
+        }
+    }
+}
+
+/// The program's name, and a suffix that differs each time.
+fn new_id(program: Option<&String>) -> String {
+    let file = program.and_then(|path| path.rsplit('/').next()).unwrap_or_default();
+    let name: String = file.chars().take_while(char::is_ascii_alphanumeric).take(30).collect();
+    let suffix = RandomState::new().hash_one(SystemTime::now()) >> 16;
+    format!("{}-{suffix:012x}", if name.is_empty() { "job" } else { &name })
+}
+
+fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> {
+    let mut task = json!({
+        "args": command,
+        "fetch": fetches(&settings.file)?,
+        "cpus": settings.cpus,
+        "mem": settings.memory,
+        "env": Value::from_iter(settings.env),
+        "constraints": Value::from_iter(settings.constraint.into_iter().map(|it| it.value)),
+        "docker": settings.image.map(|image| json!({"image": image})),
+        "timeLimitSeconds": settings.time_limit.map(|limit| limit.as_secs_f64()),
+    });
+    if let [path, args @ ..] = command
+        && (path.starts_with("./") || path.starts_with("../"))
+    {
+        task["env"]["JOB_SCRIPT"] = json!(script(path)?);
+        (task["cmd"], task["args"]) = (json!(RUN_SCRIPT), json!(args));
+    }
+    let mut job = json!({
+        "description": command.join(" "),
+        "task": task,
+        "completions": settings.array,
+        "everyAgent": settings.every_agent,
+        "parallelism": settings.parallelism,
+        "retry": {"limit": settings.retries},
+        "deleteAfterSeconds": KEPT.as_secs(),
+    });
+    // Earlier releases refuse the key, even with null.
+    if let Some(class) = settings.priority_class {
+        job["priorityClass"] = json!(class);
+    }
+    Ok(job)
+}
+
+/// Entries of `fetch` that hold the files themselves.
+fn fetches(files: &[PathBuf]) -> Result<Vec<Value>, Failure> {
+    let (mut all, mut bytes_left) = (Vec::<Value>::new(), FILES_BYTES_MAX);
+    for path in files {
+        let failure = |why: &str| Failure::new(format!("--file {}: {why}", path.display()));
+        let mut content = Vec::new();
+        File::open(path)
+            .and_then(|file| file.take(bytes_left + 1).read_to_end(&mut content))
+            .map_err(|error| failure(&error.to_string()))?;
+        bytes_left = bytes_left.checked_sub(content.len() as u64).ok_or_else(|| {
+            failure(&format!("the files are larger than {FILES_BYTES_MAX} bytes"))
+                .hint("put large input into the image, or name its URL in `fetch` of a job's file")
+        })?;
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if matches!(&*name, "stdout" | "stderr" | "script")
+            || all.iter().any(|it| it["destPath"] == *name)
+        {
+            return Err(failure("the sandbox has another file of this name"));
+        }
+        let uri = format!("data:;base64,{}", STANDARD.encode(content));
+        all.push(json!({"uri": uri, "destPath": name, "extract": false}));
+    }
+    Ok(all)
+}
+
+fn script(path: &str) -> Result<String, Failure> {
+    let failure = |why: String| {
+        Failure::new(format!("{path}: {why}")).hint(
+            "a relative path is a script that is sent along; name other programs as the agents do",
+        )
+    };
+    if std::fs::metadata(path).is_ok_and(|file| file.len() > SCRIPT_BYTES_MAX) {
+        return Err(failure(format!("larger than {SCRIPT_BYTES_MAX} bytes")));
+    }
+    match meros_runtime::text_file::read(Path::new(path)) {
+        Ok(text) if text.contains('\0') => Err(failure("not a text file".into())),
+        Ok(text) => Ok(text.replace("\r\n", "\n")),
+        Err(error) => Err(failure(error.to_string())),
+    }
+}

@@ -1,0 +1,149 @@
+//! `meros masters` lists the masters; `meros master ORDER` changes the members and the leader.
+
+use clap::Subcommand;
+use meros_sdk::http::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::output::format::Format;
+use crate::output::listing::Listing;
+use crate::output::table::Table;
+use crate::{Api, Cluster, Failure};
+
+/// Subcommands of `meros master` for a running cluster.
+#[derive(Debug, Subcommand)]
+pub enum Order {
+    /// Remove a master from the cluster permanently
+    Remove(Which),
+    /// Make a master that joined with --observe a voting member
+    Promote(Which),
+    /// Transfer leadership to another master
+    Transfer(Which),
+    /// Print the commands by which other hosts join
+    Tokens {
+        /// Create new tokens, and revoke the old ones. Hosts that have joined stay members
+        #[arg(long)]
+        change: bool,
+        #[command(flatten)]
+        cluster: Cluster,
+        #[command(flatten)]
+        format: Format,
+    },
+    /// Replace the certificate authority. Masters and agents renew their certificates automatically
+    RenewCa {
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+}
+
+/// One of the masters.
+#[derive(Debug, clap::Args)]
+pub struct Which {
+    /// Its address or id, as `meros masters` shows them
+    #[arg(value_name = "MASTER")]
+    which: String,
+    #[command(flatten)]
+    confirmation: crate::output::confirmation::Confirmation,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+#[derive(Deserialize)]
+struct Masters {
+    masters: Vec<Master>,
+}
+
+#[derive(Deserialize)]
+struct Master {
+    id: String,
+    address: String,
+    role: String,
+    active: bool,
+    lag: u64,
+}
+
+#[derive(Deserialize)]
+struct Invitations {
+    master: String,
+    agent: String,
+}
+
+/// Runs a subcommand.
+pub async fn order(order: Order) -> Result<(), Failure> {
+    let (path, which, done) = match order {
+        Order::Remove(which) => ("remove", which, "is removed: stop it, it takes no part any more"),
+        Order::Promote(which) => ("promote", which, "gets its vote"),
+        Order::Transfer(which) => {
+            ("transfer", which, "is asked to lead: look with `meros masters`")
+        }
+        Order::Tokens { change, cluster, format } => return tokens(change, &cluster, format).await,
+        Order::RenewCa { cluster } => return renew_authority(&cluster).await,
+    };
+    let Which { which, confirmation, cluster } = which;
+    let master = Api::master(&cluster.master);
+    let all = master.get::<Masters>("/masters").await?.masters;
+    let found = crate::cluster::names::find_to_change(
+        ("master", "masters"),
+        &which,
+        all,
+        names_of,
+        confirmation,
+    )?;
+    let (path, body) = (format!("/masters/{path}"), json!({ "master": found.id }));
+    master.call(Method::POST, &path, Some(&body)).await?;
+    outln!("master {} {done}", found.address);
+    Ok(())
+}
+
+fn names_of(master: &Master) -> Vec<&str> {
+    let host = master.address.rsplit_once(':').map(|(host, _)| host);
+    [&*master.id, &*master.address].into_iter().chain(host).collect()
+}
+
+async fn renew_authority(cluster: &Cluster) -> Result<(), Failure> {
+    let answer = Api::master(&cluster.master).call(Method::POST, "/masters/renew-ca", None).await?;
+    outln!("the cluster has a new authority for certificates: make a backup that knows it");
+    if let Some(until) = answer["former_until"].as_str() {
+        outln!("hosts that are away now have time to come back until {until}");
+    }
+    Ok(())
+}
+
+async fn tokens(change: bool, cluster: &Cluster, format: Format) -> Result<(), Failure> {
+    let (api, body) = (Api::master(&cluster.master), json!({ "change": change }));
+    let answer = api.call(Method::POST, "/masters/tokens", Some(&body)).await?;
+    if format.is_data() {
+        format.print(&answer);
+        return Ok(());
+    }
+    let Invitations { master, agent } =
+        serde_json::from_value(answer).map_err(|error| Failure::new(error.to_string()))?;
+    outln!("On each host that is to join, run one of:\n");
+    outln!("    meros master --join {master}\n    meros agent --join {agent}\n");
+    // The address that this command used may be on loopback.
+    let used = api.address();
+    let scheme = if used.starts_with("https://") { "https://" } else { "" };
+    let address = master.rsplit_once('@').map_or(used, |(_, at)| format!("{scheme}{at}"));
+    outln!("To run apps, start on any host: meros marathon --master {address}");
+    Ok(())
+}
+
+/// Prints the list.
+pub(crate) async fn list(listing: Listing) -> Result<(), Failure> {
+    let master = Api::master(&listing.cluster.master);
+    if listing.format.is_data() {
+        listing.format.print(&master.get::<Value>("/masters").await?);
+        return Ok(());
+    }
+    let mut table = Table::new(&["MASTER", "ROLE", "STATE", "BEHIND", "ID", "VERSION"]);
+    let all = master.get::<Masters>("/masters").await?.masters;
+    let scheme = if master.address().starts_with("https://") { "https://" } else { "" };
+    let asked = all.iter().map(|one| Api::master(&format!("{scheme}{}", one.address)));
+    let releases = crate::client::api::releases(asked.collect()).await;
+    for (Master { id, address, role, active, lag }, release) in all.into_iter().zip(releases) {
+        let state = if active { "up" } else { "silent" };
+        table.row(vec![address, role, state.to_owned(), lag.to_string(), id, release]);
+    }
+    table.print("there are no masters");
+    Ok(())
+}

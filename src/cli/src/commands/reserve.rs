@@ -1,0 +1,87 @@
+//! `meros reserve` and `meros unreserve`: dynamic reservations of an agent's resources.
+
+use meros_proto::resources::{Reservation, ReservationFormat, Resources, Role};
+use meros_sdk::http::Method;
+use serde_json::{Value, json};
+
+use super::drain::Which;
+use crate::{Api, Failure};
+
+/// Arguments of both verbs.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    #[command(flatten)]
+    which: Which,
+    /// The role that the resources are reserved for
+    #[arg(long, value_parser = role)]
+    role: Role,
+    /// Resources, such as `cpus:2;mem:1024;ports:[31000-31005]`
+    #[arg(long, value_name = "RESOURCES", value_parser = resources)]
+    resources: Resources,
+    /// The principal of the reservation, if the master authenticates operators
+    #[arg(long)]
+    principal: Option<String>,
+}
+
+/// Reserves resources.
+pub(crate) async fn reserve(flags: Flags) -> Result<(), Failure> {
+    change(&flags, "RESERVE_RESOURCES", "reserve_resources", "is reserved for").await
+}
+
+/// Removes a reservation.
+pub(crate) async fn unreserve(flags: Flags) -> Result<(), Failure> {
+    change(&flags, "UNRESERVE_RESOURCES", "unreserve_resources", "is not reserved any more for")
+        .await
+}
+
+async fn change(flags: &Flags, call: &str, field: &str, done: &str) -> Result<(), Failure> {
+    let master = Api::master(flags.which.master());
+    let agent = flags.which.find(&master).await?;
+    let order = json!({
+        "agent_id": { "value": agent.id },
+        "resources": reserved(&flags.resources, &flags.role, flags.principal.as_deref()),
+    });
+    let call = json!({ "type": call, field: order });
+    let changed = master.call(Method::POST, "/api/v1", Some(&call)).await;
+    changed.map_err(|failure| {
+        failure.or_hint("`meros agents --wide` shows what agents have, and what is reserved")
+    })?;
+    outln!("{} of agent {} {done} role {}", flags.resources, agent.id, flags.role);
+    Ok(())
+}
+
+fn reserved(resources: &Resources, role: &Role, principal: Option<&str>) -> Value {
+    let reservation = || Reservation::dynamically(role.clone(), principal);
+    let named = resources.iter().map(|one| one.clone().with_reservation(reservation()));
+    json!(named.collect::<Resources>().to_protos(ReservationFormat::Refined))
+}
+
+fn role(text: &str) -> Result<Role, String> {
+    match Role::parse(text) {
+        Ok(role) if role.is_star() => Err("nothing can be reserved for '*'".to_owned()),
+        Ok(role) => Ok(role),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+fn resources(text: &str) -> Result<Resources, String> {
+    match Resources::parse(text, &Role::star()) {
+        Ok(resources) if resources.is_empty() => Err("no resources are given".to_owned()),
+        Ok(resources) => Ok(resources),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reservation_has_its_role_and_principal() {
+        let named = resources("cpus:2").expect("resources");
+        let messages = reserved(&named, &role("web").expect("a role"), Some("ann"));
+        assert_eq!(messages[0]["reservations"][0]["role"], "web");
+        assert_eq!(messages[0]["reservations"][0]["principal"], "ann");
+        assert!(role("*").is_err() && resources("").is_err());
+    }
+}

@@ -1,0 +1,53 @@
+//! `meros roles`: the roles, and what is allocated to each.
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::cluster::amounts::Amounts;
+use crate::output::listing::Listing;
+use crate::output::numbers::number;
+use crate::output::table::Table;
+use crate::{Api, Failure};
+
+/// The master's answer to `/roles`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Roles {
+    roles: Vec<Role>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Role {
+    name: String,
+    weight: f64,
+    allocated: Amounts,
+    offered: Amounts,
+    reserved: Amounts,
+    frameworks: Vec<String>,
+}
+
+/// Prints the list.
+pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
+    let master = Api::master(&listing.cluster.master);
+    if listing.format.is_data() {
+        listing.format.print(&master.get::<Value>("/roles").await?["roles"]);
+        return Ok(());
+    }
+    let headings =
+        ["ROLE", "WEIGHT", "FRAMEWORKS", "CPUS", "MEM(MB)", "OFFERED CPUS", "RESERVED CPUS"];
+    let mut table = Table::new(&headings);
+    for role in master.get::<Roles>("/roles").await?.roles {
+        table.row(vec![
+            role.name,
+            number(role.weight),
+            role.frameworks.len().to_string(),
+            number(role.allocated.cpus),
+            number(role.allocated.mem),
+            number(role.offered.cpus),
+            number(role.reserved.cpus),
+        ]);
+    }
+    table.print("no roles: no framework is registered");
+    Ok(())
+}

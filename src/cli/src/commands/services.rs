@@ -1,0 +1,53 @@
+//! `meros services`: the virtual addresses, published ports and service ports, with their tasks.
+
+use meros_draft::json::{items, text};
+
+use crate::client::api::TASK_RIGHTS;
+use crate::cluster::services::{Services, address, list, problem};
+use crate::output::listing::Listing;
+use crate::output::table::Table;
+use crate::output::terminal::escape;
+use crate::{Api, Failure};
+
+/// Prints the list.
+pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
+    let master = Api::master(&listing.cluster.master);
+    let services = Services::read(&master).await?;
+    if listing.format.is_data() {
+        listing.format.print(&services.0["services"]);
+        return Ok(());
+    }
+    let mut table =
+        Table::new(&["ADDRESS", "ON", "READY", "TASKS"]).wide(listing.format, &["BACKENDS"]);
+    for service in services.all() {
+        let backends = || items(&service["backends"]);
+        let ready =
+            || backends().filter(|backend| backend["ready"] == true && backend["suspect"] != true);
+        let groups = list(backends().flat_map(|backend| items(&backend["groups"])).map(text));
+        let agents = match backends().all(|backend| backend["groups"].is_array()) {
+            true if groups.is_empty() => "group *".to_owned(),
+            true => format!("group {groups}"),
+            false if services.is_open_nowhere(service) => "no agent".to_owned(),
+            false => match (services.open_on(service), service["failed_agents"].as_u64()) {
+                (Some(open), Some(failed @ 1..)) => format!("{open} of {} agents", open + failed),
+                _ => "all agents".to_owned(),
+            },
+        };
+        table.row(vec![
+            address(service),
+            agents,
+            format!("{}/{}", ready().count(), backends().count()),
+            list(backends().map(|backend| text(&backend["name"]))),
+            list(ready().map(|backend| text(&backend["address"]))),
+        ]);
+    }
+    let none = "has a VIP label, a published port or a service port";
+    table.print(&match master.is_authenticated() {
+        true => format!("no services: no running task that you may view {none}. {TASK_RIGHTS}"),
+        false => format!("no services: no running task {none}"),
+    });
+    for line in services.all().filter_map(problem) {
+        errln!("warning: {}", escape(&line));
+    }
+    Ok(())
+}

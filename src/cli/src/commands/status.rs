@@ -1,0 +1,112 @@
+//! `meros status`: a summary of the cluster.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use meros_sdk::http::StatusCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::cluster::agents::{Agent, Agents, State};
+use crate::cluster::services::Services;
+use crate::output::listing::Listing;
+use crate::output::numbers::{elapsed, number};
+use crate::output::table::{colours, painted};
+use crate::{Api, Failure};
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Info {
+    version: String,
+    leader: Option<String>,
+    #[serde(rename = "frameworkId")]
+    framework_id: Option<String>,
+}
+
+/// Prints the state of master, agents, tasks and Marathon. Fails if the master can't be reached.
+pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
+    let master = Api::master(&listing.cluster.master);
+    // A standby answers with its own metrics. This request takes the client to the leader.
+    master.get::<Value>("/slaves?slave_id=none").await?;
+    let metrics = match master.get::<BTreeMap<String, f64>>("/metrics/snapshot").await {
+        Err(failure) if !failure.has_status(StatusCode::FORBIDDEN) => return Err(failure),
+        metrics => metrics,
+    };
+    // Marathon is optional: a cluster may run other frameworks only.
+    let marathon_api = Api::marathon(&listing.cluster.marathon);
+    let marathon = marathon_api.get::<Value>("/v2/info").await;
+    if listing.format.is_data() {
+        listing.format.print(&json!({ "master": metrics?, "marathon": marathon.ok() }));
+        return Ok(());
+    }
+    match metrics {
+        Ok(metrics) => print_master(&master, &metrics).await,
+        Err(_) => outln!(
+            "master      {}  {}  its figures need the right to read /metrics/snapshot",
+            master.address(),
+            state(true, "active", "")
+        ),
+    }
+    match marathon.map(serde_json::from_value::<Info>) {
+        Ok(Ok(info)) => outln!(
+            "marathon    {}  {}  version {}, framework {}",
+            info.leader.as_deref().unwrap_or("no leader"),
+            state(info.framework_id.is_some(), "active", "disconnected"),
+            marathon_api.release().await.unwrap_or(info.version),
+            info.framework_id.as_deref().unwrap_or("not registered yet")
+        ),
+        Err(failure) if failure.is_answer() => outln!("marathon    {failure}"),
+        Ok(Err(_)) | Err(_) => outln!("marathon    none at {}", listing.cluster.marathon),
+    }
+    Ok(())
+}
+
+async fn print_master(master: &Api, metrics: &BTreeMap<String, f64>) {
+    let metric = |name: &str| metrics.get(&format!("master/{name}")).copied().unwrap_or_default();
+    let count = |name: &str| number(metric(name));
+    outln!(
+        "master      {}  {}  up {}, version {}",
+        master.address(),
+        state(metric("elected") == 1.0, "active", "inactive"),
+        elapsed(Duration::from_secs_f64(metric("uptime_secs").max(0.0))),
+        master.release().await.as_deref().unwrap_or("?")
+    );
+    let silent = Services::silent_agents(master).await;
+    let agents = if silent.is_empty() {
+        Agents::default()
+    } else {
+        Agents::of(master).await.unwrap_or_default()
+    };
+    let is_silent = |it: &&Agent| it.state() == State::Active && silent.contains(&it.id);
+    let silent = match agents.slaves.iter().filter(is_silent).count() {
+        0 => String::new(),
+        count => format!("; {count} of the active ones silent"),
+    };
+    outln!(
+        "agents      {} active, {} disconnected, {} unreachable{silent}",
+        count("slaves_active"),
+        count("slaves_disconnected"),
+        count("slaves_unreachable")
+    );
+    outln!(
+        "frameworks  {} active, {} disconnected",
+        count("frameworks_active"),
+        count("frameworks_disconnected")
+    );
+    outln!(
+        "tasks       {} running, {} staging, {} starting, {} failed, {} lost",
+        count("tasks_running"),
+        count("tasks_staging"),
+        count("tasks_starting"),
+        count("tasks_failed"),
+        count("tasks_lost")
+    );
+    let used = |name: &str| {
+        format!("{}/{}", count(&format!("{name}_used")), count(&format!("{name}_total")))
+    };
+    outln!("used        cpus {}, mem {} MB, disk {} MB", used("cpus"), used("mem"), used("disk"));
+}
+
+fn state(ok: bool, good: &str, bad: &str) -> String {
+    painted(if ok { good } else { bad }, colours())
+}

@@ -1,0 +1,163 @@
+//! `meros top`: what tasks use, measured by their agents.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use serde::{Deserialize, Serialize};
+
+use super::logs;
+use crate::cluster::agents::{Agent, Agents};
+use crate::cluster::tasks::{Tasks, id_matches};
+use crate::output::listing::Listing;
+use crate::output::numbers::number;
+use crate::output::print;
+use crate::output::table::Table;
+use crate::{Api, Failure};
+
+const CPU_SAMPLE: Duration = Duration::from_secs(1);
+const AGENT_TIMEOUT: Duration = Duration::from_secs(6);
+const AGENTS_AT_ONCE: usize = 512;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    /// Only tasks whose id contains this, such as an app's id
+    #[arg(value_name = "TEXT", default_value = "")]
+    filter: String,
+    /// Add up the tasks of each agent
+    #[arg(long)]
+    agents: bool,
+    /// The resource whose largest users come first
+    #[arg(long, value_parser = ["cpus", "mem"], default_value = "cpus")]
+    sort: String,
+    #[command(flatten)]
+    listing: Listing,
+}
+
+/// Of a task, of all tasks of an executor, or of an agent. Memory and disk are in MiB.
+#[derive(Default, Serialize)]
+struct Usage {
+    id: String,
+    host: String,
+    cpus: f64,
+    cpus_allocated: f64,
+    mem: f64,
+    mem_allocated: f64,
+    disk: f64,
+}
+
+#[derive(Deserialize)]
+struct Sample {
+    framework_id: String,
+    executor_id: String,
+    statistics: serde_json::Value,
+}
+
+/// Ids of tasks, by those of their framework and executor.
+type Wanted<'a> = BTreeMap<(&'a str, &'a str), &'a str>;
+
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
+    let master = Api::master(&flags.listing.cluster.master);
+    let (mut tasks, agents) = (Tasks::of(&master).await?.tasks, Agents::of(&master).await?.slaves);
+    tasks.retain(|task| !task.has_ended() && id_matches(&task.id, &flags.filter));
+    let wanted: Wanted<'_> =
+        tasks.iter().map(|it| ((&*it.framework_id, it.executor()), &*it.id)).collect();
+    let busy: BTreeSet<&String> = tasks.iter().map(|task| &task.slave_id).collect();
+    let measuring =
+        stream::iter(agents.iter().filter(|agent| busy.contains(&agent.id))).map(async |agent| {
+            let measured = tokio::time::timeout(AGENT_TIMEOUT, measure(agent, &wanted)).await;
+            let measured = measured
+                .map_err(|_| Failure::new(format!("{} did not answer", agent.address())))??;
+            Ok(if flags.agents { vec![sum(agent, &measured)] } else { measured })
+        });
+    let results: Vec<Result<_, Failure>> =
+        print::with_progress("measuring", measuring.buffer_unordered(AGENTS_AT_ONCE).collect())
+            .await;
+    let (mut rows, mut failures) = (Vec::new(), Vec::new());
+    for result in results {
+        match result {
+            Ok(measured) => rows.extend(measured),
+            Err(failure) => failures.push(failure),
+        }
+    }
+    match failures.pop() {
+        Some(failure) if rows.is_empty() => return Err(failure),
+        Some(failure) => errln!("warning: {} agents are left out: {failure}", failures.len() + 1),
+        None => {}
+    }
+    let key = |it: &Usage| if flags.sort == "mem" { it.mem } else { it.cpus };
+    rows.sort_by(|a, b| key(b).total_cmp(&key(a)).then_with(|| a.id.cmp(&b.id)));
+    print(&flags, rows);
+    Ok(())
+}
+
+async fn measure(agent: &Agent, wanted: &Wanted<'_>) -> Result<Vec<Usage>, Failure> {
+    let api = Api::agent(agent.address());
+    let before: Vec<Sample> = api.get("/monitor/statistics").await?;
+    tokio::time::sleep(CPU_SAMPLE).await;
+    let after: Vec<Sample> = api.get("/monitor/statistics").await?;
+    let before: BTreeMap<_, _> = before.iter().map(|it| (it.key(), it)).collect();
+    let usage = |now: &Sample| {
+        let (id, before) = (wanted.get(&now.key())?, before.get(&now.key())?);
+        let increase = |name| now.number(name) - before.number(name);
+        let mebibytes = |name| now.number(name) / f64::from(1 << 20);
+        Some(Usage {
+            id: (*id).to_owned(),
+            host: agent.hostname.clone(),
+            cpus: ((increase("cpus_user_time_secs") + increase("cpus_system_time_secs"))
+                / increase("timestamp"))
+            .max(0.0),
+            cpus_allocated: now.number("cpus_limit"),
+            mem: mebibytes("mem_rss_bytes"),
+            mem_allocated: mebibytes("mem_soft_limit_bytes"),
+            disk: mebibytes("disk_used_bytes"),
+        })
+    };
+    Ok(after.iter().filter_map(usage).collect())
+}
+
+impl Sample {
+    fn key(&self) -> (&str, &str) {
+        (&self.framework_id, &self.executor_id)
+    }
+
+    fn number(&self, name: &str) -> f64 {
+        self.statistics[name].as_f64().unwrap_or(0.0)
+    }
+}
+
+fn sum(agent: &Agent, tasks: &[Usage]) -> Usage {
+    let mut sum = Usage { id: agent.id.clone(), host: agent.hostname.clone(), ..Usage::default() };
+    for task in tasks {
+        sum.cpus += task.cpus;
+        sum.cpus_allocated += task.cpus_allocated;
+        sum.mem += task.mem;
+        sum.mem_allocated += task.mem_allocated;
+        sum.disk += task.disk;
+    }
+    sum
+}
+
+fn print(flags: &Flags, rows: Vec<Usage>) {
+    let format = flags.listing.format;
+    if format.is_data() {
+        return format.print(&serde_json::json!(rows));
+    }
+    let mut table = Table::new(&[
+        if flags.agents { "AGENT" } else { "TASK" },
+        "HOST",
+        "CPUS USED",
+        "MEM(MB) USED",
+        "DISK(MB)",
+    ]);
+    for it in rows {
+        table.row(vec![
+            if format.is_wide() { it.id } else { logs::short_name(&it.id) },
+            it.host,
+            format!("{:.2}/{}", it.cpus, number(it.cpus_allocated)),
+            format!("{:.1}/{}", it.mem, number(it.mem_allocated)),
+            format!("{:.1}", it.disk),
+        ]);
+    }
+    table.print("no running tasks");
+}

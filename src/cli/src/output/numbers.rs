@@ -1,0 +1,44 @@
+//! Numbers and durations, for people.
+
+use std::time::Duration;
+
+/// Formats a duration in its two greatest units: `3 days 4 h`, `12 min`, `8 s`.
+pub(crate) fn elapsed(span: Duration) -> String {
+    let seconds = span.as_secs();
+    let units = [("days", 86_400), ("h", 3_600), ("min", 60), ("s", 1)];
+    let greatest = units.iter().position(|(_, unit)| seconds >= *unit).unwrap_or(units.len() - 1);
+    let (name, unit) = units[greatest];
+    let name = if (name, seconds / unit) == ("days", 1) { "day" } else { name };
+    let rest = units.get(greatest + 1).map(|(name, less)| (name, seconds % unit / less));
+    match rest {
+        Some((less, count)) if count > 0 => format!("{} {name} {count} {less}", seconds / unit),
+        _ => format!("{} {name}", seconds / unit),
+    }
+}
+
+/// Formats a number with at most three decimals, and none for whole numbers.
+pub(crate) fn number(value: f64) -> String {
+    let text = format!("{value:.3}");
+    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duration_is_shown_in_its_two_greatest_units() {
+        for (seconds, shown) in [
+            (0, "0 s"),
+            (59, "59 s"),
+            (60, "1 min"),
+            (3_725, "1 h 2 min"),
+            (7_200, "2 h"),
+            (86_400, "1 day"),
+            (86_400 + 59, "1 day"),
+            (7 * 86_400 + 3_600, "7 days 1 h"),
+        ] {
+            assert_eq!(elapsed(Duration::from_secs(seconds)), shown, "{seconds}");
+        }
+    }
+}
