@@ -180,7 +180,10 @@ impl RevisionWatch {
                 app.revisions.entry(revision(spec)).and_modify(|it| it.has_finished = true);
             }
             let is_settled = app.revisions[&revision(spec)].has_finished || is_approved;
-            let is_complete = staying(view, &spec.id).count() == wanted;
+            // An evicted old instance comes back once it has ended.
+            let is_evicted = |it: &Arc<Instance>| !is_new(it) && it.leaving.is_some();
+            let is_complete = staying(view, &spec.id).count() == wanted
+                && !view.instances_of(&spec.id).any(is_evicted);
             if is_alone
                 && is_settled
                 && is_complete
@@ -246,12 +249,14 @@ impl App {
                 return Some(format!("{app} has {new} new instances, {allowed} are allowed"));
             }
             let old = self.revisions.get(&revision(&instance.spec))?;
-            // An offer brings a global app's instance at once, also before the batch ends its revision.
-            let was_target =
-                before.root.apps.get(app).map(|it| revision(it)) == Some(revision(&old.spec));
-            let alike =
-                staying(after, app).filter(|it| revision(&it.spec) == revision(&old.spec)).count();
-            if target.global && was_target && old.allowed(agents).is_none_or(|most| alike <= most) {
+            // It may have been added before the batch ended its revision.
+            let is_of_old = |spec: &RunSpec| revision(spec) == revision(&old.spec);
+            let alike = staying(after, app).filter(|it| is_of_old(&it.spec)).count();
+            let was_allowed = |previous: &Arc<RunSpec>| {
+                let wanted = if previous.global { agents } else { previous.instances as usize };
+                is_of_old(previous) && old.allowed(wanted).is_none_or(|most| alike <= most)
+            };
+            if before.root.apps.get(app).is_some_and(was_allowed) {
                 return None;
             }
             // An app that has never been stable has nothing better to fall back on.
