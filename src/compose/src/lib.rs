@@ -12,6 +12,7 @@ mod report;
 
 mod merge;
 mod project;
+mod search;
 mod variables;
 mod yaml;
 

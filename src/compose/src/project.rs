@@ -1,5 +1,6 @@
-//! Finds a project's files and its name, and reads the files into one tree.
+//! Reads a project's files into one tree, and finds its name.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use crate::node::{Content, Node, Origin, normalised};
 use crate::report::{Checked, Report};
 use crate::variables::{self, Interpolation, Variables, unset_warning};
 use crate::yaml::{self, Budget};
-use crate::{merge, names};
+use crate::{merge, names, search};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Of `include` and `extends`. A cycle ends here.
@@ -27,7 +28,7 @@ pub struct ProjectFlags {
     pub project_name: Option<String>,
     /// Where relative paths begin [default: the first file's folder]
     #[arg(long, global = true, value_name = "FOLDER")]
-    project_directory: Option<PathBuf>,
+    pub(crate) project_directory: Option<PathBuf>,
     /// Take variables from this file instead of .env
     #[arg(long, global = true, value_name = "FILE")]
     env_file: Vec<PathBuf>,
@@ -59,6 +60,8 @@ pub struct Sources {
 
 struct Loader {
     variables: Variables,
+    /// The files whose variables have been read.
+    variable_files: BTreeSet<PathBuf>,
     budget: Budget,
     files: usize,
     report: Report,
@@ -69,11 +72,12 @@ impl Sources {
     pub fn read(files: &[PathBuf], flags: &ProjectFlags, shell: Variables) -> Checked<Self> {
         let mut loader = Loader {
             variables: shell,
+            variable_files: BTreeSet::new(),
             budget: Budget::default(),
             files: 0,
             report: Report::default(),
         };
-        let files = find_files(files, flags, &loader.variables)?;
+        let files = loader.choose_files(files, flags)?;
         let directory = flags.project_directory.as_deref().or(files[0].parent());
         let directory = absolute(directory.unwrap_or(Path::new("")))?;
         loader.add_variables(&flags.env_file, &directory)?;
@@ -109,18 +113,49 @@ impl Sources {
 }
 
 impl Loader {
+    /// Returns at least one file.
+    fn choose_files(&mut self, named: &[PathBuf], flags: &ProjectFlags) -> Checked<Vec<PathBuf>> {
+        let mut named = named.to_vec();
+        if named.is_empty() {
+            let start = absolute(flags.project_directory.as_deref().unwrap_or(Path::new("")))?;
+            self.add_variables(&flags.env_file, &start)?;
+            match search::listed(&self.variables, Path::new("")) {
+                Some(listed) => named = listed,
+                None => return search::nearest(&start),
+            }
+        }
+        let mut files = Vec::new();
+        for path in named {
+            if !path.is_dir() {
+                files.push(path);
+                continue;
+            }
+            let listed = search::listed(&self.read_variables(&flags.env_file, &path)?, &path);
+            files.extend(listed.map_or_else(|| search::in_folder(&path), Ok)?);
+        }
+        Ok(files)
+    }
+
     /// Adds the variables of `files`, or else of `.env`. Those that are set stay.
     fn add_variables(&mut self, files: &[PathBuf], directory: &Path) -> Checked {
+        let mut all = self.read_variables(files, directory)?;
+        all.append(&mut self.variables);
+        self.variables = all;
+        Ok(())
+    }
+
+    /// A file may be read twice: before and after the project's folder is known.
+    fn read_variables(&mut self, files: &[PathBuf], directory: &Path) -> Checked<Variables> {
         let usual = Some(directory.join(".env")).filter(|file| files.is_empty() && file.is_file());
         let mut all = Variables::new();
         for file in files.iter().chain(&usual) {
             let (name, text) = (shown(file), read_text(file)?);
             let warnings = variables::read_file(&name, &text, &self.variables, &mut all)?;
-            self.report.warnings.extend(warnings);
+            if self.variable_files.insert(absolute(file)?) {
+                self.report.warnings.extend(warnings);
+            }
         }
-        all.append(&mut self.variables);
-        self.variables = all;
-        Ok(())
+        Ok(all)
     }
 
     /// Returns at least one document.
@@ -245,39 +280,6 @@ fn add_included(document: &mut Node, mut included: Node) {
     let mut base = document.with(Content::Map(sections.collect()));
     merge::project(&mut base, document.clone());
     *document = base;
-}
-
-/// Returns at least one file.
-fn find_files(named: &[PathBuf], flags: &ProjectFlags, shell: &Variables) -> Checked<Vec<PathBuf>> {
-    let mut named = named.to_vec();
-    if named.is_empty() {
-        named = match shell.get("COMPOSE_FILE").filter(|list| !list.is_empty()) {
-            Some(list) => std::env::split_paths(list).collect(),
-            None => vec![flags.project_directory.clone().unwrap_or_else(|| ".".into())],
-        };
-    }
-    let mut files = Vec::new();
-    for path in named {
-        if !path.is_dir() {
-            files.push(path);
-            continue;
-        }
-        let find = |stem: &str| {
-            let all = ["yaml", "yml"].map(|ending| path.join(format!("{stem}.{ending}")));
-            all.into_iter().find(|file| file.is_file())
-        };
-        let stems = ["compose", "docker-compose"];
-        let found = stems.into_iter().find_map(|stem| Some((stem, find(stem)?)));
-        let (stem, file) = found.ok_or_else(|| {
-            format!(
-                "there is no compose.yaml or docker-compose.yml in '{}': name a file",
-                path.display()
-            )
-        })?;
-        files.push(file);
-        files.extend(find(&format!("{stem}.override")));
-    }
-    Ok(files)
 }
 
 fn absolute(directory: &Path) -> Checked<PathBuf> {

@@ -2,6 +2,7 @@
 
 mod files;
 mod mapping;
+mod search;
 
 use std::fs;
 

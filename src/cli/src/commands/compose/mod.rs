@@ -36,7 +36,7 @@ pub(crate) struct Flags {
 #[derive(Debug, clap::Args)]
 struct Files {
     /// Compose files or their folders; later ones override earlier ones, and `-` reads standard input
-    /// [default: compose.yaml or docker-compose.yml, and its .override file]
+    /// [default: COMPOSE_FILE, or the nearest compose.yaml or docker-compose.yml with its .override file]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
 }
