@@ -2,7 +2,7 @@
 
 use clap::ArgMatches;
 
-use crate::Api;
+use crate::client::api::Api;
 
 /// An argument of the innermost subcommand, if that has it.
 pub(crate) fn argument<'a, T: Clone + Send + Sync + 'static>(

@@ -1,4 +1,4 @@
-//! Why a verb failed, and what to do next where that is known.
+//! How a verb ends: why it failed, what to do next where that is known, and its exit code.
 
 use std::fmt;
 use std::process::ExitCode;
@@ -157,6 +157,18 @@ impl fmt::Display for Failure {
             Some(hint) => write!(f, "\n  hint: {}", escape_lines(hint)),
             None => Ok(()),
         }
+    }
+}
+
+/// Runs a verb to its end; returns the exit code.
+pub fn carry_out(verb: impl Future<Output = Result<(), Failure>>) -> ExitCode {
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return fail(EXIT_FAILED, error),
+    };
+    match runtime.block_on(verb) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => fail(failure.exit_code, failure),
     }
 }
 

@@ -9,7 +9,7 @@ use crate::commands::{
     agents, app, compose, debug, drain, events, exec, frameworks, job, logs, maintenance, masters,
     priorities, quota, reserve, roles, services, status, tasks, top, weights, why,
 };
-use crate::failure::{EXIT_FAILED, Failure, fail};
+use crate::failure::{Failure, carry_out};
 use crate::output::listing::{Listing, OrderOrList};
 use crate::output::watch;
 
@@ -127,17 +127,5 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Top(flags) => top::run(flags).await,
         Verb::Events(flags) => events::run(flags).await,
         Verb::Debug(order) => debug::run(order).await,
-    }
-}
-
-/// Runs a verb to its end; returns the exit code.
-pub fn carry_out(verb: impl Future<Output = Result<(), Failure>>) -> ExitCode {
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return fail(EXIT_FAILED, error),
-    };
-    match runtime.block_on(verb) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => fail(failure.exit_code, failure),
     }
 }

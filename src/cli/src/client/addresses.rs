@@ -1,6 +1,6 @@
 //! The flags that say where the roles are.
 
-use crate::Api;
+use super::api::Api;
 
 /// The addresses of the roles.
 #[derive(Debug, Clone, clap::Args)]

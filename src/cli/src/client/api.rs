@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::servers::{Request, SendError, Servers};
-use crate::Failure;
+use crate::failure::Failure;
 use crate::output::terminal::escape;
 
 /// One role's HTTP API.

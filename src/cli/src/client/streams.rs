@@ -5,7 +5,8 @@ use meros_proto::wire::{self, Encoding, Wire};
 use meros_sdk::http::{Method, Streaming};
 use serde_json::Value;
 
-use crate::{Api, Failure};
+use super::api::Api;
+use crate::failure::Failure;
 
 /// The longest line that is accepted. Marathon's events are far shorter.
 const LINE_MAX: usize = 16 << 20;

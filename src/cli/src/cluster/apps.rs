@@ -7,7 +7,8 @@ use meros_proto::labels::GLOBAL;
 use serde_json::{Value, json};
 
 use super::waiting;
-use crate::{Api, Failure};
+use crate::client::api::Api;
+use crate::failure::Failure;
 
 /// An app with its tasks and its item in the launch queue.
 pub(crate) struct AppState {

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::Deserialize;
 
-use crate::Api;
+use crate::client::api::Api;
 use crate::output::numbers::elapsed;
 use crate::output::table::Table;
 

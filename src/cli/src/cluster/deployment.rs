@@ -12,10 +12,11 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::apps::AppState;
+use crate::client::api::Api;
 use crate::client::streams::Events;
+use crate::failure::Failure;
 use crate::output::table::{colours, painted};
 use crate::output::terminal::escape;
-use crate::{Api, Failure};
 
 /// How often the apps are looked at while a deployment waits.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

@@ -5,7 +5,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::amounts::Amounts;
-use crate::{Api, Failure};
+use crate::client::api::Api;
+use crate::failure::Failure;
 
 /// The master's answer to `/frameworks`.
 #[derive(Debug, Default, Deserialize)]

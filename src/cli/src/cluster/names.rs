@@ -2,7 +2,7 @@
 
 use meros_proto::spelling::suggestion;
 
-use crate::Failure;
+use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 
 /// So many characters of an id are not typed by accident.

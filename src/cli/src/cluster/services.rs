@@ -6,7 +6,8 @@ use meros_draft::json::{items, text};
 use serde_json::Value;
 
 use super::tasks::in_task_id;
-use crate::{Api, Failure};
+use crate::client::api::Api;
+use crate::failure::Failure;
 
 /// The most agents that a line names for one cause.
 const NAMED_MAX: usize = 5;

@@ -4,7 +4,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::amounts::Amounts;
-use crate::{Api, Failure};
+use crate::client::api::Api;
+use crate::failure::Failure;
 
 /// The master's answer to `/tasks`, newest first.
 #[derive(Debug, Default, Deserialize)]

@@ -6,13 +6,14 @@ use meros_proto::time::Timestamp;
 use serde_json::Value;
 
 use super::drain;
+use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents, State};
 use crate::cluster::amounts::Amounts;
 use crate::cluster::services::Services;
+use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::numbers::number;
 use crate::output::table::Table;
-use crate::{Api, Failure};
 
 /// Arguments of `meros agents`.
 #[derive(Debug, clap::Args)]

@@ -9,7 +9,7 @@ use meros_draft::json::{items, text};
 use serde_json::Value;
 
 use super::context;
-use crate::Failure;
+use crate::failure::Failure;
 use crate::output::raw;
 
 const VARIABLE: &str = "MEROS_COMPLETE";

@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::client::api;
+use crate::failure::{Failure, carry_out};
 use crate::output::format::Format;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
 use crate::output::watch::{self, Watch};
-use crate::{Failure, carry_out};
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]

@@ -14,9 +14,10 @@ use meros_proto::versions::MEROS_VERSION;
 use meros_runtime::clock::Clock;
 use serde_json::{Value, json};
 
-use crate::client::addresses::BatchAddress;
+use crate::client::addresses::{BatchAddress, Cluster};
+use crate::client::api::Api;
 use crate::cluster::agents::{Agents, State};
-use crate::{Api, Cluster, Failure};
+use crate::failure::Failure;
 
 const MASTER: &[&str] =
     &["/state", "/masters", "/roles", "/maintenance/status", "/metrics/snapshot"];

@@ -9,12 +9,14 @@ use meros_proto::spans;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents, State};
 use crate::cluster::names;
+use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::numbers::number;
 use crate::output::terminal::escape;
-use crate::{Api, Cluster, Failure};
 
 /// How often the progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

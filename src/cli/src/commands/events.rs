@@ -12,14 +12,15 @@ use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use super::logs;
-use crate::client::addresses::BatchAddress;
+use crate::client::addresses::{BatchAddress, Cluster};
+use crate::client::api::Api;
 use crate::client::streams::{Events, Records};
 use crate::cluster::tasks;
+use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::print;
 use crate::output::raw;
 use crate::output::terminal::escape;
-use crate::{Api, Cluster, Failure};
 
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 

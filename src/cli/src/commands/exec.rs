@@ -14,12 +14,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::logs;
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
 use crate::client::streams::Records;
 use crate::cluster::agents::Agents;
 use crate::cluster::tasks::Tasks;
+use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::raw;
-use crate::{Api, Cluster, Failure};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {

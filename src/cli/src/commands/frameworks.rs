@@ -7,14 +7,15 @@ use meros_draft::json::items;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::client::api::Api;
 use crate::cluster::agents::Agents;
 use crate::cluster::frameworks::{Framework, Frameworks, find};
+use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::listing::{Listing, OrderOrList};
 use crate::output::numbers::{elapsed, number};
 use crate::output::table::Table;
 use crate::output::terminal::escape;
-use crate::{Api, Failure};
 
 /// Subcommands of `meros frameworks`.
 #[derive(Debug, Subcommand)]
@@ -35,7 +36,7 @@ pub(crate) enum Order {
         #[command(flatten)]
         confirmation: Confirmation,
         #[command(flatten)]
-        cluster: crate::Cluster,
+        cluster: crate::client::addresses::Cluster,
     },
 }
 

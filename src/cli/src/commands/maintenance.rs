@@ -12,12 +12,14 @@ use meros_sdk::http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents};
+use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::listing::{Listing, OrderOrList};
 use crate::output::numbers::elapsed;
 use crate::output::table::Table;
-use crate::{Api, Cluster, Failure};
 
 /// Subcommands of `meros maintenance`.
 #[derive(Debug, Subcommand)]

@@ -9,9 +9,11 @@ use meros_sdk::http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
+use crate::failure::Failure;
 use crate::output::listing::{Listing, OrderOrList};
 use crate::output::table::Table;
-use crate::{Api, Cluster, Failure};
 
 const PATH: &str = "/priority-classes";
 

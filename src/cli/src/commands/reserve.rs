@@ -5,7 +5,8 @@ use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use super::drain::Which;
-use crate::{Api, Failure};
+use crate::client::api::Api;
+use crate::failure::Failure;
 
 /// Arguments of both verbs.
 #[derive(Debug, clap::Args)]

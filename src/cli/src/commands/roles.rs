@@ -3,11 +3,12 @@
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::client::api::Api;
 use crate::cluster::amounts::Amounts;
+use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::numbers::number;
 use crate::output::table::Table;
-use crate::{Api, Failure};
 
 /// The master's answer to `/roles`.
 #[derive(Debug, Default, Deserialize)]

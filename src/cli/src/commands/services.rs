@@ -2,12 +2,12 @@
 
 use meros_draft::json::{items, text};
 
-use crate::client::api::TASK_RIGHTS;
+use crate::client::api::{Api, TASK_RIGHTS};
 use crate::cluster::services::{Services, address, list, problem};
+use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
-use crate::{Api, Failure};
 
 /// Prints the list.
 pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {

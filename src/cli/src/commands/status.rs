@@ -7,12 +7,13 @@ use meros_sdk::http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents, State};
 use crate::cluster::services::Services;
+use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::numbers::{elapsed, number};
 use crate::output::table::{colours, painted};
-use crate::{Api, Failure};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]

@@ -2,13 +2,14 @@
 
 use serde_json::Value;
 
+use crate::client::api::Api;
 use crate::cluster::agents::Agents;
 use crate::cluster::frameworks::Frameworks;
 use crate::cluster::tasks::{ALL, Tasks, has_ended, id_matches};
+use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::numbers::number;
 use crate::output::table::Table;
-use crate::{Api, Failure};
 
 /// Arguments of `meros tasks`.
 #[derive(Debug, clap::Args)]

@@ -7,13 +7,14 @@ use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 
 use super::logs;
+use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents};
 use crate::cluster::tasks::{Tasks, id_matches};
+use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::numbers::number;
 use crate::output::print;
 use crate::output::table::Table;
-use crate::{Api, Failure};
 
 const CPU_SAMPLE: Duration = Duration::from_secs(1);
 const AGENT_TIMEOUT: Duration = Duration::from_secs(6);

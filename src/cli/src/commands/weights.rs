@@ -5,10 +5,12 @@ use meros_sdk::http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
+use crate::failure::Failure;
 use crate::output::listing::{Listing, OrderOrList};
 use crate::output::numbers::number;
 use crate::output::table::Table;
-use crate::{Api, Cluster, Failure};
 
 /// Subcommands of `meros weights`.
 #[derive(Debug, Subcommand)]

@@ -3,13 +3,14 @@
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::client::api::Api;
 use crate::cluster::demand::Demands;
 use crate::cluster::frameworks::id_of;
+use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::numbers::number;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
-use crate::{Api, Failure};
 
 /// Arguments of `meros why`.
 #[derive(Debug, clap::Args)]

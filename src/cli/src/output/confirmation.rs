@@ -6,7 +6,7 @@
 use std::io::IsTerminal as _;
 
 use super::terminal::escape;
-use crate::Failure;
+use crate::failure::Failure;
 
 /// The option `--yes`.
 #[derive(Debug, Clone, Copy, clap::Args)]

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 use super::format::Format;
-use crate::Cluster;
+use crate::client::addresses::Cluster;
 
 /// Arguments of a verb that only lists something.
 #[derive(Debug, clap::Args)]

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use crate::Failure;
+use crate::failure::Failure;
 
 pub(crate) fn print(data: &[u8]) -> Result<(), Failure> {
     if !write(&mut std::io::stdout(), data)? {

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
 use super::print;
-use crate::{Api, Failure};
+use crate::client::api::Api;
+use crate::failure::Failure;
 
 /// For measurements, and for servers that don't report changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -11,10 +11,11 @@ use serde_json::{Value, json};
 use super::Definitions;
 use super::change::{Change, ChangeRequest};
 use crate::client::addresses::BatchAddress;
+use crate::client::api::Api;
 use crate::commands::job;
+use crate::failure::Failure;
 use crate::output::table;
 use crate::output::terminal::escape;
-use crate::{Api, Failure};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {

@@ -8,11 +8,13 @@ use meros_sdk::http::Method;
 use serde_json::Value;
 
 use super::published::{PublishedPorts, REPORT_DELAY};
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
 use crate::cluster::deployment::{Follower, Progress};
 use crate::commands::priorities;
+use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::format::Format;
-use crate::{Api, Cluster, Failure};
 
 /// Arguments of all verbs that change something.
 #[derive(Debug, Clone, clap::Args)]

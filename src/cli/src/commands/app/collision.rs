@@ -3,7 +3,8 @@
 use meros_draft::json::{items, text};
 use serde_json::Value;
 
-use crate::{Api, Failure};
+use crate::client::api::Api;
+use crate::failure::Failure;
 
 /// Parts of Marathon's messages.
 const RULES: [&str; 3] =

@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
 
-use crate::{Failure, json_text};
+use crate::failure::Failure;
+use crate::json_text;
 
 /// App definitions that were read, in order.
 #[derive(Debug, Default)]

@@ -5,12 +5,14 @@ use meros_sdk::http::Method;
 use serde_json::Value;
 
 use super::change::{Change, ChangeRequest};
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
 use crate::cluster::deployment::{RUNNING, state};
 use crate::cluster::names;
+use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::listing::{Listing, OrderOrList};
 use crate::output::table::Table;
-use crate::{Api, Cluster, Failure};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Order {

@@ -6,7 +6,7 @@ use meros_draft::Draft;
 use meros_draft::units::{seconds, span};
 use serde_json::{Value, json};
 
-use crate::Failure;
+use crate::failure::Failure;
 
 /// A health check, as `docker service create` names its parts.
 #[derive(Debug, clap::Args)]

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::Api;
+use crate::client::api::Api;
 
 /// A port that is silent for this long may be behind a firewall, and isn't reported.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);

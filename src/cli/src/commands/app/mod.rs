@@ -32,15 +32,16 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::client::api::Api;
 use crate::cluster::apps::AppState;
 use crate::cluster::deployment::updated;
 use crate::cluster::names;
+use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::listing::Listing;
 use crate::output::numbers::number;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
-use crate::{Api, Failure};
 use change::{Change, ChangeRequest};
 
 pub use definitions::Definitions;
@@ -88,7 +89,7 @@ Examples:
         #[arg(value_name = "ID", default_value = "/")]
         ids: Vec<String>,
         #[command(flatten)]
-        cluster: crate::Cluster,
+        cluster: crate::client::addresses::Cluster,
     },
     /// List all apps
     List(Listing),

@@ -3,7 +3,7 @@
 use meros_draft::{Draft, push};
 use serde_json::{Value, json};
 
-use crate::Failure;
+use crate::failure::Failure;
 
 /// Something to mount into each container, and how it was typed.
 #[derive(Debug, Clone, PartialEq, Eq)]

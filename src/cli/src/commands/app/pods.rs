@@ -4,9 +4,10 @@ use meros_draft::json::{items, text};
 use serde_json::Value;
 
 use super::change::Change;
+use crate::client::api::Api;
+use crate::failure::Failure;
 use crate::output::listing::OrderOrList;
 use crate::output::table::Table;
-use crate::{Api, Failure};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Order {

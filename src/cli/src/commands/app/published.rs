@@ -17,11 +17,13 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
 use crate::cluster::services;
 use crate::cluster::services::Services;
+use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::terminal::escape;
-use crate::{Api, Cluster, Failure};
 
 /// An agent's report of a port reaches the leader within this time after a task has started.
 pub(super) const REPORT_DELAY: Duration = Duration::from_secs(1);

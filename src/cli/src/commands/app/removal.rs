@@ -8,10 +8,11 @@ use serde_json::Value;
 
 use super::change::{Change, ChangeRequest};
 use super::deployments::affected;
+use crate::client::api::Api;
 use crate::cluster::apps::AppState;
 use crate::cluster::deployment::RUNNING;
+use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
-use crate::{Api, Failure};
 
 /// Removes the app or pod `definition`, which is at `path`.
 pub(super) async fn remove(

@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 use super::change::{Change, ChangeRequest};
 use super::definitions::absolute_id;
 use super::{apply, path_in};
+use crate::client::api::Api;
+use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
-use crate::{Api, Failure};
 
 /// The longest summary of a revision's changes in the history.
 const SUMMARY_WIDTH: usize = 70;

@@ -11,7 +11,8 @@ use super::change::ChangeRequest;
 use super::definitions::absolute_id;
 use super::settings::Settings;
 use super::upgrade::{Order, strategy};
-use crate::{Api, Failure};
+use crate::client::api::Api;
+use crate::failure::Failure;
 
 /// CPUs of an instance unless they are named: it is guaranteed no more, and may use what is idle.
 const CPUS: f64 = 0.1;

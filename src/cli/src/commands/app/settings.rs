@@ -13,7 +13,7 @@ use super::health::HealthFlags;
 use super::mounts::{Mount, mount, volume};
 use super::placement::PlacementFlags;
 use super::upgrade::UpgradeFlags;
-use crate::Failure;
+use crate::failure::Failure;
 
 /// What an app is to be like.
 #[derive(Debug, clap::Args)]

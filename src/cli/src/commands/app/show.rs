@@ -3,11 +3,12 @@
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::client::api::Api;
+use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::numbers::number;
 use crate::output::table::Table;
 use crate::output::terminal::{escape, escape_lines};
-use crate::{Api, Failure};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

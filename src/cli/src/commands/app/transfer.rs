@@ -8,9 +8,11 @@ use serde_json::{Value, json};
 
 use super::definitions::{Definitions, absolute_id};
 use super::path_in;
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
+use crate::failure::Failure;
 use crate::output::format::{Format, print_json};
 use crate::output::table::Table;
-use crate::{Api, Cluster, Failure};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Order {

@@ -10,7 +10,8 @@ use super::change::ChangeRequest;
 use super::mounts::unmount;
 use super::settings::Settings;
 use super::{Change, read_app};
-use crate::{Api, Failure};
+use crate::client::api::Api;
+use crate::failure::Failure;
 
 /// What changes.
 #[derive(Debug, clap::Args)]

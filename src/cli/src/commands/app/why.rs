@@ -3,16 +3,18 @@
 use meros_draft::json::{items, text};
 use serde_json::{Value, json};
 
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
 use crate::cluster::apps::AppState;
 use crate::cluster::demand::Demands;
 use crate::cluster::deployment::updated;
 use crate::cluster::services::Services;
 use crate::cluster::waiting;
+use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::numbers::number;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
-use crate::{Api, Cluster, Failure};
 
 pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(), Failure> {
     let marathon = Api::marathon(&cluster.marathon);

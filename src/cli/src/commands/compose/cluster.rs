@@ -10,9 +10,10 @@ use meros_proto::labels::COMPOSE_SERVICE;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
+use crate::client::api::Api;
 use crate::commands::app::change::{Change, ChangeRequest};
 use crate::commands::app::{self, apply, collision, removal};
-use crate::{Api, Failure};
+use crate::failure::Failure;
 
 /// Longer lines of a difference are cut: they hold whole configs.
 const LINE_BYTES_MAX: usize = 300;

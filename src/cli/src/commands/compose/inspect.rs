@@ -8,14 +8,16 @@ use meros_services::labels::PRIVATE;
 use serde_json::Value;
 
 use super::cluster::{read_group, service_of};
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
 use crate::cluster::agents::Agents;
 use crate::cluster::services::Services;
 use crate::cluster::tasks::Tasks;
 use crate::commands::logs::{self, Output, short_name};
+use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
-use crate::{Api, Cluster, Failure};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct LogFlags {

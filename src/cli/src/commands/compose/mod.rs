@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use meros_compose::{ProjectFlags, Report, Sources, Stack, group_id};
 
-use crate::Failure;
+use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::listing::Listing;
 use crate::output::terminal::escape;

@@ -5,7 +5,7 @@ use meros_sdk::http::Method;
 use meros_services::labels::{PRIVATE, PUBLISH_LOCAL};
 use serde_json::Value;
 
-use crate::Api;
+use crate::client::api::Api;
 
 /// Leaves the labels of private ports out of those `definitions` in which they are the only change that would
 /// replace the tasks of an app in `group`.

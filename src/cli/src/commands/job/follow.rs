@@ -8,11 +8,11 @@ use meros_sdk::http::StatusCode;
 use serde_json::Value;
 
 use super::{report, run_path, text, title};
+use crate::client::api::Api;
 use crate::cluster::agents::Agents;
 use crate::cluster::tasks::Task;
 use crate::commands::logs::{Output, POLL_INTERVAL};
-use crate::failure::EXIT_FAILED;
-use crate::{Api, Failure};
+use crate::failure::{EXIT_FAILED, Failure};
 
 /// Shorter waits aren't worth a message.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);

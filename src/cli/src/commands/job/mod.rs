@@ -13,9 +13,11 @@ use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
+use crate::client::api::Api;
 use crate::cluster::names;
+use crate::failure::Failure;
+use crate::json_text;
 use crate::output::confirmation::Confirmation;
-use crate::{Api, Failure, json_text};
 
 /// Arguments of `meros job`.
 #[derive(Debug, clap::Args)]

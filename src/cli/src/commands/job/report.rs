@@ -5,11 +5,12 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::{RunName, job_path, text, title};
+use crate::client::api::Api;
 use crate::cluster::demand::Demands;
+use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
-use crate::{Api, Failure};
 
 const ATTEMPTS_SHOWN: usize = 20;
 

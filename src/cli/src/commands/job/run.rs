@@ -14,8 +14,9 @@ use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use super::{follow, job_path, run_path, title};
+use crate::client::api::Api;
+use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
-use crate::{Api, Failure};
 
 /// A job that was made from a command is deleted so long after its run.
 const KEPT: Duration = Duration::from_hours(24);

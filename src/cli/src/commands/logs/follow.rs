@@ -9,9 +9,10 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 
 use super::{Output, POLL_INTERVAL};
+use crate::client::api::Api;
 use crate::cluster::agents::Agents;
 use crate::cluster::tasks::{Task, Tasks};
-use crate::{Api, Failure};
+use crate::failure::Failure;
 
 /// The flags of the commands that follow output.
 #[derive(Debug, Clone, Copy, clap::Args)]

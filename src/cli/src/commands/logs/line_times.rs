@@ -6,7 +6,7 @@ use meros_runtime::clock::Clock;
 use meros_runtime::task_output::{Times, times_file};
 
 use super::sandbox_file::SandboxFile;
-use crate::Failure;
+use crate::failure::Failure;
 
 /// A smaller number is a span without its unit rather than a time before 2001.
 const SECONDS_MIN: f64 = 1e9;

@@ -16,10 +16,12 @@ use tokio::sync::watch;
 
 use self::sandbox_file::SandboxFile;
 use self::stream::{Next, Selection, Stream};
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
 use crate::cluster::agents::Agents;
 use crate::cluster::tasks::{Task, Tasks, id_matches, in_task_id};
+use crate::failure::Failure;
 use crate::output::raw::{print, write};
-use crate::{Api, Cluster, Failure};
 
 pub(crate) use self::follow::{Following, LaterTasks};
 

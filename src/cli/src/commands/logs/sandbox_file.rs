@@ -7,7 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::json;
 
-use crate::{Api, Failure};
+use crate::client::api::Api;
+use crate::failure::Failure;
 
 /// So much is read at a time in search of a line's beginning.
 const STEP_BYTES: u64 = 32 << 10;

@@ -10,7 +10,7 @@ use meros_runtime::task_output::rotations_file;
 
 use super::line_times::LineTimes;
 use super::sandbox_file::SandboxFile;
-use crate::Failure;
+use crate::failure::Failure;
 
 /// A rotation that takes longer than this many pauses was cut short by the agent's death.
 const PAUSES_MAX: u32 = 200;
