@@ -306,17 +306,19 @@ impl App {
         });
         let named: BTreeSet<_> = named.collect();
         // A preemption is decided when it arrives, which may be before the news of the same batch.
-        let was_spare = |it: &Instance| {
-            it.leaving.as_ref().is_some_and(|it| it.reason == Reason::Preemption)
-                && !before.instances_of(app).filter(is_healthy).any(|old| old.id == it.id)
-        };
+        let is_preempted =
+            |it: &Instance| it.leaving.as_ref().is_some_and(|it| it.reason == Reason::Preemption);
+        let was_healthy =
+            |it: &Instance| before.instances_of(app).filter(is_healthy).any(|old| old.id == it.id);
+        let was_spare = |it: &Instance| is_preempted(it) && !was_healthy(it);
         let stopped =
             after.instances_of(app).filter(|it| it.goal != Goal::Running && !was_spare(it));
         let stopped =
             stopped.filter(is_healthy).filter(served).find(|it| !named.contains(&it.id))?;
 
-        let left =
-            after.serving_instances_of(app).filter(|it| it.counts()).filter(is_healthy).count();
+        let is_left =
+            |it: &&Arc<Instance>| is_healthy(it) || (is_preempted(stopped) && was_healthy(it));
+        let left = after.serving_instances_of(app).filter(|it| it.counts()).filter(is_left).count();
         let stops_first = target.is_resident() || target.upgrade.maximum_over_capacity == 0.0;
         let of_strategy = |capacity: f64, spares_one: bool| {
             ((wanted as f64 * capacity).ceil() as usize)
