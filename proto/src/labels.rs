@@ -59,8 +59,12 @@ labels! {
 
     /// Of an app or pod: `APP[:ALIAS]`, separated by commas. A name without `/` is in its own group.
     LINKS = "MEROS_LINKS", [App];
-    /// Of an app or pod: what is put before the variables `HOST` and `PORT*`.
-    ENV_PREFIX = "MEROS_ENV_PREFIX", [App];
+    /// Of an app, pod or job: what is put before the variables `HOST` and `PORT*`.
+    ENV_PREFIX = "MEROS_ENV_PREFIX", [App, Job];
+    /// Of an app: with `on-failure`, an instance whose task exits with 0 isn't replaced. The default is `always`.
+    RESTART = "MEROS_RESTART", [App];
+    /// Of an app: its tasks have the health check of their image.
+    IMAGE_HEALTHCHECK = "MEROS_IMAGE_HEALTHCHECK", [App];
     /// Of an app or pod: its field `global`, for clients that drop unknown fields.
     GLOBAL = "MEROS_GLOBAL", [App];
     /// The same for `rollout`.
@@ -69,8 +73,10 @@ labels! {
     PLACEMENT = "MEROS_PLACEMENT", [App];
     /// The same for `disruptionBudget`.
     DISRUPTION_BUDGET = "MEROS_DISRUPTION_BUDGET", [App];
-    /// Of an app: the service of a Compose file that it was made from.
-    COMPOSE_SERVICE = "MEROS_COMPOSE_SERVICE", [App];
+    /// Of an app or job: the service of a Compose file that it was made from.
+    COMPOSE_SERVICE = "MEROS_COMPOSE_SERVICE", [App, Job];
+    /// Of such an app or job: whose defaults it has, `compose` or `swarm`.
+    COMPOSE_DEFAULTS = "MEROS_COMPOSE_DEFAULTS", [App, Job];
 
     /// Of DiscoveryInfo: the task isn't ready until its framework says so.
     REPORTS_READINESS = "MEROS_REPORTS_READINESS", [];
