@@ -10,6 +10,7 @@
 mod node;
 mod report;
 
+pub mod data;
 mod merge;
 mod project;
 mod search;

@@ -23,6 +23,9 @@ pub(crate) struct Node {
     pub(crate) content: Content,
     pub(crate) origin: Rc<Origin>,
     pub(crate) line: usize,
+    pub(crate) column: u32,
+    /// A scalar without quotes or `!!str`, which YAML may take for a number or a switch.
+    pub(crate) is_plain: bool,
     /// Such as `services.web.ports`; set by [`Node::name_paths`].
     pub(crate) path: String,
     pub(crate) merge: Merge,
@@ -49,8 +52,7 @@ pub(crate) enum Merge {
 impl Node {
     /// Another value at the same place.
     pub(crate) fn with(&self, content: Content) -> Self {
-        let Self { origin, line, path, merge, .. } = self;
-        Self { content, origin: origin.clone(), line: *line, path: path.clone(), merge: *merge }
+        Self { content, origin: self.origin.clone(), path: self.path.clone(), ..*self }
     }
 
     /// `FILE:LINE: PATH`

@@ -32,18 +32,13 @@ impl Budget {
 
 /// The documents of a file that aren't empty.
 pub(crate) fn parse(text: &str, origin: &Rc<Origin>, budget: &mut Budget) -> Checked<Vec<Node>> {
-    let parser = Parser::new_from_str(text);
-    let mut reader = Reader { text, parser, origin, budget, anchors: BTreeMap::new(), line: 1 };
-    let mut documents = Vec::new();
-    loop {
-        match reader.next()? {
-            Event::StreamEnd { .. } => return Ok(documents),
-            Event::DocumentStart { .. } => {
-                documents.extend(reader.node(0)?.filter(|node| !node.is_null()));
-            }
-            _ => {}
-        }
-    }
+    Reader::new(text, origin, budget).documents()
+}
+
+/// The same, but `True` stays as it is written. Compose makes it `true`.
+pub(crate) fn parse_as_written(text: &str, origin: &Rc<Origin>) -> Checked<Vec<Node>> {
+    let mut budget = Budget::default();
+    Reader { keeps_case: true, ..Reader::new(text, origin, &mut budget) }.documents()
 }
 
 struct Reader<'a> {
@@ -52,11 +47,31 @@ struct Reader<'a> {
     origin: &'a Rc<Origin>,
     budget: &'a mut Budget,
     anchors: BTreeMap<usize, Node>,
-    /// That of the last event.
+    /// Those of the last event.
     line: usize,
+    column: u32,
+    keeps_case: bool,
 }
 
 impl<'a> Reader<'a> {
+    fn new(text: &'a str, origin: &'a Rc<Origin>, budget: &'a mut Budget) -> Self {
+        let (parser, anchors) = (Parser::new_from_str(text), BTreeMap::new());
+        Self { text, parser, origin, budget, anchors, line: 1, column: 1, keeps_case: false }
+    }
+
+    fn documents(mut self) -> Checked<Vec<Node>> {
+        let mut documents = Vec::new();
+        loop {
+            match self.next()? {
+                Event::StreamEnd { .. } => return Ok(documents),
+                Event::DocumentStart { .. } => {
+                    documents.extend(self.node(0)?.filter(|node| !node.is_null()));
+                }
+                _ => {}
+            }
+        }
+    }
+
     fn next(&mut self) -> Checked<Event<'a>> {
         let next = self.parser.next().ok_or_else(|| self.error("the file ends too early"))?;
         let (event, span) = next.map_err(|error| {
@@ -68,6 +83,7 @@ impl<'a> Reader<'a> {
             format!("{name}:{}:{}: not valid YAML: {why}", at.line(), at.col() + 1)
         })?;
         self.line = span.start.line();
+        self.column = u32::try_from(span.start.col() + 1).unwrap_or(u32::MAX);
         Ok(event)
     }
 
@@ -77,7 +93,8 @@ impl<'a> Reader<'a> {
             return Err(self.too_deep());
         }
         let event = self.next()?;
-        let (line, merge) = (self.line, self.merge_of(event.tag())?);
+        let (line, column, merge) = (self.line, self.column, self.merge_of(event.tag())?);
+        let mut is_plain = false;
         let content = match &event {
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => return Ok(None),
             Event::Alias { anchor_id, .. } => return self.alias(*anchor_id, depth).map(Some),
@@ -85,9 +102,10 @@ impl<'a> Reader<'a> {
                 self.spend(value.len())?;
                 let is_text = !matches!(style, ScalarStyle::Plain { .. })
                     || event.tag().is_some_and(|tag| tag.is_yaml_core_schema_tag("str"));
+                is_plain = !is_text;
                 match &**value {
                     "" | "~" | "null" | "Null" | "NULL" if !is_text => Content::Null,
-                    "True" | "TRUE" | "False" | "FALSE" if !is_text => {
+                    "True" | "TRUE" | "False" | "FALSE" if !is_text && !self.keeps_case => {
                         Content::Text(value.to_ascii_lowercase())
                     }
                     text => Content::Text(text.to_owned()),
@@ -101,7 +119,8 @@ impl<'a> Reader<'a> {
             _ => return Err(self.error("a value is expected")),
         };
         self.spend(size_of::<Node>())?;
-        let node = Node { content, origin: self.origin.clone(), line, path: String::new(), merge };
+        let (origin, path) = (self.origin.clone(), String::new());
+        let node = Node { content, origin, line, column, is_plain, path, merge };
         if let Some(id) = event.anchor_id() {
             self.spend(node.weight())?;
             self.anchors.insert(id, node.clone());
@@ -121,7 +140,7 @@ impl<'a> Reader<'a> {
         while let Some(key) = self.node(depth)? {
             let name = key.text().map_err(|_| key.message("a key must be text; quote {{ }}"))?;
             let mut value = self.node(depth)?.ok_or_else(|| key.message("has no value"))?;
-            value.line = key.line;
+            (value.line, value.column) = (key.line, key.column);
             match value.content {
                 Content::List(sources) if name == "<<" => inherited.extend(sources),
                 _ if name == "<<" => inherited.push(value),

@@ -2,52 +2,130 @@
 
 use serde_json::{Value, json};
 
+use crate::json::items;
+use crate::{Draft, Mistake};
+
 /// A constraint, and how it was typed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Constraint {
     pub text: String,
-    /// `["rack", "IS", "r1"]`
+    /// `["rack", "IS", "r1"]`; null if every agent meets it.
     pub value: Value,
+    /// How it works differently than in Swarm.
+    pub warning: Option<String>,
 }
 
 /// Operators of Marathon.
 const OPERATORS: [&str; 7] = ["UNIQUE", "CLUSTER", "GROUP_BY", "LIKE", "UNLIKE", "MAX_PER", "IS"];
 
-/// Parses `rack==r1`, `rack!=r1` or `FIELD:OPERATOR[:VALUE]`.
+/// Parses `rack==r1`, `rack!=r1`, `FIELD:OPERATOR[:VALUE]`, or a constraint of Swarm.
 ///
 /// # Errors
-/// Neither of these, or something that agents don't have.
+/// None of these, or something that agents don't have.
 pub fn constraint(text: &str) -> Result<Constraint, String> {
     let value = match split_comparison(text) {
-        Some((field, is_equal, value)) => compare(&field_of(field.trim())?, is_equal, value.trim()),
+        Some(("", ..)) => return Err("an attribute's name is missing, as in rack==r1".to_owned()),
+        Some((key, ..)) if key.starts_with("node.") || label_of(key).is_some() => {
+            return swarm(text);
+        }
+        Some((field, is_equal, value)) => compare(field, is_equal, value),
         None => marathon_constraint(text)?,
     };
-    Ok(Constraint { text: text.to_owned(), value })
+    Ok(Constraint { text: text.to_owned(), value, warning: None })
+}
+
+/// Parses a constraint of Swarm, such as `node.labels.rack==r1`.
+///
+/// # Errors
+/// Swarm has no such constraint, or no agent can meet it.
+pub fn swarm(text: &str) -> Result<Constraint, String> {
+    let (key, mut is_equal, mut value) =
+        split_comparison(text).ok_or("expecting KEY==VALUE or KEY!=VALUE")?;
+    let (text, lower) = (text.to_owned(), value.to_ascii_lowercase());
+    let field = match (key, &*lower) {
+        ("node.hostname", _) => "hostname",
+        ("node.platform.os", os) if (os == "linux") == is_equal => {
+            return Ok(Constraint { text, value: Value::Null, warning: None });
+        }
+        ("node.platform.os", _) => return Err("all agents run Linux".to_owned()),
+        // An agent without the label is a worker.
+        ("node.role", "manager" | "worker") => {
+            (is_equal, value) = (is_equal == (lower == "manager"), "manager");
+            key
+        }
+        ("node.role", _) => return Err("a role is manager or worker".to_owned()),
+        ("node.id" | "node.ip" | "node.platform.arch", _) => key,
+        _ => label_of(key).ok_or(
+            "unknown key: use node.hostname, node.role, node.labels.NAME or engine.labels.NAME",
+        )?,
+    };
+    let warning = (field == key).then(|| {
+        let how = format!("set it with `meros agents label HOST {key}={value}`");
+        format!("agents have {key} only as a label: {how}")
+    });
+    Ok(Constraint { text, value: compare(field, is_equal, value), warning })
+}
+
+/// Parses what a placement preference of Swarm spreads over: `node.labels.NAME`.
+///
+/// # Errors
+/// It is no label.
+pub fn spread(text: &str) -> Result<Constraint, String> {
+    let label = label_of(text.trim()).ok_or("expecting node.labels.NAME")?;
+    Ok(Constraint {
+        text: text.to_owned(),
+        value: json!([label, "GROUP_BY"]),
+        warning: Some(format!("becomes a rule: agents without the label {label} aren't used")),
+    })
+}
+
+/// Allows at most so many instances on an agent, in place of an earlier limit; 0: any number.
+pub fn set_most_per_agent(draft: &mut Draft, most: u32, option: &str) {
+    let wanted = json!(["hostname", "MAX_PER", most.to_string()]);
+    let is_other = |one: &Value| one[0] == "hostname" && one[1] == "MAX_PER" && *one != wanted;
+    if items(draft.get("constraints")).any(is_other)
+        && let Value::Array(all) = draft.edit("constraints", option)
+    {
+        all.retain(|one| !is_other(one));
+    }
+    if most > 0 {
+        draft.append("constraints", wanted, option);
+    }
+}
+
+impl Constraint {
+    /// Adds it to an app because of `option`.
+    pub fn add_to(&self, draft: &mut Draft, option: &str) {
+        if !self.value.is_null() {
+            draft.append("constraints", self.value.clone(), option);
+        }
+    }
+
+    /// Takes it away.
+    ///
+    /// # Errors
+    /// The app doesn't have it.
+    pub fn remove_from(&self, draft: &mut Draft, option: &str) -> Result<(), Mistake> {
+        if self.value.is_null() {
+            return Ok(());
+        }
+        let place = items(draft.get("constraints")).position(|one| *one == self.value);
+        let place = place.ok_or_else(|| Mistake::absent(option))?;
+        if let Value::Array(all) = draft.edit("constraints", option) {
+            all.remove(place);
+        }
+        Ok(())
+    }
 }
 
 fn split_comparison(text: &str) -> Option<(&str, bool, &str)> {
-    let equal = text.split_once("==").map(|(field, value)| (field, true, value));
-    let different = text.split_once("!=").map(|(field, value)| (field, false, value));
-    match (equal, different) {
-        (Some(equal), Some(different)) if different.0.len() < equal.0.len() => Some(different),
-        (equal, different) => equal.or(different),
-    }
+    let at = ["==", "!="].iter().filter_map(|operator| text.find(operator)).min()?;
+    Some((text[..at].trim(), &text[at..at + 2] == "==", text[at + 2..].trim()))
 }
 
-/// The attribute of agents behind a name that Swarm gives it.
-fn field_of(name: &str) -> Result<String, String> {
-    let labels = ["node.labels.", "engine.labels."];
-    match name {
-        "" => Err("an attribute's name is missing, as in rack==r1".to_owned()),
-        "node.hostname" => Ok("hostname".to_owned()),
-        _ => match labels.iter().find_map(|prefix| name.strip_prefix(prefix)) {
-            Some(label) => Ok(label.to_owned()),
-            None if name.starts_with("node.") => {
-                Err(format!("agents have no {name}: use node.hostname, or one of their attributes"))
-            }
-            None => Ok(name.to_owned()),
-        },
-    }
+fn label_of(key: &str) -> Option<&str> {
+    let label = key.strip_prefix("node.labels.").or(key.strip_prefix("engine.labels."));
+    label.filter(|label| !label.is_empty())
 }
 
 fn compare(field: &str, is_equal: bool, value: &str) -> Value {
@@ -100,6 +178,8 @@ mod tests {
             ("rack != r1.a", json!(["rack", "UNLIKE", r"r1\.a"])),
             ("node.labels.disk==ssd (new)", json!(["disk", "LIKE", r"ssd \(new\)"])),
             ("node.hostname==h1", json!(["hostname", "IS", "h1"])),
+            ("node.role==manager", json!(["node.role", "IS", "manager"])),
+            ("node.role == Worker", json!(["node.role", "UNLIKE", "manager"])),
             ("a!=b==c", json!(["a", "UNLIKE", "b==c"])),
             ("hostname:unique", json!(["hostname", "UNIQUE"])),
             ("rack:LIKE:r[1:2]", json!(["rack", "LIKE", "r[1:2]"])),
@@ -114,7 +194,8 @@ mod tests {
             ("rack=r1", "expecting rack==r1"),
             ("rack:NEAR:r1", "expecting rack==r1"),
             ("==r1", "an attribute's name is missing"),
-            ("node.role==manager", "agents have no node.role"),
+            ("node.rack==r1", "unknown key: use node.hostname"),
+            ("node.platform.os==windows", "all agents run Linux"),
         ] {
             let error = constraint(text).expect_err(text);
             assert!(error.contains(says), "{error}");

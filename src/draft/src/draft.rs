@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use meros_proto::labels::GLOBAL;
 use serde_json::{Map, Value, json};
 
 use crate::Mistake;
-use crate::json::items;
+use crate::json::{items, text};
 
 /// An app in Marathon's JSON, which of its fields were changed, and by which options.
 ///
@@ -14,6 +15,7 @@ use crate::json::items;
 #[derive(Debug, Default)]
 pub struct Draft {
     app: Map<String, Value>,
+    is_stored: bool,
     changed: BTreeSet<&'static str>,
     /// What the user typed for the fields below a path, in the order of setting.
     options: Vec<(String, String)>,
@@ -26,7 +28,7 @@ impl Draft {
             Value::Object(app) => app,
             _ => Map::new(),
         };
-        Self { app, ..Self::default() }
+        Self { app, is_stored: true, ..Self::default() }
     }
 
     /// A field's value; null if it has none.
@@ -75,12 +77,60 @@ impl Draft {
 
     /// Sets an option of `docker run` that Marathon has no field for.
     pub fn set_parameter(&mut self, key: &str, value: &str, option: &str) -> Result<(), Mistake> {
-        let parameters = &mut self.docker(option)?["parameters"];
-        if let Value::Array(all) = parameters {
-            all.retain(|one| one["key"] != key);
-        }
-        push(parameters, json!({ "key": key, "value": value }));
+        // The order is part of the definition, so the same value keeps its place.
+        self.remove_parameters(key, |other| other != value, option);
+        self.add_parameter(key, value, option)
+    }
+
+    /// Adds such an option beside those with the same key.
+    pub fn add_parameter(&mut self, key: &str, value: &str, option: &str) -> Result<(), Mistake> {
+        let parameter = json!({ "key": key, "value": value });
+        let index = push(&mut self.docker(option)?["parameters"], parameter);
+        self.name(format!("/container/docker/parameters({index})"), option);
         Ok(())
+    }
+
+    /// Removes the options `key` whose value `is_meant`; returns whether there was one.
+    pub fn remove_parameters(
+        &mut self,
+        key: &str,
+        is_meant: impl Fn(&str) -> bool,
+        option: &str,
+    ) -> bool {
+        let goes = |one: &Value| one["key"] == key && is_meant(text(&one["value"]));
+        let all = items(&self.get("container")["docker"]["parameters"]);
+        let kept = Vec::from_iter(all.clone().filter(|one| !goes(one)).cloned());
+        let is_found = kept.len() < all.len();
+        if is_found {
+            self.edit("container", option)["docker"]["parameters"] = kept.into();
+        }
+        is_found
+    }
+
+    /// Sets a label, or removes it.
+    pub fn set_label(&mut self, name: &str, value: Option<&str>, option: &str) {
+        let labels = self.edit("labels", option);
+        match (value, labels.as_object_mut()) {
+            (Some(value), _) => labels[name] = value.into(),
+            (None, Some(all)) => drop(all.remove(name)),
+            (None, None) => *labels = json!({}),
+        }
+    }
+
+    /// One of our own fields, such as `rollout`. Marathon shows it as the JSON in `label`.
+    pub fn extension(&self, field: &str, label: &str) -> Map<String, Value> {
+        let shown = || serde_json::from_str(text(&self.get("labels")[label])).ok();
+        self.get(field).as_object().cloned().or_else(shown).unwrap_or_default()
+    }
+
+    /// Whether the app has one instance on each agent.
+    pub fn is_global(&self) -> bool {
+        self.get("global").as_bool().unwrap_or(self.get("labels")[GLOBAL] == "true")
+    }
+
+    /// Whether the app isn't stored yet. New defaults apply only then.
+    pub fn is_new(&self) -> bool {
+        !self.is_stored
     }
 
     /// Whether the app uses the network of its agent.

@@ -8,9 +8,17 @@ mod draft;
 pub mod json;
 mod mistake;
 
+pub mod configs;
 pub mod constraints;
+pub mod fields;
+pub mod health;
+pub mod mounts;
 pub mod ports;
+pub mod resources;
+pub mod restarts;
 pub mod units;
+pub mod updates;
+pub mod words;
 
 pub use draft::{Draft, has_persistent_volume, push};
 pub use mistake::Mistake;

@@ -9,11 +9,16 @@ pub struct Mistake {
 }
 
 impl Mistake {
-    pub(crate) fn new(what: String) -> Self {
+    pub fn new(what: String) -> Self {
         Self { what, hint: None }
     }
 
-    pub(crate) fn hint(self, hint: String) -> Self {
+    /// `option` removes something that isn't there.
+    pub fn absent(option: &str) -> Self {
+        Self::new(format!("{option}: the app doesn't have it"))
+    }
+
+    pub fn hint(self, hint: String) -> Self {
         Self { hint: Some(hint), ..self }
     }
 }

@@ -26,10 +26,10 @@ pub fn mebibytes(text: &str) -> Result<f64, String> {
     let digits = lower.trim_end_matches(|character: char| character.is_ascii_alphabetic());
     let unit = match &lower[digits.len()..] {
         "" | "b" => 1.0,
-        "k" | "kb" | "kib" => 1024.0,
-        "m" | "mb" | "mib" => MIB,
-        "g" | "gb" | "gib" => MIB * 1024.0,
-        "t" | "tb" | "tib" => MIB * MIB,
+        "k" | "kb" | "ki" | "kib" => 1024.0,
+        "m" | "mb" | "mi" | "mib" => MIB,
+        "g" | "gb" | "gi" | "gib" => MIB * 1024.0,
+        "t" | "tb" | "ti" | "tib" => MIB * MIB,
         other => return Err(format!("unknown unit {other:?}: use k, m or g, as in 512m")),
     };
     let number: f64 = digits.trim().parse().map_err(|_| "expecting an amount such as 512m")?;
@@ -61,6 +61,47 @@ pub fn span(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// The same, or `0` without a unit, as Go reads it.
+///
+/// # Errors
+/// No such span.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    if text == "0" { Ok(Duration::ZERO) } else { span(text) }
+}
+
+/// A share from 0 to 1.
+///
+/// # Errors
+/// No such number.
+pub fn ratio(text: &str) -> Result<f64, String> {
+    let ratio = text.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
+    ratio.ok_or_else(|| "expecting a number from 0 to 1".to_owned())
+}
+
+/// Resources in Mesos's notation with `mem` and `disk` in MiB: `cpus:2;mem:1g` becomes `cpus:2;mem:1024`.
+///
+/// # Errors
+/// An unknown unit. Everything else is left to the parser of that notation.
+pub fn resources(text: &str) -> Result<String, String> {
+    let convert = |part: &str| match part.split_once(':') {
+        Some((name, amount))
+            if matches!(name.split('(').next().map(str::trim), Some("mem" | "disk"))
+                && has_unit(amount) =>
+        {
+            Ok(format!("{name}:{}", mebibytes(amount).map_err(|why| format!("{part}: {why}"))?))
+        }
+        _ => Ok(part.to_owned()),
+    };
+    Ok(text.split(';').map(convert).collect::<Result<Vec<_>, String>>()?.join(";"))
+}
+
+/// Whether `text` begins like a number and ends with a letter.
+pub(crate) fn has_unit(text: &str) -> bool {
+    let text = text.trim();
+    text.starts_with(|first: char| first.is_ascii_digit() || first == '.')
+        && text.ends_with(|last: char| last.is_ascii_alphabetic())
+}
+
 /// Whole seconds, as Marathon counts: a part of one counts as one.
 pub fn seconds(span: Duration) -> u64 {
     span.as_secs() + u64::from(span.subsec_nanos() > 0)
@@ -76,6 +117,7 @@ mod tests {
             ("512m", Ok(512.0)),
             ("1.5G", Ok(1_536.0)),
             ("64MiB", Ok(64.0)),
+            ("2Gi", Ok(2_048.0)),
             ("2048k", Ok(2.0)),
             ("536870912", Ok(512.0)),
             ("0", Ok(0.0)),
@@ -86,6 +128,13 @@ mod tests {
         ] {
             assert_eq!(mebibytes(text), mib.map_err(str::to_owned), "{text}");
         }
+    }
+
+    #[test]
+    fn memory_and_disk_among_resources_may_have_units() {
+        let converted = resources("cpus:2; mem:1g;disk(web):1.5G;ports:[1-2];mem:512");
+        assert_eq!(converted.as_deref(), Ok("cpus:2; mem:1024;disk(web):1536;ports:[1-2];mem:512"));
+        assert!(resources("mem:1x").is_err_and(|why| why.starts_with("mem:1x: unknown unit")));
     }
 
     #[test]

@@ -129,7 +129,7 @@ impl Flags {
                 }
             }
         }
-        for Constraint { text, value } in &self.constraint_rm {
+        for Constraint { text, value, .. } in &self.constraint_rm {
             let option = format!("--constraint-rm {text}");
             let all = draft.edit("constraints", &option).as_array_mut();
             let place = all.as_ref().and_then(|all| all.iter().position(|one| one == value));

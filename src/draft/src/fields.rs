@@ -1,0 +1,101 @@
+//! What the fields of apps, pods and jobs hold, as far as reading a file depends on it.
+
+use serde_json::Value;
+
+use crate::units::{has_unit, mebibytes, span};
+
+/// Their keys are the user's, and their values text.
+const MAPS: [&str; 4] = ["env", "environment", "labels", "options"];
+/// They hold text or lists of it.
+const TEXTS: &str = "acceptedResourceRoles affinity antiAffinity app args argv cmd constraints \
+    containerPath dependencies description destPath endpoint field hostPath id image jobs key name \
+    network path portName priorityClass role user value";
+
+/// Whether a value below these keys is text, also if it looks like a number or a switch.
+pub fn is_text(keys: &[&str]) -> bool {
+    match keys {
+        [.., map, _] if MAPS.contains(map) => true,
+        // In a pod. A job's `task.shell` is a switch.
+        [.., "command", "shell"] => true,
+        [.., key] => TEXTS.split_whitespace().any(|it| it == *key),
+        [] => false,
+    }
+}
+
+/// Replaces amounts such as `"512m"` and times such as `"1m30s"` by the numbers that the APIs take.
+///
+/// # Errors
+/// The path of a value with a wrong unit, such as `/container/volumes(0)/persistent/size`, and why.
+pub fn resolve_units(definition: &mut Value) -> Result<(), (String, String)> {
+    resolve_below(definition, "")
+}
+
+fn resolve_below(value: &mut Value, parent: &str) -> Result<(), (String, String)> {
+    for (index, item) in value.as_array_mut().into_iter().flatten().enumerate() {
+        resolve_below(item, parent).map_err(|(path, why)| (format!("({index}){path}"), why))?;
+    }
+    for (key, value) in value.as_object_mut().into_iter().flatten() {
+        let resolved = match value.as_str().filter(|text| has_unit(text)) {
+            _ if MAPS.contains(&&**key) => Ok(()),
+            Some(text) => match number(parent, key, text) {
+                Some(Ok(number)) => {
+                    *value = natural(number);
+                    Ok(())
+                }
+                Some(Err(why)) => Err((String::new(), why)),
+                None => Ok(()),
+            },
+            None => resolve_below(value, key),
+        };
+        resolved.map_err(|(path, why)| (format!("/{key}{path}"), why))?;
+    }
+    Ok(())
+}
+
+/// `None` for a field without a unit.
+fn number(parent: &str, key: &str, text: &str) -> Option<Result<f64, String>> {
+    Some(match (parent, key) {
+        (_, "mem" | "disk" | "shmSize") | ("persistent", "size" | "maxSize") => mebibytes(text),
+        ("external", "size") => mebibytes(text).map(|size| size / 1_024.0),
+        // Thousandths, as in Kubernetes.
+        (_, "cpus") => Ok(text.trim().strip_suffix('m')?.parse::<f64>().ok()? / 1_000.0),
+        _ if key.ends_with("Seconds") => span(text).map(|span| span.as_secs_f64()),
+        _ => return None,
+    })
+}
+
+/// Some fields take only whole numbers, and only without a fraction.
+fn natural(number: f64) -> Value {
+    let whole = number as u64;
+    if whole as f64 == number { whole.into() } else { number.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn amounts_and_times_may_have_units() {
+        let definition = |[mem, cpus, size, external, time]: [Value; 5]| {
+            json!({
+                "mem": mem, "cpus": cpus, "resourceLimits": {"mem": "unlimited"},
+                "volumes": [{"persistent": {"size": size}}, {"external": {"size": external}}],
+                "task": {"timeLimitSeconds": time},
+                "env": {"mem": "1g", "waitSeconds": "1x"}, "rollout": {"delay": "5s"},
+            })
+        };
+        let mut given = definition(["512m", "250m", "1.5Gi", "2g", "1m30s"].map(Value::from));
+        assert_eq!(resolve_units(&mut given), Ok(()));
+        assert_eq!(given, definition([json!(512), json!(0.25), json!(1_536), json!(2), json!(90)]));
+    }
+
+    #[test]
+    fn a_wrong_unit_is_named_with_its_path() {
+        let mut given = json!({"volumes": [{}, {"persistent": {"size": "1x"}}]});
+        let (path, why) = resolve_units(&mut given).expect_err("no unit");
+        assert_eq!(path, "/volumes(1)/persistent/size");
+        assert!(why.starts_with("unknown unit"), "{why}");
+    }
+}
