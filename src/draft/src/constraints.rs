@@ -83,7 +83,7 @@ pub fn spread(text: &str) -> Result<Constraint, String> {
 pub fn set_most_per_agent(draft: &mut Draft, most: u32, option: &str) {
     let wanted = json!(["hostname", "MAX_PER", most.to_string()]);
     let is_other = |one: &Value| one[0] == "hostname" && one[1] == "MAX_PER" && *one != wanted;
-    if items(draft.get("constraints")).any(is_other)
+    if !draft.get("constraints").is_null()
         && let Value::Array(all) = draft.edit("constraints", option)
     {
         all.retain(|one| !is_other(one));

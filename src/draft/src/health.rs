@@ -61,6 +61,13 @@ impl Timing {
     }
 }
 
+/// Such a label, saying whether a task that keeps failing the check is killed.
+pub fn with_kills(label: &str, kills: bool) -> String {
+    let others = label.split(',').filter(|it| it.contains('=') && !it.starts_with("kill="));
+    let settings = Vec::from_iter(others.chain((!kills).then_some("kill=false")));
+    if settings.is_empty() { "true".to_owned() } else { settings.join(",") }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

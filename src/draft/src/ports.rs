@@ -150,6 +150,16 @@ impl Published {
         Ok(())
     }
 
+    /// Takes the ports that the app listens on away: for all protocols, unless one is named.
+    ///
+    /// # Errors
+    /// One isn't published.
+    pub fn remove_from(&self, draft: &mut Draft) -> Result<(), Mistake> {
+        let names_protocol = self.text.contains('/') || self.text.contains("protocol=");
+        let protocol = |port: &Port| names_protocol.then_some(port.protocol);
+        self.ports.iter().try_for_each(|port| unpublish(draft, port.target, protocol(port)))
+    }
+
     /// The same ports, closed to hosts outside the cluster.
     pub fn private(mut self) -> Self {
         self.ports.iter_mut().for_each(|port| port.mode = Some(Mode::Private));
@@ -275,11 +285,24 @@ impl Port {
     }
 }
 
-/// Takes a published port away: the one that the app listens on.
-///
-/// # Errors
-/// It isn't published.
-pub fn unpublish(draft: &mut Draft, target: u16) -> Result<(), Mistake> {
+/// Gives each port mapping a virtual address, or takes it away. Then the app's name leads to its instances.
+pub fn set_virtual_addresses(draft: &mut Draft, has_addresses: bool, option: &str) {
+    let id = text(draft.get("id")).to_owned();
+    if draft.has_host_network() {
+        return;
+    }
+    let mappings = draft.edit("container", option)["portMappings"].as_array_mut();
+    for mapping in mappings.into_iter().flatten().filter(|it| it["containerPort"] != 0) {
+        if has_addresses && mapping["labels"]["VIP_0"].is_null() {
+            mapping["labels"]["VIP_0"] = format!("{id}:{}", mapping["containerPort"]).into();
+        } else if let Some(Value::Object(labels)) = mapping.get_mut("labels") {
+            labels.retain(|name, _| has_addresses || !name.starts_with("VIP_"));
+        }
+    }
+}
+
+/// Takes a published port away: the one that the app listens on, for one protocol or for all.
+fn unpublish(draft: &mut Draft, target: u16, protocol: Option<&str>) -> Result<(), Mistake> {
     let option = format!("--publish-rm {target}");
     let (list, key) = match draft.has_host_network() {
         true => (draft.edit("portDefinitions", &option), "port"),
@@ -288,12 +311,20 @@ pub fn unpublish(draft: &mut Draft, target: u16) -> Result<(), Mistake> {
     let Value::Array(ports) = list else {
         return Err(Mistake::new(format!("{option}: the app publishes no ports")));
     };
-    let before = ports.len();
-    ports.retain(|port| port[key] != target);
-    match ports.len() == before {
-        true => Err(Mistake::new(format!("{option}: the app doesn't publish this port"))),
-        false => Ok(()),
+    let is_meant =
+        |port: &Value| port[key] == target && protocol.is_none_or(|it| has_protocol(port, it));
+    if !ports.iter().any(is_meant) {
+        return Err(Mistake::new(format!("{option}: the app doesn't publish this port")));
     }
+    ports.retain_mut(|port| match protocol {
+        _ if !is_meant(port) => true,
+        Some(protocol) if text(&port["protocol"]).contains(',') => {
+            port["protocol"] = if protocol == "tcp" { "udp" } else { "tcp" }.into();
+            true
+        }
+        _ => false,
+    });
+    Ok(())
 }
 
 impl fmt::Display for Published {
@@ -414,11 +445,11 @@ mod tests {
             "networks": [{"mode": "container/bridge"}],
             "container": {"portMappings": [{"containerPort": 80}, {"containerPort": 81}]},
         }));
-        unpublish(&mut draft, 80).expect("it is published");
+        unpublish(&mut draft, 80, None).expect("it is published");
         assert_eq!(
             draft.changes(),
             json!({"container": {"portMappings": [{"containerPort": 81}]}})
         );
-        assert!(unpublish(&mut draft, 80).is_err());
+        assert!(unpublish(&mut draft, 80, None).is_err());
     }
 }

@@ -23,8 +23,10 @@ pub(crate) struct Change {
     #[arg(long)]
     force: bool,
     /// Don't wait until the app is as requested
-    #[arg(short = 'd', long, visible_alias = "detach")]
+    #[arg(short = 'd', long, visible_alias = "detach", value_name = "BOOL", action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value_t = false, hide_default_value = true, hide_possible_values = true)]
     no_wait: bool,
+    #[arg(skip)]
+    is_quiet: bool,
     /// Fail if the app isn't as requested after this time, such as 5m. The deployment continues
     #[arg(long, value_name = "TIME", value_parser = spans::parse)]
     timeout: Option<Duration>,
@@ -78,6 +80,15 @@ impl Change {
         !self.no_wait
     }
 
+    /// Without progress, if `is_quiet`.
+    pub(super) fn quiet(self, is_quiet: bool) -> Self {
+        Self { is_quiet, ..self }
+    }
+
+    pub(super) fn is_forced(&self) -> bool {
+        self.force
+    }
+
     pub(super) fn forced(self) -> Self {
         Self { force: true, ..self }
     }
@@ -107,7 +118,8 @@ impl Change {
             Err(failure) if self.no_wait => errln!("warning: {failure}"),
             result => result?,
         }
-        let shown = if self.format.is_data() { Progress::Silent } else { Progress::Shown };
+        let is_silent = self.format.is_data() || self.is_quiet;
+        let shown = if is_silent { Progress::Silent } else { Progress::Shown };
         let follower = match self.no_wait {
             true => None,
             false => Some(Follower::start(&marathon, &apps, shown).await),
@@ -125,7 +137,7 @@ impl Change {
             self.format.print(&answer);
         }
         let Some(mut follower) = follower else {
-            if !self.format.is_data() {
+            if !is_silent {
                 outln!("deployment {id} is under way");
             }
             return Ok(());
@@ -159,7 +171,7 @@ impl Change {
             let addresses =
                 crate::output::print::with_progress("checking ports", ports.verify()).await?;
             follower.say_done(id);
-            for line in addresses.iter().filter(|_| !self.format.is_data()) {
+            for line in addresses.iter().filter(|_| !is_silent) {
                 outln!("{line}");
             }
         }

@@ -5,9 +5,7 @@ pub(crate) mod change;
 pub(crate) mod collision;
 mod definitions;
 pub(crate) mod deployments;
-mod health;
 mod listening;
-mod mounts;
 mod placement;
 pub(crate) mod pods;
 mod published;
@@ -18,7 +16,6 @@ mod settings;
 mod show;
 pub mod transfer;
 mod update;
-mod upgrade;
 mod why;
 
 use std::io::IsTerminal as _;

@@ -9,16 +9,16 @@ use serde_json::{Value, json};
 #[derive(Debug, clap::Args)]
 pub(super) struct PlacementFlags {
     /// Spread instances over the agents, or pack them onto the most loaded ones [default: spread]
-    #[arg(long, value_name = "STRATEGY", value_parser = ["spread", "pack"])]
+    #[arg(long, help_heading = "Placement", value_name = "STRATEGY", value_parser = ["spread", "pack"])]
     placement: Option<String>,
     /// Run on the agents of another app, or on those with the same value of a field
-    #[arg(long, value_name = RULE, value_parser = rule)]
+    #[arg(long, help_heading = "Placement", value_name = RULE, value_parser = rule)]
     affinity: Vec<Value>,
     /// Keep away from the agents of another app, or from those with the same value of a field
-    #[arg(long, value_name = RULE, value_parser = rule)]
+    #[arg(long, help_heading = "Placement", value_name = RULE, value_parser = rule)]
     anti_affinity: Vec<Value>,
     /// Move running instances to keep them evenly spread; --rebalance=false turns it off
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(long, help_heading = "Placement", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     rebalance: Option<bool>,
 }
 

@@ -30,6 +30,13 @@ pub(super) struct Flags {
     change: Change,
 }
 
+impl Flags {
+    /// For the previous revision.
+    pub(super) fn of(id: String, dry_run: bool, change: Change) -> Self {
+        Self { id, to: None, dry_run, change }
+    }
+}
+
 pub(super) async fn history(wanted: &str, listing: Listing) -> Result<(), Failure> {
     let (marathon, format) = (Api::marathon(&listing.cluster.marathon), listing.format);
     let id = match pod(&marathon, wanted).await {

@@ -2,6 +2,7 @@
 
 use meros_draft::Draft;
 use meros_draft::json::items;
+use meros_draft::resources::CPUS;
 use meros_proto::labels::ENV_PREFIX;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -10,12 +11,10 @@ use super::Change;
 use super::change::ChangeRequest;
 use super::definitions::absolute_id;
 use super::settings::Settings;
-use super::upgrade::{Order, strategy};
+use super::settings::network::{self, Network, network};
+use super::settings::upgrade::{Order, strategy};
 use crate::client::api::Api;
 use crate::failure::Failure;
-
-/// CPUs of an instance unless they are named: it is guaranteed no more, and may use what is idle.
-const CPUS: f64 = 0.1;
 
 /// A new app.
 #[derive(Debug, clap::Args)]
@@ -28,9 +27,9 @@ pub(super) struct Flags {
     /// Shell command to run; without an image it runs on the agents themselves
     #[arg(long, value_name = "COMMAND")]
     cmd: Option<String>,
-    /// Network of the containers: bridge, host, or a name [default: bridge]
-    #[arg(long, value_name = "NETWORK")]
-    network: Option<String>,
+    /// Network of the containers: bridge, host, none, or a name; also name=NETWORK,alias=NAME [default: bridge]
+    #[arg(long, value_name = "NETWORK", value_parser = network)]
+    network: Vec<Network>,
     /// Print the app's JSON for Marathon, and create nothing
     #[arg(long)]
     dry_run: bool,
@@ -65,7 +64,7 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     };
     let marathon = Api::marathon(&flags.change.cluster.marathon);
     let waits = flags.change.waits();
-    let made = flags.change.make(request).await;
+    let made = flags.change.quiet(flags.settings.quiet).make(request).await;
     if made.is_ok() && waits && has_ports {
         super::listening::warn_of_closed_ports(&marathon, &id).await;
     }
@@ -100,14 +99,12 @@ fn define(flags: &Flags) -> Result<Draft, Failure> {
         }
         draft.set("cmd", cmd.clone(), "--cmd");
     }
-    if !arguments.is_empty() {
-        draft.set("args", arguments, "COMMAND");
-    }
     if let Some(image) = image {
         draft.set("container", json!({ "type": "DOCKER", "docker": { "image": image } }), "IMAGE");
     }
-    set_network(&mut draft, flags.network.as_deref())?;
-    flags.settings.apply(&mut draft)?;
+    network::set(&mut draft, &flags.network)?;
+    flags.settings.apply(&mut draft, Some(arguments).filter(|it| !it.is_empty()))?;
+    network::check_ports(&draft)?;
     keep_image_variables(&mut draft);
     if draft.get("upgradeStrategy").is_null() && has_fixed_port(&draft) {
         // A new instance can't take the port before the old one has left it.
@@ -115,28 +112,6 @@ fn define(flags: &Flags) -> Result<Draft, Failure> {
         draft.set("upgradeStrategy", strategy(instances, 1, Order::StopFirst), "--publish");
     }
     Ok(draft)
-}
-
-fn set_network(draft: &mut Draft, network: Option<&str>) -> Result<(), Failure> {
-    let network = match (network, draft.has_image()) {
-        (Some("none"), _) => return Err(Failure::new("--network none isn't supported")),
-        (Some("host"), _) => json!({ "mode": "host" }),
-        (Some(_), false) => {
-            return Err(Failure::new(
-                "--network needs an image: commands use their agent's network",
-            ));
-        }
-        (None, false) => return Ok(()),
-        (None | Some("bridge"), true) => json!({ "mode": "container/bridge" }),
-        (Some(name), true) => json!({ "mode": "container", "name": name }),
-    };
-    // Without this field Marathon would take a port for the app, which it didn't ask for.
-    match network["mode"] == "host" {
-        true => draft.set("portDefinitions", json!([]), "--publish"),
-        false => draft.edit("container", "IMAGE")["portMappings"] = json!([]),
-    }
-    draft.set("networks", vec![network], "--network");
-    Ok(())
 }
 
 /// Many images listen on `$HOST` and `$PORT`, which Marathon would set to the agent's.
@@ -180,7 +155,7 @@ mod tests {
     }
 
     fn defined(line: &str) -> Result<Value, String> {
-        let words = ["run"].into_iter().chain(line.split_whitespace());
+        let words = meros_draft::words::split(&format!("run {line}"))?;
         let line = Line::try_parse_from(words).map_err(|error| error.to_string())?;
         define(&line.flags).map(|draft| draft.definition()).map_err(|failure| failure.to_string())
     }
@@ -196,7 +171,7 @@ mod tests {
             "mem": 1024.0,
             "args": ["nginx", "-g", "--name=x"],
             "env": {"A": "b=c"},
-            "labels": {"l": "", "MEROS_ENV_PREFIX": "MARATHON_"},
+            "labels": {"l": "", "MEROS_ENV_PREFIX": "MARATHON_", "MEROS_IMAGE_HEALTHCHECK": "true"},
             "constraints": [["rack", "IS", "r1"]],
             "networks": [{"mode": "container/bridge"}],
             "container": {
@@ -268,6 +243,88 @@ mod tests {
     }
 
     #[test]
+    fn a_limit_alone_reserves_as_much_and_a_reservation_alone_has_no_limit() {
+        for (line, wanted) in [
+            ("--limit-cpu 4", json!([4.0, null, {"cpus": 4.0}])),
+            ("--limit-memory 1g", json!([0.1, 1024.0, null])),
+            ("--reserve-memory 64m --limit-memory 256m", json!([0.1, 64.0, {"mem": 256.0}])),
+            ("--reserve-memory 64m -m 256m", json!([0.1, 64.0, {"mem": 256.0}])),
+            ("--reserve-memory 0 --limit-memory 64m", json!([0.1, 64.0, null])),
+            ("--reserve-memory 64m", json!([0.1, 64.0, {"mem": "unlimited"}])),
+            ("--limit-memory 0", json!([0.1, 128.0, {"mem": "unlimited"}])),
+            ("--cpus 0.5 --limit-cpu 2", json!([0.5, null, {"cpus": 2.0}])),
+            ("--cpus 0.5 -m 64m", json!([0.5, 64.0, null])),
+        ] {
+            let app = defined(&format!("{line} x")).expect(line);
+            assert_eq!(json!([app["cpus"], app["mem"], app["resourceLimits"]]), wanted, "{line}");
+        }
+    }
+
+    #[test]
+    fn each_option_sets_its_field() {
+        let rollback = json!({"parallelism": 2, "order": "stop-first", "delay": "5secs", "maxFailureRatio": 0.0});
+        for (line, path, wanted) in [
+            ("--entrypoint 'sh -c' x 'a b'", "/args", json!(["-c", "a b"])),
+            ("-dt x", "/tty", json!(true)),
+            ("--detach=false --generic-resource NVIDIA-GPU=2 x", "/gpus", json!(2)),
+            ("--restart-delay 7s x", "/backoffSeconds", json!(7)),
+            ("--restart-condition on-failure x", "/labels/MEROS_RESTART", json!("on-failure")),
+            ("--health-interval 1m x", "/labels/MEROS_IMAGE_HEALTHCHECK", json!("interval=60s")),
+            ("--health-retries 0 x", "/labels/MEROS_IMAGE_HEALTHCHECK", json!("kill=false")),
+            ("--no-healthcheck x", "/labels/MEROS_IMAGE_HEALTHCHECK", Value::Null),
+            ("--network name=blue,alias=a,alias=b x", "/labels/MEROS_DNS_ALIASES", json!("a,b")),
+            ("--endpoint-mode dnsrr -p 80 x", "/container/portMappings/0/labels", json!({})),
+            ("--placement-pref spread=node.labels.a x", "/constraints", json!([["a", "GROUP_BY"]])),
+            ("--replicas-max-per-node 0 x", "/constraints", Value::Null),
+            ("--constraint node.platform.os==linux x", "/constraints", Value::Null),
+            ("--rollback-parallelism 2 x", "/rollout/rollback", rollback),
+            ("--mode global --update-parallelism 3 x", "/rollout", json!({"parallelism": 3})),
+            (
+                "--update-monitor 1m30s --update-delay 9s x",
+                "/rollout",
+                json!({"delay": "90secs", "maxFailureRatio": 0}),
+            ),
+        ] {
+            let app = defined(line).expect(line);
+            assert_eq!(app.pointer(path).cloned().unwrap_or_default(), wanted, "{line}");
+        }
+    }
+
+    #[test]
+    fn docker_supports_every_parameter_that_an_option_becomes() {
+        let line = "--init --read-only --stop-signal INT --limit-pids 9 --oom-score-adj -5 --group 7 \
+                    --platform linux/amd64 --log-driver local --log-opt a=b --host a=::1 --dns 10.0.0.1 \
+                    --dns-search a --dns-option ndots:2 --sysctl a=1 --ulimit nofile=9 --container-label a \
+                    --cap-add cap_kill --cap-drop all --network none x";
+        let app = defined(line).expect("an app");
+        let parameters = items(&app["container"]["docker"]["parameters"]);
+        assert_eq!(parameters.len(), line.matches("--").count());
+        for parameter in parameters {
+            let [key, value] = ["key", "value"].map(|it| meros_draft::json::text(&parameter[it]));
+            let docker = meros_proto::containers::RuntimeKind::Docker;
+            assert_eq!(meros_proto::docker_options::check(docker, key, value), Ok(()), "{key}");
+        }
+    }
+
+    #[test]
+    fn every_option_of_docker_28_is_known() {
+        let names = "cap-add cap-drop config constraint container-label credential-spec detach dns dns-option \
+            dns-search endpoint-mode entrypoint env env-file generic-resource group health-cmd health-interval \
+            health-retries health-start-interval health-start-period health-timeout host hostname init isolation \
+            label limit-cpu limit-memory limit-pids log-driver log-opt max-concurrent mode mount name network \
+            no-healthcheck no-resolve-image oom-score-adj placement-pref publish quiet read-only replicas \
+            replicas-max-per-node reserve-cpu reserve-memory restart-condition restart-delay restart-max-attempts \
+            restart-window rollback-delay rollback-failure-action rollback-max-failure-ratio rollback-monitor \
+            rollback-order rollback-parallelism secret stop-grace-period stop-signal sysctl tty ulimit \
+            update-delay update-failure-action update-max-failure-ratio update-monitor update-order \
+            update-parallelism user with-registry-auth workdir";
+        for name in names.split_whitespace() {
+            let error = Line::try_parse_from(["run", &format!("--{name}")]).expect_err(name);
+            assert_ne!(error.kind(), clap::error::ErrorKind::UnknownArgument, "{name}");
+        }
+    }
+
+    #[test]
     fn what_does_not_fit_together_is_refused() {
         for (line, says) in [
             ("--name x", "required"),
@@ -277,6 +334,24 @@ mod tests {
             ("--cmd true --name x --network n", "--network needs an image"),
             ("--memory 512 x", "add a unit, as in 512m"),
             ("--publish x x", "is not a port"),
+            ("--reserve-memory 2g --limit-memory 1g x", "greater than the limit"),
+            ("--cpus 1 --reserve-cpu 1 --limit-cpu 1 x", "exclude each other"),
+            ("--network none -p 80 x", "no ports to publish"),
+            ("--network a --network b x", "a container is in one network"),
+            ("--no-healthcheck --health-retries 2 x", "needs --health-cmd"),
+            ("--hostname {{.Node.ID}} x", "templates aren't expanded"),
+            ("--host db x", "expecting NAME:ADDRESS"),
+            ("--config site x", "name a local file, as in ./site"),
+            ("--generic-resource ssd=1 x", "only GPUs"),
+            ("--mode replicated-job x", "meros job run --array"),
+            ("--restart-condition none x", "meros job run"),
+            ("--restart-max-attempts 3 x", "--restart-max-attempts isn't supported"),
+            ("--restart-window 1m x", "--restart-window isn't supported"),
+            ("--max-concurrent 2 x", "it is for jobs"),
+            ("--secret a x", "no secrets yet"),
+            ("--with-registry-auth x", "--docker-config"),
+            ("--credential-spec file://a x", "Windows"),
+            ("--isolation hyperv x", "Windows"),
         ] {
             let error = defined(line).expect_err(line);
             assert!(error.contains(says), "{line}: {error}");

@@ -1,15 +1,17 @@
-//! `--parallelism` and `--update-order`: how many instances an update replaces at a time.
+//! `--update-...` and `--rollback-...`: how instances are replaced.
 
 use std::time::Duration;
 
 use meros_draft::Draft;
+use meros_draft::units::{duration, ratio};
+use meros_draft::updates::{STOPS_FIRST, Update, runs_alone};
 use meros_proto::labels::ROLLOUT;
 use meros_proto::spans;
 use serde_json::{Value, json};
 
 /// Whether a new instance starts before or after the one that it replaces has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum Order {
+pub(crate) enum Order {
     /// End the old instances first
     StopFirst,
     /// Start the new instances first
@@ -26,16 +28,19 @@ pub(super) struct UpgradeFlags {
     #[arg(long, help_heading = "Updates", value_name = "ORDER")]
     update_order: Option<Order>,
     /// How long new instances must stay up before more are replaced
-    #[arg(long, help_heading = "Updates", value_name = "TIME", value_parser = spans::parse)]
+    #[arg(long, help_heading = "Updates", value_name = "TIME", value_parser = duration)]
     update_delay: Option<Duration>,
+    /// The same, and an instance that fails meanwhile fails the update. The longer of the two times counts
+    #[arg(long, help_heading = "Updates", value_name = "TIME", value_parser = duration)]
+    update_monitor: Option<Duration>,
     /// An update fails if no further instance comes up within this time
-    #[arg(long, help_heading = "Updates", value_name = "TIME", value_parser = spans::parse)]
+    #[arg(long, help_heading = "Updates", value_name = "TIME", value_parser = duration)]
     update_deadline: Option<Duration>,
     /// An update fails if more than this share of new instances fail, from 0 to 1
-    #[arg(long, help_heading = "Updates", value_name = "RATIO")]
+    #[arg(long, help_heading = "Updates", value_name = "RATIO", value_parser = ratio)]
     update_max_failure_ratio: Option<f64>,
     /// What happens when an update fails; by itself it allows no failed instance [default: pause]
-    #[arg(long, help_heading = "Updates", value_name = "ACTION", value_parser = ["pause", "rollback"])]
+    #[arg(long, help_heading = "Updates", value_name = "ACTION", value_parser = ["pause", "rollback", "continue"])]
     update_failure_action: Option<String>,
     /// So many instances stay available during drains, rebalancing and preemption, such as 2 or 50%
     #[arg(long, help_heading = "Updates", value_name = "N", conflicts_with = "max_unavailable")]
@@ -43,39 +48,31 @@ pub(super) struct UpgradeFlags {
     /// The same as the most instances that may be missing
     #[arg(long, help_heading = "Updates", value_name = "N")]
     max_unavailable: Option<String>,
-    /// With global, one instance runs on each agent that meets the constraints
-    #[arg(long, value_name = "MODE", value_parser = ["replicated", "global"])]
-    mode: Option<String>,
+    /// Replace so many instances at a time in rollbacks; 0: all [default: 1]
+    #[arg(long, help_heading = "Rollbacks", value_name = "N")]
+    rollback_parallelism: Option<u32>,
+    /// As --update-order [default: stop-first]
+    #[arg(long, help_heading = "Rollbacks", value_name = "ORDER")]
+    rollback_order: Option<Order>,
+    /// As --update-delay
+    #[arg(long, help_heading = "Rollbacks", value_name = "TIME", value_parser = duration)]
+    rollback_delay: Option<Duration>,
+    /// As --update-monitor [default: 5s]
+    #[arg(long, help_heading = "Rollbacks", value_name = "TIME", value_parser = duration)]
+    rollback_monitor: Option<Duration>,
+    /// As --update-max-failure-ratio [default: 0]
+    #[arg(long, help_heading = "Rollbacks", value_name = "RATIO", value_parser = ratio)]
+    rollback_max_failure_ratio: Option<f64>,
+    /// What happens when a rollback fails [default: pause]
+    #[arg(long, help_heading = "Rollbacks", value_name = "ACTION", value_parser = ["pause", "continue"])]
+    rollback_failure_action: Option<String>,
 }
 
 impl UpgradeFlags {
-    fn apply_rollout(&self, draft: &mut Draft) {
-        let before =
-            draft.get("labels")[ROLLOUT].as_str().and_then(|text| serde_json::from_str(text).ok());
-        let mut rollout: serde_json::Map<_, _> = before.unwrap_or_default();
-        let given = [
-            ("delay", json!(self.update_delay.map(spans::text))),
-            ("progressDeadline", json!(self.update_deadline.map(spans::text))),
-            ("maxFailureRatio", json!(self.update_max_failure_ratio)),
-            ("onFailure", json!(self.update_failure_action)),
-        ];
-        if given.iter().all(|(_, value)| value.is_null()) {
-            return;
-        }
-        rollout.extend(
-            given
-                .into_iter()
-                .filter(|(_, value)| !value.is_null())
-                .map(|(key, value)| (key.to_owned(), value)),
-        );
-        if self.update_failure_action.is_some() && !rollout.contains_key("progressDeadline") {
-            rollout.entry("maxFailureRatio").or_insert(json!(0));
-        }
-        draft.set("rollout", rollout, "--update-max-failure-ratio");
-    }
-    /// Sets the upgrade strategy of an app whose number of instances is final.
+    /// For an app whose number of instances, ports and volumes are final.
     pub(super) fn apply(&self, draft: &mut Draft) {
-        self.apply_rollout(draft);
+        self.apply_updates(draft);
+        self.apply_rollbacks(draft);
         for (field, option, given) in [
             ("minAvailable", "--min-available", &self.min_available),
             ("maxUnavailable", "--max-unavailable", &self.max_unavailable),
@@ -85,11 +82,30 @@ impl UpgradeFlags {
                 draft.set("disruptionBudget", json!({field: share}), option);
             }
         }
-        if let Some(mode) = &self.mode {
-            draft.set("global", json!(mode == "global"), "--mode");
+    }
+
+    fn apply_updates(&self, draft: &mut Draft) {
+        let mut rollout = draft.extension("rollout", ROLLOUT);
+        // Global apps and those from Compose files have a number in `rollout` instead of a share.
+        let has_number = draft.is_global() || rollout.contains_key("parallelism");
+        if let Some(deadline) = self.update_deadline {
+            rollout.insert("progressDeadline".to_owned(), spans::text(deadline).into());
+            draft.set("rollout", rollout, "--update-deadline");
+        }
+        let update = Update {
+            parallelism: self.parallelism.filter(|_| has_number),
+            starts_first: self.update_order.filter(|_| has_number).map(Order::starts_first),
+            delay: self.update_delay,
+            monitor: self.update_monitor,
+            failure_action: self.update_failure_action.as_deref(),
+            max_failure_ratio: self.update_max_failure_ratio,
+        };
+        if update != Update::default() {
+            update.set_updates(draft, "--update-...");
         }
         let instances = draft.get("instances").as_u64().unwrap_or(1);
         let (option, at_once, order) = match (self.parallelism, self.update_order) {
+            _ if has_number => return,
             (None, None) => return,
             (Some(count), order) => {
                 ("--parallelism", u64::from(count), order.unwrap_or(Order::StopFirst))
@@ -98,10 +114,39 @@ impl UpgradeFlags {
         };
         draft.set("upgradeStrategy", strategy(instances, at_once, order), option);
     }
+
+    /// As with Docker, the first of these options brings the defaults of the others.
+    fn apply_rollbacks(&self, draft: &mut Draft) {
+        let mut rollback = Update {
+            parallelism: self.rollback_parallelism,
+            starts_first: self.rollback_order.map(Order::starts_first),
+            delay: self.rollback_delay,
+            monitor: self.rollback_monitor,
+            failure_action: self.rollback_failure_action.as_deref(),
+            max_failure_ratio: self.rollback_max_failure_ratio,
+        };
+        if rollback == Update::default() {
+            return;
+        }
+        if !draft.extension("rollout", ROLLOUT).contains_key("rollback") {
+            rollback = rollback.or_swarm_defaults();
+        }
+        if rollback.starts_first == Some(true) && runs_alone(draft) {
+            super::warn("--rollback-order", STOPS_FIRST);
+            rollback.starts_first = Some(false);
+        }
+        rollback.set_rollbacks(draft, "--rollback-...");
+    }
+}
+
+impl Order {
+    fn starts_first(self) -> bool {
+        self == Self::StartFirst
+    }
 }
 
 /// The strategy by which Marathon replaces `at_once` of `instances` at a time.
-pub(super) fn strategy(instances: u64, at_once: u64, order: Order) -> Value {
+pub(crate) fn strategy(instances: u64, at_once: u64, order: Order) -> Value {
     let instances = instances.max(1);
     let at_once = if at_once == 0 { instances } else { at_once.min(instances) };
     let (all, part) = (instances as f64, at_once as f64);

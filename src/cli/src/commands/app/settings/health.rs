@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use meros_draft::Draft;
-use meros_draft::units::{seconds, span};
+use meros_draft::health::Timing;
+use meros_draft::json::{items, text};
+use meros_draft::units::{duration, seconds, span};
+use meros_proto::labels::IMAGE_HEALTHCHECK;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
@@ -11,7 +14,7 @@ use crate::failure::Failure;
 /// A health check, as `docker service create` names its parts.
 #[derive(Debug, clap::Args)]
 pub(super) struct HealthFlags {
-    /// Shell command that succeeds in a healthy instance
+    /// Shell command that succeeds in a healthy instance [default: the image's HEALTHCHECK]
     #[arg(
         long,
         help_heading = "Health check",
@@ -31,9 +34,15 @@ pub(super) struct HealthFlags {
     /// Replace an instance after so many failures in a row; 0: never
     #[arg(long, help_heading = "Health check", value_name = "N")]
     health_retries: Option<u32>,
-    /// Time after the start in which failures don't count
-    #[arg(long, help_heading = "Health check", value_name = "TIME", value_parser = span)]
+    /// Time after the start in which failures don't count [default: 5m, or the image's]
+    #[arg(long, help_heading = "Health check", value_name = "TIME", value_parser = duration)]
     health_start_period: Option<Duration>,
+    /// Time from the start to the first check; with the image's check, between checks in the start period
+    #[arg(long, help_heading = "Health check", value_name = "TIME", value_parser = span)]
+    health_start_interval: Option<Duration>,
+    /// Have no health check, also not the image's
+    #[arg(long, help_heading = "Health check")]
+    no_healthcheck: bool,
 }
 
 impl HealthFlags {
@@ -42,13 +51,24 @@ impl HealthFlags {
     /// # Errors
     /// There is no check to change, or no port to ask.
     pub(super) fn apply(&self, draft: &mut Draft) -> Result<(), Failure> {
+        if self.no_healthcheck {
+            draft.set("healthChecks", json!([]), "--no-healthcheck");
+            if draft.get("labels")[IMAGE_HEALTHCHECK].is_string() {
+                draft.set_label(IMAGE_HEALTHCHECK, None, "--no-healthcheck");
+            }
+        }
         if let Some(command) = &self.health_cmd {
-            let check = json!({ "protocol": "COMMAND", "command": { "value": command } });
-            draft.set("healthChecks", vec![check], "--health-cmd");
+            let checks = Vec::from_iter(self.command_check(draft, command));
+            draft.set("healthChecks", checks, "--health-cmd");
         }
         if let Some(place) = &self.health_http {
             let check = http_check(draft, place)?;
             draft.set("healthChecks", vec![check], "--health-http");
+        }
+        let count = items(draft.get("healthChecks")).len();
+        if count == 0 && draft.has_image() && !self.no_healthcheck {
+            self.use_image_check(draft);
+            return Ok(());
         }
         let whole_seconds = |time: Option<Duration>| time.map(seconds);
         for (option, field, value) in [
@@ -60,9 +80,9 @@ impl HealthFlags {
                 "gracePeriodSeconds",
                 whole_seconds(self.health_start_period),
             ),
+            ("--health-start-interval", "delaySeconds", whole_seconds(self.health_start_interval)),
         ] {
             let Some(value) = value else { continue };
-            let count = draft.get("healthChecks").as_array().map_or(0, Vec::len);
             if count == 0 {
                 return Err(Failure::new(format!("{option} needs --health-cmd or --health-http")));
             }
@@ -72,6 +92,41 @@ impl HealthFlags {
             }
         }
         Ok(())
+    }
+
+    fn timing(&self) -> Timing {
+        Timing {
+            interval: self.health_interval,
+            timeout: self.health_timeout,
+            retries: self.health_retries,
+            start_period: self.health_start_period,
+            start_interval: self.health_start_interval,
+        }
+    }
+
+    /// Another command keeps the times of the old one. An empty one returns to the image's check.
+    fn command_check(&self, draft: &Draft, command: &str) -> Option<Value> {
+        let old = items(draft.get("healthChecks")).find(|it| it["protocol"] == "COMMAND");
+        let mut check = old.cloned().unwrap_or_else(|| {
+            let mut check = self.timing().command_check(command);
+            // Marathon's start period is longer than Docker's, and scripts for slow apps rely on it.
+            check.as_object_mut().map(|fields| fields.remove("gracePeriodSeconds"));
+            check
+        });
+        check["command"] = json!({ "value": command });
+        (!command.is_empty()).then_some(check)
+    }
+
+    /// An app that exists gets it only if an option asks for it.
+    fn use_image_check(&self, draft: &mut Draft) {
+        let timing = self.timing();
+        if draft.is_new() || self.health_cmd.is_some() || timing != Timing::default() {
+            let mut label = timing.image_label(text(&draft.get("labels")[IMAGE_HEALTHCHECK]));
+            if let Some(retries) = self.health_retries {
+                label = meros_draft::health::with_kills(&label, retries > 0);
+            }
+            draft.set_label(IMAGE_HEALTHCHECK, Some(&label), "--health-...");
+        }
     }
 }
 
@@ -139,6 +194,7 @@ mod tests {
         let wanted = json!([{
             "protocol": "COMMAND", "command": {"value": "true"},
             "intervalSeconds": 5, "maxConsecutiveFailures": 0,
+            "timeoutSeconds": 30, "delaySeconds": 5,
         }]);
         assert_eq!(checks(json!({}), &words), Ok(wanted));
         let wanted = json!([{"protocol": "HTTP", "path": "/health", "portIndex": 1}]);
@@ -150,6 +206,9 @@ mod tests {
         let app = json!({"healthChecks": [{"protocol": "TCP", "timeoutSeconds": 9}]});
         let wanted = json!([{"protocol": "TCP", "timeoutSeconds": 2}]);
         assert_eq!(checks(app, &["--health-timeout", "1500ms"]), Ok(wanted));
+        let check = |command| json!([{"protocol": "COMMAND", "command": {"value": command}, "timeoutSeconds": 9}]);
+        let app = json!({"healthChecks": check("a")});
+        assert_eq!(checks(app, &["--health-cmd", "b"]), Ok(check("b")));
     }
 
     #[test]
