@@ -8,6 +8,8 @@ use meros_runtime::text_file::value_or_file;
 use tracing::warn;
 
 const EMPTY: &str = "it is empty";
+/// These files are reloaded while they change, and half of a file with ACLs may permit more than the whole.
+const NO_YAML: &str = "write it as JSON: YAML isn't read for security settings, because it stays valid when it is cut off";
 
 pub(super) fn acls(text: &str) -> Result<Acls, String> {
     let acls = Acls::parse(&json(text)?).map_err(|error| error.to_string())?;
@@ -21,6 +23,9 @@ pub(super) fn credentials(text: &str) -> Result<Credentials, String> {
     // In the format with lines, `#` and `//` may be part of a secret.
     let plain = without_extensions(text).unwrap_or_else(|_| text.to_owned());
     let is_json = plain.trim_start().starts_with(['{', '[']) || text.trim_start().starts_with("/*");
+    if matches!(plain.split_whitespace().next(), Some("credentials:" | "---")) {
+        return Err(NO_YAML.to_owned());
+    }
     let text = if is_json { json(text)? } else { text.to_owned() };
     let credentials = Credentials::parse(&text).map_err(|error| error.to_string())?;
     match credentials.is_empty() {
@@ -68,7 +73,13 @@ pub(super) fn key(value: &str) -> Result<Vec<u8>, String> {
 
 fn json(text: &str) -> Result<String, String> {
     let plain = unambiguous(text)?;
-    if plain.trim().is_empty() { Err(EMPTY.to_owned()) } else { Ok(plain) }
+    match plain.split_whitespace().next() {
+        None => Err(EMPTY.to_owned()),
+        Some(word) if word == "---" || word.ends_with(':') && !word.contains(['{', '[']) => {
+            Err(NO_YAML.to_owned())
+        }
+        Some(_) => Ok(plain),
+    }
 }
 
 #[cfg(test)]
@@ -86,6 +97,14 @@ mod tests {
             assert!(read.verify("ann", "a#/*"), "{text}");
             assert_eq!(format!("{read:?}"), r#"Credentials(["ann"])"#);
         }
+    }
+
+    #[test]
+    fn yaml_is_refused_with_the_reason() {
+        let refusal = Some(NO_YAML.to_owned());
+        assert_eq!(acls("# ours\npermissive: false\n").err(), refusal);
+        assert_eq!(credentials("credentials:\n- principal: ann\n  secret: a\n").err(), refusal);
+        assert!(acls("{\"permissive\": false}").is_ok());
     }
 
     #[test]

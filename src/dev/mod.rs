@@ -25,7 +25,7 @@ use marathon_flags::MarathonFlags;
 /// Arguments of `meros dev`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
-    /// JSON files or folders of them: apps to deploy; `-` reads standard input
+    /// YAML or JSON files or folders of them: apps to deploy; `-` reads standard input
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Number of agents

@@ -76,14 +76,14 @@ async fn mistakes_in_a_file_are_named_with_their_remedy() {
         &["/shop/web: /instnces: is ignored; did you mean 'instances'?", "'protocol'"],
     );
     assert_eq!(ended.stderr.lines().count(), 2, "{ended:?}");
-    let wrong = json!({"id": "My_Web", "mem": "512m", "killSelection": "oldest"});
+    let wrong = json!({"id": "My_Web", "mem": "much", "killSelection": "oldest"});
     check(
         &deploy_with(&dev, wrong, &[]).await,
         1,
         &["a-z and 0-9", "MiB, such as 512", "OLDEST_FIRST"],
     );
     for (text, code, word) in [
-        ("id: web\n", 1, "YAML"),
+        ("id: web\n  cmd: x\n", 1, "other:2:6: not valid YAML"),
         (
             "{\"id\":\"a\",\"instances\":0,\"cmd\":\"x\",\n\"cmd\":\"true\"}",
             0,

@@ -1,4 +1,4 @@
-//! Reads JSON as people save it: with a byte order mark, in UTF-16, with comments and trailing commas.
+//! Reads JSON as people write it: with comments and trailing commas.
 //!
 //! [`parse`] blanks out what JSON doesn't have instead of removing it, so that the lines and columns of errors
 //! are those of the file.
@@ -6,7 +6,6 @@
 use std::fmt;
 
 use meros_runtime::relaxed_json::{self, without_extensions};
-use meros_runtime::text_file;
 use serde_json::Value;
 
 /// Why a text isn't JSON, and where.
@@ -15,38 +14,41 @@ pub(crate) struct JsonError {
     what: String,
     /// The number of the line, from 1, and its text.
     line: Option<(usize, String)>,
+    /// From 1; 0 if it isn't known.
+    column: usize,
 }
 
-/// Parses a file's content: any number of JSON values, one after another.
+/// Whether an object, a list or one of JSON's own comments comes first.
+pub(crate) fn begins_like_json(text: &str) -> bool {
+    let mut lines = text.lines().map(str::trim_start);
+    let first = lines.find(|line| !line.is_empty() && !line.starts_with('#')).unwrap_or_default();
+    ["{", "[", "//", "/*"].iter().any(|start| first.starts_with(start))
+}
+
+/// Parses any number of JSON values, one after another.
 ///
 /// # Errors
-/// The first thing that isn't JSON, or not even text.
-pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<Value>, JsonError> {
-    let text = text_file::decode(bytes)
-        .map_err(|error| JsonError { what: error.to_string(), line: None })?;
-    let at_line = |what: String, number: usize| JsonError {
+/// The first thing that isn't JSON.
+pub(crate) fn parse(text: &str) -> Result<Vec<Value>, JsonError> {
+    let at = |what: String, number: usize, column| JsonError {
         what,
         line: text.lines().nth(number.saturating_sub(1)).map(|line| (number, line.to_owned())),
+        column,
     };
-    let plain = without_extensions(&text)
-        .map_err(|line| at_line("a comment without an end begins".to_owned(), line))?;
-    if plain.trim_start().starts_with(|first: char| first.is_alphabetic() || first == '-') {
-        let what = r#"not JSON (YAML is not supported): write it as {"id": "web", "cmd": "..."}"#;
-        return Err(JsonError { what: what.to_owned(), line: None });
-    }
+    let plain = without_extensions(text)
+        .map_err(|line| at("a comment without an end begins".to_owned(), line, 0))?;
     let values = serde_json::Deserializer::from_str(&plain).into_iter();
     values
         .collect::<Result<Vec<Value>, _>>()
-        .map_err(|error| at_line(message(&error), error.line()))
+        .map_err(|error| at(message(&error), error.line(), error.column()))
 }
 
-/// A warning for each key that an object has twice: only the last one counts. `bytes` must be what
+/// A warning for each key that an object has twice: only the last one counts. `text` must be what
 /// [`parse`] accepts.
-pub(crate) fn repeated_keys(bytes: &[u8]) -> Vec<String> {
-    let text =
-        without_extensions(&text_file::decode(bytes).unwrap_or_default()).unwrap_or_default();
+pub(crate) fn repeated_keys(text: &str) -> impl Iterator<Item = String> {
+    let plain = without_extensions(text).unwrap_or_default();
     let warning = |(line, key)| format!("line {line}: {key} is repeated; the last one counts");
-    relaxed_json::repeated_keys(&text).into_iter().map(warning).collect()
+    Vec::from_iter(relaxed_json::repeated_keys(&plain).into_iter().map(warning)).into_iter()
 }
 
 /// serde_json's message without its position, which [`JsonError`] shows itself.
@@ -60,7 +62,11 @@ impl fmt::Display for JsonError {
         match &self.line {
             Some((number, text)) => {
                 let shown: String = text.trim().chars().take(80).collect();
-                write!(f, "{} at line {number}: {shown}", self.what)
+                write!(f, "{} at line {number}", self.what)?;
+                if self.column > 0 {
+                    write!(f, ", column {}", self.column)?;
+                }
+                write!(f, ": {shown}")
             }
             None => f.write_str(&self.what),
         }
@@ -73,27 +79,6 @@ mod tests {
 
     use super::*;
 
-    fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
-        text.encode_utf16().flat_map(unit).collect()
-    }
-
-    #[test]
-    fn json_is_read_in_every_encoding_that_editors_write() {
-        let text = "{\"id\": \"/wéb\",\r\n \"cpus\": 1}\r\n";
-        let marked = format!("\u{feff}{text}");
-        for bytes in [
-            text.as_bytes().to_vec(),
-            marked.as_bytes().to_vec(),
-            utf16(&marked, u16::to_le_bytes),
-            utf16(&marked, u16::to_be_bytes),
-            utf16(text, u16::to_le_bytes),
-            utf16(text, u16::to_be_bytes),
-        ] {
-            let read = parse(&bytes).expect("JSON");
-            assert_eq!(read, [json!({"id": "/wéb", "cpus": 1})], "{bytes:?}");
-        }
-    }
-
     #[test]
     fn comments_and_trailing_commas_are_ignored_outside_of_strings() {
         let text = r#"
@@ -103,26 +88,24 @@ mod tests {
              # more
              {"id": "b", "args": ["x", ], "env": {}, },
             ]"#;
-        let read = parse(text.as_bytes()).expect("JSON");
+        let read = parse(text).expect("JSON");
         let wanted = json!([
             {"id": "a", "cmd": "echo // # /* ,] \" ,}"},
             {"id": "b", "args": ["x"], "env": {}},
         ]);
         assert_eq!(read, [wanted]);
-        assert_eq!(parse(b"{} {}\n[]").expect("three values").len(), 3);
+        assert_eq!(parse("{} {}\n[]").expect("three values").len(), 3);
     }
 
     #[test]
     fn the_line_of_a_mistake_is_named_and_shown() {
         for (text, says) in [
-            (&b"{\n \"cpus\" 1\n}"[..], "expected `:` at line 2: \"cpus\" 1"),
-            (b"{", "EOF while parsing an object at line 1: {"),
-            (b"[,]", "expected value at line 1: [,]"),
-            (b"{\"a\":,}", "expected value at line 1: "),
-            (b"{\"a\":1,,}", " at line 1: "),
-            (b"[1]\n/* no end", "a comment without an end begins at line 2: /* no end"),
-            (b"{\n\"a\": \"\xFF\"}", "line 2 is not UTF-8"),
-            (b"\xFF\xFE{", "not valid UTF-16"),
+            ("{\n \"cpus\" 1\n}", "expected `:` at line 2, column 9: \"cpus\" 1"),
+            ("{", "EOF while parsing an object at line 1, column 1: {"),
+            ("[,]", "expected value at line 1, column 2: [,]"),
+            ("{\"a\":,}", "expected value at line 1, "),
+            ("{\"a\":1,,}", " at line 1, "),
+            ("[1]\n/* no end", "a comment without an end begins at line 2: /* no end"),
         ] {
             let error = parse(text).expect_err("not JSON").to_string();
             assert!(error.contains(says), "{says:?} is not in {error:?}");

@@ -15,6 +15,7 @@ mod verb;
 mod arguments;
 mod client;
 mod cluster;
+mod documents;
 mod failure;
 mod json_text;
 

@@ -141,9 +141,10 @@ impl<'a> Reader<'a> {
             let name = key.text().map_err(|_| key.message("a key must be text; quote {{ }}"))?;
             let mut value = self.node(depth)?.ok_or_else(|| key.message("has no value"))?;
             (value.line, value.column) = (key.line, key.column);
+            let is_merge = name == "<<" && key.is_plain;
             match value.content {
-                Content::List(sources) if name == "<<" => inherited.extend(sources),
-                _ if name == "<<" => inherited.push(value),
+                Content::List(sources) if is_merge => inherited.extend(sources),
+                _ if is_merge => inherited.push(value),
                 _ if keys.insert(name.to_owned()) => entries.push((name.to_owned(), value)),
                 _ => return Err(key.message(format_args!("the key {name:?} is repeated"))),
             }

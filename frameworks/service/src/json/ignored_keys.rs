@@ -11,6 +11,17 @@ use serde_json::{Map, Value};
 /// Warnings travel in response headers, which proxies limit to a few KiB.
 pub const WARNINGS_MAX: usize = 16;
 const KEY_CHARS_MAX: usize = 60;
+/// Keys of Docker and Kubernetes, and where a definition has the same. A row applies to the objects that can
+/// have the first key of its path.
+const OTHER_NAMES: [(&str, &str); 7] = [
+    ("replicas", "instances"),
+    ("replicas", "scaling.instances"),
+    ("image", "container.docker.image"),
+    ("image", "docker.image"),
+    ("volumes", "container.volumes"),
+    ("command", "cmd"),
+    ("environment", "env"),
+];
 
 /// The keys that were asked for, by the address of their object. Maps such as `env` have no entry.
 #[derive(Debug, Default)]
@@ -44,11 +55,16 @@ impl AskedKeys {
                 && !harmless.contains(&&**key)
             {
                 let shown: String = key.escape_default().take(KEY_CHARS_MAX).collect();
-                warnings.push(format!(
-                    "{path}/{shown}: is ignored{}",
-                    suggestion(key, asked.iter().copied())
-                ));
+                warnings.push(format!("{path}/{shown}: is ignored{}", hint(key, asked)));
             }
         }
+    }
+}
+
+fn hint(key: &str, asked: &[&str]) -> String {
+    let is_possible = |path: &str| asked.contains(&path.split('.').next().unwrap_or(path));
+    match OTHER_NAMES.iter().find(|(other, path)| *other == key && is_possible(path)) {
+        Some((_, path)) => format!("; did you mean '{path}'?"),
+        None => suggestion(key, asked.iter().copied()),
     }
 }

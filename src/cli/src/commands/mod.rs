@@ -10,6 +10,7 @@ pub(crate) mod drain;
 pub(crate) mod events;
 pub(crate) mod exec;
 pub(crate) mod frameworks;
+mod init;
 pub(crate) mod job;
 pub(crate) mod logs;
 pub(crate) mod maintenance;

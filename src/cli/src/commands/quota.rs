@@ -22,7 +22,7 @@ pub(crate) enum Order {
     Set {
         /// A top-level role
         role: String,
-        /// Guaranteed resources, such as `cpus:4;mem:2048`
+        /// Guaranteed resources, such as `cpus:4;mem:2g`
         #[arg(long, value_name = "RESOURCES", value_parser = amounts, default_value = "", hide_default_value = true)]
         guarantee: Amounts,
         /// The most that it gets; resources that aren't named have no limit
@@ -130,6 +130,7 @@ pub(crate) fn text(amounts: &Amounts) -> String {
 }
 
 fn amounts(text: &str) -> Result<Amounts, String> {
+    let text = &meros_draft::units::resources(text)?;
     let parsed = Resources::parse(text, &Role::star()).map_err(|error| error.to_string())?;
     if let Some(other) = parsed.iter().find(|one| one.as_scalar().is_none()) {
         return Err(format!("'{}' is not an amount", other.name()));
@@ -152,6 +153,7 @@ mod tests {
     fn amounts_are_written_as_resources_are() {
         for (given, read) in [
             ("cpus:4;mem:128.5", Ok("cpus:4;mem:128.5")),
+            ("mem:1g;disk:0m", Ok("disk:0;mem:1024")),
             ("", Ok("")),
             ("gpus:0;mem:1", Ok("gpus:0;mem:1")),
             ("ports:[1-2]", Err("'ports' is not an amount")),

@@ -66,7 +66,7 @@ fn role(text: &str) -> Result<Role, String> {
 }
 
 fn resources(text: &str) -> Result<Resources, String> {
-    match Resources::parse(text, &Role::star()) {
+    match Resources::parse(&meros_draft::units::resources(text)?, &Role::star()) {
         Ok(resources) if resources.is_empty() => Err("no resources are given".to_owned()),
         Ok(resources) => Ok(resources),
         Err(error) => Err(error.to_string()),

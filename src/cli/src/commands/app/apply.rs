@@ -13,13 +13,14 @@ use super::change::{Change, ChangeRequest};
 use crate::client::addresses::BatchAddress;
 use crate::client::api::Api;
 use crate::commands::job;
+use crate::documents::Source;
 use crate::failure::Failure;
 use crate::output::table;
 use crate::output::terminal::escape;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
-    /// JSON files or folders of them, with apps, pods, groups or jobs; `-` reads standard input
+    /// YAML or JSON files or folders of them, with apps, pods, groups or jobs; `-` reads standard input
     #[arg(short, long = "file", required = true, num_args = 1.., value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Only check the files and print the differences
@@ -31,12 +32,11 @@ pub(crate) struct Flags {
     batch: BatchAddress,
 }
 
-/// A job and the name of its file.
-type Job = (String, Value);
+type Job = (Source, Value);
 
 pub(crate) async fn run(Flags { files, dry_run, change, batch }: Flags) -> Result<(), Failure> {
     let (marathon, batch) = (Api::marathon(&change.cluster.marathon), batch.api());
-    let mut definitions = Definitions::read(&files)?;
+    let mut definitions = Definitions::read_with_jobs(&files)?;
     let jobs = parents_first(definitions.take_jobs())?;
     let requests: Vec<_> = definitions.requests().collect();
 
@@ -55,7 +55,7 @@ pub(crate) async fn run(Flags { files, dry_run, change, batch }: Flags) -> Resul
         }
     }
     let mut planned = BTreeSet::new();
-    for (file, job) in &jobs {
+    for (source, job) in &jobs {
         let new_parents = parents(job)
             .filter(|id| planned.contains(id))
             .map(|id| format!("planned={}", utf8_percent_encode(id, NON_ALPHANUMERIC)));
@@ -63,8 +63,7 @@ pub(crate) async fn run(Flags { files, dry_run, change, batch }: Flags) -> Resul
             text(&job["id"]),
             format!("/v1/batch/preview?{}", Vec::from_iter(new_parents).join("&")),
         );
-        let found =
-            preview(&batch, &path, job, &|path| Some(format!("{file}: {id}: {path}"))).await?;
+        let found = preview(&batch, &path, job, &|path| Some(source.field(id, path))).await?;
         planned.extend(found.iter().filter(|it| it["action"] == "create").map(|_| id));
         changes.extend(found);
     }

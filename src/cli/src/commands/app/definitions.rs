@@ -1,17 +1,19 @@
 //! Reads app definitions from files, folders and standard input.
 //!
-//! A file has an app or a pod, a list of them, or a group; also as Marathon's API returns them, so that
+//! A document has an app or a pod, a list of them, or a group; also as Marathon's API returns them, so that
 //! what was read from one cluster can be deployed on another.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde_json::{Map, Value, json};
 
+use crate::documents::{self, Source};
 use crate::failure::Failure;
-use crate::json_text;
+
+/// Keys that only jobs have, also those of Chronos and Metronome.
+const JOB_KEYS: [&str; 7] =
+    ["schedule", "schedules", "cron", "after", "completions", "everyAgent", "run"];
 
 /// App definitions that were read, in order.
 #[derive(Debug, Default)]
@@ -24,34 +26,47 @@ pub struct Definitions {
 
 #[derive(Debug)]
 struct Definition {
-    /// The file that it comes from, as messages name it.
-    source: String,
+    source: Source,
     app: Map<String, Value>,
     /// The dependencies of the groups around it.
     inherited: Vec<String>,
 }
 
 impl Definitions {
-    /// Reads files, the `*.json` of folders, and standard input for `-`.
+    /// Reads the apps and pods of files, of folders, and of standard input for `-`.
     ///
     /// # Errors
-    /// The first file that can't be read or has no apps, or an id that is defined twice.
+    /// The first file that can't be read or has no apps, a job, or an id that is defined twice.
     pub fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
+        let all = Self::read_with_jobs(paths)?;
+        match all.apps.iter().find(|it| it.is_job()) {
+            Some(job) => Err(job
+                .source
+                .failure(format_args!("{} is a job", job.app["id"]))
+                .hint("`meros apply -f FILE` takes apps, pods and jobs")),
+            None => Ok(all),
+        }
+    }
+
+    /// The same with jobs.
+    pub(super) fn read_with_jobs(paths: &[PathBuf]) -> Result<Self, Failure> {
         let mut all = Self::default();
-        for path in paths {
-            for file in files_of(path)? {
-                read_file(&file, &mut all)?;
+        for file in documents::read(paths)? {
+            let mut reader = Reader { all: &mut all, count: 0 };
+            for (value, source) in file.documents {
+                reader.add(value, &source, "/", &[])?;
+            }
+            if reader.count == 0 {
+                return Err(Failure::new(format!("{}: there is no app in it", file.name)));
             }
         }
-        let mut sources = BTreeMap::new();
+        let mut files = BTreeMap::new();
         for definition in &all.apps {
-            let id = definition.id();
-            if let Some(other) =
-                sources.insert((id.clone(), definition.is_job()), &definition.source)
-            {
-                let places = match *other == definition.source {
+            let (id, file) = (definition.id(), &definition.source.file);
+            if let Some(other) = files.insert((id.clone(), definition.is_job()), file) {
+                let places = match other == file {
                     true => format!("twice in {other}"),
-                    false => format!("in {other} and in {}", definition.source),
+                    false => format!("in {other} and in {file}"),
                 };
                 return Err(Failure::new(format!("{id} is defined {places}")));
             }
@@ -62,9 +77,7 @@ impl Definitions {
     /// All that the Marathon at `source` has in its `root` group.
     pub(super) fn of_root(source: &str, root: Value) -> Result<Self, Failure> {
         let mut all = Self::default();
-        Reader { source, all: &mut all, count: 0 }
-            .add(root, "/", &[])
-            .map_err(|why| Failure::new(format!("{source}: {why}")))?;
+        Reader { all: &mut all, count: 0 }.add(root, &Source::named(source), "/", &[])?;
         Ok(all)
     }
 
@@ -95,8 +108,8 @@ impl Definitions {
         self.apps.is_empty()
     }
 
-    /// Removes the jobs, and returns each with its file.
-    pub(super) fn take_jobs(&mut self) -> Vec<(String, Value)> {
+    /// Removes the jobs, and returns each with its source.
+    pub(super) fn take_jobs(&mut self) -> Vec<(Source, Value)> {
         self.apps.extract_if(.., |it| it.is_job()).map(|job| (job.source, job.app.into())).collect()
     }
 
@@ -127,12 +140,12 @@ impl Definitions {
     /// Names file and app in an error that Marathon reports for a field of [`Self::to_body`], such as `(0)/cpus`.
     pub fn locate(&self, path: &str) -> Option<String> {
         if let Some(pod) = self.pod() {
-            return Some(format!("{}: {}: {path}", pod.source, pod.id()));
+            return Some(pod.source.field(&pod.id(), path));
         }
         let (index, field) = path.trim_start_matches('/').strip_prefix('(')?.split_once(')')?;
         let definition = self.apps.get(index.parse::<usize>().ok()?)?;
         let field = if field.is_empty() { "/" } else { field };
-        Some(format!("{}: {}: {field}", definition.source, definition.id()))
+        Some(definition.source.field(&definition.id(), field))
     }
 }
 
@@ -175,86 +188,48 @@ pub(super) fn absolute_id(group: &str, id: &str) -> String {
     format!("/{}", segments.join("/"))
 }
 
-fn files_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
-    if path.as_os_str() == "-" || !path.is_dir() {
-        return Ok(vec![path.to_owned()]);
-    }
-    let unreadable = |error| Failure::new(format!("read {}: {error}", path.display()));
-    let mut files = Vec::new();
-    for entry in fs::read_dir(path).map_err(unreadable)? {
-        let file = entry.map_err(unreadable)?.path();
-        if file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("json")) {
-            files.push(file);
-        }
-    }
-    files.sort();
-    match files.is_empty() {
-        true => Err(Failure::new(format!("{} holds no .json file", path.display()))),
-        false => Ok(files),
-    }
-}
-
-fn read_file(file: &Path, all: &mut Definitions) -> Result<(), Failure> {
-    let mut bytes = Vec::new();
-    let (source, read) = match file.as_os_str() == "-" {
-        true => ("standard input".to_owned(), std::io::stdin().read_to_end(&mut bytes)),
-        false => {
-            let read = fs::File::open(file).and_then(|mut file| file.read_to_end(&mut bytes));
-            (file.display().to_string(), read)
-        }
-    };
-    let failed = |why: &dyn std::fmt::Display| Failure::new(format!("{source}: {why}"));
-    read.map_err(|error| failed(&error))?;
-    let values = json_text::parse(&bytes).map_err(|error| failed(&error))?;
-    for warning in json_text::repeated_keys(&bytes) {
-        errln!("warning: {}", crate::output::terminal::escape(&format!("{source}: {warning}")));
-    }
-    let mut reader = Reader { source: &source, all, count: 0 };
-    for value in values {
-        reader.add(value, "/", &[]).map_err(|why| failed(&why))?;
-    }
-    match reader.count {
-        0 => Err(failed(&"there is no app in it")),
-        _ => Ok(()),
-    }
-}
-
 /// Collects the apps of one file.
 struct Reader<'a> {
-    source: &'a str,
     all: &'a mut Definitions,
     count: usize,
 }
 
 impl Reader<'_> {
     /// Adds an app, or all apps of a list or a group. `dependencies` are those of the groups around it.
-    fn add(&mut self, value: Value, group: &str, dependencies: &[String]) -> Result<(), String> {
+    fn add(
+        &mut self,
+        value: Value,
+        source: &Source,
+        group: &str,
+        dependencies: &[String],
+    ) -> Result<(), Failure> {
         match value {
-            Value::Array(items) => {
-                items.into_iter().try_for_each(|item| self.add(item, group, dependencies))
-            }
+            Value::Array(items) => items.into_iter().enumerate().try_for_each(|(index, item)| {
+                self.add(item, &source.at(&format!("({index})")), group, dependencies)
+            }),
             Value::Object(mut fields) => {
                 // `GET /v2/apps/ID` wraps the app, and a status wraps its pod.
-                if let Some(app @ Value::Object(_)) =
-                    fields.remove("app").or_else(|| fields.remove("spec"))
-                {
-                    return self.add(app, group, dependencies);
+                for key in ["app", "spec"] {
+                    if let Some(app @ Value::Object(_)) = fields.remove(key) {
+                        return self.add(app, &source.at(&format!("/{key}")), group, dependencies);
+                    }
                 }
-                if fields.contains_key("apps") || fields.contains_key("groups") {
-                    return self.add_group(fields, group, dependencies);
+                if ["apps", "pods", "groups"].iter().any(|key| fields.contains_key(*key)) {
+                    return self.add_group(fields, source, group, dependencies);
                 }
-                self.add_app(fields, group, dependencies)
+                self.add_app(fields, source, group, dependencies)
             }
-            _ => Err("an app, or a list of apps, is expected".to_owned()),
+            _ => Err(source.failure("an app, or a list of apps, is expected")),
         }
     }
 
     fn add_group(
         &mut self,
         mut fields: Map<String, Value>,
+        source: &Source,
         parent: &str,
         dependencies: &[String],
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let id = absolute_id(parent, fields.get("id").and_then(Value::as_str).unwrap_or_default());
         let own = fields.get("dependencies").and_then(Value::as_array).into_iter().flatten();
         let own: Vec<_> =
@@ -266,14 +241,13 @@ impl Reader<'_> {
         }
         let dependencies = [dependencies, &own].concat();
         for members in ["apps", "pods", "groups"] {
+            let source = source.at(&format!("/{members}"));
             match fields.remove(members) {
                 None | Some(Value::Null) => {}
-                Some(Value::Array(members)) => {
-                    for member in members {
-                        self.add(member, &id, &dependencies)?;
-                    }
+                Some(list @ Value::Array(_)) => self.add(list, &source, &id, &dependencies)?,
+                Some(_) => {
+                    return Err(source.failure(format!("{members:?} of group {id} is not a list")));
                 }
-                Some(_) => return Err(format!("{members:?} of group {id} is not a list")),
             }
         }
         Ok(())
@@ -281,16 +255,28 @@ impl Reader<'_> {
 
     fn add_app(
         &mut self,
-        mut app: Map<String, Value>,
+        app: Map<String, Value>,
+        source: &Source,
         group: &str,
         dependencies: &[String],
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         self.count += 1;
-        let Some(id) = app.get("id").and_then(Value::as_str) else {
-            return Err(format!("app {} has no id", self.count));
+        let mut app = Value::Object(app);
+        let Some(id) = app["id"].as_str().map(str::to_owned) else {
+            return Err(source.failure(format!("app {} has no id", self.count)));
         };
+        if let Some(key) =
+            JOB_KEYS.iter().find(|key| !app[key].is_null() && !app["task"].is_object())
+        {
+            let why = format!("{id} has {key:?}, which is for jobs, but no \"task\"");
+            return Err(source.at(&format!("/{key}")).failure(why).hint(
+                "a job has cmd, cpus and mem below \"task\": `meros job init` writes an example",
+            ));
+        }
+        source.resolve_units(&id, &mut app)?;
+        let Value::Object(mut app) = app else { return Ok(()) };
         if group != "/" {
-            let id = absolute_id(group, id);
+            let id = absolute_id(group, &id);
             app.insert("id".to_owned(), id.into());
         }
         let given = app.get("dependencies").and_then(Value::as_array);
@@ -310,7 +296,7 @@ impl Reader<'_> {
             app.remove("version");
         }
         self.all.apps.push(Definition {
-            source: self.source.to_owned(),
+            source: source.clone(),
             app,
             inherited: dependencies.to_vec(),
         });
@@ -320,6 +306,7 @@ impl Reader<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
 
     use super::*;
 
@@ -338,8 +325,11 @@ mod tests {
             ("b.json", r#"[{"id":"/b"},{"id":"c"}]"#),
             ("a.JSON", "\u{feff}{\"id\":\"./a\",} // saved on Windows\r\n"),
             ("notes.txt", "no json"),
+            ("c.yml", "id: d\n---\n- id: e\n"),
+            ("compose.yaml", "services: {web: !reset }"),
+            ("rules.yaml", "groups: [{name: alerts}]"),
         ];
-        assert_eq!(read(&files, &[""]).expect("readable").ids(), ["/a", "/b", "/c"]);
+        assert_eq!(read(&files, &[""]).expect("readable").ids(), ["/a", "/b", "/c", "/d", "/e"]);
         assert_eq!(
             read(&files, &["b.json", "a.JSON"]).expect("readable").ids(),
             ["/b", "/c", "/a"]
@@ -379,7 +369,10 @@ mod tests {
             ("{", "a.json: EOF while parsing"),
             ("", "a.json: there is no app in it"),
             ("[]", "a.json: there is no app in it"),
-            ("7", "a.json: an app, or a list of apps, is expected"),
+            ("7", "a.json:1:1: an app, or a list of apps, is expected"),
+            ("id: a\nmem: 1x", "a.json:2:1: a: /mem: unknown unit"),
+            ("id: a\ncmd: b\nschedule: daily", "a.json:3:1: a has \"schedule\", which is for jobs"),
+            ("id: a\ntask: {cmd: b}", "\"a\" is a job"),
             (r#"[{"id":"a"},{"cmd":"x"}]"#, "a.json: app 2 has no id"),
             (r#"{"id":"/g","apps":{}}"#, "a.json: \"apps\" of group /g is not a list"),
             (r#"[{"id":"a"},{"id":"/a"}]"#, "/a is defined twice in "),
@@ -401,5 +394,14 @@ mod tests {
         assert!(found.ends_with("a.json: /b: /cpus"), "{found}");
         assert_eq!(read.locate("/cpus"), None);
         assert_eq!(read.locate("(2)/cpus"), None);
+    }
+
+    #[test]
+    fn a_field_of_yaml_is_found_by_line_and_column() {
+        let text = "id: a\n---\nid: g\napps:\n  - id: b\n    cpus: 0\n    mem: 1g\n";
+        let read = read(&[("a.yaml", text)], &["a.yaml"]).expect("readable");
+        let found = read.locate("(1)/cpus").expect("the second app");
+        assert!(found.ends_with("a.yaml:6:5: /g/b: /cpus"), "{found}");
+        assert_eq!(read.to_body()[1]["mem"], 1_024);
     }
 }

@@ -72,9 +72,11 @@ Examples:
   meros app update web --env LOG=debug --env-rm TRACE --publish-rm 80
   meros app update web -- nginx-debug -g 'daemon off;'")]
     Update(Box<update::Flags>),
-    /// Create the apps and pods of JSON files, or change them where they exist
+    /// Write a commented file with an app
+    Init(super::init::Flags),
+    /// Create the apps and pods of YAML or JSON files, or change them where they exist
     Deploy {
-        /// JSON files or folders of them: an app, a pod, a list or a group; `-` reads standard input
+        /// Files or folders of them: an app, a pod, a list or a group; `-` reads standard input
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
         #[command(flatten)]
@@ -152,6 +154,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     match flags.verb {
         Verb::Run(flags) => run::run(*flags).await,
         Verb::Update(flags) => update::run(*flags).await,
+        Verb::Init(flags) => super::init::run(super::init::Kind::App, &flags),
         Verb::Deploy { files, change } => {
             for (path, apps) in Definitions::read(&files)?.requests() {
                 let (body, name_field) = (Some(apps.to_body()), &|path: &str| apps.locate(path));

@@ -3,9 +3,9 @@
 mod follow;
 mod report;
 mod run;
+mod submit;
 
-use std::io::Read as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Subcommand;
 use meros_draft::json::items;
@@ -16,7 +16,6 @@ use serde_json::Value;
 use crate::client::api::Api;
 use crate::cluster::names;
 use crate::failure::Failure;
-use crate::json_text;
 use crate::output::confirmation::Confirmation;
 
 /// Arguments of `meros job`.
@@ -41,7 +40,9 @@ pub(crate) struct Flags {
 enum Order {
     /// Run a command or a job, print its output, and exit with its exit code
     Run(Box<run::Flags>),
-    /// Create or replace jobs from JSON files
+    /// Write a commented file with a job
+    Init(super::init::Flags),
+    /// Create or replace jobs from YAML or JSON files
     Submit {
         /// Files with jobs; `-` reads standard input
         #[arg(required = true, value_name = "FILE")]
@@ -149,7 +150,8 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
     }
     match flags.order {
         Order::Run(flags) => run::run(batch, master, *flags).await,
-        Order::Submit { files } => submit(batch, master, &files).await,
+        Order::Init(flags) => super::init::run(super::init::Kind::Job, &flags),
+        Order::Submit { files } => submit::run(batch, master, &files).await,
         Order::List { format, .. } => report::list(batch, format).await,
         Order::Show { name, format } => {
             batch.get(&job_path(&name.job)).await.map(|job| format.print(&job))
@@ -200,7 +202,8 @@ impl Order {
             | Self::Resume(Confirmed { confirmation, .. }) => {
                 confirmation.change_by_short_name(typed, whole)
             }
-            Self::Submit { .. }
+            Self::Init(_)
+            | Self::Submit { .. }
             | Self::List { .. }
             | Self::Show { .. }
             | Self::Why(_)
@@ -214,7 +217,7 @@ impl Order {
 
     fn job_mut(&mut self) -> Option<&mut String> {
         match self {
-            Self::Submit { .. } | Self::List { .. } => None,
+            Self::Init(_) | Self::Submit { .. } | Self::List { .. } => None,
             Self::Run(flags) => flags.job.as_mut(),
             Self::Why(name) | Self::Logs { name, .. } | Self::Retry(Confirmed { name, .. }) => {
                 Some(&mut name.job)
@@ -262,55 +265,6 @@ impl RunName {
         }
         Ok(run)
     }
-}
-
-/// Reads all files first. Then the jobs are sent in order, up to the first that is refused.
-async fn submit(batch: &Api, master: &Api, files: &[PathBuf]) -> Result<(), Failure> {
-    let read = |file: &PathBuf| {
-        read_jobs(file).map_err(|why| Failure::new(format!("{}: {why}", file.display())))
-    };
-    for (file, jobs) in files.iter().zip(files.iter().map(read).collect::<Result<Vec<_>, _>>()?) {
-        for job in jobs {
-            super::priorities::warn_of_unknown(master, &job).await;
-            let id = text(&job["id"]);
-            let locate = |path: &str| Some(format!("{}: {id}: {path}", file.display()));
-            let answer = batch.call(Method::PUT, &job_path(&id), Some(&job)).await;
-            let job = answer.map_err(|failure| failure.name_fields(locate))?;
-            batch.print_warnings(&locate);
-            outln!("submitted {id}; next run: {}", report::next_run(&job));
-        }
-    }
-    Ok(())
-}
-
-fn read_jobs(file: &Path) -> Result<Vec<Value>, Box<dyn std::error::Error>> {
-    let mut bytes = Vec::new();
-    if file == "-" {
-        std::io::stdin().read_to_end(&mut bytes)?;
-    } else {
-        bytes = std::fs::read(file)?;
-    }
-    let values = json_text::parse(&bytes).map_err(|error| error.to_string())?;
-    let jobs: Vec<Value> = values
-        .into_iter()
-        .flat_map(|value| match value {
-            Value::Array(jobs) => jobs,
-            job => vec![job],
-        })
-        .collect();
-    if jobs.is_empty() {
-        return Err("there is no job in it".into());
-    }
-    if jobs
-        .iter()
-        .any(|job| job["id"].as_str().is_none_or(|id| job_id(id).is_err()) || job["task"].is_null())
-    {
-        return Err(
-            "each job needs \"task\" and an \"id\" without /; post jobs of Chronos or Metronome to their APIs"
-                .into(),
-        );
-    }
-    Ok(jobs)
 }
 
 /// Whether the job has active runs, and none of them has started a task. Such a run may wait for ever.

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use meros_draft::constraints::{Constraint, constraint};
 use meros_draft::units;
-use meros_sdk::http::Method;
+use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::{follow, job_path, run_path, title};
@@ -18,7 +18,7 @@ use crate::client::api::Api;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 
-/// A job that was made from a command is deleted so long after its run.
+/// A job without a name or a schedule is deleted so long after its run.
 const KEPT: Duration = Duration::from_hours(24);
 /// A script travels in a variable, which Linux limits to 128 KiB.
 const SCRIPT_BYTES_MAX: u64 = 100_000;
@@ -50,6 +50,15 @@ pub(super) struct Flags {
 
 #[derive(Debug, clap::Args)]
 struct Settings {
+    /// The new job's id. A named job is kept until it is removed
+    #[arg(long, value_name = "ID", value_parser = super::job_id)]
+    name: Option<String>,
+    /// Run at these times instead of now, such as '30 2 * * MON-FRI' or @daily
+    #[arg(long, value_name = "SCHEDULE")]
+    cron: Option<String>,
+    /// The time zone of --cron, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE", requires = "cron")]
+    time_zone: Option<String>,
     /// CPUs of each task [default: 0.1]
     #[arg(long, value_parser = units::cpus)]
     cpus: Option<f64>,
@@ -96,10 +105,12 @@ pub(super) async fn run(batch: &Api, master: &Api, flags: Flags) -> Result<(), F
     let (job, args) = match flags.job {
         Some(job) => (job, flags.command),
         None => {
-            let job = new_id(flags.command.first().or(flags.settings.image.as_ref()));
-            let definition = definition(flags.settings, &flags.command)?;
-            crate::commands::priorities::warn_of_unknown(master, &definition).await;
-            batch.call(Method::PUT, &job_path(&job), Some(&definition)).await?;
+            let is_scheduled = flags.settings.cron.is_some();
+            let (job, stored) = create(batch, master, flags.settings, &flags.command).await?;
+            if is_scheduled {
+                outln!("submitted {job}; next run: {}", super::report::next_run(&stored));
+                return Ok(());
+            }
             (job, Vec::new())
         }
     };
@@ -119,6 +130,35 @@ pub(super) async fn run(batch: &Api, master: &Api, flags: Flags) -> Result<(), F
     }
 }
 
+/// Makes a job from a command, and returns its id and the server's view of it.
+async fn create(
+    batch: &Api,
+    master: &Api,
+    settings: Settings,
+    command: &[String],
+) -> Result<(String, Value), Failure> {
+    let job = match &settings.name {
+        None => new_id(command.first().or(settings.image.as_ref())),
+        Some(name) => match batch.get::<Value>(&job_path(name)).await {
+            Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => name.clone(),
+            Err(failure) => return Err(failure),
+            Ok(_) => {
+                return Err(Failure::new(format!("the job {name} exists")).hint(format!(
+                    "`meros job run {name}` runs it, and `meros job remove {name}` frees its name"
+                )));
+            }
+        },
+    };
+    let definition = definition(settings, command)?;
+    crate::commands::priorities::warn_of_unknown(master, &definition).await;
+    let option = |path: &str| match path {
+        "/id" => Some("--name".to_owned()),
+        _ => path.starts_with("/schedules").then(|| "--cron".to_owned()),
+    };
+    let stored = batch.call(Method::PUT, &job_path(&job), Some(&definition)).await;
+    Ok((job, stored.map_err(|failure| failure.name_fields(option))?))
+}
+
 /// The program's name, and a suffix that differs each time.
 fn new_id(program: Option<&String>) -> String {
     let file = program.and_then(|path| path.rsplit('/').next()).unwrap_or_default();
@@ -128,13 +168,19 @@ fn new_id(program: Option<&String>) -> String {
 }
 
 fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> {
+    for Constraint { text, warning, .. } in &settings.constraint {
+        warning.iter().for_each(|warning| errln!("warning: --constraint {text}: {warning}"));
+    }
+    let constraints = settings.constraint.into_iter().map(|it| it.value).filter(|it| !it.is_null());
+    let is_temporary = settings.name.is_none() && settings.cron.is_none();
+    let schedule = settings.cron.map(|cron| json!({"cron": cron, "timeZone": settings.time_zone}));
     let mut task = json!({
         "args": command,
         "fetch": fetches(&settings.file)?,
         "cpus": settings.cpus,
         "mem": settings.memory,
         "env": Value::from_iter(settings.env),
-        "constraints": Value::from_iter(settings.constraint.into_iter().map(|it| it.value)),
+        "constraints": Value::from_iter(constraints),
         "docker": settings.image.map(|image| json!({"image": image})),
         "timeLimitSeconds": settings.time_limit.map(|limit| limit.as_secs_f64()),
     });
@@ -151,7 +197,8 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
         "everyAgent": settings.every_agent,
         "parallelism": settings.parallelism,
         "retry": {"limit": settings.retries},
-        "deleteAfterSeconds": KEPT.as_secs(),
+        "schedules": Vec::from_iter(schedule),
+        "deleteAfterSeconds": is_temporary.then_some(KEPT.as_secs()),
     });
     // Earlier releases refuse the key, even with null.
     if let Some(class) = settings.priority_class {
