@@ -148,8 +148,10 @@ impl Outputs {
         let (name, mut table) = (Arc::<str>::from(name), lock(&self.table));
         table.next_token += 1;
         let token = table.next_token;
-        for pipe in output.pipes() {
-            epoll::add(&self.epoll, pipe, EventData::new_u64(token), EventFlags::IN)?;
+        // Events come in the order in which the pipes became readable, which orders a task's two streams.
+        for (index, pipe) in output.numbered_pipes() {
+            let data = EventData::new_u64(token << 1 | index as u64);
+            epoll::add(&self.epoll, pipe, data, EventFlags::IN)?;
         }
         table.tokens.insert(Arc::clone(&name), token);
         let output = Arc::new(Mutex::new(output));
@@ -185,9 +187,10 @@ impl Outputs {
         loop {
             events.clear();
             let _ = epoll::wait(&self.epoll, rustix::buffer::spare_capacity(&mut events), None);
-            let copy =
-                |output: &mut TaskOutput| is_active().then(|| output.copy_piece(&self.epoll));
-            let copied = events.iter().filter_map(|event| self.with(event.data.u64(), copy)?);
+            let copied = events.iter().filter_map(|event| {
+                let (token, index) = (event.data.u64() >> 1, (event.data.u64() & 1) as usize);
+                self.with(token, |it| is_active().then(|| it.copy_next(index, &self.epoll)))?
+            });
             let is_light = copied.max().is_none_or(|longest| longest < PIECE_BYTES / 4);
             if is_light && events.len() < events.capacity() {
                 thread::sleep(GATHER);

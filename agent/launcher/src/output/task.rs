@@ -48,35 +48,59 @@ impl TaskOutput {
         self.streams.iter().flatten().map(|stream| stream.pipe.as_fd())
     }
 
-    /// Copies a piece of each stream, and returns the length of the longer one. A pipe that has
-    /// ended is removed from `epoll` and closed.
-    pub(super) fn copy_piece(&mut self, epoll: &OwnedFd) -> usize {
-        let (mut buffer, mut longest) = ([MaybeUninit::uninit(); PIECE_BYTES], 0);
-        for place in &mut self.streams {
-            let Some(stream) = place else { continue };
-            match rustix::io::read(&stream.pipe, &mut buffer) {
-                Err(Errno::AGAIN | Errno::INTR) => {}
-                Ok(([], _)) | Err(_) => {
-                    // A child that is being started may have a copy, which would keep it in the set.
-                    let _ = epoll::delete(epoll, &stream.pipe);
-                    *place = None;
-                }
-                Ok((piece, _)) => {
-                    longest = longest.max(piece.len());
-                    stream.write(&self.sandbox, piece);
-                }
+    /// Each open pipe with the index of its stream.
+    pub(super) fn numbered_pipes(&self) -> impl Iterator<Item = (usize, BorrowedFd<'_>)> {
+        let streams = self.streams.iter().enumerate();
+        streams.filter_map(|(index, stream)| Some((index, stream.as_ref()?.pipe.as_fd())))
+    }
+
+    /// Copies a piece of a stream, and returns its length. A pipe that has ended is removed from
+    /// `epoll` and closed.
+    fn copy_piece(&mut self, index: usize, epoll: &OwnedFd) -> usize {
+        let mut buffer = [MaybeUninit::uninit(); PIECE_BYTES];
+        let Some(stream) = &mut self.streams[index] else { return 0 };
+        match rustix::io::read(&stream.pipe, &mut buffer) {
+            Err(Errno::AGAIN | Errno::INTR) => 0,
+            Ok(([], _)) | Err(_) => {
+                // A child that is being started may have a copy, which would keep it in the set.
+                let _ = epoll::delete(epoll, &stream.pipe);
+                self.streams[index] = None;
+                0
+            }
+            Ok((piece, _)) => {
+                stream.write(&self.sandbox, piece);
+                self.streams[1 - index].iter_mut().for_each(|other| other.file.interrupt());
+                piece.len()
             }
         }
-        longest
+    }
+
+    /// Copies a piece of a stream that has become readable, and returns its length. If the other stream waits, it
+    /// copies all that is in the pipe: a crash's message must not overtake the output before it.
+    pub(super) fn copy_next(&mut self, index: usize, epoll: &OwnedFd) -> usize {
+        let length = self.copy_piece(index, epoll);
+        if length == PIECE_BYTES && self.waiting(1 - index) > 0 {
+            self.copy_waiting(index, epoll);
+        }
+        length
     }
 
     /// Copies what is in the pipes now, and notices their end. A process that goes on writing
     /// doesn't prolong this.
     pub(super) fn copy_rest(&mut self, epoll: &OwnedFd) {
-        let waiting = self.pipes().filter_map(|pipe| rustix::io::ioctl_fionread(pipe).ok()).max();
-        for _ in 0..=waiting.unwrap_or(0).div_ceil(PIECE_BYTES as u64) {
-            self.copy_piece(epoll);
+        (0..STREAMS.len()).for_each(|index| self.copy_waiting(index, epoll));
+    }
+
+    fn copy_waiting(&mut self, index: usize, epoll: &OwnedFd) {
+        for _ in 0..=self.waiting(index).div_ceil(PIECE_BYTES as u64) {
+            self.copy_piece(index, epoll);
         }
+    }
+
+    /// The bytes in a stream's pipe.
+    fn waiting(&self, index: usize) -> u64 {
+        let stream = self.streams[index].as_ref();
+        stream.and_then(|it| rustix::io::ioctl_fionread(&it.pipe).ok()).unwrap_or(0)
     }
 }
 

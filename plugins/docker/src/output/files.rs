@@ -2,8 +2,10 @@
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
+use std::mem::discriminant;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::Duration;
 
 use meros_plugin_api::container_runtime::Output;
 use meros_proto::time::Timestamp;
@@ -54,17 +56,22 @@ impl Files {
         Ok((of(&self.stdout)?, of(&self.stderr)?))
     }
 
-    /// Appends pieces that arrived at `time`, with one write for each file.
+    /// Appends pieces that arrived at `time`, with one write for each run of one stream. The runs' times are a
+    /// nanosecond apart, which keeps their order.
     pub(super) fn append(&mut self, pieces: &[Output], time: Timestamp) -> io::Result<()> {
-        let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
-        for piece in pieces {
-            match piece {
-                Output::Stdout(bytes) => stdout.extend_from_slice(bytes),
-                Output::Stderr(bytes) => stderr.extend_from_slice(bytes),
-            }
+        let mut written = Ok(());
+        for (run, nanos) in pieces.chunk_by(|a, b| discriminant(a) == discriminant(b)).zip(0..) {
+            let (file, other) = match run[0] {
+                Output::Stdout(_) => (&mut self.stdout, &mut self.stderr),
+                Output::Stderr(_) => (&mut self.stderr, &mut self.stdout),
+            };
+            let bytes = run.iter().map(|(Output::Stdout(it) | Output::Stderr(it))| &it[..]);
+            let (bytes, time) =
+                (Vec::from_iter(bytes).concat(), time + Duration::from_nanos(nanos));
+            written = written.and(file.append(&self.sandbox, &bytes, time));
+            other.interrupt();
         }
-        let written = self.stdout.append(&self.sandbox, &stdout, time);
-        written.and(self.stderr.append(&self.sandbox, &stderr, time))
+        written
     }
 }
 
@@ -85,6 +92,8 @@ fn tail(file: &mut File) -> io::Result<Tail> {
 
 #[cfg(test)]
 mod tests {
+    use meros_runtime::task_output::{Times, times_file};
+
     use super::*;
 
     #[test]
@@ -106,6 +115,12 @@ mod tests {
             (read("stdout"), read("stderr")),
             ("a\nc\n".to_owned(), "fetched\nb\n".to_owned())
         );
+        let time = |stream: &str, offset| {
+            let (mut times, file) = (Times::default(), sandbox.path().join(times_file(stream)));
+            times.extend(&std::fs::read(file).expect(stream));
+            times.at(offset).map(Timestamp::as_nanos)
+        };
+        assert_eq!([time("stdout", 0), time("stderr", 8), time("stdout", 2)], [0, 1, 2].map(Some));
 
         std::fs::remove_file(sandbox.path().join("stdout")).expect("a file to remove");
         std::os::unix::fs::symlink(&secret, sandbox.path().join("stdout")).expect("a new link");

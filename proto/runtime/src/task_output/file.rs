@@ -57,6 +57,12 @@ impl OutputFile {
         written
     }
 
+    /// Notes that the task's other stream was written. The next bytes get a time of their own, by which readers put
+    /// both streams in order.
+    pub fn interrupt(&mut self) {
+        self.marked = None;
+    }
+
     /// Leaves in `rest` what wasn't written.
     fn write(&mut self, sandbox: &File, rest: &mut &[u8], time: Timestamp) -> io::Result<()> {
         let (mut file, length) = open(sandbox, self.stream)?;

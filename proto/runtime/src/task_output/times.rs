@@ -35,6 +35,16 @@ impl Times {
         self.0.is_empty()
     }
 
+    /// The first mark.
+    pub fn first(&self) -> Option<(u64, Timestamp)> {
+        self.0.first().copied()
+    }
+
+    /// Drops the marks that only concern the bytes before `offset`.
+    pub fn forget_before(&mut self, offset: u64) {
+        self.0.drain(..self.0.partition_point(|(start, _)| *start <= offset).saturating_sub(1));
+    }
+
     /// When the byte at `offset` arrived. Bytes before the first mark have that mark's time.
     pub fn at(&self, offset: u64) -> Option<Timestamp> {
         let after = self.0.partition_point(|(start, _)| *start <= offset);
@@ -99,6 +109,15 @@ mod tests {
         }
         for (since, offset) in [(10, Some(0)), (11, Some(8)), (30, Some(20)), (31, None)] {
             assert_eq!(times.first_since(Timestamp::from_nanos(since)), offset, "{since}");
+        }
+    }
+
+    #[test]
+    fn the_mark_of_an_offset_is_not_forgotten() {
+        for (offset, first) in [(0, 4), (7, 4), (8, 8), (19, 8), (99, 20)] {
+            let mut times = times(&[(4, 10), (8, 20), (20, 30)]);
+            times.forget_before(offset);
+            assert_eq!(times.first().map(|(start, _)| start), Some(first), "{offset}");
         }
     }
 
