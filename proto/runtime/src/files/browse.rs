@@ -200,6 +200,14 @@ impl Files {
         Ok(Download { file, name, size })
     }
 
+    /// Opens a directory, only to refer to it.
+    ///
+    /// # Errors
+    /// See [`FilesError`].
+    pub fn directory(&self, path: &str) -> Result<File, FilesError> {
+        self.open(&normal(path), OFlags::PATH | OFlags::DIRECTORY)
+    }
+
     fn open_file(
         &self,
         path: &str,
