@@ -119,18 +119,18 @@ pub(super) fn show(cx: &Context) -> Page {
             }
         })
         .with(history)
-        .with(html! { @if may(Action::AccessSandbox) { (output()) } })
+        .with(html! { @if may(Action::AccessSandbox) { (output(task.state == TaskState::TaskFailed)) } })
 }
 
-/// Filled by `task.js`.
-fn output() -> Markup {
+/// Filled by `task.js`. Standard error says why a task has failed.
+fn output(shows_errors: bool) -> Markup {
     html! {
         div #output data-keep {
             div.toolbar {
                 h2 { "Output" }
                 div.buttons {
-                    button data-file="stdout" aria-pressed="true" { "stdout" }
-                    button data-file="stderr" aria-pressed="false" { "stderr" }
+                    button data-file="stdout" aria-pressed=((!shows_errors).to_string()) { "stdout" }
+                    button data-file="stderr" aria-pressed=(shows_errors.to_string()) { "stderr" }
                 }
             }
             p.notice.warn #log-problem hidden {}
