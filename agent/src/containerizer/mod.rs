@@ -62,6 +62,7 @@ pub use config::{ContainerizerConfig, StartError};
 pub use event::{ContainerEvent, Found, WaitStatus};
 pub use flags::{Flags, ImageGcConfig};
 pub use handle::Containerizer;
+pub(crate) use isolators::subordinate_ids::in_user_namespace;
 pub(crate) use isolators::{Cgroups, PortProxy, Privileges};
 pub(crate) use layout::lay_out;
 pub use spec::{LaunchSpec, Nesting};

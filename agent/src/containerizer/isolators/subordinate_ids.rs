@@ -4,7 +4,7 @@
 
 use std::ffi::CString;
 use std::io::Read;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
@@ -112,10 +112,18 @@ fn write_map(program: &str, pid: u32, own: u32, first: u32) -> io::Result<()> {
     Err(io::Error::other(reason))
 }
 
-/// A process with threads can't enter a user namespace, so a helper process takes the place of the calling thread.
-#[expect(unsafe_code, reason = "a helper process that shares our memory")]
 fn enter(work: &mut dyn FnMut()) -> io::Result<()> {
-    let namespace = SubordinateIds::get().map_err(io::Error::other)?.namespace.as_fd();
+    in_user_namespace(SubordinateIds::get().map_err(io::Error::other)?.namespace.as_fd(), work)
+}
+
+/// Runs `work`, which must not start threads or processes, with all capabilities in a user namespace. Blocks.
+///
+/// A process with threads can't enter one, so a helper process takes the place of the calling thread.
+#[expect(unsafe_code, reason = "a helper process that shares our memory")]
+pub(crate) fn in_user_namespace(
+    namespace: BorrowedFd<'_>,
+    work: &mut dyn FnMut(),
+) -> io::Result<()> {
     let run = || {
         move_into_link_name_space(namespace, None)?;
         // It shares the descriptors, and so the lock, of an agent that may be killed.

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,26 +65,32 @@ impl PortProxy {
         }
     }
 
-    /// A socket stays in the namespace in which it was created.
-    #[expect(unsafe_code, reason = "a helper process that shares our memory")]
     pub(crate) async fn connect(container: &LiveContainer, port: u16) -> io::Result<TcpStream> {
         let (pid, state) =
             container.pid().zip(container.state()).ok_or(io::ErrorKind::ConnectionRefused)?;
-        let process = pidfd::open(pid)?;
+        let (process, address) = (pidfd::open(pid)?, (Ipv4Addr::LOCALHOST, port).into());
+        Self::connect_from(&process, state.has(libc::CLONE_NEWUSER), address).await
+    }
+
+    /// Connects from the network namespace of a process: a socket stays where it was created. Without root, that
+    /// needs its user namespace too.
+    #[expect(unsafe_code, reason = "a helper process that shares our memory")]
+    pub(crate) async fn connect_from(
+        process: &OwnedFd,
+        enters_user_namespace: bool,
+        address: SocketAddr,
+    ) -> io::Result<TcpStream> {
         let mut namespaces = ThreadNameSpaceType::NETWORK;
-        namespaces.set(ThreadNameSpaceType::USER, state.has(libc::CLONE_NEWUSER));
+        namespaces.set(ThreadNameSpaceType::USER, enters_user_namespace);
+        let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
         let create = || {
             move_into_thread_name_spaces(process.as_fd(), namespaces)?;
-            rustix::net::socket_with(
-                AddressFamily::INET,
-                SocketType::STREAM,
-                SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
-                None,
-            )
+            let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+            rustix::net::socket_with(family, SocketType::STREAM, flags, None)
         };
         // SAFETY: two system calls.
         let socket = unsafe { in_helper_process(create)? };
-        TcpSocket::from_std_stream(socket.into()).connect((Ipv4Addr::LOCALHOST, port).into()).await
+        TcpSocket::from_std_stream(socket.into()).connect(address).await
     }
 }
 
