@@ -353,6 +353,7 @@ AppStatus:
       tasksRunning: {type: integer}
       tasksHealthy: {type: integer}
       tasksUnhealthy: {type: integer}
+      tasksCompleted: {type: integer, description: Instances that have exited with 0. Only with the label MEROS_RESTART=on-failure.}
       progress: {$ref: '#/Progress'}
       deployments: {type: array, items: {type: object, properties: {id: {type: string}}}}
       tasks: {type: array, items: {$ref: '#/Task'}}

@@ -248,6 +248,17 @@ impl RunSpec {
         self.persistent_volumes().next().is_some()
     }
 
+    /// Whether an instance whose task exits with 0 is complete, instead of being launched again.
+    pub fn may_complete(&self) -> bool {
+        self.labels.get(labels::RESTART).is_some_and(|it| it == "on-failure")
+            && self.has_free_instances()
+    }
+
+    /// Whether its instances are single tasks that are bound to no agent.
+    pub fn has_free_instances(&self) -> bool {
+        !self.global && self.pod.is_none() && !self.is_resident()
+    }
+
     /// Whether an instance has to end before its successor can use its volumes.
     pub fn has_exclusive_volumes(&self) -> bool {
         self.volumes().iter().any(|volume| !matches!(volume.source, VolumeSource::Host(_)))

@@ -122,6 +122,7 @@ impl Marathon {
             incarnation: stored.incarnation,
             since: stored.since,
             task,
+            is_complete: stored.is_complete,
             reservation: stored.reservation,
             leaving: stored.leaving,
         };

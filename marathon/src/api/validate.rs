@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use meros_marathon_core::apps::{RunSpec, UnreachableStrategy};
 use meros_marathon_core::health::{CheckKind, CheckPort, HealthCheckKind};
+use meros_proto::labels::RESTART;
 use meros_service::json::Faults;
 
 use super::limits;
@@ -42,10 +43,21 @@ pub(crate) fn app(
     extensions::validate(app, faults);
     services::validate(app, faults);
     resident(app, faults);
+    restart(app, faults);
     let most = defaults.instances_max;
     if app.instances > most && existing.is_none_or(|old| old.instances != app.instances) {
         faults.add("/instances", format!("must be at most {most} (--max-instances-per-app)"));
     }
+}
+
+fn restart(app: &RunSpec, faults: &mut Faults) {
+    let why = match app.labels.get(RESTART).map(String::as_str) {
+        None | Some("always") => return,
+        Some("on-failure") if app.has_free_instances() => return,
+        Some("on-failure") => "pods, global apps and apps with persistent volumes always restart",
+        Some(_) => "must be always or on-failure",
+    };
+    faults.add(&format!("/labels({RESTART})"), why);
 }
 
 /// An instance with persistent volumes can't be replaced elsewhere, or run twice.

@@ -14,9 +14,10 @@ pub enum Verdict {
     Unhealthy,
 }
 
-/// The health of an instance. Without health checks, running ones are healthy.
+/// The health of an instance. Without health checks, running ones are healthy. So are complete ones.
 pub fn verdict(instance: &Instance) -> Verdict {
     match (instance.condition(), instance.spec.health_checks.is_empty()) {
+        _ if instance.is_complete => Verdict::Healthy,
         (Condition::Running, true) => Verdict::Healthy,
         (Condition::Running, false) => match instance.healthy() {
             Some(true) => Verdict::Healthy,
@@ -36,7 +37,9 @@ pub fn is_up(instance: &Instance) -> bool {
 pub(crate) fn is_ready(instance: &Instance) -> bool {
     let checks = instance.spec.readiness_checks.len();
     let results = instance.task.as_ref().map(|task| &*task.readiness).unwrap_or_default();
-    checks == 0 || (results.len() == checks && results.iter().all(|result| result.ready))
+    checks == 0
+        || instance.is_complete
+        || (results.len() == checks && results.iter().all(|result| result.ready))
 }
 
 /// The health that `records` make together, one for each of `checks` checks. `None`: not known.

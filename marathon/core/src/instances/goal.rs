@@ -50,6 +50,7 @@ impl Marathon {
             incarnation: 0,
             since: now.wall,
             task: None,
+            is_complete: false,
             reservation: None,
             leaving: None,
         }

@@ -27,8 +27,10 @@ pub struct Instance {
     pub incarnation: u32,
     /// Since when it is in its condition.
     pub since: Timestamp,
-    /// Its task. `None`: it is scheduled.
+    /// Its task. `None`: it is scheduled, parked or complete.
     pub task: Option<Task>,
+    /// Its task has exited with 0, and its definition wants no other. It counts as up until it is replaced.
+    pub is_complete: bool,
     /// Where its persistent volumes are.
     pub reservation: Option<Reservation>,
     /// Set while its task is to be replaced for a drain, rebalancing or preemption.
@@ -173,7 +175,8 @@ impl Instance {
 
     /// What its task is doing.
     pub fn condition(&self) -> Condition {
-        self.task.as_ref().map_or(Condition::Scheduled, |task| task.condition)
+        let without = if self.is_complete { Condition::Finished } else { Condition::Scheduled };
+        self.task.as_ref().map_or(without, |task| task.condition)
     }
 
     /// What its health checks say together. `None`: it has none, or one has said nothing yet.
@@ -189,7 +192,7 @@ impl Instance {
 
     /// Whether it waits for an offer.
     pub fn is_scheduled(&self) -> bool {
-        self.goal == Goal::Running && self.task.is_none()
+        self.goal == Goal::Running && self.task.is_none() && !self.is_complete
     }
 
     /// When its running task started, or was launched.

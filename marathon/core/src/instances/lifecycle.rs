@@ -3,7 +3,7 @@
 //! ```text
 //! unknown instance ── live → killed        ended → told
 //! another task of it ─ live → killed       ended → nothing
-//! its task ── news → kept and told         ended → scheduled again, or gone, by its goal
+//! its task ── news → kept and told         ended → scheduled again, complete or gone
 //!             no news → nothing
 //! ```
 //! Every status that wants it is acknowledged, in the same batch as the record of what it said.
@@ -181,7 +181,7 @@ impl Marathon {
         }
     }
 
-    /// A task has ended: its instance is launched again, or goes.
+    /// A task has ended: its instance is launched again, is complete, or goes.
     fn task_ended(
         &mut self,
         now: Now,
@@ -238,7 +238,8 @@ impl Marathon {
         if health.is_some() {
             self.publish_health(now, &instance, out);
         }
-        if instance.is_parked() {
+        instance.is_complete = completes(&instance, condition);
+        if instance.is_parked() || instance.is_complete {
             return self.save(Arc::new(instance), out);
         }
         self.queue_begins(now, instance.id.app());
@@ -253,6 +254,9 @@ impl Marathon {
         condition: Condition,
         update: &TaskUpdate,
     ) {
+        if completes(instance, condition) {
+            return self.demand.note_progress(instance.id.app());
+        }
         let drained = update.reason == Some(Reason::AgentDraining)
             && matches!(update.state, TaskState::TaskKilled | TaskState::TaskGoneByOperator);
         let was_unhealthy = condition == Condition::Killed
@@ -338,4 +342,11 @@ impl Marathon {
         };
         self.publish(now, event, out);
     }
+}
+
+/// Whether an instance has done its work when its task ends in `condition`.
+fn completes(instance: &Instance, condition: Condition) -> bool {
+    condition == Condition::Finished
+        && instance.goal == Goal::Running
+        && instance.spec.may_complete()
 }

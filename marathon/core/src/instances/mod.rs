@@ -55,6 +55,7 @@ pub(crate) mod tests {
             task: None,
             reservation: None,
             leaving: None,
+            is_complete: false,
         })
     }
 

@@ -21,6 +21,7 @@ pub(crate) struct StoredInstance {
     pub(crate) incarnation: u32,
     pub(crate) since: Timestamp,
     pub(crate) task: Option<Task>,
+    pub(crate) is_complete: bool,
     pub(crate) reservation: Option<Reservation>,
     pub(crate) leaving: Option<Leaving>,
 }
@@ -32,6 +33,9 @@ pub(super) struct InstanceBody {
     incarnation: u32,
     since: u64,
     task: Option<TaskBody>,
+    /// Earlier releases pass over it, and launch the instance again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    complete: bool,
     /// The agent, and whether a task has used it.
     #[serde(skip_serializing_if = "Option::is_none")]
     reservation: Option<(AgentBody, bool, bool)>,
@@ -81,6 +85,7 @@ impl InstanceBody {
             incarnation: instance.incarnation,
             since: instance.since.as_nanos(),
             task: instance.task.as_ref().map(TaskBody::of),
+            complete: instance.is_complete,
             reservation: instance
                 .reservation
                 .as_ref()
@@ -107,6 +112,7 @@ impl InstanceBody {
             incarnation: self.incarnation,
             since: Timestamp::from_nanos(self.since),
             task,
+            is_complete: self.complete,
             reservation,
             leaving: self.leaving.map(|(reason, successor)| Leaving {
                 reason,

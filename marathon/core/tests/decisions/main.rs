@@ -5,6 +5,7 @@
 
 mod affinity;
 mod agent_feed;
+mod completion;
 mod containers;
 mod deployments;
 mod drains;

@@ -35,6 +35,7 @@ pub(crate) const HARMLESS_KEYS: &[&str] = &[
     "residency",
     "storeUrls",
     "tasks",
+    "tasksCompleted",
     "tasksHealthy",
     "tasksRunning",
     "tasksStaged",

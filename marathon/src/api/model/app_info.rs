@@ -23,6 +23,9 @@ pub(crate) struct AppInfoView<'a> {
     app: AppView<'a>,
     #[serde(flatten)]
     counts: Option<CountsView>,
+    /// Only for an app whose instances may complete. They aren't among `tasks`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tasks_completed: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     deployments: Option<Vec<Identified<'a>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -45,6 +48,8 @@ impl<'a> AppInfoView<'a> {
         Self {
             app: AppView::new(spec),
             counts: embed.counts.then(|| CountsView::new(Counts::of(instances()))),
+            tasks_completed: ((embed.counts || embed.tasks) && spec.may_complete())
+                .then(|| instances().filter(|it| it.is_complete).count()),
             deployments: embed.deployments.then(|| {
                 view.deployments_of(&spec.id)
                     .map(|deployment| Identified::new(&deployment.plan.id))
@@ -69,6 +74,7 @@ impl<'a> AppInfoView<'a> {
         Self {
             app: AppView::without_version_info(spec),
             counts: Some(CountsView::new(Counts::default())),
+            tasks_completed: None,
             deployments: Some(vec![deployment]),
             readiness_check_results: None,
             tasks: Some(Vec::new()),
