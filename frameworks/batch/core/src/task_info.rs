@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use meros_placement::Agent;
 use meros_proto::ids::TaskId;
+use meros_proto::labels::ENV_PREFIX;
 use meros_proto::resources::Resources;
 use meros_proto::v1;
 use meros_task::{
@@ -98,8 +99,9 @@ fn environment(
     agent: &Agent,
 ) -> Vec<(String, String)> {
     let (spec, task_id) = (&run.spec, id.to_string());
+    let host = format!("{}HOST", spec.labels.get(ENV_PREFIX).map_or("", String::as_str));
     let mut own = vec![
-        ("HOST", agent.hostname.clone()),
+        (host.as_str(), agent.hostname.clone()),
         ("MESOS_TASK_ID", task_id.clone()),
         ("JOB_ID", spec.id.clone()),
         ("JOB_RUN_ID", run.id.to_string()),

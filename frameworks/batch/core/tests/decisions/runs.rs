@@ -140,6 +140,18 @@ fn resource_limits_reach_the_task_and_are_at_least_the_requests() {
     assert!(refusal.starts_with("/task/resourceLimits/mem: ") && refusal.ends_with("(128.0)"));
 }
 
+#[test]
+fn a_prefix_leaves_the_variable_host_to_the_job() {
+    let task = json!({"cmd": "x", "env": {"HOST": "db"}});
+    let mut world = World::with(&[json!({"task": task, "labels": {"MEROS_ENV_PREFIX": "MY_"}})]);
+    world.start("a");
+    let command = world.launched[0].command.clone().unwrap();
+    let variables = command.environment.unwrap().variables;
+    let value = |name| variables.iter().find(|it| it.name() == name).map(|it| it.value());
+    assert_eq!(value("HOST"), Some("db"));
+    assert!(value("MY_HOST").is_some_and(|host| host != "db"));
+}
+
 /// The agent of the last launch.
 fn last_agent(world: &World) -> String {
     world.launched.last().unwrap().agent_id.as_ref().unwrap().value().to_owned()
