@@ -14,6 +14,8 @@ mod file_limit;
 mod log_file;
 mod log_line;
 mod mesos_flags;
+#[cfg(test)]
+mod released_commands;
 mod role;
 mod serve;
 mod signal;
@@ -22,8 +24,8 @@ mod variables;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use meros_cli::{EXIT_FAILED, carry_out, completion, context, errln, fail, masters, transfer};
+use clap::{ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
+use meros_cli::{EXIT_FAILED, carry_out, completion, context, errln, fail, grammar};
 use meros_plugin_api::Plugins;
 use meros_proto::versions::MEROS_VERSION;
 
@@ -46,25 +48,20 @@ struct Cli {
 enum Verb {
     /// Run a whole cluster in one process, and deploy apps on it
     Dev(dev::Flags),
-    /// Run a master, or change who the masters are
-    Master(Box<MasterLine>),
-    /// Run an agent on this host
+    /// Run a master; list, change, back up or restore the masters
+    Master(Box<access::Guarded<meros_master::Flags, access::MasterFlags>>),
+    /// Run an agent on this host; list, show, label, drain or remove agents
     Agent(Box<AgentLine>),
-    /// Run Marathon, which keeps apps up, or import the apps of another one
-    Marathon(Box<MarathonLine>),
+    /// Run Marathon, which keeps apps up; show it, or import the apps of another one
+    Marathon(Box<access::FrameworkLine<meros_marathon::Flags>>),
     /// Run the batch framework: jobs, also through the APIs of Chronos and Metronome
     Batch(Box<access::FrameworkLine<meros_batch::Flags>>),
-    #[command(flatten)]
-    Client(meros_cli::Verb),
-    /// Back up the masters: apps, state of frameworks, agents, quota, weights, certificates
-    Backup(backup::Backup),
-    /// Create a new master from a backup
-    Restore(backup::Restore),
     /// Check this host: what won't work, and how to fix it
     Doctor(doctor::Flags),
     /// List, save or choose the clusters that commands go to
     Context(context::Flags),
     /// Print the script with which a shell completes commands and names
+    #[command(alias = "completion")]
     Completions(completion::Flags),
     /// Write the manual pages of all commands
     Man {
@@ -75,20 +72,13 @@ enum Verb {
     Serve(serve::Flags),
 }
 
-/// A master's command line: without an order it is run.
-#[derive(Debug, clap::Args)]
-#[command(args_conflicts_with_subcommands = true)]
-struct MasterLine {
-    #[command(subcommand)]
-    order: Option<MasterOrder>,
-    #[command(flatten)]
-    flags: access::Guarded<meros_master::Flags, access::MasterFlags>,
-}
-
+/// The verbs below `master` that need the master's code.
 #[derive(Debug, Subcommand)]
-enum MasterOrder {
-    #[command(flatten)]
-    Running(masters::Order),
+enum MasterVerb {
+    /// Back up the masters: apps, state of frameworks, agents, quota, weights, certificates
+    Backup(backup::Backup),
+    /// Create a new master from a backup
+    Restore(backup::Restore),
     /// Make a stopped master continue alone, when the majority of masters is permanently lost
     Recover {
         #[command(flatten)]
@@ -97,16 +87,6 @@ enum MasterOrder {
         #[arg(long)]
         others_are_lost: bool,
     },
-}
-
-/// Marathon's command line: without an order it is run.
-#[derive(Debug, clap::Args)]
-#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-struct MarathonLine {
-    #[command(subcommand)]
-    order: Option<transfer::Order>,
-    #[command(flatten)]
-    flags: access::FrameworkLine<meros_marathon::Flags>,
 }
 
 /// An agent's command line.
@@ -124,49 +104,41 @@ fn main() -> ExitCode {
     if arguments.next().is_some_and(|verb| verb == "launcher") {
         return meros_agent::launcher::main(arguments);
     }
-    completion::answer_shell(Cli::command);
+    completion::answer_shell(command);
     let mut words = std::env::args_os();
     let program = words.next();
+    let (meros, words) = grammar::spell_out(command(), words.collect());
     let variable = |name: &str| std::env::var(name).ok();
-    let line = match mesos_flags::translate(&Cli::command(), words.collect(), variable) {
+    let line = match mesos_flags::translate(&meros, words, variable) {
         Ok(line) => line,
         Err(refusal) => return fail(EXIT_USAGE, refusal),
     };
-    let parse =
-        |command: clap::Command| command.get_matches_from(program.iter().chain(&line.arguments));
-    let mut matches = parse(Cli::command());
-    if is_client(&matches) {
-        matches = match context::apply(Cli::command(), matches, parse) {
-            Ok(matches) => matches,
-            Err(failure) => return fail(EXIT_USAGE, failure),
+    let parse = |command: Command| command.get_matches_from(program.iter().chain(&line.arguments));
+    let matches = parse(meros.clone());
+    if grammar::is_for_cluster(&matches) {
+        return match context::apply(meros, matches, parse) {
+            Ok(matches) => run_verb(&matches),
+            Err(failure) => fail(EXIT_USAGE, failure),
         };
     }
-    let warnings = match is_client(&matches) {
-        true => Vec::new(),
-        false => match variables::check(&Cli::command(), &matches, variables::environment()) {
-            Ok(warnings) => warnings,
-            Err(refusal) => return fail(EXIT_NOT_STARTED, refusal),
-        },
+    let warnings = match variables::check(&meros, &matches, variables::environment()) {
+        Ok(warnings) => warnings,
+        Err(refusal) => return fail(EXIT_NOT_STARTED, refusal),
     };
+    // A role lives long, and has no more use for it.
+    drop(meros);
     let notes = role::Notes { infos: line.notes.clone(), warnings };
     match Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).verb {
         Verb::Dev(flags) => {
             notes.warnings.iter().for_each(|warning| errln!("warning: {warning}"));
             dev::run(flags)
         }
-        Verb::Master(master) => match *master {
-            MasterLine { order: Some(MasterOrder::Running(order)), .. } => {
-                carry_out(masters::order(order))
-            }
-            MasterLine {
-                order: Some(MasterOrder::Recover { master, others_are_lost }), ..
-            } => carry_out(async { backup::recover(&master, others_are_lost) }),
-            MasterLine { order: None, flags } => {
-                let log = flags.log.open("master");
-                let plugins = || flags.access.plugins();
-                role::run(flags.role, log, &notes, plugins, meros_master::run)
-            }
-        },
+        Verb::Master(flags) => {
+            let flags = *flags;
+            let log = flags.log.open("master");
+            let plugins = || flags.access.plugins();
+            role::run(flags.role, log, &notes, plugins, meros_master::run)
+        }
         Verb::Agent(agent) => {
             let AgentLine { mut flags, docker } = *agent;
             let credentials =
@@ -180,25 +152,19 @@ fn main() -> ExitCode {
             };
             role::run(flags.role, log, &notes, plugins, role::agent)
         }
-        Verb::Marathon(marathon) => {
-            if let Some(order) = marathon.order {
-                return carry_out(transfer::order(order));
-            }
-            let (flags, plugins) = marathon.flags.split();
+        Verb::Marathon(flags) => {
+            let (flags, plugins) = flags.split();
             role::run(flags, Ok(None), &notes, plugins, meros_marathon::run)
         }
         Verb::Batch(flags) => {
             let (flags, plugins) = flags.split();
             role::run(flags, Ok(None), &notes, plugins, meros_batch::run)
         }
-        Verb::Client(_) => meros_cli::run(&matches),
-        Verb::Backup(flags) => carry_out(backup::backup(flags)),
-        Verb::Restore(flags) => carry_out(async { backup::restore(&flags) }),
         Verb::Doctor(flags) => doctor::run(&flags),
         Verb::Context(flags) => context::run(flags),
         Verb::Completions(flags) => carry_out(async { completion::print_script(&flags) }),
         Verb::Man { folder } => match std::fs::create_dir_all(&folder)
-            .and_then(|()| clap_mangen::generate_to(Cli::command(), &folder))
+            .and_then(|()| clap_mangen::generate_to(command(), &folder))
         {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => fail(EXIT_FAILED, format!("{}: {error}", folder.display())),
@@ -207,13 +173,29 @@ fn main() -> ExitCode {
     }
 }
 
-/// Whether the command talks to a running cluster.
-fn is_client(line: &clap::ArgMatches) -> bool {
-    line.subcommand().is_some_and(|(verb, inner)| match verb {
-        "master" | "marathon" => inner.subcommand().is_some(),
-        "backup" | "restore" => true,
-        other => meros_cli::Verb::has_subcommand(other),
-    })
+/// All commands: those of this binary, and those for a running cluster.
+fn command() -> Command {
+    let own = MasterVerb::augment_subcommands(Command::new("master"));
+    grammar::assemble(Cli::command())
+        .mut_subcommand("master", |master| master.subcommands(own.get_subcommands().cloned()))
+}
+
+/// Runs a command for a running cluster.
+fn run_verb(line: &ArgMatches) -> ExitCode {
+    let is_own =
+        |master: &&ArgMatches| master.subcommand_name().is_some_and(MasterVerb::has_subcommand);
+    let Some(master) =
+        line.subcommand().filter(|it| it.0 == "master").map(|it| it.1).filter(is_own)
+    else {
+        return meros_cli::run(line);
+    };
+    match MasterVerb::from_arg_matches(master).unwrap_or_else(|error| error.exit()) {
+        MasterVerb::Backup(flags) => carry_out(backup::backup(flags)),
+        MasterVerb::Restore(flags) => carry_out(async { backup::restore(&flags) }),
+        MasterVerb::Recover { master, others_are_lost } => {
+            carry_out(async { backup::recover(&master, others_are_lost) })
+        }
+    }
 }
 
 /// The command line can't be used, as clap says it.

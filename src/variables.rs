@@ -169,15 +169,13 @@ fn collect_variables<'a>(command: &'a Command, all: &mut BTreeSet<&'a str>) {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
 
     use super::*;
-    use crate::Cli;
 
     fn checked(line: &str, variables: &str) -> Result<Vec<String>, String> {
-        let matches = Cli::command().try_get_matches_from(format!("meros {line}").split(' '));
+        let matches = crate::command().try_get_matches_from(format!("meros {line}").split(' '));
         let variables = variables.split(' ').map(|name| (name.to_owned(), "true".to_owned()));
-        check(&Cli::command(), &matches.expect(line), variables.collect())
+        check(&crate::command(), &matches.expect(line), variables.collect())
     }
 
     #[test]

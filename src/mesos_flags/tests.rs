@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 
-use clap::{Command, CommandFactory};
+use clap::Command;
 
-use crate::Cli;
 use crate::mesos_flags::{Fate, Flag, Takes, Translated, own_flag, table_of, translate};
 
 fn translated(line: &str, variables: &[(&str, &str)]) -> Result<Translated, String> {
     let variables: BTreeMap<&str, &str> = variables.iter().copied().collect();
     let words = line.split_whitespace().map(OsString::from).collect();
-    translate(&Cli::command(), words, |name| variables.get(name).map(|&value| value.to_owned()))
+    translate(&crate::command(), words, |name| variables.get(name).map(|&value| value.to_owned()))
 }
 
 #[test]
@@ -109,7 +108,7 @@ fn a_value_may_be_in_a_file() {
 
 /// The table of `docs/flags.md` for a verb.
 fn documented(verb: &str) -> String {
-    let command = Cli::command();
+    let command = crate::command();
     let command = command.find_subcommand(verb).expect("a verb of ours");
     let rows = table_of(verb).expect("a verb of Mesos's").iter().map(|flag| row(command, flag));
     format!("| flag | | |\n| --- | --- | --- |\n{}", rows.collect::<String>())

@@ -114,7 +114,7 @@ class Manual(unittest.TestCase):
                 with self.subTest(f"{page.name}: meros {command}"):
                     verbs: tuple[str, ...] = ()
                     for word in command.split():
-                        if not re.fullmatch(r"[a-z][a-z-]*", word) or "\nCommands:" not in help_of(verbs):
+                        if not re.fullmatch(r"[a-z][a-z-]*", word) or verbs and "\nCommands:" not in help_of(verbs):
                             break
                         verbs += (word,)
                     for option in re.findall(r"(?<!\S)--?[a-z][a-z-]*", command.split(" -- ")[0]):

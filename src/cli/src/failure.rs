@@ -85,6 +85,11 @@ impl Failure {
         self
     }
 
+    /// Without faults and hint.
+    pub(crate) fn what(&self) -> &str {
+        &self.what
+    }
+
     /// Whether the role answered at all.
     pub(crate) fn is_answer(&self) -> bool {
         self.status.is_some()

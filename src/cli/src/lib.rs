@@ -1,6 +1,6 @@
 //! The commands of users and operators. They talk HTTP to the roles, and link none of them.
 //!
-//! [`Verb`] names the `commands`. These share the `client`, what they read of the `cluster`, and the
+//! `verb` names the `commands`, and [`grammar`] has their other spellings. They share the `client`, what they read of the `cluster`, and the
 //! `output`. Nothing that is shared depends on a command.
 
 #![allow(missing_docs, reason = "only the crates of this workspace use it")]
@@ -10,6 +10,7 @@
 mod output;
 
 mod commands;
+pub mod grammar;
 mod verb;
 
 mod arguments;
@@ -22,9 +23,9 @@ mod json_text;
 pub use client::addresses::Cluster;
 pub use client::api::Api;
 pub use cluster::deployment::{Follower, Progress};
-pub use commands::app::{Definitions, transfer};
-pub use commands::{completion, context, masters};
+pub use commands::app::Definitions;
+pub use commands::{completion, context};
 pub use failure::{EXIT_FAILED, Failure, carry_out, fail};
 pub use output::print::{print, print_error};
 pub use output::table::Table;
-pub use verb::{Verb, run};
+pub use verb::run;

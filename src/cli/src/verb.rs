@@ -1,4 +1,4 @@
-//! The verbs for a running cluster, and the command that each one runs.
+//! The nouns and verbs for a running cluster, and the command that each one runs.
 
 use std::process::ExitCode;
 
@@ -6,64 +6,68 @@ use clap::{ArgMatches, FromArgMatches, Subcommand};
 
 use crate::arguments::{api_in, argument};
 use crate::commands::{
-    agents, app, compose, debug, drain, events, exec, frameworks, job, logs, maintenance, masters,
-    priorities, quota, reserve, roles, services, status, tasks, top, weights, why,
+    agent, app, compose, debug, events, exec, frameworks, job, logs, maintenance, marathon,
+    masters, priorities, quota, roles, services, status, task, top, version, weights, why,
 };
 use crate::failure::{Failure, carry_out};
-use crate::output::listing::{Listing, OrderOrList};
 use crate::output::watch;
 
-/// The verbs for a running cluster.
 #[derive(Debug, Subcommand)]
-#[expect(
-    private_interfaces,
-    reason = "only clap builds the arguments, and only this crate reads them"
-)]
-pub enum Verb {
-    /// Run, update, deploy, list, show, explain, scale, restart, roll back or remove apps
+pub(crate) enum Verb {
+    /// Run, update, scale, explain, roll back or remove apps; also pods and groups
     App(app::Flags),
+    /// Manage pods: containers that run together on one agent
+    #[command(subcommand)]
+    Pod(app::pods::Verb),
+    /// Manage groups of apps and pods
+    #[command(subcommand)]
+    Group(app::groups::Verb),
     /// Make apps, pods and jobs equal to their files, and show the differences
     Apply(app::apply::Flags),
     /// Run the services of Compose files as a group of apps
     Compose(compose::Flags),
-    /// List pods, or remove one; `app deploy` creates them
-    Pods(OrderOrList<app::pods::Order>),
     /// List running deployments; resume, roll back or stop one
-    Deployments(OrderOrList<app::deployments::Order>),
+    #[command(subcommand)]
+    Deployment(app::deployments::Order),
     /// Run commands and jobs; submit, list, explain, stop or suspend jobs
     Job(job::Flags),
-    /// List tasks
-    Tasks(tasks::Flags),
+    /// List, show or kill tasks
+    #[command(subcommand)]
+    Task(task::Verb),
     /// List virtual addresses, published ports and service ports
-    Services(Listing),
-    /// List agents, or label one
-    Agents(agents::Flags),
-    /// Move or end all tasks of an agent, and exclude it from offers
-    Drain(drain::Flags),
-    /// Offer a drained or deactivated agent again
-    Reactivate(drain::Which),
-    /// Reserve resources of an agent for a role
-    Reserve(reserve::Flags),
-    /// Remove a reservation of resources
-    Unreserve(reserve::Flags),
+    #[command(subcommand)]
+    Service(services::Order),
+    // These three go below the roles of the same names.
+    #[command(subcommand)]
+    Agent(agent::Verb),
+    #[command(subcommand)]
+    Master(masters::Order),
+    #[command(subcommand)]
+    Marathon(marathon::Verb),
     /// Schedule maintenance of machines, take them down and bring them back up
-    Maintenance(OrderOrList<maintenance::Order>),
-    /// List frameworks, show one, or tear one down
-    Frameworks(OrderOrList<frameworks::Order>),
-    /// Explain why a framework gets the offers that it gets, and what is held or preempted for it
+    #[command(subcommand)]
+    Maintenance(maintenance::Order),
+    /// List, show or remove frameworks
+    #[command(subcommand)]
+    Framework(frameworks::Order),
+    /// Explain the state of an app, pod, group, job, run, task, agent or framework
     Why(why::Flags),
     /// List roles and their resources
-    Roles(Listing),
+    #[command(subcommand)]
+    Role(roles::Order),
     /// List, set or remove the quota of roles
-    Quota(OrderOrList<quota::Order>),
+    #[command(subcommand)]
+    Quota(quota::Order),
     /// List or set the weights of roles
-    Weights(OrderOrList<weights::Order>),
+    #[command(subcommand)]
+    Weight(weights::Order),
     /// List, set or remove the priority classes of apps, pods and jobs
-    Priorities(OrderOrList<priorities::Order>),
-    /// List the masters, with the leader and the replication lag
-    Masters(Listing),
-    /// Show a summary of the cluster
-    Status(Listing),
+    #[command(subcommand)]
+    Priority(priorities::Order),
+    /// Show a summary of the cluster, and what needs attention
+    Status(status::Flags),
+    /// Print the release of this program and of the cluster's servers
+    Version(version::Flags),
     /// Print the output of a task
     Logs(logs::Flags),
     /// Run a command in a task's container
@@ -74,7 +78,7 @@ pub enum Verb {
     Top(top::Flags),
     /// Print what happens to tasks, agents, frameworks, deployments and runs
     Events(events::Flags),
-    /// Collect what a bug report needs
+    /// Collect what a bug report needs; read flags and metrics; set log levels
     #[command(subcommand)]
     Debug(debug::Order),
 }
@@ -89,8 +93,9 @@ pub fn run(line: &ArgMatches) -> ExitCode {
         return carry_out(once());
     }
     let source = match line.subcommand_name() {
-        Some("top") => None,
-        Some("app" | "pods" | "deployments") => api_in(line, "marathon"),
+        // These read several roles.
+        Some("top" | "status" | "why") => None,
+        Some("app" | "pod" | "group" | "deployment" | "marathon") => api_in(line, "marathon"),
         Some("job") => api_in(line, "batch"),
         _ => api_in(line, "master"),
     };
@@ -102,24 +107,23 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Apply(flags) => app::apply::run(flags).await,
         Verb::App(flags) => app::run(flags).await,
         Verb::Compose(flags) => compose::run(flags).await,
-        Verb::Pods(flags) => app::pods::run(flags).await,
-        Verb::Deployments(flags) => app::deployments::run(flags).await,
+        Verb::Pod(verb) => app::pods::run(verb).await,
+        Verb::Group(verb) => app::groups::run(verb).await,
+        Verb::Deployment(order) => app::deployments::run(order).await,
         Verb::Job(flags) => job::run(flags).await,
-        Verb::Tasks(flags) => tasks::run(flags).await,
-        Verb::Services(flags) => services::run(flags).await,
-        Verb::Agents(flags) => agents::run(flags).await,
-        Verb::Drain(flags) => drain::run(flags).await,
-        Verb::Reactivate(which) => drain::reactivate(which).await,
-        Verb::Reserve(flags) => reserve::reserve(flags).await,
-        Verb::Unreserve(flags) => reserve::unreserve(flags).await,
-        Verb::Maintenance(flags) => maintenance::run(flags).await,
+        Verb::Task(verb) => task::run(verb).await,
+        Verb::Service(order) => services::run(order).await,
+        Verb::Agent(verb) => agent::run(verb).await,
+        Verb::Master(order) => masters::run(order).await,
+        Verb::Marathon(verb) => marathon::run(verb).await,
+        Verb::Maintenance(order) => maintenance::run(order).await,
         Verb::Why(flags) => why::run(flags).await,
-        Verb::Roles(flags) => roles::run(flags).await,
-        Verb::Quota(flags) => quota::run(flags).await,
-        Verb::Weights(flags) => weights::run(flags).await,
-        Verb::Priorities(flags) => priorities::run(flags).await,
-        Verb::Frameworks(flags) => frameworks::run(flags).await,
-        Verb::Masters(flags) => masters::list(flags).await,
+        Verb::Role(order) => roles::run(order).await,
+        Verb::Quota(order) => quota::run(order).await,
+        Verb::Weight(order) => weights::run(order).await,
+        Verb::Priority(order) => priorities::run(order).await,
+        Verb::Framework(order) => frameworks::run(order).await,
+        Verb::Version(flags) => version::run(flags).await,
         Verb::Status(flags) => status::run(flags).await,
         Verb::Logs(flags) => logs::run(flags).await,
         Verb::Attach(flags) => exec::attach(flags).await,

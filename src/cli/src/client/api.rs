@@ -174,6 +174,12 @@ impl Api {
         serde_json::from_slice(&answer.body).map_err(|error| self.unexpected(path, error))
     }
 
+    /// Sends a call of the operator API of a master or an agent: `name` in lower case, with its message.
+    pub(crate) async fn operator_call(&self, name: &str, message: Value) -> Result<Value, Failure> {
+        let call = serde_json::json!({"type": name.to_uppercase(), name: message});
+        self.call(Method::POST, "/api/v1", Some(&call)).await
+    }
+
     /// Sends a request, and returns the body as it is.
     pub async fn bytes(&self, method: Method, path: &str) -> Result<Vec<u8>, Failure> {
         self.send(method, path, None).await.map(|answer| answer.body.to_vec())

@@ -1,12 +1,13 @@
 //! The agents that the master knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::amounts::Amounts;
+use super::services::Services;
 use crate::client::api::Api;
 use crate::failure::Failure;
 
@@ -17,6 +18,8 @@ pub(crate) struct Agents {
     pub(crate) slaves: Vec<Agent>,
     /// Those that have yet to register with a new master.
     pub(crate) recovered_slaves: Vec<Agent>,
+    /// Only their ids are known. Mesos and earlier releases don't list them.
+    unreachable_slaves: Vec<Agent>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -37,6 +40,10 @@ pub(crate) struct Agent {
     pub(crate) resources: Amounts,
     pub(crate) used_resources: Amounts,
     pub(crate) attributes: BTreeMap<String, Value>,
+    pub(crate) unreachable_time: Option<f64>,
+    /// A state that its own fields don't show.
+    #[serde(skip)]
+    known_state: Option<State>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -59,11 +66,37 @@ pub(crate) enum State {
     Draining,
     /// Its tasks have ended.
     Drained,
+    /// It is still connected, but its heartbeats have stopped.
+    Silent,
+    /// It has yet to register with a new master.
+    Reconnecting,
+    /// The master has stopped waiting for it.
+    Unreachable,
 }
 
 impl Agents {
     pub(crate) async fn of(master: &Api) -> Result<Self, Failure> {
         master.get("/slaves").await
+    }
+
+    /// All agents, also those that aren't registered.
+    pub(crate) fn into_all(self) -> Vec<Agent> {
+        let with = |state| move |agent| Agent { known_state: Some(state), ..agent };
+        let recovered = self.recovered_slaves.into_iter().map(with(State::Reconnecting));
+        let unreachable = self.unreachable_slaves.into_iter().map(with(State::Unreachable));
+        self.slaves.into_iter().chain(recovered).chain(unreachable).collect()
+    }
+
+    /// The same for showing: silent agents don't count as active.
+    pub(crate) async fn all(master: &Api) -> Result<Vec<Agent>, Failure> {
+        let mut all = Self::of(master).await?.into_all();
+        let silent = BTreeSet::from_iter(Services::silent_agents(master).await);
+        for agent in
+            all.iter_mut().filter(|it| it.state() == State::Active && silent.contains(&it.id))
+        {
+            agent.known_state = Some(State::Silent);
+        }
+        Ok(all)
     }
 
     pub(crate) fn find(&self, id: &str) -> Option<&Agent> {
@@ -76,7 +109,48 @@ impl Agent {
         self.used_resources.cpus + self.used_resources.mem > 0.0
     }
 
+    /// The end of its id: `S1`.
+    pub(crate) fn short_id(&self) -> &str {
+        short_agent_id(&self.id)
+    }
+
+    /// What users may call it: its id first.
+    pub(crate) fn names(&self) -> Vec<&str> {
+        let all = [&*self.id, self.short_id(), &self.hostname, self.address()];
+        all.into_iter().filter(|name| !name.is_empty()).collect()
+    }
+
+    /// `S1 on node1`
+    pub(crate) fn title(&self) -> String {
+        match self.hostname.is_empty() {
+            true => self.short_id().to_owned(),
+            false => format!("{} on {}", self.short_id(), self.hostname),
+        }
+    }
+
+    /// What follows from its state, and the way out. `None` if it is active.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        let id = &self.id;
+        let remove = format!("if it is lost for good: `meros agent remove {id}`");
+        Some(match self.state() {
+            State::Active => return None,
+            State::Deactivated | State::Drained => {
+                format!("it gets no tasks until `meros agent reactivate {id}`")
+            }
+            State::Draining => format!("`meros agent show {id}` says what its tasks wait for"),
+            State::Full => "it starts no tasks until its work directory has room".to_owned(),
+            State::Silent => "its heartbeats have stopped".to_owned(),
+            State::Disconnected | State::Reconnecting => {
+                format!("the master waits for it; {remove}")
+            }
+            State::Unreachable => format!("its tasks may still run; {remove}"),
+        })
+    }
+
     pub(crate) fn state(&self) -> State {
+        if let Some(state) = self.known_state {
+            return state;
+        }
         match self.drain_info.as_ref().map(|info| info.state.as_str()) {
             Some("DRAINED") => State::Drained,
             Some(_) => State::Draining,
@@ -93,6 +167,10 @@ impl Agent {
     }
 }
 
+pub(crate) fn short_agent_id(id: &str) -> &str {
+    id.rsplit('-').next().unwrap_or(id)
+}
+
 impl fmt::Display for State {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -102,6 +180,9 @@ impl fmt::Display for State {
             Self::Full => "disk full",
             Self::Draining => "draining",
             Self::Drained => "drained",
+            Self::Silent => "silent",
+            Self::Reconnecting => "reconnecting",
+            Self::Unreachable => "unreachable",
         })
     }
 }

@@ -6,6 +6,7 @@ use meros_draft::json::{items, text};
 use meros_proto::labels::GLOBAL;
 use serde_json::{Value, json};
 
+use super::statuses::Status;
 use super::waiting;
 use crate::client::api::Api;
 use crate::failure::Failure;
@@ -39,7 +40,9 @@ impl AppState {
         if states.len() < ids.len() {
             // Older releases have no pods.
             let pods: Value = marathon.get("/v2/pods/::status").await.unwrap_or_default();
-            states.extend(items(&pods).filter(is_wanted).map(|pod| state(&as_app(pod))));
+            for pod in items(&pods).filter(is_wanted) {
+                states.push(state(&pod_as_app(marathon, pod).await?));
+            }
         }
         Ok(states)
     }
@@ -87,7 +90,7 @@ impl AppState {
     /// Whether exactly the requested tasks exist and serve, so that a deployment has nothing left to do.
     pub(crate) fn is_settled(&self) -> bool {
         let is_global = self.app["labels"][GLOBAL] == "true";
-        // The status of a pod doesn't tell old instances from new ones.
+        // Earlier releases don't tell a pod's old instances from new ones.
         self.app["versionInfo"].is_object()
             && self.is_as_requested()
             && self.reasons().is_empty()
@@ -127,13 +130,19 @@ impl AppState {
     }
 
     /// Versions are times in one format, so they sort as text.
-    fn is_current(&self, task: &Value) -> bool {
+    pub(crate) fn is_current(&self, task: &Value) -> bool {
         task["version"].as_str() >= Some(text(&self.app["versionInfo"]["lastConfigChangeAt"]))
     }
 
     fn obstacle(&self, task: &Value) -> Option<String> {
         let results = || items(&task["healthCheckResults"]);
         let checks = || items(&self.app["healthChecks"]);
+        if task["state"] == "TASK_UNREACHABLE" {
+            let (host, agent) = (text(&task["host"]), text(&task["slaveId"]));
+            return Some(format!(
+                "unreachable on {host}; if that is lost for good: `meros agent remove {agent}`"
+            ));
+        }
         if task["state"] != "TASK_RUNNING" {
             return Some(text(&task["state"]).trim_start_matches("TASK_").to_lowercase());
         }
@@ -158,21 +167,47 @@ impl AppState {
 }
 
 /// The status of a pod as an app that has a task for each instance.
-fn as_app(pod: &Value) -> Value {
+pub(crate) async fn pod_as_app(marathon: &Api, pod: &Value) -> Result<Value, Failure> {
     let spec = &pod["spec"];
+    let status = Status::of(marathon, text(&spec["id"])).await?;
+    // Earlier releases don't say when the configuration was changed.
+    let is_complete = status.restarts.is_some();
     let task = |instance: &Value| {
+        let containers = || items(&instance["containers"]);
         let state = match text(&instance["status"]) {
             "STABLE" => "TASK_RUNNING",
             "TERMINAL" => "TASK_KILLED",
+            _ if containers().any(|it| it["status"] == "TASK_UNREACHABLE") => "TASK_UNREACHABLE",
             other => other,
         };
-        json!({"id": instance["containers"][0]["containerId"], "state": state, "version": spec["version"]})
+        let version = text(&instance["specReference"]).rsplit('/').next().filter(|_| is_complete);
+        let endpoints = containers().flat_map(|it| items(&it["endpoints"]));
+        json!({
+            "id": instance["containers"][0]["containerId"].as_str().or(instance["id"].as_str()),
+            "state": state,
+            "version": version.or(spec["version"].as_str()),
+            "host": instance["agentHostname"],
+            "slaveId": instance["agentId"],
+            "ports": Value::from_iter(endpoints.filter_map(|it| it["allocatedHostPort"].as_u64())),
+            "startedAt": instance["statusSince"],
+        })
     };
-    json!({
+    let disks = items(&spec["containers"]).filter_map(|it| it["resources"]["disk"].as_f64());
+    Ok(json!({
         "id": spec["id"],
         "version": spec["version"],
+        "versionInfo": is_complete.then(|| json!({"lastConfigChangeAt": status.changed_at})),
         "labels": spec["labels"],
         "instances": spec["scaling"]["instances"],
+        "cpus": status.cpus,
+        "mem": status.mem,
+        "disk": disks.fold(0.0, |sum, disk| sum + disk),
+        "constraints": Value::from_iter(items(&spec["scheduling"]["placement"]["constraints"]).map(
+            |it| json!([it["fieldName"], it["operator"], it["value"]])
+        )),
+        "deployments": status.deployments,
+        "progress": status.progress,
+        "lastTaskFailure": status.last_task_failure,
         "tasks": Value::from_iter(items(&pod["instances"]).map(task)),
-    })
+    }))
 }

@@ -272,7 +272,7 @@ impl Follower {
         self.say(&format!(
             "    {}  {}  {}{}{}",
             painted(state, colours()),
-            text(&event["taskId"]),
+            super::tasks::shown_id(text(&event["taskId"])),
             text(&event["host"]),
             ports.join(","),
             if message.is_empty() { String::new() } else { format!("  {}", escape(message)) }

@@ -50,14 +50,22 @@ pub(crate) fn find<'a>(all: &'a Value, wanted: &str) -> Result<&'a Value, Failur
     let completed =
         list("completed_frameworks").filter(|one| one["id"] == wanted || !is_taken(&one["name"]));
     super::names::find(
-        ("framework", "frameworks"),
+        ("framework", "framework list"),
         wanted,
         list("frameworks").chain(completed).collect(),
-        |one| {
-            let id = one["id"].as_str().unwrap_or_default();
-            vec![id, one["name"].as_str().unwrap_or(id), id.rsplit('-').next().unwrap_or(id)]
-        },
+        |one| names_of(one),
     )
+}
+
+/// The same, unless `wanted` is only the beginning of a name.
+pub(crate) fn named<'a>(all: &'a Value, wanted: &str) -> Option<&'a Value> {
+    let is_whole = |one: &&Value| names_of(one).iter().any(|it| it.eq_ignore_ascii_case(wanted));
+    find(all, wanted).ok().filter(is_whole)
+}
+
+fn names_of(framework: &Value) -> Vec<&str> {
+    let id = text(&framework["id"]);
+    vec![id, framework["name"].as_str().unwrap_or(id), id.rsplit('-').next().unwrap_or(id)]
 }
 
 /// Resolves the id or unique name of a framework that hasn't ended to its id.
@@ -70,7 +78,7 @@ pub(crate) async fn id_of(master: &Api, wanted: &str) -> Result<String, Failure>
     let is_known = id.is_ok() || items(&all["completed_frameworks"]).any(|it| it["name"] == wanted);
     if is_known && !items(&all["frameworks"]).any(is_active) {
         return Err(Failure::new(format!("the framework {wanted} has ended"))
-            .hint("`meros tasks --all` lists what it ran"));
+            .hint("`meros task list --all` lists what it ran"));
     }
     id.map(str::to_owned)
 }

@@ -8,5 +8,7 @@ pub(crate) mod deployment;
 pub(crate) mod frameworks;
 pub(crate) mod names;
 pub(crate) mod services;
+pub(crate) mod statuses;
+pub(crate) mod target;
 pub(crate) mod tasks;
 pub(crate) mod waiting;

@@ -1,5 +1,8 @@
 //! The tasks that the master knows, and how users name them.
 
+use std::io::IsTerminal as _;
+
+use meros_proto::time::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -29,6 +32,8 @@ pub(crate) struct Task {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Status {
+    pub(crate) state: String,
+    timestamp: f64,
     container_status: ContainerStatus,
 }
 
@@ -55,9 +60,25 @@ impl Task {
         has_ended(&self.state)
     }
 
+    /// The time of its first status.
+    pub(crate) fn began_at(&self) -> Option<Timestamp> {
+        self.statuses.first().map(Status::at)
+    }
+
+    /// The time of its last status.
+    pub(crate) fn changed_at(&self) -> Option<Timestamp> {
+        self.statuses.last().map(Status::at)
+    }
+
     /// Its `ContainerID`, once it has started.
     pub(crate) fn container(&self) -> Option<&Value> {
         self.statuses.iter().find_map(|status| status.container_status.container_id.as_ref())
+    }
+}
+
+impl Status {
+    pub(crate) fn at(&self) -> Timestamp {
+        Timestamp::from_secs_f64(self.timestamp)
     }
 }
 
@@ -70,6 +91,57 @@ pub(crate) fn id_matches(id: &str, text: &str) -> bool {
 /// An app's id as it appears in the ids of its tasks: `/shop/web` is `shop_web`.
 pub(crate) fn in_task_id(app: &str) -> String {
     app.trim_start_matches('/').replace('/', "_")
+}
+
+/// The absolute id of the app or pod that a task of Marathon belongs to.
+pub(crate) fn app_of(task: &str) -> Option<String> {
+    task.rsplit_once(".instance-").map(|(app, _)| format!("/{}", app.replace('_', "/")))
+}
+
+/// The job and the run that a task of the batch framework belongs to.
+pub(crate) fn job_of(task: &str) -> Option<(&str, u64)> {
+    if let Some(chronos) = task.strip_prefix("ct:") {
+        let (job, run) = chronos.splitn(3, ':').nth(2)?.rsplit_once(':')?;
+        return Some((job, run.parse().ok()?));
+    }
+    let is_number = |text: &&str| text.parse::<u64>().is_ok();
+    if let [attempt, index, run, due, job] = Vec::from_iter(task.rsplitn(5, '.'))[..]
+        && [attempt, index, due].iter().all(is_number)
+    {
+        return Some((job, run.parse().ok()?));
+    }
+    // Metronome's: the time in 14 digits, and the end of the run's number.
+    let (job, run) = task.rsplit_once('.')?.0.rsplit_once('_')?;
+    let (time, run) = run.split_at_checked(14).filter(|(_, run)| run.len() == 5)?;
+    Some((job, u64::from_str_radix(run, 16).ok()?)).filter(|_| is_number(&time))
+}
+
+/// Distinguishes the instances of an app: `web.instance-1c4b19db-431f-...` is `web.1c4b19db`.
+pub(crate) fn short_name(id: &str) -> String {
+    match id.rsplit_once(".instance-") {
+        Some((app, rest)) => format!("{app}.{}", rest.split(['-', '.']).next().unwrap_or_default()),
+        None => id.to_owned(),
+    }
+}
+
+/// Distinguishes their tasks, too: `web.1c4b19db.3`, in a pod `clock.1c4b19db.ticker.3`.
+pub(crate) fn short_id(id: &str) -> String {
+    let rest = id.rsplit_once(".instance-").map_or("", |(_, rest)| rest);
+    let parts = rest.split('.').skip(1).filter(|part| *part != "_app");
+    parts.fold(short_name(id), |short, part| format!("{short}.{part}"))
+}
+
+/// The short id on a terminal. Scripts get the whole one, which the APIs take.
+pub(crate) fn shown_id(id: &str) -> String {
+    if std::io::stdout().is_terminal() { short_id(id) } else { id.to_owned() }
+}
+
+/// Whether `name` is the whole or the short name of a task of Marathon, of its instance, or of its container there.
+pub(crate) fn is_named(task: &str, name: &str) -> bool {
+    let Some((app, _)) = task.rsplit_once(".instance-") else { return false };
+    let begins =
+        |id: &str| id.strip_prefix(name).is_some_and(|it| it.is_empty() || it.starts_with('.'));
+    name.len() > app.len() && (begins(task) || begins(&short_id(task)))
 }
 
 pub(crate) fn has_ended(state: &str) -> bool {

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::context;
 use crate::failure::Failure;
+use crate::grammar;
 use crate::output::raw;
 
 const VARIABLE: &str = "MEROS_COMPLETE";
@@ -26,6 +27,9 @@ pub struct Flags {
 type Names = (&'static str, &'static str, &'static str, &'static str);
 
 const APPS: Names = ("marathon", "/v2/apps", "/apps", "id");
+const PODS: Names = ("marathon", "/v2/pods", "", "id");
+const JOBS: Names = ("batch", "/v1/batch/jobs?limit=5000", "/jobs", "id");
+const FRAMEWORKS: Names = ("master", "/state-summary", "/frameworks", "name");
 const TASKS: Names = ("master", "/tasks?limit=5000", "/tasks", "id");
 
 pub fn print_script(flags: &Flags) -> Result<(), Failure> {
@@ -44,7 +48,7 @@ pub fn answer_shell(root: fn() -> Command) {
             let name = verb.get_name().to_owned();
             with_names(verb, &name, root)
         });
-        verbs.mut_arg("context", |arg| {
+        grammar::with_shortcuts(verbs).mut_arg("context", |arg| {
             arg.add(ArgValueCandidates::new(|| candidates(context::names())))
         })
     };
@@ -59,12 +63,16 @@ fn with_names(command: Command, verb: &str, root: fn() -> Command) -> Command {
             ("context", "name") => {
                 return arg.add(ArgValueCandidates::new(|| candidates(context::names())));
             }
-            ("app" | "deployments", "id" | "ids") | (_, "filter") => &[APPS],
-            (_, "task") => &[APPS, TASKS],
-            ("pods", "id") => &[("marathon", "/v2/pods", "", "id")],
-            (_, "job") => &[("batch", "/v1/batch/jobs?limit=5000", "/jobs", "id")],
+            ("app" | "deployment", "id" | "ids") | (_, "filter") => &[APPS, PODS],
+            ("why", "name") => &[APPS, PODS, JOBS, FRAMEWORKS],
+            (_, "task" | "tasks") => &[APPS, PODS, TASKS],
+            ("pod", "id" | "ids") => &[PODS],
+            ("group", "id" | "ids") => {
+                &[("marathon", "/v2/groups?embed=group.groups", "/groups", "id")]
+            }
+            (_, "job") => &[JOBS],
             (_, "agent") => &[("master", "/slaves", "/slaves", "hostname")],
-            (_, "framework") => &[("master", "/state-summary", "/frameworks", "name")],
+            (_, "framework") => &[FRAMEWORKS],
             (_, "role") => &[("master", "/roles", "/roles", "name")],
             _ => return arg,
         };
@@ -77,10 +85,12 @@ fn fetch(root: fn() -> Command, lists: &[Names]) -> Option<Vec<String>> {
     let words = || {
         std::env::args_os().skip_while(|word| word != "--").skip(1).filter(|word| !word.is_empty())
     };
+    let (root, spelled) = grammar::spell_out(root(), words().skip(1).collect());
     let parse = |command: Command| {
-        command.ignore_errors(true).try_get_matches_from(words()).unwrap_or_default()
+        let command = command.no_binary_name(true).ignore_errors(true);
+        command.try_get_matches_from(&spelled).unwrap_or_default()
     };
-    let line: ArgMatches = context::apply(root(), parse(root()), parse).ok()?;
+    let line: ArgMatches = context::apply(root.clone(), parse(root), parse).ok()?;
     let has_slash = words().last().is_some_and(|word| word.as_encoded_bytes().starts_with(b"/"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
     let mut names = Vec::new();

@@ -21,19 +21,14 @@ use crate::output::terminal::escape;
 use crate::output::watch::{self, Watch};
 
 #[derive(Debug, clap::Args)]
-#[command(args_conflicts_with_subcommands = true)]
 pub struct Flags {
     #[command(subcommand)]
-    order: Option<Order>,
-    #[command(flatten)]
-    format: Format,
-    #[command(flatten)]
-    watch: Watch,
+    order: Order,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum Order {
-    /// List the contexts; the default
+    /// List the contexts
     List {
         #[command(flatten)]
         format: Format,
@@ -80,9 +75,7 @@ struct Contexts {
 const LOCAL: &str = "local";
 
 pub fn run(flags: Flags) -> ExitCode {
-    carry_out(execute(
-        flags.order.unwrap_or(Order::List { format: flags.format, watch: flags.watch }),
-    ))
+    carry_out(execute(flags.order))
 }
 
 async fn execute(order: Order) -> Result<(), Failure> {

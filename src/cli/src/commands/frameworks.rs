@@ -12,7 +12,8 @@ use crate::cluster::agents::Agents;
 use crate::cluster::frameworks::{Framework, Frameworks, find};
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
-use crate::output::listing::{Listing, OrderOrList};
+use crate::output::facts;
+use crate::output::listing::{Listing, Quiet};
 use crate::output::numbers::{elapsed, number};
 use crate::output::table::Table;
 use crate::output::terminal::escape;
@@ -20,19 +21,36 @@ use crate::output::terminal::escape;
 /// Subcommands of `meros frameworks`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Order {
+    /// List the frameworks
+    List {
+        #[command(flatten)]
+        quiet: Quiet,
+        #[command(flatten)]
+        listing: Listing,
+    },
     /// Show one framework and its tasks
     Show {
         /// The framework's id, or its name if it is unique
         #[arg(value_name = "FRAMEWORK")]
-        wanted: String,
+        framework: String,
+        #[command(flatten)]
+        listing: Listing,
+    },
+    /// Explain why a framework gets the offers that it gets, and what is held or preempted for it
+    Why {
+        /// The framework's id, or its name if it is unique
+        framework: String,
+        /// Show only this role of the framework
+        role: Option<String>,
         #[command(flatten)]
         listing: Listing,
     },
     /// Remove a framework and end all its tasks. A running Marathon starts its apps again
-    Teardown {
+    #[command(alias = "teardown")]
+    Remove {
         /// The framework's id, or its name if it is unique
         #[arg(value_name = "FRAMEWORK")]
-        wanted: String,
+        framework: String,
         #[command(flatten)]
         confirmation: Confirmation,
         #[command(flatten)]
@@ -40,14 +58,16 @@ pub(crate) enum Order {
     },
 }
 
-/// Prints the list, or one framework.
-pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
-    match flags.order {
-        Some(Order::Show { wanted, listing }) => show(&wanted, &listing).await,
-        Some(Order::Teardown { wanted, confirmation, cluster }) => {
-            teardown(&Api::master(&cluster.master), &wanted, confirmation).await
+pub(crate) async fn run(order: Order) -> Result<(), Failure> {
+    match order {
+        Order::Show { framework, listing } => show(&framework, &listing).await,
+        Order::Remove { framework, confirmation, cluster } => {
+            teardown(&Api::master(&cluster.master), &framework, confirmation).await
         }
-        None => list(flags.listing).await,
+        Order::Why { framework, role, listing } => {
+            super::why::framework::run(&framework, role.as_deref(), &listing).await
+        }
+        Order::List { quiet, listing } => list(quiet, listing).await,
     }
 }
 
@@ -82,7 +102,7 @@ async fn show(wanted: &str, listing: &Listing) -> Result<(), Failure> {
     let used = &framework.used_resources;
     let timeout = found["failover_timeout"].as_f64().unwrap_or_default();
     let failover = Duration::try_from_secs_f64(timeout).map_or("for ever".to_owned(), elapsed);
-    for (name, value) in [
+    facts::print([
         ("id", framework.id.clone()),
         ("name", framework.name.clone()),
         ("state", framework.state().to_owned()),
@@ -92,11 +112,7 @@ async fn show(wanted: &str, listing: &Listing) -> Result<(), Failure> {
         ("page", text("webui_url")),
         ("failover", failover),
         ("in use", format!("{} cpus, {} MB", number(used.cpus), number(used.mem))),
-    ] {
-        if !value.is_empty() {
-            outln!("{name:<10} {}", escape(&value));
-        }
-    }
+    ]);
     outln!();
     let agents = Agents::of(&master).await?;
     let mut table = Table::new(&["TASK", "STATE", "AGENT"]);
@@ -111,7 +127,7 @@ async fn show(wanted: &str, listing: &Listing) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn list(listing: Listing) -> Result<(), Failure> {
+async fn list(quiet: Quiet, listing: Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
     if listing.format.is_data() {
         listing.format.print(&master.get::<Value>("/frameworks").await?["frameworks"]);
@@ -135,6 +151,9 @@ async fn list(listing: Listing) -> Result<(), Failure> {
             number(used.disk),
         ]);
     }
-    table.print("no frameworks; start one, such as `meros marathon --master HOST:PORT`");
+    table.print_unless(
+        quiet,
+        "no frameworks; start one, such as `meros marathon --master HOST:PORT`",
+    );
     Ok(())
 }

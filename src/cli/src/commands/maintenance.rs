@@ -17,13 +17,15 @@ use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents};
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
-use crate::output::listing::{Listing, OrderOrList};
+use crate::output::listing::Listing;
 use crate::output::numbers::elapsed;
 use crate::output::table::Table;
 
 /// Subcommands of `meros maintenance`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Order {
+    /// List the scheduled machines
+    List(Listing),
     /// Schedule maintenance of machines: frameworks are told, and `meros drain` moves apps away
     Schedule {
         #[command(flatten)]
@@ -85,11 +87,10 @@ struct Status {
     down_machines: Vec<Machine>,
 }
 
-/// Runs the subcommand, or prints the schedule.
-pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
-    match flags.order {
-        None => list(&flags.listing).await,
-        Some(Order::Schedule { machines, begins_in, lasts }) => {
+pub(crate) async fn run(order: Order) -> Result<(), Failure> {
+    match order {
+        Order::List(listing) => list(&listing).await,
+        Order::Schedule { machines, begins_in, lasts } => {
             let begins =
                 SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default() + begins_in;
             let mut unavailability = json!({ "start": { "nanoseconds": nanos(begins) } });
@@ -103,16 +104,16 @@ pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
             outln!("planned: {}, from {from}{lasts}", machines.hosts.join(", "));
             machines.warn_of_unknown().await
         }
-        Some(Order::Cancel(machines)) => {
+        Order::Cancel(machines) => {
             plan(&machines, None).await?;
             outln!("not planned any more: {}", machines.hosts.join(", "));
             Ok(())
         }
-        Some(Order::Start { machines, confirmation }) => {
+        Order::Start { machines, confirmation } => {
             confirm_kills(&machines, confirmation).await?;
             machines.put("/machine/down", "down").await
         }
-        Some(Order::Stop(machines)) => machines.put("/machine/up", "up again").await,
+        Order::Stop(machines) => machines.put("/machine/up", "up again").await,
     }
 }
 

@@ -1,4 +1,4 @@
-//! `meros masters` lists the masters; `meros master ORDER` changes the members and the leader.
+//! `meros master VERB`: lists the masters, and changes the members and the leader.
 
 use clap::Subcommand;
 use meros_sdk::http::Method;
@@ -14,7 +14,9 @@ use crate::output::table::Table;
 
 /// Subcommands of `meros master` for a running cluster.
 #[derive(Debug, Subcommand)]
-pub enum Order {
+pub(crate) enum Order {
+    /// List the masters, with the leader and the replication lag
+    List(Listing),
     /// Remove a master from the cluster permanently
     Remove(Which),
     /// Make a master that joined with --observe a voting member
@@ -40,7 +42,7 @@ pub enum Order {
 
 /// One of the masters.
 #[derive(Debug, clap::Args)]
-pub struct Which {
+pub(crate) struct Which {
     /// Its address or id, as `meros masters` shows them
     #[arg(value_name = "MASTER")]
     which: String,
@@ -71,8 +73,9 @@ struct Invitations {
 }
 
 /// Runs a subcommand.
-pub async fn order(order: Order) -> Result<(), Failure> {
+pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     let (path, which, done) = match order {
+        Order::List(listing) => return list(listing).await,
         Order::Remove(which) => ("remove", which, "is removed: stop it, it takes no part any more"),
         Order::Promote(which) => ("promote", which, "gets its vote"),
         Order::Transfer(which) => {
@@ -85,7 +88,7 @@ pub async fn order(order: Order) -> Result<(), Failure> {
     let master = Api::master(&cluster.master);
     let all = master.get::<Masters>("/masters").await?.masters;
     let found = crate::cluster::names::find_to_change(
-        ("master", "masters"),
+        ("master", "master list"),
         &which,
         all,
         names_of,
@@ -130,8 +133,7 @@ async fn tokens(change: bool, cluster: &Cluster, format: Format) -> Result<(), F
     Ok(())
 }
 
-/// Prints the list.
-pub(crate) async fn list(listing: Listing) -> Result<(), Failure> {
+async fn list(listing: Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
     if listing.format.is_data() {
         listing.format.print(&master.get::<Value>("/masters").await?);

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::failure::Failure;
-use crate::output::listing::{Listing, OrderOrList};
+use crate::output::listing::Listing;
 use crate::output::table::Table;
 
 const PATH: &str = "/priority-classes";
@@ -20,6 +20,8 @@ const PATH: &str = "/priority-classes";
 /// Subcommands of `meros priorities`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Order {
+    /// List the priority classes
+    List(Listing),
     /// Create or replace a priority class
     Set {
         /// The name that apps, pods and jobs give as `priorityClass`
@@ -55,18 +57,17 @@ struct Class {
     roles: Vec<String>,
 }
 
-/// Runs the subcommand, or prints the list.
-pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
-    match flags.order {
-        None => return list(&flags.listing).await,
-        Some(Order::Set { name, priority, preempt, roles, cluster }) => {
+pub(crate) async fn run(order: Order) -> Result<(), Failure> {
+    match order {
+        Order::List(listing) => return list(&listing).await,
+        Order::Set { name, priority, preempt, roles, cluster } => {
             let body =
                 json!({"name": name, "priority": priority, "preempts": preempt, "roles": roles});
             Api::master(&cluster.master).call(Method::PUT, PATH, Some(&body)).await?;
             let preempts = if preempt { ", and preempts" } else { "" };
             outln!("class {name} has priority {priority}{preempts}");
         }
-        Some(Order::Remove { name, cluster }) => {
+        Order::Remove { name, cluster } => {
             let path = format!("{PATH}?name={name}");
             Api::master(&cluster.master).call(Method::DELETE, &path, None).await?;
             outln!("class {name} is removed");

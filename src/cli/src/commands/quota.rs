@@ -11,13 +11,15 @@ use serde_json::{Value, json};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::failure::Failure;
-use crate::output::listing::{Listing, OrderOrList};
+use crate::output::listing::Listing;
 use crate::output::numbers::number;
 use crate::output::table::Table;
 
 /// Subcommands of `meros quota`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Order {
+    /// List the quotas, with what each role consumes
+    List(Listing),
     /// Guarantee resources to a role, or limit them
     Set {
         /// A top-level role
@@ -67,11 +69,10 @@ struct Quota {
     consumed: Amounts,
 }
 
-/// Runs the subcommand, or prints the list.
-pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
-    match flags.order {
-        None => list(&flags.listing).await,
-        Some(Order::Set { role, guarantee, limit, force, cluster }) => {
+pub(crate) async fn run(order: Order) -> Result<(), Failure> {
+    match order {
+        Order::List(listing) => list(&listing).await,
+        Order::Set { role, guarantee, limit, force, cluster } => {
             if guarantee.is_empty() && limit.is_empty() {
                 return Err(Failure::new("neither --guarantee nor --limit is given")
                     .hint(format!("`meros quota remove {role}` takes a quota away")));
@@ -80,7 +81,7 @@ pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
             outln!("role {role} has a quota");
             Ok(())
         }
-        Some(Order::Remove { role, cluster }) => {
+        Order::Remove { role, cluster } => {
             update(&cluster, &role, &Amounts::new(), &Amounts::new(), true).await?;
             outln!("role {role} has no quota");
             Ok(())

@@ -28,8 +28,13 @@ struct Role {
     frameworks: Vec<String>,
 }
 
-/// Prints the list.
-pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Order {
+    /// List the roles, with their weights and resources
+    List(Listing),
+}
+
+pub(crate) async fn run(Order::List(listing): Order) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
     if listing.format.is_data() {
         listing.format.print(&master.get::<Value>("/roles").await?["roles"]);

@@ -1,16 +1,23 @@
 //! `meros services`: the virtual addresses, published ports and service ports, with their tasks.
 
 use meros_draft::json::{items, text};
+use serde_json::Value;
 
 use crate::client::api::{Api, TASK_RIGHTS};
 use crate::cluster::services::{Services, address, list, problem};
+use crate::cluster::tasks::app_of;
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
 
-/// Prints the list.
-pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Order {
+    /// List the addresses and ports, with their ready tasks
+    List(Listing),
+}
+
+pub(crate) async fn run(Order::List(listing): Order) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
     let services = Services::read(&master).await?;
     if listing.format.is_data() {
@@ -33,11 +40,14 @@ pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
                 _ => "all agents".to_owned(),
             },
         };
+        let owner =
+            |it: &Value| app_of(text(&it["task_id"])).unwrap_or(text(&it["name"]).to_owned());
+        let owners = Vec::from_iter(backends().map(owner));
         table.row(vec![
             address(service),
             agents,
             format!("{}/{}", ready().count(), backends().count()),
-            list(backends().map(|backend| text(&backend["name"]))),
+            list(owners.iter().map(String::as_str)),
             list(ready().map(|backend| text(&backend["address"]))),
         ]);
     }

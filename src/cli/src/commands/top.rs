@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 
-use super::logs;
 use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents};
-use crate::cluster::tasks::{Tasks, id_matches};
+use crate::cluster::target::Target;
+use crate::cluster::tasks::{Tasks, short_name};
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::numbers::number;
@@ -60,7 +60,8 @@ type Wanted<'a> = BTreeMap<(&'a str, &'a str), &'a str>;
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.listing.cluster.master);
     let (mut tasks, agents) = (Tasks::of(&master).await?.tasks, Agents::of(&master).await?.slaves);
-    tasks.retain(|task| !task.has_ended() && id_matches(&task.id, &flags.filter));
+    let is_meant = Target::filter(&tasks, &flags.filter);
+    tasks.retain(|task| !task.has_ended() && is_meant(&task.id));
     let wanted: Wanted<'_> =
         tasks.iter().map(|it| ((&*it.framework_id, it.executor()), &*it.id)).collect();
     let busy: BTreeSet<&String> = tasks.iter().map(|task| &task.slave_id).collect();
@@ -153,7 +154,7 @@ fn print(flags: &Flags, rows: Vec<Usage>) {
     ]);
     for it in rows {
         table.row(vec![
-            if format.is_wide() { it.id } else { logs::short_name(&it.id) },
+            if format.is_wide() { it.id } else { short_name(&it.id) },
             it.host,
             format!("{:.2}/{}", it.cpus, number(it.cpus_allocated)),
             format!("{:.1}/{}", it.mem, number(it.mem_allocated)),

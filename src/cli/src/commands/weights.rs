@@ -8,13 +8,15 @@ use serde_json::{Value, json};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::failure::Failure;
-use crate::output::listing::{Listing, OrderOrList};
+use crate::output::listing::Listing;
 use crate::output::numbers::number;
 use crate::output::table::Table;
 
 /// Subcommands of `meros weights`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Order {
+    /// List the weights
+    List(Listing),
     /// Set the weights of roles; other roles keep theirs
     Set {
         /// A role and its weight: a role of weight 2 gets twice the share of a role of weight 1
@@ -31,10 +33,10 @@ pub(crate) struct Weight {
     weight: f64,
 }
 
-/// Runs the subcommand, or prints the list.
-pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
-    let Some(Order::Set { weights, cluster }) = flags.order else {
-        return list(&flags.listing).await;
+pub(crate) async fn run(order: Order) -> Result<(), Failure> {
+    let (weights, cluster) = match order {
+        Order::List(listing) => return list(&listing).await,
+        Order::Set { weights, cluster } => (weights, cluster),
     };
     let body: Value =
         weights.iter().map(|one| json!({ "role": one.role, "weight": one.weight })).collect();

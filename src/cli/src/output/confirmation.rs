@@ -31,6 +31,15 @@ impl Confirmation {
         self.ask_or_warn(&format!("{wanted} means {found}"))
     }
 
+    /// Fails unless `--yes` is given or the user agrees at a terminal.
+    pub(crate) fn require(self, concern: &str) -> Result<(), Failure> {
+        errln!("warning: {}", escape(concern));
+        if self.yes || is_interactive() && agrees("continue?") {
+            return Ok(());
+        }
+        Err(Failure::new("nothing was changed").hint("--yes confirms it"))
+    }
+
     /// Fails if `wanted` is only a part of the name `found`, unless the user agrees to remove that: a repeated
     /// `remove web` must not hit `web-shop`.
     pub(crate) fn ask_or_refuse(self, wanted: &str, found: &str) -> Result<(), Failure> {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
-pub struct Format {
+pub(crate) struct Format {
     /// The format: `wide` adds columns, `json` and `yaml` have all fields
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", ignore_case = true)]
     output: Output,
@@ -29,6 +29,11 @@ impl Format {
 
     pub(crate) fn is_wide(self) -> bool {
         self.output == Output::Wide
+    }
+
+    /// A time of an API for a table: how long ago, unless the table is wide.
+    pub(crate) fn time(self, time: &str) -> String {
+        if self.is_wide() && !time.is_empty() { time.to_owned() } else { super::numbers::ago(time) }
     }
 
     /// Prints one of possibly several documents.

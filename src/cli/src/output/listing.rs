@@ -1,12 +1,10 @@
 //! Arguments that several listing verbs share.
 
-use clap::Subcommand;
-
 use super::format::Format;
 use crate::client::addresses::Cluster;
 
 /// Arguments of a verb that only lists something.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Listing {
     #[command(flatten)]
     pub(crate) cluster: Cluster,
@@ -16,12 +14,10 @@ pub(crate) struct Listing {
     watch: super::watch::Watch,
 }
 
-/// A verb with subcommands that lists something when none is given.
-#[derive(Debug, clap::Args)]
-#[command(args_conflicts_with_subcommands = true)]
-pub(crate) struct OrderOrList<Order: Subcommand> {
-    #[command(subcommand)]
-    pub(crate) order: Option<Order>,
-    #[command(flatten)]
-    pub(crate) listing: Listing,
+/// The option `--quiet` of a list.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct Quiet {
+    /// Print only the ids
+    #[arg(short, long, conflicts_with_all = ["json", "output"])]
+    pub(crate) quiet: bool,
 }

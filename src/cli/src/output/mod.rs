@@ -4,6 +4,7 @@
 pub(crate) mod print;
 
 pub(crate) mod confirmation;
+pub(crate) mod facts;
 pub(crate) mod format;
 pub(crate) mod listing;
 pub(crate) mod numbers;

@@ -1,6 +1,8 @@
 //! Numbers and durations, for people.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
+
+use meros_proto::time::Timestamp;
 
 /// Formats a duration in its two greatest units: `3 days 4 h`, `12 min`, `8 s`.
 pub(crate) fn elapsed(span: Duration) -> String {
@@ -16,6 +18,29 @@ pub(crate) fn elapsed(span: Duration) -> String {
     }
 }
 
+/// The time since `then` in one unit, for a table: `45s`, `12m`, `30h`, `9d`.
+pub(crate) fn age(then: Timestamp) -> String {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    in_one_unit(now.saturating_sub(Duration::from_nanos(then.as_nanos())))
+}
+
+/// The same for a time of an API; `-` for any other text.
+pub(crate) fn age_of(time: &str) -> String {
+    Timestamp::parse(time).map_or("-".to_owned(), age)
+}
+
+/// `12m ago`
+pub(crate) fn ago(time: &str) -> String {
+    Timestamp::parse(time).map_or("-".to_owned(), |then| format!("{} ago", age(then)))
+}
+
+fn in_one_unit(span: Duration) -> String {
+    let seconds = span.as_secs();
+    let units = [('d', 86_400), ('h', 3_600), ('m', 60)];
+    let (name, unit) = units.into_iter().find(|(_, unit)| seconds >= 2 * unit).unwrap_or(('s', 1));
+    format!("{}{name}", seconds / unit)
+}
+
 /// Formats a number with at most three decimals, and none for whole numbers.
 pub(crate) fn number(value: f64) -> String {
     let text = format!("{value:.3}");
@@ -25,6 +50,13 @@ pub(crate) fn number(value: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_age_has_one_unit_of_which_there_are_two_at_least() {
+        let ages = [0, 119, 120, 7_199, 47 * 3_600, 9 * 86_400];
+        let shown = ages.map(|seconds| in_one_unit(Duration::from_secs(seconds)));
+        assert_eq!(shown, ["0s", "119s", "2m", "119m", "47h", "9d"]);
+    }
 
     #[test]
     fn a_duration_is_shown_in_its_two_greatest_units() {

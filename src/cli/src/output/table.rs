@@ -43,6 +43,14 @@ impl Table {
         }
     }
 
+    /// The same, or with `--quiet` only the first cell of each row.
+    pub(crate) fn print_unless(&self, quiet: super::listing::Quiet, none: &str) {
+        match quiet.quiet {
+            true => self.rows.iter().for_each(|row| outln!("{}", row[0])),
+            false => self.print(none),
+        }
+    }
+
     fn render(&self, colours: bool) -> String {
         let width = |column: usize| {
             let cells = self.rows.iter().map(|row| row[column].chars().count());
@@ -81,7 +89,7 @@ pub(crate) fn painted(text: &str, colours: bool) -> String {
     let colour = match text {
         "TASK_RUNNING" | "running" | "active" | "yes" | "healthy" => GREEN,
         "TASK_STAGING" | "TASK_STARTING" | "TASK_KILLING" | "deploying" | "waiting"
-        | "draining" => YELLOW,
+        | "draining" | "starting" | "paused" | "reconnecting" => YELLOW,
         "TASK_FINISHED" | "TASK_KILLED" | "suspended" | "drained" | "deactivated" => GREY,
         "TASK_FAILED"
         | "TASK_ERROR"
@@ -95,6 +103,8 @@ pub(crate) fn painted(text: &str, colours: bool) -> String {
         | "inactive"
         | "disk full"
         | "unreachable"
+        | "failing"
+        | "silent"
         | "unhealthy" => RED,
         _ => return text.to_owned(),
     };

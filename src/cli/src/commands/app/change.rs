@@ -63,16 +63,9 @@ impl ChangeRequest<'_> {
 impl Change {
     /// Reads the app that `wanted` names. A short name needs a confirmation.
     pub(super) async fn app(&self, wanted: &str) -> Result<Value, Failure> {
-        let app = super::read_app(&Api::marathon(&self.cluster.marathon), wanted).await?;
-        if app["id"] != super::definitions::absolute_id("/", wanted) {
-            self.confirmation.change_by_short_name(wanted, text(&app["id"]))?;
-        }
-        Ok(app)
-    }
-
-    /// The whole id of that app.
-    pub(crate) async fn app_id(&self, wanted: &str) -> Result<String, Failure> {
-        Ok(text(&self.app(wanted).await?["id"]).to_owned())
+        let app = super::find_app(&Api::marathon(&self.cluster.marathon), wanted).await?;
+        app.confirm(wanted, self.confirmation)?;
+        Ok(app.definition)
     }
 
     /// Whether the apps run once [`Self::make`] has succeeded.

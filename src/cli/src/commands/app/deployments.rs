@@ -1,5 +1,7 @@
 //! `meros deployments`: the changes that Marathon is carrying out.
 
+use std::cmp::Ordering;
+
 use meros_draft::json::{items, text};
 use meros_sdk::http::Method;
 use serde_json::Value;
@@ -11,11 +13,30 @@ use crate::cluster::deployment::{RUNNING, state};
 use crate::cluster::names;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
-use crate::output::listing::{Listing, OrderOrList};
+use crate::output::facts;
+use crate::output::format::Format;
+use crate::output::listing::{Listing, Quiet};
+use crate::output::numbers::age_of;
 use crate::output::table::Table;
+
+const KIND: (&str, &str) = ("deployment", "deployment list");
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Order {
+    /// List the running deployments
+    List {
+        #[command(flatten)]
+        quiet: Quiet,
+        #[command(flatten)]
+        listing: Listing,
+    },
+    /// Show a deployment with its steps
+    Show {
+        /// The deployment's id, or one of its apps
+        id: String,
+        #[command(flatten)]
+        listing: Listing,
+    },
     /// Continue a paused deployment: approve its next step, or ignore its failures so far
     Resume(Decision),
     /// Undo a deployment
@@ -39,12 +60,20 @@ pub(crate) struct Decision {
     change: Change,
 }
 
-pub(crate) async fn run(flags: OrderOrList<Order>) -> Result<(), Failure> {
-    let (Decision { id, change }, method, below) = match flags.order {
-        None => return list(flags.listing).await,
-        Some(Order::Resume(decision)) => (decision, Method::POST, "/resume"),
-        Some(Order::Rollback(decision)) => (decision, Method::DELETE, ""),
-        Some(Order::Stop { id, confirmation, cluster }) => {
+pub(crate) async fn run(order: Order) -> Result<(), Failure> {
+    let (Decision { id, change }, method, below) = match order {
+        Order::List { quiet, listing } => return list(quiet, listing).await,
+        Order::Show { id, listing } => {
+            let running = Api::marathon(&listing.cluster.marathon).get(RUNNING).await?;
+            show(
+                &names::find(KIND, id.trim_start_matches('/'), running, names_of)?,
+                listing.format,
+            );
+            return Ok(());
+        }
+        Order::Resume(decision) => (decision, Method::POST, "/resume"),
+        Order::Rollback(decision) => (decision, Method::DELETE, ""),
+        Order::Stop { id, confirmation, cluster } => {
             let marathon = Api::marathon(&cluster.marathon);
             let deployment = find(&marathon, &id, confirmation).await?;
             super::removal::confirm_pending_removals(confirmation, &deployment, &[])?;
@@ -92,32 +121,56 @@ async fn created(marathon: &Api, deployment: &Value) -> Result<Vec<Value>, Failu
 }
 
 async fn find(marathon: &Api, wanted: &str, confirmation: Confirmation) -> Result<Value, Failure> {
-    names::find_to_change(
-        ("deployment", "deployments"),
-        wanted.trim_start_matches('/'),
-        marathon.get(RUNNING).await?,
-        |one: &Value| {
-            [text(&one["id"])]
-                .into_iter()
-                .chain(affected(one).map(|id| id.trim_start_matches('/')))
-                .collect()
-        },
-        confirmation,
-    )
+    let running = marathon.get(RUNNING).await?;
+    names::find_to_change(KIND, wanted.trim_start_matches('/'), running, names_of, confirmation)
+}
+
+fn names_of(deployment: &Value) -> Vec<&str> {
+    let apps = affected(deployment).map(|id| id.trim_start_matches('/'));
+    [text(&deployment["id"])].into_iter().chain(apps).collect()
+}
+
+pub(crate) fn show(deployment: &Value, format: Format) {
+    if format.is_data() {
+        return format.print(deployment);
+    }
+    facts::print([
+        ("id", text(&deployment["id"]).to_owned()),
+        ("started", format.time(text(&deployment["version"]))),
+        ("state", state(deployment)),
+    ]);
+    let mut table = Table::new(&["STEP", "STATE", "ACTION", "APP"]);
+    for (step, number) in items(&deployment["steps"]).zip(1_u64..) {
+        let state = match Some(number).cmp(&deployment["currentStep"].as_u64()) {
+            Ordering::Less => "done",
+            Ordering::Equal => "running",
+            Ordering::Greater => "waiting",
+        };
+        for action in items(&step["actions"]) {
+            let app = action["pod"].as_str().unwrap_or(text(&action["app"]));
+            table.row(
+                [&number.to_string(), state, text(&action["action"]), app]
+                    .map(str::to_owned)
+                    .into(),
+            );
+        }
+    }
+    outln!();
+    table.print("no steps");
 }
 
 pub(super) fn affected(deployment: &Value) -> impl Iterator<Item = &str> {
     items(&deployment["affectedApps"]).chain(items(&deployment["affectedPods"])).map(text)
 }
 
-async fn list(Listing { cluster, format, .. }: Listing) -> Result<(), Failure> {
+async fn list(quiet: Quiet, Listing { cluster, format, .. }: Listing) -> Result<(), Failure> {
     const NAMED_MAX: usize = 3;
     let running: Value = Api::marathon(&cluster.marathon).get(RUNNING).await?;
     if format.is_data() {
         format.print(&running);
         return Ok(());
     }
-    let mut table = Table::new(&["ID", "SINCE", "STEP", "APPS", "STATE"]);
+    let mut table = Table::new(&["ID", "AGE", "STEP", "APPS", "STATE"]);
     for one in items(&running) {
         let apps = match &affected(one).collect::<Vec<_>>()[..] {
             [first, rest @ ..] if rest.len() >= NAMED_MAX && !format.is_wide() => {
@@ -128,12 +181,12 @@ async fn list(Listing { cluster, format, .. }: Listing) -> Result<(), Failure> {
         let step = format!("{}/{}", one["currentStep"], one["totalSteps"]);
         table.row(vec![
             text(&one["id"]).into(),
-            text(&one["version"]).into(),
+            age_of(text(&one["version"])),
             step,
             apps,
             state(one),
         ]);
     }
-    table.print("no deployments are running");
+    table.print_unless(quiet, "no deployments are running");
     Ok(())
 }

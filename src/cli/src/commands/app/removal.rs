@@ -1,29 +1,56 @@
-//! Removes apps and pods: says which data goes with them, and overrides the deployments that are only about them.
+//! Removes apps, pods and groups: says which data goes with them, and overrides the deployments that are only about them.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use meros_draft::json::{items, text};
 use meros_sdk::http::Method;
 use serde_json::Value;
 
 use super::change::{Change, ChangeRequest};
+use super::definitions::absolute_id;
 use super::deployments::affected;
+use super::found::{Found, Scope};
 use crate::client::api::Api;
 use crate::cluster::apps::AppState;
 use crate::cluster::deployment::RUNNING;
+use crate::cluster::statuses::Kind;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 
-/// Removes the app or pod `definition`, which is at `path`.
-pub(super) async fn remove(
-    change: Change,
-    path: String,
-    definition: &Value,
-) -> Result<(), Failure> {
-    let id = text(&definition["id"]);
-    confirm_data_loss(&change, [definition])?;
-    let request = ChangeRequest { path, ..ChangeRequest::for_app(Method::DELETE, id, None) };
-    unlocking(change, &[id]).await.make(request).await.map_err(explain_wait)
+/// Nothing is removed unless all names are known, and all questions answered.
+pub(super) async fn run(scope: Scope, names: &[String], change: Change) -> Result<(), Failure> {
+    let (marathon, mut all) = (Api::marathon(&change.cluster.marathon), Vec::new());
+    for name in names {
+        let found = Found::find(&marathon, scope, name).await?;
+        if found.is_short {
+            change.confirmation.ask_or_refuse(&absolute_id("/", name), &found.id)?;
+        }
+        let members = found.members();
+        if found.kind == Kind::Group && !members.is_empty() {
+            let ids = Vec::from_iter(members.iter().map(|it| &*it.id)).join(", ");
+            let concern = format!("this removes the group {} with {ids}", found.id);
+            match scope == Scope::Groups && found.id != "/" {
+                true => change.confirmation.ask_or_warn(&concern)?,
+                false => change.confirmation.require(&concern)?,
+            }
+        }
+        confirm_data_loss(&change, members.iter().map(|it| &it.definition))?;
+        all.push((found, Vec::from_iter(members.into_iter().map(|it| it.id))));
+    }
+    let everything = Vec::from_iter(all.iter().flat_map(|(_, ids)| ids).map(String::as_str));
+    let mut removed: Vec<&Path> = Vec::new();
+    for (found, apps) in &all {
+        if removed.iter().any(|earlier| Path::new(&found.id).starts_with(earlier)) {
+            continue;
+        }
+        let (path, apps) = (found.path(), apps.clone());
+        let request =
+            ChangeRequest { method: Method::DELETE, path, body: None, apps, name_field: &|_| None };
+        unlocking(change.clone(), &everything).await.make(request).await.map_err(explain_wait)?;
+        removed.push(Path::new(&found.id));
+    }
+    Ok(())
 }
 
 /// A removal that takes too long has no use for the advice for updates.

@@ -5,11 +5,12 @@ use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::change::{Change, ChangeRequest};
-use super::definitions::absolute_id;
-use super::{apply, path_in};
+use super::found::{Found, Scope};
+use super::{apply, path_in, versions};
 use crate::client::api::Api;
+use crate::cluster::statuses::Kind;
 use crate::failure::Failure;
-use crate::output::listing::Listing;
+use crate::output::format::Format;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
 
@@ -17,12 +18,12 @@ use crate::output::terminal::escape;
 const SUMMARY_WIDTH: usize = 70;
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Flags {
-    /// The id of the app or pod
+pub(crate) struct Flags {
+    /// Its id
     id: String,
-    /// The number of a revision, as `meros app history` shows it
-    #[arg(long, value_name = "REVISION")]
-    to: Option<u32>,
+    /// The number of a revision, or a version, as `history` lists them
+    #[arg(long, value_name = "REVISION|VERSION")]
+    to: Option<String>,
     /// Only print the differences
     #[arg(long)]
     dry_run: bool,
@@ -37,13 +38,8 @@ impl Flags {
     }
 }
 
-pub(super) async fn history(wanted: &str, listing: Listing) -> Result<(), Failure> {
-    let (marathon, format) = (Api::marathon(&listing.cluster.marathon), listing.format);
-    let id = match pod(&marathon, wanted).await {
-        Some(id) => id,
-        None => super::find(&marathon, wanted).await?.id().to_owned(),
-    };
-    let history: Value = marathon.get(&path_in("revisions", &id)).await.map_err(too_old)?;
+pub(super) async fn history(marathon: &Api, id: &str, format: Format) -> Result<(), Failure> {
+    let history: Value = marathon.get(&path_in("revisions", id)).await.map_err(too_old)?;
     if format.is_data() {
         format.print(&history["revisions"]);
         return Ok(());
@@ -56,24 +52,29 @@ pub(super) async fn history(wanted: &str, listing: Listing) -> Result<(), Failur
         {
             changes.replace_range(end.., "…");
         }
-        let [created, state] = ["createdAt", "state"].map(|key| text(&it[key]).to_owned());
+        let (created, state) = (format.time(text(&it["createdAt"])), text(&it["state"]).to_owned());
         table.row(vec![it["revision"].to_string(), created, state, changes]);
     }
     table.print("no revisions are kept");
     Ok(())
 }
 
-pub(super) async fn run(Flags { id, to, dry_run, change }: Flags) -> Result<(), Failure> {
+pub(super) async fn run(
+    scope: Scope,
+    Flags { id, to, dry_run, change }: Flags,
+) -> Result<(), Failure> {
     let marathon = Api::marathon(&change.cluster.marathon);
-    let id = match pod(&marathon, &id).await {
-        Some(id) => id,
-        None => change.app_id(&id).await?,
-    };
+    let found = Found::find(&marathon, scope, &id).await?;
+    found.confirm(&id, change.confirmation)?;
+    if found.kind == Kind::Group || to.as_ref().is_some_and(|to| to.parse::<u32>().is_err()) {
+        return versions::roll_back(&found, to, dry_run, change).await;
+    }
+    let id = found.id;
     let path = |to: Option<String>| {
         path_in("rollbacks", &id) + &to.map_or(String::new(), |to| format!("?to={to}"))
     };
     let preview: Value =
-        match marathon.get(&path(to.map(|it| it.to_string()))).await {
+        match marathon.get(&path(to.clone())).await {
             Ok(preview) => preview,
             Err(failure) => {
                 return match marathon.get::<Value>(&path_in("revisions", &id)).await {
@@ -99,13 +100,6 @@ pub(super) async fn run(Flags { id, to, dry_run, change }: Flags) -> Result<(), 
     }
     let path = path(Some(preview["revision"].to_string()));
     change.make(ChangeRequest { path, ..ChangeRequest::for_app(Method::POST, &id, None) }).await
-}
-
-/// The absolute id, if `wanted` names a pod.
-async fn pod(marathon: &Api, wanted: &str) -> Option<String> {
-    let (id, pod) =
-        (absolute_id("/", wanted), marathon.get::<Value>(&path_in("pods", wanted)).await);
-    (pod.ok()?["id"] == id).then_some(id)
 }
 
 /// The lines that a diff adds; those that it removes if it adds none.

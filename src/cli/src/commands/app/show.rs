@@ -1,153 +1,138 @@
-//! `meros app show`: one app with its tasks.
+//! `meros app show`: an app or pod with its tasks, or a group with its members.
 
-use serde::Deserialize;
+use meros_draft::json::{items, text};
 use serde_json::Value;
 
+use super::found::Found;
+use super::{list, removal};
 use crate::client::api::Api;
+use crate::cluster::apps::AppState;
+use crate::cluster::deployment::updated;
+use crate::cluster::statuses::{Kind, Status};
+use crate::cluster::tasks::shown_id;
 use crate::failure::Failure;
+use crate::output::facts;
 use crate::output::format::Format;
-use crate::output::numbers::number;
+use crate::output::numbers::{ago, number};
 use crate::output::table::Table;
-use crate::output::terminal::{escape, escape_lines};
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct App {
-    id: String,
-    instances: u64,
-    tasks_running: u64,
-    tasks_staged: u64,
-    tasks_healthy: u64,
-    tasks_unhealthy: u64,
-    health_checks: Vec<Value>,
-    cpus: f64,
-    mem: f64,
-    disk: f64,
-    cmd: Option<String>,
-    args: Vec<String>,
-    container: Container,
-    version: String,
-    deployments: Vec<Deployment>,
-    last_task_failure: Option<Ended>,
-    tasks: Vec<Task>,
-}
-
-/// What runs in containers, of an app or a list of them.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Container {
-    docker: Docker,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Docker {
-    image: Option<String>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-struct Deployment {
-    id: String,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Ended {
-    task_id: String,
-    state: String,
-    message: String,
-    host: String,
-    timestamp: String,
-}
-
-/// A task of an app.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Task {
-    id: String,
-    state: String,
-    host: String,
-    ports: Vec<u16>,
-    started_at: Option<String>,
-}
-
-/// Prints an app.
-pub(super) async fn run(marathon: &Api, id: &str, format: Format) -> Result<(), Failure> {
-    let state = super::find(marathon, id).await?;
-    let (reasons, value) = (state.reasons(), state.app);
-    if format.is_data() {
-        format.print(&value);
-        return Ok(());
+pub(super) async fn run(marathon: &Api, found: Found, format: Format) -> Result<(), Failure> {
+    match (found.kind, format.is_data()) {
+        (Kind::Pod, true) => format.print(&marathon.get(&(found.path() + "::status")).await?),
+        (_, true) => format.print(&found.definition),
+        (Kind::Group, false) => {
+            print_group(&found, Status::within(marathon, &found.id, "").await?, format);
+        }
+        (_, false) => {
+            let (status, definition) =
+                (Status::of(marathon, &found.id).await?, found.definition.clone());
+            let state = found.state(marathon).await?;
+            print_facts(&state, &status, &definition);
+            outln!();
+            print_tasks(&state, format);
+        }
     }
-    let progress = crate::cluster::deployment::updated([&value["progress"]]);
-    let volumes = super::removal::persistent_volumes(&value);
-    let app: App =
-        serde_json::from_value(value).map_err(|error| Failure::new(error.to_string()))?;
-    let command = app.cmd.clone().unwrap_or_else(|| app.args.join(" "));
-    outln!("id         {}", app.id);
-    outln!("version    {}", app.version);
-    if let Some(image) = app.container.image() {
-        outln!("image      {}", escape(image));
-    }
-    if !command.is_empty() {
-        outln!("command    {}", escape_lines(&command).replace('\n', "\n           "));
-    }
-    outln!(
-        "each       {} cpus, {} MiB memory, {} MiB disk",
-        number(app.cpus),
-        number(app.mem),
-        number(app.disk)
-    );
-    outln!(
-        "instances  {} wanted, {} running, {} starting",
-        app.instances,
-        app.tasks_running,
-        app.tasks_staged
-    );
-    if let Some(progress) = progress {
-        outln!("update     {progress}");
-    }
-    for volume in volumes {
-        outln!("volume     {}, persistent", escape(&volume));
-    }
-    if !app.health_checks.is_empty() {
-        outln!("health     {} healthy, {} unhealthy", app.tasks_healthy, app.tasks_unhealthy);
-    }
-    for reason in reasons {
-        outln!("waiting    {}", escape(&reason));
-    }
-    for deployment in &app.deployments {
-        outln!("deploying  {}", deployment.id);
-    }
-    if let Some(ended) = &app.last_task_failure {
-        outln!(
-            "last end   {} {} on {} at {}: {}",
-            ended.task_id,
-            ended.state,
-            ended.host,
-            ended.timestamp,
-            escape(&ended.message)
-        );
-    }
-    outln!();
-    print_tasks(app.tasks);
     Ok(())
 }
 
-impl Container {
-    /// The image, if there is one.
-    pub(super) fn image(&self) -> Option<&str> {
-        self.docker.image.as_deref()
+fn print_facts(state: &AppState, status: &Status, definition: &Value) {
+    let (app, own) = (&state.app, |value| text(value).to_owned());
+    let args = || Vec::from_iter(items(&app["args"]).map(text)).join(" ");
+    let [cpus, mem, disk] =
+        ["cpus", "mem", "disk"].map(|key| number(app[key].as_f64().unwrap_or(0.0)));
+    let is_starting = |task: &&Value| {
+        text(&task["state"]).ends_with("STAGING") || task["state"] == "TASK_STARTING"
+    };
+    let (wanted, starting) = (state.wanted(), items(&app["tasks"]).filter(is_starting).count());
+    facts::print([
+        ("id", own(&app["id"])),
+        ("state", status.state.clone()),
+        ("version", own(&app["version"])),
+        ("image", own(&app["container"]["docker"]["image"])),
+        ("command", app["cmd"].as_str().map_or_else(args, str::to_owned)),
+    ]);
+    facts::print(items(&definition["containers"]).map(|it| ("container", container(it))));
+    facts::print([
+        ("each", format!("{cpus} cpus, {mem} MiB memory, {disk} MiB disk")),
+        ("instances", format!("{wanted} wanted, {} running, {starting} starting", status.running)),
+        ("restarts", restarts(status).unwrap_or_default()),
+        ("update", updated([&app["progress"]]).unwrap_or_default()),
+    ]);
+    let volumes = removal::persistent_volumes(definition);
+    facts::print(volumes.iter().map(|volume| ("volume", format!("{volume}, persistent"))));
+    if items(&app["healthChecks"]).next().is_some() {
+        let (healthy, unhealthy) = (&app["tasksHealthy"], &app["tasksUnhealthy"]);
+        facts::print([("health", format!("{healthy} healthy, {unhealthy} unhealthy"))]);
+    }
+    facts::print(state.reasons().into_iter().map(|reason| ("waiting", reason)));
+    facts::print(items(&app["deployments"]).map(|it| ("deploying", own(&it["id"]))));
+    if let ended @ Value::Object(_) = &app["lastTaskFailure"] {
+        let [task, state, host, at, message] =
+            ["taskId", "state", "host", "timestamp", "message"].map(|key| text(&ended[key]));
+        facts::print([(
+            "last end",
+            format!("{} {state} on {host}, {}: {message}", shown_id(task), ago(at)),
+        )]);
     }
 }
 
-fn print_tasks(tasks: Vec<Task>) {
-    let mut table = Table::new(&["TASK", "STATE", "AGENT", "ADDRESS", "STARTED"]);
-    for task in tasks {
-        let addresses: Vec<String> =
-            task.ports.iter().map(|port| format!("{}:{port}", task.host)).collect();
-        let started = task.started_at.unwrap_or_default();
-        table.row(vec![task.id, task.state, task.host, addresses.join(" "), started]);
+/// `3, the last 12s ago`. `None` without any.
+pub(super) fn restarts(status: &Status) -> Option<String> {
+    let count = status.restarts.filter(|count| *count > 0)?;
+    Some(format!("{count}, the last {}", ago(status.last_restart["at"].as_str()?)))
+}
+
+/// `NAME: IMAGE COMMAND`
+fn container(container: &Value) -> String {
+    let command = &container["exec"]["command"];
+    let words =
+        [&container["image"]["id"], &command["shell"]].into_iter().chain(items(&command["argv"]));
+    format!(
+        "{}: {}",
+        text(&container["name"]),
+        Vec::from_iter(words.filter_map(Value::as_str)).join(" ")
+    )
+}
+
+/// During an update, a column tells the new tasks from the earlier ones.
+fn print_tasks(state: &AppState, format: Format) {
+    let tasks = || items(&state.app["tasks"]);
+    let is_mixed = tasks().any(|task| task["version"].is_string() && !state.is_current(task));
+    let mut headings = vec!["TASK", "STATE", "AGENT", "ADDRESS", "STARTED"];
+    headings.extend(is_mixed.then_some("REVISION"));
+    let mut table = Table::new(&headings);
+    for task in tasks() {
+        let (id, host) = (text(&task["id"]), text(&task["host"]));
+        let addresses = Vec::from_iter(items(&task["ports"]).map(|port| format!("{host}:{port}")));
+        let mut row = vec![
+            if format.is_wide() { id.to_owned() } else { shown_id(id) },
+            text(&task["state"]).to_owned(),
+            host.to_owned(),
+            addresses.join(" "),
+            format.time(text(&task["startedAt"])),
+        ];
+        row.extend(
+            is_mixed.then(|| if state.is_current(task) { "new" } else { "earlier" }.to_owned()),
+        );
+        table.row(row);
     }
     table.print("no tasks");
+}
+
+fn print_group(group: &Found, mut all: Vec<Status>, format: Format) {
+    let (own, definition) = (all.iter().find(|it| it.id == group.id), &group.definition);
+    let listed = |key: &str, name: fn(&Value) -> &str| {
+        Vec::from_iter(items(&definition[key]).map(name)).join(", ")
+    };
+    facts::print([
+        ("id", group.id.clone()),
+        ("state", own.map(|it| it.state.clone()).unwrap_or_default()),
+        ("version", text(&definition["version"]).to_owned()),
+        ("role", if definition["enforceRole"] == true { "enforced" } else { "" }.to_owned()),
+        ("depends on", listed("dependencies", text)),
+        ("groups", listed("groups", |it| text(&it["id"]))),
+    ]);
+    outln!();
+    all.retain(|it| it.kind != Kind::Group);
+    list::apps(&all, format).print("no apps or pods");
 }

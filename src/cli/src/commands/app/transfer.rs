@@ -14,17 +14,8 @@ use crate::failure::Failure;
 use crate::output::format::{Format, print_json};
 use crate::output::table::Table;
 
-#[derive(Debug, clap::Subcommand)]
-pub enum Order {
-    /// Copy the groups, apps and pods of another Marathon into a running one
-    ///
-    /// The source is only read. Its tasks and the data of its volumes are not taken over. What exists
-    /// here already is left as it is, so an import can be repeated.
-    Import(Import),
-}
-
 #[derive(Debug, clap::Args)]
-pub struct Import {
+pub(crate) struct Import {
     /// The other Marathon as http://HOST:PORT, or a file with its /v2/groups, /v2/apps or /v2/pods
     #[arg(long, value_name = "URL|FILE")]
     from: String,
@@ -80,7 +71,7 @@ pub(super) async fn export(marathon: &Api, wanted: &[String]) -> Result<(), Fail
     Ok(())
 }
 
-pub async fn order(Order::Import(flags): Order) -> Result<(), Failure> {
+pub(crate) async fn run(flags: Import) -> Result<(), Failure> {
     let (target, mut items) =
         (Api::marathon(&flags.cluster.marathon), items_of(&source(&flags).await?));
     let existing: BTreeSet<_> =

@@ -120,7 +120,11 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     match (draft.is_changed(), flags.rollback) {
         (true, true) => return Err(Failure::new("--rollback can't be combined with changes")),
         (false, true) => {
-            return rollback::run(rollback::Flags::of(id, flags.dry_run, change)).await;
+            return rollback::run(
+                super::Scope::Any,
+                rollback::Flags::of(id, flags.dry_run, change),
+            )
+            .await;
         }
         // For Docker, this option replaces the tasks even if nothing changes.
         (false, false) if change.is_forced() && !flags.dry_run => {

@@ -1,38 +1,79 @@
-//! `meros app why`: what an app waits for, and why each agent was turned down.
+//! `meros app why`: what an app or pod waits for, why each agent was turned down, and what a crashed task said.
 
 use meros_draft::json::{items, text};
 use serde_json::{Value, json};
 
+use super::found::Found;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::cluster::agents::{Agent, Agents, short_agent_id};
 use crate::cluster::apps::AppState;
 use crate::cluster::demand::Demands;
 use crate::cluster::deployment::updated;
 use crate::cluster::services::Services;
+use crate::cluster::statuses::{Kind, Status};
 use crate::cluster::waiting;
+use crate::commands::task;
 use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::numbers::number;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
 
-pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(), Failure> {
+const AGENTS_NAMED_MAX: usize = 5;
+
+pub(crate) async fn run(cluster: &Cluster, found: Found, format: Format) -> Result<(), Failure> {
     let marathon = Api::marathon(&cluster.marathon);
-    let state = super::find(&marathon, id).await?;
+    if found.kind != Kind::Group {
+        return explain(cluster, &marathon, found, format).await;
+    }
+    let mut members = Status::within(&marathon, &found.id, "").await?;
+    members.retain(|it| it.kind != Kind::Group);
+    let count = members.len();
+    members.retain(|it| !matches!(&*it.state, "running" | "completed" | "suspended"));
+    if !format.is_data() {
+        outln!("{}: {} of {count} apps and pods are as requested", found.id, count - members.len());
+    }
+    for member in members {
+        let Some(member) = Found::read(&marathon, member.kind, &member.id).await? else { continue };
+        if !format.is_data() {
+            outln!();
+        }
+        explain(cluster, &marathon, member, format).await?;
+    }
+    Ok(())
+}
+
+async fn explain(
+    cluster: &Cluster,
+    marathon: &Api,
+    found: Found,
+    format: Format,
+) -> Result<(), Failure> {
+    let (master, is_pod) = (Api::master(&cluster.master), found.kind == Kind::Pod);
+    let status = Status::of(marathon, &found.id).await?;
+    let state = found.state(marathon).await?;
     let AppState { app, queued } = &state;
-    let has_ports = items(&app["container"]["portMappings"])
-        .chain(items(&app["portDefinitions"]))
-        .next()
-        .is_some();
+    let has_ports = is_pod
+        || items(&app["container"]["portMappings"])
+            .chain(items(&app["portDefinitions"]))
+            .next()
+            .is_some();
     let port_problems = match has_ports && items(&app["tasks"]).next().is_some() {
         // The command also works without a master.
-        true => Services::read(&Api::master(&cluster.master))
-            .await
-            .map(|all| all.problems_of(state.id()))
-            .unwrap_or_default(),
+        true => {
+            Services::read(&master).await.map(|all| all.problems_of(state.id())).unwrap_or_default()
+        }
         false => Vec::new(),
     };
-    let holds = holds(cluster, &marathon, state.id()).await;
+    let holds = holds(&master, marathon, state.id()).await;
+    let absent =
+        if queued["count"].as_u64() > Some(0) { absent_agents(&master).await } else { Vec::new() };
+    let crashed = crashed_task(&state, &status);
+    let last_lines = match crashed {
+        Some(task) => task::show::last_lines(&master, task).await,
+        None => Vec::new(),
+    };
     if format.is_data() {
         format.print(&json!({
             "id": state.id(),
@@ -45,6 +86,10 @@ pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(
             "blockers": queued["blockers"],
             "lastUnusedOffers": queued["lastUnusedOffers"],
             "lastTaskFailure": app["lastTaskFailure"],
+            "state": status.state,
+            "restarts": status.restarts,
+            "absentAgents": absent,
+            "lastLines": last_lines,
         }));
         return Ok(());
     }
@@ -60,12 +105,13 @@ pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(
     let progress = updated([&app["progress"]]);
     let waits_for = app["progress"]["waitsFor"].as_str().map(str::to_owned);
     let reasons = progress.into_iter().chain(waits_for).chain(state.reasons());
-    for reason in reasons.chain(port_problems).chain(holds) {
+    let restarts = super::show::restarts(&status).map(|it| format!("restarts: {it}"));
+    for reason in reasons.chain(restarts).chain(absent).chain(port_problems).chain(holds) {
         outln!("  {}", escape(&reason));
     }
     if queued["delay"]["overdue"] == false {
         let left = queued["delay"]["timeLeftSeconds"].as_u64().unwrap_or_default().max(1);
-        outln!("  next try in {left} s; a restart or a changed definition starts at once");
+        outln!("  next try in {left} s; `meros app retry {}` starts it at once", state.id());
     }
     for deployment in items(&app["deployments"]) {
         outln!("  deployment {} is under way", text(&deployment["id"]));
@@ -73,15 +119,39 @@ pub(super) async fn run(cluster: &Cluster, id: &str, format: Format) -> Result<(
     if items(&queued["lastUnusedOffers"]).next().is_some() {
         print_agents(app, queued);
     }
+    task::show::print_quote(crashed.unwrap_or_default(), &last_lines);
     Ok(())
 }
 
+/// The task that ended last, unless the app has recovered from that.
+fn crashed_task<'a>(state: &'a AppState, status: &'a Status) -> Option<&'a str> {
+    let (failure, restart) = (&state.app["lastTaskFailure"], &status.last_restart);
+    let failed = failure["taskId"].as_str().filter(|_| state.is_current(failure));
+    // A pod's failure names the container. Restarts also know tasks that exited with 0, or were unhealthy.
+    let is_last = failure["timestamp"].as_str() >= restart["at"].as_str();
+    let task = failed.filter(|_| is_last).or(restart["taskId"].as_str());
+    task.filter(|_| status.state == "failing" || !state.is_as_requested())
+}
+
+/// The agents that aren't offered, since Marathon knows only those that are.
+async fn absent_agents(master: &Api) -> Vec<String> {
+    let all = Agents::of(master).await.map(Agents::into_all).unwrap_or_default();
+    let line =
+        |it: &Agent| Some(format!("agent {} is {}: {}", it.title(), it.state(), it.trouble()?));
+    let mut lines = Vec::from_iter(all.iter().filter_map(line));
+    if lines.len() > AGENTS_NAMED_MAX {
+        let more = format!("{} more agents aren't active", lines.len() - AGENTS_NAMED_MAX);
+        lines.splice(AGENTS_NAMED_MAX.., [more]);
+    }
+    lines
+}
+
 /// What the master holds or preempts for an app, and of it. Nothing if it doesn't say.
-async fn holds(cluster: &Cluster, marathon: &Api, app: &str) -> Vec<String> {
+async fn holds(master: &Api, marathon: &Api, app: &str) -> Vec<String> {
     let info: Value = marathon.get("/v2/info").await.unwrap_or_default();
     let Some(framework) = info["frameworkId"].as_str() else { return Vec::new() };
     let tasks = format!("{}.instance-", app.trim_start_matches('/').replace('/', "_"));
-    let demands = Demands::read(&Api::master(&cluster.master), framework).await;
+    let demands = Demands::read(master, framework).await;
     demands.sentences(app, |task| task.starts_with(&tasks))
 }
 
@@ -103,7 +173,7 @@ fn print_agents(app: &Value, queued: &Value) {
             let named = items(&offer["resources"]).filter(|resource| resource["name"] == name);
             number(named.filter_map(|resource| resource["scalar"].as_f64()).fold(0.0, |a, b| a + b))
         };
-        let agent = text(&offer["agentId"]).rsplit('-').next().unwrap_or_default();
+        let agent = short_agent_id(text(&offer["agentId"]));
         let reasons: Vec<&str> =
             items(&unused["reason"]).map(text).map(waiting::in_words).collect();
         let mut row = vec![agent.to_owned(), text(&offer["hostname"]).to_owned()];

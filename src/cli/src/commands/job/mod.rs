@@ -1,7 +1,7 @@
 //! `meros job`: jobs and their runs, through the batch framework's native API.
 
 mod follow;
-mod report;
+pub(crate) mod report;
 mod run;
 mod submit;
 
@@ -43,6 +43,7 @@ enum Order {
     /// Write a commented file with a job
     Init(super::init::Flags),
     /// Create or replace jobs from YAML or JSON files
+    #[command(aliases = ["deploy", "create"])]
     Submit {
         /// Files with jobs; `-` reads standard input
         #[arg(required = true, value_name = "FILE")]
@@ -50,6 +51,11 @@ enum Order {
     },
     /// List jobs
     List {
+        /// Only those whose id contains this text
+        #[arg(value_name = "TEXT", default_value = "", hide_default_value = true)]
+        filter: String,
+        #[command(flatten)]
+        quiet: crate::output::listing::Quiet,
         #[command(flatten)]
         format: crate::output::format::Format,
         #[command(flatten)]
@@ -65,6 +71,7 @@ enum Order {
     /// Explain why a run waits, or how it ended
     Why(RunName),
     /// List a job's runs
+    #[command(aliases = ["runs", "ps"])]
     History {
         #[command(flatten)]
         name: JobName,
@@ -152,11 +159,13 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
         Order::Run(flags) => run::run(batch, master, *flags).await,
         Order::Init(flags) => super::init::run(super::init::Kind::Job, &flags),
         Order::Submit { files } => submit::run(batch, master, &files).await,
-        Order::List { format, .. } => report::list(batch, format).await,
+        Order::List { filter, quiet, format, .. } => {
+            report::list(batch, &filter, quiet, format).await
+        }
         Order::Show { name, format } => {
             batch.get(&job_path(&name.job)).await.map(|job| format.print(&job))
         }
-        Order::Why(name) => report::why(batch, master, &name).await,
+        Order::Why(name) => report::why(batch, master, &name.job, name.run).await,
         Order::History { name, format, .. } => report::history(batch, &name.job, format).await,
         Order::Logs { name, index, follow } => {
             follow::logs(batch, master, name.get(batch).await?, index, follow).await
@@ -233,7 +242,7 @@ impl Order {
 }
 
 /// The id `wanted`, or the only one that begins with it.
-async fn whole_id(batch: &Api, wanted: &str) -> Result<String, Failure> {
+pub(crate) async fn whole_id(batch: &Api, wanted: &str) -> Result<String, Failure> {
     match batch.get::<Value>(&job_path(wanted)).await {
         Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {}
         answer => return answer.map(|_| wanted.to_owned()),

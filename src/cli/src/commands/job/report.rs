@@ -7,45 +7,50 @@ use serde_json::Value;
 use super::{RunName, job_path, text, title};
 use crate::client::api::Api;
 use crate::cluster::demand::Demands;
+use crate::commands::task;
 use crate::failure::Failure;
 use crate::output::format::Format;
+use crate::output::listing::Quiet;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
 
 const ATTEMPTS_SHOWN: usize = 20;
 
-pub(super) async fn list(batch: &Api, format: Format) -> Result<(), Failure> {
+pub(super) async fn list(
+    batch: &Api,
+    filter: &str,
+    quiet: Quiet,
+    format: Format,
+) -> Result<(), Failure> {
+    let mut jobs = all(batch).await?;
+    jobs.retain(|job| text(&job["id"]).contains(filter));
+    if format.is_data() {
+        format.print(&jobs.into());
+        return Ok(());
+    }
+    let mut table =
+        Table::new(&["JOB", "API", "LAST RUN", "SUCCEEDED", "FAILED", "NEXT RUN", "LAST START"])
+            .wide(format, &["CPUS", "MEM(MB)", "COMMAND"]);
+    for job in &jobs {
+        let (status, mut row) = (&job["status"], cells(job, &["id", "api"]));
+        row.push(text(&status["lastRun"]["state"]));
+        row.extend(cells(status, &["successes", "failures"]));
+        row.extend([next_run(job), format.time(&text(&status["lastRun"]["startedAt"]))]);
+        row.extend(cells(&job["task"], &["cpus", "mem", "cmd"]));
+        table.row(row);
+    }
+    table.print_unless(quiet, "no jobs");
+    Ok(())
+}
+
+pub(crate) async fn all(batch: &Api) -> Result<Vec<Value>, Failure> {
     let (mut jobs, mut next) = (Vec::new(), Some(String::new()));
     while let Some(after) = next {
         let page = page_after(batch, &after).await?;
         jobs.extend(items(&page["jobs"]).cloned());
         next = page["next"].as_str().map(str::to_owned);
     }
-    let row = |job: &Value| {
-        let status = &job["status"];
-        let cells = [
-            &job["id"],
-            &job["api"],
-            &status["lastRun"]["state"],
-            &status["successes"],
-            &status["failures"],
-        ];
-        cells
-            .map(text)
-            .into_iter()
-            .chain([next_run(job)])
-            .chain(self::cells(&job["task"], &["cpus", "mem", "cmd"]))
-            .collect()
-    };
-    print(
-        &jobs,
-        format,
-        Table::new(&["JOB", "API", "LAST RUN", "SUCCEEDED", "FAILED", "NEXT RUN"])
-            .wide(format, &["CPUS", "MEM(MB)", "COMMAND"]),
-        &row,
-        "no jobs",
-    );
-    Ok(())
+    Ok(jobs)
 }
 
 pub(super) async fn page_after(batch: &Api, id: &str) -> Result<Value, Failure> {
@@ -60,10 +65,8 @@ pub(super) async fn page_after(batch: &Api, id: &str) -> Result<Value, Failure> 
 pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<(), Failure> {
     let answer: Value = batch.get(&(job_path(job) + "/runs?limit=10000")).await?;
     let row = |run: &Value| {
-        cells(
-            run,
-            &["id", "state", "trigger", "startedAt", "endedAt", "message", "succeeded", "failed"],
-        )
+        let (before, after) = (["id", "state", "trigger"], ["message", "succeeded", "failed"]);
+        [cells(run, &before), times(run, format), cells(run, &after)].concat()
     };
     print(
         items(&answer["runs"]).as_slice(),
@@ -76,7 +79,27 @@ pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<()
     Ok(())
 }
 
-pub(super) async fn why(batch: &Api, master: &Api, name: &RunName) -> Result<(), Failure> {
+/// What [`why`] is made of: the job's status, and the run with its attempts.
+pub(crate) async fn explanation(
+    batch: &Api,
+    job: &str,
+    run: Option<u64>,
+) -> Result<Value, Failure> {
+    let (name, shown) =
+        (RunName { job: job.to_owned(), run }, batch.get::<Value>(&job_path(job)).await?);
+    let has_run = run.is_some() || !shown["status"]["lastRun"].is_null();
+    let run = if has_run { name.get_of(batch, &shown).await? } else { Value::Null };
+    Ok(serde_json::json!({"id": job, "status": shown["status"], "run": run}))
+}
+
+/// Explains the run, or the job's last one.
+pub(crate) async fn why(
+    batch: &Api,
+    master: &Api,
+    job: &str,
+    run: Option<u64>,
+) -> Result<(), Failure> {
+    let name = RunName { job: job.to_owned(), run };
     let job: Value = batch.get(&job_path(&name.job)).await?;
     outln!("next run: {}", next_run(&job));
     for (key, what) in [("lastSkipped", "skipped"), ("lastUndelivered", "notification failed")] {
@@ -104,7 +127,8 @@ pub(super) async fn why(batch: &Api, master: &Api, name: &RunName) -> Result<(),
         items(&run["attempts"]).cloned().partition(|attempt| attempt["state"] == "failed");
     let shown: Vec<_> = failed.into_iter().chain(others).take(ATTEMPTS_SHOWN).collect();
     let row = |attempt: &Value| {
-        cells(attempt, &["index", "attempt", "state", "host", "startedAt", "endedAt", "message"])
+        let place = cells(attempt, &["index", "attempt", "state", "host"]);
+        [place, times(attempt, Format::default()), cells(attempt, &["message"])].concat()
     };
     print(
         &shown,
@@ -115,6 +139,12 @@ pub(super) async fn why(batch: &Api, master: &Api, name: &RunName) -> Result<(),
     );
     if items(&run["attempts"]).len() > ATTEMPTS_SHOWN {
         outln!("only {ATTEMPTS_SHOWN} attempts are shown, failed ones first");
+    }
+    let crashed = items(&run["attempts"]).rfind(|attempt| attempt["state"] == "failed");
+    if let Some(id) =
+        crashed.and_then(|it| it["taskId"].as_str()).filter(|_| run["state"] != "succeeded")
+    {
+        task::show::print_quote(id, &task::show::last_lines(master, id).await);
     }
     Ok(())
 }
@@ -137,6 +167,11 @@ pub(super) fn progress(run: &Value) -> String {
         "{} of {} succeeded, {} failed, {} running",
         run["succeeded"], run["completions"], run["failed"], run["running"]
     )
+}
+
+/// When a run or an attempt started and ended.
+fn times(object: &Value, format: Format) -> Vec<String> {
+    ["startedAt", "endedAt"].map(|key| format.time(&text(&object[key]))).into()
 }
 
 fn cells(object: &Value, keys: &[&str]) -> Vec<String> {

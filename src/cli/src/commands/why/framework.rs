@@ -1,4 +1,4 @@
-//! `meros why`: what a framework is offered, why agents aren't, and what is held for it.
+//! `meros framework why`: what a framework is offered, why agents aren't, and what is held for it.
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -11,17 +11,6 @@ use crate::output::listing::Listing;
 use crate::output::numbers::number;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
-
-/// Arguments of `meros why`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Flags {
-    /// The framework's id, or its name if it is unique
-    framework: String,
-    /// Show only this role of the framework
-    role: Option<String>,
-    #[command(flatten)]
-    listing: Listing,
-}
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -52,20 +41,20 @@ struct Obstacle {
     first_again_in_secs: Option<f64>,
 }
 
-/// Prints the reasons, role by role.
-pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
-    let master = Api::master(&flags.listing.cluster.master);
-    let id = id_of(&master, &flags.framework).await?;
+/// Prints the reasons, role by role, or those of `only`.
+pub(crate) async fn run(name: &str, only: Option<&str>, listing: &Listing) -> Result<(), Failure> {
+    let master = Api::master(&listing.cluster.master);
+    let id = id_of(&master, name).await?;
     let mut answer: Value = master.get(&format!("/why?framework_id={id}")).await?;
-    if let (Some(wanted), Some(roles)) = (&flags.role, answer["roles"].as_array_mut()) {
-        roles.retain(|role| role["role"] == **wanted);
+    if let (Some(wanted), Some(roles)) = (only, answer["roles"].as_array_mut()) {
+        roles.retain(|role| role["role"] == wanted);
         if roles.is_empty() {
-            let message = format!("{} has no role {wanted}", flags.framework);
+            let message = format!("{name} has no role {wanted}");
             return Err(Failure::new(message).hint("`meros frameworks` lists its roles"));
         }
     }
-    if flags.listing.format.is_data() {
-        flags.listing.format.print(&answer);
+    if listing.format.is_data() {
+        listing.format.print(&answer);
         return Ok(());
     }
     let explanation = Explanation::deserialize(answer)
@@ -73,6 +62,9 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     outln!("{} has {} offers to answer", escape(&explanation.name), explanation.offers);
     for role in explanation.roles {
         outln!("\n{}", escape(&role.headline()));
+        if role.wants == "SUPPRESSED" {
+            continue;
+        }
         let mut table = Table::new(&["AGENTS", "WHY NOT"]);
         if role.agents_coming > 0 {
             let message = "none of these: they are offered to it next".to_owned();
@@ -89,7 +81,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     }
     explanation.demands.print();
     if explanation.name.contains("marathon") {
-        outln!("\n`meros app why ID` shows why Marathon doesn't use offers for an app");
+        outln!("\n`meros why APP` shows why Marathon doesn't use offers for an app");
     }
     Ok(())
 }
@@ -100,7 +92,9 @@ impl Role {
         let (own, all) = (percent(self.share), percent(self.role_share));
         let name = &self.role;
         match self.wants.as_str() {
-            "SUPPRESSED" => format!("role {name}: the framework suppressed offers (SUPPRESS)"),
+            "SUPPRESSED" => format!(
+                "role {name}: the framework has nothing to launch, and suppressed offers (SUPPRESS)"
+            ),
             "LEFT" => {
                 format!("role {name}: the framework left the role, and still has resources there")
             }

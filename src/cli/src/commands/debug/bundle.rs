@@ -43,25 +43,22 @@ const FREE_FORM: &[&str] =
     &["env", "environment", "labels", "options", "parameters", "secrets", "attributes"];
 const REMOVED: &str = "(removed)";
 
-#[derive(Debug, clap::Subcommand)]
-pub(crate) enum Order {
-    /// Save the state and metrics of all roles, without commands, variables, labels, messages and logs
-    Bundle {
-        /// The archive to create
-        #[arg(default_value = "meros-debug.tar.gz")]
-        file: PathBuf,
-        /// How many agents to ask, those that aren't active first
-        #[arg(long, default_value_t = 20, value_name = "N")]
-        agents: u8,
-        #[command(flatten)]
-        cluster: Cluster,
-        #[command(flatten)]
-        batch: BatchAddress,
-    },
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    /// The archive to create
+    #[arg(default_value = "meros-debug.tar.gz")]
+    file: PathBuf,
+    /// How many agents to ask, those that aren't active first
+    #[arg(long, default_value_t = 20, value_name = "N")]
+    agents: u8,
+    #[command(flatten)]
+    cluster: Cluster,
+    #[command(flatten)]
+    batch: BatchAddress,
 }
 
-pub(crate) async fn run(
-    Order::Bundle { file, agents: most, cluster, batch }: Order,
+pub(super) async fn run(
+    Flags { file, agents: most, cluster, batch }: Flags,
 ) -> Result<(), Failure> {
     let master = Api::master(&cluster.master);
     let mut agents = Agents::of(&master).await.map(|all| all.slaves).unwrap_or_default();

@@ -1,11 +1,9 @@
 //! `meros reserve` and `meros unreserve`: dynamic reservations of an agent's resources.
 
 use meros_proto::resources::{Reservation, ReservationFormat, Resources, Role};
-use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
-use super::drain::Which;
-use crate::client::api::Api;
+use super::which::Which;
 use crate::failure::Failure;
 
 /// Arguments of both verbs.
@@ -26,26 +24,27 @@ pub(crate) struct Flags {
 
 /// Reserves resources.
 pub(crate) async fn reserve(flags: Flags) -> Result<(), Failure> {
-    change(&flags, "RESERVE_RESOURCES", "reserve_resources", "is reserved for").await
+    change(&flags, "reserve_resources", "is reserved for").await
 }
 
 /// Removes a reservation.
 pub(crate) async fn unreserve(flags: Flags) -> Result<(), Failure> {
-    change(&flags, "UNRESERVE_RESOURCES", "unreserve_resources", "is not reserved any more for")
-        .await
+    change(&flags, "unreserve_resources", "is not reserved any more for").await
 }
 
-async fn change(flags: &Flags, call: &str, field: &str, done: &str) -> Result<(), Failure> {
-    let master = Api::master(flags.which.master());
+async fn change(flags: &Flags, call: &str, done: &str) -> Result<(), Failure> {
+    let master = flags.which.master();
     let agent = flags.which.find(&master).await?;
     let order = json!({
         "agent_id": { "value": agent.id },
         "resources": reserved(&flags.resources, &flags.role, flags.principal.as_deref()),
     });
-    let call = json!({ "type": call, field: order });
-    let changed = master.call(Method::POST, "/api/v1", Some(&call)).await;
+    let changed = master.operator_call(call, order).await;
     changed.map_err(|failure| {
-        failure.or_hint("`meros agents --wide` shows what agents have, and what is reserved")
+        failure.or_hint(format!(
+            "`meros agent show {}` shows what it has, and what is reserved",
+            agent.id
+        ))
     })?;
     outln!("{} of agent {} {done} role {}", flags.resources, agent.id, flags.role);
     Ok(())

@@ -1,4 +1,6 @@
-//! `meros status`: a summary of the cluster.
+//! `meros status`: a summary of the cluster, and what needs attention.
+
+mod attention;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,13 +9,21 @@ use meros_sdk::http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::client::addresses::BatchAddress;
 use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents, State};
-use crate::cluster::services::Services;
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::numbers::{elapsed, number};
 use crate::output::table::{colours, painted};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    #[command(flatten)]
+    listing: Listing,
+    #[command(flatten)]
+    batch: BatchAddress,
+}
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -25,10 +35,10 @@ struct Info {
 }
 
 /// Prints the state of master, agents, tasks and Marathon. Fails if the master can't be reached.
-pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
+pub(crate) async fn run(Flags { listing, batch }: Flags) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
     // A standby answers with its own metrics. This request takes the client to the leader.
-    master.get::<Value>("/slaves?slave_id=none").await?;
+    let agents = Agents::all(&master).await?;
     let metrics = match master.get::<BTreeMap<String, f64>>("/metrics/snapshot").await {
         Err(failure) if !failure.has_status(StatusCode::FORBIDDEN) => return Err(failure),
         metrics => metrics,
@@ -36,12 +46,17 @@ pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
     // Marathon is optional: a cluster may run other frameworks only.
     let marathon_api = Api::marathon(&listing.cluster.marathon);
     let marathon = marathon_api.get::<Value>("/v2/info").await;
+    // One that didn't answer isn't waited for again.
+    let asked = Some(&marathon_api).filter(|_| !marathon.as_ref().is_err_and(|it| !it.is_answer()));
+    let problems = attention::find(&master, &agents, asked, &batch.api()).await;
     if listing.format.is_data() {
-        listing.format.print(&json!({ "master": metrics?, "marathon": marathon.ok() }));
+        listing
+            .format
+            .print(&json!({"master": metrics?, "marathon": marathon.ok(), "attention": problems}));
         return Ok(());
     }
     match metrics {
-        Ok(metrics) => print_master(&master, &metrics).await,
+        Ok(metrics) => print_master(&master, &metrics, &agents).await,
         Err(_) => outln!(
             "master      {}  {}  its figures need the right to read /metrics/snapshot",
             master.address(),
@@ -59,10 +74,11 @@ pub(crate) async fn run(listing: Listing) -> Result<(), Failure> {
         Err(failure) if failure.is_answer() => outln!("marathon    {failure}"),
         Ok(Err(_)) | Err(_) => outln!("marathon    none at {}", listing.cluster.marathon),
     }
+    attention::print(&problems, listing.format);
     Ok(())
 }
 
-async fn print_master(master: &Api, metrics: &BTreeMap<String, f64>) {
+async fn print_master(master: &Api, metrics: &BTreeMap<String, f64>, agents: &[Agent]) {
     let metric = |name: &str| metrics.get(&format!("master/{name}")).copied().unwrap_or_default();
     let count = |name: &str| number(metric(name));
     outln!(
@@ -72,23 +88,7 @@ async fn print_master(master: &Api, metrics: &BTreeMap<String, f64>) {
         elapsed(Duration::from_secs_f64(metric("uptime_secs").max(0.0))),
         master.release().await.as_deref().unwrap_or("?")
     );
-    let silent = Services::silent_agents(master).await;
-    let agents = if silent.is_empty() {
-        Agents::default()
-    } else {
-        Agents::of(master).await.unwrap_or_default()
-    };
-    let is_silent = |it: &&Agent| it.state() == State::Active && silent.contains(&it.id);
-    let silent = match agents.slaves.iter().filter(is_silent).count() {
-        0 => String::new(),
-        count => format!("; {count} of the active ones silent"),
-    };
-    outln!(
-        "agents      {} active, {} disconnected, {} unreachable{silent}",
-        count("slaves_active"),
-        count("slaves_disconnected"),
-        count("slaves_unreachable")
-    );
+    outln!("agents      {}", count_agents(agents, metric("slaves_unreachable") as usize));
     outln!(
         "frameworks  {} active, {} disconnected",
         count("frameworks_active"),
@@ -105,7 +105,28 @@ async fn print_master(master: &Api, metrics: &BTreeMap<String, f64>) {
     let used = |name: &str| {
         format!("{}/{}", count(&format!("{name}_used")), count(&format!("{name}_total")))
     };
-    outln!("used        cpus {}, mem {} MB, disk {} MB", used("cpus"), used("mem"), used("disk"));
+    outln!("used        cpus {}, mem {} MiB, disk {} MiB", used("cpus"), used("mem"), used("disk"));
+}
+
+/// `unreachable` is for a master that counts those agents without listing them.
+fn count_agents(agents: &[Agent], unreachable: usize) -> String {
+    let count = |state| agents.iter().filter(|it| it.state() == state).count();
+    let (active, disconnected) = (count(State::Active), count(State::Disconnected));
+    let unreachable = unreachable.max(count(State::Unreachable));
+    let mut line =
+        format!("{active} active, {disconnected} disconnected, {unreachable} unreachable");
+    let others = [
+        State::Silent,
+        State::Reconnecting,
+        State::Full,
+        State::Deactivated,
+        State::Draining,
+        State::Drained,
+    ];
+    for state in others.into_iter().filter(|state| count(*state) > 0) {
+        line += &format!(", {} {state}", count(state));
+    }
+    line
 }
 
 fn state(ok: bool, good: &str, bad: &str) -> String {

@@ -1,4 +1,4 @@
-//! `meros drain` and `meros reactivate`: moves or ends all tasks of an agent before maintenance, and offers it again.
+//! `meros agent drain`: moves or ends all tasks of an agent before maintenance.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,10 +9,9 @@ use meros_proto::spans;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::client::addresses::Cluster;
+use super::which::Which;
 use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents, State};
-use crate::cluster::names;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::numbers::number;
@@ -44,22 +43,10 @@ pub(crate) struct Flags {
     cancel: bool,
 }
 
-/// An agent.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Which {
-    /// The agent's id, its end (S1) or its host name; a unique beginning is enough
-    #[arg(value_name = "AGENT")]
-    agent: String,
-    #[command(flatten)]
-    confirmation: Confirmation,
-    #[command(flatten)]
-    cluster: Cluster,
-}
-
 /// Drains the agent, and waits until it is drained.
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
-    let master = Api::master(&flags.which.cluster.master);
-    let agent = flags.which.find(&master).await?;
+    let master = flags.which.master();
+    let (agent, others) = flags.which.find_with_others(&master).await?;
     if flags.cancel {
         let answer = post(&master, "/agents/cancel-drain", &json!({ "agent_id": agent.id })).await;
         answer.map_err(|failure| match agent.state() {
@@ -75,7 +62,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         confirm_data_loss(&master, &agent, flags.which.confirmation).await?;
     }
     if flags.deadline.is_none() {
-        confirm_last_agent(&master, &agent, flags.which.confirmation).await?;
+        confirm_last_agent(&agent, &others, flags.which.confirmation)?;
     }
     start(&master, &agent.id, &flags).await?;
     outln!("draining agent {} on {}", agent.id, escape(&agent.hostname));
@@ -103,7 +90,7 @@ async fn start(master: &Api, agent: &str, flags: &Flags) -> Result<Value, Failur
         drain["max_grace_period"] =
             json!({ "seconds": grace.as_secs(), "nanos": grace.subsec_nanos() });
     }
-    order(master, &json!({ "type": "DRAIN_AGENT", "drain_agent": drain })).await
+    master.operator_call("drain_agent", drain).await
 }
 
 async fn post(master: &Api, path: &str, body: &Value) -> Result<Value, Failure> {
@@ -116,13 +103,11 @@ async fn post(master: &Api, path: &str, body: &Value) -> Result<Value, Failure> 
 }
 
 /// Asks before the only active one of several agents is drained, whose tasks can't move.
-async fn confirm_last_agent(
-    master: &Api,
+fn confirm_last_agent(
     agent: &Agent,
+    others: &[Agent],
     confirmation: Confirmation,
 ) -> Result<(), Failure> {
-    let mut others = Agents::of(master).await?.slaves;
-    others.retain(|it| it.id != agent.id);
     let is_active = |it: &Agent| matches!(it.state(), State::Active);
     let is_last = is_active(agent) && !others.is_empty() && !others.iter().any(is_active);
     if !is_last || !agent.has_tasks() {
@@ -144,11 +129,8 @@ async fn confirm_data_loss(
     agent: &Agent,
     confirmation: Confirmation,
 ) -> Result<(), Failure> {
-    let answer: Value = master.get(&format!("/slaves?slave_id={}", agent.id)).await?;
-    let by_role = answer["slaves"][0]["reserved_resources_full"].as_object();
-    let reserved = by_role.into_iter().flat_map(|roles| roles.values()).flat_map(items);
-    let volumes =
-        Vec::from_iter(reserved.filter_map(|it| it["disk"]["persistence"]["id"].as_str()));
+    let details = super::details(master, agent).await?;
+    let volumes = Vec::from_iter(super::volumes::all(&details).map(super::volumes::name));
     if volumes.is_empty() {
         return Ok(());
     }
@@ -157,45 +139,6 @@ async fn confirm_data_loss(
         format!("--gone gives up the data in the persistent volumes on {host}: {volumes}");
     let answer = confirmation.ask_or_warn(&concern);
     answer.map_err(|failure| failure.hint("without --gone, their tasks wait for the agent"))
-}
-
-/// Reactivates the agent.
-pub(crate) async fn reactivate(which: Which) -> Result<(), Failure> {
-    let master = Api::master(&which.cluster.master);
-    let agent = which.find(&master).await?;
-    let order_of = json!({ "agent_id": { "value": agent.id } });
-    let answer =
-        order(&master, &json!({ "type": "REACTIVATE_AGENT", "reactivate_agent": order_of })).await;
-    answer.map_err(|failure| match agent.state() {
-        State::Draining => {
-            failure.or_hint(format!("`meros drain --cancel {}` stops the drain", agent.id))
-        }
-        _ => failure,
-    })?;
-    outln!("agent {} on {} is offered again", agent.id, escape(&agent.hostname));
-    Ok(())
-}
-
-async fn order(master: &Api, call: &Value) -> Result<Value, Failure> {
-    master.call(Method::POST, "/api/v1", Some(call)).await
-}
-
-impl Which {
-    /// Finds the agent by its id, the end of its id, its host name or its address.
-    pub(crate) async fn find(&self, master: &Api) -> Result<Agent, Failure> {
-        let all = Agents::of(master).await?.slaves;
-        names::find_to_change(("agent", "agents"), &self.agent, all, names_of, self.confirmation)
-    }
-
-    /// The master's address.
-    pub(crate) fn master(&self) -> &str {
-        &self.cluster.master
-    }
-}
-
-fn names_of(agent: &Agent) -> Vec<&str> {
-    let (end, address) = (agent.id.rsplit('-').next().unwrap_or_default(), agent.address());
-    vec![&agent.id, end, &agent.hostname, address]
 }
 
 /// Prints the resources in use and what the tasks wait for whenever they change, until the agent is drained.
@@ -229,7 +172,7 @@ async fn follow(master: &Api, id: &str, is_gone_then: bool) -> Result<(), Failur
             }
         }
         let used = &agent.used_resources;
-        let now = format!("still in use: {} cpus, {} MB", number(used.cpus), number(used.mem));
+        let now = format!("still in use: {} cpus, {} MiB", number(used.cpus), number(used.mem));
         if now != said {
             outln!("{now}");
             said = now;
@@ -244,14 +187,14 @@ async fn follow(master: &Api, id: &str, is_gone_then: bool) -> Result<(), Failur
 
 /// The lines that currently describe a drain.
 #[derive(Default)]
-struct Waits {
+pub(super) struct Waits {
     has_shown_deadline: bool,
     lines: BTreeSet<String>,
 }
 
 impl Waits {
     /// Those of `drain` that weren't true before.
-    fn news(&mut self, drain: &Value) -> Vec<String> {
+    pub(super) fn news(&mut self, drain: &Value) -> Vec<String> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let tasks = items(&drain["tasks"]).map(|task| {
             format!(

@@ -1,0 +1,166 @@
+//! `meros agent VERB`: what operators do with agents, through the master.
+
+mod drain;
+mod list;
+mod reserve;
+pub(crate) mod show;
+mod volumes;
+pub(crate) mod which;
+
+use std::collections::BTreeMap;
+
+use meros_sdk::http::Method;
+use serde_json::{Value, json};
+
+use crate::client::api::Api;
+use crate::cluster::agents::{Agent, Agents, State};
+use crate::commands::task::list::View;
+use crate::failure::Failure;
+use crate::output::listing::Listing;
+use crate::output::terminal::escape;
+use which::Which;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Verb {
+    /// List the agents
+    List(list::Flags),
+    /// Show one agent with its reservations, volumes and tasks
+    Show {
+        /// The agent's id, its end (S1) or its host name; a unique beginning is enough
+        agent: String,
+        #[command(flatten)]
+        listing: Listing,
+    },
+    /// List the tasks on an agent
+    Tasks {
+        /// The agent's id, its end (S1) or its host name; a unique beginning is enough
+        agent: String,
+        #[command(flatten)]
+        view: View,
+    },
+    /// Set or remove labels, which work like attributes in constraints
+    Label {
+        #[command(flatten)]
+        which: Which,
+        /// NAME=VALUE sets a label, NAME- removes it
+        #[arg(required = true, value_name = "LABEL", value_parser = label_change)]
+        changes: Vec<(String, Option<String>)>,
+    },
+    /// Move or end all tasks of an agent, and exclude it from offers
+    Drain(drain::Flags),
+    /// Exclude an agent from offers; its tasks keep running
+    #[command(alias = "cordon")]
+    Deactivate(Which),
+    /// Offer a drained or deactivated agent again
+    #[command(alias = "uncordon")]
+    Reactivate(Which),
+    /// Mark an agent as gone: its tasks end at once, its volumes are given up, and it can't return under its id
+    Remove(Which),
+    /// Reserve resources of an agent for a role
+    Reserve(reserve::Flags),
+    /// Remove a reservation of resources
+    Unreserve(reserve::Flags),
+    #[command(flatten)]
+    Volumes(volumes::Verb),
+}
+
+pub(crate) async fn run(verb: Verb) -> Result<(), Failure> {
+    let find = async |agent: &str, listing: &Listing| {
+        which::find(Agents::all(&Api::master(&listing.cluster.master)).await?, agent)
+    };
+    match verb {
+        Verb::List(flags) => list::run(flags).await,
+        Verb::Show { agent, listing } => show::run(&find(&agent, &listing).await?, &listing).await,
+        Verb::Tasks { agent, view } => {
+            show::tasks(&find(&agent, &view.listing).await?, &view).await
+        }
+        Verb::Label { which, changes } => label(which, changes).await,
+        Verb::Drain(flags) => drain::run(flags).await,
+        Verb::Deactivate(which) => deactivate(which).await,
+        Verb::Reactivate(which) => reactivate(which).await,
+        Verb::Remove(which) => remove(which).await,
+        Verb::Reserve(flags) => reserve::reserve(flags).await,
+        Verb::Unreserve(flags) => reserve::unreserve(flags).await,
+        Verb::Volumes(verb) => volumes::run(verb).await,
+    }
+}
+
+fn label_change(text: &str) -> Result<(String, Option<String>), &'static str> {
+    match text.split_once(['=', ':']) {
+        Some((name, value)) => Ok((name.to_owned(), Some(value.to_owned()))),
+        None => Ok((
+            text.strip_suffix('-').ok_or("write NAME=VALUE, or NAME- to remove it")?.to_owned(),
+            None,
+        )),
+    }
+}
+
+async fn label(which: Which, changes: Vec<(String, Option<String>)>) -> Result<(), Failure> {
+    let master = which.master();
+    let id = which.find(&master).await?.id;
+    let body = json!({"agent_id": id, "labels": BTreeMap::from_iter(changes)});
+    master.call(Method::POST, "/agents/labels", Some(&body)).await?;
+    let labelled = Agents::of(&master).await?.find(&id).map(list::attributes).unwrap_or_default();
+    outln!("{id}  {}", escape(&labelled));
+    Ok(())
+}
+
+async fn deactivate(which: Which) -> Result<(), Failure> {
+    let master = which.master();
+    let agent = which.find(&master).await?;
+    master.operator_call("deactivate_agent", naming(&agent)).await?;
+    outln!("agent {} on {} is not offered any more", agent.id, escape(&agent.hostname));
+    Ok(())
+}
+
+async fn reactivate(which: Which) -> Result<(), Failure> {
+    let master = which.master();
+    let agent = which.find(&master).await?;
+    let answer = master.operator_call("reactivate_agent", naming(&agent)).await;
+    answer.map_err(|failure| match agent.state() {
+        State::Draining => {
+            failure.or_hint(format!("`meros agent drain --cancel {}` stops the drain", agent.id))
+        }
+        _ => failure,
+    })?;
+    outln!("agent {} on {} is offered again", agent.id, escape(&agent.hostname));
+    Ok(())
+}
+
+async fn remove(which: Which) -> Result<(), Failure> {
+    let master = which.master();
+    let agent = which.find(&master).await?;
+    let (title, state) = (agent.title(), agent.state());
+    let details = details(&master, &agent).await?;
+    let volumes = Vec::from_iter(volumes::all(&details).map(volumes::name)).join(", ");
+    if agent.has_tasks() {
+        let concern = format!("this ends all tasks of agent {title} at once, which is {state}");
+        which.confirmation.require(&concern).map_err(|failure| {
+            failure.hint(format!(
+                "`meros agent drain --gone {}` moves them first; --yes confirms",
+                agent.id
+            ))
+        })?;
+    }
+    if !volumes.is_empty() {
+        let concern =
+            format!("this gives up the data in the persistent volumes of {title}: {volumes}");
+        which.confirmation.require(&concern)?;
+    } else if details.is_null() {
+        let concern = format!("this gives up any persistent volumes of {title}, which is {state}");
+        which.confirmation.ask_or_warn(&concern)?;
+    }
+    master.operator_call("mark_agent_gone", naming(&agent)).await?;
+    outln!("agent {} is gone", agent.id);
+    Ok(())
+}
+
+fn naming(agent: &Agent) -> Value {
+    json!({"agent_id": {"value": agent.id}})
+}
+
+/// The agent's object in `/slaves`, with each of its resources. Null if it isn't registered.
+async fn details(master: &Api, agent: &Agent) -> Result<Value, Failure> {
+    let mut answer: Value = master.get(&format!("/slaves?slave_id={}", agent.id)).await?;
+    Ok(answer.pointer_mut("/slaves/0").map(Value::take).unwrap_or_default())
+}

@@ -1,0 +1,74 @@
+//! `meros agent show` and `meros agent tasks`.
+
+use meros_draft::json::text;
+use meros_proto::time::Timestamp;
+use serde_json::{Value, json};
+
+use super::drain::Waits;
+use super::{list, volumes};
+use crate::client::api::{Api, releases};
+use crate::cluster::agents::{Agent, State};
+use crate::commands::task::list::View;
+use crate::failure::Failure;
+use crate::output::facts;
+use crate::output::listing::{Listing, Quiet};
+use crate::output::numbers::{age, number};
+
+pub(crate) async fn run(agent: &Agent, listing: &Listing) -> Result<(), Failure> {
+    let master = Api::master(&listing.cluster.master);
+    let (details, state) = (super::details(&master, agent).await?, agent.state());
+    if listing.format.is_data() {
+        let absent = json!({"id": agent.id, "state": state.to_string()});
+        listing.format.print(if details.is_null() { &absent } else { &details });
+        return Ok(());
+    }
+    let lost =
+        agent.unreachable_time.map(|time| format!("{} ago", age(Timestamp::from_secs_f64(time))));
+    facts::print([
+        ("id", agent.id.clone()),
+        ("host", agent.hostname.clone()),
+        ("address", agent.address().to_owned()),
+        (
+            "state",
+            agent.trouble().map_or(state.to_string(), |trouble| format!("{state}: {trouble}")),
+        ),
+        ("lost", lost.unwrap_or_default()),
+    ]);
+    if details.is_null() {
+        return Ok(());
+    }
+    let release = releases(vec![Api::agent(agent.address())]).await.concat();
+    let ([cpus, mem, disk], [ports, _, domain, release, _]) =
+        (list::used(agent), list::details(agent, release));
+    facts::print([
+        ("version", release),
+        ("joined", format!("{} ago", age(list::since(agent)))),
+        ("in use", format!("{cpus} cpus, {mem} MiB memory, {disk} MiB disk")),
+        ("ports", ports),
+        ("domain", domain),
+        ("attributes", list::attributes(agent)),
+    ]);
+    facts::print(agent.reserved_resources.iter().map(|(role, held)| {
+        let [cpus, mem, disk] = [held.cpus, held.mem, held.disk].map(number);
+        ("reserved", format!("for {role}: {cpus} cpus, {mem} MiB memory, {disk} MiB disk"))
+    }));
+    facts::print(volumes::all(&details).map(|it| {
+        let (size, path) =
+            (number(volumes::size(it)), text(&it["disk"]["volume"]["container_path"]));
+        ("volume", format!("{}: {size} MiB at {path}", volumes::name(it)))
+    }));
+    if state == State::Draining {
+        // Mesos and earlier releases don't say.
+        let path = format!("/agents/drains?agent_id={}", agent.id);
+        let answer: Value = master.get(&path).await.unwrap_or_default();
+        let waits = Waits::default().news(&answer["drains"][0]);
+        facts::print(waits.iter().map(|line| ("draining", line.trim_start().to_owned())));
+    }
+    outln!();
+    tasks(agent, &View { all: false, quiet: Quiet { quiet: false }, listing: listing.clone() })
+        .await
+}
+
+pub(super) async fn tasks(agent: &Agent, view: &View) -> Result<(), Failure> {
+    view.print(|tasks| tasks.iter().map(|task| task.slave_id == agent.id).collect()).await
+}

@@ -1,0 +1,145 @@
+//! Persistent volumes that an operator creates on an agent's reserved disk, for any framework of the role.
+
+use meros_draft::json::{items, text};
+use meros_draft::units;
+use serde_json::{Value, json};
+
+use super::which::Which;
+use crate::failure::Failure;
+use crate::output::numbers::number;
+use crate::output::terminal::escape;
+
+#[derive(Debug, clap::Subcommand)]
+#[expect(clippy::enum_variant_names, reason = "they are the names of the verbs")]
+pub(crate) enum Verb {
+    /// Create a persistent volume on disk that is reserved for a role
+    CreateVolume {
+        #[command(flatten)]
+        volume: Volume,
+        /// The role that the disk is reserved for
+        #[arg(long)]
+        role: String,
+        /// Its size, such as 10g
+        #[arg(long, value_parser = units::mebibytes)]
+        size: f64,
+        /// Where tasks find it, relative to their sandbox [default: its name]
+        #[arg(long)]
+        path: Option<String>,
+        /// The principal of the volume, if the master authenticates operators
+        #[arg(long)]
+        principal: Option<String>,
+    },
+    /// Grow or shrink a persistent volume that no task uses
+    ResizeVolume {
+        #[command(flatten)]
+        volume: Volume,
+        /// Its new size, such as 20g
+        #[arg(long, value_parser = units::mebibytes)]
+        size: f64,
+    },
+    /// Delete a persistent volume that no task uses, with its data. The disk stays reserved
+    RemoveVolume(Volume),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Volume {
+    #[command(flatten)]
+    which: Which,
+    /// The volume's persistence id, as `meros agent show` lists it
+    name: String,
+}
+
+pub(super) async fn run(verb: Verb) -> Result<(), Failure> {
+    let (Verb::CreateVolume { volume, .. }
+    | Verb::ResizeVolume { volume, .. }
+    | Verb::RemoveVolume(volume)) = &verb;
+    let master = volume.which.master();
+    let agent = volume.which.find(&master).await?;
+    let details = super::details(&master, &agent).await?;
+    let existing = || {
+        let found = all(&details).find(|it| name(it) == volume.name);
+        found.map(as_request).ok_or_else(|| {
+            Failure::new(format!("agent {} has no volume {}", agent.title(), volume.name))
+                .hint(format!("`meros agent show {}` lists its volumes", agent.id))
+        })
+    };
+    let (call, mut message, done) = match &verb {
+        Verb::CreateVolume { role, size: wanted, path, principal, .. } => {
+            let mut reserved = items(&details["reserved_resources_full"][role]);
+            let free = reserved
+                .find(|it| it["name"] == "disk" && name(it).is_empty() && size(it) >= *wanted);
+            let mut disk = free.map(as_request).ok_or_else(|| {
+                Failure::new(format!(
+                    "role {role} has no {} MiB of reserved disk left there",
+                    number(*wanted)
+                ))
+                .hint("`meros agent reserve` reserves it")
+            })?;
+            disk["scalar"] = json!({"value": wanted});
+            disk["disk"]["persistence"] = json!({"id": volume.name, "principal": principal});
+            let path = path.as_ref().unwrap_or(&volume.name);
+            disk["disk"]["volume"] = json!({"container_path": path, "mode": "RW"});
+            ("create_volumes", json!({"volumes": [disk]}), "created")
+        }
+        Verb::ResizeVolume { size: wanted, .. } => match resizing(existing()?, *wanted) {
+            Some((call, message)) => (call, message, "resized"),
+            None => {
+                outln!("volume {} has that size", escape(&volume.name));
+                return Ok(());
+            }
+        },
+        Verb::RemoveVolume(_) => {
+            let message = json!({"volumes": [existing()?]});
+            volume
+                .which
+                .confirmation
+                .ask_or_warn(&format!("this deletes the data in {}", volume.name))?;
+            ("destroy_volumes", message, "removed")
+        }
+    };
+    message["agent_id"] = json!({"value": agent.id});
+    master.operator_call(call, message).await?;
+    outln!("volume {} of agent {} is {done}", escape(&volume.name), agent.id);
+    Ok(())
+}
+
+fn resizing(volume: Value, wanted: f64) -> Option<(&'static str, Value)> {
+    let difference = json!({"value": (wanted - size(&volume)).abs()});
+    if wanted <= size(&volume) {
+        let is_smaller = wanted < size(&volume);
+        return is_smaller
+            .then(|| ("shrink_volume", json!({"volume": volume, "subtract": difference})));
+    }
+    let mut addition = volume.clone();
+    addition["scalar"] = difference;
+    match volume["disk"].get("source") {
+        Some(source) => addition["disk"] = json!({"source": source}),
+        None => drop(addition.as_object_mut()?.remove("disk")),
+    }
+    Some(("grow_volume", json!({"volume": volume, "addition": addition})))
+}
+
+/// Endpoints show a reservation in its old form too, which a request must not have beside the new one.
+fn as_request(resource: &Value) -> Value {
+    let mut resource = resource.clone();
+    if let Some(fields) = resource.as_object_mut().filter(|it| it.contains_key("reservations")) {
+        fields.retain(|key, _| key != "role" && key != "reservation");
+    }
+    resource
+}
+
+/// The volumes in an agent's object of `/slaves`.
+pub(super) fn all(agent: &Value) -> impl Iterator<Item = &Value> {
+    let by_role = agent["reserved_resources_full"].as_object();
+    let reserved = by_role.into_iter().flat_map(|roles| roles.values()).flat_map(items);
+    reserved.filter(|it| !name(it).is_empty())
+}
+
+pub(super) fn name(volume: &Value) -> &str {
+    text(&volume["disk"]["persistence"]["id"])
+}
+
+/// In MiB.
+pub(super) fn size(volume: &Value) -> f64 {
+    volume["scalar"]["value"].as_f64().unwrap_or_default()
+}

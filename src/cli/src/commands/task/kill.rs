@@ -1,0 +1,130 @@
+//! `meros task kill`. Marathon finds the tasks, since the master doesn't know those that only stand for volumes.
+
+use meros_draft::json::{items, text};
+use meros_sdk::http::Method;
+use serde_json::{Value, json};
+
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
+use crate::cluster::statuses::Kind;
+use crate::cluster::tasks::{is_named, job_of, shown_id};
+use crate::commands::app::found::{Found, Scope};
+use crate::failure::Failure;
+use crate::output::confirmation::Confirmation;
+use crate::output::terminal::escape;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    /// Tasks or instances by their ids or short names; an app, a pod or a group stands for all of its
+    #[arg(required = true, value_name = "TASK")]
+    tasks: Vec<String>,
+    /// Only those on this host
+    #[arg(long)]
+    host: Option<String>,
+    /// Lower the number of instances, so that they aren't replaced
+    #[arg(long)]
+    scale: bool,
+    /// Delete the data in their persistent volumes, so that their successors may start on any agent
+    #[arg(long, conflicts_with = "scale")]
+    wipe: bool,
+    /// With --scale: override running deployments
+    #[arg(long, requires = "scale")]
+    force: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+/// An instance of an app or pod.
+#[derive(PartialEq)]
+struct Victim {
+    /// The id of its task. That of a pod's instance without one is the instance's own.
+    id: String,
+    /// The path of that instance.
+    parked_pod: Option<String>,
+}
+
+pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
+    let marathon = Api::marathon(&flags.cluster.marathon);
+    let mut victims = Vec::new();
+    for name in &flags.tasks {
+        let mut found = find(&marathon, name, &flags).await?;
+        found.retain(|it| !victims.contains(it));
+        victims.extend(found);
+    }
+    if flags.wipe {
+        let names = Vec::from_iter(victims.iter().map(|it| shown_id(&it.id))).join(", ");
+        let concern = format!("this deletes the data in the persistent volumes of {names}");
+        flags.confirmation.ask_or_warn(&concern)?;
+    }
+    let query = format!("?scale={}&wipe={}&force={}", flags.scale, flags.wipe, flags.force);
+    let ids = Vec::from_iter(victims.iter().filter(|it| it.parked_pod.is_none()).map(|it| &it.id));
+    marathon
+        .call(Method::POST, &format!("/v2/tasks/delete{query}"), Some(&json!({"ids": ids})))
+        .await?;
+    for path in victims.iter().filter_map(|it| it.parked_pod.as_ref()) {
+        marathon.call(Method::DELETE, &format!("{path}{query}"), None).await?;
+    }
+    victims.iter().for_each(|it| outln!("killing {}", escape(&shown_id(&it.id))));
+    Ok(())
+}
+
+async fn find(marathon: &Api, name: &str, flags: &Flags) -> Result<Vec<Victim>, Failure> {
+    let owner =
+        Found::find(marathon, Scope::Any, name).await.map_err(|failure| match job_of(name) {
+            Some((job, run)) => Failure::new(format!("{name} is a task of a job"))
+                .hint(format!("`meros job stop {job} {run}` stops its run")),
+            None => failure,
+        })?;
+    if !owner.is_named_by_task {
+        owner.confirm(name, flags.confirmation)?;
+    }
+    let mut victims = Vec::new();
+    for member in owner.members() {
+        let (list, host) = match member.kind {
+            Kind::Pod => (
+                marathon.get::<Value>(&(member.path() + "::status")).await?["instances"].take(),
+                "agentHostname",
+            ),
+            _ => {
+                (marathon.get::<Value>(&(member.path() + "/tasks")).await?["tasks"].take(), "host")
+            }
+        };
+        for it in
+            items(&list).filter(|it| flags.host.as_ref().is_none_or(|only| it[host] == **only))
+        {
+            let tasks = items(&it["containers"]).map(|it| text(&it["containerId"]));
+            if owner.is_named_by_task
+                && !tasks.chain([text(&it["id"])]).any(|id| is_named(id, name))
+            {
+                continue;
+            }
+            victims.push(Victim::of(&member, it));
+        }
+    }
+    match victims.len() {
+        0 => Err(Failure::new(format!("{} has no such task", owner.id))
+            .hint(format!("`meros app show {}` lists its tasks", owner.id))),
+        1 => Ok(victims),
+        count => {
+            let concern = format!("this kills {count} instances of {} at once", owner.id);
+            flags.confirmation.ask_or_warn(&concern).map(|()| victims)
+        }
+    }
+}
+
+impl Victim {
+    /// `shown` is a task of an app, or an instance of a pod.
+    fn of(owner: &Found, shown: &Value) -> Self {
+        let id = text(&shown["id"]).to_owned();
+        match shown["containers"][0]["containerId"].as_str().and_then(|it| it.rsplit('.').next()) {
+            // Marathon names the tasks of a pod's instance together like an app's.
+            Some(launch) => Self { id: format!("{id}._app.{launch}"), parked_pod: None },
+            None => {
+                let path = || format!("{}::instances/{id}", owner.path());
+                Self { parked_pod: (owner.kind == Kind::Pod).then(path), id }
+            }
+        }
+    }
+}

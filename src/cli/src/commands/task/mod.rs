@@ -1,0 +1,66 @@
+//! `meros task`: the tasks of all frameworks.
+
+mod kill;
+pub(crate) mod list;
+pub(crate) mod show;
+
+use super::{exec, logs};
+use crate::client::api::Api;
+use crate::cluster::target::Target;
+use crate::cluster::tasks::Tasks;
+use crate::failure::Failure;
+use crate::output::listing::Listing;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Verb {
+    /// List tasks
+    #[command(alias = "ps")]
+    List(list::Flags),
+    /// Show one task, with the states that it went through
+    Show {
+        /// The task's id, its short name, or a unique part of its id
+        task: String,
+        #[command(flatten)]
+        listing: Listing,
+    },
+    /// Kill tasks of apps and pods. Others replace them, unless --scale is given
+    Kill(kill::Flags),
+    /// Connect to the output and input of a task
+    Attach(exec::AttachFlags),
+    #[command(flatten)]
+    Inside(Inside),
+}
+
+// The verbs that `meros` itself has for tasks, also below each noun that has tasks.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Inside {
+    /// Print the output of tasks
+    Logs(Box<logs::Flags>),
+    /// Run a command in a task's container
+    Exec(Box<exec::Flags>),
+}
+
+pub(crate) async fn run(verb: Verb) -> Result<(), Failure> {
+    match verb {
+        Verb::List(flags) => list::run(flags).await,
+        Verb::Show { task, listing } => {
+            let master = Api::master(&listing.cluster.master);
+            let tasks = Tasks::of(&master).await?.tasks;
+            let target = Target::find(&master, &tasks, &task).await;
+            let target = target.map_err(|failure| master.noting_hidden_tasks(failure))?;
+            show::run(&master, show::only(&tasks, &target, &task)?, listing.format).await
+        }
+        Verb::Kill(flags) => kill::run(flags).await,
+        Verb::Attach(flags) => exec::attach(flags).await,
+        Verb::Inside(verb) => verb.run().await,
+    }
+}
+
+impl Inside {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
+        match self {
+            Self::Logs(flags) => Box::pin(logs::run(*flags)).await,
+            Self::Exec(flags) => Box::pin(exec::run(*flags)).await,
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! `meros why`: finds out what kind of thing a name stands for, and has that explained.
+
+pub(crate) mod framework;
+
+use meros_draft::json::items;
+use serde_json::Value;
+
+use super::app::found::{Found, Scope};
+use super::{agent, app, job, task};
+use crate::client::addresses::BatchAddress;
+use crate::client::api::Api;
+use crate::cluster::agents::Agents;
+use crate::cluster::deployment::RUNNING;
+use crate::cluster::frameworks;
+use crate::cluster::target::Target;
+use crate::cluster::tasks::{Tasks, job_of};
+use crate::failure::Failure;
+use crate::output::listing::Listing;
+use crate::output::terminal::escape;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    /// An app, a pod, a group, a job, JOB/RUN, a task, a deployment, an agent or a framework
+    name: String,
+    /// The number of a job's run, or a role of a framework
+    #[arg(value_name = "RUN|ROLE")]
+    detail: Option<String>,
+    #[command(flatten)]
+    listing: Listing,
+    #[command(flatten)]
+    batch: BatchAddress,
+}
+
+/// Whole names come before short ones. A server that doesn't answer only matters if no other one knows the name.
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
+    let Flags { name, detail, listing, .. } = &flags;
+    let (master, marathon) =
+        (Api::master(&listing.cluster.master), Api::marathon(&listing.cluster.marathon));
+    let known = master.get::<Value>("/frameworks").await;
+    let all = known.as_ref().unwrap_or(&Value::Null);
+    let is_running = |it: &Value| items(&all["frameworks"]).any(|other| other["id"] == it["id"]);
+    if frameworks::named(all, name).is_some_and(is_running) {
+        return framework::run(name, detail.as_deref(), listing).await;
+    }
+    let found = match detail {
+        None => Some(Found::find(&marathon, Scope::Any, name).await),
+        Some(_) => None,
+    };
+    let is_whole = |it: &Found| !it.is_short || it.is_named_by_task;
+    let found = match found {
+        Some(Ok(found)) if is_whole(&found) => return flags.explain_app(found).await,
+        other => other,
+    };
+    let (job, run) = flags.job_and_run();
+    let whole_job = job::whole_id(&flags.batch.api(), job).await.ok();
+    if whole_job.as_deref() == Some(job) {
+        return flags.explain_job(job, run).await;
+    }
+    let has_ended = items(&all["completed_frameworks"]).any(|it| it["name"] == **name);
+    if has_ended || frameworks::find(all, name).is_ok() {
+        return framework::run(name, detail.as_deref(), listing).await;
+    }
+    if detail.is_none() && flags.explain_other(&master, &marathon).await? {
+        return Ok(());
+    }
+    match (found, whole_job) {
+        (Some(Ok(found)), _) => flags.explain_app(found).await,
+        (_, Some(whole)) => {
+            errln!("{} means {}", escape(job), escape(&whole));
+            flags.explain_job(&whole, run).await
+        }
+        (found, None) => {
+            known?;
+            let unknown =
+                Failure::new(format!("there is no app, job, task, agent or framework {name}"));
+            Err(match found {
+                Some(Err(failure)) => unknown.hint(format!("among apps: {}", failure.what())),
+                _ => unknown,
+            })
+        }
+    }
+}
+
+impl Flags {
+    /// `JOB`, `JOB/RUN`, `JOB RUN`, or a task of a job.
+    fn job_and_run(&self) -> (&str, Option<u64>) {
+        let joined =
+            self.name.rsplit_once('/').and_then(|(job, run)| Some((job, run.parse().ok()?)));
+        match joined.or_else(|| job_of(&self.name)) {
+            Some((job, run)) => (job, Some(run)),
+            None => (&self.name, self.detail.as_ref().and_then(|run| run.parse().ok())),
+        }
+    }
+
+    async fn explain_app(&self, found: Found) -> Result<(), Failure> {
+        found.mention(&self.name);
+        app::why::run(&self.listing.cluster, found, self.listing.format).await
+    }
+
+    async fn explain_job(&self, job: &str, run: Option<u64>) -> Result<(), Failure> {
+        if let (Some(detail), None) = (&self.detail, run) {
+            return Err(Failure::new(format!("{detail} is not the number of a run")));
+        }
+        let (batch, format) = (self.batch.api(), self.listing.format);
+        if format.is_data() {
+            format.print(&job::report::explanation(&batch, job, run).await?);
+            return Ok(());
+        }
+        job::report::why(&batch, &Api::master(&self.listing.cluster.master), job, run).await
+    }
+
+    /// Shows the agent, deployment or task that has this whole name. Returns whether there is one.
+    async fn explain_other(&self, master: &Api, marathon: &Api) -> Result<bool, Failure> {
+        let (name, format) = (&*self.name, self.listing.format);
+        let agents = Agents::all(master).await.unwrap_or_default();
+        if agents.iter().any(|it| it.names().contains(&name)) {
+            agent::show::run(&agent::which::find(agents, name)?, &self.listing).await?;
+            return Ok(true);
+        }
+        let deployments: Value = marathon.get(RUNNING).await.unwrap_or_default();
+        if let Some(deployment) = items(&deployments).find(|it| it["id"] == name) {
+            app::deployments::show(deployment, format);
+            return Ok(true);
+        }
+        let tasks = Tasks::of(master).await.unwrap_or_default().tasks;
+        match Target::among(&tasks, name) {
+            Some(
+                target @ (Target::Task(_)
+                | Target::Instance(_)
+                | Target::Container { .. }
+                | Target::Run { .. }),
+            ) => {
+                task::show::run(master, task::show::only(&tasks, &target, name)?, format).await?;
+                Ok(true)
+            }
+            _ => Ok(false),
+        }
+    }
+}

@@ -1,0 +1,67 @@
+use clap::Arg;
+
+use super::*;
+
+fn root() -> Command {
+    let role = |name| Command::new(name).arg(Arg::new("port").long("port").required(true));
+    let context = Arg::new("context").long("context").global(true);
+    assemble(Command::new("meros").arg(context).subcommands(ROLES.map(role)))
+}
+
+/// The names of the subcommands that a line runs.
+fn parsed(line: &str) -> Result<String, String> {
+    let (root, words) = spell_out(root(), line.split(' ').map(OsString::from).collect());
+    let matches = root.no_binary_name(true).try_get_matches_from(words);
+    let matches = matches.map_err(|error| error.to_string())?;
+    let path = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
+    Ok(Vec::from_iter(path.map(|(name, _)| name)).join(" "))
+}
+
+#[test]
+fn all_spellings_lead_to_one_command() {
+    for (lines, command) in [
+        ("app list,apps,app,apps ls,ls -q,--context c apps --json,app --context=c ls", "app list"),
+        ("rm a b,apps rm a,app delete a", "app remove"),
+        ("app inspect a,inspect a", "app show"),
+        ("app ps a", "app tasks"),
+        ("app create nginx", "app run"),
+        ("app stop a", "app suspend"),
+        ("app scale a=1 b=2,app scale a 1", "app scale"),
+        ("agents,agents --wide --master m,agent ls,nodes,agent --context c list", "agent list"),
+        ("drain a --gone,agent drain a,agents drain a", "agent drain"),
+        ("agent --port 1", "agent"),
+        ("masters,master list", "master list"),
+        ("master --port 1", "master"),
+        ("ps -a,tasks,tasks list,tasks web --all,task -- kill", "task list"),
+        ("jobs,job --batch b ls,job --batch b,job --master=m --json", "job list"),
+        ("frameworks teardown f,framework rm f", "framework remove"),
+        ("pods remove p,pod rm p", "pod remove"),
+    ] {
+        for line in lines.split(',') {
+            assert_eq!(parsed(line).as_deref(), Ok(command), "{line}");
+        }
+    }
+}
+
+#[test]
+fn a_mistake_starts_no_role_and_lists_nothing() {
+    for (line, says) in [
+        ("agents --port 1", "unexpected argument '--port'"),
+        ("agent lst", "'list'"),
+        ("apps shwo a", "'show'"),
+        ("help drain", "Usage: agent drain"),
+        ("--context", "a value is required"),
+    ] {
+        let error = parsed(line).expect_err(line).replace("meros ", "");
+        assert!(error.contains(says), "{line}: {error}");
+    }
+}
+
+#[test]
+fn every_noun_lists_and_no_names_collide() {
+    let root = with_shortcuts(root());
+    for noun in NOUNS.iter().filter_map(|(name, _)| root.find_subcommand(name)) {
+        assert!(noun.find_subcommand("ls").is_some(), "{noun}");
+    }
+    root.debug_assert();
+}
