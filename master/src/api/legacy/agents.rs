@@ -197,15 +197,28 @@ impl<'a> Slaves<'a> {
 impl Serialize for Slaves<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
-        struct Body<A, R> {
+        struct Unreachable<'a> {
+            id: &'a str,
+            unreachable_time: f64,
+        }
+        #[derive(Serialize)]
+        struct Body<'a, A, R> {
             slaves: A,
             recovered_slaves: R,
+            /// Only in Meros.
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            unreachable_slaves: Vec<Unreachable<'a>>,
         }
         let wanted = |id: &str| self.only.is_none_or(|only| only == id);
         let agents = self.snapshot.agents.iter().filter(|agent| wanted(agent.id.as_str()));
         let recovered = self.snapshot.recovered_agents.iter();
         let recovered = recovered.filter(|agent| wanted(agent.id.as_str()));
+        let unreachable = self.snapshot.unreachable_agents.iter();
+        let unreachable = unreachable.filter(|(id, _)| wanted(id.as_str())).map(|(id, since)| {
+            Unreachable { id: id.as_str(), unreachable_time: since.as_secs_f64() }
+        });
         Body {
+            unreachable_slaves: unreachable.collect(),
             slaves: Sequence(agents.map(|agent| AgentObject {
                 agent,
                 viewer: self.viewer,
