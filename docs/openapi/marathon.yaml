@@ -459,6 +459,48 @@ paths:
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
         default: {$ref: '#/components/responses/Error'}
+  /v2/statuses:
+    get:
+      operationId: listStatuses
+      summary: The state of apps, pods and groups, as the pages and the command line show it (only in Meros)
+      parameters:
+      - {name: id, in: query, description: 'The absolute id of an app, a pod, or a group with all in it', schema: {type: string}}
+      - {name: label, in: query, description: A label selector, schema: {type: string}}
+      responses:
+        '200':
+          description: OK. A group has the most urgent state and the sums of its members
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [statuses]
+                properties:
+                  statuses:
+                    type: array
+                    items:
+                      type: object
+                      required: [id, kind, state, wanted, running, up, restarts]
+                      properties:
+                        id: {type: string}
+                        kind: {enum: [app, pod, group]}
+                        state: {enum: [failing, unhealthy, paused, waiting, deploying, starting, running, completed, suspended, empty]}
+                        wanted: {type: integer}
+                        running: {type: integer}
+                        up: {type: integer, description: Instances that run and pass their health checks}
+                        restarts: {type: integer, description: Since changedAt or the election of this leader}
+                        version: {type: string}
+                        changedAt: {type: string, description: The last change other than scaling}
+                        global: {type: boolean}
+                        cpus: {type: number, description: Of one instance}
+                        mem: {type: number, description: Of one instance}
+                        runs: {type: string, description: 'Image and command, or the containers of a pod'}
+                        role: {type: string}
+                        labels: {type: object, additionalProperties: {type: string}}
+                        deployments: {type: array, items: {type: object}}
+                        progress: {type: object}
+                        lastTaskFailure: {type: object}
+                        lastRestart: {type: object, properties: {taskId: {type: string}, at: {type: string}}}
+        default: {$ref: '#/components/responses/Error'}
   /v2/revisions/{app}:
     parameters:
     - {$ref: '#/components/parameters/app'}

@@ -24,6 +24,7 @@ use crate::health::probing::Probes;
 use crate::health::serving::Reported;
 use crate::instances::kill::Kills;
 use crate::instances::registry::Registry;
+use crate::instances::restarts::Restarts;
 use crate::launch_queue::LaunchQueue;
 use crate::offers::Offer;
 use crate::offers::demand::ReportedDemand;
@@ -54,6 +55,7 @@ pub struct Marathon {
     pub(crate) root_history: Arc<RootHistory>,
     pub(crate) history: Arc<BTreeMap<PathId, VersionsOfApp>>,
     pub(crate) failures: Arc<BTreeMap<PathId, Arc<TaskFailure>>>,
+    pub(crate) restarts: Restarts,
     pub(crate) deployments: Deployments,
     pub(crate) reconciler: Reconciler,
     pub(crate) instances: Registry,
@@ -108,6 +110,7 @@ impl Marathon {
             root: Arc::default(),
             history: Arc::default(),
             failures: Arc::default(),
+            restarts: Restarts::default(),
             deployments: Deployments::default(),
             reconciler: Reconciler::default(),
             instances: Registry::default(),
@@ -178,6 +181,7 @@ impl Marathon {
             deployments: self.deployments.views(),
             queue: self.queue_items(now),
             failures: Arc::clone(&self.failures),
+            restarts: self.restarts.clone(),
         });
         self.snapshot = Some(Arc::clone(&view));
         view
@@ -223,6 +227,7 @@ impl Marathon {
             Arc::make_mut(&mut self.failures).remove(app);
             out.persist(Record::FailureGone(app.clone()));
         }
+        self.restarts.forget(app);
         self.forget_delay(app);
         self.queue.forget(app);
         self.placer.forget(app);

@@ -19,6 +19,7 @@ use crate::deployment::Plan;
 use crate::groups::Root;
 use crate::groups::history::RootHistory;
 use crate::health::{self, ReadinessResult, Verdict};
+use crate::instances::restarts::Restarts;
 use crate::instances::{Instance, InstanceId};
 use crate::launch_queue::QueueItem;
 use crate::path_id::PathId;
@@ -57,6 +58,8 @@ pub struct View {
     pub queue: Vec<QueueItem>,
     /// The last failure of each app that had one.
     pub failures: Arc<BTreeMap<PathId, Arc<TaskFailure>>>,
+    /// How often the tasks of each app have ended by themselves.
+    pub restarts: Restarts,
 }
 
 impl View {

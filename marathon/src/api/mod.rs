@@ -24,6 +24,7 @@ mod pages;
 mod pods;
 mod preview;
 mod queue;
+mod statuses;
 mod tasks;
 
 mod early_access;
@@ -34,6 +35,7 @@ mod limits;
 pub(crate) mod model;
 mod normalise;
 mod selector;
+mod status;
 mod validate;
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use meros_service::http::{ApiError, Reply, Request};
 use super::context::Api;
 use super::{
     apps, changes, deployments, events, groups, hints, ids, info, kills, logging, metrics, pages,
-    pods, preview, queue, revisions, tasks,
+    pods, preview, queue, revisions, statuses, tasks,
 };
 
 impl Handler for Api {
@@ -60,6 +60,7 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         ["v2", "rollbacks", id @ ..] if method == Method::POST => {
             revisions::roll_back(api, &request, &ids::from_segments(id)).await
         }
+        ["v2", "statuses"] if get => statuses::list(Arc::clone(api), request).await,
         ["v2", "queue"] if get => queue::list(api, &request).await,
         ["v2", "queue", id @ .., "delay"] if method == Method::DELETE => {
             queue::reset_delay(api, &request, &ids::from_segments(id)).await
@@ -78,6 +79,7 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         | ["v2", "deployments", _, "resume"]
         | ["metrics", "prometheus"]
         | ["v2", "tasks" | "deployments" | "queue" | "info" | "leader" | "plugins" | "events"]
+        | ["v2", "statuses"]
         | ["v2", "tasks", "delete"]
         | ["v2", "deployments", _]
         | ["v2", "revisions" | "rollbacks", ..]

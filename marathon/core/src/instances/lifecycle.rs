@@ -266,6 +266,9 @@ impl Marathon {
         if is_own_fault && instance.goal == Goal::Running {
             self.placer.note_failure(now, instance);
             let target = self.root.apps.get(instance.id.app());
+            if let Some((target, task)) = target.zip(instance.task.as_ref()) {
+                self.restarts.note(target, task, now.wall);
+            }
             if target.is_some_and(|target| instance.spec.version >= target.revision()) {
                 self.reconciler.note_failure(instance.id.app());
             }

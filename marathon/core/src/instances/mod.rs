@@ -19,6 +19,7 @@ pub(crate) mod kill;
 mod lifecycle;
 mod pods;
 pub(crate) mod registry;
+pub mod restarts;
 pub(crate) mod tally;
 mod unreachable;
 pub(crate) mod victims;

@@ -51,14 +51,21 @@ impl fmt::Display for Blocker {
                         ", which is disconnected"
                     }
                     Some(AgentState::Deactivated) => {
-                        ", which is deactivated until `meros reactivate`"
+                        ", which is deactivated until `meros agent reactivate`"
                     }
-                    Some(AgentState::Draining) => ", which is drained until `meros reactivate`",
+                    Some(AgentState::Draining) => {
+                        ", which is drained until `meros agent reactivate`"
+                    }
                     Some(AgentState::Unreachable) => ", which is unreachable",
                     Some(AgentState::Gone) => ", which is gone",
                 };
                 write!(f, "an instance waits for its data on {}{state}; ", named(agent))?;
-                write!(f, "to give the data up and start elsewhere: DELETE {wipe_path}?wipe=true")
+                let name = wipe_path.rsplit('/').next().unwrap_or_default();
+                write!(
+                    f,
+                    "to give the data up and start elsewhere: `meros task kill --wipe {name}`"
+                )?;
+                write!(f, ", or DELETE {wipe_path}?wipe=true")
             }
             Self::Full(agent) => write!(f, "{} has no room for its instance", named(agent)),
             Self::Outdated(agent) => {

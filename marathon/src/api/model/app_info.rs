@@ -108,7 +108,7 @@ impl CountsView {
 /// The last failure of a task of an app.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct TaskFailureView<'a> {
+pub(crate) struct TaskFailureView<'a> {
     app_id: &'a PathId,
     host: &'a str,
     message: &'a str,
@@ -121,7 +121,7 @@ struct TaskFailureView<'a> {
 }
 
 impl<'a> TaskFailureView<'a> {
-    fn new(failure: &'a TaskFailure) -> Self {
+    pub(crate) fn new(failure: &'a TaskFailure) -> Self {
         Self {
             app_id: &failure.app,
             host: &failure.host,

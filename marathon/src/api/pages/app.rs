@@ -8,13 +8,14 @@ use meros_web::{Button, Field, Link, Page, cells, facts, show};
 use serde_json::json;
 
 use super::context::{Context, app_link, groups_above, kind};
-use super::status::{self, Statuses};
-use super::{apps, deployments, waiting};
+use super::status::bar;
+use super::{deployments, waiting};
 use crate::api::preview::definition;
+use crate::api::status;
 
 pub(super) fn show(cx: &Context) -> Option<Page> {
     let app = cx.app()?;
-    let status = Statuses::new(&cx.view).of(app);
+    let status = cx.statuses().of(app);
     let (cpus, mem) = status::size(app);
     let dependencies = app.dependencies.iter().map(|id| {
         if cx.view.root.apps.contains_key(id) {
@@ -27,11 +28,12 @@ pub(super) fn show(cx: &Context) -> Option<Page> {
         .below(groups_above(&app.id))
         .state(status.state)
         .with(facts![
-            ("Instances", status.bar()),
+            ("Instances", bar(&status)),
+            ("Restarts", show::count(status.restarts as usize)),
             ("Each", show::size(cpus, mem)),
             ("Role", app.role),
             ("Changed", show::time(app.version.timestamp())),
-            ("Runs", show::code(&apps::program(app))),
+            ("Runs", show::code(&status::program(app))),
             ("Depends on", show::list(dependencies)),
             ("Labels", show::labels(&app.labels)),
         ])

@@ -10,11 +10,12 @@ use meros_web::{Button, Field, Link, Page, cells, show};
 use serde_json::json;
 
 use super::context::{Context, app_link, groups_above};
-use super::status::{STATES, Status, Statuses};
+use super::status::{allocated, bar};
+use crate::api::status::{STATES, Status, program};
 
 pub(super) fn list(cx: &Context) -> Option<Page> {
     let group = cx.id().filter(|id| id.is_root() || cx.view.root.groups.contains_key(id))?;
-    let statuses = Statuses::new(&cx.view);
+    let statuses = cx.statuses();
     let apps: Vec<_> = cx
         .view
         .root
@@ -39,7 +40,7 @@ pub(super) fn list(cx: &Context) -> Option<Page> {
         "No apps yet. Create one here, or with " code { "meros apply -f app.json" } "."
     };
     let table = cx
-        .table("Apps", &["Name", "State", "Instances", "Allocated", "Changed"])
+        .table("Apps", &["Name", "State", "Instances", "Restarts", "Allocated", "Changed"])
         .without_heading()
         .searchable(STATES)
         .or(none);
@@ -100,25 +101,9 @@ fn row(cx: &Context, id: &PathId, status: &Status) -> Vec<Markup> {
     cells![
         name,
         show::state(status.state),
-        status.bar(),
-        status.allocated(),
+        bar(status),
+        show::count(status.restarts as usize),
+        allocated(status),
         show::list(version.map(|it| show::time(it.timestamp())))
     ]
-}
-
-/// What an app runs, in one line.
-pub(super) fn program(app: &RunSpec) -> String {
-    if let Some(pod) = &app.pod {
-        return format!(
-            "Pod: {}",
-            Vec::from_iter(pod.containers.iter().map(|it| &*it.name)).join(", ")
-        );
-    }
-    let image = app.container.iter().filter_map(|it| it.image());
-    let mut line =
-        Vec::from_iter(image.chain(app.cmd.iter().chain(&app.args).map(String::as_str))).join(" ");
-    if let Some((end, _)) = line.char_indices().nth(80) {
-        line.replace_range(end.., "…");
-    }
-    line
 }

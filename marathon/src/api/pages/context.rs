@@ -13,6 +13,7 @@ use meros_service::pages::master_link;
 use meros_web::{Link, Search, Table};
 
 use crate::api::context::Api;
+use crate::api::status::Statuses;
 
 pub(super) struct Context {
     pub(super) api: Arc<Api>,
@@ -29,6 +30,10 @@ impl Context {
 
     pub(super) fn app(&self) -> Option<&RunSpec> {
         self.view.root.apps.get(&self.id()?).filter(|app| self.sees(&app.id)).map(AsRef::as_ref)
+    }
+
+    pub(super) fn statuses(&self) -> Statuses<'_> {
+        Statuses::new(&self.view, self.api.term.now())
     }
 
     pub(super) fn sees(&self, id: &PathId) -> bool {

@@ -9,13 +9,14 @@ use meros_plugin_api::authz::Action;
 use meros_web::{Button, Page, cells, show};
 
 use super::context::{Context, app_link};
-use super::status::{Status, Statuses};
+use super::status::bar;
+use crate::api::status::Status;
 
 /// Of one step. A group's deployment may have thousands.
 const ACTIONS_SHOWN: usize = 5;
 
 pub(super) fn list(cx: &Context) -> Page {
-    let statuses = Statuses::new(&cx.view);
+    let statuses = cx.statuses();
     let found = cx.view.deployments.iter().filter(|it| {
         may(cx, Action::ViewRunSpec, &it.plan)
             && it.plan.affected.keys().any(|app| cx.search.matches("", &[app.as_str()]))
@@ -35,7 +36,7 @@ pub(super) fn list(cx: &Context) -> Page {
         cells![
             steps(deployment),
             show::state(status.state),
-            status.bar(),
+            bar(&status),
             show::time(plan.version.timestamp()),
             buttons(cx, plan)
         ]

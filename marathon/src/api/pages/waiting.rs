@@ -10,7 +10,7 @@ use meros_service::pages::{master_link, missing_offers_link};
 use meros_web::{Button, cells, show};
 
 use super::context::Context;
-use super::status;
+use crate::api::status;
 
 pub(super) fn last_failure(cx: &Context, app: &RunSpec) -> Markup {
     let failure = cx.view.failures.get(&app.id).filter(|_| status::has_failed(&cx.view, app));
