@@ -7,6 +7,7 @@ mod flags;
 mod hosts;
 mod message;
 mod send;
+mod smtp;
 
 pub(crate) use flags::NotifyFlags;
 pub(crate) use send::Notifier;

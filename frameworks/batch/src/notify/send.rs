@@ -7,15 +7,12 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use lettre::message::header::ContentType;
-use lettre::transport::smtp;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
-use lettre::transport::smtp::client::{AsyncSmtpConnection, TlsParameters};
-use lettre::transport::smtp::extension::ClientId;
 use meros_batch_core::notices::Undelivered::{self, Permanent, Temporary};
 use meros_batch_core::notices::{Notice, Recipient};
 use meros_batch_core::{Input, Job};
 use meros_runtime::inbox::Inbox;
-use meros_runtime::tls::public::client_config;
+use meros_runtime::tls::public::{Trust, client_config};
 use reqwest::redirect::Policy;
 use serde_json::Value;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -24,6 +21,7 @@ use tracing::warn;
 
 use super::flags::NotifyFlags;
 use super::message::Message;
+use super::smtp::{self, Encryption};
 
 /// From name resolution to the last answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,6 +30,7 @@ const CONCURRENT_MAX: usize = 64;
 const STARTTLS_FIRST: u16 = 530;
 
 static TLS: LazyLock<rustls::ClientConfig> = LazyLock::new(client_config);
+static TRUST: LazyLock<Trust> = LazyLock::new(|| Trust::of_host(Vec::new()));
 
 pub(crate) struct Notifier {
     pub(crate) flags: NotifyFlags,
@@ -133,13 +132,13 @@ impl Notifier {
         let needs_tls = self.flags.mail_user.is_some();
         let mut result = self.submit(&server.host, &addresses, &mail, needs_tls).await;
         // Not at once, because many relays that don't demand it have no valid certificate.
-        let status = result.as_ref().err().and_then(smtp::Error::status).map(u16::from);
+        let status = result.as_ref().err().and_then(smtp::Failure::status);
         if status == Some(STARTTLS_FIRST) && !needs_tls && !self.flags.mail_ssl {
             result = self.submit(&server.host, &addresses, &mail, true).await;
         }
         result.map_err(|error| {
-            let why = describe(&server.host, &error);
-            if error.is_permanent() || error.is_client() { Permanent(why) } else { Temporary(why) }
+            let why = describe(&server.host, error.cause());
+            if error.is_permanent() { Permanent(why) } else { Temporary(why) }
         })
     }
 
@@ -149,21 +148,15 @@ impl Notifier {
         addresses: &[SocketAddr],
         mail: &lettre::Message,
         needs_tls: bool,
-    ) -> Result<(), smtp::Error> {
+    ) -> Result<(), smtp::Failure> {
         let NotifyFlags { mail_ssl, mail_user, mail_password, .. } = &self.flags;
-        let (hello, tls) =
-            (ClientId::Domain(self.hostname.clone()), || TlsParameters::new(host.into()));
-        let mut connection = AsyncSmtpConnection::connect_tokio1(
-            addresses,
-            None,
-            &hello,
-            mail_ssl.then(tls).transpose()?,
-            None,
-        )
-        .await?;
-        if needs_tls && !mail_ssl {
-            connection.starttls(tls()?, &hello).await?;
-        }
+        let encryption = match (mail_ssl, needs_tls) {
+            (true, _) => Encryption::FromTheStart,
+            (false, true) => Encryption::StartTls,
+            (false, false) => Encryption::Never,
+        };
+        let mut connection =
+            smtp::connect((host, addresses), &self.hostname, encryption, || &TRUST).await?;
         if let Some((user, password)) = mail_user.clone().zip(mail_password.clone()) {
             connection.auth(DEFAULT_MECHANISMS, &Credentials::new(user, password)).await?;
         }
