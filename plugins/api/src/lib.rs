@@ -7,5 +7,6 @@ pub mod authn;
 pub mod authz;
 pub mod container_runtime;
 mod plugins;
+pub mod pulls;
 
 pub use plugins::Plugins;
