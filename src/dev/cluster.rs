@@ -244,6 +244,7 @@ async fn start_agents(
     // Only one agent can offer a port of the host.
     let well_known = ports::well_known(plan.marathon_port);
     let resolver = meros_agent::config::Resolver::default();
+    let credentials = super::docker_flags()?.docker_config;
     let mut addresses = Vec::new();
     for number in 1..=plan.agents {
         let work_dir = plan.work_dir.join(format!("agent-{number}"));
@@ -266,6 +267,7 @@ async fn start_agents(
             ("--recovery-timeout", "10secs".to_owned()),
         ])?;
         let mut config = meros_agent::Config::try_from(flags).map_err(not_started)?;
+        config.containers.read_credentials(credentials.as_deref()).map_err(not_started)?;
         // The resources of an agent change with the number of agents.
         config.reconfiguration = meros_agent::config::ReconfigurationPolicy::Any;
         // Tasks must not outlive the cluster.

@@ -19,13 +19,9 @@ async fn check_malicious_layers(backend: &str) {
     let before = shell(&format!("mkdir {outside}; echo kept > {outside}/file; {look}"));
     let (new, file) = (Layer::default, format!("{outside}/file"));
     let link = || new().symlink("out", &outside);
-    let through_link = "its path leads through a link or file";
     let cases = [
         (vec![new().file("../../../../../outside/file", "x")], "'..' leads out of the image"),
-        (vec![link().file("out/file", "x")], through_link),
-        (vec![link().file("out/.wh.file", "")], through_link),
-        (vec![link().file("out/.wh..wh..opq", "")], through_link),
-        (vec![link().hard_link("h", "out/file")], through_link),
+        (vec![link().hard_link("h", "out/file")], "No such file"),
         (vec![link(), new().hard_link("h", "out/file")], "No such file"),
         (vec![new().hard_link("h", &file)], "No such file"),
         (vec![new().hard_link("h", "../../../../../outside/file")], "'..' leads out of the image"),
@@ -51,6 +47,9 @@ async fn check_malicious_layers(backend: &str) {
         (vec![new().symlink("mnt", &outside)], "/mnt/mesos/sandbox\": No such file"),
         (vec![new().symlink("mnt/mesos/sandbox", "/")], "change its root directory"),
         // These are valid, and stay inside.
+        (vec![link().file("out/file", "x")], "harmless"),
+        (vec![link().file("out/.wh.file", "")], "harmless"),
+        (vec![link().file("out/.wh..wh..opq", "")], "harmless"),
         (vec![new().file(&file, "x")], "harmless"),
         (vec![new().symlink("f", &file).file("f", "x")], "harmless"),
         (vec![link().entry(EntryType::Directory, "out", 0o700, b"")], "harmless"),

@@ -96,7 +96,7 @@ impl Registry {
         [own, storage]: &[String; 2],
     ) -> io::Result<()> {
         let mut reader = BufReader::new(&mut stream);
-        if !reader.fill_buf()?.starts_with(b"GET ") {
+        if !reader.fill_buf()?.first().is_some_and(u8::is_ascii_uppercase) {
             return Ok(());
         }
         let head = Vec::from_iter(
@@ -107,6 +107,7 @@ impl Registry {
         let name = path.rsplit('/').next().unwrap_or_default();
         let mut reply = |status: &str, body: &[u8]| send(&mut stream, status, body.len(), body);
         match (path.split(['/', '?']).nth(1), header("authorization: ")) {
+            _ if head[0].starts_with("HEAD") => reply("405 No", b""),
             (Some("token"), login)
                 if !path.contains("private") || login == Some(&format!("Basic {LOGIN}")) =>
             {

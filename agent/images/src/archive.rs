@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use crate::budget::Budget;
 use crate::digest::Digest;
-use crate::manifest::{self, DEPTH_MAX, DOCUMENT_BYTES_MAX, Descriptor, Manifest};
+use crate::manifest::{self, DEPTH_MAX, DOCUMENT_BYTES_MAX, Descriptor, Manifest, Selection};
 use crate::name::ImageName;
 use crate::{decompress, tree};
 
@@ -22,10 +22,11 @@ pub(crate) enum Archive {
 
 /// An entry of `manifest.json`.
 #[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
 struct SavedImage {
     config: PathBuf,
+    #[serde(rename = "repotags")]
     repo_tags: Option<Vec<String>>,
+    #[serde(default)]
     layers: Vec<PathBuf>,
 }
 
@@ -83,7 +84,11 @@ impl Archive {
     }
 
     /// Returns the image's configuration, and the files of its layers.
-    pub(crate) fn resolve(&self, image: &ImageName) -> io::Result<(Vec<u8>, Vec<PathBuf>)> {
+    pub(crate) fn resolve(
+        &self,
+        image: &ImageName,
+        selection: &mut Selection,
+    ) -> io::Result<(Vec<u8>, Vec<PathBuf>)> {
         let is_it = |name: &String| {
             name == image.to_pull().1
                 || ImageName::parse(name).is_ok_and(|it| it.canonical() == image.canonical())
@@ -103,13 +108,13 @@ impl Archive {
                 (None, Manifest::Index(mut index)) => {
                     index.retain(|entry| reference_of(entry).is_none_or(is_it));
                     index.first().ok_or_else(missing)?;
-                    manifest::choose(index)?.digest
+                    selection.choose(&index)?
                 }
                 (None, Manifest::Image { .. }) => return Err(missing()),
             };
         for _ in 0..DEPTH_MAX {
             match Manifest::parse(&self.read_blob(&digest)?)? {
-                Manifest::Index(index) => digest = manifest::choose(index)?.digest,
+                Manifest::Index(index) => digest = selection.choose(&index)?,
                 Manifest::Image { config, layers } => {
                     let layers = layers.iter().map(|layer| blob_path(&layer.digest)).collect();
                     return Ok((self.read_blob(&config.digest)?, layers));

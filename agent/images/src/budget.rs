@@ -10,27 +10,17 @@ use tokio_util::sync::CancellationToken;
 /// Pulls leave this much of the disk to the agent's log and to tasks.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 const DISK_CHECK_BYTES: u64 = 4 << 20;
-/// The tar crate keeps the headers of an entry in memory.
-const HEADER_BYTES_MAX: u64 = 1 << 20;
 
 pub(crate) struct Budget {
     directory: PathBuf,
     bytes_max: u64,
     used: Cell<u64>,
-    /// The value of `used` by which the current headers have to end.
-    headers_end: Cell<u64>,
     cancelled: CancellationToken,
 }
 
 impl Budget {
     pub(crate) fn new(directory: &Path, bytes_max: u64, cancelled: CancellationToken) -> Self {
-        Self {
-            directory: directory.to_owned(),
-            bytes_max,
-            used: Cell::new(0),
-            headers_end: Cell::new(u64::MAX),
-            cancelled,
-        }
+        Self { directory: directory.to_owned(), bytes_max, used: Cell::new(0), cancelled }
     }
 
     pub(crate) fn spend(&self, bytes: u64) -> io::Result<()> {
@@ -38,8 +28,6 @@ impl Budget {
         let used = self.used.get();
         let reason = if self.cancelled.is_cancelled() {
             "the pull was cancelled".to_owned()
-        } else if used > self.headers_end.get() {
-            "the headers of an entry have more than 1 MB".to_owned()
         } else if used > self.bytes_max {
             format!("the image has more than {} (--image-size-limit)", bytes::text(self.bytes_max))
         } else if before == 0 || before / DISK_CHECK_BYTES != used / DISK_CHECK_BYTES {
@@ -59,13 +47,6 @@ impl Budget {
             ));
         }
         Ok(())
-    }
-
-    pub(crate) fn read_headers<T>(&self, read: impl FnOnce() -> T) -> T {
-        self.headers_end.set(self.used.get().saturating_add(HEADER_BYTES_MAX));
-        let entry = read();
-        self.headers_end.set(u64::MAX);
-        entry
     }
 
     /// Spends what is read.

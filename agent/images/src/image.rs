@@ -1,13 +1,14 @@
 //! An image in the store, and its users.
 
+use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-
-use rustix::fs::OFlags;
+use std::sync::OnceLock;
 
 use crate::digest::Digest;
+use crate::layer::{LastLink, Merged};
 use crate::manifest::{ImageConfig, ProcessConfig};
-use crate::tree;
+use crate::platform::Platform;
 
 /// Of a layer's chain id, 104 bits name its directory: the options of a mount are limited to 4 KB.
 const NAME_DIGITS: usize = 26;
@@ -22,6 +23,10 @@ pub struct Image {
     pub process: ProcessConfig,
     /// Directories with a common parent, lowest first.
     pub layers: Vec<PathBuf>,
+    /// What its configuration declares, which may be wrong.
+    pub platform: Platform,
+    /// The files of `/etc/passwd` and `/etc/group`, which every launch reads.
+    accounts: OnceLock<[Option<PathBuf>; 2]>,
 }
 
 /// A user of an image.
@@ -41,7 +46,8 @@ impl Image {
     pub(crate) fn new(id: Digest, config: ImageConfig, layers: &Path) -> Self {
         let layers =
             config.chain_ids().iter().map(|id| layers.join(&id.hex()[..NAME_DIGITS])).collect();
-        Self { id, process: config.config.unwrap_or_default(), layers }
+        let (process, platform) = (config.config.unwrap_or_default(), config.platform);
+        Self { id, process, layers, platform, accounts: OnceLock::new() }
     }
 
     /// Looks up `user[:group]`. Numbers need no entry. Blocks.
@@ -49,19 +55,43 @@ impl Image {
     /// # Errors
     /// The image has no such name.
     pub fn user(&self, text: &str) -> Result<ImageUser, String> {
-        find_user(text, &self.read("etc/passwd"), &self.read("etc/group"))
+        let [passwd, groups] = self.accounts();
+        find_user(text, &passwd, &groups)
     }
 
-    /// The beginning of a file as text; empty if there is none. Blocks.
-    pub fn read(&self, path: &str) -> String {
-        let open = |layer: &PathBuf| tree::open_in(layer, path.as_ref(), OFlags::NONBLOCK).ok();
-        let mut bytes = Vec::new();
-        if let Some(file) = self.layers.iter().rev().find_map(open) {
-            // An unreadable file has no entries.
-            let _ = file.take(ACCOUNTS_BYTES_MAX).read_to_end(&mut bytes);
-        }
-        String::from_utf8_lossy(&bytes).into_owned()
+    /// Looks up a group. A number needs no entry. Blocks.
+    ///
+    /// # Errors
+    /// The image has no such name.
+    pub fn group(&self, name: &str) -> Result<u32, String> {
+        self.user(&format!(":{name}")).map(|user| user.gid)
     }
+
+    /// The beginning of a file as text; empty if there is none. Follows links inside the image. Blocks.
+    pub fn read(&self, path: &str) -> String {
+        beginning_of(self.locate(path).as_deref())
+    }
+
+    fn accounts(&self) -> [String; 2] {
+        let files =
+            self.accounts.get_or_init(|| ["etc/passwd", "etc/group"].map(|it| self.locate(it)));
+        files.each_ref().map(|file| beginning_of(file.as_deref()))
+    }
+
+    fn locate(&self, path: &str) -> Option<PathBuf> {
+        let root = Merged::new(self.layers.iter().map(PathBuf::as_path));
+        let (file, metadata) = root.resolve(path.as_ref(), LastLink::Follow).ok()?.found?;
+        metadata.is_file().then_some(file)
+    }
+}
+
+fn beginning_of(file: Option<&Path>) -> String {
+    let mut bytes = Vec::new();
+    if let Some(Ok(file)) = file.map(File::open) {
+        // An unreadable file has no entries.
+        let _ = file.take(ACCOUNTS_BYTES_MAX).read_to_end(&mut bytes);
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 fn find_user(text: &str, passwd: &str, group_file: &str) -> Result<ImageUser, String> {

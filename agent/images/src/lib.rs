@@ -1,10 +1,10 @@
 //! Container images for the agent: pulls them, verifies them, and keeps their layers unpacked.
 //!
 //! Start at [`Store`]. `pull` reads a `manifest` and its layers from a `registry` or an `archive`, and
-//! `unpack` turns each layer into a directory. Nothing here mounts anything or starts a process.
+//! `layer` turns each of them into a directory. Nothing here mounts anything or starts a process.
 //!
 //! Images are untrusted. Invariants: a layer has its final name only after it was verified and synced,
-//! and no link of an image is followed out of its layer.
+//! and no link of an image is followed out of it.
 
 mod settings;
 mod store;
@@ -14,24 +14,30 @@ mod pull;
 
 mod archive;
 mod credentials;
+mod documents;
 mod manifest;
 mod name;
+mod platform;
 mod registry;
-mod registry_auth;
 
 mod budget;
 mod decompress;
 mod digest;
+mod layer;
 pub mod owner;
 pub mod small_file;
 pub mod tree;
-mod unpack;
 
-pub use credentials::{Credentials, RegistryAuth};
+#[cfg(test)]
+mod test_images;
+
+pub use credentials::{Credentials, Keychain, Login, RegistryAuth};
 pub use digest::Digest;
 pub use image::{Image, ImageUser};
-pub use manifest::ProcessConfig;
+pub use layer::LayerFormat;
+pub use manifest::{Healthcheck, ProcessConfig};
 pub use name::ImageName;
+pub use platform::Platform;
+pub use registry::{InsecureRegistries, Mirror, Proxies};
 pub use settings::{Settings, Source};
 pub use store::{PullRequest, Store};
-pub use unpack::LayerFormat;

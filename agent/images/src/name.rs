@@ -68,7 +68,7 @@ impl ImageName {
     }
 
     /// The same text for `nginx` and `docker.io/library/nginx:latest`.
-    pub(crate) fn canonical(&self) -> String {
+    pub fn canonical(&self) -> String {
         let separator = if self.digest.is_some() { '@' } else { ':' };
         format!("{}/{}{separator}{}", self.registry(), self.repository(), self.to_pull().1)
     }
@@ -88,6 +88,14 @@ impl fmt::Display for ImageName {
         }
         self.digest.iter().try_for_each(|digest| write!(f, "@{digest}"))
     }
+}
+
+/// Docker Hub has several names.
+pub(crate) fn same_registry(one: &str, other: &str) -> bool {
+    const HUB: [&str; 4] =
+        [DEFAULT_REGISTRY, "index.docker.io", "registry-1.docker.io", "registry.hub.docker.com"];
+    let [one, other] = [one, other].map(|host| host.strip_suffix(":443").unwrap_or(host));
+    one.eq_ignore_ascii_case(other) || (HUB.contains(&one) && HUB.contains(&other))
 }
 
 /// The first part is a host only if it looks like one.

@@ -3,27 +3,26 @@
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use reqwest::{Client, Url};
+use meros_plugin_api::pulls::Pull;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use crate::archive::Archive;
 use crate::budget::Budget;
-use crate::credentials::RegistryAuth;
 use crate::decompress;
 use crate::digest::{Digest, HashingReader};
+use crate::documents::Documents;
 use crate::image::Image;
-use crate::manifest::{Descriptor, ImageConfig};
-use crate::name::ImageName;
-use crate::registry::{self, Repository};
+use crate::layer::{LayerFormat, Unpacker};
+use crate::manifest::{Descriptor, ImageConfig, Selection};
+use crate::registry::{Found, Search};
 use crate::settings::{Settings, Source};
-use crate::unpack::{LayerFormat, Unpacker};
+use crate::store::PullRequest;
 
 /// As in Docker.
 const PARALLEL_DOWNLOADS: usize = 3;
@@ -36,9 +35,9 @@ pub(crate) const STAGING: &str = "staging";
 #[derive(Debug)]
 pub(crate) struct Puller {
     pub(crate) directory: PathBuf,
-    pub(crate) settings: Settings,
+    pub(crate) settings: Arc<Settings>,
     pub(crate) format: LayerFormat,
-    client: OnceLock<Client>,
+    pub(crate) documents: Documents,
     /// Images that share a layer wait for one download of it.
     layer_locks: Mutex<HashMap<PathBuf, Weak<Mutex<()>>>>,
 }
@@ -50,71 +49,91 @@ struct Plan {
     missing: Vec<(usize, OwnedMutexGuard<()>)>,
 }
 
+/// One pull, which threads that unpack share.
+struct Job {
+    request: PullRequest,
+    progress: Pull,
+    cancelled: CancellationToken,
+}
+
+/// An image, and the text of its configuration.
+type Pulled = (Image, Vec<u8>);
+
 impl Puller {
     pub(crate) fn new(directory: PathBuf, settings: Settings, format: LayerFormat) -> Self {
-        Self { directory, settings, format, client: OnceLock::new(), layer_locks: Mutex::default() }
+        let (documents, settings) = (Documents::new(&directory), Arc::new(settings));
+        Self { directory, settings, format, documents, layer_locks: Mutex::default() }
     }
 
-    /// Returns the image and the text of its configuration. Dropping the future cancels the pull.
-    pub(crate) async fn pull(
-        self: Arc<Self>,
-        name: ImageName,
-        auth: Option<RegistryAuth>,
-    ) -> io::Result<(Image, Vec<u8>)> {
-        let cancelled = CancellationToken::new();
-        let _cancel = cancelled.clone().drop_guard();
-        let budget =
-            || Budget::new(&self.directory, self.settings.image_bytes_max, cancelled.clone());
-        let (packed, unpacked) = (budget(), budget());
-        match self.settings.source_of(&name)? {
-            Source::Directory(directory) => {
-                let staging = self.directory.join(STAGING);
-                let find = move || {
-                    let archive = Archive::find(&directory, &name, &staging, &packed)?;
-                    archive.resolve(&name).map(|found| (archive, found))
-                };
-                let (archive, (config, layers)) = spawn_blocking(find).await??;
-                let plan = self.plan(&config, layers.len()).await?;
-                let unpack =
-                    move || self.unpack(plan, &unpacked, |index| archive.open(&layers[index]));
-                Ok((spawn_blocking(unpack).await??, config))
-            }
-            Source::Registry(url) => {
-                let mut repository = self.connect(url, &name, auth).await;
-                let mut resolved = repository.resolve(&name).await;
-                // A mirror has `library/nginx`; a private registry that Mesos used has `nginx`.
-                if resolved.is_err()
-                    && self.settings.default_source.is_some()
-                    && !name.to_pull().0.contains('/')
-                {
-                    name.to_pull().0.clone_into(&mut repository.name);
-                    resolved = repository.resolve(&name).await.or(resolved);
+    /// Tries each source until one has provided the whole image. Dropping the future cancels the pull.
+    pub(crate) async fn pull(self: Arc<Self>, request: PullRequest) -> io::Result<Pulled> {
+        let progress = self.settings.pulls.begin(request.name.to_string());
+        let job = Arc::new(Job { request, progress, cancelled: CancellationToken::new() });
+        let _cancel = job.cancelled.clone().drop_guard();
+        let mut search = Search::new(&self.settings, &job.request, &job.progress)?;
+        while let Some(found) = search.next().await {
+            let position = found.position;
+            match self.pull_from(&found, &job).await {
+                Err(error) if error.kind() != io::ErrorKind::StorageFull => {
+                    search.reject(position, &error);
                 }
-                let (config, layers) = resolved?;
-                let plan = self.plan(&config, layers.len()).await?;
-                let files = self.download(&repository, &plan, &layers, packed).await?;
-                let unpack = move || {
-                    self.unpack(plan, &unpacked, |index| {
-                        take_verified(&files[index], &layers[index])
-                    })
-                };
-                Ok((spawn_blocking(unpack).await??, config))
+                pulled => return pulled,
             }
         }
+        let (mut reasons, mut kind) = (search.reasons(), io::ErrorKind::Other);
+        if let Some(Source::Directory(directory)) = self.settings.replacement_for(&job.request.name)
+        {
+            match self.load_from(directory.clone(), &job).await {
+                Ok(pulled) => return Ok(pulled),
+                Err(error) => {
+                    kind = error.kind();
+                    reasons.insert(0, error.to_string());
+                }
+            }
+        }
+        Err(io::Error::new(kind, reasons.join("; ")))
     }
 
-    async fn connect(&self, url: Url, name: &ImageName, auth: Option<RegistryAuth>) -> Repository {
-        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let is_local = host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback());
-        let is_insecure = self.settings.insecure_registries.iter().any(|it| it == url.authority());
-        let allows_http = !name.is_of_default_registry() && (is_local || is_insecure);
-        let client = self.client.get_or_init(|| registry::client(self.settings.stall_timeout));
-        Repository::connect(client.clone(), url, allows_http, name.repository(), auth).await
+    async fn pull_from(self: &Arc<Self>, found: &Found<'_>, job: &Arc<Job>) -> io::Result<Pulled> {
+        let mut selection = Selection::new(job.request.platform.clone());
+        let (config, layers) = found.resolve(&mut selection, &self.documents).await?;
+        let plan = self.plan(job, &config, layers.len(), &selection).await?;
+        let files = self.download(job, found, &plan, &layers).await?;
+        let (puller, job) = (Arc::clone(self), Arc::clone(job));
+        let open = move |index: usize| take_verified(&files[index], &layers[index]);
+        Ok((spawn_blocking(move || puller.unpack(&job, plan, open)).await??, config))
+    }
+
+    async fn load_from(self: &Arc<Self>, directory: PathBuf, job: &Arc<Job>) -> io::Result<Pulled> {
+        let (staging, budget) = (self.directory.join(STAGING), self.budget(job));
+        let PullRequest { name, platform, .. } = job.request.clone();
+        let find = move || {
+            let (archive, mut selection) =
+                (Archive::find(&directory, &name, &staging, &budget)?, Selection::new(platform));
+            archive.resolve(&name, &mut selection).map(|found| (archive, selection, found))
+        };
+        let (archive, selection, (config, layers)) = spawn_blocking(find).await??;
+        let plan = self.plan(job, &config, layers.len(), &selection).await?;
+        let (puller, job) = (Arc::clone(self), Arc::clone(job));
+        let open = move |index: usize| archive.open(&layers[index]);
+        Ok((spawn_blocking(move || puller.unpack(&job, plan, open)).await??, config))
+    }
+
+    /// Downloading and unpacking have one each.
+    fn budget(&self, job: &Job) -> Budget {
+        Budget::new(&self.directory, self.settings.image_bytes_max, job.cancelled.clone())
     }
 
     /// Locks from the lowest layer up. Chain ids form a tree, so that can't deadlock.
-    async fn plan(&self, config: &[u8], layer_count: usize) -> io::Result<Plan> {
+    async fn plan(
+        &self,
+        job: &Job,
+        config: &[u8],
+        layer_count: usize,
+        selection: &Selection,
+    ) -> io::Result<Plan> {
         let parsed = ImageConfig::parse(config)?;
+        selection.check(&parsed)?;
         let diff_ids = parsed.rootfs.diff_ids.clone();
         if diff_ids.len() != layer_count {
             return Err(io::Error::other(
@@ -132,15 +151,19 @@ impl Puller {
             let guard = lock.lock_owned().await;
             missing.extend((!layer.exists()).then_some((index, guard)));
         }
+        job.progress.update(|it| {
+            (it.layers, it.layers_unpacked, it.bytes, it.bytes_downloaded) =
+                (missing.len(), 0, 0, 0);
+        });
         Ok(Plan { image, diff_ids, missing })
     }
 
     async fn download(
         &self,
-        repository: &Repository,
+        job: &Job,
+        repository: &Found<'_>,
         plan: &Plan,
         layers: &[Descriptor],
-        budget: Budget,
     ) -> io::Result<Vec<PathBuf>> {
         let file = |(layer, blob): (&PathBuf, &Descriptor)| {
             let name = layer.file_name().unwrap_or_default();
@@ -151,7 +174,8 @@ impl Puller {
         if let Some(bytes) =
             missing.iter().map(|index| layers[*index].size).reduce(u64::saturating_add)
         {
-            budget.spend(bytes)?;
+            self.budget(job).spend(bytes)?;
+            job.progress.update(|it| it.bytes = bytes);
         }
         let download = |index: usize| repository.download(&layers[index], &files[index]);
         stream::iter(missing).map(Ok).try_for_each_concurrent(PARALLEL_DOWNLOADS, download).await?;
@@ -160,16 +184,16 @@ impl Puller {
 
     fn unpack<R: Read>(
         &self,
+        job: &Job,
         plan: Plan,
-        budget: &Budget,
         open: impl Fn(usize) -> io::Result<R>,
     ) -> io::Result<Image> {
-        let Plan { image, diff_ids, missing } = plan;
+        let (Plan { image, diff_ids, missing }, budget) = (plan, &self.budget(job));
         let unpack = |index: usize| {
             let staged = tempfile::tempdir_in(self.directory.join(STAGING))?;
             let mut tar = HashingReader::new(budget.reader(decompress::reader(open(index)?)?));
             let (root, lower) = (staged.path(), &image.layers[..index]);
-            Unpacker { root, lower, format: self.format, budget }.unpack(&mut tar)?;
+            Unpacker::new(root, lower, self.format, budget).unpack(&mut tar)?;
             tar.verify(&diff_ids[index])?;
             rustix::fs::syncfs(File::open(root)?)?;
             fs::rename(root, &image.layers[index])
@@ -178,6 +202,7 @@ impl Puller {
             crate::owner::act(|| unpack(index)).map_err(|error| {
                 io::Error::new(error.kind(), format!("layer {}: {error}", index + 1))
             })?;
+            job.progress.update(|it| it.layers_unpacked += 1);
         }
         Ok(image)
     }

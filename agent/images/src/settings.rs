@@ -1,24 +1,35 @@
 //! Where images come from, and how much room they may take.
 
-use std::io;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use meros_plugin_api::pulls::Pulls;
 use reqwest::Url;
 
-use crate::credentials::Credentials;
+use crate::credentials::Keychain;
 use crate::name::ImageName;
+use crate::registry::{InsecureRegistries, Mirror, Proxies, parse_url};
 
 /// The settings of a [`Store`](crate::Store).
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// Replaces Docker Hub.
     pub default_source: Option<Source>,
-    /// `host[:port]` of registries that may use plain HTTP. Those on loopback always may.
-    pub insecure_registries: Vec<String>,
-    /// For pulls that bring none.
-    pub credentials: Credentials,
+    /// Asked in this order before the registries that they stand for.
+    pub mirrors: Vec<Mirror>,
+    /// Registries that need no trusted certificate.
+    pub insecure_registries: InsecureRegistries,
+    /// Has a directory of certificates for each registry that needs its own.
+    pub certificates: PathBuf,
+    /// The proxies on the way to registries.
+    pub proxies: Proxies,
+    /// For pulls that bring no credentials.
+    pub keychain: Keychain,
+    /// Takes the progress of pulls.
+    pub pulls: Pulls,
+    /// How long a request is repeated that makes no progress.
+    pub retry_time: Duration,
     /// How long a registry may be silent.
     pub stall_timeout: Duration,
     /// The most that one pull downloads, and the most that it unpacks.
@@ -42,8 +53,13 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             default_source: None,
-            insecure_registries: Vec::new(),
-            credentials: Credentials::default(),
+            mirrors: Vec::new(),
+            insecure_registries: InsecureRegistries::default(),
+            certificates: "/etc/docker/certs.d".into(),
+            proxies: Proxies::default(),
+            keychain: Keychain::default(),
+            pulls: Pulls::default(),
+            retry_time: Duration::from_secs(60),
             stall_timeout: Duration::from_secs(60),
             image_bytes_max: 64 << 30,
             disk_headroom: 0.1,
@@ -53,13 +69,8 @@ impl Default for Settings {
 }
 
 impl Settings {
-    pub(crate) fn source_of(&self, name: &ImageName) -> io::Result<Source> {
-        let host = match (name.is_of_default_registry(), &self.default_source) {
-            (true, Some(source)) => return Ok(source.clone()),
-            (true, None) => "registry-1.docker.io",
-            (false, _) => name.registry(),
-        };
-        host.parse().map_err(io::Error::other)
+    pub(crate) fn replacement_for(&self, name: &ImageName) -> Option<&Source> {
+        self.default_source.as_ref().filter(|_| name.is_of_default_registry())
     }
 }
 
@@ -71,9 +82,6 @@ impl FromStr for Source {
         if text.starts_with(['/', '.']) {
             return Ok(Self::Directory(text.into()));
         }
-        let url = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
-        let url = Url::parse(&url)
-            .map_err(|error| format!("{text:?} is neither a URL nor a path: {error}"))?;
-        Ok(Self::Registry(url))
+        parse_url(text).map(Self::Registry)
     }
 }

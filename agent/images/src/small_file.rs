@@ -15,6 +15,7 @@ pub fn read(path: &Path) -> Result<String, String> {
     if metadata.len() > BYTES_MAX {
         return Err(fail(&"it has more than 1 MB"));
     }
-    let text = std::fs::read_to_string(path).map_err(|error| fail(&error))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    let bytes = std::fs::read(path).map_err(|error| fail(&error))?;
+    let text = meros_runtime::text_file::decode(&bytes).map_err(|error| fail(&error))?;
+    Ok(text.into_owned())
 }

@@ -15,19 +15,20 @@ use futures_util::future::{BoxFuture, WeakShared};
 use meros_runtime::whole_file;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 use tokio::task::spawn_blocking;
-use tracing::info;
+use tracing::{info, warn};
 
-use crate::credentials::{Credentials, RegistryAuth};
+use crate::credentials::Credentials;
 use crate::digest::Digest;
+use crate::documents::{CONFIGS, MANIFESTS};
 use crate::image::Image;
+use crate::layer::LayerFormat;
 use crate::manifest::ImageConfig;
 use crate::name::ImageName;
+use crate::platform::Platform;
 use crate::pull::{DOWNLOADS, LAYERS, Puller, STAGING};
-use crate::settings::{Settings, Source};
+use crate::settings::Settings;
 use crate::tree;
-use crate::unpack::LayerFormat;
 
-const CONFIGS: &str = "configs";
 const NAMES: &str = "names.json";
 
 /// The images of one agent.
@@ -46,10 +47,20 @@ pub struct Store {
 pub struct PullRequest {
     /// The image.
     pub name: ImageName,
+    /// `None`: the host's.
+    pub platform: Option<Platform>,
     /// Preferred to the agent's.
     pub credentials: Option<Credentials>,
     /// Ask the source what the name means now, even if the store knows it.
     pub force: bool,
+}
+
+impl PullRequest {
+    /// Its key in `names.json`.
+    fn key(&self) -> String {
+        let name = self.name.canonical();
+        self.platform.iter().fold(name, |name, platform| format!("{name} {platform}"))
+    }
 }
 
 type RunningPull = WeakShared<BoxFuture<'static, Result<Arc<Image>, String>>>;
@@ -58,7 +69,7 @@ type RunningPull = WeakShared<BoxFuture<'static, Result<Arc<Image>, String>>>;
 struct Index {
     names: BTreeMap<String, Digest>,
     images: HashMap<Digest, Arc<Image>>,
-    pulls: HashMap<(String, Option<RegistryAuth>), RunningPull>,
+    pulls: HashMap<(String, Option<Credentials>), RunningPull>,
 }
 
 impl Store {
@@ -79,7 +90,7 @@ impl Store {
         };
         let directory = directory.join(format!("v1-{backend}-{owner}"));
         tree::remove(&directory.join(STAGING))?;
-        for name in [CONFIGS, LAYERS, DOWNLOADS, STAGING] {
+        for name in [CONFIGS, MANIFESTS, LAYERS, DOWNLOADS, STAGING] {
             // Users of the host must not reach the setuid programs of images.
             fs::DirBuilder::new().recursive(true).mode(0o700).create(directory.join(name))?;
         }
@@ -137,7 +148,7 @@ impl Store {
     /// The image, if the request needs no pull.
     pub fn cached(&self, request: &PullRequest) -> Option<Arc<Image>> {
         let index = self.index();
-        let id = index.names.get(&request.name.canonical()).filter(|_| !request.force)?;
+        let id = index.names.get(&request.key()).filter(|_| !request.force)?;
         index.images.get(id).cloned()
     }
 
@@ -150,13 +161,12 @@ impl Store {
             return Ok(image);
         }
         let failed = |error| format!("pull the image {}: {error}", request.name);
-        let auth = self.auth_for(request).map_err(failed)?;
         let pull = {
-            let key = (request.name.canonical(), auth.clone());
+            let key = (request.key(), request.credentials.clone());
             let pulls = &mut self.index().pulls;
             pulls.retain(|_, pull| pull.upgrade().is_some_and(|it| it.peek().is_none()));
             pulls.get(&key).and_then(WeakShared::upgrade).unwrap_or_else(|| {
-                let pull = Arc::clone(self).pull(request.name.clone(), auth);
+                let pull = Arc::clone(self).pull(request.clone());
                 let pull =
                     pull.map(|result| result.map_err(|error| error.to_string())).boxed().shared();
                 pulls.extend(pull.downgrade().map(|weak| (key, weak)));
@@ -166,54 +176,38 @@ impl Store {
         pull.await.map_err(failed)
     }
 
-    /// A mirror gets its own credentials, never those for Docker Hub.
-    fn auth_for(&self, request: &PullRequest) -> Result<Option<RegistryAuth>, String> {
-        let settings = &self.puller.settings;
-        let registry = match settings
-            .default_source
-            .as_ref()
-            .filter(|_| request.name.is_of_default_registry())
-        {
-            Some(Source::Registry(mirror)) => mirror.authority(),
-            Some(Source::Directory(_)) => return Ok(None),
-            None => request.name.registry(),
-        };
-        let mut all = request.credentials.iter().chain([&settings.credentials]);
-        all.find_map(|credentials| credentials.for_registry(registry).transpose()).transpose()
-    }
-
-    async fn pull(
-        self: Arc<Self>,
-        name: ImageName,
-        auth: Option<RegistryAuth>,
-    ) -> io::Result<Arc<Image>> {
+    async fn pull(self: Arc<Self>, request: PullRequest) -> io::Result<Arc<Image>> {
         let disk = rustix::fs::statvfs(&self.puller.directory)?;
         let usable = disk.f_blocks.saturating_sub(disk.f_bfree) + disk.f_bavail;
         if (disk.f_bavail as f64) < usable as f64 * self.puller.settings.disk_headroom {
-            self.prune_unless_pulling(&name).await?;
+            self.prune_unless_pulling(&request.name).await?;
         }
         let pulling = Arc::clone(&self.pruning).read_owned().await;
-        let (image, config) = match Arc::clone(&self.puller).pull(name.clone(), auth).await {
+        let (image, config) = match Arc::clone(&self.puller).pull(request.clone()).await {
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                 // The next attempt may fit.
                 drop(pulling);
-                return self.prune_unless_pulling(&name).await.and(Err(error));
+                return self.prune_unless_pulling(&request.name).await.and(Err(error));
             }
             pulled => pulled?,
         };
         spawn_blocking(move || {
             let _pulling = pulling;
-            self.add(&name, image, &config)
+            self.add(&request, image, &config)
         })
         .await?
     }
 
-    fn add(&self, name: &ImageName, image: Image, config: &[u8]) -> io::Result<Arc<Image>> {
-        info!(image = %name, id = %image.id, "image pulled");
+    fn add(&self, request: &PullRequest, image: Image, config: &[u8]) -> io::Result<Arc<Image>> {
+        info!(image = %request.name, id = %image.id, "image pulled");
+        if request.platform.is_none() && !image.platform.is_native() {
+            let platform = image.platform.to_string();
+            warn!(image = %request.name, platform, "the image declares another platform than the host's");
+        }
         let _saving = self.saving.lock();
         whole_file::replace(&self.config_file(&image), config, 0o600)?;
         let mut index = self.index();
-        index.names.insert(name.canonical(), image.id.clone());
+        index.names.insert(request.key(), image.id.clone());
         let image = Arc::clone(index.images.entry(image.id.clone()).or_insert(Arc::new(image)));
         let names = serde_json::to_vec(&index.names)?;
         drop(index);
@@ -235,21 +229,22 @@ impl Store {
     }
 
     fn sweep(&self, kept: &[ImageName], _: &OwnedRwLockWriteGuard<()>) -> io::Result<()> {
-        let used: HashSet<PathBuf> = {
+        let (mut used, ids): (HashSet<PathBuf>, _) = {
             let Index { names, images, .. } = &mut *self.index();
             let kept = kept.iter().chain(&self.puller.settings.kept);
-            let kept: HashSet<_> = kept.filter_map(|name| names.get(&name.canonical())).collect();
+            let kept: HashSet<_> = kept.map(ImageName::canonical).collect();
+            let is_kept = |key: &str| key.split(' ').next().is_some_and(|name| kept.contains(name));
+            let kept: HashSet<_> = names.iter().filter(|it| is_kept(it.0)).map(|it| it.1).collect();
             images.retain(|id, image| Arc::strong_count(image) > 1 || kept.contains(id));
             names.retain(|_, id| images.contains_key(id));
-            images
-                .values()
-                .flat_map(|it| it.layers.iter().cloned().chain([self.config_file(it)]))
-                .collect()
+            let files = |it: &Arc<Image>| [it.layers.clone(), vec![self.config_file(it)]].concat();
+            (images.values().flat_map(files).collect(), images.keys().cloned().collect())
         };
+        used.extend(self.puller.documents.manifests_of(ids));
         // A crash must not leave half a layer under its name.
         let doomed = self.puller.directory.join(STAGING).join("pruned");
         tree::remove(&doomed)?;
-        for name in [DOWNLOADS, CONFIGS, LAYERS] {
+        for name in [DOWNLOADS, MANIFESTS, CONFIGS, LAYERS] {
             let paths =
                 fs::read_dir(self.puller.directory.join(name))?.flatten().map(|it| it.path());
             for path in paths.filter(|path| !used.contains(path)) {

@@ -15,6 +15,8 @@ use rustix::fs::{
 pub(crate) const WHITEOUT: &[u8] = b".wh.";
 /// Deletes everything that the layers below have in its directory.
 pub(crate) const OPAQUE: &str = ".wh..wh..opq";
+/// The same for overlayfs, with root and without.
+pub(crate) const OPAQUE_ATTRIBUTES: [&str; 2] = ["trusted.overlay.opaque", "user.overlay.opaque"];
 pub(crate) const FILE_CAPABILITIES: &str = "security.capability";
 
 /// Opens `path` as if `root` were the root directory.
@@ -94,7 +96,7 @@ pub fn copy_layer(layer: &Path, target: &Path) -> io::Result<()> {
     directories.iter().try_for_each(|(path, metadata)| copy_attributes(metadata, path))
 }
 
-fn copy_file(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<()> {
+pub(crate) fn copy_file(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<()> {
     match FileType::from_raw_mode(metadata.mode()) {
         FileType::Symlink => symlink(fs::read_link(from)?, to)?,
         FileType::RegularFile => drop(fs::copy(from, to)?),

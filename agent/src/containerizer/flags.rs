@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use ipnet::Ipv4Net;
-use meros_images::{Credentials, ImageName, Source};
+use meros_images::{ImageName, InsecureRegistries, Keychain, Mirror, Proxies, Source};
 use meros_proto::{json, v1};
 use meros_runtime::{bytes, text_file};
 use serde::Deserialize;
@@ -19,15 +19,29 @@ pub struct Flags {
     #[arg(long, env = "MEROS_DOCKER_REGISTRY", value_name = "URL|PATH")]
     pub docker_registry: Option<Source>,
 
-    /// The contents of `--docker-config`.
-    #[arg(skip)]
-    pub credentials: Credentials,
+    /// Hosts that are asked first for the images of a registry, by default of Docker Hub. If they fail, the registry is.
+    #[arg(
+        long,
+        env = "MEROS_REGISTRY_MIRRORS",
+        value_name = "[REGISTRY=]URL[,...]",
+        value_delimiter = ','
+    )]
+    pub registry_mirrors: Vec<Mirror>,
 
-    /// Registries that may use plain HTTP. Those on loopback always may.
+    /// Has a directory HOST[:PORT] for each registry with its own authority (*.crt), or that wants a client's
+    /// certificate (*.cert, *.key) [default: /etc/docker/certs.d].
+    #[arg(long, env = "MEROS_REGISTRY_CERTS_DIR", value_name = "PATH")]
+    pub registry_certs_dir: Option<PathBuf>,
+
+    /// The value of `--docker-config`.
+    #[arg(skip)]
+    pub credentials: Keychain,
+
+    /// Registries that may use any certificate, or plain HTTP. Those on loopback always may.
     #[arg(
         long,
         env = "MEROS_INSECURE_REGISTRIES",
-        value_name = "HOST:PORT[,...]",
+        value_name = "HOST:PORT|NETWORK[,...]",
         value_delimiter = ','
     )]
     pub insecure_registries: Vec<String>,
@@ -133,7 +147,7 @@ impl Flags {
     /// # Errors
     /// For the operator.
     pub fn read_credentials(&mut self, value: Option<&str>) -> Result<(), String> {
-        let read = value.map(Credentials::from_flag).transpose();
+        let read = value.map(Keychain::from_flag).transpose();
         self.credentials =
             read.map_err(|reason| format!("--docker-config: {reason}"))?.unwrap_or_default();
         Ok(())
@@ -147,8 +161,11 @@ impl Flags {
         let (defaults, gc) = (meros_images::Settings::default(), self.image_gc_config.as_ref());
         meros_images::Settings {
             default_source: self.docker_registry.clone(),
-            insecure_registries: self.insecure_registries.clone(),
-            credentials: self.credentials.clone(),
+            mirrors: self.registry_mirrors.clone(),
+            insecure_registries: InsecureRegistries::new(&self.insecure_registries),
+            certificates: self.registry_certs_dir.clone().unwrap_or(defaults.certificates),
+            proxies: Proxies::from_environment(),
+            keychain: self.credentials.clone(),
             image_bytes_max: self.image_size_limit.unwrap_or(defaults.image_bytes_max),
             disk_headroom: gc.map_or(defaults.disk_headroom, |gc| gc.image_disk_headroom),
             kept: gc.map(|gc| image_names(&gc.excluded_images)).unwrap_or_default(),

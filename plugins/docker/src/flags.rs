@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_images::Credentials;
+use meros_images::Keychain;
 use meros_plugin_api::container_runtime::RuntimeFactory;
 use meros_proto::spans;
 
@@ -24,7 +24,7 @@ pub struct Flags {
     #[arg(long, env = "MEROS_DOCKER_SOCKET", value_name = "PATH")]
     pub docker_socket: Option<PathBuf>,
 
-    /// Credentials for registries, in the format of Docker's config.json: the JSON itself, or the path of a file.
+    /// Credentials for registries, in the format of Docker's config.json: the JSON itself, or the path of a file, which is read at each pull.
     #[arg(long, env = "MEROS_DOCKER_CONFIG", value_name = "JSON|PATH", hide_env_values = true)]
     pub docker_config: Option<String>,
 
@@ -85,11 +85,11 @@ impl Flags {
     /// # Errors
     /// A flag's value is wrong; the text is for the operator.
     pub fn factory(&self) -> Result<Arc<dyn RuntimeFactory>, String> {
-        let config = self.docker_config.as_deref().map(Credentials::from_flag).transpose();
-        let credentials = config.map_err(|reason| format!("--docker-config: {reason}"))?;
+        let config = self.docker_config.as_deref().map(Keychain::from_flag).transpose();
+        let keychain = config.map_err(|reason| format!("--docker-config: {reason}"))?;
         Ok(Arc::new(Factory(Settings {
             socket: self.socket(),
-            credentials: credentials.unwrap_or_default(),
+            keychain: keychain.unwrap_or_default(),
             stop_timeout: self.docker_stop_timeout,
             remove_delay: self.docker_remove_delay,
             kill_orphans: self.docker_kill_orphans,

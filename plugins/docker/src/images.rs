@@ -15,14 +15,13 @@ pub(crate) async fn pull(
     (image, platform): (&ImageName, &str),
     sandbox: &Path,
 ) -> Result<(), String> {
-    let credentials = Credentials::from_sandbox(sandbox)
-        .and_then(|own| own.as_ref().unwrap_or(&context.settings.credentials).for_image(image));
-    let (auth, hint) = match credentials {
-        Ok(auth) => (auth, String::new()),
+    let (own, hint) = match Credentials::from_sandbox(sandbox) {
+        Ok(own) => (own, String::new()),
         // The image may be public.
         Err(hint) => (None, format!(" ({hint})")),
     };
-    let pull = || context.pulls.pull(&context.daemon, image, platform, auth.clone());
+    let key = (image.clone(), platform.to_owned(), own);
+    let pull = || context.pulls.pull(&context.daemon, &context.settings.keychain, key.clone());
     let pulled = context.daemon.until_answered(pull).await;
     pulled.map_err(|refusal| format!("Failed to pull the image '{image}': {refusal}{hint}"))
 }

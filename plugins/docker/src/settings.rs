@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use meros_images::Credentials;
+use meros_images::Keychain;
 
 use crate::flags::Forbidden;
 
@@ -11,7 +11,7 @@ use crate::flags::Forbidden;
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) socket: PathBuf,
-    pub(crate) credentials: Credentials,
+    pub(crate) keychain: Keychain,
     /// The least time from SIGTERM to SIGKILL.
     pub(crate) stop_timeout: Duration,
     /// How long ended containers are kept.

@@ -99,7 +99,7 @@ pub(crate) fn images_of(info: &v1::ContainerInfo) -> Result<Vec<PullRequest>, St
 
 fn docker_image(docker: &DockerInfo) -> Result<PullRequest, String> {
     let name = ImageName::parse(docker.image())?;
-    Ok(PullRequest { name, credentials: None, force: docker.force_pull_image() })
+    Ok(PullRequest { name, platform: None, credentials: None, force: docker.force_pull_image() })
 }
 
 fn image(image: &v1::Image) -> Result<PullRequest, String> {
@@ -117,7 +117,7 @@ fn image(image: &v1::Image) -> Result<PullRequest, String> {
             .as_ref()
             .map(|it| Credentials::of_user(&name, it.principal(), it.secret())),
     };
-    Ok(PullRequest { name, credentials, force: !image.cached() })
+    Ok(PullRequest { name, platform: None, credentials, force: !image.cached() })
 }
 
 fn network(

@@ -213,6 +213,7 @@ impl Daemon {
         image: &ImageName,
         platform: &str,
         auth: Option<&RegistryAuth>,
+        mut note: impl FnMut(bollard::models::CreateImageInfo),
     ) -> Result<(), Failure> {
         let (name, reference) = image.to_pull();
         let options = CreateImageOptions {
@@ -234,7 +235,10 @@ impl Daemon {
         let mut progress = docker.create_image(Some(options), None, None);
         loop {
             match tokio::time::timeout(PULL_SILENCE_MAX, progress.next()).await {
-                Ok(Some(Ok(_))) => self.note_answer(),
+                Ok(Some(Ok(message))) => {
+                    self.note_answer();
+                    note(message);
+                }
                 Ok(Some(Err(error))) => return Err(error.into()),
                 Ok(None) => return Ok(()),
                 Err(_) => return Err(Failure::NoAnswer("the pull makes no progress".to_owned())),

@@ -1,7 +1,6 @@
 //! Credentials for registries, from files in the format of Docker's `config.json`.
 //!
 //! A task may bring its own: `.docker/config.json` or `.dockercfg` in its sandbox, where Mesos finds them too.
-//! Credential helpers are programs, and none is run.
 
 use std::fmt;
 use std::path::Path;
@@ -10,16 +9,18 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use serde_json::{Map, Value, json};
 
-use crate::name::{DEFAULT_REGISTRY, ImageName};
+use crate::name::{ImageName, same_registry};
 use crate::small_file;
 
 /// What one file or flag says.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Credentials {
     /// Entries by registry.
     auths: Map<String, Value>,
     /// Programs that know more, by registry.
     helpers: Map<String, Value>,
+    /// The program for all other registries.
+    store: Option<String>,
 }
 
 /// The credentials for one registry. Unset fields are empty.
@@ -35,19 +36,6 @@ pub struct RegistryAuth {
 }
 
 impl Credentials {
-    /// Reads the value of `--docker_config`: JSON, a path, or a `file://` URL.
-    ///
-    /// # Errors
-    /// The file can't be read or isn't a configuration. The text has nothing of its contents.
-    pub fn from_flag(value: &str) -> Result<Self, String> {
-        if value.trim_start().starts_with('{') {
-            return Self::parse(value);
-        }
-        let path = Path::new(value.strip_prefix("file://").unwrap_or(value));
-        Self::parse(&small_file::read(path)?)
-            .map_err(|error| format!("{}: {error}", path.display()))
-    }
-
     /// Reads what a task has in its sandbox, if anything. Links aren't followed, since the agent may read more than
     /// the task.
     ///
@@ -69,7 +57,7 @@ impl Credentials {
     /// A user and password for the registry of one image.
     pub fn of_user(image: &ImageName, user: &str, password: &str) -> Self {
         let entry = json!({"username": user, "password": password});
-        Self { auths: Map::from_iter([(image.registry().to_owned(), entry)]), helpers: Map::new() }
+        Self { auths: Map::from_iter([(image.registry().to_owned(), entry)]), ..Self::default() }
     }
 
     /// Reads the text of a `config.json`.
@@ -84,6 +72,7 @@ impl Credentials {
         let Value::Object(mut object) = value else {
             return Err("it is not a JSON object".to_owned());
         };
+        let store = object.get("credsStore").and_then(Value::as_str).map(str::to_owned);
         let mut take = |key: &str| match object.remove(key) {
             Some(Value::Object(entries)) => Some(entries),
             _ => None,
@@ -92,34 +81,33 @@ impl Credentials {
         // Old files have the entries at the top.
         let auths =
             auths.unwrap_or_else(|| object.into_iter().filter(|(_, it)| it.is_object()).collect());
-        Ok(Self { auths, helpers })
+        Ok(Self { auths, helpers, store })
     }
 
-    /// The credentials for an image's registry.
-    ///
-    /// # Errors
-    /// There is an entry that can't be used.
-    pub fn for_image(&self, image: &ImageName) -> Result<Option<RegistryAuth>, String> {
-        self.for_registry(image.registry())
+    /// The first entry for `registry` that isn't empty: `docker login` writes empty ones if it uses a helper.
+    pub(super) fn entry_for(&self, registry: &str) -> Result<Option<RegistryAuth>, String> {
+        let entries = self.auths.iter().filter(|(key, _)| is_for(key, registry));
+        let mut entries = entries.map(|(_, entry)| RegistryAuth::new(registry, entry));
+        entries.find_map(|auth| auth.map(RegistryAuth::unless_empty).transpose()).transpose()
     }
 
-    pub(crate) fn for_registry(&self, registry: &str) -> Result<Option<RegistryAuth>, String> {
-        let entry = self.auths.iter().find(|(key, _)| is_for(key, registry));
-        if let Some((_, entry)) =
-            entry.filter(|(_, entry)| entry.as_object().is_some_and(|it| !it.is_empty()))
-        {
-            return RegistryAuth::new(registry, entry).map(Some);
-        }
-        match self.helpers.iter().find(|(key, _)| is_for(key, registry)) {
-            Some((_, helper)) => Err(format!(
-                "the credentials for {registry} are with the credential helper {helper}, which is not supported"
-            )),
-            None => Ok(None),
-        }
+    /// An empty name in `credHelpers` takes a registry out of `credsStore`.
+    pub(super) fn helper_for(&self, registry: &str) -> Option<&str> {
+        let own = self.helpers.iter().find(|(key, _)| is_for(key, registry));
+        own.map_or(self.store.as_deref(), |(_, name)| name.as_str()).filter(|it| !it.is_empty())
     }
 }
 
 impl RegistryAuth {
+    pub(super) fn empty(registry: &str) -> Self {
+        let [user, password, identity_token, registry_token] = Default::default();
+        Self { registry: registry.to_owned(), user, password, identity_token, registry_token }
+    }
+
+    pub(super) fn unless_empty(self) -> Option<Self> {
+        (self != Self::empty(&self.registry)).then_some(self)
+    }
+
     fn new(registry: &str, entry: &Value) -> Result<Self, String> {
         let field =
             |name: &str| entry.get(name).and_then(Value::as_str).filter(|it| !it.is_empty());
@@ -159,10 +147,7 @@ impl RegistryAuth {
 /// Whether a key of the file, such as `https://r.io/v1/`, means a registry.
 fn is_for(key: &str, registry: &str) -> bool {
     let host = key.split_once("://").map_or(key, |(_, rest)| rest);
-    let host = host.split('/').next().unwrap_or_default();
-    let hub =
-        [DEFAULT_REGISTRY, "index.docker.io", "registry-1.docker.io", "registry.hub.docker.com"];
-    host == registry || (hub.contains(&host) && hub.contains(&registry))
+    same_registry(host.split('/').next().unwrap_or_default(), registry)
 }
 
 fn is_file(path: &Path) -> bool {
@@ -187,7 +172,7 @@ mod tests {
 
     fn decoded(config: &str, image: &str) -> Result<Option<Value>, String> {
         let image = ImageName::parse(image).expect("a valid name");
-        let auth = Credentials::from_flag(config)?.for_image(&image)?;
+        let auth = Credentials::parse(config)?.entry_for(image.registry())?;
         Ok(auth.map(|auth| {
             let json = URL_SAFE.decode(auth.as_header()).expect("base64 for URLs");
             serde_json::from_slice(&json).expect("JSON")
@@ -229,11 +214,6 @@ mod tests {
                 r#"{"auths":{"r.io":{"auth":"secret"}}}"#,
                 "r.io/a",
                 "the entry for r.io is not valid",
-            ),
-            (
-                r#"{"credHelpers":{"r.io":"ecr-login"}}"#,
-                "r.io/a",
-                "the credentials for r.io are with the credential helper \"ecr-login\", which is not supported",
             ),
         ] {
             assert_eq!(decoded(config, image), Err(reason.to_owned()));

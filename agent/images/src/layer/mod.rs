@@ -1,0 +1,17 @@
+//! Layers: from a tar stream to a directory, and what a stack of such directories shows. Blocks.
+//!
+//! `entries` reads the stream, with `header` for its blocks and `sparse` for files with holes. `unpack` writes
+//! the entries, and `merged` finds a path in a stack of layers without mounting it.
+
+mod entries;
+mod header;
+mod merged;
+mod sparse;
+mod unpack;
+
+#[cfg(test)]
+mod tests;
+
+pub(crate) use merged::{LastLink, Merged};
+pub use unpack::LayerFormat;
+pub(crate) use unpack::Unpacker;

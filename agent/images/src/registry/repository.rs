@@ -1,0 +1,278 @@
+//! Finds an image among the endpoints, and reads its manifests and blobs there.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use meros_plugin_api::pulls::Pull;
+use reqwest::header::CONTENT_RANGE;
+use reqwest::{Method, Response, StatusCode};
+use tokio::io::AsyncWriteExt;
+use tokio::time::{Instant, sleep_until};
+
+use super::endpoint::endpoints;
+use super::retry::{Backoff, Failure, Retry};
+use super::session::{Request, Session};
+use crate::digest::Digest;
+use crate::documents::Documents;
+use crate::manifest::{DEPTH_MAX, Descriptor, Manifest, Selection};
+use crate::name::ImageName;
+use crate::settings::Settings;
+use crate::store::PullRequest;
+
+/// Asks the endpoints in their order. One that fails for now gives way to the next, and is asked again later.
+pub(crate) struct Search<'a> {
+    image: &'a ImageName,
+    progress: &'a Pull,
+    candidates: Vec<Candidate>,
+}
+
+struct Candidate {
+    session: Session,
+    /// One for each of its places that has failed. The next place is the one to ask.
+    errors: Vec<String>,
+    backoff: Backoff,
+    due: Instant,
+}
+
+/// A repository that has answered for the image.
+pub(crate) struct Found<'a> {
+    session: &'a Session,
+    place: &'a (String, String),
+    progress: &'a Pull,
+    /// Where it stands in the search.
+    pub(crate) position: usize,
+    head: Head,
+}
+
+/// What a HEAD for the image's manifest has found out.
+struct Head {
+    /// The manifest's digest, or else the tag.
+    reference: String,
+    /// Whether the caller may have the image, which only the registry can say.
+    is_permitted: bool,
+}
+
+impl<'a> Search<'a> {
+    pub(crate) fn new(
+        settings: &Arc<Settings>,
+        request: &'a PullRequest,
+        progress: &'a Pull,
+    ) -> io::Result<Self> {
+        let due = Instant::now();
+        let candidate = |endpoint| Candidate {
+            session: Session::new(endpoint, Arc::clone(settings), request.credentials.clone()),
+            errors: Vec::new(),
+            backoff: Backoff::new(settings.retry_time),
+            due,
+        };
+        let candidates = endpoints(settings, &request.name)?.into_iter().map(candidate).collect();
+        Ok(Self { image: &request.name, progress, candidates })
+    }
+
+    /// `None`: all have failed.
+    pub(crate) async fn next(&mut self) -> Option<Found<'_>> {
+        let (position, head) = loop {
+            let all = self.candidates.iter_mut().enumerate();
+            let (position, candidate) =
+                all.filter(|it| it.1.place().is_some()).min_by_key(|it| it.1.due)?;
+            sleep_until(candidate.due).await;
+            match head(&candidate.session, candidate.place()?, self.image).await {
+                Ok(head) => break (position, head),
+                Err(failure) => match candidate.backoff.next(failure) {
+                    Ok((due, why)) => {
+                        candidate.due = due;
+                        self.progress.update(|it| it.retry = Some(why));
+                    }
+                    Err(error) => candidate.give_up_place(&error),
+                },
+            }
+        };
+        self.progress.update(|it| it.retry = None);
+        let candidate = &self.candidates[position];
+        let (session, progress) = (&candidate.session, self.progress);
+        Some(Found { session, place: candidate.place()?, progress, position, head })
+    }
+
+    /// The pull has failed at what [`Search::next`] had found at this position.
+    pub(crate) fn reject(&mut self, position: usize, error: &io::Error) {
+        self.candidates[position].give_up_place(error);
+    }
+
+    /// Why each endpoint has failed, the registry itself first.
+    pub(crate) fn reasons(&self) -> Vec<String> {
+        let reason = |Candidate { session, errors, .. }: &Candidate| {
+            let reasons = [errors.clone(), session.problems()].concat();
+            let is_new = |(index, it): &(usize, &String)| !reasons[..*index].contains(it);
+            let distinct = reasons.iter().enumerate().filter(is_new).map(|it| it.1.as_str());
+            let text = Vec::from_iter(distinct).join("; ");
+            match session.endpoint.mirrored {
+                Some(_) => format!("at the mirror {}: {text}", session.endpoint.host()),
+                None => text,
+            }
+        };
+        self.candidates.iter().rev().map(reason).collect()
+    }
+}
+
+impl Candidate {
+    fn place(&self) -> Option<&(String, String)> {
+        self.session.endpoint.places.get(self.errors.len())
+    }
+
+    fn give_up_place(&mut self, error: &io::Error) {
+        self.errors.push(error.to_string());
+    }
+}
+
+/// Docker Hub counts each GET of a manifest as a pull, but no HEAD.
+async fn head(
+    session: &Session,
+    place: &(String, String),
+    image: &ImageName,
+) -> Result<Head, Failure> {
+    let reference = image.to_pull().1;
+    let path = &format!("manifests/{reference}");
+    let response = session.send(&Request { method: Method::HEAD, place, path, offset: 0 }).await?;
+    // The GET will give the reason of a lasting failure. Some registries have no HEAD.
+    if !response.status().is_success() && Retry::of(&response) == Retry::Never {
+        return Ok(Head { reference: reference.to_owned(), is_permitted: false });
+    }
+    let response = session.check(response).await?;
+    let named = response.headers().get("docker-content-digest").and_then(|it| it.to_str().ok());
+    let digest = named.and_then(|it| Digest::try_from(it.to_owned()).ok());
+    let digest = digest.filter(|_| image.digest().is_none());
+    let reference = digest.map_or(reference.to_owned(), |it| it.to_string());
+    Ok(Head { reference, is_permitted: true })
+}
+
+impl Found<'_> {
+    /// Returns the image's configuration and layers.
+    pub(crate) async fn resolve(
+        &self,
+        selection: &mut Selection,
+        known: &Documents,
+    ) -> io::Result<(Vec<u8>, Vec<Descriptor>)> {
+        let (mut reference, mut is_permitted) =
+            (self.head.reference.clone(), self.head.is_permitted);
+        for _ in 0..DEPTH_MAX {
+            let digest =
+                reference.contains(':').then(|| Digest::try_from(reference.clone())).transpose()?;
+            let cached = match digest.as_ref().filter(|_| is_permitted) {
+                Some(digest) => known.manifest(digest).await,
+                None => None,
+            };
+            let is_new = cached.is_none();
+            let bytes = match cached {
+                Some(bytes) => bytes,
+                None => self.document(&format!("manifests/{reference}"), digest.as_ref()).await?,
+            };
+            let manifest = Manifest::parse(&bytes)?;
+            if is_new {
+                known.keep_manifest(bytes).await;
+            }
+            is_permitted = true;
+            match manifest {
+                Manifest::Index(index) => reference = selection.choose(&index)?.to_string(),
+                Manifest::Image { config: Descriptor { digest, .. }, layers } => {
+                    return match known.config(&digest).await {
+                        Some(config) => Ok((config, layers)),
+                        None => Ok((
+                            self.document(&format!("blobs/{digest}"), Some(&digest)).await?,
+                            layers,
+                        )),
+                    };
+                }
+            }
+        }
+        Err(io::Error::other("its indexes are nested too deeply"))
+    }
+
+    async fn document(&self, path: &str, digest: Option<&Digest>) -> io::Result<Vec<u8>> {
+        let mut backoff = Backoff::new(self.session.settings.retry_time);
+        let bytes = loop {
+            let session = self.session;
+            let attempt =
+                async { session.body(session.check(self.get(path, 0).await?).await?).await };
+            match attempt.await {
+                Ok(bytes) => break bytes,
+                Err(failure) => self.pause(backoff.next(failure)?).await,
+            }
+        };
+        digest.map_or(Ok(()), |digest| digest.verify(&Digest::of(&bytes)))?;
+        Ok(bytes)
+    }
+
+    /// Completes the file at `path`, which may have the beginning of the blob. The caller verifies it.
+    pub(crate) async fn download(&self, blob: &Descriptor, path: &Path) -> io::Result<()> {
+        let file = tokio::fs::File::options().create(true).append(true).open(path).await?;
+        let length = file.metadata().await?.len().min(blob.size);
+        self.progress.update(|it| it.bytes_downloaded += length);
+        let (mut partial, mut longest) = (Partial { file, length }, length);
+        let mut backoff = Backoff::new(self.session.settings.retry_time);
+        while let Err(failure) = self.download_rest(blob, &mut partial).await {
+            if partial.length > longest {
+                longest = partial.length;
+                backoff.reset();
+            }
+            self.pause(backoff.next(failure)?).await;
+        }
+        Ok(())
+    }
+
+    async fn download_rest(&self, blob: &Descriptor, partial: &mut Partial) -> Result<(), Failure> {
+        if partial.length >= blob.size {
+            return Ok(());
+        }
+        let (path, offset) = (format!("blobs/{}", blob.digest), partial.length);
+        let mut response = self.get(&path, offset).await?;
+        let is_other_range = match response.status() {
+            StatusCode::RANGE_NOT_SATISFIABLE => true,
+            StatusCode::PARTIAL_CONTENT => range_start(&response).is_some_and(|it| it != offset),
+            _ => false,
+        };
+        if is_other_range {
+            response = self.get(&path, 0).await?;
+        }
+        let mut response = self.session.check(response).await?;
+        if is_other_range || response.status() != StatusCode::PARTIAL_CONTENT {
+            partial.file.set_len(0).await?;
+            partial.length = 0;
+            self.progress.update(|it| it.bytes_downloaded -= offset);
+        }
+        while let Some(piece) = self.session.piece(&mut response).await? {
+            if partial.length + piece.len() as u64 > blob.size {
+                return Err(Failure::new(Retry::Never, "a layer is longer than its manifest says"));
+            }
+            partial.file.write_all(&piece).await?;
+            partial.file.flush().await?;
+            partial.length += piece.len() as u64;
+            self.progress.update(|it| it.bytes_downloaded += piece.len() as u64);
+        }
+        if partial.length < blob.size {
+            return Err(Failure::new(Retry::SOON, "a layer is shorter than its manifest says"));
+        }
+        Ok(())
+    }
+
+    async fn get(&self, path: &str, offset: u64) -> Result<Response, Failure> {
+        self.session.send(&Request { method: Method::GET, place: self.place, path, offset }).await
+    }
+
+    async fn pause(&self, (due, why): (Instant, String)) {
+        self.progress.update(|it| it.retry = Some(why));
+        sleep_until(due).await;
+        self.progress.update(|it| it.retry = None);
+    }
+}
+
+/// A download, and how much it has.
+struct Partial {
+    file: tokio::fs::File,
+    length: u64,
+}
+
+fn range_start(response: &Response) -> Option<u64> {
+    let range = response.headers().get(CONTENT_RANGE)?.to_str().ok()?.strip_prefix("bytes ")?;
+    range.split_once('-')?.0.parse().ok()
+}
