@@ -51,6 +51,7 @@ mod app_definitions;
 mod app_docker;
 mod app_groups;
 mod app_mounts;
+mod app_options;
 mod app_rollouts;
 mod app_run;
 mod app_waiting;
@@ -63,6 +64,7 @@ mod operators;
 mod roles;
 mod starting;
 mod tools;
+mod yaml_files;
 
 mod authority;
 mod executors;
