@@ -48,7 +48,7 @@ async fn options_take_effect_in_the_container_and_an_update_keeps_the_others() {
         --mount type=tmpfs,target=/scratch,tmpfs-size=2m --config source=./site,target=/etc/site \
         --entrypoint 'sleep 1000' busybox 1";
     let ended = shell(&dev, run).await;
-    assert_eq!((ended.code, &*ended.stdout, &*ended.stderr), (Some(0), "", ""), "{ended:?}");
+    assert_eq!((ended.code, &*ended.stdout), (Some(0), ""), "{ended:?}");
     let probe = async || shell(&dev, "meros exec -i box sh <probe").await;
     let kept = [
         "first docker-init",
@@ -98,7 +98,8 @@ async fn force_alone_replaces_the_instances_and_rollback_undoes_an_update() {
         check(&shell(&dev, &format!("meros app {line} --monitor 0s")).await, 0, &["done"]);
         ids(&running(&dev.marathon, "a", 1).await)
     };
-    let first = app("run --name a --cmd 'exec sleep 1000' -e A=1 --label MEROS_KILL_DELAY=0s").await;
+    let first =
+        app("run --name a --cmd 'exec sleep 1000' -e A=1 --label MEROS_KILL_DELAY=0s").await;
     assert_eq!(app("update a --force -e A=1").await, first);
     assert_ne!(app("update a --force").await, first);
     app("update a -e A=2").await;

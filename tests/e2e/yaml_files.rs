@@ -18,7 +18,8 @@ async fn run(dev: &Dev, batch: &Api, line: &str) -> Ended {
 async fn the_files_of_init_run_and_their_examples_are_valid() {
     let (dev, batch) = start().await;
     dev.is_whole().await;
-    let line = "meros app init; meros job init; meros apply --monitor 0s -f .; meros job run example";
+    let line =
+        "meros app init; meros job init; meros apply --monitor 0s -f .; meros job run example";
     check(&run(&dev, &batch, line).await, 0, &["create /example", "hello from run "]);
     healthy(&dev.marathon, "example", 1).await;
     check(&run(&dev, &batch, "meros app init").await, 1, &["app.yaml exists"]);
@@ -57,7 +58,10 @@ task: {cmd: true, timeLimitSeconds: 1m30s}
         ("id: bad\ntask:\n  cpu: 1", "all.yaml:16:3: bad: /task/cpu: is unknown"),
         ("id: bad\ncmd: x\nschedule: '@daily'", "all.yaml:16:1: bad has \"schedule\""),
         ("id: bad\nimage: nginx", "/image: is ignored; did you mean 'container.docker.image'?"),
-        ("id: bad\nreplicas: 2", "all.yaml:15:1: /bad: /replicas: is ignored; did you mean 'instances'?"),
+        (
+            "id: bad\nreplicas: 2",
+            "all.yaml:15:1: /bad: /replicas: is ignored; did you mean 'instances'?",
+        ),
         ("services: {web: {image: nginx}}", "`meros compose -f all.yaml up`"),
     ] {
         dev.home.write("all.yaml", format!("{good}---\n{more}\n"));
@@ -98,10 +102,18 @@ async fn a_job_from_a_command_can_have_a_name_and_a_schedule() {
     assert!(job["deleteAfterSeconds"].is_null() && job["status"]["lastRun"].is_null(), "{job}");
     check(&run(&dev, &batch, "meros job run --name yearly -- true").await, 1, &["yearly exists"]);
     check(&run(&dev, &batch, "meros job run yearly").await, 0, &["leap\n"]);
-    check(&run(&dev, &batch, "meros job run --name once -- echo now").await, 0, &["of once", "now\n"]);
+    check(
+        &run(&dev, &batch, "meros job run --name once -- echo now").await,
+        0,
+        &["of once", "now\n"],
+    );
     check(&run(&dev, &batch, "meros job run --cron often -- true").await, 1, &["--cron: "]);
 
-    dev.home.write("two", "[{\"id\": \"a\"}, {\"id\": \"b\"}]".replace('}', r#", "priorityClass": "x", "task": {"cmd": "true"}}"#));
+    dev.home.write(
+        "two",
+        "[{\"id\": \"a\"}, {\"id\": \"b\"}]"
+            .replace('}', r#", "priorityClass": "x", "task": {"cmd": "true"}}"#),
+    );
     let ended = run(&dev, &batch, "meros job submit two").await;
     assert_eq!(ended.stderr.matches("no priority class x").count(), 1, "{ended:?}");
     dev.stop().await;

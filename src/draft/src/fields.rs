@@ -1,8 +1,8 @@
 //! What the fields of apps, pods and jobs hold, as far as reading a file depends on it.
 
-use serde_json::Value;
+use serde_json::{Number, Value};
 
-use crate::units::{has_unit, mebibytes, span};
+use crate::units::{cpus, has_unit, mebibytes, span};
 
 /// Their keys are the user's, and their values text.
 const MAPS: [&str; 4] = ["env", "environment", "labels", "options"];
@@ -22,7 +22,8 @@ pub fn is_text(keys: &[&str]) -> bool {
     }
 }
 
-/// Replaces amounts such as `"512m"` and times such as `"1m30s"` by the numbers that the APIs take.
+/// Replaces amounts such as `"512m"` and times such as `"1m30s"` by the numbers that the APIs take. In such
+/// fields a number may also have quotes, as is usual in Compose files.
 ///
 /// # Errors
 /// The path of a value with a wrong unit, such as `/container/volumes(0)/persistent/size`, and why.
@@ -35,7 +36,7 @@ fn resolve_below(value: &mut Value, parent: &str) -> Result<(), (String, String)
         resolve_below(item, parent).map_err(|(path, why)| (format!("({index}){path}"), why))?;
     }
     for (key, value) in value.as_object_mut().into_iter().flatten() {
-        let resolved = match value.as_str().filter(|text| has_unit(text)) {
+        let resolved = match value.as_str() {
             _ if MAPS.contains(&&**key) => Ok(()),
             Some(text) => match number(parent, key, text) {
                 Some(Ok(number)) => {
@@ -54,14 +55,23 @@ fn resolve_below(value: &mut Value, parent: &str) -> Result<(), (String, String)
 
 /// `None` for a field without a unit.
 fn number(parent: &str, key: &str, text: &str) -> Option<Result<f64, String>> {
-    Some(match (parent, key) {
-        (_, "mem" | "disk" | "shmSize") | ("persistent", "size" | "maxSize") => mebibytes(text),
-        ("external", "size") => mebibytes(text).map(|size| size / 1_024.0),
-        // Thousandths, as in Kubernetes.
-        (_, "cpus") => Ok(text.trim().strip_suffix('m')?.parse::<f64>().ok()? / 1_000.0),
-        _ if key.ends_with("Seconds") => span(text).map(|span| span.as_secs_f64()),
+    let with_unit: fn(&str) -> Result<f64, String> = match (parent, key) {
+        (_, "mem" | "disk" | "shmSize") | ("persistent", "size" | "maxSize") => mebibytes,
+        ("external", "size") => |text| mebibytes(text).map(|size| size / 1_024.0),
+        (_, "cpus") => thousandths,
+        _ if key.ends_with("Seconds") => |text| span(text).map(|span| span.as_secs_f64()),
         _ => return None,
-    })
+    };
+    match has_unit(text) {
+        true => Some(with_unit(text)),
+        false => text.parse::<Number>().ok()?.as_f64().map(Ok),
+    }
+}
+
+/// CPUs as Kubernetes writes them: `250m`.
+fn thousandths(text: &str) -> Result<f64, String> {
+    let count = cpus(text.trim().strip_suffix('m').ok_or("expecting CPUs such as 0.5 or 500m")?)?;
+    Ok(count / 1_000.0)
 }
 
 /// Some fields take only whole numbers, and only without a fraction.
@@ -89,6 +99,13 @@ mod tests {
         let mut given = definition(["512m", "250m", "1.5Gi", "2g", "1m30s"].map(Value::from));
         assert_eq!(resolve_units(&mut given), Ok(()));
         assert_eq!(given, definition([json!(512), json!(0.25), json!(1_536), json!(2), json!(90)]));
+    }
+
+    #[test]
+    fn an_amount_may_have_quotes() {
+        let mut given = json!({"cpus": "0.5", "mem": "512", "disk": "010", "user": "7"});
+        assert_eq!(resolve_units(&mut given), Ok(()));
+        assert_eq!(given, json!({"cpus": 0.5, "mem": 512, "disk": "010", "user": "7"}));
     }
 
     #[test]

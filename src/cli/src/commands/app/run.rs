@@ -339,6 +339,7 @@ mod tests {
             ("--network none -p 80 x", "no ports to publish"),
             ("--network a --network b x", "a container is in one network"),
             ("--no-healthcheck --health-retries 2 x", "needs --health-cmd"),
+            ("-p 80 --health-http / --health-start-interval 1s x", "needs --health-cmd"),
             ("--hostname {{.Node.ID}} x", "templates aren't expanded"),
             ("--host db x", "expecting NAME:ADDRESS"),
             ("--config site x", "name a local file, as in ./site"),

@@ -70,6 +70,15 @@ impl HealthFlags {
             self.use_image_check(draft);
             return Ok(());
         }
+        // Marathon makes these checks itself, from the start on.
+        let is_marathon_s = |it: &Value| matches!(text(&it["protocol"]), "HTTP" | "HTTPS" | "TCP");
+        if self.health_start_interval.is_some()
+            && items(draft.get("healthChecks")).all(is_marathon_s)
+        {
+            return Err(Failure::new(
+                "--health-start-interval needs --health-cmd or an image's check",
+            ));
+        }
         let whole_seconds = |time: Option<Duration>| time.map(seconds);
         for (option, field, value) in [
             ("--health-interval", "intervalSeconds", whole_seconds(self.health_interval)),

@@ -103,6 +103,7 @@ impl Settings {
         self.health.apply(draft)?;
         self.restarts.apply(draft)?;
         self.upgrade.apply(draft);
+        draft.name("/container/docker/parameters", "options");
         Ok(())
     }
 
