@@ -8,6 +8,7 @@ use serde::Deserialize;
 /// What each package may depend on directly, of our own. Arrows point one way.
 const ARROWS: &[(&str, &[&str])] = &[
     ("meros-proto", &[]),
+    ("meros-archive", &[]),
     ("meros-runtime", &["meros-proto"]),
     ("meros-services", &["meros-proto"]),
     (
@@ -75,6 +76,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "meros-agent-core",
             "meros-agent-services",
+            "meros-archive",
             "meros-services",
             "meros-images",
             "meros-launcher",
@@ -105,6 +107,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "meros-cli",
         &[
+            "meros-archive",
             "meros-compose",
             "meros-draft",
             "meros-proto",

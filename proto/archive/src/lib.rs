@@ -1,0 +1,25 @@
+//! Copies files as `docker cp` does: one side [`pack`]s a tar archive, and the other [`unpack`]s it.
+//!
+//! Neither side trusts the other, nor the processes that change its files meanwhile. All calls block, and have the
+//! rights of the calling thread.
+//!
+//! Invariants: the given path is resolved inside its [`Root`], and below that path no link is followed. Devices and
+//! the kernel's own file systems are never opened.
+
+mod pack;
+mod root;
+mod unpack;
+
+mod destination;
+mod folders;
+mod reader;
+
+#[cfg(test)]
+mod tests;
+
+pub use pack::{Links, name_of, pack};
+pub use root::Root;
+pub use unpack::{Unpacking, unpack};
+
+/// Each level of folders takes a descriptor.
+const DEPTH_MAX: usize = 256;

@@ -1,0 +1,165 @@
+//! Writes the entries of a tar archive.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Read};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use rustix::fs::{self, AtFlags, FileType, Gid, Mode, OFlags, Uid};
+use rustix::io::Errno;
+use tar::{Archive, Entry, EntryType, Header};
+
+use crate::destination::Destination;
+use crate::folders::{Attributes, Folders, open_folder};
+use crate::reader::Allowance;
+use crate::root::{Root, about, find_in};
+
+const WRITE_BYTES: usize = 128 << 10;
+
+/// What to do with an archive.
+#[derive(Debug, Clone, Default)]
+pub struct Unpacking {
+    /// The destination.
+    pub path: String,
+    /// The [`name_of`](crate::name_of) what was packed: other entries are refused, and the destination may be a new
+    /// name for it. `None`: any archive, whose entries go into an existing folder.
+    pub name: Option<String>,
+    /// Files get the archive's owners. Otherwise they belong to the caller, and lose their setuid and setgid bits.
+    pub keeps_owners: bool,
+}
+
+/// Unpacks an archive. A file replaces another only when it is complete. Devices are left out.
+///
+/// # Errors
+/// They name the file. The entries before it stay.
+pub fn unpack(root: &Root, unpacking: &Unpacking, input: impl Read) -> io::Result<()> {
+    let allowance = Allowance::new();
+    let mut archive = Archive::new(allowance.reader(input));
+    let mut entries = archive.entries()?.peekable();
+    let is_folder = match entries.peek() {
+        Some(Ok(first)) => first.header().entry_type().is_dir(),
+        Some(Err(_)) => return entries.try_for_each(|entry| entry.map(drop).map_err(unreadable)),
+        None => false,
+    };
+    let Unpacking { path, name, keeps_owners } = unpacking;
+    let destination = match name {
+        Some(name) => Destination::of_copy(root, path, name, is_folder),
+        None => Destination::folder(root, path),
+    };
+    let destination = destination.map_err(|error| about(path, error))?;
+    let folders = Folders::below(destination.folder.as_fd());
+    let mut unpacker = Unpacker { destination: &destination, folders, keeps_owners: *keeps_owners };
+    for entry in entries {
+        let mut entry = entry.map_err(unreadable)?;
+        let written = allowance.lifted(|| {
+            unpacker.write(&mut entry).and_then(|()| io::copy(&mut entry, &mut io::sink()))
+        });
+        written.map_err(|error| about(String::from_utf8_lossy(&entry.path_bytes()), error))?;
+    }
+    unpacker.folders.enter(&[]).map(drop).map_err(|error| about(path, error))
+}
+
+struct Unpacker<'a> {
+    destination: &'a Destination,
+    folders: Folders<'a>,
+    keeps_owners: bool,
+}
+
+impl Unpacker<'_> {
+    fn write(&mut self, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
+        let kind = entry.header().entry_type();
+        if matches!(kind, EntryType::XGlobalHeader | EntryType::Char | EntryType::Block) {
+            return Ok(());
+        }
+        let attributes = self.attributes(entry.header())?;
+        let parts = self.destination.place_of(&entry.path_bytes())?;
+        if kind.is_dir() {
+            self.folders.enter(&parts)?;
+            self.folders.describe(attributes);
+            return Ok(());
+        }
+        let (name, parents) = parts.split_last().ok_or(Errno::ISDIR)?;
+        let new = NewFile::in_folder(self.folders.enter(parents)?);
+        let target = entry.link_name_bytes().unwrap_or_default().into_owned();
+        match kind {
+            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+                attributes.apply(new.fill(entry)?)?;
+            }
+            EntryType::Symlink => {
+                fs::symlinkat(target, new.folder, &new.name)?;
+                attributes.apply(find_in(new.folder, new.name.as_bytes())?)?;
+            }
+            EntryType::Fifo => {
+                fs::mknodat(new.folder, &new.name, FileType::Fifo, Mode::empty(), 0)?;
+                attributes.apply(find_in(new.folder, new.name.as_bytes())?)?;
+            }
+            EntryType::Link => new.link_to(self.destination, &target)?,
+            _ => return Err(io::Error::other("its type is unknown")),
+        }
+        new.rename(name)
+    }
+
+    fn attributes(&self, header: &Header) -> io::Result<Attributes> {
+        let id = |id: u64| u32::try_from(id).ok().filter(|id| *id != u32::MAX).ok_or(Errno::INVAL);
+        let owner = match self.keeps_owners {
+            true => Some((Uid::from_raw(id(header.uid()?)?), Gid::from_raw(id(header.gid()?)?))),
+            false => None,
+        };
+        let is_harmless = self.keeps_owners || header.entry_type().is_dir();
+        Ok(Attributes {
+            mode: Mode::from(header.mode()? & if is_harmless { 0o7777 } else { 0o1777 }),
+            owner,
+            modified: header.mtime()?.try_into().unwrap_or(0),
+        })
+    }
+}
+
+/// A file under a temporary name, which is removed when this is dropped.
+struct NewFile<'a> {
+    folder: BorrowedFd<'a>,
+    name: String,
+}
+
+impl<'a> NewFile<'a> {
+    fn in_folder(folder: BorrowedFd<'a>) -> Self {
+        static COUNT: AtomicU64 = AtomicU64::new(0);
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+        Self { folder, name: format!(".meros-cp-{now}-{}", COUNT.fetch_add(1, Ordering::Relaxed)) }
+    }
+
+    fn fill(&self, contents: &mut impl Read) -> io::Result<File> {
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let file = File::from(fs::openat(self.folder, &self.name, flags, Mode::from(0o600))?);
+        let mut writer = BufWriter::with_capacity(WRITE_BYTES, file);
+        io::copy(contents, &mut writer)?;
+        writer.into_inner().map_err(io::IntoInnerError::into_error)
+    }
+
+    fn link_to(&self, destination: &Destination, target: &[u8]) -> io::Result<()> {
+        let parts = destination.place_of(target)?;
+        let (name, parents) = parts.split_last().ok_or(Errno::ISDIR)?;
+        let base = destination.folder.try_clone()?;
+        let folder = parents.iter().try_fold(base, |folder, part| open_folder(folder, part))?;
+        Ok(fs::linkat(folder, &name[..], self.folder, &self.name, AtFlags::empty())?)
+    }
+
+    fn rename(self, name: &[u8]) -> io::Result<()> {
+        fs::renameat(self.folder, &self.name, self.folder, name).map_err(|error| match error {
+            Errno::ISDIR => io::Error::other("a folder has this name"),
+            Errno::BUSY => io::Error::other("it is mounted, and can't be replaced"),
+            error => error.into(),
+        })
+    }
+}
+
+impl Drop for NewFile<'_> {
+    fn drop(&mut self) {
+        // Usually it was renamed.
+        let _ = fs::unlinkat(self.folder, &self.name, AtFlags::empty());
+    }
+}
+
+fn unreadable(error: io::Error) -> io::Error {
+    about("read the tar archive", error)
+}
