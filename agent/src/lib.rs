@@ -31,6 +31,7 @@ pub mod containerizer;
 pub mod launcher;
 mod runtimes;
 pub mod sandbox;
+mod transfer;
 
 mod executor;
 mod fetch_ahead;

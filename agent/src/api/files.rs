@@ -1,11 +1,13 @@
-//! `/files/browse`, `/files/read`, `/files/download`: what lies in sandboxes, and the agent's log.
+//! `/files/browse`, `/files/read`, `/files/download`, `/files/changes`: what lies in sandboxes, and the agent's log.
 //!
 //! [`Place`] says how a sandbox is named.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::Duration;
 
+use bytes::Bytes;
 use http::StatusCode;
 use meros_agent_core::view::View;
 use meros_plugin_api::authz::{Action, Object};
@@ -14,6 +16,7 @@ use meros_runtime::files::requests::{FileQuery, followed_piece, listing, piece};
 use meros_runtime::files::{Files, FilesError, growth, normal, owner};
 use meros_runtime::logging;
 use serde_json::{Value, json};
+use tokio::sync::mpsc;
 
 use super::answer::{Answer, forbidden};
 use super::viewer::{user_of_executor, user_of_task};
@@ -25,6 +28,8 @@ use crate::work_dir::SANDBOXES;
 
 /// What the agent's log is called.
 const LOG: &str = "/slave/log";
+const CHANGED: Bytes = Bytes::from_static(b"data: {}\n\n");
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 impl Api {
     pub(super) async fn browse(&self, request: &Request) -> Answer {
@@ -33,7 +38,30 @@ impl Api {
         listed.map_or_else(|refusal| refusal, |entries| Answer::json(&listing(&entries), jsonp))
     }
 
-    ///
+    /// Server-sent events, one after writes to `stdout` or `stderr` in a directory. They don't say what was written:
+    /// the client reads it at its own pace.
+    pub(super) async fn changes(&self, request: &Request) -> Result<Answer, Answer> {
+        let directory =
+            self.with_path(request, |files, asked| files.directory(&asked.path)).await?;
+        let mut watch = growth::Watch::of(&directory).map_err(|error| {
+            Answer::text(StatusCode::SERVICE_UNAVAILABLE, format!("Can't watch it: {error}"))
+        })?;
+        let (client, events) = mpsc::channel(1);
+        let report = async move {
+            // For what was written before the request.
+            let mut event = CHANGED;
+            while client.send(event).await.is_ok() {
+                event = tokio::select! {
+                    () = watch.changed() => CHANGED,
+                    () = tokio::time::sleep(KEEP_ALIVE) => Bytes::from_static(b":\n\n"),
+                    () = client.closed() => return,
+                };
+            }
+        };
+        tokio::spawn(request.stopping.clone().run_until_cancelled_owned(report));
+        Ok(Answer::events("text/event-stream", events))
+    }
+
     /// With `follow=true` a request at the end of the file waits for more.
     pub(super) async fn read(&self, request: &Request) -> Answer {
         let follows = request.query.flag("follow", false);
@@ -76,7 +104,7 @@ impl Api {
         Value::Object(log.chain(sandboxes).collect())
     }
 
-    /// Checks what all three have in common, and does the work where it may block.
+    /// Checks what all have in common, and does the work where it may block.
     async fn with_path<T: Send + 'static>(
         &self,
         request: &Request,

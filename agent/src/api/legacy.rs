@@ -18,7 +18,7 @@ pub(super) fn is_endpoint(path: &[&str]) -> bool {
             | ["monitor", "statistics"]
             | ["system", "stats"]
             | ["logging", "toggle"]
-            | ["files", "browse" | "read" | "download" | "debug"]
+            | ["files", "browse" | "changes" | "read" | "download" | "debug"]
             | ["containerizer", "debug"]
     )
 }

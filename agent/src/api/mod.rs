@@ -20,9 +20,10 @@ mod serve;
 mod session_input;
 mod sessions;
 mod target;
+mod transfers;
 mod viewer;
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -37,6 +38,7 @@ use meros_proto::caller::Caller;
 use meros_runtime::http::{Query, endpoint_of, media, percent_decoded};
 use meros_runtime::runner::RunnerMetrics;
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 use crate::containerizer::Cgroups;
 use crate::executor::streams::Streams;
@@ -75,7 +77,6 @@ pub(crate) struct Api {
 }
 
 /// A request. Its body is read once its caller is authenticated.
-#[derive(Clone)]
 pub(crate) struct Request {
     pub(crate) method: Method,
     pub(crate) path: String,
@@ -86,6 +87,8 @@ pub(crate) struct Request {
     /// Instead of `body`, if that is a stream of records.
     pub(crate) records: Option<session_input::Records>,
     pub(crate) caller: Caller,
+    /// Cancelled when the agent stops, for responses without an end.
+    stopping: CancellationToken,
 }
 
 impl Api {
@@ -137,9 +140,14 @@ impl Api {
     }
 
     /// The answer to a request; never an error, since a caller must get something.
-    pub(crate) async fn answer(&self, request: &Request) -> Answer {
+    pub(crate) async fn answer(&self, mut request: Request) -> Answer {
         let path = plain(&request.path, self.host.number);
-        let is_it = |closed: &String| plain(closed, self.host.number) == path;
+        // An operator who has closed the way to run commands has closed these too.
+        let is_session = path.first().is_some_and(|first| first == "sessions");
+        let is_it = |closed: &String| {
+            let closed = plain(closed, self.host.number);
+            closed == path || is_session && closed == ["api", "v1"]
+        };
         if self.plugins.disabled_endpoints.iter().any(is_it) {
             let refusal = format!("Endpoint '{}' is disabled", request.path);
             return Answer::text(StatusCode::FORBIDDEN, refusal);
@@ -152,7 +160,6 @@ impl Api {
             }
             None => Authenticated::Anonymous,
         };
-        let mut request = request.clone();
         match authenticated {
             Authenticated::Anonymous => {}
             Authenticated::Principal(principal) => request.caller.principal = Some(principal),
@@ -163,7 +170,7 @@ impl Api {
             }
         }
         if let Some(unread) = request.unread.take() {
-            match unread.await {
+            match unread.into_inner().unwrap_or_else(PoisonError::into_inner).await {
                 Ok(body) => request.body = body,
                 Err(error) => return serve::refusal(&error),
             }
@@ -180,12 +187,16 @@ impl Api {
                 StatusCode::NOT_IMPLEMENTED,
                 "This agent takes no resource providers yet",
             ),
+            ["sessions", kind @ ("copy-in" | "copy-out" | "port")] => {
+                Box::pin(self.transfer(kind, request)).await.unwrap_or_else(|refusal| refusal)
+            }
             known if legacy::is_endpoint(known) && !reads => {
                 let refusal = media::unexpected_method("GET", &request.method);
                 Answer::text(StatusCode::METHOD_NOT_ALLOWED, refusal).with("allow", "GET, HEAD")
             }
             ["files", "browse"] => self.browse(request).await,
             ["files", "read"] => self.read(request).await,
+            ["files", "changes"] => self.changes(request).await.unwrap_or_else(|refusal| refusal),
             ["files", "download"] => self.download(request).await,
             endpoint => self.legacy(endpoint, request).await,
         }
@@ -227,7 +238,7 @@ fn realm_of(path: &[&str]) -> Option<Realm> {
     Some(match path {
         ["health" | "version"] => return None,
         ["api", "v1", "executor"] => Realm::AgentExecutor,
-        ["api", "v1"] | ["logging", "toggle"] => Realm::AgentReadWrite,
+        ["api", "v1"] | ["logging", "toggle"] | ["sessions", ..] => Realm::AgentReadWrite,
         _ => Realm::AgentReadOnly,
     })
 }
@@ -253,10 +264,14 @@ const ENDPOINTS: &[&str] = &[
     "version",
 ];
 
+/// Those that Mesos doesn't have.
+const OWN_ENDPOINTS: &[&str] =
+    &["files/changes", "metrics", "sessions/copy-in", "sessions/copy-out", "sessions/port"];
+
 /// Whether an agent answers at `path`, so that a firewall rule for it has an effect.
 pub fn has_endpoint(path: &str) -> bool {
     let path = plain(path, 1).join("/");
-    path == "metrics" || ENDPOINTS.contains(&path.as_str())
+    [ENDPOINTS, OWN_ENDPOINTS].iter().any(|all| all.contains(&path.as_str()))
 }
 
 /// A path's parts without what makes no difference to the agent of this number.

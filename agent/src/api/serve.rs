@@ -1,9 +1,9 @@
 //! The one route that warp sees.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::{Buf, Bytes};
-use futures_util::future::{BoxFuture, Shared};
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Stream};
 use http::{HeaderMap, Method, StatusCode};
 use meros_proto::caller::Caller;
@@ -13,7 +13,6 @@ use meros_runtime::server::{self, Connection, Listener};
 use tokio_util::sync::CancellationToken;
 use warp::Filter;
 use warp::path::FullPath;
-use warp::reply::Response;
 
 use super::answer::Answer;
 use super::session_input::Records;
@@ -23,17 +22,17 @@ use super::{Api, Request, plain};
 /// What answers requests: one agent, or the herd that it belongs to.
 pub(crate) trait Answers: Send + Sync + 'static {
     /// The answer to a request; never an error, since a caller must get something.
-    fn answer(&self, request: &Request) -> impl Future<Output = Answer> + Send;
+    fn answer(&self, request: Request) -> impl Future<Output = Answer> + Send;
 }
 
 impl Answers for Api {
-    fn answer(&self, request: &Request) -> impl Future<Output = Answer> + Send {
+    fn answer(&self, request: Request) -> impl Future<Output = Answer> + Send {
         Api::answer(self, request)
     }
 }
 
 impl<A: Answers> Answers for Arc<A> {
-    fn answer(&self, request: &Request) -> impl Future<Output = Answer> + Send {
+    fn answer(&self, request: Request) -> impl Future<Output = Answer> + Send {
         A::answer(self, request)
     }
 }
@@ -42,7 +41,7 @@ impl<A: Answers> Answers for Arc<A> {
 pub(crate) struct ForExecutors(pub(crate) Arc<Api>);
 
 impl Answers for ForExecutors {
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn answer(&self, request: Request) -> Answer {
         match plain(&request.path, self.0.host.number) == ["api", "v1", "executor"] {
             true => self.0.answer(request).await,
             false => Answer::empty(StatusCode::NOT_FOUND),
@@ -53,8 +52,8 @@ impl Answers for ForExecutors {
 /// As for schedulers: a status update carries a task's result, and a SUBSCRIBE all unacknowledged ones.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
-/// Reads a body when it is first awaited.
-pub(super) type UnreadBody = Shared<BoxFuture<'static, Result<Bytes, BodyError>>>;
+/// Reads a body when it is awaited. The mutex only lets threads share the request.
+pub(super) type UnreadBody = Mutex<BoxFuture<'static, Result<Bytes, BodyError>>>;
 
 /// Serves what `api` answers until `done` is cancelled.
 pub(crate) async fn serve(
@@ -63,7 +62,7 @@ pub(crate) async fn serve(
     browsers: BrowserPolicy,
     done: CancellationToken,
 ) {
-    let api = Arc::new(api);
+    let (api, stopping) = (Arc::new(api), done.clone());
     let raw_query = warp::query::raw().or(warp::any().map(String::new)).unify();
     let route = warp::method()
         .and(warp::path::full())
@@ -72,35 +71,33 @@ pub(crate) async fn serve(
         .and(warp::ext::get::<Connection>())
         .and(warp::body::stream())
         .then(move |method, path, query, headers, connection, body| {
-            let api = Arc::clone(&api);
-            async move { respond(&*api, method, path, query, headers, connection, body).await }
+            let request = request(method, path, query, headers, connection, body, stopping.clone());
+            let (api, takes_gzip) = (Arc::clone(&api), accepts_gzip(&request.headers));
+            async move { api.answer(request).await.into_response(takes_gzip) }
         });
     server::serve(listener, warp::service(route), browsers, None, done).await;
 }
 
-async fn respond(
-    api: &impl Answers,
+fn request(
     method: Method,
     path: FullPath,
     query: String,
     headers: HeaderMap,
     connection: Connection,
     body: impl Stream<Item = Result<impl Buf, warp::Error>> + Send + 'static,
-) -> Response {
-    let takes_gzip = accepts_gzip(&headers);
+    stopping: CancellationToken,
+) -> Request {
     let (unread, records) = if headers.get("content-type").is_some_and(|it| it == RECORDIO) {
         (None, Some(Records::new(body)))
     } else {
         let headers = headers.clone();
         let reading = async move { read_body(&headers, body, BODY_BYTES_MAX).await };
-        (Some(reading.boxed().shared()), None)
+        (Some(Mutex::new(reading.boxed())), None)
     };
     let (path, query) = (path.as_str().to_owned(), Query::parse(&query));
     let peer = Some(connection.peer).filter(|peer| !peer.ip().is_unspecified());
     let caller = Caller::anonymous(peer);
-    let request =
-        Request { method, path, query, headers, unread, body: Bytes::new(), records, caller };
-    api.answer(&request).await.into_response(takes_gzip)
+    Request { method, path, query, headers, unread, body: Bytes::new(), records, caller, stopping }
 }
 
 pub(super) fn refusal(error: &BodyError) -> Answer {

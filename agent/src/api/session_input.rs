@@ -1,7 +1,6 @@
 //! ATTACH_CONTAINER_INPUT: the only call whose request is a stream.
 
 use std::fmt;
-use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use futures_util::stream::BoxStream;
@@ -23,15 +22,14 @@ const RECORD_BYTES_MAX: usize = 1 << 20;
 type Chunks = BoxStream<'static, Result<Bytes, warp::Error>>;
 
 /// An unread body in RecordIO.
-#[derive(Clone)]
-pub(crate) struct Records(Arc<Mutex<(Chunks, Decoder)>>);
+pub(crate) struct Records(Mutex<(Chunks, Decoder)>);
 
 impl Records {
     pub(super) fn new(
         body: impl Stream<Item = Result<impl Buf, warp::Error>> + Send + 'static,
     ) -> Self {
         let chunks = body.map_ok(|mut chunk| chunk.copy_to_bytes(chunk.remaining())).boxed();
-        Self(Arc::new(Mutex::new((chunks, Decoder::new(RECORD_BYTES_MAX)))))
+        Self(Mutex::new((chunks, Decoder::new(RECORD_BYTES_MAX))))
     }
 
     async fn next(&self, encoding: Encoding) -> Result<Option<AttachContainerInput>, Answer> {

@@ -40,6 +40,8 @@ pub(super) struct Sessions(Mutex<Vec<(ContainerId, Weak<OpenSession>)>>);
 pub(super) struct OpenSession {
     /// The principal that started the command; `None` if it is attached to the main process.
     owner: Option<Option<String>>,
+    /// Its output says how it went, so it isn't kept after its end: there may be one for each connection.
+    is_transfer: bool,
     /// The command, if the built-in runtime runs it.
     process: OnceLock<Arc<LiveContainer>>,
     closed: CancellationToken,
@@ -48,6 +50,15 @@ pub(super) struct OpenSession {
     /// Locked by the connection that writes to it.
     pub(super) input: tokio::sync::Mutex<Input>,
     pub(super) exit: SetOnce<ExitStatus>,
+}
+
+/// What a session in a container is for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Purpose<'a> {
+    /// `user` replaces the container's.
+    Command { user: Option<&'a str> },
+    /// Files or a connection.
+    Transfer,
 }
 
 #[derive(Debug, Default)]
@@ -89,7 +100,7 @@ impl OpenSession {
     }
 
     /// Returns the records of the output. The session ends when they are dropped.
-    async fn serve(
+    pub(super) async fn serve(
         self: Arc<Self>,
         mut session: Session,
         has_terminal: bool,
@@ -107,7 +118,7 @@ impl OpenSession {
             let _ = self.exit.set(status.unwrap_or(ExitStatus::Unknown));
             drop(client);
             *self.input.lock().await = Input::default();
-            if status.is_some() || self.is_exec() {
+            if !self.is_transfer && (status.is_some() || self.is_exec()) {
                 tokio::time::sleep(KEPT).await;
             }
         });
@@ -135,21 +146,10 @@ impl Api {
     ) -> Result<Answer, Answer> {
         let (access, id) = self.access(request, launch.container_id.as_ref())?;
         let (media_type, encoding) = output_encoding(request)?;
-        let parent = id.parent().ok_or_else(|| invalid("'container_id' needs a 'parent'"))?;
         let command = command(launch)?;
-        let target = self.target(request, access, &parent).await?;
-        self.permit(request, Action::ExecInContainer, &target.user)?;
-        self.permit_user(request, Action::ExecAsUser, &target, command.user.as_deref())?;
-        if access.containerizer.get(&id).is_some() {
-            return Err(Answer::text(StatusCode::CONFLICT, "A container with this id exists"));
-        }
-        let principal = &request.caller.principal;
-        let open = Arc::new(OpenSession {
-            owner: Some(principal.clone()),
-            user: target.user,
-            ..Default::default()
-        });
-        self.sessions.add(id, &open)?;
+        let purpose = Purpose::Command { user: command.user.as_deref() };
+        let (target, open) = self.admit(request, access, id, purpose).await?;
+        let (parent, principal) = (target.spec.container.clone(), &request.caller.principal);
         info!(container = %parent, ?principal, program = ?command.argv[0], "exec");
         let has_terminal = command.terminal.is_some();
         let session = match target.runtime {
@@ -163,6 +163,34 @@ impl Api {
         };
         let records = open.serve(session, has_terminal, encoding).await;
         Ok(Answer::events(media_type, records).with("message-content-type", encoding.media_type()))
+    }
+
+    /// Authorizes a session in the parent of `id`, and reserves that id for it.
+    pub(super) async fn admit(
+        &self,
+        request: &Request,
+        access: &ContainerAccess,
+        id: ContainerId,
+        purpose: Purpose<'_>,
+    ) -> Result<(Target, Arc<OpenSession>), Answer> {
+        let parent = id.parent().ok_or_else(|| invalid("'container_id' needs a 'parent'"))?;
+        let target = self.target(request, access, &parent).await?;
+        let (user, is_transfer) = match purpose {
+            Purpose::Command { user } => (user, false),
+            Purpose::Transfer => (None, true),
+        };
+        self.permit(request, Action::ExecInContainer, &target.user)?;
+        self.permit_user(request, Action::ExecAsUser, &target, user)?;
+        if access.containerizer.get(&id).is_some() {
+            return Err(Answer::text(StatusCode::CONFLICT, "A container with this id exists"));
+        }
+        let open = Arc::new(OpenSession {
+            owner: Some(request.caller.principal.clone()),
+            user: target.user.clone(),
+            is_transfer,
+            ..Default::default()
+        });
+        self.sessions.add(id, &open).map(|()| (target, open))
     }
 
     pub(super) async fn attach_output(
@@ -255,7 +283,7 @@ fn heartbeat() -> ProcessIo {
     ProcessIo { r#type: Some(process_io::Type::Control.into()), control: Some(control), data: None }
 }
 
-fn output_encoding(request: &Request) -> Result<(&'static str, Encoding), Answer> {
+pub(super) fn output_encoding(request: &Request) -> Result<(&'static str, Encoding), Answer> {
     if request.header("accept") != Some(RECORDIO) {
         return answer_encoding(request).map(|encoding| (encoding.media_type(), encoding));
     }

@@ -65,6 +65,11 @@ impl LiveContainer {
         self.state().is_some_and(|state| state.has_image)
     }
 
+    /// Its users are others than the host's of the same numbers.
+    pub(crate) fn is_remapped(&self) -> bool {
+        self.state().is_some_and(|state| state.id_offset.is_some())
+    }
+
     pub(crate) fn has_own_network(&self) -> bool {
         self.state().is_some_and(|state| state.has(libc::CLONE_NEWNET))
     }

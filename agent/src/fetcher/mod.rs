@@ -17,7 +17,7 @@ mod uri;
 
 mod archive;
 mod cache;
-mod rights;
+pub(crate) mod rights;
 mod source;
 mod stages;
 

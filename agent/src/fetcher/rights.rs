@@ -15,18 +15,18 @@ use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities, set_thread
 use tokio::sync::oneshot;
 
 /// Whose rights; `None`: the agent's own.
-pub(super) type Rights = Option<Credentials>;
+pub(crate) type Rights = Option<Credentials>;
 
 /// Does what may block, as `rights` permit.
 ///
 /// # Errors
 /// What the work says, or that there is no thread for it.
-pub(super) async fn with<T: Send + 'static>(
+pub(crate) async fn with<T: Send + 'static>(
     rights: &Rights,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let (rights, (done, outcome)) = (rights.clone(), oneshot::channel());
-    thread::Builder::new().name("fetch".to_owned()).spawn(move || {
+    thread::Builder::new().name("files".to_owned()).spawn(move || {
         let outcome = rights.map_or(Ok(()), |user| take_on(&user)).and_then(|()| work());
         // Fails when the agent stops.
         let _ = done.send(outcome);

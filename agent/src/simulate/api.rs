@@ -22,7 +22,7 @@ pub(super) struct HerdApi {
 }
 
 impl Answers for HerdApi {
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn answer(&self, request: Request) -> Answer {
         let member = match named(&request.path) {
             Some(number) => number.checked_sub(1).map(Member),
             None => Some(Member(0)),

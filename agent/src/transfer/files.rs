@@ -1,0 +1,82 @@
+//! Sends files of a container as a tar archive, or unpacks one into it.
+
+use std::io::{self, BufWriter, Read, Write};
+
+use bytes::Bytes;
+use meros_archive::{Links, Root, Unpacking, pack, unpack};
+use meros_plugin_api::container_runtime::{Output, Session, SessionEnd};
+use meros_proto::containers::ExitStatus;
+use tokio::sync::{Semaphore, mpsc};
+
+use super::process::Process;
+use super::rights::Rights;
+
+/// Each takes a thread.
+const COPIES_MAX: usize = 64;
+const PIECE_BYTES: usize = 64 << 10;
+
+static COPIES: Semaphore = Semaphore::const_new(COPIES_MAX);
+
+/// Paths are resolved in the container's root.
+#[derive(Debug)]
+pub(crate) enum Direction {
+    /// The session's output is the archive.
+    Out { path: String, links: Links },
+    /// The session's input is.
+    In(Unpacking),
+}
+
+/// Starts a copy. It ends when the session is dropped.
+pub(crate) fn copy(process: &Process, rights: Rights, direction: Direction) -> io::Result<Session> {
+    let is_busy = |_| io::Error::other(format!("the agent makes {COPIES_MAX} copies already"));
+    let turn = COPIES.try_acquire().map_err(is_busy)?;
+    let root = Root::Directory(process.root()?);
+    let (session, SessionEnd { input, output, exit, .. }) = Session::open();
+    let (mut reader, mut writer) = (Reader { input, rest: Bytes::new() }, Writer(output.clone()));
+    let work = move || match &direction {
+        Direction::Out { path, links } => {
+            pack(&root, path, *links, BufWriter::with_capacity(PIECE_BYTES, &mut writer))
+        }
+        Direction::In(unpacking) => unpack(&root, unpacking, &mut reader),
+    };
+    tokio::spawn(async move {
+        let copied = rights.act(work).await;
+        drop(turn);
+        // The client may have left.
+        if let Err(error) = &copied {
+            let _ = output.send(Output::Stderr(error.to_string().into())).await;
+        }
+        let _ = exit.send(ExitStatus::Code(copied.is_err().into()));
+    });
+    Ok(session)
+}
+
+struct Reader {
+    input: mpsc::Receiver<Bytes>,
+    rest: Bytes,
+}
+
+impl Read for Reader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.rest.is_empty() {
+            let Some(piece) = self.input.blocking_recv() else { return Ok(0) };
+            self.rest = piece;
+        }
+        let piece = self.rest.split_to(buffer.len().min(self.rest.len()));
+        buffer[..piece.len()].copy_from_slice(&piece);
+        Ok(piece.len())
+    }
+}
+
+struct Writer(mpsc::Sender<Output>);
+
+impl Write for Writer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sent = self.0.blocking_send(Output::Stdout(Bytes::copy_from_slice(bytes)));
+        sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,19 @@
+//! Copies files from and to a running container, and connects to its ports.
+//!
+//! Both work alike for every container runtime, and need no program in the container: the agent reaches its file
+//! system and network through its main [`Process`]. Each is a session like a command's: the data is its input and
+//! output, and a failure is written to its standard error.
+//!
+//! Knows nothing of HTTP or ACLs. Invariant: neither reaches more than a command in the container could.
+
+mod files;
+mod port;
+mod process;
+
+mod listeners;
+mod rights;
+
+pub(crate) use files::{Direction, copy};
+pub(crate) use port::{PortError, connect};
+pub(crate) use process::Process;
+pub(crate) use rights::Rights;
