@@ -6,8 +6,9 @@ use clap::{ArgMatches, FromArgMatches, Subcommand};
 
 use crate::arguments::{api_in, argument};
 use crate::commands::{
-    agent, app, compose, debug, events, exec, frameworks, job, logs, maintenance, marathon,
-    masters, priorities, quota, roles, services, status, task, top, version, weights, why,
+    agent, app, compose, cp, debug, events, exec, frameworks, job, logs, maintenance, marathon,
+    masters, port_forward, priorities, quota, roles, services, status, task, top, version, weights,
+    why,
 };
 use crate::failure::{Failure, carry_out};
 use crate::output::watch;
@@ -68,12 +69,16 @@ pub(crate) enum Verb {
     Status(status::Flags),
     /// Print the release of this program and of the cluster's servers
     Version(version::Flags),
-    /// Print the output of a task
+    /// Print the output of an app, a job or a task
     Logs(logs::Flags),
     /// Run a command in a task's container
     Exec(exec::Flags),
     /// Connect to the output and input of a task
     Attach(exec::AttachFlags),
+    /// Copy files from or to a task
+    Cp(cp::Flags),
+    /// Forward local ports to a task's ports
+    PortForward(port_forward::Flags),
     /// Show how much CPU and memory tasks use
     Top(top::Flags),
     /// Print what happens to tasks, agents, frameworks, deployments and runs
@@ -128,6 +133,8 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Logs(flags) => logs::run(flags).await,
         Verb::Attach(flags) => exec::attach(flags).await,
         Verb::Exec(flags) => exec::run(flags).await,
+        Verb::Cp(flags) => cp::run(flags).await,
+        Verb::PortForward(flags) => port_forward::run(flags).await,
         Verb::Top(flags) => top::run(flags).await,
         Verb::Events(flags) => events::run(flags).await,
         Verb::Debug(order) => debug::run(order).await,

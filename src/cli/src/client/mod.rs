@@ -3,4 +3,5 @@
 pub(crate) mod addresses;
 pub(crate) mod api;
 pub(crate) mod servers;
+pub(crate) mod session;
 pub(crate) mod streams;

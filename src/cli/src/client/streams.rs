@@ -66,8 +66,12 @@ impl Records {
     pub(crate) async fn open(api: &Api, call: &Value) -> Result<Self, Failure> {
         let headers = [("Content-Type", "application/json"), ("Accept", "application/x-protobuf")];
         let stream = api.stream(Method::POST, "/api/v1", &headers, call.to_string()).await?;
+        Ok(Self::new(stream))
+    }
+
+    pub(crate) fn new(stream: Streaming) -> Self {
         // The first record of SUBSCRIBE is the whole cluster.
-        Ok(Self { stream, decoder: Decoder::new(1 << 30) })
+        Self { stream, decoder: Decoder::new(1 << 30) }
     }
 
     pub(crate) async fn next<T: Wire>(&mut self) -> Result<Option<T>, Failure> {

@@ -124,7 +124,7 @@ impl AppState {
         let failure = &self.app["lastTaskFailure"];
         if !self.is_as_requested() && self.is_current(failure) {
             let (message, id) = (text(&failure["message"]), self.id());
-            reasons.push(format!("last failure: {message} (see `meros logs {id} --stderr`)"));
+            reasons.push(format!("last failure: {message} (see `meros logs {id}`)"));
         }
         reasons
     }

@@ -11,7 +11,6 @@ use meros_runtime::clock::Clock;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
-use super::logs;
 use crate::client::addresses::{BatchAddress, Cluster};
 use crate::client::api::Api;
 use crate::client::streams::{Events, Records};
@@ -107,7 +106,7 @@ async fn follow(
                 }))
             } else {
                 let subject =
-                    if flags.format.is_wide() { subject } else { logs::short_name(&subject) };
+                    if flags.format.is_wide() { subject } else { tasks::short_name(&subject) };
                 let line = format!("{time}  {kind:10}  {what:10}  {subject}  {message}");
                 format!("{}\n", escape(line.trim_end()))
             };

@@ -3,22 +3,19 @@
 use std::convert::Infallible;
 use std::io::{self, Read};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use futures_util::{StreamExt, stream};
 use meros_proto::v1::agent::{ProcessIo, process_io};
-use meros_sdk::http::Method;
+use meros_sdk::http::{Method, StatusCode};
 use rustix::termios::{self, OptionalActions, Termios};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use super::logs;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::client::session::Session;
 use crate::client::streams::Records;
-use crate::cluster::agents::Agents;
-use crate::cluster::tasks::Tasks;
+use crate::cluster::containers::{Container, Running};
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::raw;
@@ -30,19 +27,35 @@ pub(crate) struct Flags {
     /// The program and its arguments
     #[arg(required = true, trailing_var_arg = true)]
     command: Vec<String>,
+    #[command(flatten)]
+    streams: Streams,
+    #[command(flatten)]
+    options: Options,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct Streams {
     /// Send standard input to the command
     #[arg(short, long)]
-    interactive: bool,
+    pub(crate) interactive: bool,
     /// Give the command a terminal
     #[arg(short, long)]
-    tty: bool,
+    pub(crate) tty: bool,
+}
+
+#[derive(Debug, clap::Args)]
+#[group(id = "exec-options")]
+pub(crate) struct Options {
     /// Run as this user instead of the container's
     #[arg(short, long)]
     user: Option<String>,
+    /// Set a variable. Without a value it gets the one that it has here
+    #[arg(short, long, value_name = "NAME[=VALUE]")]
+    env: Vec<String>,
     #[command(flatten)]
     confirmation: Confirmation,
-    #[command(flatten)]
-    cluster: Cluster,
 }
 
 #[derive(Debug, clap::Args)]
@@ -66,8 +79,7 @@ pub(crate) struct AttachFlags {
 
 /// A process on an agent, and what is sent to it.
 struct Remote {
-    agent: Api,
-    id: Value,
+    session: Session,
     input: mpsc::Receiver<Vec<u8>>,
     is_raw: bool,
     takes_signals: bool,
@@ -76,45 +88,69 @@ struct Remote {
 
 const DETACH_KEYS: [u8; 2] = [0x10, 0x11];
 
+/// That of `docker exec` for a program that is missing or can't be executed.
+const EXIT_NOT_STARTED: u8 = 126;
+
 pub(crate) async fn attach(flags: AttachFlags) -> Result<(), Failure> {
-    let (agent, id) = locate(&flags.cluster, &flags.task, flags.confirmation).await?;
-    let call =
-        json!({"type": "ATTACH_CONTAINER_OUTPUT", "attach_container_output": {"container_id": id}});
+    let Container { agent, id, .. } =
+        locate(&flags.cluster, &flags.task, flags.confirmation).await?;
+    let session = Session { agent, id };
+    let attach = json!({"container_id": session.container_id()});
+    let call = json!({"type": "ATTACH_CONTAINER_OUTPUT", "attach_container_output": attach});
     let input = if flags.interactive { read_input(true) } else { mpsc::channel(1).1 };
-    Remote {
-        agent,
-        id,
-        input,
-        is_raw: flags.tty,
-        takes_signals: flags.sig_proxy,
-        can_detach: flags.tty,
-    }
-    .talk(&call)
-    .await
+    let (is_raw, takes_signals) = (flags.tty, flags.sig_proxy);
+    Remote { session, input, is_raw, takes_signals, can_detach: flags.tty }.talk(&call).await
 }
 
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
-    let (agent, parent) = locate(&flags.cluster, &flags.task, flags.confirmation).await?;
-    let id = json!({"value": uuid::Uuid::new_v4().to_string(), "parent": parent});
-    let command = json!({"shell": false, "value": flags.command[0], "arguments": flags.command, "user": flags.user});
-    let mut launch = json!({"container_id": id, "command": command});
-    if flags.tty {
+    run_in(&flags.cluster, &flags.task, flags.command, flags.streams, flags.options).await
+}
+
+/// Runs a command, which has at least a program, and exits with its code.
+pub(crate) async fn run_in(
+    cluster: &Cluster,
+    task: &str,
+    command: Vec<String>,
+    Streams { interactive, tty }: Streams,
+    options: Options,
+) -> Result<(), Failure> {
+    let container = locate(cluster, task, options.confirmation).await?;
+    let session = Session::inside(&container.agent, &container.id)?;
+    let variables = options.env.iter().filter_map(|text| match text.split_once('=') {
+        Some((name, value)) => Some(json!({"name": name, "value": value})),
+        None => Some(json!({"name": text, "value": std::env::var(text).ok()?})),
+    });
+    let command = json!({
+        "shell": false, "value": command[0], "arguments": command, "user": options.user,
+        "environment": {"variables": Vec::from_iter(variables)},
+    });
+    let mut launch = json!({"container_id": session.container_id(), "command": command});
+    if tty {
         launch["container"] = json!({"type": "MESOS", "tty_info": terminal()});
     }
     let call = json!({"type": "LAUNCH_NESTED_CONTAINER_SESSION", "launch_nested_container_session": launch});
-    let (input, is_raw) = (read_input(flags.interactive), flags.tty && flags.interactive);
-    Remote { agent, id, input, is_raw, takes_signals: true, can_detach: false }.talk(&call).await
+    let (input, is_raw) = (read_input(interactive), tty && interactive);
+    let talked =
+        Remote { session, input, is_raw, takes_signals: true, can_detach: false }.talk(&call).await;
+    talked.map_err(|failure| {
+        let text = failure.to_string();
+        let is_program = ["No such file", "Permission denied"].iter().any(|why| text.contains(why));
+        match is_program && failure.has_status(StatusCode::BAD_REQUEST) {
+            true => failure.exit_code(EXIT_NOT_STARTED),
+            false => failure,
+        }
+    })
 }
 
 impl Remote {
     /// Exits with the process's code, unless the user detaches.
     async fn talk(mut self, call: &Value) -> Result<(), Failure> {
         let raw_mode = self.is_raw.then(RawMode::enter).transpose()?;
-        let output = Records::open(&self.agent, call).await?;
-        let (agent, id) = (&self.agent, &self.id);
+        let (agent, id) = (&self.session.agent, &self.session.container_id());
+        let output = Records::open(agent, call).await?;
         tokio::select! {
             printed = print_output(output) => printed?,
-            detached = send_input(agent, id, &mut self.input, self.is_raw, self.can_detach) => return detached,
+            detached = send_input(&self.session, &mut self.input, self.is_raw, self.can_detach) => return detached,
             Err(failure) = send_signals(agent, id), if self.takes_signals => return Err(failure),
         }
         drop(raw_mode);
@@ -156,28 +192,12 @@ async fn exit_with_status(agent: &Api, id: &Value) -> Result<(), Failure> {
     })
 }
 
-/// The task's agent and container.
 async fn locate(
     cluster: &Cluster,
     name: &str,
     confirmation: Confirmation,
-) -> Result<(Api, Value), Failure> {
-    let master = Api::master(&cluster.master);
-    let tasks = logs::find(Tasks::of(&master).await?.tasks, name, false)
-        .map_err(|failure| failure.hint("`meros tasks` lists them"))?;
-    let agents = Agents::of(&master).await?;
-    let mut running = tasks.iter().filter(|task| task.state == "TASK_RUNNING");
-    let found =
-        running.find_map(|task| Some((task, agents.find(&task.slave_id)?, task.container()?)));
-    let (task, agent, container) =
-        found.ok_or_else(|| Failure::new(format!("{name} isn't running")))?;
-    if let Some((app, _)) = task.id.split_once(".instance-") {
-        let wanted = crate::cluster::tasks::in_task_id(name);
-        if app != wanted && app.contains(&*wanted) {
-            confirmation.change_by_short_name(name, &format!("/{}", app.replace('_', "/")))?;
-        }
-    }
-    Ok((Api::agent(agent.address()).without_timeout(), container.clone()))
+) -> Result<Container, Failure> {
+    Running::find(&Api::master(&cluster.master), name, confirmation).await.map(|it| it.container)
 }
 
 async fn print_output(mut output: Records) -> Result<(), Failure> {
@@ -195,8 +215,7 @@ async fn print_output(mut output: Records) -> Result<(), Failure> {
 
 /// Sends each piece in a request of its own, so a command that reads slowly slows the reading here.
 async fn send_input(
-    agent: &Api,
-    id: &Value,
+    session: &Session,
     input: &mut mpsc::Receiver<Vec<u8>>,
     is_raw: bool,
     can_detach: bool,
@@ -205,33 +224,21 @@ async fn send_input(
         signal(SignalKind::window_change()).map_err(|error| Failure::new(error.to_string()))?;
     // A task's terminal doesn't have this one's size yet.
     let (mut is_size_new, mut held) = (is_raw && can_detach, Vec::new());
-    let headers =
-        [("Content-Type", "application/recordio"), ("Message-Content-Type", "application/json")];
-    let record = |input: Value| {
-        let call =
-            json!({"type": "ATTACH_CONTAINER_INPUT", "attach_container_input": input}).to_string();
-        format!("{}\n{call}", call.len())
-    };
     loop {
-        let message = if std::mem::take(&mut is_size_new) {
-            json!({"type": "CONTROL", "control": {"type": "TTY_INFO", "tty_info": terminal()}})
-        } else {
-            tokio::select! {
-                Some(piece) = input.recv() => held.extend(piece),
-                _ = resized.recv(), if is_raw => is_size_new = true,
-                else => std::future::pending().await,
-            }
-            match &held[..] {
-                keys if can_detach && keys == DETACH_KEYS => return Ok(()),
-                keys if is_size_new || (can_detach && keys == &DETACH_KEYS[..1]) => continue,
-                _ => {}
-            }
-            let data = STANDARD.encode(std::mem::take(&mut held));
-            json!({"type": "DATA", "data": {"type": "STDIN", "data": data}})
-        };
-        let body = record(json!({"type": "CONTAINER_ID", "container_id": id}))
-            + &record(json!({"type": "PROCESS_IO", "process_io": message}));
-        agent.stream(Method::POST, "/api/v1", &headers, body).await?;
+        if std::mem::take(&mut is_size_new) {
+            let control = json!({"type": "TTY_INFO", "tty_info": terminal()});
+            session.send_message(json!({"type": "CONTROL", "control": control})).await?;
+        }
+        tokio::select! {
+            Some(piece) = input.recv() => held.extend(piece),
+            _ = resized.recv(), if is_raw => is_size_new = true,
+            else => std::future::pending().await,
+        }
+        match &held[..] {
+            keys if can_detach && keys == DETACH_KEYS => return Ok(()),
+            keys if is_size_new || (can_detach && keys == &DETACH_KEYS[..1]) => {}
+            _ => session.send(&std::mem::take(&mut held)).await?,
+        }
     }
 }
 

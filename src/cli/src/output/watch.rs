@@ -65,7 +65,7 @@ pub(crate) async fn repeat(
 }
 
 /// Returns false if the stream has ended.
-async fn next_change(stream: &mut meros_sdk::http::Streaming) -> bool {
+pub(crate) async fn next_change(stream: &mut meros_sdk::http::Streaming) -> bool {
     while let Ok(Ok(Some(chunk))) = timeout(SILENCE_MAX, stream.chunk()).await {
         if chunk.contains(&b'{') {
             // The next run also covers the changes that have queued up.

@@ -10,10 +10,10 @@ use serde_json::Value;
 use super::cluster::{read_group, service_of};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
-use crate::cluster::agents::Agents;
 use crate::cluster::services::Services;
-use crate::cluster::tasks::Tasks;
-use crate::commands::logs::{self, Output, short_name};
+use crate::cluster::target::Target;
+use crate::cluster::tasks::short_name;
+use crate::commands::logs;
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::table::Table;
@@ -25,7 +25,7 @@ pub(super) struct LogFlags {
     #[arg(short, long, value_name = "NAME")]
     service: Vec<String>,
     #[command(flatten)]
-    following: logs::Following,
+    options: logs::Options,
     #[command(flatten)]
     cluster: Cluster,
 }
@@ -111,30 +111,13 @@ pub(super) async fn logs(id: &str, flags: LogFlags) -> Result<(), Failure> {
             .hint("`meros compose ps` lists them"));
     }
     apps.retain(|app| flags.service.is_empty() || flags.service.iter().any(|name| is(app, name)));
-    let master = Api::master(&flags.cluster.master);
-    let agents = Agents::of(&master).await?;
-    let (mut tasks, files) = (Tasks::of(&master).await?.tasks, &["stdout", "stderr"]);
-    let known = tasks.iter().map(|task| task.id.clone()).collect();
-    let (mut shown, mut prefixes) = (Vec::new(), Vec::new());
-    for id in apps.iter().map(|app| text(&app["id"])) {
-        let prefix = logs::task_prefix(id);
-        let own = tasks.extract_if(.., |task| task.id.starts_with(&prefix)).collect();
-        // It fails only for a service that never had a task.
-        shown.extend(logs::find(own, id, false).unwrap_or_default());
-        prefixes.push(prefix);
+    let targets = apps.iter().map(|app| Target::App(text(&app["id"]).to_owned())).collect();
+    match logs::print_services(&Api::master(&flags.cluster.master), targets, &flags.options).await?
+    {
+        true => Ok(()),
+        false => Err(Failure::new(format!("{id} has no tasks"))
+            .hint("`meros compose ps` shows its services")),
     }
-    let mut outputs = Vec::new();
-    for file in files {
-        for task in &shown {
-            outputs.push(Output::of(task, &agents, file, true)?);
-        }
-    }
-    if outputs.is_empty() {
-        return Err(Failure::new(format!("{id} has no tasks"))
-            .hint("`meros compose ps` shows its services"));
-    }
-    let later = logs::LaterTasks { prefixes, files, has_timestamps: false, known };
-    logs::print_all(&master, &mut outputs, flags.following, later).await
 }
 
 async fn services(cluster: &Cluster, id: &str) -> Result<Vec<Value>, Failure> {

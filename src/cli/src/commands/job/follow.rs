@@ -1,18 +1,17 @@
 //! Follows a run: prints its output or its progress, and why it waits.
 
-use std::collections::BTreeMap;
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use meros_draft::json::items;
-use meros_sdk::http::StatusCode;
+use meros_sdk::http::{StatusCode, Streaming};
 use serde_json::Value;
 
 use super::{report, run_path, text, title};
 use crate::client::api::Api;
-use crate::cluster::agents::Agents;
-use crate::cluster::tasks::Task;
-use crate::commands::logs::{Output, POLL_INTERVAL};
+use crate::commands::logs::{Followers, Lines, Output, POLL_INTERVAL, Source, Style, TaskKey};
 use crate::failure::{EXIT_FAILED, Failure};
+use crate::output::watch::next_change;
 
 /// Shorter waits aren't worth a message.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,29 +23,31 @@ pub(super) async fn wait(batch: &Api, master: &Api, run: &Value) -> Result<(), F
     // A run on every agent begins with none.
     let is_array = run["completions"] != 1;
     let path = format!("{}?attempts={}", run_path(&run["id"]), !is_array);
-    let mut logs = Logs::default();
-    let (mut reported, mut reported_at, mut has_warned) = (Vec::new(), Instant::now(), false);
+    let mut versions = RunVersions { batch, path, changes: None };
+    let mut attempts = Attempts::new(master, 0, Lines::beside_work());
+    let (mut reported, mut reported_at, mut has_news) = (Vec::new(), Instant::now(), true);
     let run = loop {
-        let run = read_again(batch, &path).await?;
-        // The result matters more than the output.
-        if let Err(failure) = logs.print_new(master, &run).await
-            && !std::mem::replace(&mut has_warned, true)
-        {
-            errln!("warning: output may be missing: {failure}");
-        }
+        let run = attempts.during(versions.next(has_news.then_some(REPORT_INTERVAL))).await?;
+        attempts.update(&run).await;
         if run["endedAt"].is_string() {
             break run;
         }
+        let waiting = items(&run["waiting"]).filter(|_| run["running"] == 0);
+        let lines: Vec<_> = waiting
+            .map(|why| format!("waiting: {}", text(why)))
+            .chain(is_array.then(|| report::progress(&run)))
+            .collect();
         if reported_at.elapsed() >= REPORT_INTERVAL {
-            let waiting = items(&run["waiting"]).filter(|_| run["running"] == 0);
-            let lines: Vec<_> = waiting
-                .map(|why| format!("waiting: {}", text(why)))
-                .chain(is_array.then(|| report::progress(&run)))
-                .collect();
             lines.iter().filter(|line| !reported.contains(*line)).for_each(|line| errln!("{line}"));
-            (reported, reported_at) = (lines, Instant::now());
+            (reported, reported_at) = (lines.clone(), Instant::now());
         }
+        // The reasons for a wait may change without an event.
+        has_news = lines != reported || run["running"] == 0;
     };
+    // The result matters more than the output.
+    if let Err(failure) = attempts.followers.finish().await {
+        errln!("warning: output may be missing: {failure}");
+    }
     if is_array {
         errln!("{}", report::progress(&run));
         errln!(
@@ -77,90 +78,121 @@ pub(super) async fn logs(
     master: &Api,
     mut run: Value,
     index: u32,
-    follow: bool,
+    lines: Lines,
 ) -> Result<(), Failure> {
-    let mut logs = Logs { index, ..Logs::default() };
-    logs.print_new(master, &run).await?;
-    while follow && run["endedAt"].is_null() {
-        run = read_again(batch, &run_path(&run["id"])).await?;
-        logs.print_new(master, &run).await?;
+    let mut attempts = Attempts::new(master, index, lines.style());
+    let mut tasks = attempts.tasks_of(&run);
+    if lines.previous {
+        let previous = tasks.into_iter().rev().nth(1).ok_or_else(|| {
+            Failure::new(format!("{} has no earlier attempt with index {index}", title(&run)))
+        })?;
+        tasks = vec![previous];
     }
-    if logs.tasks.is_empty() {
+    let follows = lines.follow && !lines.previous;
+    let outputs = tasks.into_iter().filter_map(|task| attempts.output_if_new(task)).collect();
+    attempts.followers.begin(outputs, follows).await?;
+    let mut versions = RunVersions { batch, path: run_path(&run["id"]), changes: None };
+    while follows && run["endedAt"].is_null() {
+        run = tokio::select! {
+            run = attempts.during(versions.next(None)) => run?,
+            () = lines.end() => break,
+        };
+        attempts.update(&run).await;
+    }
+    if attempts.seen.is_empty() {
         return Err(Failure::new(format!("{} has no task with index {index}", title(&run)))
             .hint("it hasn't started yet, or is no longer among the last 1,000"));
     }
-    Ok(())
+    attempts.followers.finish().await
 }
 
-/// Reads the run as often as its files, which have no notifications. Outlasts a failover.
-async fn read_again(batch: &Api, path: &str) -> Result<Value, Failure> {
-    let passing =
-        [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT];
-    let passes = |failure: &Failure| {
-        !failure.is_answer() || passing.iter().any(|status| failure.has_status(*status))
-    };
-    let began = Instant::now();
-    loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        match batch.get(path).await {
-            Err(failure) if passes(&failure) && began.elapsed() < OUTAGE_MAX => {}
-            result => return result,
+/// Reads a run whenever the framework reports a change. Outlasts a failover.
+struct RunVersions<'a> {
+    batch: &'a Api,
+    path: String,
+    changes: Option<Streaming>,
+}
+
+impl RunVersions<'_> {
+    /// Waits for a change, but not beyond `patience`. A new stream of changes begins with one.
+    async fn next(&mut self, patience: Option<Duration>) -> Result<Value, Failure> {
+        if self.changes.is_none() {
+            self.changes = self.batch.events("/ui/changes").await;
+        }
+        let changed = async {
+            self.batch.unless_silent(next_change(self.changes.as_mut()?)).await.filter(|is| *is)
+        };
+        if tokio::time::timeout(patience.unwrap_or(Duration::MAX), changed).await == Ok(None) {
+            self.changes = None;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        let passing =
+            [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT];
+        let passes = |failure: &Failure| {
+            !failure.is_answer() || passing.iter().any(|status| failure.has_status(*status))
+        };
+        let began = Instant::now();
+        loop {
+            match self.batch.get(&self.path).await {
+                Err(failure) if passes(&failure) && began.elapsed() < OUTAGE_MAX => {
+                    self.changes = None;
+                }
+                result => return result,
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-/// Both streams of the attempts of one index.
-#[derive(Default)]
-struct Logs {
+/// The output of the attempts of one index.
+struct Attempts<'a> {
     index: u32,
-    /// By task id. Empty once all is printed.
-    tasks: BTreeMap<String, Vec<Output>>,
+    style: Style,
+    followers: Followers<'a>,
+    seen: HashSet<TaskKey>,
 }
 
-impl Logs {
-    /// An attempt on a lost agent doesn't hide the later ones.
-    async fn print_new(&mut self, master: &Api, run: &Value) -> Result<(), Failure> {
-        let mut result = Ok(());
-        for attempt in items(&run["attempts"]) {
-            if attempt["index"] == self.index && attempt["taskId"].is_string() {
-                result = result.and(self.print_attempt(master, attempt).await);
+impl<'a> Attempts<'a> {
+    fn new(master: &'a Api, index: u32, style: Style) -> Self {
+        Self { index, style, followers: Followers::new(master, false), seen: HashSet::new() }
+    }
+
+    async fn during<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = std::pin::pin!(work);
+        match self.followers.during(&mut work).await {
+            Some(done) => done,
+            None => work.await,
+        }
+    }
+
+    /// An attempt is printed to its end before the next one.
+    async fn update(&mut self, run: &Value) {
+        for task in self.tasks_of(run) {
+            let (key, has_ended) = (task.key.clone(), task.has_ended);
+            if let Some(output) = self.output_if_new(task) {
+                self.followers.add(output);
+            }
+            if has_ended {
+                self.followers.update(&key, |task| task.has_ended = true);
+                self.followers.settle().await;
             }
         }
-        result
     }
 
-    async fn print_attempt(&mut self, master: &Api, attempt: &Value) -> Result<(), Failure> {
-        let id = text(&attempt["taskId"]);
-        let is_new = !self.tasks.contains_key(&id);
-        let outputs = self.tasks.entry(id.clone()).or_default();
-        let has_ended = attempt["endedAt"].is_string();
-        if is_new {
-            // Missing files are an error only if the task has run.
-            let state = if has_ended && attempt["startedAt"].is_string() {
-                "TASK_FINISHED"
-            } else {
-                "TASK_RUNNING"
-            };
-            let task = || Task {
-                id: id.clone(),
-                framework_id: text(&attempt["frameworkId"]),
-                slave_id: text(&attempt["agentId"]),
-                state: state.into(),
-                ..Task::default()
-            };
-            let agents = Agents::of(master).await?;
-            outputs
-                .push(Output::of(&task(), &agents, "stdout", false)?.copied_to(std::io::stdout()));
-            outputs
-                .push(Output::of(&task(), &agents, "stderr", false)?.copied_to(std::io::stderr()));
-        }
-        let mut result = Ok(());
-        for output in outputs.iter_mut() {
-            result = result.and(output.print_new().await);
-        }
-        if has_ended {
-            outputs.clear();
-        }
-        result
+    fn output_if_new(&mut self, task: Source) -> Option<Output> {
+        self.seen.insert(task.key.clone()).then(|| Output::new(task, self.style, None))
+    }
+
+    fn tasks_of(&self, run: &Value) -> Vec<Source> {
+        let own = items(&run["attempts"])
+            .filter(|it| it["index"] == self.index && it["taskId"].is_string());
+        let task = |attempt: &Value| Source {
+            key: TaskKey { framework: text(&attempt["frameworkId"]), id: text(&attempt["taskId"]) },
+            agent: text(&attempt["agentId"]),
+            has_ended: attempt["endedAt"].is_string(),
+            had_output: attempt["endedAt"].is_string() && attempt["startedAt"].is_string(),
+            ..Source::default()
+        };
+        own.map(task).collect()
     }
 }

@@ -87,9 +87,8 @@ enum Order {
         /// The element of an array
         #[arg(long, default_value_t = 0)]
         index: u32,
-        /// Follow the output until the run ends
-        #[arg(short, long)]
-        follow: bool,
+        #[command(flatten)]
+        lines: super::logs::Lines,
     },
     /// Stop a run, or all active runs of a job
     Stop {
@@ -167,8 +166,8 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
         }
         Order::Why(name) => report::why(batch, master, &name.job, name.run).await,
         Order::History { name, format, .. } => report::history(batch, &name.job, format).await,
-        Order::Logs { name, index, follow } => {
-            follow::logs(batch, master, name.get(batch).await?, index, follow).await
+        Order::Logs { name, index, lines } => {
+            follow::logs(batch, master, name.get(batch).await?, index, lines).await
         }
         Order::Stop { name, run, .. } => stop(batch, &name.job, run).await,
         Order::Retry(Confirmed { name, .. }) => {

@@ -1,6 +1,6 @@
 //! Reads a file of a sandbox from its agent, in any order.
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,10 +15,8 @@ const STEP_BYTES: u64 = 32 << 10;
 
 #[derive(Clone)]
 pub(super) struct SandboxFile {
-    pub(super) agent: Arc<Api>,
+    pub(super) agent: Rc<Api>,
     pub(super) path: String,
-    /// A file that doesn't exist counts as empty.
-    pub(super) may_be_missing: bool,
 }
 
 #[derive(Default)]
@@ -26,6 +24,7 @@ pub(super) struct Piece {
     /// That of the whole file.
     pub(super) size: u64,
     pub(super) data: Vec<u8>,
+    /// It then counts as one without more data: a container's files are created when it writes something.
     pub(super) is_missing: bool,
 }
 
@@ -35,7 +34,7 @@ impl SandboxFile {
         let read = json!({ "path": self.path, "offset": offset, "length": length });
         let call = json!({ "type": "READ_FILE", "read_file": read });
         let answer = match self.agent.call(Method::POST, "/api/v1", Some(&call)).await {
-            Err(failure) if self.may_be_missing && failure.has_status(StatusCode::NOT_FOUND) => {
+            Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
                 return Ok(Piece { size: offset, data: Vec::new(), is_missing: true });
             }
             answer => answer?,
@@ -53,10 +52,10 @@ impl SandboxFile {
         self.path.rsplit('/').next().unwrap_or_default()
     }
 
-    /// Another file of the sandbox, which may be missing.
+    /// Another file of the sandbox.
     pub(super) fn beside(&self, name: &str) -> Self {
         let (sandbox, _) = self.path.rsplit_once('/').unwrap_or_default();
-        Self { agent: self.agent.clone(), path: format!("{sandbox}/{name}"), may_be_missing: true }
+        Self { agent: self.agent.clone(), path: format!("{sandbox}/{name}") }
     }
 
     /// Goes back from `end` over `count` line ends, which is at least 1, and returns the offset after the last. `None`:

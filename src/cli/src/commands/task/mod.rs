@@ -4,7 +4,7 @@ mod kill;
 pub(crate) mod list;
 pub(crate) mod show;
 
-use super::{exec, logs};
+use super::{cp, exec, logs, port_forward};
 use crate::client::api::Api;
 use crate::cluster::target::Target;
 use crate::cluster::tasks::Tasks;
@@ -38,6 +38,10 @@ pub(crate) enum Inside {
     Logs(Box<logs::Flags>),
     /// Run a command in a task's container
     Exec(Box<exec::Flags>),
+    /// Copy files from or to a task
+    Cp(Box<cp::Flags>),
+    /// Forward local ports to a task's ports
+    PortForward(Box<port_forward::Flags>),
 }
 
 pub(crate) async fn run(verb: Verb) -> Result<(), Failure> {
@@ -61,6 +65,8 @@ impl Inside {
         match self {
             Self::Logs(flags) => Box::pin(logs::run(*flags)).await,
             Self::Exec(flags) => Box::pin(exec::run(*flags)).await,
+            Self::Cp(flags) => Box::pin(cp::run(*flags)).await,
+            Self::PortForward(flags) => Box::pin(port_forward::run(*flags)).await,
         }
     }
 }

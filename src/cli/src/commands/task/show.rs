@@ -77,8 +77,10 @@ pub(crate) async fn last_lines(master: &Api, id: &str) -> Vec<String> {
     }
 }
 
-async fn quote(_: &Api, _: &Task) -> Vec<String> {
-    Vec::new()
+/// An explanation is useful without them.
+async fn quote(master: &Api, task: &Task) -> Vec<String> {
+    const LINES: usize = 10;
+    crate::commands::logs::last_lines(master, task, LINES).await.unwrap_or_default()
 }
 
 pub(crate) fn print_quote(task: &str, lines: &[String]) {
