@@ -84,6 +84,18 @@ impl Draft {
 
     /// Adds such an option beside those with the same key.
     pub fn add_parameter(&mut self, key: &str, value: &str, option: &str) -> Result<(), Mistake> {
+        self.docker(option)?;
+        if let Some((label, mut values)) = self.option_label(key) {
+            if value.is_empty() || value.contains(char::is_whitespace) {
+                let why = "in a container of type MESOS its value must be one word";
+                return Err(Mistake::new(format!("{option}: {why}")));
+            }
+            if !values.iter().any(|it| it == value) {
+                values.push(value.to_owned());
+            }
+            self.set_label(&label, Some(&values.join(" ")), option);
+            return Ok(());
+        }
         let parameter = json!({ "key": key, "value": value });
         let index = push(&mut self.docker(option)?["parameters"], parameter);
         self.name(format!("/container/docker/parameters({index})"), option);
@@ -97,6 +109,17 @@ impl Draft {
         is_meant: impl Fn(&str) -> bool,
         option: &str,
     ) -> bool {
+        if let Some((label, values)) = self.option_label(key) {
+            let (gone, kept): (Vec<_>, Vec<_>) = values.into_iter().partition(|it| is_meant(it));
+            if !gone.is_empty() {
+                self.set_label(
+                    &label,
+                    (!kept.is_empty()).then(|| kept.join(" ")).as_deref(),
+                    option,
+                );
+            }
+            return !gone.is_empty();
+        }
         let goes = |one: &Value| one["key"] == key && is_meant(text(&one["value"]));
         let all = items(&self.get("container")["docker"]["parameters"]);
         let kept = Vec::from_iter(all.clone().filter(|one| !goes(one)).cloned());
@@ -105,6 +128,17 @@ impl Draft {
             self.edit("container", option)["docker"]["parameters"] = kept.into();
         }
         is_found
+    }
+
+    /// Marathon drops the parameters of a container of type MESOS, so it has each option in a label. Returns
+    /// that label and its values.
+    fn option_label(&self, key: &str) -> Option<(String, Vec<String>)> {
+        (self.get("container")["type"] == "MESOS").then(|| {
+            let label = format!("MEROS_CONTAINER_{}", key.to_ascii_uppercase().replace('-', "_"));
+            let values = text(&self.get("labels")[&label]).split_whitespace().map(str::to_owned);
+            let values = values.collect();
+            (label, values)
+        })
     }
 
     /// Sets a label, or removes it.
@@ -194,6 +228,23 @@ mod tests {
         draft.append("constraints", json!(["y", "UNIQUE"]), "--constraint y:UNIQUE");
         draft.append("constraints", json!(["y", "UNIQUE"]), "--constraint y:UNIQUE");
         assert_eq!(draft.changes(), json!({"constraints": [["x", "UNIQUE"], ["y", "UNIQUE"]]}));
+    }
+
+    #[test]
+    fn a_container_of_type_mesos_has_its_options_in_labels() {
+        let container = json!({"type": "MESOS", "docker": {"image": "x"}});
+        let mut draft = Draft::of(json!({"container": container}));
+        for value in ["KILL", "CHOWN", "KILL", "SETUID"] {
+            draft.add_parameter("cap-add", value, "").expect("one word");
+        }
+        assert!(draft.remove_parameters("cap-add", |it| it == "CHOWN", ""));
+        assert!(draft.add_parameter("workdir", "/a b", "").is_err());
+        let labels = json!({"MEROS_CONTAINER_CAP_ADD": "KILL SETUID"});
+        assert_eq!(draft.definition(), json!({"container": container, "labels": labels}));
+        assert_eq!(
+            meros_proto::labels::container_option("MEROS_CONTAINER_CAP_ADD").as_deref(),
+            Some("cap-add")
+        );
     }
 
     #[test]
