@@ -150,11 +150,11 @@ pub(crate) async fn observe(
             },
             Some(input) = told.recv() => input,
         };
-        let address = match &input {
-            Input::Container(id, ContainerEvent::Started { .. }) => connected(&containerizer, id),
-            _ => None,
+        let facts = match &input {
+            Input::Container(id, ContainerEvent::Started { .. }) => facts_of(&containerizer, id),
+            _ => Vec::new(),
         };
-        for input in address.into_iter().chain([input]) {
+        for input in facts.into_iter().chain([input]) {
             if inbox.send(input).await.is_err() {
                 return;
             }
@@ -162,10 +162,12 @@ pub(crate) async fn observe(
     }
 }
 
-/// Reports the address of a container that has one.
-pub(crate) fn connected(containerizer: &Containerizer, id: &ContainerId) -> Option<Input> {
-    let addresses = vec![containerizer.get(id)?.address()?];
-    Some(Input::Container(id.clone(), ContainerEvent::Connected { addresses }))
+/// What the core learns of a container of the built-in runtime before its start: its address and its image's check.
+pub(crate) fn facts_of(containerizer: &Containerizer, id: &ContainerId) -> Vec<Input> {
+    let Some(live) = containerizer.get(id) else { return Vec::new() };
+    let address = live.address().map(|it| ContainerEvent::Connected { addresses: vec![it] });
+    let check = live.image_check().map(|it| ContainerEvent::ImageCheck(Box::new(it)));
+    address.into_iter().chain(check).map(|event| Input::Container(id.clone(), event)).collect()
 }
 
 /// Tells the core how much room the log has, until there is no log any more.

@@ -4,7 +4,7 @@
 //! launch. Whether a value is well formed is left to the runtimes.
 
 use crate::containers::RuntimeKind;
-use crate::docker_values::boolean;
+use crate::docker_values::{boolean, fields};
 use crate::spelling::suggestion;
 
 /// Longer names are cut in warnings.
@@ -18,7 +18,7 @@ enum Support {
     BuiltIn,
     /// The built-in runtime only with these values.
     DockerOrWith(fn(&str) -> bool),
-    /// For this reason, except that Docker takes the values that turn it off.
+    /// For this reason, except for the values that turn it off.
     Refused(&'static str, fn(&str) -> bool),
 }
 
@@ -28,23 +28,28 @@ const OPTIONS: &[(&str, Support)] = &[
     ("read-only tmpfs device shm-size cap-add cap-drop pids-limit ulimit", Support::Both),
     ("device-read-bps device-write-bps device-read-iops device-write-iops", Support::Both),
     ("hostname add-host dns dns-search dns-option dns-opt expose", Support::Both),
+    ("init sysctl group-add domainname oom-score-adj no-healthcheck", Support::Both),
+    ("annotation stop-timeout sig-proxy disable-content-trust quiet detach-keys", Support::Both),
     ("hugetlb cpu-burst", Support::BuiltIn),
-    ("pid ipc", Support::DockerOrWith(|value| value == "host")),
+    ("pid uts", Support::DockerOrWith(|value| value == "host")),
+    ("ipc", Support::DockerOrWith(|value| matches!(value, "host" | "private" | "shareable"))),
+    ("cgroupns", Support::DockerOrWith(|value| value == "private")),
+    ("net network", Support::DockerOrWith(|value| matches!(value, "none" | "host"))),
+    ("pull", Support::DockerOrWith(|value| matches!(value, "always" | "missing"))),
+    ("platform", Support::DockerOrWith(|value| architecture_of(value).is_some())),
     ("volume", Support::DockerOrWith(is_plain_host_path)),
+    ("mount", Support::DockerOrWith(is_plain_mount)),
     ("security-opt", Support::DockerOrWith(is_built_in_security_option)),
     ("log-driver", Support::DockerOrWith(|value| matches!(value, "json-file" | "local" | "none"))),
-    ("annotation domainname group-add init platform pull stop-timeout", Support::Docker),
-    ("health-cmd health-interval health-timeout health-retries no-healthcheck", Support::Docker),
+    ("health-cmd health-interval health-timeout health-retries", Support::Docker),
     ("health-start-period health-start-interval", Support::Docker),
-    ("sig-proxy disable-content-trust quiet detach-keys", Support::Docker),
     ("cpus cpu-shares cpu-period cpu-quota cpu-rt-period cpu-rt-runtime", Support::Docker),
     ("cpuset-cpus cpuset-mems blkio-weight blkio-weight-device", Support::Docker),
     ("memory memory-reservation memory-swap memory-swappiness", Support::Docker),
-    ("oom-kill-disable oom-score-adj", Support::Docker),
-    ("net network net-alias network-alias ip ip6 link-local-ip mac-address", Support::Docker),
-    ("link publish publish-all mount volume-driver volumes-from storage-opt", Support::Docker),
-    ("privileged device-cgroup-rule gpus uts userns cgroupns cgroup-parent", Support::Docker),
-    ("runtime sysctl", Support::Docker),
+    ("oom-kill-disable", Support::Docker),
+    ("net-alias network-alias ip ip6 link-local-ip mac-address", Support::Docker),
+    ("link publish publish-all volume-driver volumes-from storage-opt", Support::Docker),
+    ("privileged device-cgroup-rule gpus userns cgroup-parent runtime", Support::Docker),
     ("name", Support::Refused("the agent names its containers", |_| false)),
     (
         "restart",
@@ -67,13 +72,48 @@ const OPTIONS: &[(&str, Support)] = &[
 ];
 
 fn is_plain_host_path(value: &str) -> bool {
-    let parts: Vec<_> = value.splitn(3, ':').collect();
-    value.starts_with('/') && matches!(parts[..], [_, _] | [_, _, "ro" | "rw"])
+    // The built-in runtime gives containers no SELinux label, so files need none.
+    let is_plain =
+        |mode| matches!(mode, "ro" | "rw" | "z" | "Z" | "cached" | "delegated" | "consistent");
+    match value.splitn(3, ':').collect::<Vec<_>>()[..] {
+        [source, _] => source.starts_with('/'),
+        [source, _, modes] => source.starts_with('/') && modes.split(',').all(is_plain),
+        _ => false,
+    }
+}
+
+fn is_plain_mount(value: &str) -> bool {
+    const KEYS: &str =
+        "type source src target dst destination readonly ro consistency tmpfs-size tmpfs-mode";
+    let fields = fields(value).unwrap_or_default();
+    let is_known = |field: &String| KEYS.split(' ').any(|key| field.split('=').next() == Some(key));
+    fields.iter().all(is_known) && fields.iter().any(|it| it == "type=bind" || it == "type=tmpfs")
+}
+
+/// The architecture of a platform such as `linux/arm64/v8`, as images name it. `None`: it isn't Linux.
+pub fn architecture_of(platform: &str) -> Option<&str> {
+    let architecture = match platform.split('/').collect::<Vec<_>>()[..] {
+        ["linux" | "windows" | "darwin" | ""] => return None,
+        [architecture] | ["linux", architecture] | ["linux", architecture, _] => architecture,
+        _ => return None,
+    };
+    Some(match architecture {
+        "x86_64" | "x86-64" => "amd64",
+        "aarch64" => "arm64",
+        "i386" | "x86" => "386",
+        "powerpc64" => "ppc64le",
+        same => same,
+    })
 }
 
 fn is_built_in_security_option(value: &str) -> bool {
     let parts = value.split_once([':', '=']).unwrap_or((value, "true"));
-    matches!(parts, ("no-new-privileges", "true") | ("seccomp", "unconfined"))
+    matches!(
+        parts,
+        ("no-new-privileges", "true" | "false")
+            | ("seccomp" | "apparmor", "unconfined")
+            | ("label", "disable")
+    )
 }
 
 /// The names of all options, also of refused ones.
@@ -93,11 +133,11 @@ pub fn check(runtime: RuntimeKind, name: &str, value: &str) -> Result<(), String
         | (Support::Docker | Support::DockerOrWith(_), RuntimeKind::Docker)
         | (Support::BuiltIn, RuntimeKind::Mesos) => return Ok(()),
         (Support::DockerOrWith(takes), _) if takes(value) => return Ok(()),
-        (Support::Refused(_, is_off), RuntimeKind::Docker) if is_off(value) => return Ok(()),
-        (Support::Refused(why, is_off), _) if !is_off(value) => why,
+        (Support::Refused(_, is_off), _) if is_off(value) => return Ok(()),
+        (Support::Refused(why, _), _) => why,
         (Support::BuiltIn, _) => "it needs the agent's own runtime",
         (Support::DockerOrWith(_), _) => "this value needs a Docker daemon",
-        (Support::Docker | Support::Refused(..), _) => "it needs a Docker daemon",
+        (Support::Docker, _) => "it needs a Docker daemon",
     };
     Err(why.to_owned())
 }
@@ -124,7 +164,8 @@ pub fn warnings<'a>(options: impl IntoIterator<Item = (&'a str, &'a str)>) -> Ve
     for (names, agents) in [(with_docker, "without"), (without, "with")] {
         if !names.is_empty() {
             let names = names.join("', '");
-            warnings.push(format!("on agents {agents} Docker, tasks fail because of '{names}'"));
+            warnings
+                .push(format!("agents {agents} Docker can't run its tasks because of '{names}'"));
         }
     }
     warnings
@@ -151,8 +192,8 @@ mod tests {
         let fine = [("user", "1"), ("volume", "/a:/b:ro"), ("security-opt", "no-new-privileges")];
         assert_eq!(warnings(fine), [""; 0]);
         let options = [
-            ("sysctl", "a=1"),
-            ("sysctl", "b=1"),
+            ("link", "a"),
+            ("link", "b"),
             ("volume", "data:/b"),
             ("hugetlb", "2m:4m"),
             ("hostnme", "a"),
@@ -163,10 +204,27 @@ mod tests {
             "tasks fail because of 'hostnme': it is not supported; did you mean 'hostname'?",
             "tasks fail because of 'restart': the framework restarts tasks, not the daemon",
             r"tasks fail because of '\u{e9}\n': it is not supported",
-            "on agents without Docker, tasks fail because of 'sysctl', 'volume'",
-            "on agents with Docker, tasks fail because of 'hugetlb'",
+            "agents without Docker can't run its tasks because of 'link', 'volume'",
+            "agents with Docker can't run its tasks because of 'hugetlb'",
         ];
         assert_eq!(warnings(options), expected);
+    }
+
+    #[test]
+    fn the_built_in_runtime_takes_some_values_of_an_option() {
+        for (name, value, is_taken) in [
+            ("volume", "/a:/b:ro,z", true),
+            ("volume", "/a:/b:rshared", false),
+            ("mount", "type=bind,src=/a,dst=/b,ro", true),
+            ("mount", "type=bind,src=/a,dst=/b,bind-propagation=shared", false),
+            ("mount", "src=data,dst=/b", false),
+            ("platform", "linux/arm64/v8", true),
+            ("platform", "windows/amd64", false),
+            ("network", "none", true),
+            ("network", "container:a", false),
+        ] {
+            assert_eq!(check(RuntimeKind::Mesos, name, value).is_ok(), is_taken, "{name}={value}");
+        }
     }
 
     #[test]

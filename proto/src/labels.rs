@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::containers::RuntimeKind;
 use crate::docker_options::{self, shown};
+use crate::image_check::CheckSettings;
 use crate::spelling::suggestion;
 
 const PREFIX: &str = "MEROS_";
@@ -63,8 +64,8 @@ labels! {
     ENV_PREFIX = "MEROS_ENV_PREFIX", [App, Job];
     /// Of an app: with `on-failure`, an instance whose task exits with 0 isn't replaced. The default is `always`.
     RESTART = "MEROS_RESTART", [App];
-    /// Of an app: its tasks have the health check of their image.
-    IMAGE_HEALTHCHECK = "MEROS_IMAGE_HEALTHCHECK", [App];
+    /// Of an app or job: its tasks have the health check of their image.
+    IMAGE_HEALTHCHECK = "MEROS_IMAGE_HEALTHCHECK", [App, Job];
     /// Of an app or pod: its field `global`, for clients that drop unknown fields.
     GLOBAL = "MEROS_GLOBAL", [App];
     /// The same for `rollout`.
@@ -98,6 +99,11 @@ pub fn warnings(labels: &BTreeMap<String, String>, owner: Owner) -> impl Iterato
             let why = values.split_whitespace().find_map(check)?;
             return Some(docker_options::failure(key, &option, &why));
         }
+        if key == IMAGE_HEALTHCHECK && CheckSettings::of_label(values).is_err() {
+            return Some(format!(
+                "tasks fail because of '{key}': write true, or as in interval=5s,retries=3"
+            ));
+        }
         let hint = match ALL.iter().find(|label| label.0 == key) {
             Some((_, owners)) if owners.contains(&owner) => return None,
             Some(_) => " here".to_owned(),
@@ -116,7 +122,7 @@ mod tests {
     #[test]
     fn only_labels_with_our_prefix_that_will_not_work_are_named() {
         let labels = [
-            ("MEROS_CONTAINER_IPC", "private"),
+            ("MEROS_CONTAINER_IPC", "none"),
             ("MEROS_CONTAINER_PID_LIMIT", "9"),
             ("MEROS_CONTAINER_TMPFS", "/a /b"),
             (GLOBAL, "true"),

@@ -40,6 +40,7 @@ pub mod attributes;
 pub mod containers;
 pub mod docker_options;
 pub mod docker_values;
+pub mod image_check;
 pub mod labels;
 mod operation_uuid;
 pub use operation_uuid::operation_uuid;

@@ -38,6 +38,10 @@ pub const PROTOCOL_MAX: u32 = 1;
 /// The feature in the Hello of an agent that answers `Fetch`.
 pub const FETCH_AHEAD: &str = "fetch-ahead";
 
+/// Begins the features in an agent's Hello that describe its container runtimes. The master passes them on to
+/// frameworks; see `Agent.runtimes` in `extension.proto`.
+pub const RUNTIME_PREFIX: &str = "runtime:";
+
 /// How this build opens a stream.
 pub fn hello() -> Hello {
     Hello {

@@ -50,6 +50,9 @@ impl Agent {
                     task.network = Some(Network::new(&task.spec, addresses));
                 }
             }
+            (Some(key), ContainerEvent::ImageCheck(check)) => {
+                self.tasks.get_mut(&key).into_iter().for_each(|task| task.adopt_check(&check));
+            }
             (Some(key), ContainerEvent::Lost) => {
                 let status = self.status_of_lost(now, &key, false);
                 self.end(now, &key, status, out);
@@ -57,7 +60,10 @@ impl Agent {
             // Nothing of it is anywhere but in its sandbox; and tasks don't change in size.
             (
                 None,
-                ContainerEvent::Fetched | ContainerEvent::Connected { .. } | ContainerEvent::Lost,
+                ContainerEvent::Fetched
+                | ContainerEvent::Connected { .. }
+                | ContainerEvent::ImageCheck(_)
+                | ContainerEvent::Lost,
             )
             | (_, ContainerEvent::UpdateFailed { .. }) => {}
             // Its task was given up before it began.
@@ -145,7 +151,9 @@ impl Agent {
         }
         if !task.updates.has_said(TaskState::TaskRunning) {
             let running = Status::of_executor(TaskState::TaskRunning, now.wall);
-            self.report(now, key, running, out);
+            // Only this tells the framework and the load balancers that there is a check to wait for.
+            let healthy = task.has_image_check().then_some(false);
+            self.report(now, key, Status { healthy, ..running }, out);
         }
     }
 
@@ -213,7 +221,13 @@ impl Agent {
             }
             (Phase::Stopping { stop: Stop { why: Why::Unhealthy, .. }, .. }, None) => {
                 let killed = Status::of_executor(TaskState::TaskKilled, now.wall);
-                Status { healthy: Some(false), ..killed.with_message(exit_text(task, exit)) }
+                let mut said = task.updates.said().iter().rev().map(|update| &update.status);
+                let failure = said.find(|it| it.healthy == Some(false));
+                let message = match failure.and_then(|it| it.message.as_ref()) {
+                    Some(why) => format!("{}. It was unhealthy: {why}", exit_text(task, exit)),
+                    None => exit_text(task, exit),
+                };
+                Status { healthy: Some(false), ..killed.with_message(message) }
             }
             (Phase::Fetching | Phase::Launching | Phase::Running { .. }, None) => {
                 by_itself(now, task, exit)

@@ -216,6 +216,8 @@ pub enum ContainerEvent {
         /// Its addresses.
         addresses: Vec<IpAddr>,
     },
+    /// Its image has a health check. Comes before `Started`.
+    ImageCheck(Box<meros_proto::image_check::ImageCheck>),
     /// It runs.
     Started {
         /// Its first process.

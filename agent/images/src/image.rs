@@ -94,7 +94,11 @@ fn beginning_of(file: Option<&Path>) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn find_user(text: &str, passwd: &str, group_file: &str) -> Result<ImageUser, String> {
+/// Looks up `user[:group]` in the texts of an image's `/etc/passwd` and `/etc/group`.
+///
+/// # Errors
+/// They have no such name.
+pub fn find_user(text: &str, passwd: &str, group_file: &str) -> Result<ImageUser, String> {
     let (user, group) = text.split_once(':').unwrap_or((text, ""));
     // To the kernel, the highest number means "unchanged".
     let id = |text: &str| match text {

@@ -57,6 +57,11 @@ pub fn make(group: &Group) -> Result<Entrance, (String, io::Error)> {
     entrance(opened).map_err(not_opened)
 }
 
+/// Opens a group that exists.
+pub(crate) fn enter(dir: &Path) -> io::Result<Entrance> {
+    entrance(open(CWD, dir, OFlags::PATH | OFlags::DIRECTORY)?)
+}
+
 fn make_dir(dir: &Path) -> io::Result<()> {
     match fs::create_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => fs::create_dir_all(dir),

@@ -205,7 +205,7 @@ impl EventLoop {
             Order::Hello(_) => {}
             Order::Start(start) => self.tasks.start(*start),
             Order::Kill { container, grace_ms, signal } => {
-                let signal = signal.and_then(rustix::process::Signal::from_named_raw);
+                let signal = signal.and_then(super::sys::signal);
                 self.tasks.kill_with(&container, signal, Duration::from_millis(grace_ms), now);
             }
             Order::End { grace_ms } => self.end(Duration::from_millis(grace_ms), now),

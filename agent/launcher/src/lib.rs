@@ -71,6 +71,9 @@ mod turns;
 mod upgrade;
 mod workers;
 
+/// The program for the option `init`, from `init/main.rs`. Empty on architectures that it wasn't written for.
+pub const INIT_PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/init"));
+
 pub use entry::main;
 pub use event_loop::LAUNCHER_GROUP;
 pub use turns::take_with_heirs as take_short_turns;

@@ -108,10 +108,16 @@ fn join_and_run(
         groups.push(cgroups::make(group).map_err(|(step, error)| failure(step, &error))?);
     }
     for step in &setup.steps {
-        if let SetupStep::RestrictDevices { cgroup, program } = step {
-            let attached = common.device_programs.attach(cgroup, program);
-            attached.map_err(|error| failure(step.to_string(), &error.into()))?;
-        }
+        let done = match step {
+            SetupStep::RestrictDevices { cgroup, program } => {
+                common.device_programs.attach(cgroup, program).map_err(Into::into)
+            }
+            SetupStep::JoinCgroup(dir) => {
+                cgroups::enter(cgroups::path(dir.as_bytes())).map(|group| groups.push(group))
+            }
+            _ => Ok(()),
+        };
+        done.map_err(|error| failure(step.to_string(), &error))?;
     }
     // There is only one v2 hierarchy, so that at most one group belongs to it.
     groups.sort_by_key(|group| group.dir.is_none());

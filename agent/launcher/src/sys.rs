@@ -167,3 +167,12 @@ pub fn check(result: libc::c_long) -> rustix::io::Result<libc::c_long> {
         _ => Ok(result),
     }
 }
+
+/// The signal with this number, also a real-time one.
+#[expect(unsafe_code, reason = "rustix names no real-time signals")]
+pub(crate) fn signal(number: i32) -> Option<rustix::process::Signal> {
+    // SAFETY: it is a signal's number, and only sent to tasks, whose C library isn't ours.
+    (1..=64)
+        .contains(&number)
+        .then(|| unsafe { rustix::process::Signal::from_raw_unchecked(number) })
+}

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
-use meros_proto::resources::Ranges;
+use meros_proto::resources::{Range, Ranges};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -102,21 +102,27 @@ impl PrivatePorts {
 
     /// Closes the private ones among `ports`, for a container whose connections don't pass the agent's proxy.
     ///
+    /// Returns false if they stay open, because no other host could reach them or all may.
+    ///
     /// # Errors
     /// One would be open to other hosts. The text is for the task's user.
-    pub fn close_for_launch(&self, ports: &Ranges) -> Result<(), String> {
-        let port = {
+    pub fn close_for_launch(&self, ports: &Ranges) -> Result<bool, String> {
+        let (port, has_strangers) = {
             let wanted = lock(&self.0.wanted);
-            let private = wanted.ports.iter().find(|port| ports.has((**port).into()));
-            private.copied().filter(|_| wanted.has_strangers())
+            let first_in = |range: Range| {
+                let first = *wanted.ports.range(u16::try_from(range.begin()).ok()?..).next()?;
+                (u64::from(first) <= range.end()).then_some(first)
+            };
+            (ports.iter().find_map(first_in), wanted.has_strangers())
         };
-        let Some(port) = port else { return Ok(()) };
-        self.enforce().map_err(|error| {
-            format!(
+        let Some(port) = port else { return Ok(true) };
+        match self.enforce() {
+            Err(error) if has_strangers => Err(format!(
                 "the private port {port} would be open to every host ({error}). Run the agent as root \
                  and install nftables, or accept that with its flag --private-port-clients 0.0.0.0/0"
-            )
-        })
+            )),
+            enforced => Ok(enforced.is_ok()),
+        }
     }
 
     /// Writes the kernel's filter again, which another program may have removed or replaced. Blocks.

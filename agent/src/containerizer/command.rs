@@ -3,7 +3,7 @@
 use meros_images::ProcessConfig;
 use meros_proto::v1;
 
-use super::isolators::Container;
+use super::isolators::{Container, hostname_of};
 use super::request::Request;
 use super::state::State;
 
@@ -62,6 +62,7 @@ pub(super) fn environment(container: &Container<'_>, state: &State) -> Vec<(Stri
     }
     if let Some(image) = container.image {
         let sandbox = container.sandbox().to_string_lossy();
+        set("HOSTNAME", &hostname_of(container));
         set("HOME", container.user.home.as_deref().unwrap_or(&sandbox));
         image
             .process

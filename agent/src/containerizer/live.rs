@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use meros_images::Image;
 use meros_proto::containers::ContainerExit;
 use meros_proto::ids::ContainerId;
+use meros_proto::image_check::{CheckSettings, ImageCheck};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
@@ -68,6 +69,21 @@ impl LiveContainer {
     /// Its users are others than the host's of the same numbers.
     pub(crate) fn is_remapped(&self) -> bool {
         self.state().is_some_and(|state| state.id_offset.is_some())
+    }
+
+    /// The `HEALTHCHECK` of its image.
+    pub(crate) fn image_check(&self) -> Option<ImageCheck> {
+        let process = &self.provision.get()?.images.first().filter(|_| self.has_image())?.process;
+        let check = process.healthcheck.as_ref()?;
+        let settings = CheckSettings {
+            interval: check.interval,
+            timeout: check.timeout,
+            start_period: check.start_period,
+            start_interval: check.start_interval,
+            retries: check.retries,
+            kill: None,
+        };
+        ImageCheck::new(&check.test, process.shell.as_deref(), settings)
     }
 
     pub(crate) fn has_own_network(&self) -> bool {

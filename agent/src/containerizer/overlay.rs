@@ -4,7 +4,7 @@ use std::ffi::CString;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
 use meros_launcher::setup::SetupStep;
@@ -23,6 +23,10 @@ pub(super) fn make_scaffold(layers: &Path, sandbox: &Path, owner: Option<u32>) -
     {
         make_directory(&root.join(path), if path == "tmp" { 0o1777 } else { 0o755 })?;
         chown(root.join(path), owner, owner)?;
+    }
+    let mounts = root.join("etc/mtab");
+    if !mounts.is_symlink() {
+        symlink("/proc/mounts", mounts)?;
     }
     let files = ["etc/hosts", "etc/hostname", "etc/resolv.conf"].map(|file| root.join(file));
     files.iter().filter(|file| !file.exists()).try_for_each(|file| File::create(file).map(drop))

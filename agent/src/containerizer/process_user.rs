@@ -67,6 +67,29 @@ impl Users {
         id_offset: Option<u32>,
         mapping: Mapping,
     ) -> Result<ProcessUser, String> {
+        let mut user = self.without_added_groups(spec, request, image, id_offset, mapping)?;
+        let has_groups = !request.groups.is_empty() && mapping != Mapping::SingleUser;
+        let Some(image) = image.filter(|_| has_groups) else { return Ok(user) };
+        if !user.is_privileged && user.id_offset.is_none() {
+            return Err(only_for_root("group-add", spec));
+        }
+        let root = Credentials { uid: 0, gid: 0, groups: vec![0] };
+        let groups = &mut user.credentials.get_or_insert(root).groups;
+        for name in &request.groups {
+            let gid = image.group(name)?;
+            groups.extend(Some(gid).filter(|it| !groups.contains(it)));
+        }
+        Ok(user)
+    }
+
+    fn without_added_groups(
+        &mut self,
+        spec: &LaunchSpec,
+        request: &Request,
+        image: Option<&Image>,
+        id_offset: Option<u32>,
+        mapping: Mapping,
+    ) -> Result<ProcessUser, String> {
         // With Docker, the task's user only owns the sandbox.
         let of_command = spec.command.user.as_deref().filter(|_| !request.is_docker);
         if mapping != Mapping::Host {
@@ -92,11 +115,7 @@ impl Users {
             return Ok(ProcessUser { is_privileged, id_offset, ..of_image(image.user(name)?) });
         }
         if request.user.is_some() {
-            return Err(format!(
-                "only tasks of root can have the option user, and this one's user is {}: set \"user\": \"root\" \
-                 in its definition, or --userns-remap on the agent",
-                spec.user.as_deref().unwrap_or(ROOT)
-            ));
+            return Err(only_for_root("user", spec));
         }
         let Some(name) = of_exec.or(spec.user.as_deref()).filter(|name| *name != ROOT) else {
             return Ok(ProcessUser { is_privileged, ..ProcessUser::default() });
@@ -147,6 +166,14 @@ impl ProcessUser {
         let user = self.credentials.as_ref().filter(|_| self.mapping == Mapping::Subordinate);
         user.map(|user| (user.uid, user.gid))
     }
+}
+
+fn only_for_root(option: &str, spec: &LaunchSpec) -> String {
+    format!(
+        "only tasks of root can have the option {option}, and this one's user is {}: set \"user\": \"root\" \
+         in its definition, or --userns-remap on the agent",
+        spec.user.as_deref().unwrap_or(ROOT)
+    )
 }
 
 fn name_in_image<'a>(

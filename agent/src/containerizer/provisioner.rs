@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use meros_images::{Image, tree};
-use meros_launcher::setup::Setup;
+use meros_launcher::setup::{Setup, SetupStep};
 use meros_launcher::wire::Start;
 use meros_proto::containers::{Limits, SEE_DOCTOR};
 use meros_proto::ids::ContainerId;
@@ -19,7 +19,9 @@ use tracing::warn;
 
 use super::config::{ContainerizerConfig, StartError};
 use super::images::Images;
-use super::isolators::{self, Cgroups, Container, Isolator, Plan, Privileges, Sharing};
+use super::isolators::{
+    self, Cgroups, Container, INIT_PATH, Isolator, Plan, Privileges, Sharing, c_text,
+};
 use super::live::{LiveContainer, LiveContainers, Provision};
 use super::process_user::{Mapping, Users};
 use super::request::{self, Request};
@@ -160,6 +162,14 @@ impl Provisioner {
             .image
             .and_then(|image| request::signal(image.process.stop_signal.as_ref()?).ok());
         plan.state.stop_signal = request.stop_signal.or(of_image).filter(|it| *it != libc::SIGTERM);
+        // What a user's command leaves running becomes a process of the container, and ends with that.
+        if matches!(spec.nesting, Nesting::Exec { stdio: Some(_), .. })
+            && container.parent.is_some_and(|(_, it)| it.has_image && it.has(libc::CLONE_NEWPID))
+        {
+            for group in plan.cgroups.take_parents() {
+                plan.setup.steps.push(SetupStep::JoinCgroup(c_text(group)?));
+            }
+        }
         match is_exec {
             true => plan.share_namespaces(container, !0),
             false => {
@@ -188,9 +198,13 @@ impl Provisioner {
             ));
         }
         let mark = format!("{}/{}", self.cgroups.instance(), spec.container);
-        let program =
+        let mut program =
             program::program(&command, &command::environment(container, &plan.state), &mark)
                 .map_err(|error| error.to_string())?;
+        if plan.has_init {
+            let own = std::mem::replace(&mut program.program, INIT_PATH.into());
+            program.argv.splice(..1, [INIT_PATH.into(), own]);
+        }
         let cgroups = std::mem::take(&mut plan.cgroups);
         Ok(Start {
             container: spec.container.as_str().to_owned(),

@@ -23,7 +23,7 @@ pub(crate) fn prepare(
     launch: &Launch,
 ) -> Result<ContainerLaunch, String> {
     let spec = command::launch_spec(host, settings, launch)?;
-    settings.resolver.private_ports().close_for_launch(&spec.ports)?;
+    let is_closed = settings.resolver.private_ports().close_for_launch(&spec.ports)?;
     lay_out(&spec)?;
     let info: v1::TaskInfo =
         wire::decode(Encoding::Protobuf, &launch.task.encoded).map_err(|it| it.to_string())?;
@@ -37,7 +37,7 @@ pub(crate) fn prepare(
         task: key.task.clone(),
         command: spec.command,
         info: names::with_resolver(
-            closed(*info.container.unwrap_or_default(), host, settings),
+            on_loopback_unless(is_closed, *info.container.unwrap_or_default(), host, settings),
             &settings.resolver,
             &spec.search_domains,
         ),
@@ -63,7 +63,7 @@ pub(crate) fn prepare_executor(
     token: Option<String>,
 ) -> Result<ContainerLaunch, String> {
     let spec = launch::launch_spec(host, settings, launch).map_err(|it| it.to_string())?;
-    settings.resolver.private_ports().close_for_launch(&spec.ports)?;
+    let is_closed = settings.resolver.private_ports().close_for_launch(&spec.ports)?;
     lay_out(&spec)?;
     let info: v1::ExecutorInfo =
         wire::decode(Encoding::Protobuf, &launch.executor.encoded).map_err(|it| it.to_string())?;
@@ -78,7 +78,7 @@ pub(crate) fn prepare_executor(
         task: TaskId::parse(key.executor.as_str()).map_err(|it| it.to_string())?,
         command: spec.command,
         info: names::with_resolver(
-            closed(*info.container.unwrap_or_default(), host, settings),
+            on_loopback_unless(is_closed, *info.container.unwrap_or_default(), host, settings),
             &settings.resolver,
             &spec.search_domains,
         ),
@@ -92,16 +92,16 @@ pub(crate) fn prepare_executor(
     })
 }
 
-/// Closes a container's private ports. Without nftables, an agent on loopback has Docker listen only there.
-fn closed(
+/// Without nftables, an agent on loopback has Docker listen only there for private ports.
+fn on_loopback_unless(
+    is_closed: bool,
     mut info: v1::ContainerInfo,
     host: &Host,
     settings: &LaunchSettings,
 ) -> v1::ContainerInfo {
     let (private_ports, ip) = (settings.resolver.private_ports(), host.address.ip());
-    let is_open = private_ports.enforce().is_err();
     if let Some(docker) =
-        info.docker.as_mut().filter(|_| is_open && ip.is_loopback() && ip.is_ipv4())
+        info.docker.as_mut().filter(|_| !is_closed && ip.is_loopback() && ip.is_ipv4())
     {
         let is_private = |port: u32| u16::try_from(port).is_ok_and(|it| private_ports.contains(it));
         for port in docker.port_mappings.extract_if(.., |it| is_private(it.host_port())) {

@@ -1,11 +1,14 @@
 //! How a task finds others by name.
 
 use std::collections::HashMap;
+use std::net::Ipv4Addr;
+use std::sync::Once;
 
 use meros_agent_services::Resolver;
 use meros_proto::v1;
 use meros_proto::v1::container_info::docker_info::Network;
 use meros_services::{labels, names};
+use tracing::info;
 
 /// The domains in which a task looks up short names.
 pub(super) fn search_domains(task: &v1::TaskInfo, framework: &v1::FrameworkInfo) -> Vec<String> {
@@ -51,7 +54,7 @@ pub(super) fn with_resolver(
     };
     let server = match docker.network() {
         Network::Host => resolver.on_loopback(true),
-        Network::Bridge | Network::User => resolver.on_docker_bridge(),
+        Network::Bridge | Network::User => resolver.on_docker_bridge().or_else(say_no_bridge),
         Network::None => None,
     };
     let Some(server) = server else { return info };
@@ -65,6 +68,14 @@ pub(super) fn with_resolver(
         added.map(|(key, value)| v1::Parameter { key: Some(key.into()), value: Some(value) }),
     );
     info
+}
+
+fn say_no_bridge() -> Option<Ipv4Addr> {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        info!("Docker's bridged containers can't look up services: no DNS server runs on the device --docker-bridge");
+    });
+    None
 }
 
 /// The search domains in the text of a `resolv.conf`.

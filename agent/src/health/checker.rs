@@ -46,7 +46,7 @@ impl CheckerHandle {
         match event {
             ContainerEvent::Started { container, .. } if is_command(&container) => None,
             ContainerEvent::LaunchFailed { container, message } if is_command(&container) => {
-                self.send(Request::CommandEnded(container, Answer::Failed(message)));
+                self.send(Request::CommandEnded(container, exec::not_started(&message)));
                 None
             }
             ContainerEvent::Exited { container, status, .. } if is_command(&container) => {
@@ -194,7 +194,7 @@ impl Checker {
         let live = self.containerizer.get(&probe.of.container);
         let container = live.clone().filter(|it| it.has_own_network());
         match how {
-            How::Command => match self
+            How::Command | How::Exec(_) => match self
                 .runtimes
                 .get(probe.of.task.needs.runtime)
                 .cloned()
@@ -257,7 +257,8 @@ impl Checker {
         if let Some(command) = finished.command
             && self.commands.remove(&command).is_some()
         {
-            self.containerizer.kill(command, Duration::ZERO);
+            let containerizer = self.containerizer.clone();
+            tokio::spawn(async move { containerizer.kill_command(command).await });
         }
         // The receiver lives as long as the agent takes inputs.
         let _ =

@@ -3,7 +3,7 @@
 //! It runs in a container nested in the task's, whose limits it shares and with which it ends. What it
 //! writes is thrown away: `stdout` and `stderr` in the sandbox are the task's.
 
-use meros_agent_core::checks::{Probe, Purpose};
+use meros_agent_core::checks::{How, Probe, Purpose};
 use meros_plugin_api::container_runtime::ExecCommand;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
@@ -40,6 +40,9 @@ pub(super) fn check_spec(
 /// # Errors
 /// Why it can't be started, for people.
 pub(super) fn exec_command(probe: &Probe) -> Result<ExecCommand, String> {
+    if let How::Exec(argv) = &probe.how {
+        return Ok(ExecCommand { argv: argv.clone(), env: Vec::new(), user: None, terminal: None });
+    }
     let mut command = command_of(probe)?;
     // As with Mesos, `arguments` has no zeroth for Docker.
     if probe.of.task.needs.runtime == RuntimeKind::Docker {

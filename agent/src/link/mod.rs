@@ -20,6 +20,7 @@ use std::sync::Arc;
 use meros_agent_core::Input;
 use meros_agent_core::effect::ToMaster;
 use meros_proto::link;
+use meros_proto::versions::FETCH_AHEAD;
 use rand::rngs::StdRng;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -76,6 +77,8 @@ pub(crate) struct Link {
     dialling: Dialling,
     sessions: u64,
     fetch_ahead: Option<Arc<FetchAhead>>,
+    /// Those of its Hello.
+    features: Vec<String>,
 }
 
 impl Link {
@@ -95,6 +98,7 @@ impl Link {
             dialling,
             sessions: 0,
             fetch_ahead: None,
+            features: Vec::new(),
         };
         (link, handle)
     }
@@ -106,7 +110,13 @@ impl Link {
 
     /// The same link for an agent that fetches ahead.
     pub(crate) fn fetching(self, fetch_ahead: Arc<FetchAhead>) -> Self {
-        Self { fetch_ahead: Some(fetch_ahead), ..self }
+        Self { fetch_ahead: Some(fetch_ahead), ..self.announcing(vec![FETCH_AHEAD.to_owned()]) }
+    }
+
+    /// The same link, with further features in its Hello.
+    pub(crate) fn announcing(mut self, features: Vec<String>) -> Self {
+        self.features.extend(features);
+        self
     }
 
     /// Runs until `done` is cancelled; what is queued by then is still sent. What comes goes to
@@ -152,7 +162,8 @@ impl Link {
 
     async fn open(&self, master: &str) -> Result<Session, NotOpened> {
         let (lost, fetch_ahead) = (self.masters.lost(), self.fetch_ahead.clone());
-        Session::open(master, self.sessions + 1, &self.dialling, lost, fetch_ahead).await
+        Session::open(master, self.sessions + 1, &self.dialling, lost, fetch_ahead, &self.features)
+            .await
     }
 
     async fn talk_to(&mut self, master: &str, inbox: &Mailbox, done: &CancellationToken) -> Ended {

@@ -96,9 +96,11 @@ impl Session {
         dialling: &Dialling,
         lost: Option<&str>,
         fetch_ahead: Option<Arc<FetchAhead>>,
+        features: &[String],
     ) -> Result<Self, NotOpened> {
         let channel = dialling.connect(master, CONNECT_WITHIN).await?;
-        match timeout(HELLO_WITHIN, Self::greet(channel, number, lost, fetch_ahead)).await {
+        match timeout(HELLO_WITHIN, Self::greet(channel, number, lost, fetch_ahead, features)).await
+        {
             Ok(greeted) => greeted,
             Err(_) => Err(format!("no greeting within {HELLO_WITHIN:?}").into()),
         }
@@ -109,9 +111,10 @@ impl Session {
         number: u64,
         lost: Option<&str>,
         fetch_ahead: Option<Arc<FetchAhead>>,
+        features: &[String],
     ) -> Result<Self, NotOpened> {
         let (to_master, queued) = mpsc::channel(WINDOW);
-        let hello = translate::hello(fetch_ahead.is_some());
+        let hello = translate::hello(features.to_vec());
         to_master.try_send(hello).expect("the queue was made for more than one message");
         let mut request = tonic::Request::new(ReceiverStream::new(queued));
         if let Some(lost) = lost.and_then(|lost| lost.parse().ok()) {

@@ -24,8 +24,7 @@ use crate::host::Host;
 const SILENCE: Duration = Duration::from_secs(75);
 
 /// The first message.
-pub fn hello(fetches_ahead: bool) -> link::FromAgent {
-    let features = Vec::from_iter(fetches_ahead.then(|| versions::FETCH_AHEAD.to_owned()));
+pub fn hello(features: Vec<String>) -> link::FromAgent {
     said(from_agent::Message::Hello(link::Hello { features, ..versions::hello() }))
 }
 

@@ -5,6 +5,8 @@ use meros_agent_core::record::Record;
 use meros_agent_core::{Agent, Input};
 use meros_plugin_api::Plugins;
 use meros_proto::containers::{RuntimeKind, SEE_DOCTOR};
+use meros_proto::docker_options::architecture_of;
+use meros_proto::versions::RUNTIME_PREFIX;
 
 use super::runs_images;
 use crate::config::{Config, Recover};
@@ -47,6 +49,20 @@ pub(super) fn core(
     Ok((core, built_in_kinds))
 }
 
+/// What frameworks are told of the runtimes, as `Agent.runtimes` in `extension.proto` describes it.
+pub(super) fn runtime_features(config: &Config, plugins: &Plugins) -> Vec<String> {
+    let kinds = config.runtimes(plugins.container_runtimes.iter().map(|one| one.kind()));
+    let has = [
+        (kinds.contains(&RuntimeKind::Mesos), "commands"),
+        (runs_images(), "images"),
+        (kinds.contains(&RuntimeKind::Docker), "docker"),
+    ];
+    let has = has.into_iter().filter(|(has, _)| *has).map(|(_, name)| name.to_owned());
+    let architecture = architecture_of(std::env::consts::ARCH).map(|it| format!("arch={it}"));
+    let obstacle = Privileges::obstacle().map(|why| format!("obstacle={why} {SEE_DOCTOR}"));
+    has.chain(architecture).chain(obstacle).map(|it| format!("{RUNTIME_PREFIX}{it}")).collect()
+}
+
 /// `found` are the containers of the built-in runtime, and `expected` those of the others.
 pub(super) fn first_inputs(
     host: &Host,
@@ -56,8 +72,8 @@ pub(super) fn first_inputs(
     built_in_kinds: Vec<RuntimeKind>,
 ) -> Vec<Input> {
     let found = health::end_old_commands(containerizer, found);
-    let addresses: Vec<_> =
-        found.iter().filter_map(|it| effects::connected(containerizer, it.container())).collect();
+    let facts: Vec<_> =
+        found.iter().flat_map(|it| effects::facts_of(containerizer, it.container())).collect();
     // Containers of other runtimes are reported once their daemon answers, which isn't waited for.
     let others = expected.values().flatten().map(|container| (container.clone(), Found::Unknown));
     let found = found.into_iter().map(effects::found_of).chain(others).collect();
@@ -65,7 +81,7 @@ pub(super) fn first_inputs(
         runtime,
         capabilities: Privileges::get().capabilities(),
     });
-    // Addresses first: the start reports tasks that began meanwhile.
+    // The facts first: the start reports tasks that began meanwhile.
     let start = Input::Start { boot_id: host.boot_id.clone(), found };
-    addresses.into_iter().chain([start]).chain(capabilities).collect()
+    facts.into_iter().chain([start]).chain(capabilities).collect()
 }

@@ -93,7 +93,7 @@ impl Driver {
         let mut found: HashMap<ContainerId, _> = found.into_iter().collect();
         for container in expected {
             let inputs = match found.remove(&container) {
-                Some(found) => events::found(&container, found),
+                Some(found) => events::found(Some(&*self.runtime), &container, found),
                 None => vec![Input::Container(container, ContainerEvent::Lost)],
             };
             inputs.into_iter().for_each(|input| self.report(input));

@@ -3,37 +3,47 @@
 use meros_agent_core::Input;
 use meros_agent_core::exit::Exit;
 use meros_agent_core::input::{ContainerEvent, Overrun};
-use meros_plugin_api::container_runtime::Event;
+use meros_plugin_api::container_runtime::{ContainerRuntime, Event};
 use meros_proto::containers::{self, ContainerExit, ExitStatus, Recovered, RuntimeKind};
 use meros_proto::ids::ContainerId;
 
-/// The inputs that an event of the runtime `kind` makes, in order.
-pub(super) fn inputs_of(kind: RuntimeKind, event: Event) -> Vec<Input> {
+/// The inputs that an event of the runtime `kind` makes, in order. There is no `runtime` while it is created.
+pub(super) fn inputs_of(
+    kind: RuntimeKind,
+    runtime: Option<&dyn ContainerRuntime>,
+    event: Event,
+) -> Vec<Input> {
     use containers::ContainerEvent as Reported;
     match event {
         Event::Capabilities(capabilities) => {
             vec![Input::Capabilities { runtime: kind, capabilities }]
         }
         Event::Container(Reported::Started { container, pid, addresses }) => {
-            found(&container, Recovered::Running { pid, addresses })
+            found(runtime, &container, Recovered::Running { pid, addresses })
         }
         Event::Container(Reported::LaunchFailed { container, message }) => {
-            found(&container, Recovered::LaunchFailed { message })
+            found(runtime, &container, Recovered::LaunchFailed { message })
         }
         Event::Container(Reported::Exited { container, exit }) => {
-            found(&container, Recovered::Exited(exit))
+            found(runtime, &container, Recovered::Exited(exit))
         }
     }
 }
 
 /// The inputs for what became of a container, in order.
-pub(super) fn found(container: &ContainerId, found: Recovered) -> Vec<Input> {
+pub(super) fn found(
+    runtime: Option<&dyn ContainerRuntime>,
+    container: &ContainerId,
+    found: Recovered,
+) -> Vec<Input> {
     let events = match found {
         Recovered::Running { pid, addresses } => {
             let started = ContainerEvent::Started { pid: pid.unsigned_abs() };
             let connected =
                 (!addresses.is_empty()).then_some(ContainerEvent::Connected { addresses });
-            connected.into_iter().chain([started]).collect()
+            let check = runtime.and_then(|it| it.image_check(container));
+            let check = check.map(|it| ContainerEvent::ImageCheck(Box::new(it)));
+            connected.into_iter().chain(check).chain([started]).collect()
         }
         Recovered::Exited(exit) => vec![exited(exit)],
         Recovered::LaunchFailed { message } => vec![ContainerEvent::LaunchFailed { message }],

@@ -1,6 +1,6 @@
 //! The way to the runtimes beside the built-in one.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use meros_agent_core::Input;
 use meros_plugin_api::container_runtime::{
@@ -43,13 +43,18 @@ impl Runtimes {
         let mut drivers = Vec::new();
         for factory in factories {
             let (kind, sink) = (factory.kind(), inputs.clone());
+            let created = Arc::new(OnceLock::<Weak<dyn ContainerRuntime>>::new());
+            let source = Arc::clone(&created);
             let events: EventSink = Arc::new(move |event| {
+                let runtime = source.get().and_then(Weak::upgrade);
+                let inputs = events::inputs_of(kind, runtime.as_deref(), event);
                 // The receiver lives as long as the agent takes inputs.
-                events::inputs_of(kind, event).into_iter().for_each(|it| drop(sink.send(it)));
+                inputs.into_iter().for_each(|it| drop(sink.send(it)));
             });
             let runtime = factory
                 .create(agent.clone(), events)
                 .map_err(|reason| RunError::Runtime { kind, reason })?;
+            created.get_or_init(|| Arc::downgrade(&runtime));
             let (sender, orders) = mpsc::unbounded_channel();
             let hurry = CancellationToken::new();
             drivers.push(Driver {

@@ -92,7 +92,7 @@ fn carry_out(
         // What only pretends to run is well.
         Order::Look(member, probe) => {
             let answer = match probe.how {
-                How::Command => Answer::Exited(0),
+                How::Command | How::Exec(_) => Answer::Exited(0),
                 How::Http { .. } => Answer::Http(200),
                 How::Tcp { .. } => Answer::Tcp(true),
             };

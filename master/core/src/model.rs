@@ -112,6 +112,8 @@ pub struct AgentSpec {
     pub disk_full: bool,
     /// The agent answers requests to fetch ahead of a launch.
     pub fetches_ahead: bool,
+    /// What the agent says of its container runtimes, for the feed of agents.
+    pub runtimes: Vec<String>,
 }
 
 /// A task in a LAUNCH operation. Created by [`LaunchTask::from_proto`].

@@ -35,6 +35,9 @@ use crate::metrics::Counter;
 
 /// Timeout for the agent's Hello.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(30);
+/// What an agent says of its runtimes goes to every framework, so the rest is cut off.
+const RUNTIME_FEATURES_MAX: usize = 32;
+const RUNTIME_FEATURE_CHARS_MAX: usize = 512;
 
 /// How long the stream of an agent that the ACLs refuse stays open.
 const REFUSAL_DELIVERY: Duration = Duration::from_secs(1);
@@ -192,12 +195,12 @@ impl Session {
     /// Reads messages until the agent ends the stream.
     async fn read_messages(&self, messages: &mut Streaming<FromAgent>) -> Result<(), SessionError> {
         let first = tokio::time::timeout(HELLO_TIMEOUT, next(messages)).await;
-        let fetches_ahead = match first.map_err(|_| SessionError::Silent)?? {
+        let features = match first.map_err(|_| SessionError::Silent)?? {
             None => return Ok(()),
             Some(from_agent::Message::Hello(hello)) => {
                 let (min, max) = (hello.protocol_min, hello.protocol_max);
                 versions::agree(min, max).ok_or(SessionError::OtherProtocol { min, max })?;
-                hello.features.iter().any(|feature| feature == versions::FETCH_AHEAD)
+                hello.features
             }
             Some(_) => return Err(SessionError::NoHello),
         };
@@ -207,7 +210,12 @@ impl Session {
         while let Some(message) = next(messages).await? {
             let mut input = incoming::parse(message, self.link, &self.caller)?;
             if let Input::AgentRegister(registration) = &mut input.input {
-                registration.spec.fetches_ahead = fetches_ahead;
+                registration.spec.fetches_ahead =
+                    features.iter().any(|it| it == versions::FETCH_AHEAD);
+                let runtimes =
+                    features.iter().filter_map(|it| it.strip_prefix(versions::RUNTIME_PREFIX));
+                let cut = |it: &str| it.chars().take(RUNTIME_FEATURE_CHARS_MAX).collect();
+                registration.spec.runtimes = runtimes.take(RUNTIME_FEATURES_MAX).map(cut).collect();
             }
             self.forward(input).await.map_err(|_| SessionError::Stopping)?;
         }

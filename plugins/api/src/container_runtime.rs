@@ -21,6 +21,7 @@ use meros_proto::containers::{
     Capabilities, ContainerEvent, ExitStatus, Limits, Recovered, RuntimeKind,
 };
 use meros_proto::ids::{AgentId, ContainerId, FrameworkId, TaskId};
+use meros_proto::image_check::ImageCheck;
 use meros_proto::v1;
 use tokio::sync::{mpsc, oneshot};
 
@@ -107,6 +108,13 @@ pub trait ContainerRuntime: fmt::Debug + Send + Sync {
         container: ContainerId,
         command: ExecCommand,
     ) -> BoxFuture<'_, Result<Session, String>>;
+
+    /// The `HEALTHCHECK` of a running container's image, which the agent runs through [`ContainerRuntime::exec`] if
+    /// the task asks for it. It is called when a container is reported as started or found running, also from within
+    /// the [`EventSink`], and must not block. By default there is none.
+    fn image_check(&self, _container: &ContainerId) -> Option<ImageCheck> {
+        None
+    }
 
     /// Connects to the input and output of a container's first process.
     fn attach(&self, container: ContainerId) -> BoxFuture<'_, Result<Session, String>>;

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::join_all;
@@ -12,6 +12,7 @@ use meros_plugin_api::container_runtime::{
 };
 use meros_proto::containers::{Limits, Recovered, RuntimeKind};
 use meros_proto::ids::ContainerId;
+use meros_proto::image_check::ImageCheck;
 use meros_proto::v1::{ContainerInfo, ResourceStatistics};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
@@ -70,6 +71,7 @@ pub(crate) struct Runtime {
 struct Followed {
     orders: watch::Sender<Orders>,
     task: Option<AbortHandle>,
+    check: Arc<OnceLock<ImageCheck>>,
 }
 
 impl Runtime {
@@ -103,9 +105,10 @@ impl Runtime {
             return;
         }
         let (orders, taken) = watch::channel(Orders::default());
-        let following = follow(Container::new(Arc::clone(&self.context), id.clone(), taken));
+        let container = Container::new(Arc::clone(&self.context), id.clone(), taken);
+        let (check, following) = (container.check(), follow(container));
         let (all, own) = (Arc::clone(&self.containers), id.clone());
-        containers.insert(id.clone(), Followed { orders, task: None });
+        containers.insert(id.clone(), Followed { orders, task: None, check });
         let following = async move {
             following.await;
             lock(&all).remove(&own);
@@ -195,6 +198,10 @@ impl ContainerRuntime for Runtime {
 
     fn recover(&self, expected: Vec<ContainerId>) -> BoxFuture<'_, Vec<(ContainerId, Recovered)>> {
         Box::pin(self.recover_all(expected))
+    }
+
+    fn image_check(&self, container: &ContainerId) -> Option<ImageCheck> {
+        self.containers().get(container)?.check.get().cloned()
     }
 
     fn launch(&self, launch: ContainerLaunch) {

@@ -9,9 +9,11 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use meros_plugin_api::container_runtime::{ExecCommand, Output, Session, TerminalSize};
 use meros_proto::containers::ExitStatus;
+use meros_runtime::process_tree::kill_descendants;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use crate::container::status_of;
 use crate::daemon::{Conversation, Daemon};
@@ -19,9 +21,21 @@ use crate::daemon::{Conversation, Daemon};
 /// The status may come a little after the end of the output.
 const STATUS_ATTEMPTS: u32 = 10;
 const STATUS_PAUSE: Duration = Duration::from_millis(20);
+/// The daemon opens the streams of a command before it starts it.
+const START_PATIENCE: Duration = Duration::from_secs(120);
+const START_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs a command in a container. It is killed when the session is dropped.
 pub(crate) async fn exec(
+    daemon: Arc<Daemon>,
+    name: String,
+    command: ExecCommand,
+) -> Result<Session, String> {
+    // A caller that gives up while the daemon starts the command drops only the session.
+    tokio::spawn(start_exec(daemon, name, command)).await.map_err(|error| error.to_string())?
+}
+
+async fn start_exec(
     daemon: Arc<Daemon>,
     name: String,
     command: ExecCommand,
@@ -153,13 +167,25 @@ async fn exec_status(daemon: &Daemon, id: &str) -> ExitStatus {
 
 /// Docker can't kill such a process, but says what its number on the host is.
 async fn kill(daemon: &Daemon, id: &str) {
-    let Ok(exec) = daemon.inspect_exec(id).await else { return };
-    let pid =
-        exec.pid.filter(|_| exec.running == Some(true)).and_then(|pid| i32::try_from(pid).ok());
-    if let Some(pid) = pid.filter(|pid| *pid > 1).and_then(Pid::from_raw) {
+    if let Some(pid) = pid_of(daemon, id).await {
+        kill_descendants(pid.as_raw_nonzero().get()).await;
         // It leads a group, unless it left it. An error says that there is none, or that the agent isn't root.
         if kill_process_group(pid, Signal::KILL).is_err() {
             let _ = kill_process(pid, Signal::KILL);
         }
     }
+}
+
+/// Waits until the daemon has started the process. `None`: it has ended.
+async fn pid_of(daemon: &Daemon, id: &str) -> Option<Pid> {
+    let deadline = Instant::now() + START_PATIENCE;
+    while Instant::now() < deadline {
+        let exec = daemon.inspect_exec(id).await.ok()?;
+        match (exec.running == Some(true), exec.pid.unwrap_or(0)) {
+            (true, pid @ 2..) => return Pid::from_raw(pid.try_into().ok()?),
+            (false, pid) if pid > 0 || exec.exit_code.is_some() => break,
+            _ => tokio::time::sleep(START_PAUSE).await,
+        }
+    }
+    None
 }

@@ -500,7 +500,7 @@ fn check_result(kernel: &mut Kernel, probe: &Probe) -> Answer {
     let bad = kernel.injects_faults && kernel.chance.random_bool(0.08);
     match (&probe.how, bad) {
         (_, true) if kernel.chance.random_bool(0.3) => Answer::Failed("timed out".to_owned()),
-        (How::Command, bad) => Answer::Exited(i32::from(bad)),
+        (How::Command | How::Exec(_), bad) => Answer::Exited(i32::from(bad)),
         (How::Http { .. }, bad) => Answer::Http(if bad { 500 } else { 200 }),
         (How::Tcp { .. }, bad) => Answer::Tcp(!bad),
     }

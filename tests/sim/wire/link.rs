@@ -12,7 +12,7 @@ use prost::Message;
 
 /// The first message in each direction.
 pub(crate) fn hello() -> Bytes {
-    agent::hello(false).encode_to_vec().into()
+    agent::hello(Vec::new()).encode_to_vec().into()
 }
 
 /// See [`hello`].

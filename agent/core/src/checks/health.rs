@@ -1,7 +1,5 @@
 //! Derives a task's health from the answers of its check: Mesos's rules for when a failure counts and is reported.
 
-use std::time::Duration;
-
 use meros_proto::time::Mono;
 
 use super::terms::HealthTerms;
@@ -48,17 +46,20 @@ impl Health {
             (self.was_healthy, self.failures, self.told_sick) = (true, 0, false);
             return if news { Verdict::Healthy } else { Verdict::AsBefore };
         };
-        if !self.was_healthy && self.is_in_grace(now, terms.grace) {
+        if self.is_starting(now, terms) {
             return Verdict::AsBefore;
         }
-        self.failures += 1;
+        self.failures = self.failures.saturating_add(1);
+        if self.was_healthy && self.failures <= terms.failures_tolerated {
+            return Verdict::AsBefore;
+        }
         self.told_sick = true;
-        let why = format!("{why} ({} of {})", self.failures, terms.failures_max.max(1));
         Verdict::Unhealthy { why, kill: self.failures >= terms.failures_max }
     }
 
-    fn is_in_grace(&self, now: Mono, grace: Duration) -> bool {
-        !grace.is_zero() && now.since(self.since) <= grace
+    /// Whether it is in its grace, and was never healthy.
+    pub(super) fn is_starting(&self, now: Mono, terms: &HealthTerms) -> bool {
+        !self.was_healthy && !terms.grace.is_zero() && now.since(self.since) <= terms.grace
     }
 }
 
@@ -75,6 +76,8 @@ fn failure(answer: &Answer) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::checks::{How, Pace};
 
@@ -102,6 +105,8 @@ mod tests {
             how: How::Command,
             pace: Pace { delay: zero, interval: zero, timeout: None },
             grace: Duration::from_secs(10),
+            start_interval: None,
+            failures_tolerated: 0,
             failures_max: 2,
         };
         let at = |seconds| Mono::default() + Duration::from_secs(seconds);

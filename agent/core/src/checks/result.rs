@@ -22,7 +22,7 @@ impl CheckStatus {
     /// Of a check without a result. Every status of a task with a check carries at least this.
     pub(crate) fn unknown(how: &How) -> Self {
         match how {
-            How::Command => Self::Command(None),
+            How::Command | How::Exec(_) => Self::Command(None),
             How::Http { .. } => Self::Http(None),
             How::Tcp { .. } => Self::Tcp(None),
         }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use meros_proto::image_check::{CheckSettings, ImageCheck};
+use meros_proto::labels::IMAGE_HEALTHCHECK;
 use meros_proto::v1;
 use meros_proto::v1::network_info::Protocol;
 
@@ -9,6 +11,8 @@ use super::watch::Purpose;
 
 /// No span is longer: a year stands for ever.
 const SPAN_MAX: Duration = Duration::from_secs(365 * 86_400);
+/// An image can't keep the agent busier than this.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Everything that is looked at in one task.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +21,8 @@ pub struct Terms {
     pub health: Option<HealthTerms>,
     /// `TaskInfo.check`.
     pub check: Option<CheckTerms>,
+    /// Set if its image's check is to become `health`, with what overrides the image's settings.
+    pub of_image: Option<CheckSettings>,
 }
 
 /// A check whose failures kill the task.
@@ -28,6 +34,10 @@ pub struct HealthTerms {
     pub pace: Pace,
     /// Until the first success, failures within so long of the start don't count.
     pub grace: Duration,
+    /// Replaces the interval within the grace.
+    pub start_interval: Option<Duration>,
+    /// So many failures in a row leave a healthy task healthy.
+    pub failures_tolerated: u32,
     /// So many failures in a row end the task.
     pub failures_max: u32,
 }
@@ -46,6 +56,8 @@ pub struct CheckTerms {
 pub enum How {
     /// The exit status of a command that runs beside the task; it stands in the `TaskInfo`.
     Command,
+    /// The same for this program with its arguments, which the task's image names.
+    Exec(Vec<String>),
     /// The status of the answer to a GET on the task's host.
     Http {
         /// With TLS; whose certificate it is doesn't matter.
@@ -85,8 +97,13 @@ impl Terms {
     pub fn of(task: &v1::TaskInfo) -> Result<Option<Self>, String> {
         let health = task.health_check.as_deref().map(HealthTerms::of).transpose()?;
         let check = task.check.as_deref().map(CheckTerms::of).transpose()?;
-        let terms = Self { health, check };
-        Ok((terms.health.is_some() || terms.check.is_some()).then_some(terms))
+        let mut labels = task.labels.iter().flat_map(|it| &it.labels);
+        let label = labels.find(|it| it.key() == IMAGE_HEALTHCHECK).filter(|_| health.is_none());
+        let of_image = label.map(|it| CheckSettings::of_label(it.value())).transpose();
+        let of_image =
+            of_image.map_err(|why| format!("The label {IMAGE_HEALTHCHECK}: {why}"))?.flatten();
+        let has_any = health.is_some() || check.is_some() || of_image.is_some();
+        Ok(has_any.then_some(Self { health, check, of_image }))
     }
 }
 
@@ -126,7 +143,28 @@ impl HealthTerms {
             Pace::of(check.delay_seconds(), check.interval_seconds(), check.timeout_seconds());
         let (grace, failures_max) =
             (span(check.grace_period_seconds()), check.consecutive_failures());
-        Ok(Self { how, pace, grace, failures_max })
+        Ok(Self { how, pace, grace, start_interval: None, failures_tolerated: 0, failures_max })
+    }
+
+    /// With Docker's defaults. As there, no failure counts before the first interval is over; but the task is checked
+    /// in that time too, so that a deployment doesn't wait for it in vain.
+    pub(super) fn of_image(check: &ImageCheck, overrides: CheckSettings) -> Self {
+        let settings = overrides.or(check.settings);
+        let span = |it: Option<Duration>, default| {
+            it.unwrap_or(Duration::from_secs(default)).min(SPAN_MAX)
+        };
+        let interval = span(settings.interval, 30).max(INTERVAL_MIN);
+        let start_interval = span(settings.start_interval, 5).clamp(INTERVAL_MIN, interval);
+        let retries = settings.retries.unwrap_or(3).max(1);
+        let delay = start_interval.min(Duration::from_secs(1));
+        Self {
+            how: How::Exec(check.argv.clone()),
+            pace: Pace { delay, interval, timeout: Some(span(settings.timeout, 30)) },
+            grace: span(settings.start_period, 0) + interval,
+            start_interval: Some(start_interval),
+            failures_tolerated: retries - 1,
+            failures_max: if settings.kill == Some(false) { u32::MAX } else { retries },
+        }
     }
 }
 
@@ -183,7 +221,17 @@ mod tests {
         let seconds = Duration::from_secs;
         let pace = Pace { delay: seconds(15), interval: seconds(10), timeout: Some(seconds(20)) };
         let how = How::Http { https: false, port: 80, path: String::new(), ipv6: false };
-        assert_eq!(terms, HealthTerms { how, pace, grace: seconds(10), failures_max: 3 });
+        assert_eq!(
+            terms,
+            HealthTerms {
+                how,
+                pace,
+                grace: seconds(10),
+                start_interval: None,
+                failures_tolerated: 0,
+                failures_max: 3
+            }
+        );
     }
 
     #[test]

@@ -2,9 +2,11 @@
 
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use meros_proto::ids::ContainerId;
+use meros_proto::image_check::ImageCheck;
 use meros_proto::time::{Mono, Now};
 use meros_proto::v1::task_status::{Reason, Source};
 
@@ -163,9 +165,16 @@ impl Agent {
         }
         let Some((_, pace)) = terms_of(task, purpose) else { return };
         let spec = task.spec.clone();
-        self.next_look(now, &key, purpose, pace);
         let terms = spec.checks.as_deref();
-        if let (Purpose::Health, Some(terms)) = (purpose, terms.and_then(|t| t.health.as_ref())) {
+        let of_health =
+            terms.and_then(|t| t.health.as_ref()).filter(|_| purpose == Purpose::Health);
+        let early = of_health.and_then(|terms| {
+            let (_, health) = self.watches.get(&key)?.health.as_ref()?;
+            let waits = answer != Answer::Exited(0) && health.is_starting(now.mono, terms);
+            terms.start_interval.filter(|_| waits)
+        });
+        self.next_look(now, &key, purpose, early.unwrap_or(pace.interval));
+        if let Some(terms) = of_health {
             self.heard_of_health(now, &key, terms, &answer, out);
         }
         if let (Purpose::Check, Some(terms)) = (purpose, terms.and_then(|t| t.check.as_ref())) {
@@ -173,8 +182,8 @@ impl Agent {
         }
     }
 
-    fn next_look(&mut self, now: Now, key: &TaskKey, purpose: Purpose, pace: Pace) {
-        let due = now.mono + pace.interval;
+    fn next_look(&mut self, now: Now, key: &TaskKey, purpose: Purpose, interval: Duration) {
+        let due = now.mono + interval;
         if let Some(turn) = self.watches.get_mut(key).and_then(|watches| watches.turn(purpose)) {
             *turn = Turn::At(due);
             self.timers.set(due, Timer::Check(key.clone(), purpose));
@@ -193,10 +202,10 @@ impl Agent {
         let Some((_, health)) = &mut watches.health else { return };
         match health.hear(now.mono, terms, answer) {
             Verdict::AsBefore => {}
-            Verdict::Healthy => self.tell_health(now, key, true, out),
+            Verdict::Healthy => self.tell_health(now, key, None, out),
             Verdict::Unhealthy { why, kill } => {
                 info(out, format!("task {key} is unhealthy: {why}"));
-                self.tell_health(now, key, false, out);
+                self.tell_health(now, key, Some(why), out);
                 if kill {
                     let Some(task) = self.tasks.get(key) else { return };
                     self.stop_task(now, key, Why::Unhealthy, task.spec.kill_grace, out);
@@ -205,13 +214,14 @@ impl Agent {
         }
     }
 
-    fn tell_health(&mut self, now: Now, key: &TaskKey, healthy: bool, out: &mut Out) {
+    fn tell_health(&mut self, now: Now, key: &TaskKey, failure: Option<String>, out: &mut Out) {
+        let healthy = failure.is_none();
         let Some(last) = self.tasks.get(key).and_then(|task| task.updates.latest()) else { return };
         // What is set aside on a full disk is for ends: only news is worth some of it.
         if self.room == Room::Reserve && last.healthy == Some(healthy) {
             return;
         }
-        let status = Status { healthy: Some(healthy), ..last.clone() };
+        let status = Status { healthy: Some(healthy), message: failure, ..last.clone() };
         self.tell(now, key, status, Reason::TaskHealthCheckStatusUpdated, out);
     }
 
@@ -251,6 +261,18 @@ impl Agent {
 }
 
 impl Task {
+    /// Makes its image's check its health check, if it asks for that. Each life of the agent is told again.
+    pub(crate) fn adopt_check(&mut self, check: &ImageCheck) {
+        let Some(overrides) = self.spec.checks.as_ref().and_then(|it| it.of_image) else { return };
+        if let Some(terms) = &mut Arc::make_mut(&mut self.spec).checks {
+            terms.health = Some(HealthTerms::of_image(check, overrides));
+        }
+    }
+
+    pub(crate) fn has_image_check(&self) -> bool {
+        self.spec.checks.as_ref().is_some_and(|it| it.of_image.is_some() && it.health.is_some())
+    }
+
     /// A status of the task's executor always has the check's result, if there is a check.
     pub(crate) fn with_check(&self, status: Status) -> Status {
         let terms = self.spec.checks.as_deref().filter(|_| status.source == Source::Executor);

@@ -120,7 +120,7 @@ impl Agent {
         match event {
             ContainerEvent::Fetched => self.executor_fetched(now, key, out),
             // Executors are reached by no address: they call the agent.
-            ContainerEvent::Connected { .. } => {}
+            ContainerEvent::Connected { .. } | ContainerEvent::ImageCheck(_) => {}
             ContainerEvent::Started { pid } => self.executor_started(now, key, pid, out),
             ContainerEvent::UpdateFailed { message } => {
                 warn(out, format!("executor {key} can't have what its tasks need: {message}"));

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use meros_agent_core::checks::{Answer, CheckStatus, How, Probe, Purpose};
 use meros_agent_core::exit::Exit;
-use meros_agent_core::input::{Found, FromMaster, Input, Room};
+use meros_agent_core::input::{ContainerEvent, Found, FromMaster, Input, Room};
 use meros_agent_core::status::Status;
 use meros_proto::ids::ContainerId;
+use meros_proto::image_check::ImageCheck;
+use meros_proto::labels::IMAGE_HEALTHCHECK;
 use meros_proto::v1;
 use meros_proto::v1::TaskState::{self, *};
 use meros_proto::v1::framework_info::capability::Type as Capability;
@@ -130,7 +132,11 @@ fn a_task_that_is_unhealthy_once_too_often_is_killed_and_says_so() {
     let last = statuses(&mut bench).pop().expect("its end");
     assert_eq!((last.state, last.healthy, last.reason), (TaskKilled, Some(false), None));
     assert_eq!(last.source, Source::Executor);
-    assert_eq!(last.message.as_deref(), Some("Command terminated with signal Terminated"));
+    let message = last.message.as_deref().unwrap_or_default();
+    assert!(
+        message.starts_with("Command terminated with signal Terminated. It was unhealthy: "),
+        "{message}"
+    );
 }
 
 #[test]
@@ -322,4 +328,46 @@ fn a_check_that_can_not_be_carried_out_is_an_error_and_starts_nothing() {
     let last = statuses(&mut bench).pop().expect("said");
     assert_eq!((last.state, last.reason), (TaskError, Some(Reason::TaskInvalid)));
     assert!(last.message.as_deref().is_some_and(|message| message.contains("70000")), "{last:?}");
+}
+
+/// Starts a task with the label for its image's check, which has Docker's defaults.
+fn with_image_check(label: &str) -> Bench {
+    let label =
+        v1::Label { key: Some(IMAGE_HEALTHCHECK.to_owned()), value: Some(label.to_owned()) };
+    let mut bench = Bench::registered();
+    bench.run(v1::TaskInfo { labels: Some(v1::Labels { labels: vec![label] }), ..task("t") });
+    let container = bench.launched();
+    let check = ImageCheck { argv: vec!["/check".to_owned()], settings: Default::default() };
+    bench.tell(Input::Container(container.clone(), ContainerEvent::ImageCheck(Box::new(check))));
+    bench.start(&container);
+    bench
+}
+
+#[test]
+fn an_images_check_begins_early_and_counts_failures_as_docker_does() {
+    for (label, kills) in [("true", 1), ("kill=false", 0)] {
+        let mut bench = with_image_check(label);
+        assert_eq!(said(&statuses(&mut bench))[1..], [(TaskRunning, None, Some(false))]);
+        let mut after = |seconds: u32, code| {
+            for _ in 0..seconds {
+                assert!(bench.looks().is_empty());
+                bench.hear(FromMaster::Ping { sequence: 0 });
+                bench.pass(SECOND);
+            }
+            let probe = answer(&mut bench, Answer::Exited(code));
+            assert_eq!(probe.how, How::Exec(vec!["/check".to_owned()]));
+            statuses(&mut bench).first().and_then(|status| status.healthy)
+        };
+        let told = [(1, 1), (5, 1), (5, 0), (30, 1), (30, 1), (30, 1)].map(|it| after(it.0, it.1));
+        assert_eq!(told, [None, None, Some(true), None, None, Some(false)]);
+        assert_eq!(bench.kills().len(), kills, "{label}");
+    }
+}
+
+#[test]
+fn an_images_check_is_ignored_unless_the_task_asks_for_it() {
+    let mut bench = with_image_check("false");
+    assert_eq!(said(&statuses(&mut bench))[1..], [(TaskRunning, None, None)]);
+    bench.pass(40 * SECOND);
+    assert!(bench.looks().is_empty());
 }

@@ -90,6 +90,14 @@ impl Root {
                 flags.set(MountFlags::RDONLY, mount.read_only);
                 return mount_new(target(true)?, kind, flags, options);
             }
+            MountSource::TmpfsLikeTarget { flags, options } => {
+                let hidden = self.resolve(&mount.target, OFlags::DIRECTORY).and_then(fs::fstat);
+                let flags = MountFlags::from_bits_retain(*flags);
+                mount_new(target(true)?, c"tmpfs", flags, options)?;
+                let Ok(hidden) = hidden else { return Ok(()) };
+                let mode = Mode::from_raw_mode(hidden.st_mode);
+                return fs::chmodat(target(true)?, c".", mode, AtFlags::empty());
+            }
             MountSource::Mask => {
                 let target = target(false)?;
                 if is_directory(&target)? {

@@ -47,8 +47,10 @@ impl<'a> Child<'a> {
             SetupStep::CgroupNamespace => unsafe {
                 thread::unshare_unsafe(thread::UnshareFlags::NEWCGROUP)
             },
-            // Done before the child existed.
-            SetupStep::RestrictDevices { .. } => Ok(()),
+            // Done before the first step.
+            SetupStep::RestrictDevices { .. } | SetupStep::JoinCgroup(_) => Ok(()),
+            SetupStep::DomainName(name) => rustix::system::setdomainname(name.to_bytes()),
+            SetupStep::Configure { path, value } => configure(path, value),
             SetupStep::DetachMounts => mount::mount_change(
                 c"/",
                 MountPropagationFlags::REC | MountPropagationFlags::DOWNSTREAM,
@@ -160,12 +162,17 @@ fn init_network() -> Result<()> {
             &raw const request,
         ))?;
     }
-    // Read-only if the agent is in a container itself.
-    match fs::open(c"/proc/sys/net/ipv4/ip_unprivileged_port_start", OFlags::WRONLY, Mode::empty())
-    {
-        Ok(setting) => rustix::io::write(setting, b"0").map(drop),
-        Err(_) => Ok(()),
-    }
+    // Both are read-only if the agent is in a container itself.
+    let _ = configure(c"/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
+    // In a user namespace, the last group must be one that it has.
+    let ping = |range| configure(c"/proc/sys/net/ipv4/ping_group_range", range).is_ok();
+    let _ = ["0 2147483647", "0 65535", "0 0"].into_iter().any(ping);
+    Ok(())
+}
+
+fn configure(path: &CStr, value: &str) -> Result<()> {
+    let file = fs::open(path, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())?;
+    rustix::io::write(file, value.as_bytes()).map(drop)
 }
 
 #[expect(unsafe_code, reason = "seccomp(2) has no safe wrapper among our dependencies")]

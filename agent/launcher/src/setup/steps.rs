@@ -1,4 +1,5 @@
-//! A container's setup as data. It is encoded with postcard: a change needs a new `SETUP_FORMAT` in the wire module.
+//! A container's setup as data. It is encoded with postcard: a change needs a new `SETUP_FORMAT` in the wire module,
+//! except for a variant at the end of an enum. An older launcher fails only the starts that have it.
 
 use std::ffi::CString;
 use std::fmt;
@@ -30,7 +31,7 @@ pub struct Parent {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SetupStep {
     EnterNetwork(CString),
-    /// Brings up the loopback device, and opens low ports to all users, as Docker does.
+    /// Brings up the loopback device, and allows all users low ports and ping, as Docker does.
     InitNetwork,
     Hostname(CString),
     CgroupNamespace,
@@ -80,6 +81,14 @@ pub enum SetupStep {
         uid: u32,
         capabilities: Option<CapabilitySets>,
     },
+    DomainName(CString),
+    /// Writes to a file of `/proc`, which means that of the child's namespaces.
+    Configure {
+        path: CString,
+        value: String,
+    },
+    /// Joins a cgroup that stays as it is when the task ends.
+    JoinCgroup(CString),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,6 +122,11 @@ pub enum MountSource {
     Target,
     /// Something empty that hides the target.
     Mask,
+    /// A tmpfs with the mode of the directory that it hides, if there is one.
+    TmpfsLikeTarget {
+        flags: u32,
+        options: CString,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -169,6 +183,9 @@ impl fmt::Display for SetupStep {
             Self::SetGroups { gid, .. } => write!(f, "join the group {gid}"),
             Self::NoNewPrivileges | Self::Seccomp(_) => write!(f, "restrict its system calls"),
             Self::SetUser { uid, .. } => write!(f, "become user {uid}"),
+            Self::DomainName(name) => write!(f, "set the domain name {name:?}"),
+            Self::Configure { path, value } => write!(f, "set {path:?} to {value:?}"),
+            Self::JoinCgroup(_) => write!(f, "join its cgroups"),
         }
     }
 }
@@ -177,7 +194,7 @@ impl fmt::Display for SetupStep {
 mod tests {
     use super::*;
 
-    /// It has the last variant of each enum, whose number changes when one is inserted.
+    /// It has the last variant that each enum had in release 0.2.0, whose number changes when one is inserted.
     #[test]
     fn the_bytes_of_format_1_are_these() {
         let mount = Mount {

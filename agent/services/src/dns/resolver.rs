@@ -68,8 +68,10 @@ impl Resolver {
     /// The same for Docker's bridge.
     pub fn on_docker_bridge(&self) -> Option<Ipv4Addr> {
         let name = self.lock().as_ref()?.flags.docker_bridge.clone();
-        let gateway = devices::subnets(|device| device == name).next();
-        self.on_bridge(gateway?)
+        let of = |name: &str| devices::subnets(|device| device == name).next();
+        // Podman has Docker's API, and other names for its bridge.
+        let of_podman = || ["podman0", "cni-podman0"].into_iter().find_map(of);
+        self.on_bridge(of(&name).or_else(|| of_podman().filter(|_| name == "docker0"))?)
     }
 
     /// The address at which this host balances the service of this full name.

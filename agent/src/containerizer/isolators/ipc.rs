@@ -1,11 +1,17 @@
-//! The IPC namespace, and the `/dev/shm` that goes with it.
+//! The IPC namespace, and the `/dev/shm` and `/dev/mqueue` that go with it.
+
+use std::path::Path;
+use std::sync::LazyLock;
 
 use meros_launcher::setup::MountSource;
 use meros_proto::v1::linux_info::IpcMode;
 
-use super::isolator::{Container, Isolator, Plan, c_text, file_system};
+use super::isolator::{Container, Isolator, Plan, c_text, file_system, kernel_view};
 use super::privileges::Privileges;
 use crate::containerizer::spec::Nesting;
+
+/// Whether the kernel has POSIX message queues.
+static HAS_QUEUES: LazyLock<bool> = LazyLock::new(|| Path::new("/proc/sys/fs/mqueue").exists());
 
 #[derive(Debug)]
 pub(super) struct Ipc;
@@ -43,6 +49,9 @@ impl Isolator for Ipc {
             return Ok(());
         };
         plan.mount(shm, c"/dev/shm");
+        if plan.state.has_image && plan.state.has(libc::CLONE_NEWIPC) && *HAS_QUEUES {
+            plan.mount(kernel_view(c"mqueue"), c"/dev/mqueue");
+        }
         Ok(())
     }
 }

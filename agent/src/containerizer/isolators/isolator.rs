@@ -73,6 +73,10 @@ pub(crate) struct Plan {
     /// Its steps run first, among the host's mounts.
     pub(crate) setup: Setup,
     pub(crate) until_started: Vec<OwnedFd>,
+    /// The command is an argument of the program at [`INIT_PATH`](super::INIT_PATH).
+    pub(crate) has_init: bool,
+    /// The host's address on the container's bridge.
+    pub(super) gateway: Option<Ipv4Addr>,
     /// The agent's DNS server on the container's bridge.
     pub(super) name_server: Option<Ipv4Addr>,
     pub(super) shared_namespaces: i32,
@@ -228,12 +232,18 @@ pub(super) fn file_system(kind: &CStr, options: &CStr) -> MountSource {
     MountSource::FileSystem { kind: kind.into(), flags: flags.bits(), options: options.into() }
 }
 
+/// The same for a view of the kernel, which has no programs either.
+pub(super) fn kernel_view(kind: &CStr) -> MountSource {
+    let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
+    MountSource::FileSystem { kind: kind.into(), flags: flags.bits(), options: c"".into() }
+}
+
 pub(crate) fn fd_path(descriptor: &OwnedFd) -> CString {
     CString::new(format!("/proc/{}/fd/{}", std::process::id(), descriptor.as_raw_fd()))
         .expect("digits have no NUL")
 }
 
-pub(super) fn c_text(text: impl AsRef<OsStr>) -> Result<CString, String> {
+pub(crate) fn c_text(text: impl AsRef<OsStr>) -> Result<CString, String> {
     CString::new(text.as_ref().as_bytes())
         .map_err(|_| format!("{:?} has a NUL byte", text.as_ref()))
 }

@@ -2,8 +2,8 @@
 
 use super::isolator::Isolator;
 use super::{
-    capabilities, cgroup_limits, devices, ipc, name_files, network, pid, rlimits, root_file_system,
-    seccomp, stdio, user_namespace, volumes, xfs_quota,
+    capabilities, cgroup_limits, devices, init, ipc, kernel_settings, name_files, network, pid,
+    rlimits, root_file_system, seccomp, stdio, user_namespace, volumes, xfs_quota,
 };
 use crate::containerizer::config::ContainerizerConfig;
 
@@ -23,6 +23,8 @@ pub(crate) fn all(
         Box::new(pid::Pid),
         Box::new(ipc::Ipc),
         Box::new(name_files::NameFiles),
+        Box::new(kernel_settings::KernelSettings),
+        Box::new(init::Init::default()),
         Box::new(devices::Devices::default()),
         Box::new(stdio::Stdio),
         Box::new(volumes::Volumes),

@@ -15,7 +15,9 @@ mod devices;
 mod rlimits;
 mod xfs_quota;
 
+mod init;
 mod ipc;
+mod kernel_settings;
 mod pid;
 mod user_namespace;
 
@@ -30,8 +32,10 @@ mod seccomp;
 mod stdio;
 
 pub(crate) use cgroups::{Cgroups, Outcome, Remains, Sharing};
-pub(super) use isolator::{Container, Isolator, Plan, fd_path};
+pub(super) use init::INIT_PATH;
+pub(super) use isolator::{Container, Isolator, Plan, c_text, fd_path};
 pub(super) use list::all;
+pub(super) use name_files::hostname_of;
 pub(crate) use network::PortProxy;
 pub(crate) use privileges::Privileges;
 pub(super) use stdio::{open_terminal, resize_terminal};

@@ -23,10 +23,7 @@ pub(super) struct NameFiles;
 impl Isolator for NameFiles {
     fn prepare(&self, container: &Container<'_>, plan: &mut Plan) -> Result<(), String> {
         let request = container.request;
-        let id =
-            container.spec.container.as_str().rsplit('.').next().map(|id| &id[..id.len().min(63)]);
-        let hostname =
-            request.hostname.as_deref().or(id.filter(|_| request.network != Network::Inherited));
+        let hostname = own_hostname(container);
         match hostname {
             Some(name) => {
                 plan.create_namespace(libc::CLONE_NEWUTS);
@@ -34,9 +31,15 @@ impl Isolator for NameFiles {
             }
             None => plan.share_namespaces(container, libc::CLONE_NEWUTS),
         }
+        if let Some(name) = &request.domain_name {
+            plan.create_namespace(libc::CLONE_NEWUTS);
+            plan.setup.steps.push(SetupStep::DomainName(c_text(name)?));
+        }
         plan.state.name_files = container.parent.and_then(|(_, parent)| parent.name_files.clone());
         let server = name_server(container, plan);
-        let changes_hosts = hostname.is_some() || !request.hosts.is_empty();
+        let changes_hosts = hostname.is_some()
+            || !request.hosts.is_empty()
+            || request.network != Network::Inherited;
         let mut directory = plan.state.name_files.clone();
         // Docker's containers may write to all three. Mesos's get the host's read-only.
         let has_all = changes_hosts || request.is_docker || directory.is_some();
@@ -62,6 +65,25 @@ impl Isolator for NameFiles {
         }
         Ok(())
     }
+}
+
+/// What the container's processes see. Blocks.
+pub(crate) fn hostname_of(container: &Container<'_>) -> String {
+    let own = own_hostname(container).filter(|_| container.spec.exec().is_none());
+    let of_parent = || {
+        let (_, parent) = container.parent.filter(|(_, it)| it.has(libc::CLONE_NEWUTS))?;
+        let file = own_file(parent.name_files.as_deref(), "hostname")?;
+        Some(small_file::read(&file).ok()?.lines().next()?.replace('\0', ""))
+    };
+    let of_host = || rustix::system::uname().nodename().to_string_lossy().into_owned();
+    own.map(str::to_owned).or_else(of_parent).unwrap_or_else(of_host)
+}
+
+fn own_hostname<'a>(container: &Container<'a>) -> Option<&'a str> {
+    let request = container.request;
+    let id = container.spec.container.as_str().rsplit('.').next().map(|id| &id[..id.len().min(63)]);
+    let needs_one = request.network != Network::Inherited && !request.shares_hostname;
+    request.hostname.as_deref().or(id.filter(|_| needs_one))
 }
 
 fn own_file(directory: Option<&Path>, name: &str) -> Option<PathBuf> {
@@ -103,11 +125,13 @@ fn write(
     hosts.push('\n');
     if let Some(hostname) = hostname {
         name = format!("{hostname}\n");
-        hosts += &format!("{} {name}", plan.state.address.unwrap_or(Ipv4Addr::LOCALHOST));
+        let full = container.request.domain_name.as_ref().map(|it| format!("{hostname}.{it} "));
+        let address = plan.state.address.unwrap_or(Ipv4Addr::LOCALHOST);
+        hosts += &format!("{address} {}{name}", full.unwrap_or_default());
     }
-    hosts.extend(
-        container.request.hosts.iter().map(|(address, name)| format!("{address} {name}\n")),
-    );
+    let gateway = plan.gateway.unwrap_or(Ipv4Addr::LOCALHOST).into();
+    let added = container.request.hosts.iter();
+    hosts.extend(added.map(|(address, name)| format!("{} {name}\n", address.unwrap_or(gateway))));
     let mut wanted = container.request.resolver.clone();
     if let Some(server) = server {
         let has_own = wanted.iter().any(|(keyword, _)| *keyword == "search");

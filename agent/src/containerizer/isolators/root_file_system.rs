@@ -10,7 +10,7 @@ use meros_images::{Image, owner, tree};
 use meros_launcher::setup::{MountSource, SetupStep};
 use rustix::mount::MountFlags;
 
-use super::isolator::{Container, Isolator, Plan, c_text, file_system};
+use super::isolator::{Container, Isolator, Plan, c_text, kernel_view};
 use super::privileges::Privileges;
 use crate::containerizer::overlay;
 use crate::sandbox::paths;
@@ -23,18 +23,21 @@ impl Isolator for RootFileSystem {
         let Some(image) = container.image else { return Ok(()) };
         let root = mount_image(container, plan, image, container.directory)?;
         plan.mounts.push(SetupStep::SelectRoot(c_text(root)?));
-        let with_devices = |kind: &CStr, options: &CStr| MountSource::FileSystem {
-            kind: kind.into(),
-            flags: MountFlags::NOSUID.bits(),
-            options: options.into(),
-        };
-        plan.mount(with_devices(c"tmpfs", c"mode=755,size=64m"), c"/dev");
+        let with_devices =
+            |kind: &CStr, flags: MountFlags, options: &CStr| MountSource::FileSystem {
+                kind: kind.into(),
+                flags: (flags | MountFlags::NOSUID).bits(),
+                options: options.into(),
+            };
+        plan.mount(with_devices(c"tmpfs", MountFlags::empty(), c"mode=755,size=64m"), c"/dev");
         plan.mounts.push(SetupStep::PopulateDev);
-        plan.mount(with_devices(c"devpts", c"newinstance,ptmxmode=0666,mode=0620"), c"/dev/pts");
+        plan.mount(
+            with_devices(c"devpts", MountFlags::NOEXEC, c"newinstance,ptmxmode=0666,mode=0620"),
+            c"/dev/pts",
+        );
         // Only the owner of a network namespace may mount its sysfs.
         let may_mount = Privileges::get() == Privileges::Root || plan.state.has(libc::CLONE_NEWNET);
-        let sys =
-            if may_mount { file_system(c"sysfs", c"") } else { MountSource::Own(c"/sys".into()) };
+        let sys = if may_mount { kernel_view(c"sysfs") } else { MountSource::Own(c"/sys".into()) };
         plan.mount(sys, c"/sys").read_only = true;
         show_limits(container, plan)?;
         let (base, below) = paths::split(&container.spec.sandbox, &container.spec.container);

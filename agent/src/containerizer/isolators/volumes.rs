@@ -38,12 +38,14 @@ impl Isolator for Volumes {
             }
             owner::act(|| create_source(container, volume)).map_err(failed)?;
             let source = match &volume.source {
-                VolumeSource::Host(path) => MountSource::Host(c_text(path)?),
+                VolumeSource::Host(path) | VolumeSource::ExistingHost(path) => {
+                    MountSource::Host(c_text(path)?)
+                }
                 VolumeSource::Beneath { base, path } => MountSource::Beneath {
                     base: c_text(base)?,
                     path: c_text(Path::new(".").join(path))?,
                 },
-                VolumeSource::Tmpfs(options) => tmpfs(options)?,
+                VolumeSource::Tmpfs(options) => tmpfs(container, options, volume.read_only)?,
                 VolumeSource::Image(_) => {
                     let (index, image) = images.next().ok_or("an image is missing")?;
                     let directory = container.directory.join(format!("volume-{index}"));
@@ -105,19 +107,25 @@ fn create_source(container: &Container<'_>, volume: &Volume) -> io::Result<()> {
     }
 }
 
-fn tmpfs(options: &str) -> Result<MountSource, String> {
+/// In an image it has the mode of the directory that it hides, as in Docker. It then belongs to the container's user,
+/// so that this one can write.
+fn tmpfs(container: &Container<'_>, options: &str, read_only: bool) -> Result<MountSource, String> {
     let (mut flags, mut data) = (MountFlags::NOSUID | MountFlags::NODEV, Vec::new());
     for option in options.split_terminator(',') {
         match option.split('=').next().unwrap_or_default() {
-            "size" | "mode" | "uid" | "gid" | "nr_inodes" => data.push(option),
+            "size" | "mode" | "uid" | "gid" | "nr_inodes" => data.push(option.to_owned()),
             "noexec" => flags |= MountFlags::NOEXEC,
-            "rw" | "exec" | "nosuid" | "nodev" => {}
+            "noatime" => flags |= MountFlags::NOATIME,
+            "rw" | "exec" | "nosuid" | "nodev" | "relatime" => {}
             _ => return Err(format!("the tmpfs option {option:?} is not supported")),
         }
     }
-    Ok(MountSource::FileSystem {
-        kind: c"tmpfs".into(),
-        flags: flags.bits(),
-        options: c_text(data.join(","))?,
-    })
+    if container.image.is_none() || read_only || data.iter().any(|it| it.starts_with("mode=")) {
+        let options = c_text(data.join(","))?;
+        return Ok(MountSource::FileSystem { kind: c"tmpfs".into(), flags: flags.bits(), options });
+    }
+    // Later options win.
+    let owner = container.user.owner().or(container.user.subordinate_owner());
+    data.splice(..0, owner.map(|(uid, gid)| format!("uid={uid},gid={gid}")));
+    Ok(MountSource::TmpfsLikeTarget { flags: flags.bits(), options: c_text(data.join(","))? })
 }

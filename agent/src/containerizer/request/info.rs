@@ -30,10 +30,12 @@ impl Request {
             || request.working_directory.is_some()
             || request.entrypoint.is_some()
             || request.read_only_root
+            || request.init
+            || !request.groups.is_empty()
             || !request.devices.is_empty();
         if needs_image && request.image.is_none() {
             return Err(
-                "the options user, workdir, entrypoint, read-only and device need an image"
+                "the options user, group-add, workdir, entrypoint, init, read-only and device need an image"
                     .to_owned(),
             );
         }
@@ -99,7 +101,13 @@ pub(crate) fn images_of(info: &v1::ContainerInfo) -> Result<Vec<PullRequest>, St
 
 fn docker_image(docker: &DockerInfo) -> Result<PullRequest, String> {
     let name = ImageName::parse(docker.image())?;
-    Ok(PullRequest { name, platform: None, credentials: None, force: docker.force_pull_image() })
+    let force = docker.force_pull_image();
+    let mut image = PullRequest { name, platform: None, credentials: None, force };
+    for parameter in &docker.parameters {
+        options::choose_image(&mut image, parameter.key(), parameter.value())
+            .map_err(|why| format!("parameter {:?}: {why}", parameter.key()))?;
+    }
+    Ok(image)
 }
 
 fn image(image: &v1::Image) -> Result<PullRequest, String> {

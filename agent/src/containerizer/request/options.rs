@@ -2,20 +2,24 @@
 //!
 //! They are a DOCKER container's parameters, or labels: `MEROS_CONTAINER_PIDS_LIMIT` is `pids-limit`.
 
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+use meros_images::PullRequest;
 use meros_proto::containers::RuntimeKind;
-use meros_proto::docker_values::{boolean, bytes, integer};
+use meros_proto::docker_values::{boolean, bytes, fields, integer, key_and_value, key_value};
 use meros_proto::v1::capability_info::Capability;
 use meros_proto::v1::linux_info::IpcMode;
 use meros_proto::v1::r_limit_info::{RLimit, r_limit};
 use meros_proto::{docker_options, labels, spans, v1};
 use nix::sys::signal::Signal;
 
-use super::types::{IoLimit, Request, Volume, VolumeSource};
+use super::types::{IoLimit, Network, Request, Volume, VolumeSource};
 use super::volumes;
 
 const UNREAD: &str = "it is not supported";
+/// As the C libraries of images number them.
+const REAL_TIME_SIGNALS: RangeInclusive<i32> = 34..=64;
 
 /// Labels are unique, so spaces separate several values.
 pub(super) fn apply_labels(request: &mut Request, labels: &[v1::Label]) -> Result<(), String> {
@@ -57,6 +61,16 @@ pub(super) fn apply(request: &mut Request, key: &str, value: &str) -> Result<(),
             .env
             .extend(value.split_once('=').map(|(name, value)| (name.into(), value.into()))),
         ("user", _) => request.user = Some(value.to_owned()),
+        ("group-add", _) => request.groups.push(word(value)?),
+        ("init", _) => request.init = boolean(value)?,
+        ("oom-score-adj", _) => {
+            let score = integer(value).ok().filter(|it| (-1000..=1000).contains(it));
+            request.oom_score = Some(score.ok_or("it must be a number from -1000 to 1000")?);
+        }
+        ("platform" | "pull", _) => match &mut request.image {
+            Some(image) => choose_image(image, key, value)?,
+            None => return Err("it needs an image".to_owned()),
+        },
         ("workdir", _) => request.working_directory = Some(value.to_owned()),
         ("stop-signal", _) => request.stop_signal = Some(signal(value)?),
         ("interactive", _) => request.interactive = boolean(value)?,
@@ -72,6 +86,7 @@ pub(super) fn apply(request: &mut Request, key: &str, value: &str) -> Result<(),
             )?);
         }
         ("volume", _) => request.volumes.push(host_volume(value)?),
+        ("mount", _) => request.volumes.push(mount(value)?),
         ("device", _) => request.devices.push(match value.split(':').collect::<Vec<_>>()[..] {
             [host, inside, access] => (host.into(), inside.into(), access.to_owned()),
             [host, inside] if inside.starts_with('/') => {
@@ -85,11 +100,17 @@ pub(super) fn apply(request: &mut Request, key: &str, value: &str) -> Result<(),
         ("add-host", _) => {
             let (name, address) =
                 pair(value, if value.contains('=') { '=' } else { ':' }, "db:10.0.0.5")?;
-            request.hosts.push((
-                address.parse().map_err(|_| format!("{address:?} is not an address"))?,
-                word(name)?,
-            ));
+            let address = (address != "host-gateway").then(|| {
+                let parsed = address.trim_matches(['[', ']']).parse();
+                parsed.map_err(|_| format!("{address:?} is not an address"))
+            });
+            request.hosts.push((address.transpose()?, word(name)?));
         }
+        ("domainname", _) => request.domain_name = Some(word(value)?),
+        ("uts", "host") => request.shares_hostname = true,
+        ("net" | "network", "none") => request.network = Network::LoopbackOnly,
+        ("net" | "network", "host") => request.network = Network::Inherited,
+        ("sysctl", _) => request.sysctls.push(key_and_value(value)?),
         ("dns", _) => request.resolver.push(("nameserver", word(value)?)),
         ("dns-search", _) => request.resolver.push(("search", word(value)?)),
         ("dns-option" | "dns-opt", _) => request.resolver.push(("options", word(value)?)),
@@ -97,26 +118,55 @@ pub(super) fn apply(request: &mut Request, key: &str, value: &str) -> Result<(),
         ("cap-add", _) => request.added_capabilities |= capability(value)?,
         ("cap-drop", _) => request.dropped_capabilities |= capability(value)?,
         ("security-opt", _) if value.starts_with("no-new-privileges") => {
-            request.no_new_privileges = true;
+            request.no_new_privileges = !value.ends_with("false");
         }
         ("security-opt", _) if value.starts_with("seccomp") => {
             request.linux.seccomp.get_or_insert_default().unconfined = Some(true);
         }
         ("pid", "host") => request.linux.share_pid_namespace = Some(true),
         ("ipc", "host") => request.linux.set_ipc_mode(IpcMode::ShareParent),
+        ("ipc", _) => request.linux.set_ipc_mode(IpcMode::Private),
 
-        // They only concern what a daemon keeps.
-        ("label" | "expose" | "log-opt" | "log-driver", _) => {}
+        // It is so anyway: there are no AppArmor profiles and SELinux labels.
+        ("security-opt" | "cgroupns" | "restart" | "rm", _) => {}
+        // They only concern a daemon or its command line.
+        ("label" | "annotation" | "expose" | "log-opt" | "log-driver" | "no-healthcheck", _)
+        | ("stop-timeout" | "sig-proxy" | "disable-content-trust" | "quiet" | "detach-keys", _) => {
+        }
         _ => return Err(UNREAD.to_owned()),
     }
     Ok(())
 }
 
-/// A number, or a name with or without `SIG`.
+/// Applies an option if it is one that selects the image.
+pub(super) fn choose_image(image: &mut PullRequest, key: &str, value: &str) -> Result<(), String> {
+    match key {
+        "platform" => image.platform = Some(value.parse()?),
+        "pull" => image.force |= value == "always",
+        _ => {}
+    }
+    Ok(())
+}
+
+/// A number, or a name with or without `SIG`, such as `TERM` or `SIGRTMIN+3`.
 pub(crate) fn signal(text: &str) -> Result<i32, String> {
-    let name = format!("SIG{}", text.to_ascii_uppercase().trim_start_matches("SIG"));
-    let signal = text.parse::<i32>().map_or_else(|_| Signal::from_str(&name), Signal::try_from);
-    signal.map(|it| it as i32).map_err(|_| format!("{text:?} is not a signal"))
+    let upper = text.to_ascii_uppercase();
+    let name = upper.trim_start_matches("SIG");
+    let offset = |text: &str| match text {
+        "" => Some(0),
+        _ => text.parse::<i8>().ok().filter(|_| text.starts_with(['+', '-'])).map(i32::from),
+    };
+    let real_time = match name.split_at_checked(5) {
+        Some(("RTMIN", rest)) => offset(rest).map(|it| REAL_TIME_SIGNALS.start() + it),
+        Some(("RTMAX", rest)) => offset(rest).map(|it| REAL_TIME_SIGNALS.end() + it),
+        _ => text.parse().ok(),
+    };
+    let named = text
+        .parse::<i32>()
+        .map_or_else(|_| Signal::from_str(&format!("SIG{name}")), Signal::try_from);
+    let number =
+        named.ok().map(|it| it as i32).or(real_time.filter(|it| REAL_TIME_SIGNALS.contains(it)));
+    number.ok_or_else(|| format!("{text:?} is not a signal"))
 }
 
 /// A value that stays one field in the files of `/etc`.
@@ -136,7 +186,31 @@ fn pair<'a>(text: &'a str, separator: char, example: &str) -> Result<(&'a str, &
 fn host_volume(text: &str) -> Result<Volume, String> {
     let (host, rest) = pair(text, ':', "/srv:/data:ro")?;
     let (path, mode) = rest.split_once(':').unwrap_or((rest, "rw"));
-    volumes::at(VolumeSource::Host(host.into()), path, mode == "ro")
+    volumes::at(VolumeSource::Host(host.into()), path, mode.split(',').any(|it| it == "ro"))
+}
+
+/// `type=bind` or `type=tmpfs`, with the fields that the table of options allows.
+fn mount(text: &str) -> Result<Volume, String> {
+    let (mut is_tmpfs, mut read_only, mut options) = (false, false, vec!["noexec".to_owned()]);
+    let (mut source, mut target) = (String::new(), String::new());
+    for field in fields(text)? {
+        let (key, value) = key_value(&field)?;
+        match &*key {
+            "type" => is_tmpfs = value == "tmpfs",
+            "source" | "src" => source = value,
+            "target" | "dst" | "destination" => target = value,
+            "readonly" | "ro" => read_only = boolean(&value)?,
+            "tmpfs-size" => options.push(format!("size={}", size(&value)?)),
+            "tmpfs-mode" => options.push(format!("mode={value}")),
+            _ => {}
+        }
+    }
+    let source = match is_tmpfs {
+        true => VolumeSource::Tmpfs(options.join(",")),
+        false if source.starts_with('/') => VolumeSource::ExistingHost(source.into()),
+        false => return Err("its source must be an absolute path".to_owned()),
+    };
+    volumes::at(source, &target, read_only)
 }
 
 fn capability(text: &str) -> Result<u64, String> {
@@ -162,9 +236,29 @@ mod tests {
     use super::*;
 
     #[test]
+    fn signals_have_numbers_and_names_also_the_real_time_ones() {
+        for (text, number) in [
+            ("quit", 3),
+            ("15", 15),
+            ("37", 37),
+            ("SIGRTMIN+3", 37),
+            ("RTMIN", 34),
+            ("RTMAX-2", 62),
+        ] {
+            assert_eq!(signal(text), Ok(number), "{text}");
+        }
+        for wrong in ["", "0", "32", "65", "RTMIN-1", "RTMAX+1", "RTMIN3", "RTMéé"] {
+            assert!(signal(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
     fn every_option_that_the_table_promises_is_read() {
-        let values = ["host", "/a:/b", "local", "no-new-privileges", "seccomp=unconfined"];
-        for (name, value) in docker_options::names().flat_map(|name| values.map(|it| (name, it))) {
+        let values = "host private none always no false /a:/b type=tmpfs local no-new-privileges seccomp=unconfined";
+        let values = || values.split(' ');
+        for (name, value) in
+            docker_options::names().flat_map(|name| values().map(move |it| (name, it)))
+        {
             let result = apply(&mut Request::default(), name, value);
             match docker_options::check(RuntimeKind::Mesos, name, value) {
                 Ok(()) => assert_ne!(result, Err(UNREAD.to_owned()), "{name}={value}"),

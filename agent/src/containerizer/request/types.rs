@@ -19,6 +19,11 @@ pub(crate) struct Request {
     pub(crate) entrypoint: Option<String>,
     pub(crate) env: Vec<(String, String)>,
     pub(crate) user: Option<String>,
+    /// Further groups, by name or number.
+    pub(crate) groups: Vec<String>,
+    /// Process 1 is not the command, but a program that reaps orphans.
+    pub(crate) init: bool,
+    pub(crate) oom_score: Option<i16>,
     pub(crate) working_directory: Option<String>,
     pub(crate) stop_signal: Option<i32>,
     pub(crate) terminal: Option<TerminalSize>,
@@ -27,11 +32,17 @@ pub(crate) struct Request {
 
     pub(crate) network: Network,
     pub(crate) hostname: Option<String>,
-    pub(crate) hosts: Vec<(IpAddr, String)>,
+    pub(crate) domain_name: Option<String>,
+    /// It has the host's name also in a network of its own.
+    pub(crate) shares_hostname: bool,
+    /// `None` is the host's address in the container's network.
+    pub(crate) hosts: Vec<(Option<IpAddr>, String)>,
     /// Keywords of `resolv.conf` with a value.
     pub(crate) resolver: Vec<(&'static str, String)>,
 
     pub(crate) linux: v1::LinuxInfo,
+    /// Names with dots, and values.
+    pub(crate) sysctls: Vec<(String, String)>,
     pub(crate) shm_bytes: Option<u64>,
     pub(crate) added_capabilities: u64,
     pub(crate) dropped_capabilities: u64,
@@ -78,6 +89,8 @@ pub(crate) struct Volume {
 #[derive(Debug)]
 pub(crate) enum VolumeSource {
     Host(PathBuf),
+    /// The same, but never created.
+    ExistingHost(PathBuf),
     /// A path below a sandbox or persistent volume, created if it is missing.
     Beneath {
         base: PathBuf,

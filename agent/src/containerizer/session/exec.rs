@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use meros_plugin_api::container_runtime::{ExecCommand, Output, Session, SessionEnd};
 use meros_proto::ids::ContainerId;
+use meros_runtime::process_tree::kill_descendants;
 use rustix::fs::{Mode, OFlags};
 use rustix::pipe::{PipeFlags, pipe_with};
 
@@ -48,6 +49,14 @@ impl Containerizer {
         live.started().await.map(|()| (session, live))
     }
 
+    /// Kills a further command of a container, with all that it has started and still waits for.
+    pub(crate) async fn kill_command(&self, id: ContainerId) {
+        if let Some(pid) = self.get(&id).and_then(|live| live.pid()) {
+            kill_descendants(pid).await;
+        }
+        self.kill(id, Duration::ZERO);
+    }
+
     async fn serve(
         self,
         id: ContainerId,
@@ -60,11 +69,9 @@ impl Containerizer {
         let _ = live.started().await;
         drop(theirs);
         let copy = async {
-            join_all(
-                outputs
-                    .into_iter()
-                    .map(|(source, stream)| streams::read_output(source, stream, &end.output)),
-            )
+            join_all(outputs.into_iter().map(|(source, stream)| {
+                streams::read_output_until(live.end.wait(), source, stream, &end.output)
+            }))
             .await;
             live.end.wait().await;
         };
@@ -74,7 +81,7 @@ impl Containerizer {
             _ = parent.end.wait() => {}
             never = streams::write_input(Some(stdin), end.input, end.resize) => match never {},
         }
-        self.kill(id.clone(), Duration::ZERO);
+        self.kill_command(id.clone()).await;
         if let Ok(exit) = live.end.wait().await {
             let _ = end.exit.send(exit.status);
         }

@@ -15,6 +15,8 @@ use crate::containerizer::isolators::resize_terminal;
 use crate::launcher::watch::register;
 
 pub(super) const PIECE_BYTES: usize = 32 << 10;
+/// The most that a pipe holds.
+const BUFFERED_BYTES_MAX: usize = 1 << 20;
 
 /// Makes [`Output::Stdout`] or [`Output::Stderr`].
 pub(super) type Stream = fn(Bytes) -> Output;
@@ -60,13 +62,32 @@ async fn write_all(stdin: &AsyncFd<OwnedFd>, mut data: Bytes) -> io::Result<()> 
     Ok(())
 }
 
-/// Returns at the end of the output, which a terminal reports as an error.
-pub(super) async fn read_output(source: OwnedFd, stream: Stream, output: &mpsc::Sender<Output>) {
+/// Returns at the end of the output, which a terminal reports as an error. Also returns once `end` is ready and what
+/// was written before is read: a process in the background may keep the output open.
+pub(super) async fn read_output_until(
+    end: impl Future,
+    source: OwnedFd,
+    stream: Stream,
+    output: &mpsc::Sender<Output>,
+) {
     let Ok(source) = register(source) else { return };
-    let mut buffer = vec![0; PIECE_BYTES];
-    while let Ok(length @ 1..) =
-        source.async_io(Interest::READABLE, |it| Ok(rustix::io::read(it, &mut buffer[..])?)).await
-    {
+    let (mut buffer, mut end) = (vec![0; PIECE_BYTES], std::pin::pin!(end));
+    let mut bytes_left = None;
+    while bytes_left != Some(0) {
+        let mut read = |it: &OwnedFd| Ok(rustix::io::read(it, &mut buffer[..])?);
+        let length = match bytes_left {
+            Some(_) => read(source.get_ref()),
+            None => tokio::select! {
+                biased;
+                _ = &mut end => {
+                    bytes_left = Some(BUFFERED_BYTES_MAX);
+                    continue;
+                }
+                length = source.async_io(Interest::READABLE, read) => length,
+            },
+        };
+        let Ok(length @ 1..) = length else { return };
+        bytes_left = bytes_left.map(|left: usize| left.saturating_sub(length));
         if output.send(stream(Bytes::copy_from_slice(&buffer[..length]))).await.is_err() {
             return;
         }

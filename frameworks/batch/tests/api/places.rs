@@ -58,19 +58,19 @@ fn metronomes_refusals_name_the_place_in_the_body() {
 #[test]
 fn each_api_warns_of_options_that_need_docker_at_its_own_place() {
     let server = Server::start(Plugins::default());
-    let docker = json!({"image": "i", "parameters": [{"key": "sysctl", "value": "a=1"}]});
+    let docker = json!({"image": "i", "parameters": [{"key": "link", "value": "a"}]});
     let places = ["/task/docker", "/container", "/run/docker"];
     for ((request, mut job), place) in crate::examples().into_iter().zip(places) {
         *place.split('/').skip(1).fold(&mut job, |parent, key| &mut parent[key]) = docker.clone();
-        let expected = "/parameters: on agents without Docker, tasks fail because of 'sysctl'";
+        let expected = "/parameters: agents without Docker can't run its tasks because of 'link'";
         assert!(
             server.warnings(request, &job).contains(&format!("{place}{expected}")),
             "{request}"
         );
     }
-    let job = json!({"task": {"cmd": "x"}, "labels": {"MEROS_CONTAINER_INIT": "true"}});
+    let job = json!({"task": {"cmd": "x"}, "labels": {"MEROS_CONTAINER_LINK": "true"}});
     assert_eq!(
         server.warnings("PUT /v1/batch/jobs/a", &job),
-        ["/labels: tasks fail because of 'MEROS_CONTAINER_INIT': it needs a Docker daemon"]
+        ["/labels: tasks fail because of 'MEROS_CONTAINER_LINK': it needs a Docker daemon"]
     );
 }

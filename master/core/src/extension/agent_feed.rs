@@ -87,9 +87,9 @@ fn send(framework: &Framework, agents: extension::Agents, out: &mut Out) {
 }
 
 fn entry(id: &AgentId, agents: &Agents, registry: &State) -> extension::Agent {
+    let agent = agents.by_id.get(id).and_then(|index| agents.get(*index));
     let (state, agent_info) = match registry.admitted().get(id) {
         Some(admitted) => {
-            let agent = agents.by_id.get(id).and_then(|index| agents.get(*index));
             let state = match (admitted.activity, agent.filter(|agent| agent.link.is_some())) {
                 (Activity::Draining(_) | Activity::Drained(_), _) => AgentState::Draining,
                 (Activity::Deactivated, _) => AgentState::Deactivated,
@@ -111,5 +111,6 @@ fn entry(id: &AgentId, agents: &Agents, registry: &State) -> extension::Agent {
         None if registry.unreachable_since(id).is_some() => (AgentState::Unreachable, Bytes::new()),
         None => (AgentState::Removed, Bytes::new()),
     };
-    extension::Agent { id: id.to_string(), state: state.into(), agent_info }
+    let runtimes = agent.map(|agent| agent.spec.runtimes.clone()).unwrap_or_default();
+    extension::Agent { id: id.to_string(), state: state.into(), agent_info, runtimes }
 }

@@ -57,6 +57,7 @@ impl AgentSpec {
             unlabelled: None,
             disk_full: false,
             fetches_ahead: false,
+            runtimes: Vec::new(),
         })
     }
 

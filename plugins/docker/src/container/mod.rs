@@ -12,15 +12,17 @@ mod observed;
 mod recover;
 mod start;
 mod stop;
+mod volume_owner;
 mod watch;
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bollard::models::ContainerInspectResponse;
 use meros_plugin_api::container_runtime::ContainerLaunch;
 use meros_proto::containers::{ContainerEvent, ContainerExit};
 use meros_proto::ids::ContainerId;
+use meros_proto::image_check::ImageCheck;
 use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
 
@@ -47,12 +49,19 @@ pub(crate) struct Container {
     id: ContainerId,
     name: String,
     orders: Receiver<Orders>,
+    /// Set before it is reported as running.
+    check: Arc<OnceLock<ImageCheck>>,
 }
 
 impl Container {
     pub(crate) fn new(context: Arc<Context>, id: ContainerId, orders: Receiver<Orders>) -> Self {
         let name = container_name(&id);
-        Self { context, id, name, orders }
+        Self { context, id, name, orders, check: Arc::default() }
+    }
+
+    /// Where its image's check will be.
+    pub(crate) fn check(&self) -> Arc<OnceLock<ImageCheck>> {
+        Arc::clone(&self.check)
     }
 
     /// Starts the container and follows it to its end.
@@ -73,6 +82,7 @@ impl Container {
         let mut signal = None;
         if let Ok(found) = self.inspect().await {
             if let Observed::Running { pid, addresses } = Observed::of(&found) {
+                self.note_check(&found);
                 self.context.report(ContainerEvent::Started {
                     container: self.id.clone(),
                     pid,
@@ -82,6 +92,13 @@ impl Container {
             signal = stop_signal(found);
         }
         self.follow(sandbox, output, signal).await;
+    }
+
+    fn note_check(&self, found: &ContainerInspectResponse) {
+        if let Some(check) = observed::image_check(found) {
+            // A container is reported as running once.
+            let _ = self.check.set(check);
+        }
     }
 
     /// Follows a running container, reports its end, and has it removed.

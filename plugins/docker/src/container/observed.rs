@@ -7,6 +7,7 @@ use bollard::models::{
     ContainerInspectResponse, ContainerState, ContainerStateStatusEnum, NetworkSettings,
 };
 use meros_proto::containers::{ContainerExit, ExitStatus};
+use meros_proto::image_check::{CheckSettings, ImageCheck};
 use meros_proto::time::Timestamp;
 
 /// Codes above this one stand for a signal.
@@ -57,6 +58,23 @@ impl Observed {
             },
         }
     }
+}
+
+/// The image's `HEALTHCHECK`, with the parameters that change it.
+pub(super) fn image_check(container: &ContainerInspectResponse) -> Option<ImageCheck> {
+    let config = container.config.as_ref()?;
+    let check = config.healthcheck.as_ref()?;
+    let span =
+        |it: Option<i64>| Some(Duration::from_nanos(it.filter(|it| *it > 0)?.unsigned_abs()));
+    let settings = CheckSettings {
+        interval: span(check.interval),
+        timeout: span(check.timeout),
+        start_period: span(check.start_period),
+        start_interval: span(check.start_interval),
+        retries: check.retries.and_then(|it| it.try_into().ok()).filter(|it| *it > 0),
+        kill: None,
+    };
+    ImageCheck::new(check.test.as_ref()?, config.shell.as_deref(), settings)
 }
 
 /// A killed child may set the mark although the container did well, so that only a failure counts.

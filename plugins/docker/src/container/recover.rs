@@ -44,6 +44,7 @@ impl Container {
                 self.answer(answer, Some(Recovered::LaunchFailed { message }));
             }
             Observed::Running { pid, addresses } => {
+                self.note_check(&found);
                 self.answer(answer, Some(Recovered::Running { pid, addresses }));
                 self.follow(&sandbox, None, stop_signal(found)).await;
             }

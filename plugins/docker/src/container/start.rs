@@ -87,6 +87,7 @@ impl Container {
                 return Err(format!("Failed to connect the container to '{network}': {refusal}"));
             }
         }
+        self.hand_over(&launch.volumes).await?;
         let has_terminal = Some(request.body.tty == Some(true));
         let attach = || daemon.attach(&self.name, false, has_terminal);
         let output = daemon.until_answered(attach).await;

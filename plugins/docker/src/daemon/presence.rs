@@ -71,7 +71,8 @@ impl Daemon {
         let has_gpus = info.runtimes.is_some_and(|runtimes| runtimes.contains_key("nvidia"))
             || info.discovered_devices.is_some_and(|devices| !devices.is_empty());
         let log_driver = info.logging_driver.unwrap_or_default();
-        Ok(DaemonInfo { facts: DaemonFacts { api, log_driver }, has_gpus })
+        let has_selinux = info.security_options.iter().flatten().any(|it| it == "name=selinux");
+        Ok(DaemonInfo { facts: DaemonFacts { api, log_driver, has_selinux }, has_gpus })
     }
 
     /// What the daemon has, as soon as it is there.

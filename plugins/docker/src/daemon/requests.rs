@@ -11,9 +11,9 @@ use bollard::models::{
     EndpointSettings, EventMessage, ExecInspectResponse, NetworkConnectRequest,
 };
 use bollard::query_parameters::{
-    CreateContainerOptions, CreateImageOptions, EventsOptions, KillContainerOptions,
-    ListContainersOptions, LogsOptions, RemoveContainerOptions, ResizeContainerTTYOptions,
-    StatsOptions, StopContainerOptions, WaitContainerOptions,
+    CreateContainerOptions, CreateImageOptions, DownloadFromContainerOptions, EventsOptions,
+    KillContainerOptions, ListContainersOptions, LogsOptions, RemoveContainerOptions,
+    ResizeContainerTTYOptions, StatsOptions, StopContainerOptions, WaitContainerOptions,
 };
 use futures_util::stream::{BoxStream, StreamExt};
 use futures_util::{Stream, TryStreamExt};
@@ -28,6 +28,7 @@ use crate::request::Request;
 
 /// A pull may be silent for so long, while it unpacks a large layer for example.
 const PULL_SILENCE_MAX: Duration = Duration::from_secs(600);
+const ARCHIVE_BYTES_MAX: usize = 1 << 20;
 
 impl Daemon {
     /// Creating, starting and removing may have to wait for drivers of volumes and networks.
@@ -77,6 +78,22 @@ impl Daemon {
     pub(crate) async fn inspect(&self, name: &str) -> Result<ContainerInspectResponse, Failure> {
         self.ask(self.limit, |docker| async move { docker.inspect_container(name, None).await })
             .await
+    }
+
+    /// The beginning of a tar archive with one file of a container.
+    pub(crate) async fn archive(&self, name: &str, path: &str) -> Result<Vec<u8>, Failure> {
+        let options = DownloadFromContainerOptions { path: path.to_owned() };
+        let download = |docker: bollard::Docker| async move {
+            let mut pieces = docker.download_from_container(name, Some(options)).boxed();
+            let mut archive = Vec::new();
+            while archive.len() < ARCHIVE_BYTES_MAX
+                && let Some(piece) = pieces.try_next().await?
+            {
+                archive.extend_from_slice(&piece);
+            }
+            Ok(archive)
+        };
+        self.ask(self.long_limit(), download).await
     }
 
     /// Is refused if the daemon lacks the image.

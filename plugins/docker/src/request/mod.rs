@@ -60,6 +60,8 @@ pub(crate) struct DaemonFacts {
     pub(crate) api: ApiVersion,
     /// The driver for the output of containers that name none.
     pub(crate) log_driver: String,
+    /// Containers can use only files with an SELinux label for them.
+    pub(crate) has_selinux: bool,
 }
 
 /// Makes the request for a launch.
@@ -81,7 +83,7 @@ pub(crate) fn translate(launch: &ContainerLaunch, terms: &Terms) -> Result<Reque
     set_terminal(&mut draft, launch.info.tty_info.as_ref());
     launch.env.iter().for_each(|(name, value)| draft.set_variable(name, value));
     limits::set(&mut draft, launch, &terms.gpus)?;
-    volumes::mount(&mut draft, launch, docker, sandbox_in_container(launch))?;
+    volumes::mount(&mut draft, launch, docker, sandbox_in_container(launch), &terms.daemon)?;
     network::connect(&mut draft, launch, docker)?;
     set_command(&mut draft, &launch.command)?;
     options::apply(&mut draft, &docker.parameters)?;

@@ -48,8 +48,28 @@ fn terms(forbidden: &[Forbidden]) -> Terms {
     let daemon = DaemonFacts {
         api: ApiVersion::parse("1.41").expect("a version"),
         log_driver: "json-file".to_owned(),
+        has_selinux: false,
     };
     Terms { instance: "i1".to_owned(), forbidden: forbidden.to_vec(), daemon, gpus: Vec::new() }
+}
+
+#[test]
+fn a_daemon_with_selinux_labels_the_sandbox_and_persistent_volumes_but_no_host_path() {
+    let volume = json!({"volumes": [{"container_path": "/h", "host_path": "/srv", "mode": "RW"}]});
+    let mut launch = launch(json!({"shell": false}), json!({}), volume);
+    launch.volumes.push(PersistentVolume {
+        directory: "/work/v".into(),
+        container_path: "v".into(),
+        read_only: true,
+    });
+    let mut terms = terms(&[]);
+    terms.daemon.has_selinux = true;
+    let host = translate(&launch, &terms).expect("valid").body.host_config.expect("it is set");
+    assert_eq!(
+        host.binds.unwrap_or_default(),
+        ["/work/c1:/box:rw,z", "/work/v:/box/v:ro,z", "/srv:/h:rw"]
+    );
+    assert_eq!(host.mounts.unwrap_or_default(), []);
 }
 
 fn body(launch: &ContainerLaunch) -> Result<Value, String> {

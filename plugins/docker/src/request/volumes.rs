@@ -13,7 +13,7 @@ use meros_proto::v1::mount_propagation::Mode as PropagationMode;
 use meros_proto::v1::volume::source::sandbox_path::Type as SandboxPathType;
 use meros_proto::v1::volume::source::{HostPath, SandboxPath, Type as SourceType};
 
-use super::Draft;
+use super::{DaemonFacts, Draft};
 
 /// Mounts everything. `sandbox` is the sandbox's path in the container.
 pub(super) fn mount(
@@ -21,12 +21,22 @@ pub(super) fn mount(
     launch: &ContainerLaunch,
     docker: &DockerInfo,
     sandbox: &str,
+    daemon: &DaemonFacts,
 ) -> Result<(), String> {
-    let mounts = draft.host.mounts.get_or_insert_default();
-    mounts.push(existing(&launch.sandbox, sandbox.to_owned(), false));
+    let mut own = vec![(&launch.sandbox, sandbox.to_owned(), false)];
     for volume in &launch.volumes {
         let target = inside(sandbox, &volume.container_path.to_string_lossy())?;
-        mounts.push(existing(&volume.directory, target, volume.read_only));
+        own.push((&volume.directory, target, volume.read_only));
+    }
+    for (directory, target, read_only) in own {
+        let source = directory.to_string_lossy();
+        // Only the short form can ask for a label. A shared one, since later containers use the same files.
+        if daemon.has_selinux && !source.contains(':') && !target.contains(':') {
+            let mode = if read_only { "ro" } else { "rw" };
+            draft.host.binds.get_or_insert_default().push(format!("{source}:{target}:{mode},z"));
+        } else {
+            draft.host.mounts.get_or_insert_default().push(existing(directory, target, read_only));
+        }
     }
     for volume in &launch.info.volumes {
         let target = inside(sandbox, volume.container_path())?;

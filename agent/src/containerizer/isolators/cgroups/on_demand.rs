@@ -9,7 +9,7 @@ use meros_launcher::cgroups;
 use super::hierarchy::{self, Hierarchy, Mount, Version};
 
 /// Takes the processes of a v2 cgroup whose children have limits. No container has this name.
-const LEAF: &str = "main.leaf";
+pub(super) const LEAF: &str = "main.leaf";
 
 /// Hierarchies by the controller's name in v2.
 #[derive(Debug, Default)]

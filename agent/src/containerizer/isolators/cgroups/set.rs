@@ -361,6 +361,16 @@ impl Cgroups {
 }
 
 impl Isolation {
+    /// Gives up the groups of a nested container. Returns those with its parent's processes in their place. Blocks.
+    pub(crate) fn take_parents(&mut self) -> Vec<PathBuf> {
+        let groups = std::mem::take(self).groups;
+        let parents = groups.iter().filter_map(|group| cgroups::path(&group.dir).parent());
+        let with_processes = |parent: &Path| {
+            Some(parent.join(on_demand::LEAF)).filter(|it| it.is_dir()).unwrap_or(parent.into())
+        };
+        parents.map(with_processes).collect()
+    }
+
     /// One group for each directory: in the v2 tree all controllers share one.
     fn add(&mut self, dir: &Path, settings: Vec<(&'static str, String)>) {
         let dir = bytes_of(dir);

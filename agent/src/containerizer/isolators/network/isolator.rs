@@ -69,6 +69,7 @@ impl Networks {
                 return Err(io::Error::other(format!("close private ports: {error}")));
             }
             plan.state.is_proxied = !bridge.publish(endpoint.address.addr(), &plan.state.ports)?;
+            plan.gateway = bridge.gateway().map(|it| it.addr());
             plan.name_server = bridge.gateway().and_then(|it| self.resolver.on_bridge(it));
             drop(bridge);
             let namespace = plan.pass(endpoint.create_namespace()?);
@@ -106,6 +107,9 @@ impl Isolator for Networks {
             Network::Inherited => {
                 plan.share_namespaces(container, libc::CLONE_NEWNET);
                 plan.state.address = container.parent.and_then(|(_, parent)| parent.address);
+                let of_parent =
+                    container.parent.and_then(|(_, it)| self.bridges.get(it.bridge.as_ref()?));
+                plan.gateway = of_parent.and_then(|it| Some(lock(it).gateway()?.addr()));
                 let is_on_host = plan.state.namespaces & libc::CLONE_NEWNET == 0;
                 if is_on_host && container.spec.exec().is_none() {
                     self.resolver.private_ports().close_for_launch(&container.spec.ports)?;
