@@ -1,9 +1,12 @@
 //! An agent as constraints see it: every field is text.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use meros_proto::ids::AgentId;
 use meros_proto::v1;
+
+use crate::Runtimes;
 
 /// An agent, as its offers describe it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +21,8 @@ pub struct Agent {
     pub zone: Option<String>,
     /// Its attributes in the text form of constraints; the first where a name repeats.
     pub attributes: BTreeMap<String, String>,
+    /// From the master's feed, and never stored. `None`: unknown.
+    pub runtimes: Option<Arc<Runtimes>>,
 }
 
 impl Agent {
@@ -36,6 +41,7 @@ impl Agent {
             region: domain.and_then(|domain| domain.region.as_ref()?.name.clone()),
             zone: domain.and_then(|domain| domain.zone.as_ref()?.name.clone()),
             attributes: attributes.iter().rev().filter_map(attribute).collect(),
+            runtimes: None,
         }
     }
     /// The value of an agent's field. `None`: it has no such field.

@@ -3,6 +3,7 @@
 //!
 //! [`Rules`] compares [`Constraint`]s with the [`Agent`] of an [`Offer`] and with the agents of
 //! related tasks. [`ResourceNeeds::take`] selects resources and ports, or names each [`Shortage`].
+//! [`RuntimeNeeds`] rules out agents whose [`Runtimes`] can't run a task.
 //! [`Placement`] and [`FailedAgents`] decide among the agents that fit.
 //!
 //! Pure, so that cores can use it. [`Agent`], [`Constraint`] and [`Placement`] are part of stored formats.
@@ -17,6 +18,7 @@ mod placement;
 mod ports;
 mod resources;
 mod rules;
+mod runtimes;
 
 pub use agent::{Agent, ranges_text};
 pub use condition::{Condition, Matcher, ValueCounts, pattern};
@@ -28,3 +30,4 @@ pub use placement::{AFFINITIES_MAX, Affinity, Placement, Strategy};
 pub use ports::HostPort;
 pub use resources::{INSTANCE_LABEL, ResourceNeeds, Shortage, TakenResources, select};
 pub use rules::{Neighbours, Rules};
+pub use runtimes::{RuntimeNeeds, Runtimes};

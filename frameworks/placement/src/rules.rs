@@ -1,6 +1,6 @@
 //! All constraints of an app or a job, prepared for many offers.
 
-use crate::{Agent, Condition, Constraint, PatternBudget, ValueCounts};
+use crate::{Agent, Condition, Constraint, PatternBudget, RuntimeNeeds, ValueCounts};
 
 /// An app's constraints, prepared for many offers.
 #[derive(Debug)]
@@ -8,6 +8,7 @@ pub struct Rules {
     rules: Vec<Rule>,
     /// Whether agents of other regions than the master's are of use.
     remote: bool,
+    needs: RuntimeNeeds,
 }
 
 #[derive(Debug)]
@@ -35,7 +36,29 @@ impl Rules {
         Self {
             rules: constraints.iter().map(rule).collect(),
             remote: constraints.iter().any(remote),
+            needs: RuntimeNeeds::default(),
         }
+    }
+
+    /// The same for tasks that need more than a plain command does.
+    #[must_use]
+    pub fn needing(self, needs: RuntimeNeeds) -> Self {
+        Self { needs, ..self }
+    }
+
+    /// What its tasks need of an agent's runtimes.
+    pub fn needs(&self) -> &RuntimeNeeds {
+        &self.needs
+    }
+
+    /// Why the runtimes of `agent` can't run a task.
+    pub fn unsupported(&self, agent: &Agent) -> Option<String> {
+        self.needs.refusal(agent.runtimes.as_ref()?)
+    }
+
+    /// Whether an agent is of no use whatever the constraints say: too far away, or unable to run a task.
+    pub fn excludes(&self, agent: &Agent, home: Option<&str>) -> bool {
+        self.is_too_remote(agent, home) || self.unsupported(agent).is_some()
     }
 
     /// Where `others` are. The next one is added by [`Rules::add`].
@@ -104,6 +127,7 @@ mod tests {
             region: None,
             zone: None,
             attributes,
+            runtimes: None,
         }
     }
 

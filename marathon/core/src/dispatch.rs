@@ -49,7 +49,10 @@ impl Core for Marathon {
             }
             Input::Master(MasterEvent::Disconnected) => self.disconnected(now, out),
             Input::Master(MasterEvent::Extension(event)) => self.extension_event(now, event, out),
-            Input::Master(MasterEvent::Offers(offers)) => self.offers.extend(offers),
+            Input::Master(MasterEvent::Offers(mut offers)) => {
+                offers.iter_mut().for_each(|offer| self.agents.complete(&mut offer.agent));
+                self.offers.extend(offers);
+            }
             Input::Master(MasterEvent::Rescinded(offer)) => {
                 self.offers.retain(|known| known.id != offer);
             }

@@ -47,6 +47,10 @@ impl Marathon {
     }
 
     fn agents_changed(&mut self, now: Now, changed: &[AgentId], out: &mut Out) {
+        if self.agents.take_new_runtimes() {
+            let waiting: Vec<_> = self.instances.all_waiting().keys().cloned().collect();
+            waiting.iter().for_each(|app| self.request_offers(app));
+        }
         self.review_agents(now, changed, out);
         self.reconsider_balance(changed);
         self.review_demand(now, changed);

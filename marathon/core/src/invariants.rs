@@ -60,7 +60,7 @@ impl Marathon {
     fn checks_hold(&self) -> bool {
         let fits = |instance: &Instance| {
             let Some(task) = &instance.task else { return true };
-            task.health.len() <= instance.spec.health_checks.len()
+            task.health.len() <= instance.health_checks()
                 && task.readiness.len() <= instance.spec.readiness_checks.len()
         };
         self.instances.all().all(|instance| fits(instance))

@@ -181,6 +181,11 @@ fn task_found(now: Now, spec: &RunSpec, mut task: Task) -> Task {
             record
         };
         task.health = spec.health_checks.iter().map(result_of).collect();
+        // Otherwise it may not have had a result yet. The agent reports each further failure.
+        if healthy && spec.asks_for_image_check() {
+            task.health.push(HealthRecord::default());
+            task.health.iter_mut().for_each(|record| record.passed(now.wall));
+        }
     }
     task
 }

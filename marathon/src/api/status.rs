@@ -148,7 +148,7 @@ pub(super) fn program(app: &RunSpec) -> String {
 
 /// `None` without health checks.
 pub(super) fn health(instance: &Instance) -> Option<&'static str> {
-    let has_checks = instance.task.is_some() && !instance.spec.health_checks.is_empty();
+    let has_checks = instance.task.is_some() && instance.health_checks() > 0;
     has_checks.then(|| match instance.healthy() {
         Some(true) => "healthy",
         Some(false) => "unhealthy",

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use meros_marathon_core::apps::{RunSpec, UnreachableStrategy};
 use meros_marathon_core::health::{CheckKind, CheckPort, HealthCheckKind};
-use meros_proto::labels::RESTART;
+use meros_proto::image_check::CheckSettings;
+use meros_proto::labels::{IMAGE_HEALTHCHECK, RESTART};
 use meros_service::json::Faults;
 
 use super::limits;
@@ -44,10 +45,24 @@ pub(crate) fn app(
     services::validate(app, faults);
     resident(app, faults);
     restart(app, faults);
+    image_check(app, faults);
     let most = defaults.instances_max;
     if app.instances > most && existing.is_none_or(|old| old.instances != app.instances) {
         faults.add("/instances", format!("must be at most {most} (--max-instances-per-app)"));
     }
+}
+
+fn image_check(app: &RunSpec, faults: &mut Faults) {
+    let mut all = app.containers().iter().map(|it| &it.task).chain([app]);
+    let Some(label) = all.find_map(|it| it.labels.get(IMAGE_HEALTHCHECK)) else { return };
+    let why = match CheckSettings::of_label(label) {
+        _ if app.pod.is_some() => {
+            "is only for apps: give the pod's container a healthCheck".to_owned()
+        }
+        Err(why) => format!("must be true, or as in interval=5s,retries=3: {why}"),
+        Ok(_) => return,
+    };
+    faults.add(&format!("/labels({IMAGE_HEALTHCHECK})"), &why);
 }
 
 fn restart(app: &RunSpec, faults: &mut Faults) {
@@ -251,7 +266,8 @@ fn health_checks(app: &RunSpec, faults: &mut Faults) {
 
 /// Whether the agent asks a port of the task.
 fn is_asked_by_agent(kind: &HealthCheckKind) -> bool {
-    !kind.is_run_here() && !matches!(kind, HealthCheckKind::Command { .. })
+    !kind.is_run_here()
+        && !matches!(kind, HealthCheckKind::Command { .. } | HealthCheckKind::Program { .. })
 }
 
 /// Whether `port` is of its own, or one of the app's.
@@ -271,7 +287,7 @@ fn port_of(kind: &HealthCheckKind) -> Option<CheckPort> {
         | HealthCheckKind::AgentHttp { port, .. }
         | HealthCheckKind::AgentHttps { port, .. }
         | HealthCheckKind::AgentTcp { port } => Some(*port),
-        HealthCheckKind::Command { .. } => None,
+        HealthCheckKind::Command { .. } | HealthCheckKind::Program { .. } => None,
     }
 }
 

@@ -11,6 +11,7 @@ use meros_placement::Agent;
 use crate::Millis;
 use crate::machine::{Batch, Effect, Timer};
 use crate::run::{Attempt, AttemptState, RunId, RunResult};
+use crate::task_info::runtime_needs;
 
 const LIST_AGAIN: Millis = 15_000;
 
@@ -52,9 +53,16 @@ impl Batch {
     }
 
     fn assign_agents(&mut self, id: RunId, agents: &[Agent]) {
-        let eligible = self.queue.eligible(&self.runs[&id].info, agents);
+        let mut agents = agents.to_vec();
+        agents.iter_mut().for_each(|agent| self.agent_feed.complete(agent));
+        let eligible = self.queue.eligible(&self.runs[&id].info, &agents);
         if eligible.is_empty() {
-            return self.end_early(id, RunResult::Failed, "no agent meets its constraints");
+            let refusals = self.agent_feed.refusals(&runtime_needs(&self.runs[&id].info.spec));
+            let why = match refusals.into_keys().next() {
+                Some(why) => format!("no agent meets its constraints and can run it ({why})"),
+                None => "no agent meets its constraints".to_owned(),
+            };
+            return self.end_early(id, RunResult::Failed, &why);
         }
         for (agent, index) in eligible.into_iter().zip(0..) {
             let attempt = Attempt {

@@ -18,6 +18,9 @@ impl Batch {
             }
             ExtensionEvent::Agents(changes) => {
                 self.agent_feed.apply(changes);
+                if self.agent_feed.take_new_runtimes() {
+                    self.queue.want_revive();
+                }
                 self.queue.reporter.agents_changed(self.mono());
             }
             ExtensionEvent::Evictions { requested, .. } => {

@@ -186,7 +186,10 @@ impl Batch {
                 self.queue.reporter.disconnected();
                 self.offers.clear();
             }
-            MasterEvent::Offers(offers) => self.offers.extend(offers),
+            MasterEvent::Offers(mut offers) => {
+                offers.iter_mut().for_each(|offer| self.agent_feed.complete(&mut offer.agent));
+                self.offers.extend(offers);
+            }
             MasterEvent::Rescinded(id) => self.offers.retain(|offer| offer.id != id),
             MasterEvent::Status(update) => self.status(update),
             MasterEvent::Extension(event) => self.extension_event(event),

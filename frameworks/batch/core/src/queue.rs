@@ -10,7 +10,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_placement::{Agent, Constraint, Offer, Operator, ResourceNeeds, Rules, Shortage};
+use meros_placement::{
+    Agent, Constraint, Offer, Operator, ResourceNeeds, Rules, RuntimeNeeds, Shortage,
+};
 use meros_proto::extension::Feature;
 use meros_proto::ids::AgentId;
 use meros_proto::resources::{Name, Resources, Scalar};
@@ -20,6 +22,7 @@ use rand::rngs::StdRng;
 
 use crate::Millis;
 use crate::run::{RunId, RunInfo};
+use crate::task_info::runtime_needs;
 
 /// A revive makes the master offer every agent again.
 const REVIVE_INTERVAL: Millis = 20;
@@ -32,6 +35,7 @@ type Rank = (Reverse<i32>, RunId);
 struct Needs {
     resources: ResourceNeeds,
     constraints: Vec<[String; 3]>,
+    runtime: RuntimeNeeds,
     /// A run on every agent has a class of its own.
     pinned_run: Option<RunId>,
     avoided: BTreeSet<AgentId>,
@@ -73,6 +77,7 @@ struct Class {
 enum Rejection {
     Resource(Name),
     Constraint(usize),
+    Unsupported(String),
     Maintenance,
     Region,
     Avoided,
@@ -137,6 +142,7 @@ impl LaunchQueue {
         let class = self.classes.entry(Arc::new(Needs {
             resources,
             constraints: task.constraints.clone(),
+            runtime: runtime_needs(&run.spec),
             pinned_run: run.spec.every_agent.then_some(run.id),
             avoided: avoided(),
             priority_class: run.spec.priority_class().map(str::to_owned),
@@ -149,7 +155,7 @@ impl LaunchQueue {
             let job = run.spec.id.as_str().into();
             Class {
                 key: ClassKey { number: self.last_class, job, needs: Arc::clone(needs) },
-                rules: rules(&task.constraints),
+                rules: rules(&task.constraints).needing(needs.runtime.clone()),
                 runs: BTreeSet::new(),
                 rejections: BTreeMap::new(),
             }
@@ -172,9 +178,9 @@ impl LaunchQueue {
         }
     }
 
-    /// Those of `agents` that the constraints of `run` allow.
+    /// Those of `agents` that can run the tasks of `run`, and that its constraints allow.
     pub(crate) fn eligible<'a>(&self, run: &RunInfo, agents: &'a [Agent]) -> Vec<&'a AgentId> {
-        let rules = rules(&run.spec.task.constraints);
+        let rules = rules(&run.spec.task.constraints).needing(runtime_needs(&run.spec));
         agents
             .iter()
             .filter(|agent| exclusion(&rules, agent, self.region.as_deref()).is_none())
@@ -270,14 +276,17 @@ impl LaunchQueue {
     ) -> Option<Waiting> {
         let (needs, class, region) =
             (&key.needs, self.classes.get(&key.needs)?, self.region.as_deref());
-        let agents =
-            match needs.constraints.is_empty() && needs.avoided.is_empty() && region.is_none() {
-                true => Qualifying::default(),
-                false => Qualifying::those(feed, |agent| {
-                    exclusion(&class.rules, agent, region).is_none()
-                        && !needs.avoided.contains(&agent.id)
-                }),
-            };
+        let agents = match needs.constraints.is_empty()
+            && needs.avoided.is_empty()
+            && region.is_none()
+            && feed.refusals(&needs.runtime).is_empty()
+        {
+            true => Qualifying::default(),
+            false => Qualifying::those(feed, |agent| {
+                exclusion(&class.rules, agent, region).is_none()
+                    && !needs.avoided.contains(&agent.id)
+            }),
+        };
         Some(Waiting {
             role: self.role.clone(),
             count,
@@ -349,6 +358,7 @@ impl Rejection {
         match self {
             Self::Resource(name) => format!("without enough free {name}"),
             Self::Constraint(at) => format!("excluded by {}", needs.constraints[*at].join(" ")),
+            Self::Unsupported(why) => format!("unable to run it ({why})"),
             Self::Maintenance => "in maintenance".into(),
             Self::Avoided => "passed over for a moment, because the job failed there".into(),
             Self::Region => "in another region".into(),
@@ -369,6 +379,7 @@ fn exclusion(rules: &Rules, agent: &Agent, region: Option<&str>) -> Option<Rejec
     let broken = rules.broken(agent, &rules.neighbours(std::iter::empty()));
     broken
         .map(Rejection::Constraint)
+        .or_else(|| rules.unsupported(agent).map(Rejection::Unsupported))
         .or(rules.is_too_remote(agent, region).then_some(Rejection::Region))
 }
 

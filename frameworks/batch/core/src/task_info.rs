@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use meros_placement::Agent;
+use meros_placement::{Agent, RuntimeNeeds};
 use meros_proto::ids::TaskId;
 use meros_proto::labels::ENV_PREFIX;
 use meros_proto::resources::Resources;
@@ -47,6 +47,13 @@ pub(crate) fn task_info(
         use_executor(&mut info, executor);
     }
     info
+}
+
+/// What the job's tasks need of an agent's runtimes.
+pub(crate) fn runtime_needs(spec: &JobSpec) -> RuntimeNeeds {
+    let info = spec.task.docker.as_ref().map(|it| container(it).into());
+    // An executor doesn't get the task's labels.
+    RuntimeNeeds::of(info.as_ref(), spec.labels.iter().filter(|_| spec.task.executor.is_none()))
 }
 
 /// Gives the task's environment to a custom executor, and its command line as the task's data. The

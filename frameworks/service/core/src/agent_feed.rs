@@ -4,8 +4,9 @@
 //! sends no list it is empty and incomplete, and the framework knows agents only by their offers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use meros_placement::Agent;
+use meros_placement::{Agent, RuntimeNeeds, Runtimes};
 use meros_proto::extension::{self, agent};
 use meros_proto::ids::{AgentId, IdError};
 use meros_proto::resources::Resources;
@@ -60,6 +61,9 @@ pub struct AgentFeed {
     /// The parts of a snapshot whose end is still to come.
     snapshot: Option<BTreeMap<AgentId, KnownAgent>>,
     is_complete: bool,
+    /// How many agents have the same runtimes. Unreachable and gone ones aren't counted.
+    runtimes: BTreeMap<Option<Arc<Runtimes>>, usize>,
+    has_new_runtimes: bool,
 }
 
 impl AgentFeed {
@@ -78,9 +82,9 @@ impl AgentFeed {
             return Vec::new();
         }
         self.is_complete = true;
-        let before = std::mem::replace(&mut self.agents, snapshot);
-        let all: BTreeSet<_> = before.keys().chain(self.agents.keys()).collect();
-        all.into_iter().filter(|id| before.get(*id) != self.agents.get(*id)).cloned().collect()
+        let all: BTreeSet<_> = snapshot.keys().chain(self.agents.keys()).cloned().collect();
+        let with_entries = all.into_iter().map(|id| (snapshot.remove(&id), id));
+        with_entries.filter_map(|(known, id)| self.set(id, known)).collect()
     }
 
     /// The master sends no list. Returns the agents that were known.
@@ -104,14 +108,49 @@ impl AgentFeed {
         self.agents.iter()
     }
 
+    /// Adds what only the feed says to an agent from an offer or a list.
+    pub fn complete(&self, agent: &mut Agent) {
+        let known = self.get(&agent.id).and_then(|known| known.agent.as_ref());
+        agent.runtimes = known.and_then(|known| known.runtimes.clone());
+    }
+
+    /// Why agents can't run tasks with these needs, each reason with the number of agents.
+    pub fn refusals(&self, needs: &RuntimeNeeds) -> BTreeMap<String, usize> {
+        let mut refusals = BTreeMap::new();
+        for (runtimes, count) in &self.runtimes {
+            if let Some(why) = runtimes.as_ref().and_then(|it| needs.refusal(it)) {
+                *refusals.entry(why).or_default() += count;
+            }
+        }
+        refusals
+    }
+
+    /// The number of agents that are neither unreachable nor gone.
+    pub fn present(&self) -> usize {
+        self.runtimes.values().sum()
+    }
+
+    /// Whether an agent has come back with other runtimes since the last call, so that its declined offers may fit.
+    pub fn take_new_runtimes(&mut self) -> bool {
+        std::mem::take(&mut self.has_new_runtimes)
+    }
+
     fn set(&mut self, id: AgentId, known: Option<KnownAgent>) -> Option<AgentId> {
         if self.agents.get(&id) == known.as_ref() {
             return None;
         }
-        match known {
+        let runtimes_of = |known: &KnownAgent| Some(known.agent.as_ref()?.runtimes.clone());
+        let after = known.as_ref().and_then(runtimes_of);
+        let before = match known {
             Some(known) => self.agents.insert(id.clone(), known),
             None => self.agents.remove(&id),
         };
+        let before = before.as_ref().and_then(runtimes_of);
+        self.has_new_runtimes |=
+            matches!((&before, &after), (Some(Some(old)), Some(new)) if Some(old) != new.as_ref());
+        after.into_iter().for_each(|it| *self.runtimes.entry(it).or_default() += 1);
+        before.into_iter().for_each(|it| *self.runtimes.entry(it).or_insert(1) -= 1);
+        self.runtimes.retain(|_, count| *count > 0);
         Some(id)
     }
 }
@@ -146,8 +185,9 @@ fn known(id: &AgentId, entry: &extension::Agent) -> Option<KnownAgent> {
     // An empty one lacks its host name.
     let info = wire::decode::<v1::AgentInfo>(Encoding::Protobuf, &entry.agent_info).ok();
     let total = info.as_ref().and_then(|info| Resources::from_protos(&info.resources).ok());
-    let agent = info.map(|info| {
-        Agent::new(id.clone(), info.hostname(), &info.attributes, info.domain.as_ref())
+    let agent = info.map(|info| Agent {
+        runtimes: Runtimes::parse(&entry.runtimes).map(Arc::new),
+        ..Agent::new(id.clone(), info.hostname(), &info.attributes, info.domain.as_ref())
     });
     Some(KnownAgent { state, agent, total: total.unwrap_or_default() })
 }

@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use meros_placement::{Agent, Rules};
+use meros_placement::Agent;
 
 use crate::instances::InstanceId;
 use crate::output::{ChangeError, Violation};
@@ -37,10 +37,10 @@ impl Marathon {
                 present.entry(&task.agent.id).or_default().push(instance.id.clone());
             }
         }
-        let rules = Rules::of(&spec.constraints);
+        let rules = self.queue.known_rules_of(spec);
         let mut agents: Vec<_> = agents
             .iter()
-            .filter(|agent| !rules.is_too_remote(agent, self.connection.region()))
+            .filter(|agent| !rules.excludes(agent, self.connection.region()))
             .collect();
         agents.sort_by_key(|agent| Reverse(present.get(&agent.id).map_or(0, Vec::len)));
 

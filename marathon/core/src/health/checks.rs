@@ -67,6 +67,13 @@ pub enum HealthCheckKind {
         /// A shell command.
         command: String,
     },
+    /// The same without a shell.
+    Program {
+        /// As the user wrote it.
+        command: String,
+        /// Its words, the program first.
+        argv: Vec<String>,
+    },
 }
 
 impl HealthCheckKind {

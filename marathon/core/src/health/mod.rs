@@ -12,7 +12,8 @@
 
 pub(crate) mod announce;
 pub mod checks;
-pub mod probe;
+pub mod of_image;
+mod probe;
 pub(crate) mod probing;
 pub mod readiness;
 mod ready;

@@ -143,7 +143,7 @@ impl Marathon {
     }
 
     /// Updates the record of a check, and publishes what changed.
-    fn note_health(
+    pub(super) fn note_health(
         &mut self,
         now: Now,
         instance: &Instance,
@@ -157,7 +157,7 @@ impl Marathon {
         let alive = record.is_alive();
         let before = instance.healthy();
         self.instances.change(&instance.id, |instance| {
-            let checks = instance.spec.health_checks.len();
+            let checks = instance.health_checks();
             let Some(task) = &mut instance.task else { return };
             task.health.resize(checks, HealthRecord::default());
             if let Some(place) = usize::try_from(at).ok().and_then(|at| task.health.get_mut(at)) {

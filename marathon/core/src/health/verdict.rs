@@ -16,7 +16,7 @@ pub enum Verdict {
 
 /// The health of an instance. Without health checks, running ones are healthy. So are complete ones.
 pub fn verdict(instance: &Instance) -> Verdict {
-    match (instance.condition(), instance.spec.health_checks.is_empty()) {
+    match (instance.condition(), instance.health_checks() == 0) {
         _ if instance.is_complete => Verdict::Healthy,
         (Condition::Running, true) => Verdict::Healthy,
         (Condition::Running, false) => match instance.healthy() {

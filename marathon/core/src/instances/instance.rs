@@ -182,7 +182,7 @@ impl Instance {
     /// What its health checks say together. `None`: it has none, or one has said nothing yet.
     pub fn healthy(&self) -> Option<bool> {
         let task = self.task.as_ref()?;
-        health::of_records(self.spec.health_checks.len(), &task.health)
+        health::of_records(self.health_checks(), &task.health)
     }
 
     /// Whether it counts towards the number of instances that its app wants.

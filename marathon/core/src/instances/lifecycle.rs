@@ -176,8 +176,10 @@ impl Marathon {
         update: &TaskUpdate,
         out: &mut Out,
     ) {
-        if let Some(healthy) = update.healthy {
-            self.record_agent_result(now, id, healthy, &update.message, out);
+        let Some(healthy) = update.healthy else { return };
+        match self.instances.get(id).is_some_and(|it| it.spec.asks_for_image_check()) {
+            true => self.record_image_result(now, id, (healthy, update), out),
+            false => self.record_agent_result(now, id, healthy, &update.message, out),
         }
     }
 

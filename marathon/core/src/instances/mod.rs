@@ -79,6 +79,7 @@ pub(crate) mod tests {
                     region: None,
                     zone: None,
                     attributes: BTreeMap::new(),
+                    runtimes: None,
                 },
                 Vec::new(),
                 at,

@@ -59,7 +59,7 @@ impl LaunchQueue {
     pub(crate) fn known_rules_of(&self, spec: &RunSpec) -> Arc<Rules> {
         match self.rules.get(&spec.id) {
             Some((version, rules)) if *version == spec.version => Arc::clone(rules),
-            _ => Arc::new(Rules::of(&spec.constraints)),
+            _ => Arc::new(Rules::of(&spec.constraints).needing(crate::tasks::runtime_needs(spec))),
         }
     }
 

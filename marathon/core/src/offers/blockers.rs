@@ -38,6 +38,15 @@ pub enum Blocker {
     Backoff(Agent, Timestamp),
     /// The app must run near this one, which has no instance on any agent.
     Absent(PathId),
+    /// The runtimes of some agents can't run its tasks.
+    Unsupported {
+        /// For people.
+        why: String,
+        /// The number of those agents.
+        agents: usize,
+        /// No agent is left that could.
+        is_final: bool,
+    },
 }
 
 impl fmt::Display for Blocker {
@@ -75,6 +84,10 @@ impl fmt::Display for Blocker {
                 write!(f, "after failures on {}, the next try there is delayed", named(agent))
             }
             Self::Absent(app) => write!(f, "it must run near {app}, which runs nowhere"),
+            Self::Unsupported { why, agents: 1, .. } => write!(f, "1 agent can't run it: {why}"),
+            Self::Unsupported { why, agents, .. } => {
+                write!(f, "{agents} agents can't run it: {why}")
+            }
         }
     }
 }
@@ -116,6 +129,13 @@ impl Marathon {
                 && self.instances.of(app).all(|instance| location(instance, rule).is_none())
         });
         let absent = absent.map(|(app, _)| Blocker::Absent(app));
-        absent.chain(volumes).chain(vacancies).take(BLOCKERS_MAX).collect()
+        let refusals = self.agents.refusals(self.queue.known_rules_of(spec).needs());
+        let is_final = refusals.values().sum::<usize>() == self.agents.present();
+        let unsupported = refusals.into_iter().map(|(why, agents)| Blocker::Unsupported {
+            why,
+            agents,
+            is_final,
+        });
+        unsupported.chain(absent).chain(volumes).chain(vacancies).take(BLOCKERS_MAX).collect()
     }
 }

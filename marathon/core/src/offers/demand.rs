@@ -224,6 +224,7 @@ impl Marathon {
             && spec.placement.affinities.is_empty()
             && self.connection.region().is_none()
             && self.demand.gpu_agents.is_empty()
+            && self.agents.refusals(self.queue.rules_of(spec).needs()).is_empty()
         {
             return Qualifying::default();
         }
@@ -231,7 +232,7 @@ impl Marathon {
         let it = self.candidate(&mut round, Arc::clone(spec), Change::default());
         Qualifying::those(&self.agents, |agent: &Agent| {
             let total = self.agents.get(&agent.id).map(|known| &known.total);
-            !it.rules.is_too_remote(agent, self.connection.region())
+            !it.rules.excludes(agent, self.connection.region())
                 && it.rules.broken(agent, &it.neighbours).is_none()
                 && !total.is_some_and(|total| self.is_kept_for_gpus(total, spec))
                 && round.locations.allow(&self.instances, &it.relations, agent)

@@ -82,7 +82,7 @@ impl Marathon {
         rules: &Rules,
         neighbours: &Neighbours,
     ) -> Vec<NoMatch> {
-        let is_excluded = rules.is_too_remote(&offer.agent, self.connection.region())
+        let is_excluded = rules.excludes(&offer.agent, self.connection.region())
             || rules.broken(&offer.agent, neighbours).is_some();
         let is_scarce = self.is_kept_for_gpus(&offer.resources, spec);
         let all = [
@@ -95,7 +95,7 @@ impl Marathon {
 
     /// Whether an agent meets an app's constraints, wherever the other instances are.
     pub(crate) fn qualifies(&self, agent: &Agent, rules: &Rules) -> bool {
-        !rules.is_too_remote(agent, self.connection.region())
+        !rules.excludes(agent, self.connection.region())
             && rules.broken(agent, &rules.neighbours(std::iter::empty())).is_none()
     }
 

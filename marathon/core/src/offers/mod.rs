@@ -45,6 +45,7 @@ pub(crate) mod tests {
                 region: None,
                 zone: None,
                 attributes: BTreeMap::new(),
+                runtimes: None,
             },
             attributes: Attributes::new(),
             resources: Resources::parse(resources, &Role::star()).unwrap(),

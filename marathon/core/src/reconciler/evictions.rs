@@ -378,7 +378,7 @@ impl Marathon {
 /// How much longer a running successor without checks has to last before it counts.
 fn watch_left(now: Now, successor: &Instance) -> Option<Duration> {
     let spec = &successor.spec;
-    let is_unchecked = spec.health_checks.is_empty() && spec.readiness_checks.is_empty();
+    let is_unchecked = successor.health_checks() == 0 && spec.readiness_checks.is_empty();
     let started = successor.task.as_ref()?.started_at.filter(|_| is_unchecked)?;
     let left = (started + WATCHED_FOR).as_nanos().saturating_sub(now.wall.as_nanos());
     // After a step of the clock it isn't watched any longer.

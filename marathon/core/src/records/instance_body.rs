@@ -168,12 +168,19 @@ impl TaskBody {
 
 impl AgentBody {
     fn of(agent: &Agent) -> Self {
-        let Agent { id, hostname, region, zone, attributes } = agent.clone();
+        let Agent { id, hostname, region, zone, attributes, runtimes: _ } = agent.clone();
         Self { agent: id.to_string(), hostname, region, zone, attributes }
     }
 
     fn read(self) -> Result<Agent, IdError> {
         let Self { agent, hostname, region, zone, attributes } = self;
-        Ok(Agent { id: AgentId::parse(&agent)?, hostname, region, zone, attributes })
+        Ok(Agent {
+            id: AgentId::parse(&agent)?,
+            hostname,
+            region,
+            zone,
+            attributes,
+            runtimes: None,
+        })
     }
 }

@@ -29,6 +29,7 @@ use crate::apps::RunSpec;
 use crate::deployment::{DeploymentId, Plan};
 use crate::groups::Group;
 use crate::groups::history::Undo;
+use crate::health::HealthCheckKind;
 use crate::instances::{Instance, InstanceId};
 use crate::path_id::{PathId, PathIdError};
 use crate::reconciler::Revisions;
@@ -152,6 +153,7 @@ fn format_of(spec: &RunSpec) -> u32 {
 fn needs_format_4(spec: &RunSpec) -> bool {
     [
         spec.budget.is_some(),
+        spec.health_checks.iter().any(|it| matches!(it.kind, HealthCheckKind::Program { .. })),
         !spec.placement.is_default(),
     ]
     .contains(&true)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use meros_proto::v1;
 use meros_proto::v1::{check_info, health_check};
 
-use crate::apps::RunSpec;
+use crate::apps::{Engine, RunSpec};
 use crate::health::{
     CheckCommand, CheckKind, CheckPort, HealthCheck, HealthCheckKind, StatusCheck,
 };
@@ -37,6 +37,15 @@ pub(super) fn health_check(spec: &RunSpec, ports: &[u16]) -> Option<v1::HealthCh
         HealthCheckKind::Command { command } => {
             message.r#type = Some(health_check::Type::Command.into());
             message.command = Some(shell(command));
+        }
+        HealthCheckKind::Program { argv, .. } => {
+            let mut command = program(argv);
+            // For Mesos, the arguments of a command in Docker have no zeroth.
+            if spec.container.as_ref().is_some_and(|it| matches!(it.engine, Engine::Docker(_))) {
+                command.arguments.drain(..argv.len().min(1));
+            }
+            message.r#type = Some(health_check::Type::Command.into());
+            message.command = Some(command);
         }
         HealthCheckKind::Http { .. } | HealthCheckKind::Tcp { .. } => return None,
     }
@@ -96,18 +105,31 @@ pub(super) fn status_check(spec: &RunSpec, ports: &[u16]) -> Option<v1::CheckInf
         CheckKind::Command(command) => {
             let command = match command {
                 CheckCommand::Shell(command) => shell(command),
-                CheckCommand::Argv(argv) => v1::CommandInfo {
-                    shell: Some(false),
-                    value: argv.first().cloned(),
-                    arguments: argv.clone(),
-                    ..Default::default()
-                },
+                CheckCommand::Argv(argv) => program(argv),
             };
             message.r#type = Some(check_info::Type::Command.into());
             message.command = Some(check_info::Command { command: Some(command) });
         }
     }
     Some(message)
+}
+
+/// A pod's `argv` is stored as a command line with each word in single quotes, and needs no shell.
+pub(super) fn unquote(command: &mut v1::CommandInfo) {
+    let Some(words) = command.value().strip_prefix('\'').and_then(|it| it.strip_suffix('\''))
+    else {
+        return;
+    };
+    let argv: Vec<_> = words.split("' '").map(|word| word.replace(r"'\''", "'")).collect();
+    let quoted: Vec<_> = argv.iter().map(|word| word.replace('\'', r"'\''")).collect();
+    if quoted.join("' '") == words {
+        *command = program(&argv);
+    }
+}
+
+fn program(argv: &[String]) -> v1::CommandInfo {
+    let (value, arguments) = (argv.first().cloned(), argv.to_vec());
+    v1::CommandInfo { shell: Some(false), value, arguments, ..Default::default() }
 }
 
 fn shell(command: &str) -> v1::CommandInfo {
@@ -175,6 +197,32 @@ mod tests {
         assert_eq!((command.shell(), command.value()), (true, "true"));
         let own = HealthCheckKind::Http { https: false, path: None, port, ignore_1xx: false };
         assert_eq!(of(own), None);
+    }
+
+    #[test]
+    fn a_program_is_run_without_a_shell_and_has_no_zeroth_argument_in_docker() {
+        let argv = vec!["/check".to_owned(), "a b".to_owned()];
+        let mut spec =
+            with(vec![HealthCheckKind::Program { command: String::new(), argv: argv.clone() }]);
+        assert_eq!(health_check(&spec, &[]).unwrap().command, Some(program(&argv)));
+        spec.container = crate::ports::tests::bridged(&[]).container;
+        let command = health_check(&spec, &[]).unwrap().command.unwrap();
+        assert_eq!(
+            (command.shell(), command.value(), &command.arguments[..]),
+            (false, "/check", &argv[1..])
+        );
+    }
+
+    #[test]
+    fn only_a_line_of_quoted_words_loses_its_shell() {
+        for (line, argv) in
+            [(r"'a' 'it'\''s'", &["a", "it's"][..]), ("'a' && 'b'", &[]), ("a", &[])]
+        {
+            let mut command = shell(line);
+            unquote(&mut command);
+            assert_eq!(command.arguments, argv, "{line}");
+            assert_eq!(command.shell(), argv.is_empty(), "{line}");
+        }
     }
 
     #[test]

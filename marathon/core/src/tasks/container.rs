@@ -1,16 +1,35 @@
 //! The container that the agent is asked to run a task in.
 
+use meros_placement::RuntimeNeeds;
 use meros_proto::ids::TaskId;
 use meros_proto::v1;
 use meros_task::{Container, Parameter, PublishedPort, Volume};
 
 use super::Launch;
-use crate::apps::{self, VolumeSource};
+use crate::apps::{self, RunSpec, VolumeSource};
 use crate::ports::AssignedPort;
 
 /// The container of a task that has `ports`. `None`: it is a process of the agent's host.
 pub(super) fn of<'a>(launch: &Launch<'a>, ports: &[AssignedPort<'a>]) -> Option<Container<'a>> {
-    let spec = launch.spec;
+    of_spec(launch.spec, launch.bridge_name, ports)
+}
+
+/// What an instance needs of an agent's runtimes.
+pub(crate) fn runtime_needs(spec: &RunSpec) -> RuntimeNeeds {
+    // Only a command gets its task's labels as options.
+    let of = |spec: &RunSpec, is_command: bool| {
+        let info = of_spec(spec, "", &[]).map(v1::ContainerInfo::from);
+        RuntimeNeeds::of(info.as_ref(), spec.labels.iter().filter(|_| is_command))
+    };
+    let own = of(spec, spec.pod.is_none() && spec.custom_executor().is_none());
+    spec.containers().iter().map(|it| of(&it.task, true)).fold(own, RuntimeNeeds::and)
+}
+
+fn of_spec<'a>(
+    spec: &'a RunSpec,
+    bridge_name: &'a str,
+    ports: &[AssignedPort<'a>],
+) -> Option<Container<'a>> {
     if spec.container.is_none() && spec.networking.is_host() && spec.tty != Some(true) {
         return None;
     }
@@ -20,7 +39,7 @@ pub(super) fn of<'a>(launch: &Launch<'a>, ports: &[AssignedPort<'a>]) -> Option<
         engine: container.engine.clone(),
         volumes: spec.volumes().iter().filter_map(volume).collect(),
         networking: Some(spec.networking.clone()),
-        bridge_name: launch.bridge_name,
+        bridge_name,
         ports: ports.iter().copied().flat_map(published).collect(),
         ipc: container.ipc,
         seccomp: container.seccomp.clone(),

@@ -16,6 +16,8 @@ mod env;
 pub(crate) mod pod;
 pub mod services;
 
+pub(crate) use container::runtime_needs;
+
 /// The label of a port in discovery that names the container network that it is on.
 const NETWORK_NAME: &str = "network-name";
 
@@ -63,6 +65,10 @@ pub(crate) fn task_info(launch: &Launch<'_>) -> v1::TaskInfo {
         ..template.into_task_info(&task.id, &task.agent.id, resources)
     };
     info.container.iter_mut().for_each(|it| container::complete(it, &task.id));
+    // The app's own checks replace its image's.
+    if let Some(all) = info.labels.as_mut().filter(|_| !spec.health_checks.is_empty()) {
+        all.labels.retain(|label| label.key() != meros_proto::labels::IMAGE_HEALTHCHECK);
+    }
     if let Some(path) = spec.custom_executor() {
         use_executor(&mut info, path, launch);
     }

@@ -6,7 +6,7 @@ use meros_proto::v1;
 use meros_proto::v1::offer::{Operation, operation};
 use meros_task::{Volume, VolumeSource, environment, labels};
 
-use super::{Launch, container, env, share_of, task_info};
+use super::{Launch, checks, container, env, share_of, task_info};
 use crate::apps::Mount;
 use crate::instances::{Instance, Task};
 use crate::ports::assigned;
@@ -41,6 +41,7 @@ pub(crate) fn launch_group(
         let mut info = v1::TaskInfo { name: Some(container.name.clone()), ..task_info(&own) };
         info.command.get_or_insert_default().environment =
             Some(environment(env::of_container(pod, &own, &container.name, &executor)));
+        info.health_check.iter_mut().flat_map(|it| &mut it.command).for_each(checks::unquote);
         let isolation = info.container.get_or_insert_default();
         isolation.set_type(v1::container_info::Type::Mesos);
         isolation.volumes = container.mounts.iter().map(volume).collect();

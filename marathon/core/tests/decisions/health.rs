@@ -353,3 +353,34 @@ fn the_agents_bad_verdict_is_told_and_the_kill_left_to_the_agent() {
     world.run_for(Duration::from_secs(30));
     assert_eq!(world.only("/a").id, instance.id);
 }
+
+#[test]
+fn a_deployment_waits_for_the_images_check_also_after_a_restart() {
+    let mut world = World::new(1, 3);
+    let mut spec = app("/a", 1);
+    spec.labels.insert(meros_proto::labels::IMAGE_HEALTHCHECK.into(), "true".into());
+    world.put(spec.clone()).unwrap();
+    for _ in 0..2 {
+        world.run_for(Duration::from_secs(30));
+        assert!(world.only("/a").awaits_image_check());
+        assert_eq!(world.view().deployments.len(), 1);
+        world.restart();
+    }
+    let task = task_of(&world.only("/a"));
+    world.master.checked(world.now, &task, true);
+    world.run_until_deployed();
+    world.restart();
+    assert_eq!(world.only("/a").healthy(), Some(true));
+    world.master.checked(world.now, &task, false);
+    world.run_for(Duration::from_secs(30));
+    assert_eq!(world.only("/a").healthy(), Some(false));
+
+    spec.health_checks = vec![http()];
+    world.put(spec).unwrap();
+    world.run_until_deployed();
+    assert_eq!(
+        world.only("/a").task.as_ref().unwrap().agent_healthy,
+        None,
+        "the app's check replaces it"
+    );
+}

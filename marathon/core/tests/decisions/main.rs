@@ -27,6 +27,7 @@ mod rebalancing;
 mod removals;
 mod revisions;
 mod rollouts;
+mod runtimes;
 mod scenarios;
 mod services;
 mod serving;

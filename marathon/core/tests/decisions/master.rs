@@ -261,7 +261,10 @@ impl Master {
             resources,
             state: TaskState::TaskStaging,
             check: info.health_check.as_deref().cloned(),
-            healthy: None,
+            // Every image has a check.
+            healthy: (info.labels.iter().flat_map(|it| &it.labels))
+                .any(|it| it.key() == meros_proto::labels::IMAGE_HEALTHCHECK)
+                .then_some(false),
             failures: 0,
             news: VecDeque::new(),
             number: 0,

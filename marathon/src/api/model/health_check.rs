@@ -16,7 +16,8 @@ pub(crate) struct HealthCheckBody {
     protocol: ProtocolBody,
     path: Option<String>,
     port: PortBody,
-    command: Option<String>,
+    /// Its text, and whether a shell runs it.
+    command: Option<(String, bool)>,
     ignore_1xx: bool,
     ipv6: bool,
     grace_period_seconds: i64,
@@ -78,7 +79,11 @@ pub(crate) fn health_check(at: At<'_>) -> Option<HealthCheckBody> {
     let fields = at.fields()?;
     let number =
         |name, min, default| fields.optional(name, integer(min, MAX_INT)).unwrap_or(default);
-    let command = |at: At<'_>| at.fields()?.required("value", nonempty_text);
+    let command = |at: At<'_>| {
+        let fields = at.fields()?;
+        let shell = fields.optional("shell", boolean).unwrap_or(true);
+        Some((fields.required("value", nonempty_text)?, shell))
+    };
     Some(HealthCheckBody {
         protocol: fields.optional("protocol", one_of(PROTOCOLS)).unwrap_or(ProtocolBody::Http),
         path: fields.optional("path", text),
@@ -128,7 +133,17 @@ fn complete(body: HealthCheckBody, path: &str, faults: &mut Faults) -> Option<He
         ProtocolBody::MesosHttps => HealthCheckKind::AgentHttps { path: body.path, port },
         ProtocolBody::MesosTcp => HealthCheckKind::AgentTcp { port },
         ProtocolBody::Command => match body.command {
-            Some(command) => HealthCheckKind::Command { command },
+            Some((command, true)) => HealthCheckKind::Command { command },
+            Some((command, false)) => match shlex::split(&command).filter(|it| !it.is_empty()) {
+                Some(argv) => HealthCheckKind::Program { command, argv },
+                None => {
+                    faults.add(
+                        &format!("{path}/command/value"),
+                        "must be a program and its arguments, with all quotes closed",
+                    );
+                    return None;
+                }
+            },
             None => {
                 faults.add(&format!("{path}/command"), "must be set for protocol COMMAND");
                 return None;
@@ -170,6 +185,8 @@ pub(crate) struct HealthCheckView<'a> {
 #[derive(Serialize)]
 struct CommandView<'a> {
     value: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shell: Option<bool>,
 }
 
 /// `port` or `portIndex`.
@@ -220,8 +237,12 @@ impl<'a> HealthCheckView<'a> {
                 Self { path: path.as_deref(), ..plain("MESOS_HTTPS", Some(*port)) }
             }
             HealthCheckKind::AgentTcp { port } => plain("MESOS_TCP", Some(*port)),
-            HealthCheckKind::Command { command } => {
-                Self { command: Some(CommandView { value: command }), ..plain("COMMAND", None) }
+            HealthCheckKind::Command { command } | HealthCheckKind::Program { command, .. } => {
+                let shell = matches!(check.kind, HealthCheckKind::Program { .. }).then_some(false);
+                Self {
+                    command: Some(CommandView { value: command, shell }),
+                    ..plain("COMMAND", None)
+                }
             }
         }
     }

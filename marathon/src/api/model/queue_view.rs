@@ -66,6 +66,9 @@ fn blocker(blocker: &Blocker) -> Value {
         Blocker::Full(agent) => ("full", agent),
         Blocker::Outdated(agent) => ("outdated", agent),
         Blocker::Backoff(agent, _) => ("backoff", agent),
+        Blocker::Unsupported { is_final, .. } => {
+            return json!({"reason": "unsupported", "everywhere": is_final, "message": blocker.to_string()});
+        }
         Blocker::Absent(app) => {
             return json!({"reason": "affinity", "appId": app, "message": blocker.to_string()});
         }

@@ -33,6 +33,8 @@ pub(crate) struct TaskView<'a> {
     service_ports: Option<Vec<u16>>,
     ip_addresses: Vec<IpAddressView<'a>>,
     health_check_results: Vec<HealthResultView<'a>>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    health_pending: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     check_result: Option<CheckResultView>,
     local_volumes: Vec<LocalVolumeView<'a>>,
@@ -72,6 +74,7 @@ impl<'a> TaskView<'a> {
             health_check_results: health
                 .filter_map(|record| HealthResultView::new(record, instance.id.as_str()))
                 .collect(),
+            health_pending: instance.awaits_image_check(),
             check_result: task.and_then(|task| task.check).map(CheckResultView::new),
             local_volumes: LocalVolumeView::all(instance),
             region: agent.region.as_deref(),

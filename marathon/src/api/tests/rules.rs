@@ -153,6 +153,8 @@ fn rollouts_and_global_apps_are_refused_with_the_path_of_their_fault() {
         /constraints | [["hostname", "UNIQUE"]] | only select
         /labels/MEROS_ROLLOUT | "soon" | must be JSON
         /labels/MEROS_RESTART | "on-failure" | always restart | /labels(MEROS_RESTART)
+        /labels/MEROS_IMAGE_HEALTHCHECK | "pace=1s" | no setting 'pace' | /labels(MEROS_IMAGE_HEALTHCHECK)
+        /healthChecks | [{"protocol": "COMMAND", "command": {"value": "a 'b", "shell": false}}] | quotes closed | /healthChecks(0)/command/value
         /labels/MEROS_RESTART | "never" | always or on-failure | /labels(MEROS_RESTART)
         /rollout | {"delay": 1e300} | error.pattern | /rollout/delay
         /rollout | {"steps": ["0%"]} | error.pattern | /rollout/steps(0)

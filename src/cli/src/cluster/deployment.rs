@@ -158,6 +158,10 @@ impl Follower {
         if text(&state.app["version"]) > version {
             return Err(Failure::new(format!("another request has changed {id}")));
         }
+        if let Some(blocker) = items(&state.queued["blockers"]).find(|it| it["everywhere"] == true)
+        {
+            return Err(self.giving_up(&format!("{id} can't start: {}", text(&blocker["message"]))));
+        }
         if state.is_outdated()
             && items(&state.queued["blockers"]).any(|it| it["reason"] == "outdated")
         {

@@ -1,7 +1,9 @@
 //! Arrays, retries, lost agents, and the reasons for waiting.
 
+use meros_batch_core::Input;
 use meros_batch_core::run::RunResult::{Failed, Succeeded};
 use meros_proto::v1::TaskState;
+use meros_service_core::{AgentChanges, AgentState, ExtensionEvent, KnownAgent, MasterEvent};
 use serde_json::json;
 
 use crate::world::World;
@@ -104,6 +106,30 @@ fn a_run_on_every_agent_retries_in_place_and_waits_for_full_agents_until_they_le
     assert_eq!((run.completions(), run.succeeded, run.result), (2, 1, Some(Failed)));
     world.start("a");
     assert_eq!(world.runs("a")[1].message, "no agent meets its constraints");
+}
+
+#[test]
+fn a_run_waits_for_an_agent_whose_runtime_can_run_it() {
+    let announce = |world: &mut World, feature: &str| {
+        let runtimes = meros_placement::Runtimes::parse(&[feature.to_owned()]).map(Into::into);
+        let agent = meros_placement::Agent { runtimes, ..crate::world::agent("agent") };
+        let (id, state) = (agent.id.clone(), AgentState::Active);
+        let known = KnownAgent { state, agent: Some(agent), total: Default::default() };
+        let changes = AgentChanges {
+            agents: vec![(id, Some(known))],
+            begins_snapshot: true,
+            ends_snapshot: true,
+        };
+        world.handle(Input::Master(MasterEvent::Extension(ExtensionEvent::Agents(changes))));
+    };
+    let mut world = World::with(&[json!({"task": {"docker": {"image": "a", "privileged": true}}})]);
+    announce(&mut world, "images");
+    let run = world.start("a");
+    let why = "no agent fits: 1 unable to run it (a privileged container needs a Docker daemon)";
+    assert_eq!(world.why(run), why);
+    announce(&mut world, "docker");
+    world.pass(1);
+    assert_eq!(world.running().len(), 1);
 }
 
 #[test]

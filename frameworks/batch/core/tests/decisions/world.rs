@@ -59,7 +59,7 @@ fn clock(now: Millis, error: Millis) -> Now {
     Now { mono, wall: Timestamp::from_millis(now.unsigned_abs()) }
 }
 
-fn agent(id: &str) -> Agent {
+pub(crate) fn agent(id: &str) -> Agent {
     Agent::new(id.parse().unwrap(), &id.replace("agent", "host"), &[], None)
 }
 

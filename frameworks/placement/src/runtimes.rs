@@ -1,0 +1,199 @@
+//! What an agent's container runtimes can do, and what a task needs of them.
+//!
+//! An agent is ruled out only where a launch is certain to fail. One that has said nothing is never ruled out.
+
+use meros_proto::containers::RuntimeKind;
+use meros_proto::v1::container_info::Type;
+use meros_proto::{docker_options, labels, v1};
+
+/// What an agent says of its runtimes.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Runtimes {
+    has_built_in: bool,
+    /// The built-in runtime has images, mounts and networks.
+    has_images: bool,
+    has_daemon: bool,
+    architecture: Option<String>,
+    /// Why it lacks images.
+    obstacle: Option<String>,
+}
+
+/// What a task needs. The default is that of a plain command.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RuntimeNeeds {
+    is_docker: bool,
+    has_namespaces: bool,
+    architecture: Option<String>,
+    /// Why the built-in runtime can't run it.
+    built_in_refusal: Option<String>,
+    /// Why a Docker daemon can't.
+    daemon_refusal: Option<String>,
+}
+
+impl Runtimes {
+    /// Reads `Agent.runtimes` of the master's feed. `None`: the agent has said nothing.
+    pub fn parse(entries: &[String]) -> Option<Self> {
+        let has = |name: &str| entries.iter().any(|it| it == name);
+        let value =
+            |prefix| Some(entries.iter().find_map(|it| it.strip_prefix(prefix))?.to_owned());
+        (!entries.is_empty()).then(|| Self {
+            has_built_in: has("commands"),
+            has_images: has("images"),
+            has_daemon: has("docker"),
+            architecture: value("arch="),
+            obstacle: value("obstacle="),
+        })
+    }
+}
+
+impl RuntimeNeeds {
+    /// Those of a task with this container and these labels.
+    pub fn of<'a>(
+        container: Option<&v1::ContainerInfo>,
+        labels: impl IntoIterator<Item = (&'a String, &'a String)>,
+    ) -> Self {
+        let mut needs = container.map(Self::of_container).unwrap_or_default();
+        // A daemon passes over them.
+        for (key, values) in labels {
+            let Some(option) = labels::container_option(key) else { continue };
+            values.split_whitespace().for_each(|value| needs.add_built_in_option(&option, value));
+        }
+        needs
+    }
+
+    /// Those of two tasks of a group.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        Self {
+            has_namespaces: self.has_namespaces || other.has_namespaces,
+            architecture: self.architecture.or(other.architecture),
+            built_in_refusal: self.built_in_refusal.or(other.built_in_refusal),
+            ..self
+        }
+    }
+
+    /// Why an agent with these runtimes can't run the task.
+    pub fn refusal(&self, runtimes: &Runtimes) -> Option<String> {
+        if self.is_docker && runtimes.has_daemon {
+            return self.daemon_refusal.clone();
+        }
+        if !self.is_docker && !runtimes.has_built_in {
+            return Some("it isn't a Docker container, and the agent runs only those".to_owned());
+        }
+        if self.has_namespaces && !runtimes.has_images {
+            let what = match self.is_docker {
+                true => "it needs Docker or namespaces, and the agent has neither",
+                false => "it needs namespaces, and the agent has none",
+            };
+            return Some(
+                runtimes.obstacle.iter().fold(what.to_owned(), |all, why| all + ": " + why),
+            );
+        }
+        let foreign = self.architecture.as_deref().zip(runtimes.architecture.as_deref());
+        let foreign =
+            foreign.filter(|it| it.0 != it.1 && ![("386", "amd64"), ("arm", "arm64")].contains(it));
+        let foreign =
+            foreign.map(|(wanted, own)| format!("it is for {wanted}, and the agent has {own}"));
+        self.built_in_refusal.clone().or(foreign)
+    }
+
+    fn of_container(info: &v1::ContainerInfo) -> Self {
+        let docker = info.docker.as_ref().filter(|_| info.r#type() == Type::Docker);
+        let has_image = docker.is_some() || info.mesos.iter().any(|it| it.image.is_some());
+        let mut needs = Self {
+            is_docker: docker.is_some(),
+            has_namespaces: has_image
+                || info.volumes.iter().any(|it| it.host_path().starts_with('/'))
+                || info.network_infos.iter().any(|it| it.name.is_some()),
+            ..Self::default()
+        };
+        let has_driver = |volume: &v1::Volume| match &volume.source {
+            Some(source) => source.docker_volume.is_some(),
+            None => volume.host_path.is_none() && volume.image.is_none(),
+        };
+        if docker.is_some_and(|it| it.privileged()) {
+            needs.built_in_refusal =
+                Some("a privileged container needs a Docker daemon".to_owned());
+        } else if info.volumes.iter().any(has_driver) {
+            needs.built_in_refusal = Some("a volume of a driver needs a Docker daemon".to_owned());
+        }
+        for parameter in docker.iter().flat_map(|it| &it.parameters) {
+            let (name, value) = (parameter.key(), parameter.value());
+            needs.add_built_in_option(name, value);
+            needs.daemon_refusal =
+                needs.daemon_refusal.or_else(|| refusal(RuntimeKind::Docker, name, value));
+        }
+        needs
+    }
+
+    fn add_built_in_option(&mut self, name: &str, value: &str) {
+        if self.built_in_refusal.is_none() {
+            self.built_in_refusal = refusal(RuntimeKind::Mesos, name, value);
+        }
+        if name == "platform" {
+            self.architecture =
+                docker_options::architecture_of(value).map(|it| format!("{it:.60}"));
+        }
+    }
+}
+
+fn refusal(runtime: RuntimeKind, name: &str, value: &str) -> Option<String> {
+    let why = docker_options::check(runtime, name, value).err()?;
+    Some(format!("the option '{name:.60}': {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    fn docker(options: &[(&str, &str)]) -> v1::ContainerInfo {
+        let parameter = |(key, value): &(&str, &str)| v1::Parameter {
+            key: Some((*key).into()),
+            value: Some((*value).into()),
+        };
+        let parameters = options.iter().map(parameter).collect();
+        let docker = v1::container_info::DockerInfo { parameters, ..Default::default() };
+        v1::ContainerInfo {
+            r#type: Some(Type::Docker.into()),
+            docker: Some(docker),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn a_task_fits_the_agents_whose_runtime_takes_all_that_it_has() {
+        let agents = ["commands images arch=amd64", "commands images docker", "docker", "commands"];
+        let agents = agents.map(|it| Vec::from_iter(it.split(' ').map(str::to_owned)));
+        let agents = agents.map(|it| Runtimes::parse(&it).expect("it has said something"));
+        let mut privileged = docker(&[]);
+        privileged.docker.get_or_insert_default().privileged = Some(true);
+        let anonymous = v1::ContainerInfo { volumes: vec![v1::Volume::default()], ..docker(&[]) };
+        let image = v1::container_info::MesosInfo { image: Some(v1::Image::of_docker("a", false)) };
+        let image = v1::ContainerInfo {
+            r#type: Some(Type::Mesos.into()),
+            mesos: Some(image),
+            ..Default::default()
+        };
+        for (container, label, expected) in [
+            (None, None, "yy.y"),
+            (None, Some("MEROS_CONTAINER_LINK"), "...."),
+            (Some(image), None, "yy.."),
+            (Some(docker(&[("init", "true"), ("platform", "linux/386")])), None, "yyy."),
+            (Some(docker(&[])), Some("MEROS_CONTAINER_LINK"), ".yy."),
+            (Some(docker(&[("volume", "data:/data")])), None, ".yy."),
+            (Some(docker(&[("platform", "linux/arm64")])), None, ".yy."),
+            (Some(docker(&[("hugetlb", "2m:4m")])), None, "y..."),
+            (Some(docker(&[("hostnme", "a")])), None, "...."),
+            (Some(privileged), None, ".yy."),
+            (Some(anonymous), None, ".yy."),
+        ] {
+            let labels = BTreeMap::from_iter(label.map(|it| (it.to_owned(), "a".to_owned())));
+            let needs = RuntimeNeeds::of(container.as_ref(), &labels);
+            let fits = agents.iter().map(|it| needs.refusal(it).map_or('y', |_| '.'));
+            assert_eq!(String::from_iter(fits), expected, "{needs:?}");
+        }
+        assert_eq!(Runtimes::parse(&[]), None);
+    }
+}
