@@ -110,7 +110,12 @@ impl Case {
             names: BTreeSet::new(),
             layer,
         };
-        self.layers[number].iter().for_each(|step| writer.add(step).unwrap_or_default());
+        for step in &self.layers[number] {
+            let before = writer.nodes.clone();
+            if writer.add(step).is_none() && self.implies_parents {
+                writer.nodes = before;
+            }
+        }
         writer.layer
     }
 }
