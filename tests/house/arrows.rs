@@ -148,7 +148,18 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-runtime",
         ],
     ),
-    ("meros-fuzz", &["meros-master-core", "meros-proto"]),
+    (
+        "meros-fuzz",
+        &[
+            "meros-agent-services",
+            "meros-batch-core",
+            "meros-compose",
+            "meros-draft",
+            "meros-images",
+            "meros-master-core",
+            "meros-proto",
+        ],
+    ),
 ];
 
 /// What a package's tests may use beside that: the simulation hosts the cores themselves, the master's

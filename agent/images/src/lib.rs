@@ -34,7 +34,7 @@ mod test_images;
 pub use credentials::{Credentials, Keychain, Login, RegistryAuth};
 pub use digest::Digest;
 pub use image::{Image, ImageUser, find_user};
-pub use layer::LayerFormat;
+pub use layer::{LayerFormat, unpack_layer};
 pub use manifest::{Healthcheck, ProcessConfig};
 pub use name::ImageName;
 pub use platform::Platform;

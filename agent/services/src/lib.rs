@@ -26,7 +26,7 @@ mod private_ports;
 mod table_guard;
 
 pub use balancer::{forget_udp_flows, run_nft};
-pub use dns::Resolver;
+pub use dns::{Resolver, respond_from_sample};
 pub use flags::Flags;
 pub use forwarding::{release_forwarding, turn_forwarding_on};
 pub use private_ports::PrivatePorts;

@@ -1,4 +1,4 @@
-//! Fuzzes each parser that reads from the network: it must not panic, and its memory must stay in
+//! Fuzzes each parser that reads from the network or from the files of users: it must not panic, and its memory must stay in
 //! proportion to the input.
 //!
 //! `cargo test` gives each target a number of inputs from one seed (`MEROS_FUZZ_INPUTS`,
@@ -6,19 +6,18 @@
 //! something, or for `--seconds`. Both print the failing input as a Rust byte string: add it to the
 //! seeds of its target.
 //!
-//! [`targets`] are functions from bytes, so that other fuzzers can use them too; [`mutate`] creates
+//! The targets are functions from bytes, so that other fuzzers can use them too; [`mutate`] creates
 //! new inputs from old ones, and [`run`] feeds them.
 
 mod mutate;
 mod run;
-mod targets;
 
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use meros_fuzz::all;
 
 use crate::run::Fuzzer;
-use crate::targets::TARGETS;
 
 #[derive(Debug, Parser)]
 struct Cli {
@@ -38,10 +37,9 @@ const ROUND: usize = 1_000;
 
 fn main() -> anyhow::Result<()> {
     let cli = Cli::parse();
-    let unknown =
-        cli.targets.iter().find(|name| TARGETS.iter().all(|target| target.name != **name));
+    let unknown = cli.targets.iter().find(|name| all().all(|target| target.name != **name));
     if let Some(name) = unknown {
-        let names: Vec<&str> = TARGETS.iter().map(|target| target.name).collect();
+        let names: Vec<&str> = all().map(|target| target.name).collect();
         anyhow::bail!("there is no target {name}: {}", names.join(", "));
     }
     let seed = cli.seed.unwrap_or_else(|| {
@@ -50,7 +48,7 @@ fn main() -> anyhow::Result<()> {
     });
     println!("seed {seed}");
     let wanted = |name: &str| cli.targets.is_empty() || cli.targets.iter().any(|one| one == name);
-    let targets = TARGETS.iter().filter(|target| wanted(target.name));
+    let targets = all().filter(|target| wanted(target.name));
     let mut fuzzers: Vec<Fuzzer> = targets.map(|target| Fuzzer::new(target, seed)).collect();
     let end = cli.seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds));
     let mut rounds = 0_usize;
@@ -85,7 +83,14 @@ mod tests {
     fn arbitrary_input_is_parsed_or_refused_with_bounded_memory() {
         let inputs = variable("MEROS_FUZZ_INPUTS").unwrap_or(INPUTS);
         let seed = variable("MEROS_FUZZ_SEED").unwrap_or_default();
-        for target in TARGETS {
+        let is_root = nix::unistd::geteuid().is_root();
+        for target in all() {
+            if target.name == "layer" && !is_root {
+                eprintln!("skipped: the target layer needs root");
+                continue;
+            }
+            let accepts = (target.seeds)().iter().any(|seed| (target.read)(seed));
+            assert!(accepts, "{} refuses all its seeds", target.name);
             if let Err(found) = Fuzzer::new(target, seed).feed(inputs as usize) {
                 panic!("{found}");
             }

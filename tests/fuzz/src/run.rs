@@ -3,12 +3,12 @@
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use meros_fuzz::Target;
 use peak_alloc::PeakAlloc;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use crate::mutate;
-use crate::targets::Target;
 
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;

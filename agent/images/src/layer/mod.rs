@@ -13,5 +13,5 @@ mod unpack;
 mod tests;
 
 pub(crate) use merged::{LastLink, Merged};
-pub use unpack::LayerFormat;
 pub(crate) use unpack::Unpacker;
+pub use unpack::{LayerFormat, unpack_layer};

@@ -47,6 +47,19 @@ pub(crate) struct Unpacker<'a> {
     budget: &'a Budget,
 }
 
+/// Unpacks a plain tar file outside of a store, for fuzzers.
+#[doc(hidden)]
+pub fn unpack_layer(
+    tar: &[u8],
+    root: &Path,
+    lower: &[PathBuf],
+    format: LayerFormat,
+    bytes_max: u64,
+) -> io::Result<()> {
+    let budget = Budget::new(root, bytes_max, Default::default());
+    Unpacker::new(root, lower, format, &budget).unpack(tar)
+}
+
 impl<'a> Unpacker<'a> {
     /// `lower` are the layers below `root`, lowest first.
     pub(crate) fn new(

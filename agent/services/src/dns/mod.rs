@@ -11,6 +11,8 @@ mod listener;
 mod zones;
 
 mod http_api;
+mod sample;
 
 pub use resolver::Resolver;
 pub(crate) use resolver::start;
+pub use sample::respond_from_sample;

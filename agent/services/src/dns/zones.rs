@@ -22,11 +22,11 @@ const UDP_BYTES_MAX: u16 = 4_096;
 const RECORD_BYTES_MIN: usize = 16;
 
 pub(super) struct Zones {
-    directory: Arc<Directory>,
+    pub(super) directory: Arc<Directory>,
     /// What stands for `mesos.` here.
-    domain: String,
-    ttl: u32,
-    address: Ipv4Addr,
+    pub(super) domain: String,
+    pub(super) ttl: u32,
+    pub(super) address: Ipv4Addr,
 }
 
 /// # Errors

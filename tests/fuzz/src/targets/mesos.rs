@@ -1,4 +1,4 @@
-//! The parsers, as functions from bytes, each with valid inputs.
+//! The calls of Mesos's APIs, and its notations for resources, attributes and durations.
 //!
 //! Calls are processed further than their decoding: the validation of the master's core is fuzzed
 //! as well.
@@ -11,20 +11,10 @@ use meros_proto::spans;
 use meros_proto::v1::{self, agent, executor, master, resource_provider, scheduler};
 use meros_proto::wire::{self, Encoding, Wire};
 
-/// A parser to fuzz.
-#[derive(Debug)]
-pub(crate) struct Target {
-    pub(crate) name: &'static str,
-    /// Valid inputs to start with.
-    pub(crate) seeds: fn() -> Vec<Vec<u8>>,
-    /// Parses the bytes. Returns whether they were accepted.
-    pub(crate) read: fn(&[u8]) -> bool,
-    /// The bytes of memory allowed for each byte of input.
-    pub(crate) growth: usize,
-}
+use super::{Target, text, texts};
 
 /// Calls in JSON, one a line, each after the name of its API.
-const CALLS: &str = include_str!("../../../proto/tests/calls.txt");
+const CALLS: &str = include_str!("../../../../proto/tests/calls.txt");
 
 /// The memory allowed for each byte of a call. An empty message has two bytes, and a list of them
 /// is up to three times as large while it grows.
@@ -35,8 +25,7 @@ const TEXT_GROWTH: usize = 2 * size_of::<v1::Resource>() / 3;
 /// The largest record.
 const RECORD_BYTES_MAX: usize = 1 << 16;
 
-/// All targets.
-pub(crate) const TARGETS: &[Target] = &[
+pub(super) const TARGETS: &[Target] = &[
     Target {
         name: "recordio",
         seeds: || {
@@ -105,10 +94,6 @@ pub(crate) const TARGETS: &[Target] = &[
         growth: 8,
     },
 ];
-
-fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
-    texts.iter().map(|text| text.as_bytes().to_vec()).collect()
-}
 
 /// The calls of an API in JSON.
 fn calls(api: &str) -> Vec<&'static str> {
@@ -215,10 +200,6 @@ fn operation(operation: &v1::offer::Operation) {
     if let Some(shrink) = &operation.shrink_volume {
         let _ = Operation::shrink(None, shrink);
     }
-}
-
-fn text(bytes: &[u8], read: fn(&str) -> bool) -> bool {
-    std::str::from_utf8(bytes).is_ok_and(read)
 }
 
 fn resources(text: &str) -> bool {
