@@ -25,6 +25,9 @@ use crate::state::{Marathon, Out};
 
 /// How long an offer is refused that was of no use twice. A change of what waits revives it sooner.
 pub(super) const REPEATED_REFUSAL: Duration = Duration::from_hours(1);
+/// How long the rest of an offer is refused when launch tokens ran out. A revive would wait behind the
+/// round's other calls, so the next round couldn't be stored while this one is being launched.
+const HELD_UP_REFUSAL: Duration = Duration::from_millis(500);
 
 impl Marathon {
     /// Uses or declines all offers of this batch.
@@ -201,6 +204,7 @@ impl Marathon {
         let is_held_up = !self.queue.has_token() && !self.instances.all_waiting().is_empty();
         let usual = (!is_held_up).then_some(self.config.decline_offer);
         let long = usual.map(|usual| usual.max(REPEATED_REFUSAL));
+        let rest = usual.unwrap_or(HELD_UP_REFUSAL);
         let (mut new, mut repeated) = (Vec::new(), Vec::new());
         for mut open in offers {
             self.note_room_for_moves(&open);
@@ -210,7 +214,7 @@ impl Marathon {
             };
             let (offer, free) = (Arc::clone(&open.offer), std::mem::take(&mut open.free));
             if open.uses() > 0 {
-                out.effect(Effect::Call(open.into_call(usual)));
+                out.effect(Effect::Call(open.into_call(Some(rest))));
             } else if open.compared.is_some() && self.can_do_without(&offer) {
                 repeated.push(offer.id.clone());
             } else {

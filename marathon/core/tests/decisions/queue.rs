@@ -105,6 +105,9 @@ fn as_many_launches_are_under_way_as_there_are_tokens_and_running_gives_one_back
     }
     let resent = |call: &Call| matches!(call, Call::Decline { refuse: None, .. });
     assert!(world.calls.iter().any(resent), "what could have been used is offered again soon");
+    let soon = Some(Duration::from_millis(500));
+    let rest = |call: &Call| matches!(call, Call::Accept { refuse, .. } if *refuse == soon);
+    assert!(world.calls.iter().any(rest), "the next wave needs no revive");
 
     let mut world = World::with(1, 3, |config| config.launch_tokens = 2);
     world.put(app("/a", 7)).unwrap();
