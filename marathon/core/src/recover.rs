@@ -126,7 +126,7 @@ impl Marathon {
             reservation: stored.reservation,
             leaving: stored.leaving,
         };
-        if instance.reservation.is_some() && !instance.has_data() {
+        if instance.reservation.as_ref().is_some_and(|it| !it.is_used || it.is_unconfirmed) {
             self.watch_reservation(now, &instance.id);
         }
         if instance.is_scheduled() {

@@ -38,7 +38,7 @@ use crate::records::Record;
 use crate::timers::Timers;
 use crate::version::{Version, Versions};
 use crate::view::{TaskFailure, VersionsOfApp, View};
-use crate::volumes::Releases;
+use crate::volumes::{Overdue, Releases};
 
 /// The records and effects of a batch.
 pub(crate) type Out = Outputs<Record, Effect>;
@@ -61,6 +61,7 @@ pub struct Marathon {
     pub(crate) instances: Registry,
     pub(crate) kills: Kills,
     pub(crate) releases: Releases,
+    pub(crate) overdue: Overdue,
     pub(crate) vacancies: Vacancies,
     pub(crate) placer: Placer,
     pub(crate) demand: ReportedDemand,
@@ -116,6 +117,7 @@ impl Marathon {
             instances: Registry::default(),
             kills: Kills::default(),
             releases: Releases::default(),
+            overdue: Overdue::default(),
             vacancies: Vacancies::default(),
             placer: Placer::default(),
             demand: ReportedDemand::default(),

@@ -46,6 +46,8 @@ pub struct Reservation {
     pub is_used: bool,
     /// Whether a task has ended that may have run on it.
     pub was_used: bool,
+    /// No task that has ended is known to have run on it, so it may never have been made.
+    pub is_unconfirmed: bool,
 }
 
 /// The Mesos task of one of a pod's containers.

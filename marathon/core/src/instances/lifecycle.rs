@@ -220,6 +220,7 @@ impl Marathon {
                 || (condition == Condition::Gone && update.reason == Some(Reason::Reconciliation));
             reservation.was_used |= !has_not_arrived || task.started_at.is_some();
             reservation.is_used = reservation.was_used;
+            reservation.is_unconfirmed &= task.started_at.is_none();
             self.watch_reservation(now, &instance.id);
         }
         instance.task = Some(task);

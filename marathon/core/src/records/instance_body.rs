@@ -39,6 +39,9 @@ pub(super) struct InstanceBody {
     /// The agent, and whether a task has used it.
     #[serde(skip_serializing_if = "Option::is_none")]
     reservation: Option<(AgentBody, bool, bool)>,
+    /// Earlier releases pass over it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_reservation_unconfirmed: bool,
     /// Why it is being replaced, and by which instance. Earlier releases pass over it.
     #[serde(skip_serializing_if = "Option::is_none")]
     leaving: Option<(Reason, Option<String>)>,
@@ -90,6 +93,7 @@ impl InstanceBody {
                 .reservation
                 .as_ref()
                 .map(|it| (AgentBody::of(&it.agent), it.is_used, it.was_used)),
+            is_reservation_unconfirmed: instance.reservation.iter().any(|it| it.is_unconfirmed),
             leaving: instance
                 .leaving
                 .as_ref()
@@ -102,7 +106,8 @@ impl InstanceBody {
         let reservation = self
             .reservation
             .map(|(agent, is_used, was_used)| {
-                agent.read().map(|agent| Reservation { agent, is_used, was_used })
+                let is_unconfirmed = self.is_reservation_unconfirmed;
+                agent.read().map(|agent| Reservation { agent, is_used, was_used, is_unconfirmed })
             })
             .transpose()?;
         Ok(StoredInstance {

@@ -11,8 +11,10 @@
 
 mod disks;
 mod operations;
+mod overdue;
 mod releases;
 mod reservations;
 
+pub(crate) use overdue::Overdue;
 pub use releases::Release;
 pub(crate) use releases::Releases;

@@ -110,6 +110,7 @@ impl Marathon {
             until_millis: (now.wall + KEPT_FOR).as_millis(),
         };
         self.timers.cancel(&Timer::ReservationOverdue(instance.id.clone()));
+        self.overdue.remove(&reservation.agent.id, &instance.id);
         self.connection.demand.refresh(release.role.clone());
         out.persist(Record::Release(instance.id.clone(), Some(release.clone())));
         self.releases.add(instance.id.clone(), release);

@@ -67,14 +67,13 @@ impl Marathon {
             operations::create(&spaces.into_iter().map(volume).collect()),
         ]);
 
-        let instance = Instance {
-            reservation: Some(Reservation {
-                agent: open.offer.agent.clone(),
-                is_used: false,
-                was_used: false,
-            }),
-            ..instance.clone()
-        };
+        let reservation = instance.reservation.clone().unwrap_or_else(|| Reservation {
+            agent: open.offer.agent.clone(),
+            is_used: false,
+            was_used: false,
+            is_unconfirmed: true,
+        });
+        let instance = Instance { reservation: Some(reservation), ..instance.clone() };
         self.watch_reservation(now, &instance.id);
         self.connection.demand.note_launch(&instance.spec.role);
         self.connection.demand.refresh(instance.spec.role.clone());
@@ -87,13 +86,19 @@ impl Marathon {
             .set(Timer::ReservationOverdue(id.clone()), now.mono + self.config.reservation_timeout);
     }
 
-    /// Replaces an instance whose reservation may never have been made. It has no data yet.
+    /// Replaces an instance whose reservation may never have been made, if it has no data yet.
+    /// Otherwise the reservation is repeated.
     pub(crate) fn reservation_overdue(&mut self, now: Now, id: &InstanceId, out: &mut Out) {
-        let Some(instance) = self.instances.get(id).filter(|it| !it.has_data()) else { return };
-        if self.connection.is_up() && !self.queue.delays().holds(now.mono, &instance.spec) {
-            self.expunge(now, id, out);
-        } else {
+        let Some(instance) = self.instances.get(id) else { return };
+        let doubtful = instance.reservation.as_ref().filter(|it| !it.is_used || it.is_unconfirmed);
+        let Some(reservation) = doubtful.filter(|_| instance.task.is_none()) else { return };
+        if !self.connection.is_up() || self.queue.delays().holds(now.mono, &instance.spec) {
             self.watch_reservation(now, id);
+        } else if reservation.is_used {
+            self.overdue.add(&reservation.agent.id, id);
+            self.request_offers(id.app());
+        } else {
+            self.expunge(now, id, out);
         }
     }
 
@@ -110,6 +115,9 @@ impl Marathon {
         let lost: Vec<_> = there.filter(|it| it.task.is_none()).map(|it| it.id.clone()).collect();
         for id in lost {
             // Nothing is left to release.
+            if let Some(known) = self.instances.get(&id).and_then(|it| it.reservation.as_ref()) {
+                self.overdue.remove(&known.agent.id, &id);
+            }
             self.instances.change(&id, |instance| instance.reservation = None);
             self.timers.cancel(&Timer::ReservationOverdue(id.clone()));
             self.expunge(now, &id, out);
@@ -128,6 +136,7 @@ impl Marathon {
             self.releases.follow(id, &open.offer);
         }
         self.releases.apply((now.mono, &self.config), open, &reserved, out);
+        self.repeat_reservations(now, open, &reserved, out);
         for (id, own) in reserved {
             let waiting = self.instances.get(&id).filter(|it| {
                 it.is_scheduled()
@@ -177,6 +186,9 @@ impl Marathon {
         );
         let mut resources = taken.resources.with_reservation(reservation);
         resources += own.persistent_volumes();
+        if let Some(known) = &instance.reservation {
+            self.overdue.remove(&known.agent.id, &instance.id);
+        }
         // An agent keeps its volumes when it gets a new id.
         let used = instance.reservation.clone().map(|it| Reservation {
             agent: open.offer.agent.clone(),

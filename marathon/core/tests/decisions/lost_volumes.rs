@@ -1,5 +1,7 @@
 //! Instances whose volumes are on an agent that is lost. The tests play the master themselves.
 
+use std::time::Duration;
+
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::input::{Input, MasterEvent, RootChange};
 use meros_marathon_core::instances::Instance;
@@ -42,10 +44,14 @@ fn offer(world: &mut World, agent: &Agent, resources: &Resources) -> Resources {
     reserved.unallocated()
 }
 
+fn first_instance(world: &mut World) -> Instance {
+    Instance::clone(world.view().instances_of(&id("/db")).next().unwrap())
+}
+
 fn start_on(world: &mut World, agent: &Agent) -> Instance {
     let reserved = offer(world, agent, &Resources::parse(TOTAL, &Role::star()).unwrap());
     offer(world, agent, &reserved);
-    let instance = world.view().instances_of(&id("/db")).next().cloned().unwrap();
+    let instance = first_instance(world);
     report(world, &instance, TaskState::TaskRunning);
     Instance::clone(&world.only("/db"))
 }
@@ -111,4 +117,38 @@ fn a_parked_volume_on_a_gone_agent_is_not_used_again_even_if_marathon_was_down()
     set_first_agent(&mut world, Gone);
     world.change(RootChange::ScaleApp { app: id("/db"), instances: 1 }, true).unwrap();
     assert_starts_elsewhere(&mut world, &old);
+}
+
+#[test]
+fn a_volume_that_its_agent_lacks_is_created_again_unless_a_task_has_run_on_it() {
+    let total = Resources::parse(TOTAL, &Role::star()).unwrap();
+    for (has_run, restarts) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut world = World::with_feed(1, 2);
+        world.master.connected = false;
+        world.put(database()).unwrap();
+        let [agent, other] = world.master.described().try_into().unwrap();
+        let reserved = offer(&mut world, &agent, &total);
+        offer(&mut world, &agent, &reserved);
+        let old = first_instance(&mut world);
+        if has_run {
+            report(&mut world, &old, TaskState::TaskRunning);
+        }
+        report(&mut world, &old, TaskState::TaskUnknown);
+        if restarts {
+            world.master.role = "db";
+            world.restart();
+            world.master.connected = false;
+        }
+        world.run_for(Duration::from_secs(60));
+        assert!(offer(&mut world, &other, &total).is_empty(), "the data may be on the first");
+        let again = offer(&mut world, &agent, &total);
+        if has_run {
+            assert!(again.is_empty(), "an empty volume would hide the loss");
+            continue;
+        }
+        assert_eq!(again.persistent_volumes(), reserved.persistent_volumes());
+        offer(&mut world, &agent, &again);
+        let new = first_instance(&mut world);
+        assert!(new.id == old.id && new.task.is_some());
+    }
 }

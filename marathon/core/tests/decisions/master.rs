@@ -114,6 +114,8 @@ pub(crate) struct Master {
     pub(crate) inbox: Vec<Input>,
     pub(crate) connected: bool,
     pub(crate) revives: usize,
+    /// The only one that may be revived.
+    pub(crate) role: &'static str,
 }
 
 impl Master {
@@ -146,6 +148,7 @@ impl Master {
             inbox: Vec::new(),
             connected: false,
             revives: 0,
+            role: "*",
         }
     }
 
@@ -202,7 +205,7 @@ impl Master {
             Call::Kill { task, .. } => self.kill(now, task),
             Call::Acknowledge { task, uuid, .. } => self.acknowledge(now, task, uuid),
             Call::Revive { roles } => {
-                assert_eq!(roles, &["*"]);
+                assert_eq!(roles, &[self.role]);
                 self.revives += 1;
                 self.suppressed = false;
                 for agent in self.agents.values_mut() {

@@ -40,7 +40,8 @@ impl World {
         for old in self.running(app) {
             self.store.remove(&format!("instance:{}", old.id));
             let agent = old.agent().unwrap().clone();
-            let reservation = Some(Reservation { agent, is_used: true, was_used: true });
+            let reservation =
+                Some(Reservation { agent, is_used: true, was_used: true, is_unconfirmed: false });
             let new = Instance { spec: Arc::clone(&spec), reservation, ..Instance::clone(&old) };
             records.push(Record::Instance(Arc::new(new)));
         }
