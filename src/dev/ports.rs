@@ -31,7 +31,7 @@ pub(super) fn choose(role: &str, requested: Option<u16>, default: u16) -> Result
 
 /// The ports that people publish apps on, as far as they are free: `80-80,8000-8079`.
 ///
-/// Marathon gives them out at random, too, so that each must be one that a task can listen on.
+/// Marathon gives them out when no other is left, so each must be one that a task can listen on.
 pub(super) fn well_known(taken: u16) -> String {
     let ports = [80, 443].into_iter().chain(8_000..=8_079);
     ranges(ports.filter(|port| *port != taken && is_free(*port)))

@@ -11,8 +11,6 @@ VARYING = [
     r"\d{5,}",
     r"\s+",
 ]
-# The first agent of `meros dev` also offers these ports, so a task may have one where the page shows a long one.
-SHORT_PORT = re.compile(r"(?<=127\.0\.0\.1:)(?:80[0-7]\d|80|443)\b")
 
 
 def missing(shown: list[str], output: str, varying: list[str]) -> list[str]:
@@ -20,16 +18,12 @@ def missing(shown: list[str], output: str, varying: list[str]) -> list[str]:
     left, lacking = [line.strip() for line in output.splitlines()], []
     for line in shown:
         pattern = pattern_of(line.strip(), varying + VARYING)
-        found = next((it for it in left if matches(pattern, it)), None)
+        found = next((it for it in left if re.fullmatch(pattern, it)), None)
         if found is None:
             lacking.append(line)
         else:
             left.remove(found)
     return lacking
-
-
-def matches(pattern: str, line: str) -> bool:
-    return any(re.fullmatch(pattern, it) for it in (line, SHORT_PORT.sub("31000", line)))
 
 
 def pattern_of(line: str, varying: list[str]) -> str:

@@ -15,8 +15,6 @@ class Runner(unittest.TestCase):
         for line, output, is_equal in [
             ("done in 275 ms", "other\n  done in  1.5 s", True),
             ("at 127.0.0.1:31299 0.2.0", "at 127.0.0.1:29000 0.3.0", True),
-            ("at 127.0.0.1:31299", "at 127.0.0.1:8051", True),
-            ("at 127.0.0.1:8000", "at 127.0.0.1:8051", False),
             ("token a…z", "token abcz", True),
             ("rack r1", "rack r2", True),
             ("at 127.0.0.1:5050", "at 10.0.0.1:5050", False),

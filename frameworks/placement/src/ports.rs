@@ -68,6 +68,7 @@ pub(super) fn take(
 fn choose(free: &[(&Resource, Ranges)], rng: &mut StdRng) -> Option<(u64, usize)> {
     let (from, (_, ranges)) =
         free.iter().enumerate().find(|(_, (_, ranges))| !ranges.is_empty())?;
+    let ranges = ranges.unsought_ports(1);
     let mut nth = rng.random_range(0..ranges.len());
     for range in ranges.iter() {
         let length = (range.end() - range.begin()).saturating_add(1);
@@ -141,6 +142,12 @@ mod tests {
         assert_eq!(ports[0], 8080, "what is reserved goes first");
         assert_eq!(ports_of("ports:[1-2]", &[0, 0, 0], false), None);
         assert_eq!(ports_of("", &[0], false), None);
+    }
+
+    #[test]
+    fn low_ports_are_given_out_last() {
+        let ports = ports_of("ports:[80-80,8000-8079,31000-31001]", &[0, 0, 0], false).unwrap();
+        assert!(ports[0] >= 31_000 && ports[1] >= 31_000 && ports[2] < 10_000, "{ports:?}");
     }
 
     #[test]

@@ -140,6 +140,13 @@ impl Ranges {
         Self(taken)
     }
 
+    /// Of these ports, those that `count` tasks which take any port should get. Users ask for lower
+    /// ones by number, so those are included only if the others are too few.
+    pub fn unsought_ports(&self, count: u64) -> Self {
+        let high = self.intersection(&Self(vec![Range { begin: 10_000, end: u64::MAX }]));
+        if high.len() >= count { high } else { self.clone() }
+    }
+
     /// The message for these ranges.
     pub fn to_proto(&self) -> v1::value::Ranges {
         let message =

@@ -76,7 +76,7 @@ impl Shape {
                 self.fixed_ports -= &ports;
                 let mut others = there.clone();
                 others -= &ports;
-                let others = others.first(self.any_ports);
+                let others = others.unsought_ports(self.any_ports).first(self.any_ports);
                 self.any_ports -= others.len();
                 ports += &others;
                 Value::Ranges(ports)
