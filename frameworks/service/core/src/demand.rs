@@ -178,6 +178,11 @@ impl<K: Ord + Clone + Display> DemandReporter<K> {
         *self = Self::new(self.keep_places);
     }
 
+    /// What has claimed a place and still waits.
+    pub fn with_places(&self) -> impl Iterator<Item = &K> {
+        self.entries.iter().filter(|(_, entry)| entry.has_places).map(|(key, _)| key)
+    }
+
     /// What waits under this key may have changed.
     pub fn touch(&mut self, key: &K) {
         if self.is_enabled && !self.touched.contains(key) {

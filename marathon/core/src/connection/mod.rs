@@ -74,7 +74,7 @@ impl Marathon {
         self.connection.master = Some(master.clone());
         self.connection.up_since = Some(now.mono);
         self.placer.forget_offers();
-        self.demand.disconnected();
+        self.forget_reported_demand();
         if self.connection.framework.as_ref() != Some(&framework) {
             out.persist(Record::Framework(framework.clone()));
             self.connection.framework = Some(framework.clone());

@@ -63,16 +63,20 @@ impl ReportedDemand {
         self.reporter.launched(&Key(app.clone(), None));
     }
 
-    pub(crate) fn disconnected(&mut self) {
-        self.reporter.disconnected();
-    }
-
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.reporter.deadline()
     }
 }
 
 impl Marathon {
+    /// A new subscription has begun. Another master knows no places, so back-offs that relied on one end.
+    pub(crate) fn forget_reported_demand(&mut self) {
+        for Key(app, _) in Vec::from_iter(self.demand.reporter.with_places().cloned()) {
+            self.forget_delay(&app);
+        }
+        self.demand.reporter.disconnected();
+    }
+
     /// A master has said what it supports.
     pub(crate) fn begin_reporting(&mut self, features: &[Feature]) {
         let apps = self.instances.all_waiting().keys().chain(self.vacancies.0.keys());

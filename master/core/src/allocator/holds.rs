@@ -60,6 +60,10 @@ impl Holds {
         self.on(agent).any(|id| self.all.get(&id).is_some_and(|(_, held)| !held.is_empty()))
     }
 
+    fn of(&self, framework: FrameworkIx) -> impl Iterator<Item = HoldId> {
+        self.all.iter().filter(move |(_, (hold, _))| hold.framework == framework).map(|(id, _)| *id)
+    }
+
     fn on(&self, agent: AgentIx) -> impl Iterator<Item = HoldId> {
         self.by_agent.range((agent, HoldId(0))..=(agent, HoldId(u64::MAX))).map(|(_, id)| *id)
     }
@@ -99,14 +103,12 @@ impl Allocator {
         self.holds.all.get(&id).map(|(_, held)| held)
     }
 
-    /// Whether a framework can have a hold on an agent under `role`.
+    /// Whether a framework can have a hold on an agent under `role`. An inactive one keeps only those
+    /// that aren't due.
     pub(crate) fn may_hold(&self, framework: FrameworkIx, role: &Role, agent: AgentIx) -> bool {
         let client = self.known_client(framework, role).and_then(|at| self.client(at));
         let (Some(client), Some(agent)) = (client, self.agents.get(agent)) else { return false };
-        client.is_subscribed
-            && agent.is_active()
-            && self.frameworks.get(framework).is_some_and(|known| known.is_active)
-            && self.check_agent(client, agent).is_ok()
+        client.is_subscribed && agent.is_active() && self.check_agent(client, agent).is_ok()
     }
 
     /// The free resources of an agent that quotas keep from `role`.
@@ -155,8 +157,15 @@ impl Allocator {
 
     /// Call this after a framework's options or activity have changed.
     pub(super) fn check_holds_of(&mut self, now: Mono, framework: FrameworkIx) {
-        let own = self.holds.all.iter().filter(|(_, (hold, _))| hold.framework == framework);
-        self.check_holds(now, own.map(|(id, _)| *id).collect());
+        self.check_holds(now, self.holds.of(framework).collect());
+    }
+
+    /// Call this before a framework is removed.
+    pub(super) fn lose_holds_of(&mut self, now: Mono, framework: FrameworkIx) {
+        for id in Vec::from_iter(self.holds.of(framework)) {
+            self.release_hold(now, id);
+            self.holds.lost.push(id);
+        }
     }
 
     fn check_holds(&mut self, now: Mono, ids: Vec<HoldId>) {
@@ -170,6 +179,7 @@ impl Allocator {
 
     fn is_possible(&self, hold: &Hold) -> bool {
         self.may_hold(hold.framework, &hold.role, hold.agent)
+            && self.frameworks.get(hold.framework).is_some_and(|it| it.is_active || !hold.is_due)
             && self.agents.get(hold.agent).is_some_and(|it| it.total().contains(&hold.wanted))
     }
 

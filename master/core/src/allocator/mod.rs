@@ -290,7 +290,7 @@ impl Allocator {
             }
             Input::FrameworkRemoved { framework } => {
                 self.set_active(framework, false);
-                self.check_holds_of(now.mono, framework);
+                self.lose_holds_of(now.mono, framework);
                 self.remove_framework(framework);
             }
             Input::Revived { framework, role } => self.revive(now.mono, framework, &role),

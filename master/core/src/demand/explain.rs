@@ -128,10 +128,13 @@ impl Demands {
         let agent = cluster.agents.get(record.agent)?;
         let entry = record.demand().and_then(|demand| self.queue.get(demand));
         Some(HoldExplanation {
-            demand: entry.map(|entry| Arc::clone(&entry.name)),
+            demand: match &record.purpose {
+                Purpose::Kept(name) => Some(Arc::clone(name)),
+                _ => entry.map(|entry| Arc::clone(&entry.name)),
+            },
             reason: match &record.purpose {
                 Purpose::Unclaimed { tasks, .. } => HoldReason::Ended(tasks.clone()),
-                Purpose::Place(_) => HoldReason::Place,
+                Purpose::Place(_) | Purpose::Kept(_) => HoldReason::Place,
                 Purpose::Overtaken { .. } => HoldReason::Overtaken,
                 Purpose::Preemption(_) => HoldReason::Preemption,
             },

@@ -27,6 +27,8 @@ pub(super) enum Purpose {
     Unclaimed { tasks: Vec<TaskId>, executor: Option<ExecutorId> },
     /// The resources of a task that has ended, for its successor.
     Place(DemandId),
+    /// A place whose framework has lost its connection, until it reports the demand with this name.
+    Kept(Arc<str>),
     /// It waits for idle resources, and for the tasks with a number above `last_task`.
     Overtaken { demand: DemandId, last_task: u64 },
     /// It waits for idle resources and victims.
@@ -47,7 +49,7 @@ pub(super) struct HoldRecord {
 impl HoldRecord {
     pub(super) fn demand(&self) -> Option<DemandId> {
         match self.purpose {
-            Purpose::Unclaimed { .. } => None,
+            Purpose::Unclaimed { .. } | Purpose::Kept(_) => None,
             Purpose::Place(demand)
             | Purpose::Overtaken { demand, .. }
             | Purpose::Preemption(demand) => Some(demand),
@@ -55,7 +57,7 @@ impl HoldRecord {
     }
 
     pub(super) fn is_place(&self) -> bool {
-        matches!(self.purpose, Purpose::Unclaimed { .. } | Purpose::Place(_))
+        matches!(self.purpose, Purpose::Unclaimed { .. } | Purpose::Place(_) | Purpose::Kept(_))
     }
 }
 
@@ -66,6 +68,7 @@ pub(super) struct HoldTable {
     by_agent: BTreeSet<(AgentIx, HoldId)>,
     by_demand: BTreeMap<DemandId, BTreeSet<HoldId>>,
     unclaimed: BTreeMap<FrameworkIx, BTreeMap<TaskId, HoldId>>,
+    kept: BTreeSet<(FrameworkIx, Arc<str>, HoldId)>,
     /// The parts of the cluster that waiting holds want, by priority.
     waiting: BTreeMap<i32, u64>,
     last_id: u64,
@@ -103,8 +106,14 @@ impl HoldTable {
         self.unclaimed.get(&framework)?.get(task).copied()
     }
 
-    pub(super) fn unclaimed_of(&self, framework: FrameworkIx) -> BTreeSet<HoldId> {
-        self.unclaimed.get(&framework).iter().flat_map(|it| it.values()).copied().collect()
+    pub(super) fn kept_for(&self, framework: FrameworkIx, name: &Arc<str>) -> Vec<HoldId> {
+        let key = |id| (framework, Arc::clone(name), HoldId(id));
+        self.kept.range(key(0)..=key(u64::MAX)).map(|(_, _, id)| *id).collect()
+    }
+
+    pub(super) fn of_framework(&self, framework: FrameworkIx) -> Vec<(HoldId, HoldRecord)> {
+        let own = self.iter().filter(|(_, record)| record.framework == framework);
+        own.map(|(id, record)| (id, record.clone())).collect()
     }
 
     /// Whether another hold with this priority may wait. Its own size doesn't matter, or a large
@@ -124,6 +133,9 @@ impl HoldTable {
         if let Purpose::Unclaimed { tasks, .. } = &record.purpose {
             let unclaimed = self.unclaimed.entry(record.framework).or_default();
             unclaimed.extend(tasks.iter().map(|task| (task.clone(), id)));
+        }
+        if let Purpose::Kept(name) = &record.purpose {
+            self.kept.insert((record.framework, Arc::clone(name), id));
         }
         *self.waiting.entry(record.priority).or_default() += parts;
         self.all.insert(id, (record, parts));
@@ -146,6 +158,9 @@ impl HoldTable {
             if unclaimed.is_empty() {
                 self.unclaimed.remove(&record.framework);
             }
+        }
+        if let Purpose::Kept(name) = &record.purpose {
+            self.kept.remove(&(record.framework, Arc::clone(name), id));
         }
         let left = self.waiting.remove(&record.priority).unwrap_or_default() - parts;
         self.waiting.extend((left > 0).then_some((record.priority, left)));

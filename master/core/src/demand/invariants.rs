@@ -3,12 +3,13 @@
 use crate::demand::Demands;
 
 impl Demands {
-    /// Each hold belongs to a framework that reports demand, and a demand has no more holds than
-    /// tasks. One in back-off has only places.
+    /// Each hold belongs to a framework that reports demand, or is a place of an absent one. A demand
+    /// has no more holds than tasks, and one in back-off has only places.
     pub(crate) fn broken(&self) -> Option<String> {
         let orphan = self.holds.iter().find(|(_, record)| {
             let entry = record.demand().map(|demand| self.queue.get(demand));
-            !self.keep_places.contains_key(&record.framework)
+            let is_kept = record.is_place() && self.absent.contains_key(&record.framework);
+            !(is_kept || self.keep_places.contains_key(&record.framework))
                 || entry.is_some_and(|it| {
                     it.is_none_or(|it| it.demand.is_delayed && !record.is_place())
                 })

@@ -13,8 +13,8 @@
 //!
 //! Start at [`Demands`], which [`wiring`] connects to the master. The allocator does the collecting.
 //!
-//! Nothing here is stored: demand ends with its framework's subscription. So after a failover
-//! nothing is held or preempted until it is reported again.
+//! Nothing here is stored: demand ends with its framework's subscription, and only places outlast that.
+//! So after a failover nothing is held or preempted until it is reported again.
 //!
 //! Cost: all agents are searched when a demand changes, and one agent when a task ends there.
 //! Without demand there is no work, and with demand that fits nowhere none while nothing happens.
@@ -67,6 +67,8 @@ use queue::{DemandId, Queue};
 pub(crate) struct Demands {
     /// The subscribed frameworks that report demand.
     keep_places: BTreeMap<FrameworkIx, KeepPlaces>,
+    /// Those that have lost their connection and not reported since, each with the end of its places.
+    absent: BTreeMap<FrameworkIx, (KeepPlaces, Mono)>,
     queue: Queue,
     holds: HoldTable,
     preemptions: Preemptions,
@@ -137,6 +139,7 @@ impl Demands {
     /// Whether a framework gives the resources of all its tasks to their successors, so that
     /// waiting for their end is of no use.
     fn runs_services(&self, framework: FrameworkIx) -> bool {
-        self.keep_places.get(&framework) == Some(&KeepPlaces::All)
+        let absent = self.absent.get(&framework).map(|(keeps, _)| keeps);
+        self.keep_places.get(&framework).or(absent) == Some(&KeepPlaces::All)
     }
 }

@@ -3,7 +3,10 @@
 //! The master holds them before the framework knows of the end, so no other framework can be
 //! offered them in between. The framework then claims the place for a demand, or releases it. The
 //! tasks of one executor share a place with it.
+//!
+//! Places outlast their framework's connection, so that its restart costs no service its resources.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use meros_proto::extension::KeepPlaces;
@@ -23,6 +26,8 @@ use crate::demand::{Cluster, Demands, Due};
 const UNCLAIMED_MAX: Duration = Duration::from_secs(5);
 /// How long a claimed place waits for its task, which may be in back-off.
 const PLACE_MAX: Duration = Duration::from_secs(600);
+/// How long places wait for a framework that has lost its connection.
+const ABSENCE_MAX: Duration = Duration::from_secs(120);
 
 /// A task or an executor whose resources have just become free.
 #[derive(Debug)]
@@ -43,10 +48,14 @@ impl Demands {
             self.changed.insert(agent);
         }
         let is_victim = self.note_end_of_victim(cluster, ended);
-        let keeps = match self.keep_places.get(&framework) {
-            Some(KeepPlaces::All) => true,
-            Some(KeepPlaces::Failed) => task.is_none_or(|(_, it)| it == TaskState::TaskFailed),
-            Some(KeepPlaces::None) | None => false,
+        let now = cluster.now.mono;
+        let subscribed = self.keep_places.get(&framework).map(|it| (*it, now + UNCLAIMED_MAX));
+        let absent = self.absent.get(&framework).copied().filter(|(_, until)| now < *until);
+        let Some((keep_places, until)) = subscribed.or(absent) else { return };
+        let keeps = match keep_places {
+            KeepPlaces::All => true,
+            KeepPlaces::Failed => task.is_none_or(|(_, it)| it == TaskState::TaskFailed),
+            KeepPlaces::None => false,
         };
         if !keeps || is_victim || !cluster.allocator.may_hold(framework, role, agent) {
             return;
@@ -72,11 +81,60 @@ impl Demands {
             None => self.holds.new_id(),
         };
         let purpose = Purpose::Unclaimed { tasks, executor: executor.cloned() };
-        let (role, until) = (role.clone(), cluster.now.mono + UNCLAIMED_MAX);
-        // Nothing displaces it for this short time.
-        let priority = i32::MAX;
+        // Nothing displaces it before its priority is known.
+        let (role, priority) = (role.clone(), i32::MAX);
         let record = HoldRecord { framework, role, agent, wanted, purpose, priority, until };
         self.set_hold(cluster, id, record);
+    }
+
+    /// Detaches the places of a framework whose subscription has ended from its demand.
+    pub(super) fn keep_for_absent(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        framework: FrameworkIx,
+        keep_places: KeepPlaces,
+    ) {
+        let until = cluster.now.mono + ABSENCE_MAX;
+        self.absent.insert(framework, (keep_places, until));
+        for (id, record) in self.holds.of_framework(framework) {
+            let entry = record.demand().and_then(|demand| self.queue.get(demand));
+            let (purpose, until) = match entry {
+                None => (record.purpose.clone(), until),
+                Some(entry) if record.is_place() => {
+                    (Purpose::Kept(Arc::clone(&entry.name)), until.min(record.until))
+                }
+                Some(_) => continue,
+            };
+            self.set_hold(cluster, id, HoldRecord { purpose, until, ..record });
+        }
+    }
+
+    /// A framework that was absent reports again, and has the usual time to claim its places.
+    pub(super) fn note_return(&mut self, cluster: &mut Cluster<'_>, framework: FrameworkIx) {
+        if self.absent.remove(&framework).is_some() {
+            let until = cluster.now.mono + UNCLAIMED_MAX;
+            for (id, record) in self.holds.of_framework(framework) {
+                self.set_hold(cluster, id, HoldRecord { until, ..record });
+            }
+        }
+    }
+
+    /// Gives a new demand the places that one of its name had before the framework's absence.
+    pub(super) fn adopt_places(&mut self, cluster: &mut Cluster<'_>, demand: DemandId) {
+        let Some(entry) = self.queue.get(demand) else { return };
+        for hold in self.holds.kept_for(entry.framework, &entry.name) {
+            self.fit_place(cluster, hold, demand);
+        }
+        self.trim(cluster, demand);
+    }
+
+    /// Releases the places of a framework that is removed.
+    pub(super) fn release_places(&mut self, cluster: &mut Cluster<'_>, framework: FrameworkIx) {
+        if self.absent.remove(&framework).is_some() {
+            for (id, _) in self.holds.of_framework(framework) {
+                self.release(cluster, id);
+            }
+        }
     }
 
     /// Gives a task's place to a demand, or releases it.

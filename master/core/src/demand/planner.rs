@@ -342,7 +342,7 @@ impl Demands {
                 Purpose::Overtaken { last_task, .. } => self.overtakers(cluster, agent, last_task),
                 Purpose::Preemption(_) => Resources::new(),
                 // The executor of the task that it replaces may still be ending.
-                Purpose::Place(_) | Purpose::Unclaimed { .. } => return false,
+                Purpose::Place(_) | Purpose::Unclaimed { .. } | Purpose::Kept(_) => return false,
             };
             let held = cluster.allocator.held(*id).cloned().unwrap_or_default();
             !(coming + &unheld + held).contains(&record.wanted)

@@ -144,6 +144,7 @@ impl Demands {
         let keep_places = self.keep_places.entry(framework).or_default();
         *keep_places = report.keep_places.unwrap_or(*keep_places);
         if is_first {
+            self.note_return(cluster, framework);
             // Its tasks can be victims from now on.
             self.search_for_preempting(cluster.now.mono);
         }
@@ -163,6 +164,7 @@ impl Demands {
                     let (now, priority) = (cluster.now.mono, cluster.priority_of(&demand));
                     let id = self.queue.add(framework, name, demand, priority, now, self.tasks);
                     self.timers.set(Due::Search(id), now);
+                    self.adopt_places(cluster, id);
                 }
                 (None, None) => {}
             }
@@ -221,17 +223,13 @@ impl Demands {
         self.timers.cancel(Due::Search(id));
     }
 
-    /// Forgets everything about a framework whose subscription has ended.
+    /// Forgets the demand of a framework whose subscription has ended.
     pub(super) fn forget(&mut self, cluster: &mut Cluster<'_>, framework: FrameworkIx) {
-        if self.keep_places.remove(&framework).is_none() {
-            return;
-        }
+        let Some(keep_places) = self.keep_places.remove(&framework) else { return };
+        self.keep_for_absent(cluster, framework, keep_places);
         for id in self.queue.of(framework) {
             self.withdraw(cluster, id);
         }
         self.queue.forget(framework);
-        for hold in self.holds.unclaimed_of(framework) {
-            self.release(cluster, hold);
-        }
     }
 }

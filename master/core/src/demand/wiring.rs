@@ -40,6 +40,12 @@ impl Master {
         demands.forget(&mut cluster, index);
     }
 
+    /// Call this when a framework without a subscription is removed.
+    pub(crate) fn release_places(&mut self, now: Now, index: FrameworkIx) {
+        let (demands, mut cluster) = self.demands_and_cluster(now);
+        demands.release_places(&mut cluster, index);
+    }
+
     /// Call this after the resources of a task or an executor were returned to the allocator.
     pub(crate) fn keep_place(&mut self, now: Now, ended: &Ended<'_>) {
         let (demands, mut cluster) = self.demands_and_cluster(now);

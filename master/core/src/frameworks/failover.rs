@@ -108,6 +108,7 @@ impl Master {
             self.drop_stream(now, index, None, out);
             out.effect(Effect::CloseStream { stream });
         }
+        self.release_places(now, index);
         for agent in agents {
             let message = AgentMessage::ShutdownFramework { framework: id.clone() };
             self.agents.send(agent, message, out);

@@ -14,8 +14,8 @@ use crate::testing::{
 };
 use crate::tests::extension::opted_in;
 use crate::{
-    AgentOrder, Answer, DemandReport, DemandState, Explanation, ExtensionCall, Input, Offer,
-    ReplyTo, SchedulerCall,
+    AgentOrder, Answer, DemandReport, DemandState, Explanation, ExtensionCall, FrameworkSpec,
+    Input, Offer, ReplyTo, SchedulerCall,
 };
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
@@ -44,11 +44,16 @@ fn claim(cluster: &mut Cluster, from: &Scheduler, task: &str, it: extension::Dem
     send(cluster, from, extension::DemandReport { demands: vec![it], places, settings: None })
 }
 
+/// A framework that gets no ordinary offers, and may be away for an hour.
+fn quiet() -> FrameworkSpec {
+    let spec = opted_in(&[Feature::Evictions]);
+    let suppressed = spec.roles.iter().cloned().collect();
+    FrameworkSpec { suppressed, failover_timeout: 3_600 * SECOND, ..spec }
+}
+
 /// Subscribes a framework that reports demand, and gets no ordinary offers.
 pub(super) fn reporter(cluster: &mut Cluster, keep: KeepPlaces) -> Scheduler {
-    let mut spec = opted_in(&[Feature::Evictions]);
-    spec.suppressed = spec.roles.iter().cloned().collect();
-    let (scheduler, _) = cluster.subscribe(spec);
+    let (scheduler, _) = cluster.subscribe(quiet());
     let settings = Some(extension::DemandSettings { keep_places: keep.into() });
     send(cluster, &scheduler, extension::DemandReport { settings, ..Default::default() });
     scheduler
@@ -117,7 +122,7 @@ fn a_place_is_kept_through_a_back_off_and_then_offered_to_its_demand() {
 }
 
 #[test]
-fn a_place_goes_to_others_when_it_is_released_unclaimed_withdrawn_or_its_framework_leaves() {
+fn a_place_goes_to_others_when_it_is_released_unclaimed_withdrawn_or_its_framework_is_removed() {
     let delayed = || extension::Demand { delayed: true, ..demand("/web", 1, 3.0) };
     for way in 0..5 {
         let (mut cluster, agent, service, rival) = service_and_rival();
@@ -131,7 +136,7 @@ fn a_place_goes_to_others_when_it_is_released_unclaimed_withdrawn_or_its_framewo
             // No agent could run that.
             2 => claim(&mut cluster, &service, "web", demand("/web", 1, 5.0)),
             3 => want(&mut cluster, &service, demand("/web", 0, 3.0)),
-            _ => cluster.input(Input::StreamClosed { stream: service.stream }),
+            _ => cluster.call(&service, SchedulerCall::Teardown),
         };
         assert_eq!(seen.offer().framework, rival.id, "way {way}");
     }
@@ -160,6 +165,58 @@ fn place_in_back_off() -> (Cluster, TestAgent, Scheduler, Scheduler) {
         extension::Demand { delayed: true, ..demand("/", 1, 3.0) },
     );
     (cluster, agent, service, rival)
+}
+
+/// The service has lost its connection, and its task has ended before or after that.
+fn absent_service(ends_before: bool) -> (Cluster, TestAgent, Scheduler, Scheduler) {
+    let (mut cluster, agent, service, rival) =
+        if ends_before { place_in_back_off() } else { service_and_rival() };
+    assert_eq!(cluster.input(Input::StreamClosed { stream: service.stream }).offers(), []);
+    if !ends_before {
+        assert_eq!(end(&mut cluster, &agent, &service, "web"), []);
+    }
+    (cluster, agent, service, rival)
+}
+
+fn come_back(cluster: &mut Cluster, service: &Scheduler) -> Scheduler {
+    let (service, seen) = cluster.resubscribe(&service.id, quiet());
+    let settings = Some(extension::DemandSettings { keep_places: KeepPlaces::All.into() });
+    let after = send(cluster, &service, extension::DemandReport { settings, ..Default::default() });
+    assert_eq!((seen.offers(), after.offers()), (vec![], vec![]));
+    service
+}
+
+#[test]
+fn a_place_outlasts_a_restart_of_its_framework_also_if_the_task_ends_meanwhile() {
+    for ends_before in [true, false] {
+        let (mut cluster, agent, service, _) = absent_service(ends_before);
+        for _ in 0..6 {
+            cluster.pong(&agent);
+            assert_eq!(cluster.wait(10 * SECOND).offers(), []);
+        }
+        let service = come_back(&mut cluster, &service);
+        let offer = match ends_before {
+            true => want(&mut cluster, &service, demand("/", 1, 3.0)).offer(),
+            false => claim(&mut cluster, &service, "web", demand("/", 1, 3.0)).offer(),
+        };
+        assert_eq!((&offer.framework, offer.held_for.as_deref()), (&service.id, Some("/")));
+    }
+}
+
+#[test]
+fn a_place_goes_to_others_if_its_framework_stays_away_or_returns_without_need_of_it() {
+    for (ends_before, returns) in [(true, true), (true, false), (false, true), (false, false)] {
+        let (mut cluster, agent, service, rival) = absent_service(ends_before);
+        if returns {
+            come_back(&mut cluster, &service);
+        }
+        let offers = (1..30).map(|step| {
+            cluster.pong(&agent);
+            (step * 5, cluster.wait(5 * SECOND).offers())
+        });
+        let (seconds, offers) = offers.into_iter().find(|(_, it)| !it.is_empty()).expect("it ends");
+        assert_eq!((seconds, &offers[0].framework), (if returns { 5 } else { 120 }, &rival.id));
+    }
 }
 
 #[test]

@@ -359,7 +359,7 @@ impl Model {
         let (Some(agent), Some(options)) = (agent, options) else { return false };
         agent.is_active
             && agent.total.contains(&hold.wanted)
-            && self.active.contains(&hold.framework)
+            && (self.active.contains(&hold.framework) || !hold.is_due)
             && options.roles.contains(&hold.role)
             && (options.capabilities.gpu_resources || agent.total.gpus().is_zero())
     }
