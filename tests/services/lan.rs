@@ -133,6 +133,11 @@ impl Lan {
             home.join("marathon")
         );
         let marathon = Member::start(&home, line).await.role;
+        until("a report of each agent", async || {
+            let shown = masters[0].role.api.get("/services").await;
+            if shown["awaited_agents"] == 0 { Ok(()) } else { Err(shown) }
+        })
+        .await;
         Some(Self { marathon, agents, masters, docker, hosts, strangers, home })
     }
 

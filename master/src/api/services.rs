@@ -32,9 +32,11 @@ pub(crate) async fn answer(api: &Api, request: Request) -> Response {
     };
     let rendered = match entries {
         Some(entries) => {
+            // In this order, an agent whose report arrives in between is in both.
+            let awaited = api.endpoints.awaited_reports().await;
             let reports = api.endpoints.reports().await;
-            views::run_at_low_priority(move || render(&entries, &reports, &viewer).to_string())
-                .await
+            let text = move || render(&entries, &reports, awaited, &viewer).to_string();
+            views::run_at_low_priority(text).await
         }
         None => None,
     };
@@ -44,7 +46,12 @@ pub(crate) async fn answer(api: &Api, request: Request) -> Response {
     }
 }
 
-fn render(entries: &[Arc<Entry>], reports: &[Report], viewer: &EndpointViewer) -> Value {
+fn render(
+    entries: &[Arc<Entry>],
+    reports: &[Report],
+    awaited: usize,
+    viewer: &EndpointViewer,
+) -> Value {
     let mut services = BTreeMap::<Frontend, Vec<Value>>::new();
     let all_groups = ["*".to_owned()];
     let tasks = entries.iter().map(|entry| entry.endpoint());
@@ -93,6 +100,7 @@ fn render(entries: &[Arc<Entry>], reports: &[Report], viewer: &EndpointViewer) -
     json!({
         "silent_agents": silent,
         "services": Value::from_iter(services.into_iter().map(service)),
+        "awaited_agents": awaited,
         "balancing_agents": balancers.len(),
         "balancers": Value::from_iter(balancers.iter().take(NAMED_MAX).map(balancer)),
     })

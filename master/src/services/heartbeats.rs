@@ -124,6 +124,10 @@ impl Heartbeats {
     pub(super) fn reports(&self) -> Vec<Report> {
         self.liveness.reports().filter(|_| self.leading.is_some()).collect()
     }
+
+    pub(super) fn awaited(&self) -> usize {
+        self.liveness.awaited()
+    }
 }
 
 /// Also sends an empty request, which shows that this standby is alive.

@@ -43,6 +43,7 @@ pub(super) enum Order {
     List(oneshot::Sender<Vec<Arc<Entry>>>),
     Heartbeats(HeartbeatOrder),
     Reports(oneshot::Sender<Vec<Report>>),
+    Awaited(oneshot::Sender<usize>),
 }
 
 struct State {
@@ -79,6 +80,13 @@ impl Hub {
         let (reply, reports) = oneshot::channel();
         self.send(Order::Reports(reply)).await;
         reports.await.unwrap_or_default()
+    }
+
+    /// How many agents' first reports are still to come.
+    pub(crate) async fn awaited_reports(&self) -> usize {
+        let (reply, count) = oneshot::channel();
+        self.send(Order::Awaited(reply)).await;
+        count.await.unwrap_or_default()
     }
 
     pub(super) async fn send(&self, order: Order) {
@@ -127,6 +135,7 @@ impl State {
                 }
                 Order::Heartbeats(order) => self.heartbeats.handle(order, &self.table),
                 Order::Reports(reply) => _ = reply.send(self.heartbeats.reports()),
+                Order::Awaited(reply) => _ = reply.send(self.heartbeats.awaited()),
                 Order::Unsubscribe(id) => {
                     self.heartbeats.unsubscribed(id);
                     self.waiting.push((now, order));
@@ -148,7 +157,7 @@ impl State {
                 Order::Request(id, request) => self.subscribers.request(id, request, &self.table),
                 Order::Unsubscribe(id) => self.subscribers.remove(id),
                 Order::List(reply) => _ = reply.send(self.table.entries().cloned().collect()),
-                Order::Apply(_) | Order::Heartbeats(_) | Order::Reports(_) => {}
+                Order::Apply(_) | Order::Heartbeats(_) | Order::Reports(_) | Order::Awaited(_) => {}
             }
         }
         for _ in 0..HEARTBEAT_TURNS {

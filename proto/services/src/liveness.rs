@@ -62,6 +62,8 @@ struct Agent {
     address: SocketAddr,
     state: State,
     heartbeat: Option<Heartbeat>,
+    /// When it registered, or this master began to lead.
+    since: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,7 +103,10 @@ impl Liveness {
                 Endpoint { sends_heartbeats: true, .. } => State::Expected { until, via: None },
                 _ => State::Unwatched,
             };
-            self.insert(endpoint.agent_id, Agent { address, state, heartbeat: None });
+            self.insert(
+                endpoint.agent_id,
+                Agent { address, state, heartbeat: None, since: self.now },
+            );
         }
     }
 
@@ -116,7 +121,10 @@ impl Liveness {
                 self.changed.insert(endpoint.agent_id.clone());
             }
             let heartbeat = known.and_then(|it| it.heartbeat);
-            self.insert(endpoint.agent_id.clone(), Agent { address, state, heartbeat });
+            self.insert(
+                endpoint.agent_id.clone(),
+                Agent { address, state, heartbeat, since: self.now },
+            );
         }
         update.endpoints.iter_mut().for_each(|endpoint| self.mark(endpoint));
         let applied = table.apply(update);
@@ -213,6 +221,16 @@ impl Liveness {
         )
     }
 
+    /// How many agents have no report yet, although one may still come.
+    pub fn awaited(&self) -> usize {
+        let lacks_report = |it: &&Agent| match it.state {
+            State::Unwatched => true,
+            State::Expected { .. } => it.heartbeat.is_none(),
+            State::Suspect => false,
+        };
+        self.agents.values().filter(lacks_report).filter(|it| self.now < it.since + GRACE).count()
+    }
+
     fn mark(&self, endpoint: &mut Endpoint) {
         let state = self.agents.get(&endpoint.agent_id).map_or(State::Unwatched, |it| it.state);
         endpoint.suspect = state == State::Suspect;
@@ -306,6 +324,18 @@ mod tests {
         let removed = vec![agent(1).key];
         cluster.liveness.apply(Update { removed, ..Update::default() }, &mut cluster.table);
         assert_eq!(Vec::from_iter(cluster.liveness.reports().map(|it| it.agent)), ["c-S2"]);
+    }
+
+    #[test]
+    fn an_agent_is_awaited_until_its_first_heartbeat_or_the_end_of_the_grace_period() {
+        let mut cluster = Cluster::new(9);
+        assert_eq!(cluster.liveness.awaited(), 3);
+        cluster.run(14, &[1, 2], None);
+        assert_eq!(cluster.liveness.awaited(), 1);
+        cluster.run(1, &[1, 2], None);
+        assert_eq!(cluster.liveness.awaited(), 0);
+        cluster.liveness.begin_leading(&cluster.table);
+        assert_eq!(cluster.liveness.awaited(), 3);
     }
 
     #[test]

@@ -1,9 +1,11 @@
 //! The virtual addresses, published ports and service ports, with their tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use meros_draft::json::{items, text};
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
 use super::tasks::in_task_id;
 use crate::client::api::Api;
@@ -11,6 +13,8 @@ use crate::failure::Failure;
 
 /// The most agents that a line names for one cause.
 const NAMED_MAX: usize = 5;
+/// Agents report each second.
+const REPORT_WAIT: Duration = Duration::from_secs(3);
 
 /// The master's answer to `/services`. Earlier releases have no reports of agents in it.
 pub(crate) struct Services(pub(crate) Value);
@@ -18,6 +22,23 @@ pub(crate) struct Services(pub(crate) Value);
 impl Services {
     pub(crate) async fn read(master: &Api) -> Result<Self, Failure> {
         master.get("/services").await.map(Self)
+    }
+
+    /// The same, after a short wait for the reports of agents that have just registered.
+    pub(crate) async fn read_complete(master: &Api) -> Result<Self, Failure> {
+        let until = Instant::now() + REPORT_WAIT;
+        loop {
+            let services = Self::read(master).await?;
+            if services.is_complete() || Instant::now() > until {
+                return Ok(services);
+            }
+            sleep(REPORT_WAIT / 15).await;
+        }
+    }
+
+    /// Whether what the reporting agents say can be taken for all.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.0["awaited_agents"].as_u64().unwrap_or(0) == 0
     }
 
     /// The ids of the agents whose heartbeats have stopped. None for a caller who may not read them.
@@ -36,7 +57,7 @@ impl Services {
     }
 
     pub(crate) fn is_open_nowhere(&self, service: &Value) -> bool {
-        service["failed_agents"] != 0 && self.open_on(service) == Some(0)
+        self.is_complete() && service["failed_agents"] != 0 && self.open_on(service) == Some(0)
     }
 
     /// What is wrong with the ports and virtual addresses of an app or pod.

@@ -124,7 +124,8 @@ impl PublishedPorts {
         if new.is_empty() {
             return Ok(());
         }
-        let Ok(services) = Services::read(&self.master).await else { return Ok(()) };
+        let read = Services::read_complete(&self.master).await;
+        let Some(services) = read.ok().filter(Services::is_complete) else { return Ok(()) };
         let balancers = Vec::from_iter(services.balancers().take(TRIED_MAX));
         let is_taken = async |it: &Publication| {
             let answers = balancers.iter().map(|balancer| is_taken_at(balancer, it));
@@ -188,7 +189,7 @@ impl PublishedPorts {
         if self.is_empty() {
             return Ok(Vec::new());
         }
-        let mut read = Services::read(&self.master).await;
+        let mut read = Services::read_complete(&self.master).await;
         if read
             .as_ref()
             .is_ok_and(|all| self.wanted.iter().any(|it| it.replaces && it.problem(all).is_some()))
