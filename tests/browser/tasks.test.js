@@ -121,7 +121,6 @@ test("find out why an app crashes", async () => {
   await hasState(page, "failing");
   await follow(page, "See its output");
   await sees(page, "exited with status 3");
-  await press(page, "stderr");
   await sees(page, "no-database");
 });
 

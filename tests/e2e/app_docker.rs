@@ -9,6 +9,7 @@ use crate::home::Home;
 use crate::http::{Api, text};
 use crate::marathon::running;
 use crate::process::Process;
+use crate::wait::until;
 
 #[tokio::test]
 async fn dev_refuses_an_image_on_a_host_without_docker_and_namespaces() {
@@ -140,6 +141,8 @@ async fn exec_passes_input_output_and_the_exit_code() {
         ("$E -t box tty", 0, "/dev/pts/"),
         ("timeout 2 $E box sleep 77; while $E box ps | grep -q 'sleep 77'; do :; done", 0, ""),
         ("$E plain printenv MARATHON_APP_ID", 0, "/plain\n"),
+        ("B=2 $E -e A=1 -e B box -- sh -c 'echo $A$B'", 0, "12\n"),
+        ("$E plain missing-program", 126, ""),
     ] {
         let script = format!(
             "E='{} exec --master {}'; {script}",
@@ -150,6 +153,34 @@ async fn exec_passes_input_output_and_the_exit_code() {
             Process::start_program(&dev.home, "/bin/sh".as_ref(), &["-c", &script]).ended().await;
         assert!(ended.code == Some(code) && ended.stdout.contains(output), "{script}: {ended:?}");
     }
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn files_and_loopback_ports_of_a_container_are_reached() {
+    let Some(dev) = with_docker().await else { return };
+    let app = json!({
+        "id": "box", "cpus": 0.1, "cmd": "mkdir /www; exec httpd -f -p 127.0.0.1:81 -h /www", "taskKillGracePeriodSeconds": 0,
+        "container": {"docker": {"image": "busybox"}}, "networks": [{"mode": "container/bridge"}],
+    });
+    crate::marathon::deploy(&dev.marathon, &app).await;
+    let master = dev.master.address.to_string();
+    let mut forwarder =
+        Process::start(&dev.home, &["port-forward", "box", ":81", "--master", &master]);
+    let address = forwarder.says("Forwarding from ").await.replace(" -> 81", "");
+    dev.home.write("index.html", "page");
+    until("the copied page", async || {
+        dev.verb(&["cp", "index.html", "box:/www/"]).await;
+        match dev.master.http.get(&format!("http://{address}/")).await {
+            Ok(answer) if answer.text() == "page" => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+    assert_eq!(dev.verb(&["cp", "box:/www", "back"]).await.code, Some(0));
+    assert_eq!(std::fs::read(dev.home.join("back/index.html")).expect("it was copied"), b"page");
+    forwarder.signal(rustix::process::Signal::TERM);
+    forwarder.ended().await;
     dev.stop().await;
 }
 

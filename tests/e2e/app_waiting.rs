@@ -44,7 +44,7 @@ async fn a_crashing_app_fails_with_its_exit_status() {
     let ended = deploy_with(&dev, json!({"cmd": "echo broken >&2; sleep 0.3; exit 3"}), &[]).await;
     check(&ended, 1, &["keep ending", "status 3", "meros app rollback"]);
     check(&dev.verb(&["app", "scale", "shop/web", "0"]).await, 0, &["done"]);
-    check(&dev.verb(&["logs", "shop/web"]).await, 0, &["--stderr"]);
+    check(&dev.verb(&["logs", "shop/web"]).await, 0, &["broken"]);
     dev.stop().await;
 }
 

@@ -201,7 +201,7 @@ async fn a_context_keeps_its_credential_from_other_addresses() {
 }
 
 #[tokio::test]
-async fn exec_needs_a_principal_that_the_acls_permit() {
+async fn exec_cp_and_port_forward_need_a_principal_that_the_acls_permit() {
     let roles = Roles::start(0).await;
     let acls = json!({"launch_nested_container_sessions_under_parent_with_user": [
         {"principals": {"values": ["guest"]}, "users": {"type": "NONE"}}]});
@@ -239,10 +239,18 @@ async fn exec_needs_a_principal_that_the_acls_permit() {
     ] {
         let variables =
             [("MEROS_MASTER", &*roles.master.address()), ("MEROS_CREDENTIAL", credential)];
-        let ended =
-            Process::start_with(&roles.home, &["exec", app, "true"], &variables).ended().await;
-        assert!(ended.stderr.contains(error), "{app}, {credential}: {ended:?}");
-        assert_eq!(ended.code == Some(0), error.is_empty(), "{app}, {credential}: {ended:?}");
+        let file = format!("{app}:stdout");
+        let lines = [["exec", app, "true"], ["cp", &file, "-"], ["port-forward", app, ":80"]];
+        // The last one doesn't end if it is permitted.
+        for line in &lines[..if error.is_empty() { 2 } else { 3 }] {
+            let ended = Process::start_with(&roles.home, line, &variables).ended().await;
+            assert!(ended.stderr.contains(error), "{line:?}, {credential}: {ended:?}");
+            assert_eq!(
+                ended.code == Some(0),
+                error.is_empty(),
+                "{line:?}, {credential}: {ended:?}"
+            );
+        }
     }
     marathon.stop().await;
     open.process.left().await;

@@ -26,7 +26,7 @@ async fn logs_prints_and_follows_a_tasks_output() {
         let line = [&["logs"], arguments].concat();
         until(&format!("`meros {}`", line.join(" ")), async || {
             let ended = dev.verb(&line).await;
-            assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""), "{ended:?}");
+            assert_eq!(ended.code, Some(0), "{ended:?}");
             if ended.stdout.is_empty() { Err("nothing") } else { Ok(ended.stdout) }
         })
         .await
@@ -35,11 +35,30 @@ async fn logs_prints_and_follows_a_tasks_output() {
         assert_eq!(printed(&[name]).await, "one\n");
     }
     assert_eq!(printed(&[&task, "--stderr"]).await, "wrong\n");
+    for (flags, errors) in [(&[][..], "wrong\n"), (&["--stdout"], ""), (&["--stderr"], "")] {
+        assert_eq!(dev.verb(&[&["logs", "talker"], flags].concat()).await.stderr, errors);
+    }
 
     let master = dev.master.address.to_string();
     let mut follower = Process::start(&dev.home, &["logs", "-f", "talker", "--master", &master]);
     follower.says("one").await;
     assert_eq!(follower.stdout(), "one\n");
+    // Nothing is asked again and again.
+    let wakeups = || {
+        std::fs::read_to_string(format!("/proc/{}/status", follower.pid().as_raw_nonzero())).map(
+            |it| {
+                it.lines()
+                    .filter(|line| line.starts_with("voluntary_ctxt_switches"))
+                    .collect::<String>()
+            },
+        )
+    };
+    until("a second in which the follower doesn't wake", async || {
+        let before = wakeups().expect("it runs");
+        tokio::time::sleep(Duration::from_millis(1_100)).await;
+        if wakeups().is_ok_and(|it| it == before) { Ok(()) } else { Err(before) }
+    })
+    .await;
     dev.home.write("gate", "");
     follower.says("two").await;
     let deleted = dev.marathon.delete("/v2/apps/talker").await;
@@ -88,6 +107,7 @@ async fn an_ambiguous_task_name_lists_the_candidates() {
 
 /// The task writes 20,000 lines, and two more once the file `gate` is in its sandbox.
 async fn check_times_and_tail(dev: Dev, container: Value) {
+    check_order(&dev, &container).await;
     let mut app = sleeper("/talker", 1);
     app["container"] = container;
     app["cmd"] = json!(
@@ -127,7 +147,9 @@ async fn check_times_and_tail(dev: Dev, container: Value) {
         (&["--since", &between, "--tail", "5"], from(20_001)),
         (&["--since", "1h"], from(1)),
         (&["--since", "2200-01-01T00:00:00Z"], String::new()),
+        (&["--until", &between, "--tail", "3"], "20000\n".to_owned()),
         (&["-n", "0"], String::new()),
+        (&["-n", "all"], from(1)),
         (&["-n", "15002"], from(5_001)),
         (&["-n", "99999"], from(1)),
     ] {
@@ -148,6 +170,33 @@ async fn check_times_and_tail(dev: Dev, container: Value) {
         ended.stderr
     );
     dev.stop().await;
+}
+
+/// Each line is written once the one before is in the sandbox, which is much sooner than 10 ms.
+async fn check_order(dev: &Dev, container: &Value) {
+    let mut app = sleeper("/mixed", 1);
+    app["container"] = container.clone();
+    app["fetch"] = json!([{"uri": "data:,x", "destPath": "fetched"}]);
+    app["cmd"] = json!(
+        "cd $MESOS_SANDBOX; for n in 1 2 3; do echo out$n; until grep -q out$n stdout; do :; done; \
+         echo err$n >&2; until grep -q err$n stderr; do :; done; done; exec sleep 1000"
+    );
+    deploy(&dev.marathon, &app).await;
+    let joined = async |flags: &str| {
+        let (program, master) = (env!("CARGO_BIN_EXE_meros"), dev.master.address);
+        let script = format!("{program} logs mixed --master {master} {flags} 2>&1 | tr '\\n' ' '");
+        Process::start_program(&dev.home, "/bin/sh".as_ref(), &["-c", &script]).ended().await.stdout
+    };
+    until("the last line", async || joined("--stderr").await.find("err3").ok_or("missing")).await;
+    for (flags, expected) in [
+        ("", "out1 err1 out2 err2 out3 err3 "),
+        ("--tail 3", "err2 out3 err3 "),
+        ("--tail 6", "out1 err1 out2 err2 out3 err3 "),
+        ("--stderr --tail 9", "err1 err2 err3 "),
+    ] {
+        assert_eq!(joined(flags).await, expected, "{flags}");
+    }
+    deployed(&dev.marathon, &dev.marathon.delete("/v2/apps/mixed").await).await;
 }
 
 #[tokio::test]
@@ -182,9 +231,21 @@ async fn an_app_is_followed_through_an_update_only_where_no_script_waits_for_the
     assert!(of_app.says("talker.").await.ends_with(" | second"));
     let ended = of_tasks.ended().await;
     assert_eq!((ended.code, &*ended.stdout), (Some(0), "first\n"), "{ended:?}");
+    let previous = ["logs", "--previous", "talker", "--master", &master];
+    assert_eq!(Process::run(&roles.home, &previous).await.stdout, "first\n");
+
+    marathon.api.put("/v2/apps/talker", &json!({"instances": 2})).await.expect(200);
+    until("the line of the added instance", async || {
+        if of_app.stdout().matches(" | second").count() == 2 {
+            Ok(())
+        } else {
+            Err(of_app.stdout())
+        }
+    })
+    .await;
     of_app.signal(Signal::TERM);
     of_app.ended().await;
-    deployed(&marathon.api, &marathon.api.delete("/v2/apps/talker").await).await;
+    deployed(&marathon.api, &marathon.api.delete("/v2/apps/talker?force=true").await).await;
     marathon.stop().await;
     roles.stop_allowing(AWAY).await;
 }
@@ -219,7 +280,8 @@ async fn an_agent_that_is_down_hides_no_other_output_and_is_followed_after_its_r
         assert!(ended.code == Some(1) && ended.stdout.contains("two 127.0.0.2"), "{ended:?}");
     }
 
-    let restarted = roles.agent(1, &["--port", &killed.api.address.port().to_string()]).await;
+    // It comes back on another port.
+    let restarted = roles.agent(1, &[]).await;
     followed(&follower, "two 127.0.0.1").await;
     let deleted = marathon.api.delete("/v2/apps/talker").await;
     deployed(&marathon.api, &deleted).await;
@@ -227,6 +289,31 @@ async fn an_agent_that_is_down_hides_no_other_output_and_is_followed_after_its_r
     assert_eq!((ended.code, ended.stdout.lines().count()), (Some(0), 4), "{ended:?}");
     marathon.stop().await;
     restarted.stop_allowing(AWAY).await;
+    roles.stop_allowing(AWAY).await;
+}
+
+#[tokio::test]
+async fn an_agent_that_reports_no_writes_is_followed_too() {
+    let roles = Roles::start(0).await;
+    // As for one of 0.2.0, the request for them fails.
+    let rules = r#"--firewall-rules={"disabled_endpoints": {"paths": ["/files/changes"]}}"#;
+    let agent = roles.agent(1, &[rules]).await;
+    let marathon = roles.marathon().await;
+    crate::marathons::leader(&marathon.api, "").await;
+    let (mut app, gate) = (sleeper("/talker", 1), roles.home.join("gate"));
+    app["cmd"] = json!(format!(
+        "echo one; until [ -e {gate} ]; do sleep 0.05; done; echo two; exec sleep 1000"
+    ));
+    deploy(&marathon.api, &app).await;
+    let line = ["logs", "-f", "talker", "--master", &roles.master.address()];
+    let mut follower = Process::start(&roles.home, &line);
+    follower.says("one").await;
+    roles.home.write("gate", "");
+    follower.says("two").await;
+    deployed(&marathon.api, &marathon.api.delete("/v2/apps/talker").await).await;
+    assert_eq!(follower.ended().await.code, Some(0));
+    marathon.stop().await;
+    agent.stop_allowing(AWAY).await;
     roles.stop_allowing(AWAY).await;
 }
 

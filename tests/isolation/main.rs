@@ -36,3 +36,4 @@ mod files;
 mod hosts;
 mod output;
 mod pulls;
+mod transfers;
