@@ -33,7 +33,7 @@ ADDRESSES["master"] = os.environ["MASTER"]
 
 
 def meros(*words: str) -> str:
-    return run("env", *(f"MEROS_{role.upper()}={address}" for role, address in ADDRESSES.items()), os.environ["MEROS"], *words)
+    return run("env", *(f"MEROS_{role.upper()}={address}" for role, address in ADDRESSES.items() if role != "agent"), os.environ["MEROS"], *words)
 
 
 @cache
@@ -191,6 +191,19 @@ class Manual(unittest.TestCase):
         api.each("retryRun stopRun suspendJob resumeJob")
         api("startRun", {"token": "a"})
         api("deleteJob")
+        self.assertEqual(api.unused, set())
+
+    def test_the_agent_is_as_described(self) -> None:
+        ADDRESSES["agent"] = json.loads(meros("agents", "--json"))[0]["pid"].split("@")[1]
+        api = Client("agent")
+        meros("job", "run", "--", "true")
+        state = json.load(urlopen(f"http://{ADDRESSES['agent']}/state"))
+        executors = [it for one in state["frameworks"] + state["completed_frameworks"] for it in one["executors"] + one["completed_executors"]]
+        api("followWrites", query=f"path={quote(executors[0]['directory'])}")
+        # It authenticates nobody.
+        for name in ("copyOut", "copyIn", "connect"):
+            api(name, query=f"id={executors[0]['container']}.session&path=stdout&port=80", refused=403)
+        api.remaining_reads()
         self.assertEqual(api.unused, set())
 
     def test_the_master_is_as_described(self) -> None:

@@ -1,0 +1,78 @@
+openapi: 3.1.0
+info: {title: An agent's own routes, version: 0.3.0, description: The Mesos v1 APIs are described by proto/proto/mesos.}
+servers:
+- {url: 'http://127.0.0.1:5051'}
+security:
+- {}
+- {basic: []}
+paths:
+  /files/changes:
+    get:
+      operationId: followWrites
+      summary: An empty event at once, and after writes to stdout or stderr in a sandbox
+      parameters:
+      - {name: path, in: query, required: true, schema: {type: string}, description: 'The sandbox, as for /files/browse'}
+      responses:
+        '200': {description: OK, content: {text/event-stream: {}}}
+        default: {$ref: '#/components/responses/Error'}
+  /sessions/copy-out:
+    post:
+      operationId: copyOut
+      summary: Open a session whose output is a tar archive of a container's file or folder
+      parameters:
+      - {$ref: '#/components/parameters/id'}
+      - {$ref: '#/components/parameters/check'}
+      - {$ref: '#/components/parameters/path'}
+      - {name: follow, in: query, schema: {type: boolean}, description: Follow the path if it is a link}
+      responses:
+        '200': {$ref: '#/components/responses/Session'}
+        '204': {description: The check has passed}
+        default: {$ref: '#/components/responses/Error'}
+  /sessions/copy-in:
+    post:
+      operationId: copyIn
+      summary: Open a session that unpacks its input, a tar archive, in a container
+      parameters:
+      - {$ref: '#/components/parameters/id'}
+      - {$ref: '#/components/parameters/check'}
+      - {$ref: '#/components/parameters/path'}
+      - name: name
+        in: query
+        schema: {type: string}
+        description: The archive's one top entry, or a dot for a folder's contents. The path may then be a new name for it.
+          Without this the path must be a folder
+      - {name: owners, in: query, schema: {type: boolean}, description: 'Keep owners, and setuid and setgid bits'}
+      responses:
+        '200': {$ref: '#/components/responses/Session'}
+        '204': {description: The check has passed}
+        default: {$ref: '#/components/responses/Error'}
+  /sessions/port:
+    post:
+      operationId: connect
+      summary: Open a session that is a TCP connection to a container's port
+      description: Empty data closes a direction, in the input and in the output.
+      parameters:
+      - {$ref: '#/components/parameters/id'}
+      - {$ref: '#/components/parameters/check'}
+      - {name: port, in: query, required: true, schema: {type: integer, minimum: 1, maximum: 65535}}
+      responses:
+        '200': {$ref: '#/components/responses/Session'}
+        '204': {description: The check has passed}
+        '409': {description: "The container uses the host's network, where the port belongs to another program"}
+        '502': {description: Nothing accepts the connection}
+        default: {$ref: '#/components/responses/Error'}
+components:
+  securitySchemes:
+    basic: {type: http, scheme: basic}
+  parameters:
+    id: {name: id, in: query, required: true, schema: {type: string}, description: "The container's id, a dot, and a new name for the session"}
+    check: {name: check, in: query, schema: {type: boolean}, description: Only check that the container exists and that the caller may use it}
+    path: {name: path, in: query, required: true, schema: {type: string}, description: A path in the container}
+  responses:
+    Session:
+      description: ProcessIO messages in RecordIO, as for LAUNCH_NESTED_CONTAINER_SESSION. STDOUT has the data, and STDERR says why the
+        session has failed. ATTACH_CONTAINER_INPUT with the session's id sends input. The session ends with this response.
+      content: {application/recordio: {}, application/json: {}, application/x-protobuf: {}}
+    Error:
+      description: The request was refused or failed
+      content: {text/plain: {}}
