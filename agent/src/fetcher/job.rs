@@ -18,7 +18,7 @@ use super::rights::{self, Rights};
 use super::settings::Settings;
 use super::source::{Content, Sources};
 use super::stages::Stages;
-use super::uri::{Item, Then, shown};
+use super::uri::{Item, Then, is_inline, shown};
 use crate::containerizer::{LaunchSpec, lay_out};
 
 /// Archives that need much memory, a quarter of a GiB, are unpacked one after another beyond so many.
@@ -74,7 +74,7 @@ impl Tools {
             let sandbox = spec.sandbox.clone();
             // If that fails, everything is fetched again.
             if job.work(move || stage.move_into(&sandbox)).await.is_ok() {
-                for uri in &spec.command.uris {
+                for uri in spec.command.uris.iter().filter(|uri| !is_inline(uri)) {
                     let _ = writeln!(log, "Fetched '{}': ahead of the launch", shown(uri));
                 }
                 return Ok(());
@@ -130,6 +130,7 @@ impl Job<'_> {
                 () = self.stop.cancelled() => Err("it was stopped".to_owned()),
             };
             let said = match &fetched {
+                Ok(_) if is_inline(uri) => continue,
                 Ok(said) => format!("Fetched '{}': {said}\n", shown(uri)),
                 Err(why) => format!("Failed to fetch '{}': {why}\n", shown(uri)),
             };

@@ -75,7 +75,12 @@ impl Item {
 
 /// The URI for logs and messages: without the content of a `data:` URI.
 pub(super) fn shown(uri: &Uri) -> &str {
-    if data_part(uri.value().trim()).is_some() { "data:..." } else { uri.value() }
+    if is_inline(uri) { "data:..." } else { uri.value() }
+}
+
+/// Whether the URI holds the file itself. Writing that out isn't worth a line in the task's output.
+pub(super) fn is_inline(uri: &Uri) -> bool {
+    data_part(uri.value().trim()).is_some()
 }
 
 fn data_part(value: &str) -> Option<&str> {
