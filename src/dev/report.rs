@@ -7,6 +7,7 @@ use super::cluster::Cluster;
 
 /// Prints the addresses of all roles.
 pub(super) fn addresses(cluster: &Cluster) {
+    outln!("web UI    http://{}", cluster.master);
     outln!("master    http://{}", cluster.master);
     outln!("marathon  http://{}", cluster.marathon);
     for (index, agent) in cluster.agents.iter().enumerate() {

@@ -118,9 +118,13 @@ async fn run_role(
 
     let (containerizer, mut found, events) =
         Containerizer::start(containers(&config, &work_dir, bound.address)).await?;
-    for notice in containerizer.isolation_notices() {
-        warn!("{notice}");
-    }
+    // They are about the host, which the agents of `meros dev` share.
+    static NOTICES: std::sync::Once = std::sync::Once::new();
+    NOTICES.call_once(|| {
+        for notice in containerizer.isolation_notices() {
+            warn!("{notice}");
+        }
+    });
 
     // The core's inbox exists once it runs, and it runs once its effects can be carried out: the
     // link's task gets its way in afterwards.
