@@ -11,8 +11,17 @@ use meros_marathon_core::view::View;
 use meros_proto::time::Timestamp;
 
 /// The most urgent first. A group has the first of its apps' states.
-pub(super) const STATES: &[&str] =
-    &["failing", "unhealthy", "paused", "waiting", "deploying", "starting", "running", "suspended"];
+pub(super) const STATES: &[&str] = &[
+    "failing",
+    "unhealthy",
+    "paused",
+    "waiting",
+    "deploying",
+    "starting",
+    "running",
+    "completed",
+    "suspended",
+];
 
 #[derive(Clone, Copy)]
 pub(super) struct Status {
@@ -86,8 +95,9 @@ impl<'a> Statuses<'a> {
     pub(super) fn of(&self, app: &RunSpec) -> Status {
         let restarts = self.view.restarts.of(app);
         let mut status = Status { restarts: restarts.map_or(0, |it| it.count), ..Status::EMPTY };
-        let mut is_looping = false;
+        let (mut is_looping, mut completed) = (false, 0);
         for instance in self.view.instances_of(&app.id) {
+            completed += usize::from(instance.is_complete);
             let Some(task) = &instance.task else { continue };
             is_looping |=
                 instance.counts() && restarts.is_some_and(|it| it.is_looping(task, self.now));
@@ -110,12 +120,14 @@ impl<'a> Statuses<'a> {
         if let Some(progress) = self.view.progress_of(app) {
             (status.updated, status.to_update) = (progress.updated, progress.instances);
         }
+        status.serving += completed;
         let pending = self.pending.get(&app.id).copied();
         let own = match status {
             _ if is_looping && pending != Some("paused") => "failing",
             Status { unhealthy: 1.., .. } => "unhealthy",
             _ if app.instances == 0 => "suspended",
             _ if status.serving < status.wanted => "starting",
+            _ if completed > 0 && completed == status.serving => "completed",
             _ => "running",
         };
         Status { state: more_urgent(own, pending.unwrap_or(own)), ..status }
