@@ -111,7 +111,7 @@ async fn show(wanted: &str, listing: &Listing) -> Result<(), Failure> {
         ("principal", text("principal")),
         ("page", text("webui_url")),
         ("failover", failover),
-        ("in use", format!("{} cpus, {} MB", number(used.cpus), number(used.mem))),
+        ("in use", format!("{} cpus, {} MiB", number(used.cpus), number(used.mem))),
     ]);
     outln!();
     let agents = Agents::of(&master).await?;
@@ -134,8 +134,8 @@ async fn list(quiet: Quiet, listing: Listing) -> Result<(), Failure> {
         return Ok(());
     }
     let mut table =
-        Table::new(&["FRAMEWORK", "NAME", "STATE", "ROLES", "TASKS", "CPUS", "MEM(MB)"])
-            .wide(listing.format, &["DISK(MB)"]);
+        Table::new(&["FRAMEWORK", "NAME", "STATE", "ROLES", "TASKS", "CPUS", "MEM(MiB)"])
+            .wide(listing.format, &["DISK(MiB)"]);
     for framework in master.get::<Frameworks>("/frameworks").await?.frameworks {
         let state = framework.state().to_owned();
         let roles = framework.roles();

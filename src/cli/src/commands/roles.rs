@@ -41,7 +41,7 @@ pub(crate) async fn run(Order::List(listing): Order) -> Result<(), Failure> {
         return Ok(());
     }
     let headings =
-        ["ROLE", "WEIGHT", "FRAMEWORKS", "CPUS", "MEM(MB)", "OFFERED CPUS", "RESERVED CPUS"];
+        ["ROLE", "WEIGHT", "FRAMEWORKS", "CPUS", "MEM(MiB)", "OFFERED CPUS", "RESERVED CPUS"];
     let mut table = Table::new(&headings);
     for role in master.get::<Roles>("/roles").await?.roles {
         table.row(vec![

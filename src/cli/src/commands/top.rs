@@ -149,8 +149,8 @@ fn print(flags: &Flags, rows: Vec<Usage>) {
         if flags.agents { "AGENT" } else { "TASK" },
         "HOST",
         "CPUS USED",
-        "MEM(MB) USED",
-        "DISK(MB)",
+        "MEM(MiB) USED",
+        "DISK(MiB)",
     ]);
     for it in rows {
         table.row(vec![

@@ -13,8 +13,8 @@ const GROUPS: &[(&str, &[&str])] = &[
 ];
 
 const RULES: &str = "\
-Nouns may be singular or plural, and list without a verb; master, agent and marathon then start the role.
-ls, rm, inspect and ps are short for list, remove, show and tasks. `meros NOUN --help` lists the verbs.";
+`meros NOUN --help` lists the verbs; ls, rm, inspect and ps are short for list, remove, show and tasks. \
+Nouns may be singular or plural. Without a verb they list, but master, agent and marathon start the role.";
 
 /// Commands that are in no group come last.
 pub(super) fn in_groups(root: Command) -> Command {

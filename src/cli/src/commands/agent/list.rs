@@ -33,7 +33,7 @@ pub(super) async fn run(Flags { quiet, listing, wide }: Flags) -> Result<(), Fai
     }
     let wide = wide || listing.format.is_wide();
     let mut headings =
-        vec!["AGENT", "HOST", "ADDRESS", "STATE", "CPUS USED", "MEM(MB) USED", "DISK(MB) USED"];
+        vec!["AGENT", "HOST", "ADDRESS", "STATE", "CPUS USED", "MEM(MiB) USED", "DISK(MiB) USED"];
     headings.extend(WIDE.iter().filter(|_| wide));
     headings.extend(["AGE", "ATTRIBUTES"]);
     let mut table = Table::new(&headings);

@@ -103,7 +103,7 @@ impl Flags {
 }
 
 pub(super) fn apps(all: &[Status], format: Format) -> Table {
-    let headings = ["ID", "RUNNING", "STATE", "CPUS", "MEM(MB)", "RESTARTS", "AGE", "COMMAND"];
+    let headings = ["ID", "RUNNING", "STATE", "CPUS", "MEM(MiB)", "RESTARTS", "AGE", "COMMAND"];
     let mut table = Table::new(&headings).wide(format, &["ROLE", "VERSION", "LABELS"]);
     for it in all {
         let mut command = Vec::from_iter(it.runs.split_whitespace()).join(" ");

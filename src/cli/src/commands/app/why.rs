@@ -166,7 +166,7 @@ fn print_agents(app: &Value, queued: &Value) {
         outln!("and {}", escape(&requirement));
     }
     let mut table =
-        Table::new(&["AGENT", "HOST", "FREE CPUS", "MEM(MB)", "DISK(MB)", "TURNED DOWN"]);
+        Table::new(&["AGENT", "HOST", "FREE CPUS", "MEM(MiB)", "DISK(MiB)", "TURNED DOWN"]);
     for unused in items(&queued["lastUnusedOffers"]) {
         let offer = &unused["offer"];
         let free = |name| {

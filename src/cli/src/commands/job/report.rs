@@ -30,7 +30,7 @@ pub(super) async fn list(
     }
     let mut table =
         Table::new(&["JOB", "API", "LAST RUN", "SUCCEEDED", "FAILED", "NEXT RUN", "LAST START"])
-            .wide(format, &["CPUS", "MEM(MB)", "COMMAND"]);
+            .wide(format, &["CPUS", "MEM(MiB)", "COMMAND"]);
     for job in &jobs {
         let (status, mut row) = (&job["status"], cells(job, &["id", "api"]));
         row.push(text(&status["lastRun"]["state"]));

@@ -71,9 +71,17 @@ impl View {
         let tasks = tasks.iter().zip(shown(&tasks)).filter(|it| it.1).map(|it| it.0);
         let agents = Agents::of(&master).await?;
         let frameworks = master.get::<Frameworks>("/frameworks").await?.frameworks;
-        let mut table =
-            Table::new(&["TASK", "STATE", "FRAMEWORK", "AGENT", "PORTS", "CPUS", "MEM(MB)", "AGE"])
-                .wide(format, &["DISK(MB)", "AGENT ID"]);
+        let mut table = Table::new(&[
+            "TASK",
+            "STATE",
+            "FRAMEWORK",
+            "AGENT",
+            "PORTS",
+            "CPUS",
+            "MEM(MiB)",
+            "AGE",
+        ])
+        .wide(format, &["DISK(MiB)", "AGENT ID"]);
         for task in tasks {
             let framework = frameworks.iter().find(|it| it.id == task.framework_id);
             let resources = &task.resources;
