@@ -51,11 +51,14 @@ async fn apps_are_deployed_listed_shown_scaled_restarted_and_removed() {
         assert!(shown.contains(part), "no {part:?} in {shown}");
     }
     let listed = dev.verb(&["app", "list"]).await;
+    let rows = table(printed(&listed));
+    let age = rows[1][6];
+    assert!(age.trim_end_matches(['s', 'm']).parse::<u32>().is_ok(), "{rows:?}");
     assert_eq!(
-        table(printed(&listed)),
+        rows,
         [
-            ["ID", "RUNNING", "STATE", "CPUS", "MEM(MB)", "COMMAND"],
-            ["/group/sleeper", "2/2", "running", "0.1", "32", "exec sleep 1000"],
+            ["ID", "RUNNING", "STATE", "CPUS", "MEM(MiB)", "RESTARTS", "AGE", "COMMAND"],
+            ["/group/sleeper", "2/2", "running", "0.1", "32", "0", age, "exec sleep 1000"],
         ]
     );
     let before = ids(&running(&dev.marathon, "group/sleeper", 2).await);
@@ -86,14 +89,17 @@ async fn tasks_agents_frameworks_and_the_status_are_tables_for_people() {
     let before = ids(&deploy(&dev.marathon, &sleeper("/sleeper", 2)).await);
     let tasks = dev.verb(&["tasks"]).await;
     let rows = table(printed(&tasks));
-    assert_eq!(rows[0], ["TASK", "STATE", "FRAMEWORK", "AGENT", "PORTS", "CPUS", "MEM(MB)"]);
+    assert_eq!(
+        rows[0],
+        ["TASK", "STATE", "FRAMEWORK", "AGENT", "PORTS", "CPUS", "MEM(MiB)", "AGE"]
+    );
     let mut shown: Vec<&str> = rows[1..].iter().map(|row| row[0]).collect();
     shown.sort_unstable();
     assert_eq!(shown, before);
     for row in &rows[1..] {
         assert_eq!(row[1..3], ["TASK_RUNNING", "marathon"], "{row:?}");
         assert!(row[3].starts_with("127.0.0."), "{row:?}");
-        assert_eq!(row[4..], ["0.1", "32"], "no ports: {row:?}");
+        assert_eq!(row[4..6], ["0.1", "32"], "no ports: {row:?}");
     }
     let one = dev.verb(&["tasks", &before[0]]).await;
     assert_eq!(table(printed(&one)).len(), 2, "{}", one.stdout);
@@ -104,7 +110,7 @@ async fn tasks_agents_frameworks_and_the_status_are_tables_for_people() {
     assert_eq!(rows[0][..4], ["AGENT", "HOST", "ADDRESS", "STATE"]);
     for row in &rows[1..] {
         assert_eq!(row[3], "active");
-        assert!(row[7] == "rack:r1" || row[7] == "rack:r2", "{row:?}");
+        assert!(row[8] == "rack:r1" || row[8] == "rack:r2", "{row:?}");
         assert!(dev.agents.iter().any(|agent| row[2] == agent.address.to_string()), "{row:?}");
     }
     let frameworks = dev.verb(&["frameworks"]).await;
@@ -237,7 +243,7 @@ async fn bad_usage_ends_with_2_and_says_what_is_there() {
     let version = Process::run(&home, &["--version"]).await;
     assert_eq!(printed(&version), concat!("meros ", env!("CARGO_PKG_VERSION"), "\n"));
     let help = Process::run(&home, &["--help"]).await;
-    for verb in ["dev", "master", "agent", "marathon", "app", "tasks", "agents", "status", "logs"] {
+    for verb in ["dev", "master", "agent", "marathon", "app", "task", "job", "status", "logs"] {
         assert!(printed(&help).contains(&format!("\n  {verb} ")), "no {verb:?} in {}", help.stdout);
     }
 }

@@ -11,7 +11,7 @@ use crate::marathon::{deploy, sleeper};
 use crate::process::Process;
 
 /// A cluster that is the current context.
-async fn start() -> Dev {
+pub(crate) async fn start() -> Dev {
     let mut dev = Dev::start(&["--agents", "1", "--batch-port", "0"]).await;
     let (batch, master, marathon) =
         (dev.process.says("batch     ").await, dev.master.address, dev.marathon.address);
@@ -24,7 +24,7 @@ async fn start() -> Dev {
     dev
 }
 
-async fn run(home: &Home, line: &str) -> String {
+pub(crate) async fn run(home: &Home, line: &str) -> String {
     let ended = Process::run(home, &Vec::from_iter(line.split(' '))).await;
     assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
     ended.stdout
@@ -50,9 +50,9 @@ async fn apply_checks_everything_first_and_resets_what_a_file_lacks() {
             apply(&all, flag).await.starts_with("create /shop/web\ncreate parent\ncreate child\n")
         );
     }
-    let tasks = run(&dev.home, "tasks").await;
+    let tasks = run(&dev.home, "task list -q").await;
     assert!(apply(&all, "--monitor=0s").await.starts_with("no differences\n"));
-    assert_eq!(run(&dev.home, "tasks").await, tasks);
+    assert_eq!(run(&dev.home, "task list -q").await, tasks);
 
     all[0].as_object_mut().expect("an app").remove("env");
     assert!(apply(&all, "--monitor=0s").await.contains("\n-    \"A\": \"b\"\n"));
@@ -125,6 +125,8 @@ async fn names_are_completed_from_the_cluster() {
         ("app show /", "/shop/web"),
         ("logs shop_", "shop_web.instance-"),
         ("drain ", "127.0.0.1"),
+        ("agent drain ", "127.0.0.1"),
+        ("apps rm sh", "shop/web"),
         ("why mar", "marathon"),
         ("tasks --context d", "dev"),
     ] {

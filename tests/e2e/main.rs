@@ -60,6 +60,7 @@ mod client_habits;
 mod compose;
 mod daily_commands;
 mod logs;
+mod nouns;
 mod operators;
 mod roles;
 mod starting;

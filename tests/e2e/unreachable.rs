@@ -4,6 +4,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::cluster::{Role, Roles, registered};
+use crate::daily_commands::run;
 use crate::home::Home;
 use crate::http::{Api, text};
 use crate::marathon::{deploy, ids, running, sleeper, tasks};
@@ -61,6 +62,21 @@ async fn tasks_of_a_silent_agent_are_kept_or_replaced_as_their_apps_define() {
     reach_states(&marathon.api, "waits", &[lost]).await;
     let shown = &marathon.api.get("/v2/apps/waits").await["app"];
     assert_eq!((&shown["tasksRunning"], &shown["deployments"]), (&json!(0), &json!([])));
+
+    let master = roles.master.address();
+    let printed = async |line: &str| {
+        let line = format!("{line} --master {master} --marathon {}", marathon.address());
+        run(&roles.home, &line).await
+    };
+    let (listed, why) = (printed("agent list").await, printed("app why waits").await);
+    assert!(
+        listed.lines().any(|row| row.contains("-S0 ") && row.contains(" unreachable ")),
+        "{listed}"
+    );
+    assert!(
+        why.contains("1 task unreachable on 127.0.0.1; ") && why.contains("agent remove"),
+        "{why}"
+    );
 
     roles.agents[0].process.signal(Signal::CONT);
     registered(&roles.master.api, 2).await;

@@ -99,7 +99,7 @@ async fn check_dead_host(plan: Plan<'_>) {
     let listed = lan.cli("agents").await;
     let silent = Vec::from_iter(listed.lines().filter(|line| line.contains(" silent ")));
     assert!(silent.len() == 1 && silent[0].contains(&victim.address.to_string()), "{listed}");
-    assert!(lan.cli("status").await.contains("1 of the active ones silent"));
+    assert!(lan.cli("status").await.contains(" unreachable, 1 silent"));
     let why = lan.cli("app why /web").await;
     assert!(why.contains(&format!("avoids {}:", victim.address)), "{why}");
     reaches(Some(&client), front, &kept).await;
