@@ -43,11 +43,12 @@ pub(super) fn rows<'a>(
     tasks: &mut dyn Iterator<Item = FrameworkTask<'a>>,
 ) -> Markup {
     let found = tasks.filter(|(framework, task)| {
-        cx.search.is_empty()
-            || cx.search.matches(
-                &show::task_state(task.state),
-                &[&task.name, task.id.as_str(), &framework.spec.name],
-            )
+        cx.search.is_empty() || {
+            // Marathon writes the app `/shop/web` as `shop_web`.
+            let as_app = format!("/{}", task.id.as_str().replace('_', "/"));
+            let texts = [&task.name, task.id.as_str(), &as_app, &framework.spec.name];
+            cx.search.matches(&show::task_state(task.state), &texts)
+        }
     });
     table.sorted_rows(
         found,
