@@ -41,7 +41,7 @@ async fn check_frontends(flags: &str) {
     let expected = if flags == PROXY { near.address } else { HUB };
     assert_eq!(seen(reaches(None, (near.address, 8_000).into(), &tasks).await), expected);
     assert_eq!(seen(reaches(None, (far.address, 8_000).into(), &tasks).await), far.address);
-    assert!(lan.cli("services").await.contains("*:8000/tcp all agents 2/2 web.shop"));
+    assert!(lan.cli("services").await.contains("*:8000/tcp all agents 2/2 /shop/web"));
 
     // A UDP client that keeps its port moves on when its task is gone.
     let (socket, published) =

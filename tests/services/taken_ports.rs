@@ -41,7 +41,7 @@ async fn commands_and_pages_name_the_agents_that_lack_a_port_and_who_has_it() {
         &[&problem, &format!("/web answers at {url} exit 0")],
     );
     assert_eq!(shell(&format!("busybox wget -Y off -qO- {url}")), "web");
-    says(&lan.cli("services").await, &["*:8000/tcp 1 of 2 agents 1/1 web", &problem]);
+    says(&lan.cli("services").await, &["*:8000/tcp 1 of 2 agents 1/1 /web", &problem]);
     says(&lan.cli("app why web").await, &[&problem]);
     let task = running(&lan.marathon.api, "/web", 1).await.remove(0);
     let all = master.get("/services").await;
@@ -85,7 +85,7 @@ async fn commands_and_pages_name_the_agents_that_lack_a_port_and_who_has_it() {
         &lan.cli(&compose(8_000)).await,
         &["port 8000/tcp of /shop/a is also published by /web", "exit 0"],
     );
-    says(&lan.cli("app why web").await, &["*:8000/tcp also leads to tasks of a.shop"]);
+    says(&lan.cli("app why web").await, &["*:8000/tcp also leads to tasks of /shop/a"]);
 
     drop(on_first);
     until("the port on all agents", async || match lan.cli("services").await {

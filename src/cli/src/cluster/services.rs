@@ -7,7 +7,7 @@ use meros_draft::json::{items, text};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::tasks::in_task_id;
+use super::tasks::{app_of, in_task_id};
 use crate::client::api::Api;
 use crate::failure::Failure;
 
@@ -72,7 +72,7 @@ impl Services {
                 lines.push(format!("{} avoids {suspect}: the agent is silent", address(service)));
             }
             let others = items(&service["backends"]).filter(|it| !is_of(it, app));
-            let others = list(others.map(|backend| text(&backend["name"])));
+            let others = owners(others);
             if !others.is_empty() {
                 lines.push(format!("{} also leads to tasks of {others}", address(service)));
             }
@@ -114,6 +114,12 @@ pub(crate) fn problem(service: &Value) -> Option<String> {
 
 pub(crate) fn address(service: &Value) -> String {
     format!("{}:{}/{}", text(&service["host"]), service["port"], text(&service["protocol"]))
+}
+
+/// The ids of the apps and pods that backends belong to; the names of other tasks.
+pub(crate) fn owners<'a>(backends: impl Iterator<Item = &'a Value>) -> String {
+    let owner = |it: &Value| app_of(text(&it["task_id"])).unwrap_or(text(&it["name"]).to_owned());
+    list(Vec::from_iter(backends.map(owner)).iter().map(String::as_str))
 }
 
 fn is_of(backend: &Value, app: &str) -> bool {

@@ -1,11 +1,9 @@
-//! `meros services`: the virtual addresses, published ports and service ports, with their tasks.
+//! `meros service`: the virtual addresses, published ports and service ports, with their tasks.
 
 use meros_draft::json::{items, text};
-use serde_json::Value;
 
 use crate::client::api::{Api, TASK_RIGHTS};
-use crate::cluster::services::{Services, address, list, problem};
-use crate::cluster::tasks::app_of;
+use crate::cluster::services::{Services, address, list, owners, problem};
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::table::Table;
@@ -40,14 +38,11 @@ pub(crate) async fn run(Order::List(listing): Order) -> Result<(), Failure> {
                 _ => "all agents".to_owned(),
             },
         };
-        let owner =
-            |it: &Value| app_of(text(&it["task_id"])).unwrap_or(text(&it["name"]).to_owned());
-        let owners = Vec::from_iter(backends().map(owner));
         table.row(vec![
             address(service),
             agents,
             format!("{}/{}", ready().count(), backends().count()),
-            list(owners.iter().map(String::as_str)),
+            owners(backends()),
             list(ready().map(|backend| text(&backend["address"]))),
         ]);
     }
