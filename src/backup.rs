@@ -1,4 +1,4 @@
-//! `meros backup`, `meros restore` and `meros master recover`: the commands that need the master's code.
+//! `meros master backup`, `meros master restore` and `meros master recover`: the commands that need the master's code.
 
 use std::fs;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
@@ -9,7 +9,7 @@ use meros_master::backup;
 use meros_runtime::whole_file;
 use meros_sdk::http::Method;
 
-/// Arguments of `meros backup`.
+/// Arguments of `meros master backup`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Backup {
     /// The file to write. It contains the private key of the cluster's certificate authority: keep it secret
@@ -18,10 +18,10 @@ pub(crate) struct Backup {
     cluster: Cluster,
 }
 
-/// Arguments of `meros restore`.
+/// Arguments of `meros master restore`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Restore {
-    /// A backup, written by `meros backup`
+    /// A backup, written by `meros master backup`
     file: PathBuf,
     #[command(flatten)]
     master: Stopped,

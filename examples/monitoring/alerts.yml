@@ -45,4 +45,4 @@ groups:
     expr: max(marathon_deployments_active_gauge) > 0
     for: 1h
     labels: {severity: warning}
-    annotations: {summary: Deployments have run for an hour. See `meros deployments`.}
+    annotations: {summary: Deployments have run for an hour. See `meros deployment list`.}

@@ -18,7 +18,7 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("access_control_allow_origin", Value, Built),
     flag("app_info_module_execution_context_size", Value, Idle(TUNING)),
     flag("assets_path", Value, Idle("there is no web UI yet")),
-    flag("backup_location", Value, Idle("`meros backup` includes the apps")),
+    flag("backup_location", Value, Idle("`meros master backup` includes the apps")),
     flag("checkpoint", Switch, Idle(DEFAULT)),
     flag("decline_offer_duration", Value, Built),
     flag(

@@ -186,7 +186,7 @@ async fn what_goes_wrong_is_said_with_what_to_do_next_and_ends_with_1() {
         ),
         (
             &["logs", "nothing"],
-            vec!["no task id contains \"nothing\"", "hint: `meros tasks --all`"],
+            vec!["no task id contains \"nothing\"", "hint: `meros task list --all`"],
         ),
     ] {
         let ended = dev.verb(verb).await;

@@ -95,7 +95,7 @@ async fn a_drain_that_is_stuck_can_be_cancelled_or_ends_at_its_deadline() {
     check(&dev.verb(&["drain", "127.0.0.1", "--no-wait"]).await, 0, &["draining"]);
     let drain = waits_for(&dev.master, "waits for an agent with room").await;
     assert!((500.0..=600.0).contains(&drain["remaining_seconds"].as_f64().unwrap()), "{drain}");
-    check(&dev.verb(&["reactivate", "127.0.0.1"]).await, 1, &["meros drain --cancel"]);
+    check(&dev.verb(&["reactivate", "127.0.0.1"]).await, 1, &["meros agent drain --cancel"]);
 
     check(&dev.verb(&["drain", "127.0.0.1", "--cancel"]).await, 0, &["offered again"]);
     until("an empty queue", async || {

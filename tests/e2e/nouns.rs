@@ -1,5 +1,6 @@
 //! The verbs of apps for pods and groups, the names that they take, states, and the verbs of agents.
 
+use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use crate::cluster::Dev;
@@ -96,6 +97,8 @@ async fn pods_and_groups_take_the_verbs_of_apps() {
     for name in [short, &tasks[0], "web.shop", "shop_web", "/shop/web"] {
         prints(&dev, &format!("why {name}"), &["/shop/web: 2 of 2 instances are up"]).await;
     }
+    let page = dev.master.send(Method::GET, "/ui/tasks?q=/shop/web", "").await.text;
+    assert!(page.contains(&tasks[0]) && !page.contains("shop_db"), "{page}");
     refused(&dev, &format!("app rm {short}"), "is short for /shop/web").await;
     run(&dev.home, &format!("task kill --scale {short}")).await;
     prints(&dev, "deployments", &["no deployments"]).await;
@@ -130,8 +133,7 @@ async fn what_keeps_crashing_or_fits_nowhere_needs_attention() {
     let started = run(&dev.home, "job run -d report").await;
 
     prints(&dev, "ls", &["/pay 1/1 failing", "/big 0/1 waiting 999 32 0 "]).await;
-    let page =
-        async || dev.marathon.send(meros_sdk::http::Method::GET, "/ui/app?id=/pay", "").await;
+    let page = async || dev.marathon.send(Method::GET, "/ui/app?id=/pay", "").await;
     until("the same state on the page", async || {
         Some(page().await.text).filter(|it| it.contains(">failing<")).map(drop).ok_or("another one")
     })

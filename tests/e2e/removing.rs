@@ -124,11 +124,11 @@ async fn a_database_that_was_left_out_of_its_group_is_not_lost_without_a_questio
     for line in
         ["deployments stop shop/new", "app remove shop/new --force", "app scale shop/new 0 --force"]
     {
-        check(&typing(&dev, "n", line).await, 1, &[warning, "meros deployments rollback"]);
+        check(&typing(&dev, "n", line).await, 1, &[warning, "meros deployment rollback"]);
     }
     let page = dev.marathon.send(meros_sdk::http::Method::GET, "/ui/deployments", "").await.text;
     assert!(page.contains("volumes of removed apps are deleted: /shop/db"), "{page}");
-    check(&run(&dev, "app rollback shop/db").await, 1, &["meros deployments rollback"]);
+    check(&run(&dev, "app rollback shop/db").await, 1, &["meros deployment rollback"]);
     check(&run(&dev, "deployments rollback shop/db").await, 0, &["done"]);
     until_stored(&dev, "db-*", 2).await;
     assert!(first[0].exists());
@@ -140,14 +140,14 @@ async fn tasks_that_cannot_move_first_are_killed_only_after_a_question() {
     let dev = Dev::start(&["--agents", "2"]).await;
     dev.is_whole().await;
     check(&dev.verb(&["drain", "S0"]).await, 0, &["is drained"]);
-    check(&dev.verb(&["drain", "S0", "--cancel"]).await, 1, &["meros reactivate"]);
+    check(&dev.verb(&["drain", "S0", "--cancel"]).await, 1, &["meros agent reactivate"]);
     let before = ids(&deploy(&dev.marathon, &sleeper("/web", 1)).await);
     let line = format!("drain S1 --master {}", dev.master.address);
     check(&typing(&dev, "n", &line).await, 1, &["the only active agent", "nothing was changed"]);
     let host = text(&running(&dev.marathon, "web", 1).await[0]["host"]).to_owned();
     check(&dev.verb(&["maintenance", "schedule", &host, "--in", "1h"]).await, 0, &["planned"]);
     let line = format!("maintenance start {host} --master {}", dev.master.address);
-    check(&typing(&dev, "n", &line).await, 1, &["kills the tasks", "meros drain"]);
+    check(&typing(&dev, "n", &line).await, 1, &["kills the tasks", "meros agent drain"]);
     let line = format!("frameworks teardown marathon --master {}", dev.master.address);
     check(&typing(&dev, "n", &line).await, 1, &["ends all tasks of marathon"]);
     assert_eq!(ids(&running(&dev.marathon, "web", 1).await), before);
@@ -243,11 +243,11 @@ async fn a_taken_id_is_refused_with_its_owner_and_the_way_out() {
     dev.home.write("both.json", json!([sleeper("/a", 0), sleeper("/a/b", 0)]));
     for (line, says) in [
         ("compose up", ["the app /hello exists", "--project-name"]),
-        ("compose up --project-name clock", ["the pod /clock exists", "meros pods remove /clock"]),
+        ("compose up --project-name clock", ["the pod /clock exists", "meros pod remove /clock"]),
         ("app deploy pod.json", ["the app /hello exists", "meros app remove /hello"]),
         ("apply -f pod.json", ["the app /hello exists", "meros app remove /hello"]),
         ("apply -f in-pod.json", ["the pod /clock exists", "/clock/a needs a group"]),
-        ("app run --name clock --cmd true", ["the pod /clock exists", "meros pods remove /clock"]),
+        ("app run --name clock --cmd true", ["the pod /clock exists", "meros pod remove /clock"]),
         ("app run --name shop --cmd true", ["/shop is the group of /shop/web", "another id"]),
         ("app deploy both.json", ["/a can't be both", "the group of /a/b"]),
     ] {

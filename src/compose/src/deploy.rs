@@ -167,7 +167,7 @@ fn comparison(service: &mut Service<'_>, item: &Node) -> Checked<Option<Value>> 
         })?,
     };
     if field == key {
-        let how = format!("set it with `meros agents label HOST {key}={value}`");
+        let how = format!("set it with `meros agent label HOST {key}={value}`");
         service.report.warn(item, format_args!("agents have {key} only as a label: {how}"));
     }
     let operator = if is_equal { "==" } else { "!=" };

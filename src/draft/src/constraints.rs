@@ -60,7 +60,7 @@ pub fn swarm(text: &str) -> Result<Constraint, String> {
         )?,
     };
     let warning = (field == key).then(|| {
-        let how = format!("set it with `meros agents label HOST {key}={value}`");
+        let how = format!("set it with `meros agent label HOST {key}={value}`");
         format!("agents have {key} only as a label: {how}")
     });
     Ok(Constraint { text, value: compare(field, is_equal, value), warning })

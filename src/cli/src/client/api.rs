@@ -127,8 +127,9 @@ impl Api {
     /// For the failure to find a task.
     pub(crate) fn noting_hidden_tasks(&self, failure: Failure) -> Failure {
         match self.is_authenticated() && failure.to_string().starts_with("no task") {
-            true => failure
-                .hint(format!("`meros tasks --all` lists those that you may view. {TASK_RIGHTS}")),
+            true => failure.hint(format!(
+                "`meros task list --all` lists those that you may view. {TASK_RIGHTS}"
+            )),
             false => failure,
         }
     }

@@ -112,7 +112,7 @@ impl Follower {
         let app = deployment["paused"][0]["app"].as_str();
         let Some(app) = app.map(escape) else { return Ok(false) };
         let hint = format!(
-            "`meros deployments resume {app}` continues, `meros deployments rollback {app}` goes back"
+            "`meros deployment resume {app}` continues, `meros deployment rollback {app}` goes back"
         );
         if items(&deployment["paused"]).any(|pause| pause["failure"].is_string()) {
             return Err(Failure::new(format!("the deployment is {}", state(deployment))).hint(hint));

@@ -48,7 +48,7 @@ pub(crate) fn in_words(reason: &str) -> &str {
         "InsufficientDisk" => "with too little disk",
         "InsufficientGpus" => "with too few GPUs",
         "InsufficientPorts" => {
-            "without the ports that it needs (`meros agents --wide` shows theirs)"
+            "without the ports that it needs (`meros agent list --wide` shows theirs)"
         }
         "DeclinedScarceResources" => "kept for apps that need GPUs",
         other => other,
@@ -85,7 +85,7 @@ mod tests {
                 item(3, 0, rejections),
                 Some(
                     "3 instances to start: no agent fits: 2 against the constraints, \
-                     1 without the ports that it needs (`meros agents --wide` shows theirs)",
+                     1 without the ports that it needs (`meros agent list --wide` shows theirs)",
                 ),
             ),
         ] {

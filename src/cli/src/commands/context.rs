@@ -218,7 +218,8 @@ impl Contexts {
 
     fn get(&self, name: &str) -> Result<&Context, Failure> {
         self.contexts.get(name).ok_or_else(|| {
-            Failure::new(format!("there is no context {name}")).hint("`meros context` lists them")
+            Failure::new(format!("there is no context {name}"))
+                .hint("`meros context list` lists them")
         })
     }
 

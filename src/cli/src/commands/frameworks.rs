@@ -1,4 +1,4 @@
-//! `meros frameworks`: the frameworks that the master knows.
+//! `meros framework`: the frameworks that the master knows.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::output::numbers::{elapsed, number};
 use crate::output::table::Table;
 use crate::output::terminal::escape;
 
-/// Subcommands of `meros frameworks`.
+/// Subcommands of `meros framework`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Order {
     /// List the frameworks

@@ -26,7 +26,7 @@ use crate::output::table::Table;
 pub(crate) enum Order {
     /// List the scheduled machines
     List(Listing),
-    /// Schedule maintenance of machines: frameworks are told, and `meros drain` moves apps away
+    /// Schedule maintenance of machines: frameworks are told, and `meros agent drain` moves apps away
     Schedule {
         #[command(flatten)]
         machines: Machines,
@@ -52,7 +52,7 @@ pub(crate) enum Order {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Machines {
-    /// The machines' host names, as `meros agents` shows them
+    /// The machines' host names, as `meros agent list` shows them
     #[arg(required = true, value_name = "HOST")]
     hosts: Vec<String>,
     #[command(flatten)]
@@ -158,7 +158,7 @@ impl Machines {
         let is_known =
             |host: &&String| agents.iter().any(|one| one.hostname.eq_ignore_ascii_case(host));
         for host in self.hosts.iter().filter(|host| !is_known(host)) {
-            outln!("no agent is on {host} now; `meros agents` shows their hosts");
+            outln!("no agent is on {host} now; `meros agent list` shows their hosts");
         }
         Ok(())
     }
@@ -168,7 +168,7 @@ impl Machines {
         let master = Api::master(&self.cluster.master);
         let done = master.call(Method::POST, path, Some(&body)).await;
         done.map_err(|failure| {
-            failure.or_hint("`meros maintenance` shows what is planned, and what is down")
+            failure.or_hint("`meros maintenance list` shows what is planned, and what is down")
         })?;
         outln!("{state}: {}", self.hosts.join(", "));
         Ok(())
@@ -186,7 +186,7 @@ async fn confirm_kills(machines: &Machines, confirmation: Confirmation) -> Resul
     };
     confirmation
         .ask_or_warn(&format!("this kills the tasks on {hostname} at once"))
-        .map_err(|failure| failure.hint(format!("`meros drain {hostname}` moves them first")))
+        .map_err(|failure| failure.hint(format!("`meros agent drain {hostname}` moves them first")))
 }
 
 async fn list(listing: &Listing) -> Result<(), Failure> {

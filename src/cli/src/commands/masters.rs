@@ -43,7 +43,7 @@ pub(crate) enum Order {
 /// One of the masters.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Which {
-    /// Its address or id, as `meros masters` shows them
+    /// Its address or id, as `meros master list` shows them
     #[arg(value_name = "MASTER")]
     which: String,
     #[command(flatten)]
@@ -79,7 +79,7 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         Order::Remove(which) => ("remove", which, "is removed: stop it, it takes no part any more"),
         Order::Promote(which) => ("promote", which, "gets its vote"),
         Order::Transfer(which) => {
-            ("transfer", which, "is asked to lead: look with `meros masters`")
+            ("transfer", which, "is asked to lead: look with `meros master list`")
         }
         Order::Tokens { change, cluster, format } => return tokens(change, &cluster, format).await,
         Order::RenewCa { cluster } => return renew_authority(&cluster).await,

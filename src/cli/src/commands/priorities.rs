@@ -1,4 +1,4 @@
-//! `meros priorities`: the priority classes of apps, pods and jobs.
+//! `meros priority`: the priority classes of apps, pods and jobs.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::output::table::Table;
 
 const PATH: &str = "/priority-classes";
 
-/// Subcommands of `meros priorities`.
+/// Subcommands of `meros priority`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Order {
     /// List the priority classes
@@ -92,7 +92,7 @@ async fn list(listing: &Listing) -> Result<(), Failure> {
             roles,
         ]);
     }
-    table.print("all tasks have priority 0; add a class with `meros priorities set high 100`");
+    table.print("all tasks have priority 0; add a class with `meros priority set high 100`");
     Ok(())
 }
 
@@ -110,7 +110,7 @@ pub(crate) async fn warn_of_unknown(master: &Api, definitions: &Value) {
     {
         for name in named.into_iter().filter(|name| known.iter().all(|it| it.name != *name)) {
             errln!(
-                "warning: there is no priority class {name}, so it means priority 0; see `meros priorities`"
+                "warning: there is no priority class {name}, so it means priority 0; see `meros priority list`"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! `meros roles`: the roles, and what is allocated to each.
+//! `meros role`: the roles, and what is allocated to each.
 
 use serde::Deserialize;
 use serde_json::Value;

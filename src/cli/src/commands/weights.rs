@@ -1,4 +1,4 @@
-//! `meros weights`: the weights of roles in fair sharing.
+//! `meros weight`: the weights of roles in fair sharing.
 
 use clap::Subcommand;
 use meros_sdk::http::Method;
@@ -12,7 +12,7 @@ use crate::output::listing::Listing;
 use crate::output::numbers::number;
 use crate::output::table::Table;
 
-/// Subcommands of `meros weights`.
+/// Subcommands of `meros weight`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Order {
     /// List the weights
@@ -57,7 +57,7 @@ async fn list(listing: &Listing) -> Result<(), Failure> {
     for Weight { role, weight } in master.get::<Vec<Weight>>("/weights").await? {
         table.row(vec![role, number(weight)]);
     }
-    table.print("all roles have weight 1; change that with `meros weights set ROLE=2`");
+    table.print("all roles have weight 1; change that with `meros weight set ROLE=2`");
     Ok(())
 }
 

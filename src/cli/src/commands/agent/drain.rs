@@ -20,7 +20,7 @@ use crate::output::terminal::escape;
 /// How often the progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Arguments of `meros drain`.
+/// Arguments of `meros agent drain`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
     #[command(flatten)]
@@ -51,7 +51,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         let answer = post(&master, "/agents/cancel-drain", &json!({ "agent_id": agent.id })).await;
         answer.map_err(|failure| match agent.state() {
             State::Drained => {
-                failure.hint(format!("it is drained: `meros reactivate {}`", agent.id))
+                failure.hint(format!("it is drained: `meros agent reactivate {}`", agent.id))
             }
             _ => failure,
         })?;
@@ -118,8 +118,9 @@ fn confirm_last_agent(
         agent.hostname
     );
     confirmation.ask_or_warn(&concern).map_err(|failure| {
-        failure
-            .hint("`meros reactivate` another agent first, or let the tasks wait with --deadline")
+        failure.hint(
+            "`meros agent reactivate` another agent first, or let the tasks wait with --deadline",
+        )
     })
 }
 
@@ -163,7 +164,7 @@ async fn follow(master: &Api, id: &str, is_gone_then: bool) -> Result<(), Failur
         };
         match agent.state() {
             State::Drained if !is_gone_then => {
-                outln!("agent {id} is drained; `meros reactivate {id}` has it offered again");
+                outln!("agent {id} is drained; `meros agent reactivate {id}` has it offered again");
                 return Ok(());
             }
             State::Draining | State::Drained => {}

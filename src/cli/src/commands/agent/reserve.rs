@@ -1,4 +1,4 @@
-//! `meros reserve` and `meros unreserve`: dynamic reservations of an agent's resources.
+//! `meros agent reserve` and `meros agent unreserve`: dynamic reservations of an agent's resources.
 
 use meros_proto::resources::{Reservation, ReservationFormat, Resources, Role};
 use serde_json::{Value, json};

@@ -55,7 +55,7 @@ impl Kind {
     pub(crate) fn removal(self, id: &str) -> String {
         match self {
             Self::App => format!("`meros app remove {id}`"),
-            Self::Pod => format!("`meros pods remove {id}`"),
+            Self::Pod => format!("`meros pod remove {id}`"),
         }
     }
 }

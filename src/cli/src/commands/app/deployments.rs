@@ -1,4 +1,4 @@
-//! `meros deployments`: the changes that Marathon is carrying out.
+//! `meros deployment`: the changes that Marathon is carrying out.
 
 use std::cmp::Ordering;
 

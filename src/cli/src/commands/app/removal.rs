@@ -57,8 +57,8 @@ pub(super) async fn run(scope: Scope, names: &[String], change: Change) -> Resul
 fn explain_wait(failure: Failure) -> Failure {
     match failure.to_string().starts_with("not as requested") {
         true => failure.hint(
-            "the removal goes on. It waits for grace periods, and for agents that don't answer: `meros agents` shows \
-             them, and `meros drain --gone HOST` gives one up",
+            "the removal goes on. It waits for grace periods, and for agents that don't answer: `meros agent list` shows \
+             them, and `meros agent drain --gone HOST` gives one up",
         ),
         false => failure,
     }
@@ -129,7 +129,7 @@ pub(super) async fn explain_absence(marathon: &Api, id: &str, failure: Failure) 
 
 fn way_back(deployment: &str) -> String {
     format!(
-        "`meros deployments rollback {deployment}` brings back what it has removed, with the data"
+        "`meros deployment rollback {deployment}` brings back what it has removed, with the data"
     )
 }
 

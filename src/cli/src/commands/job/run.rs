@@ -92,7 +92,7 @@ struct Settings {
     /// Kill a task after this time, such as 10m
     #[arg(long, value_parser = units::span)]
     time_limit: Option<Duration>,
-    /// Priority class, as `meros priorities` lists them
+    /// Priority class, as `meros priority list` lists them
     #[arg(long, value_name = "NAME", value_parser = crate::commands::priorities::name)]
     priority_class: Option<String>,
 }

@@ -50,7 +50,7 @@ pub(crate) async fn run(name: &str, only: Option<&str>, listing: &Listing) -> Re
         roles.retain(|role| role["role"] == wanted);
         if roles.is_empty() {
             let message = format!("{name} has no role {wanted}");
-            return Err(Failure::new(message).hint("`meros frameworks` lists its roles"));
+            return Err(Failure::new(message).hint("`meros framework list` lists its roles"));
         }
     }
     if listing.format.is_data() {

@@ -32,7 +32,7 @@ pub(super) struct ResourceFlags {
     /// GPUs that each instance gets
     #[arg(long, help_heading = "Resources", visible_alias = "generic-resource-add", value_name = "gpu=N", value_parser = gpus)]
     generic_resource: Option<u32>,
-    /// Priority class, as `meros priorities` lists them
+    /// Priority class, as `meros priority list` lists them
     #[arg(long, help_heading = "Resources", value_name = "NAME", value_parser = crate::commands::priorities::name)]
     priority_class: Option<String>,
 }
