@@ -168,9 +168,10 @@ async fn only_a_valid_project_changes_anything_and_only_its_own_apps() {
 #[tokio::test]
 async fn options_and_labels_that_agents_would_refuse_are_named_before_a_launch() {
     let dev = Dev::start(&["--agents", "1"]).await;
-    let file = "services: {web: {image: busybox, user: nobody, sysctls: {a.b: 1}}}";
+    let file = "services: {web: {image: busybox, user: nobody, cgroup_parent: slice}}";
     dev.home.write("compose.yaml", file);
-    let warning = "parameters): on agents without Docker, tasks fail because of 'sysctl'\n";
+    let warning =
+        "parameters): agents without Docker can't run its tasks because of 'cgroup-parent'\n";
     let config = Process::run(&dev.home, &["compose", "-p", "shop", "--strict", "config"]).await;
     assert_eq!(config.code, Some(0), "{config:?}");
     for printed in [config.stderr, succeeds(&dev, "-p shop up --dry-run").await] {

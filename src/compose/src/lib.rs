@@ -1,9 +1,10 @@
-//! Maps Compose files to Marathon's apps. It reads the project's files, and asks no cluster.
+//! Maps Compose files to Marathon's apps and to jobs. It reads the project's files, and asks no cluster.
 //!
-//! [`Sources`] reads the files into one tree, and [`Stack`] maps that to apps. What is wrong, or works
+//! [`Sources`] reads the files into one tree, and [`Stack`] maps that. What is wrong, or works
 //! differently than with Docker, is in a [`Report`].
 //!
-//! Invariants: every key is mapped or reported; the same files always give the same apps.
+//! Invariants: every key is mapped or reported; the same files and the same [`Deployed`] always give the same
+//! definitions, and for a service of 0.2.0 the one that it has.
 
 #![allow(missing_docs, reason = "only the crates of this workspace use it")]
 
@@ -17,11 +18,17 @@ mod search;
 mod variables;
 mod yaml;
 
+mod defaults;
 mod deploy;
+mod health;
+mod hooks;
+mod jobs;
 mod names;
 mod networks;
 mod options;
+mod order;
 mod ports;
+mod restart;
 mod service;
 mod stack;
 mod storage;
@@ -29,7 +36,11 @@ mod storage;
 #[cfg(test)]
 mod tests;
 
+pub use defaults::Deployed;
+pub use jobs::{Job, Kind, job_prefix};
 pub use names::group_id;
+pub use order::{Step, Work};
 pub use project::{Project, ProjectFlags, Sources};
 pub use report::Report;
-pub use stack::Stack;
+pub use search::names_files;
+pub use stack::{Selection, Stack};

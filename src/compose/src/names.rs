@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::defaults::{Defaults, KEPT};
+use crate::jobs::Kind;
 use crate::networks;
 use crate::node::Node;
 use crate::project::Project;
@@ -9,6 +11,26 @@ use crate::report::{Checked, Report};
 
 /// One of a port's virtual addresses is the app's own.
 const ALIASES_MAX: usize = meros_services::labels::ITEMS_MAX - 1;
+/// Leaves room for the network and the zone in a DNS name.
+const DOTTED_BYTES_MAX: usize = 128;
+pub(crate) const COMPLETED: &str = "service_completed_successfully";
+
+/// An active service, and what it becomes.
+#[derive(Clone, Copy)]
+pub(crate) struct Member<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) node: &'a Node,
+    pub(crate) kind: Kind,
+    pub(crate) defaults: Defaults,
+}
+
+/// The services that `service` depends on, links to or has volumes from. What is malformed is left out.
+pub(crate) fn referred_to(service: &Node) -> impl Iterator<Item = &str> {
+    let listed = ["links", "volumes_from"].map(|key| service.items_at(key).unwrap_or_default());
+    let listed = listed.into_iter().flatten().filter_map(|it| it.text().ok()?.split(':').next());
+    let dependencies = service.entries_at("depends_on").unwrap_or_default();
+    dependencies.iter().map(|(name, _)| name.as_str()).chain(listed)
+}
 
 /// A project's name from that of its folder, as Docker Compose makes it.
 pub(crate) fn of_folder(folder: &str) -> String {
@@ -49,21 +71,37 @@ pub(crate) struct ServiceNames {
     pub(crate) aliases: BTreeSet<String>,
     /// `NAME[:ALIAS]` of the apps that it links to.
     pub(crate) links: BTreeSet<String>,
-    /// The last parts of the ids of the apps that start before it.
-    pub(crate) dependencies: BTreeSet<String>,
+    /// The services that start before it.
+    pub(crate) needs: BTreeSet<String>,
+    /// The last parts of the ids of the apps among them.
+    pub(crate) apps_before: BTreeSet<String>,
+    /// The most dots in a name of another service in its networks.
+    pub(crate) dots: usize,
+    is_app: bool,
+    takes_dots: bool,
 }
 
 impl ServiceNames {
     /// Returns whether the service has that name now.
     fn add_alias(&mut self, network: &str, alias: &str, at: &Node, report: &mut Report) -> bool {
         let alias = alias.to_ascii_lowercase();
-        if !is_dns_name(&alias) {
-            let rule = "names have at most 63 letters, digits, - and _";
+        if !self.is_valid(&alias) {
+            let rule = match alias.split('.').all(is_dns_name) && !self.takes_dots {
+                true => KEPT,
+                false => {
+                    "names have at most 63 letters, digits, - and _ between dots, and 128 in all"
+                }
+            };
             report.warn(at, format_args!("the name {alias:?} won't resolve: {rule}"));
             return false;
         }
         self.aliases.insert(format!("{network}/{alias}"));
         true
+    }
+
+    fn is_valid(&self, alias: &str) -> bool {
+        let has_parts = alias.len() <= DOTTED_BYTES_MAX && alias.split('.').all(is_dns_name);
+        is_dns_name(alias) || self.takes_dots && has_parts
     }
 }
 
@@ -73,25 +111,22 @@ pub(crate) struct Names<'a>(pub(crate) BTreeMap<&'a str, ServiceNames>);
 
 impl<'a> Names<'a> {
     /// Leaves out services whose names are invalid.
-    pub(crate) fn of(
-        project: &Project,
-        services: &[&'a (String, Node)],
-        report: &mut Report,
-    ) -> Self {
+    pub(crate) fn of(project: &Project, members: &[Member<'a>], report: &mut Report) -> Self {
         let mut names = Self::default();
-        for (name, node) in services {
-            report.check(names.add(name, node));
+        for member in members {
+            report.check(names.add(member));
         }
-        let valid = Vec::from_iter(services.iter().filter(|it| names.0.contains_key(&*it.0)));
-        for (name, node) in &valid {
-            let joined = names.join_networks(project, name, node, report);
+        let valid = Vec::from_iter(members.iter().filter(|it| names.0.contains_key(it.name)));
+        for member in &valid {
+            let joined = names.join_networks(project, member, report);
             report.check(joined);
         }
-        for (name, node) in &valid {
+        for Member { name, node, .. } in &valid {
             let references = names.add_references(name, node, report);
             report.check(references);
         }
-        for (name, node) in valid {
+        names.count_dots();
+        for Member { name, node, .. } in valid {
             let own = names.service(name);
             own.aliases.remove(&format!("{}/{}", project.id, own.segment));
             if own.aliases.len() > ALIASES_MAX {
@@ -102,7 +137,7 @@ impl<'a> Names<'a> {
         names
     }
 
-    fn add(&mut self, name: &'a str, node: &Node) -> Checked {
+    fn add(&mut self, &Member { name, node, kind, defaults }: &Member<'a>) -> Checked {
         let invalid = || node.message("a service's name needs 1 to 63 letters, digits, -, _ or .");
         let segment = segment(name).ok_or_else(invalid)?;
         if let Some((other, _)) = self.0.iter().find(|(_, other)| other.segment == segment) {
@@ -110,20 +145,27 @@ impl<'a> Names<'a> {
                 node.message(format_args!("has the same id as {other}, {segment}: rename one"))
             );
         }
-        self.0.insert(name, ServiceNames { segment, ..ServiceNames::default() });
+        let (is_app, takes_dots) = (kind == Kind::App, defaults != Defaults::Marathon);
+        self.0
+            .insert(name, ServiceNames { segment, is_app, takes_dots, ..ServiceNames::default() });
         Ok(())
     }
 
     fn join_networks(
         &mut self,
         project: &Project,
-        name: &str,
-        node: &Node,
+        &Member { name, node, defaults, .. }: &Member<'_>,
         report: &mut Report,
     ) -> Checked {
         let own = self.service(name);
+        let hostname = node
+            .text_at("hostname")?
+            .filter(|it| defaults != Defaults::Marathon && own.is_valid(it));
         for (network, aliases) in networks::joined(project, node, report)? {
-            if !own.add_alias(&network, name, node, report) {
+            if let Some(hostname) = hostname {
+                own.add_alias(&network, hostname, node, report);
+            }
+            if !own.add_alias(&network, name, node, report) || name.contains('.') {
                 own.aliases.insert(format!("{network}/{}", own.segment));
             }
             for alias in aliases.iter().chain(node.get("container_name")) {
@@ -138,43 +180,67 @@ impl<'a> Names<'a> {
         for link in node.items_at("links")? {
             let text = link.text()?;
             let (other, alias) = text.split_once(':').unwrap_or((text, text));
-            let segment = self.segment_of(other, link)?;
+            let segment = self.add_need(name, other, link)?;
             let (own, theirs) = (&self.0[name].networks, &self.0[other].networks);
             let Some(network) = own.intersection(theirs).chain(own).next().cloned() else {
                 continue;
             };
             let is_named = self.service(other).add_alias(&network, alias, link, report);
-            let entry = match is_named && alias != other {
+            let entry = match is_named && alias != other && !alias.contains('.') {
                 true => format!("{segment}:{alias}"),
                 false => segment.clone(),
             };
-            self.service(name).links.insert(entry);
-            self.service(name).dependencies.insert(segment);
+            if self.0[other].is_app {
+                self.service(name).links.insert(entry);
+            }
+        }
+        for from in node.items_at("volumes_from")? {
+            let other = from.text()?.split(':').next().unwrap_or_default();
+            // Its volumes can be had while its profile isn't active.
+            if self.0.contains_key(other) {
+                self.add_need(name, other, from)?;
+            }
         }
         for (other, how) in node.entries_at("depends_on")? {
             report.keys(how, "condition required restart", "")?;
             if how.is_on("restart")? {
                 report.warn(how, "'restart' is ignored: an update restarts only what changed");
             }
-            if how.text_at("condition")? == Some("service_completed_successfully") {
-                return Err(
-                    how.message("apps never complete: run that service with `meros job run` first")
-                );
-            }
-            how.word_at("condition", &["service_started", "service_healthy"])?;
+            how.word_at("condition", &["service_started", "service_healthy", COMPLETED])?;
             let is_required = how.get("required").is_none() || how.is_on("required")?;
             if is_required || self.0.contains_key(other.as_str()) {
-                let segment = self.segment_of(other, how)?;
-                self.service(name).dependencies.insert(segment);
+                self.add_need(name, other, how)?;
             }
         }
         Ok(())
     }
 
-    fn segment_of(&self, service: &str, at: &Node) -> Checked<String> {
-        self.0.get(service).map(|names| names.segment.clone()).ok_or_else(|| {
-            at.message(format_args!("there is no service {service:?}, or its profile isn't active"))
-        })
+    /// Returns the last part of the id of `other`.
+    fn add_need(&mut self, name: &str, other: &str, at: &Node) -> Checked<String> {
+        let theirs = self.0.get(other).ok_or_else(|| {
+            at.message(format_args!("there is no service {other:?}, or its profile isn't active"))
+        })?;
+        let (segment, is_app) = (theirs.segment.clone(), theirs.is_app);
+        let own = self.service(name);
+        own.needs.insert(other.to_owned());
+        own.apps_before.extend(is_app.then(|| segment.clone()));
+        Ok(segment)
+    }
+
+    fn count_dots(&mut self) {
+        let mut dotted = Vec::new();
+        for (service, names) in self.0.iter().filter(|(_, names)| names.is_app) {
+            let split =
+                names.aliases.iter().take(ALIASES_MAX).filter_map(|alias| alias.rsplit_once('/'));
+            for (network, alias) in split.filter(|(_, alias)| alias.contains('.')) {
+                dotted.push((*service, network.to_owned(), alias.matches('.').count()));
+            }
+        }
+        for (service, names) in &mut self.0 {
+            let visible =
+                dotted.iter().filter(|it| it.0 != *service && names.networks.contains(&it.1));
+            names.dots = visible.map(|it| it.2).max().unwrap_or(0);
+        }
     }
 
     fn service(&mut self, name: &str) -> &mut ServiceNames {

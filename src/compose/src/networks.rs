@@ -14,14 +14,16 @@ const MEMBER_KEYS_IGNORED: &str = "ipv4_address ipv6_address link_local_ips mac_
     gw_priority driver_opts interface_name";
 
 /// The groups of a service's networks, each with the aliases that it has there. A service with a
-/// `network_mode` is in the project's group.
+/// `network_mode` is in the project's group, or with `none` in none.
 pub(crate) fn joined<'a>(
     project: &Project,
     service: &'a Node,
     report: &mut Report,
 ) -> Checked<Vec<(String, &'a [Node])>> {
-    if service.text_at("network_mode")?.is_some_and(|mode| mode != "default") {
-        return Ok(vec![(project.id.clone(), &[])]);
+    match service.text_at("network_mode")? {
+        None | Some("default") => {}
+        Some("none") => return Ok(Vec::new()),
+        Some(_) => return Ok(vec![(project.id.clone(), &[])]),
     }
     let mut all = Vec::new();
     for (key, member) in service.entries_at("networks")? {

@@ -1,5 +1,6 @@
 //! Keys of a service that are options of `docker run`. The agent checks their values.
 
+use crate::defaults::Defaults;
 use crate::node::{Node, switch};
 use crate::report::Checked;
 use crate::service::Service;
@@ -81,6 +82,14 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
         for text in service.report.check(values).unwrap_or_default() {
             service.parameter(option, &text);
         }
+    }
+    // Resolvers apply their search domains first only to names with fewer dots than this.
+    let has_own = node
+        .items_at("dns_opt")?
+        .iter()
+        .any(|it| it.text().is_ok_and(|it| it.starts_with("ndots")));
+    if service.names.dots > 0 && !has_own && service.defaults != Defaults::Marathon {
+        service.parameter("dns-option", &format!("ndots:{}", service.names.dots + 1));
     }
     for (name, limit) in node.entries_at("ulimits")? {
         let limits = match limit.is_map() {

@@ -1,6 +1,8 @@
 //! A service's network and ports.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
+use std::ops::RangeInclusive;
 
 use meros_draft::json::items;
 use meros_draft::ports::{OFFERED, published};
@@ -24,9 +26,35 @@ struct Port<'a> {
     is_private: bool,
 }
 
+fn mode(service: &Service<'_>) -> Checked<Option<&'static str>> {
+    service.node.word_at("network_mode", &["bridge", "host", "none", "default"])
+}
+
+pub(crate) fn check_mode(service: &mut Service<'_>) -> Checked {
+    mode(service).map(drop)
+}
+
+/// The ports that services name for the agents, apart from ranges to choose one from.
+pub(crate) fn named(services: &[(String, Node)]) -> BTreeSet<u16> {
+    let all = services.iter().flat_map(|(_, it)| it.items_at("ports").unwrap_or_default());
+    let ranges = all.filter_map(|item| {
+        let (published, target) = match item.text().map(short) {
+            Ok(port) => (port.published, port.target),
+            Err(_) => (item.text_at("published").ok()??, item.text_at("target").ok()??),
+        };
+        let single = published.parse().ok().map(|port| port..=port);
+        single.or_else(|| range(published).filter(|_| target.contains('-')))
+    });
+    ranges.flat_map(|range| range.take(PORTS_MAX)).collect()
+}
+
+fn range(text: &str) -> Option<RangeInclusive<u16>> {
+    let (first, last) = text.split_once('-')?;
+    Some(first.parse().ok()?..=last.parse().ok()?)
+}
+
 pub(crate) fn map(service: &mut Service<'_>) -> Checked {
-    let node = service.node;
-    let mode = node.word_at("network_mode", &["bridge", "host", "default"])?;
+    let (node, mode) = (service.node, mode(service)?);
     if mode == Some("host") {
         service.set("networks", json!([{"mode": "host"}]), node);
         service.set("portDefinitions", json!([]), node);
@@ -37,6 +65,13 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
     }
     service.set("networks", json!([{"mode": "container/bridge"}]), node);
     service.container()["portMappings"] = json!([]);
+    if mode == Some("none") {
+        service.parameter("network", "none");
+        for ports in ["ports", "expose"].iter().filter_map(|key| node.get(key)) {
+            service.report.warn(ports, "is ignored: the service has no network");
+        }
+        return Ok(());
+    }
     for item in node.items_at("ports")? {
         let added = publish(service, item);
         service.report.check(added);
@@ -53,10 +88,20 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
 }
 
 fn publish(service: &mut Service<'_>, item: &Node) -> Checked {
+    let chosen;
     let mut port = match item.is_map() {
         true => long(service, item)?,
         false => short(item.text()?),
     };
+    // Docker takes any free port of such a range. One is enough for all instances.
+    if let Some(mut choice) =
+        range(port.published).filter(|it| it.len() > 1 && !port.target.contains('-'))
+    {
+        let is_usable = |it: &u16| *it != 0 && (port.mode == "host" || !OFFERED.contains(it));
+        let free = choice.find(|it| is_usable(it) && service.published.insert(*it));
+        chosen = free.ok_or_else(|| item.message("no port of the range is free"))?.to_string();
+        port.published = &chosen;
+    }
     let address = port.address.trim_matches(['[', ']']);
     let address = match address.parse::<IpAddr>() {
         Ok(address) => address,

@@ -10,9 +10,9 @@ use meros_runtime::text_file;
 
 use crate::node::{Content, Node, Origin, normalised};
 use crate::report::{Checked, Report};
-use crate::variables::{self, Interpolation, Variables, unset_warning};
+use crate::variables::{self, Interpolation, Variables, setting, unset_warning};
 use crate::yaml::{self, Budget};
-use crate::{merge, names, search};
+use crate::{hooks, merge, names, search};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Of `include` and `extends`. A cycle ends here.
@@ -41,7 +41,7 @@ pub struct ProjectFlags {
 #[derive(Debug)]
 pub struct Project {
     /// Valid as the id of a group.
-    pub(crate) id: String,
+    pub id: String,
     /// As Docker has it before the names of volumes.
     pub(crate) name: String,
     pub(crate) root: Node,
@@ -85,12 +85,16 @@ impl Sources {
         for file in &files {
             documents.extend(loader.parse(file, &directory)?);
         }
-        let setting = |name| loader.variables.get(name).filter(|it| !it.is_empty()).cloned();
-        let profiles = match setting("COMPOSE_PROFILES").filter(|_| flags.profile.is_empty()) {
+        let listed = setting(&loader.variables, "COMPOSE_PROFILES");
+        let profiles = match listed.filter(|_| flags.profile.is_empty()) {
             Some(list) => list.split(',').map(|name| name.trim().to_owned()).collect(),
             None => flags.profile.clone(),
         };
-        let mut name = flags.project_name.clone().or_else(|| setting("COMPOSE_PROJECT_NAME"));
+        let mut name = flags
+            .project_name
+            .as_deref()
+            .or(setting(&loader.variables, "COMPOSE_PROJECT_NAME"))
+            .map(str::to_owned);
         if let (None, Some(node)) = (&name, documents.iter().rev().find_map(|it| it.get("name"))) {
             let mut node = node.clone();
             loader.interpolate(&mut node)?;
@@ -108,6 +112,7 @@ impl Sources {
         let Self { id, name, documents, profiles, mut loader } = self;
         let mut root = loader.combine(documents, 0)?;
         root.name_paths("");
+        hooks::expand(&mut root, &mut loader.budget, &mut loader.report)?;
         Ok((Project { id, name, root, variables: loader.variables, profiles }, loader.report))
     }
 }

@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::project::read_text;
 use crate::report::Checked;
-use crate::variables::Variables;
+use crate::variables::{Variables, setting};
 
 /// The first that exists is taken.
 const MAIN: [&str; 4] =
@@ -16,10 +17,23 @@ const OVERRIDES: [&str; 4] = [
     "docker-compose.override.yaml",
 ];
 
+/// Whether a command's argument names files, and not a service. A service often has a folder of its name, with
+/// its sources.
+pub fn names_files(argument: &Path) -> bool {
+    let is_yaml = argument.extension().is_some_and(|it| it == "yml" || it == "yaml");
+    let has_list = || read_text(&argument.join(".env")).is_ok_and(|it| it.contains("COMPOSE_FILE"));
+    match argument.to_str() {
+        Some(name) if !is_yaml && !name.contains('/') && !matches!(name, "-" | "." | "..") => {
+            argument.exists() && (!argument.is_dir() || in_folder(argument).is_ok() || has_list())
+        }
+        _ => true,
+    }
+}
+
 /// The files in `COMPOSE_FILE`, if it names any. Relative paths begin at `folder`.
 pub(crate) fn listed(variables: &Variables, folder: &Path) -> Option<Vec<PathBuf>> {
-    let setting = |name| variables.get(name).map(String::as_str).filter(|it| !it.is_empty());
-    let names = setting("COMPOSE_FILE")?.split(setting("COMPOSE_PATH_SEPARATOR").unwrap_or(":"));
+    let separator = setting(variables, "COMPOSE_PATH_SEPARATOR").unwrap_or(":");
+    let names = setting(variables, "COMPOSE_FILE")?.split(separator);
     let files = Vec::from_iter(names.filter(|it| !it.is_empty()).map(|it| folder.join(it)));
     (!files.is_empty()).then_some(files)
 }

@@ -1,66 +1,77 @@
-//! Maps one service to an app: its image, command, variables, labels and health check.
+//! Maps one service to an app or a job: its image, command, variables and labels.
 //!
-//! The other steps are in [`options`], [`deploy`], [`ports`] and [`storage`].
+//! The other steps are in [`options`], [`deploy`], [`ports`], [`storage`], [`health`] and [`restart`].
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meros_draft::units::{seconds, span};
+use meros_draft::units::{duration, seconds};
+use meros_draft::words::{NO_TEMPLATES, has_template, split};
 use meros_draft::{Draft, push};
 use meros_proto::labels::COMPOSE_SERVICE as SERVICE_LABEL;
-use meros_proto::labels::{ENV_PREFIX, LINKS};
+use meros_proto::labels::{COMPOSE_DEFAULTS, ENV_PREFIX, LINKS};
 use meros_services::labels;
 use serde_json::{Value, json};
 
+use crate::defaults::Defaults;
+use crate::jobs::Kind;
 use crate::names::ServiceNames;
-use crate::node::{Content, Node, count};
+use crate::node::{Content, Node};
 use crate::project::{Project, read_text, shown};
 use crate::report::{Checked, Report};
 use crate::variables::{self, Variables};
-use crate::{deploy, options, ports, storage};
+use crate::{deploy, health, options, ports, restart, storage};
 
 /// Beside those of [`options`].
 const KEYS: &str = "image build pull_policy privileged tty command entrypoint environment env_file \
     labels label_file healthcheck stop_grace_period profiles extends depends_on links container_name \
     networks network_mode ports expose volumes volumes_from configs secrets deploy restart scale cpus \
-    mem_limit mem_reservation gpus logging ulimits";
+    mem_limit mem_reservation gpus logging ulimits pre_start";
 const IGNORED: &str = "attach blkio_config cpu_count cpu_percent credential_spec develop external_links \
     isolation models post_start pre_stop provider pull_refresh_after use_api_socket volume_driver";
+/// From SIGTERM to SIGKILL, in Docker Compose and Swarm.
+const STOP_GRACE: Duration = Duration::from_secs(10);
 
-/// A service while it becomes an app.
+type Step = fn(&mut Service<'_>) -> Checked;
+
+/// A service while it becomes an app. A job is made from such a draft.
 pub(crate) struct Service<'a> {
     pub(crate) name: &'a str,
     pub(crate) node: &'a Node,
     pub(crate) names: &'a ServiceNames,
     pub(crate) project: &'a Project,
+    pub(crate) kind: Kind,
+    pub(crate) defaults: Defaults,
     pub(crate) draft: Draft,
+    /// The ports that the project publishes.
+    pub(crate) published: &'a mut BTreeSet<u16>,
     pub(crate) report: &'a mut Report,
 }
 
 impl Service<'_> {
-    pub(crate) fn into_app(mut self) -> Draft {
+    pub(crate) fn map(&mut self) {
         // Later steps look at what earlier ones have set.
-        let steps: [fn(&mut Service<'_>) -> Checked; 15] = [
+        let common: [Step; 11] = [
             identity,
             image,
             command,
             environment,
             labels,
-            health_check,
             options::map,
-            ports::map,
             storage::volumes,
             storage::configs,
             deploy::replicas,
             deploy::resources,
             deploy::placement,
-            deploy::restarts,
-            deploy::updates,
         ];
-        for step in steps {
-            let result = step(&mut self);
+        let own: &[Step] = match self.kind {
+            Kind::App => &[health::map, ports::map, restart::map, deploy::updates],
+            Kind::Job | Kind::LikelyJob => &[ports::check_mode],
+        };
+        for step in common.iter().chain(own) {
+            let result = step(self);
             self.report.check(result);
         }
-        self.draft
     }
 
     pub(crate) fn set(&mut self, field: &'static str, value: impl Into<Value>, from: &Node) {
@@ -81,14 +92,8 @@ impl Service<'_> {
     }
 
     pub(crate) fn warn_of_template(&mut self, node: &Node, text: &str) {
-        let is_template = |part: &str| {
-            [".Node.", ".Service.", ".Task."].iter().any(|it| part.trim_start().starts_with(it))
-        };
-        if text.split("{{").skip(1).any(is_template) {
-            self.report.warn(
-                node,
-                "Swarm's templates aren't expanded; tasks have $HOST and $MESOS_TASK_ID",
-            );
+        if has_template(text) {
+            self.report.warn(node, NO_TEMPLATES);
         }
     }
 }
@@ -97,10 +102,13 @@ fn identity(service: &mut Service<'_>) -> Checked {
     let Service { name, node, names, project, .. } = *service;
     let id = |segment: &String| format!("{}/{segment}", project.id);
     service.set("id", id(&names.segment), node);
-    if !names.dependencies.is_empty() {
-        service.set("dependencies", Value::from_iter(names.dependencies.iter().map(id)), node);
+    if !names.apps_before.is_empty() {
+        service.set("dependencies", Value::from_iter(names.apps_before.iter().map(id)), node);
     }
     service.label(SERVICE_LABEL, name);
+    if let Some(defaults) = service.defaults.name() {
+        service.label(COMPOSE_DEFAULTS, defaults);
+    }
     // Many images listen on `$HOST` and `$PORT`, which Marathon would set to the agent's.
     service.label(ENV_PREFIX, "MARATHON_");
     for (label, values) in [
@@ -148,7 +156,8 @@ fn image(service: &mut Service<'_>) -> Checked {
     if node.is_on("tty")? {
         service.set("tty", true, node);
     }
-    if let Some(grace) = node.parse_at("stop_grace_period", duration)? {
+    let usual = (service.defaults != Defaults::Marathon).then_some(STOP_GRACE);
+    if let Some(grace) = node.parse_at("stop_grace_period", duration)?.or(usual) {
         service.set("taskKillGracePeriodSeconds", seconds(grace), node);
     }
     Ok(())
@@ -175,10 +184,7 @@ fn words(node: &Node, report: &mut Report) -> Checked<Vec<String>> {
     if let Content::List(items) = &node.content {
         return items.iter().map(|item| item.text().map(str::to_owned)).collect();
     }
-    // For Compose, `#` begins no comment. NUL can't be in an argument, so it stands in while the text is split.
-    let words = shlex::split(&node.text()?.replace('#', "\0"));
-    let words = words.ok_or_else(|| node.message("a quote is not closed"))?;
-    let words = Vec::from_iter(words.iter().map(|word| word.replace('\0', "#")));
+    let words = node.parse(split)?;
     if let Some(word) = words.iter().find(|word| matches!(word.as_str(), "&&" | "||" | "|" | ">")) {
         report.warn(
             node,
@@ -253,51 +259,4 @@ fn labels(service: &mut Service<'_>) -> Checked {
         service.label(name, &text(value)?);
     }
     Ok(())
-}
-
-fn health_check(service: &mut Service<'_>) -> Checked {
-    let Some(check) = service.node.get("healthcheck") else { return Ok(()) };
-    service.report.keys(
-        check,
-        "test interval timeout retries start_period start_interval disable",
-        "",
-    )?;
-    if check.is_on("disable")? {
-        return Ok(());
-    }
-    let Some(test) = check.get("test") else {
-        service.report.warn(check, "is ignored without 'test': the check of an image isn't used");
-        return Ok(());
-    };
-    let words = check.items_at("test")?.iter().map(Node::text).collect::<Checked<Vec<_>>>()?;
-    let command = match (&test.content, &words[..]) {
-        (Content::List(_), ["NONE", ..] | []) => return Ok(()),
-        (Content::List(_), ["CMD-SHELL", rest @ ..]) if !rest.is_empty() => rest.join(" "),
-        (Content::List(_), ["CMD", rest @ ..]) if !rest.is_empty() => {
-            shlex::try_join(rest.iter().copied()).map_err(|error| test.message(error))?
-        }
-        (Content::Text(command), _) => command.clone(),
-        _ => return Err(test.message("must be NONE, or CMD or CMD-SHELL and a command")),
-    };
-    // For Docker, 0 means the default.
-    let time = |key, default| -> Checked<u64> {
-        Ok(check.parse_at(key, duration)?.map(seconds).filter(|it| *it > 0).unwrap_or(default))
-    };
-    let interval = time("interval", 30)?;
-    // Docker first checks after one interval. An earlier check speeds deployments up, and doesn't count.
-    let definition = json!({
-        "protocol": "COMMAND",
-        "command": {"value": command},
-        "intervalSeconds": interval,
-        "timeoutSeconds": time("timeout", 30)?,
-        "maxConsecutiveFailures": check.parse_at("retries", count)?.filter(|it| *it > 0).unwrap_or(3),
-        "delaySeconds": time("start_interval", 5)?.min(interval),
-        "gracePeriodSeconds": time("start_period", 0)?.saturating_add(interval),
-    });
-    service.set("healthChecks", vec![definition], check);
-    Ok(())
-}
-
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    if text == "0" { Ok(Duration::ZERO) } else { span(text) }
 }

@@ -1,4 +1,4 @@
-//! Maps a project to the apps of one group, and checks what concerns several services.
+//! Maps a project to the apps of one group and to jobs, and checks what concerns several services.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,94 +6,121 @@ use meros_draft::Draft;
 use meros_draft::json::{items, text};
 use meros_draft::ports::ingress_ports;
 use meros_proto::docker_options;
+use meros_proto::spelling::suggestion;
 use serde_json::{Value, json};
 
-use crate::names::Names;
-use crate::networks;
+use crate::defaults::{Defaults, Deployed, Usual};
+use crate::jobs::{self, Job, Kind, Kinds};
+use crate::names::{Member, Names};
 use crate::node::Node;
+use crate::order::{self, Step};
 use crate::project::Project;
 use crate::report::{Checked, Report};
 use crate::service::Service;
 use crate::yaml::Budget;
+use crate::{networks, ports};
 
 const SERVICES_MAX: usize = 1_000;
 
-/// The apps of a project's active services.
+/// The services that a command is about. The default is all whose profiles are active.
+#[derive(Debug, Default)]
+pub struct Selection {
+    /// They activate their own profiles.
+    pub services: Vec<String>,
+    /// Leaves out the services that these depend on.
+    pub skips_dependencies: bool,
+}
+
+/// The apps and jobs of a project's selected services.
 #[derive(Debug, Default)]
 pub struct Stack {
     pub id: String,
     /// Sorted by the services' names.
     pub apps: Vec<Draft>,
-    /// The names of the services whose profiles aren't active.
-    pub inactive: BTreeSet<String>,
+    /// Likewise.
+    pub jobs: Vec<Job>,
+    pub steps: Vec<Step>,
+    /// The names of the files' other services.
+    pub others: BTreeSet<String>,
 }
 
 impl Stack {
     /// The result is complete only if `report` gets no error.
-    pub fn of(project: &Project, report: &mut Report) -> Self {
+    pub fn of(
+        project: &Project,
+        selection: &Selection,
+        deployed: &Deployed,
+        report: &mut Report,
+    ) -> Self {
         let mut stack = Self { id: project.id.clone(), ..Self::default() };
-        let mapped = stack.map(project, report);
+        let mapped = stack.map(project, selection, deployed, report);
         report.check(mapped);
         stack
     }
 
-    fn map(&mut self, project: &Project, report: &mut Report) -> Checked {
-        let root = &project.root;
-        if root.get("services").is_none() {
-            return Err(root
-                .message("'services' is missing; files of format 1 need it above their services"));
-        }
-        report.keys(
-            root,
-            "version name services networks volumes configs secrets include",
-            "models",
-        )?;
-        let services = self.select(project)?;
-        let names = Names::of(project, &services, report);
-        let services =
-            Vec::from_iter(services.into_iter().filter(|(name, _)| names.0.contains_key(&**name)));
-        let mut budget = Budget::default();
-        for (name, node) in &services {
-            let (names, draft) = (&names.0[name.as_str()], Draft::default());
-            let draft = Service { name, node, names, project, draft, report }.into_app();
-            budget.spend(draft.definition().to_string().len()).map_err(|why| node.message(why))?;
-            self.apps.push(draft);
-        }
-        let apps = Vec::from_iter(services.iter().map(|(_, node)| node).zip(&self.apps));
-        check_ports(&apps, report);
-        networks::warn_of_separation(project, &names, report);
-        check_cycles(&apps)
-    }
+    fn map(
+        &mut self,
+        project: &Project,
+        selection: &Selection,
+        deployed: &Deployed,
+        report: &mut Report,
+    ) -> Checked {
+        let all = services(project, report)?;
+        let mut members = active(project, selection, deployed)?;
+        let names = Names::of(project, &members, report);
+        members.retain(|member| names.0.contains_key(member.name));
+        let selected = selected(selection, &names);
+        self.others.extend(
+            all.iter().map(|it| &it.0).filter(|it| !selected.contains(it.as_str())).cloned(),
+        );
 
-    /// Returns the active services.
-    fn select<'a>(&mut self, project: &'a Project) -> Checked<Vec<&'a (String, Node)>> {
-        let (all, mut active) = (project.root.required("services")?, Vec::new());
-        if all.entries()?.len() > SERVICES_MAX {
-            return Err(all.message(format_args!("a project can have at most {SERVICES_MAX}")));
-        }
-        for entry @ (name, node) in all.entries()? {
-            let profiles = node.items_at("profiles")?.iter().map(Node::text);
-            let profiles = profiles.collect::<Checked<Vec<_>>>()?;
-            let selects = |wanted: &String| wanted == "*" || profiles.contains(&wanted.as_str());
-            match profiles.is_empty() || project.profiles.iter().any(selects) {
-                true => active.push(entry),
-                false => _ = self.inactive.insert(name.clone()),
+        let (mut budget, mut published) = (Budget::default(), ports::named(all));
+        // The others are mapped too, because they take ports of ranges.
+        for &Member { name, node, kind, defaults } in &members {
+            let (is_selected, mut unheard) = (selected.contains(name), Report::default());
+            let mut service = Service {
+                name,
+                node,
+                names: &names.0[name],
+                project,
+                kind,
+                defaults,
+                draft: Draft::default(),
+                published: &mut published,
+                report: if is_selected { report } else { &mut unheard },
+            };
+            service.map();
+            budget
+                .spend(service.draft.definition().to_string().len())
+                .map_err(|why| node.message(why))?;
+            match kind {
+                _ if !is_selected => {}
+                Kind::App => self.apps.push(service.draft),
+                Kind::Job | Kind::LikelyJob => {
+                    let job = jobs::map(&mut service, &deployed.marathon);
+                    self.jobs.extend(report.check(job));
+                }
             }
         }
-        active.sort_by_key(|(name, _)| name);
-        match active.is_empty() {
-            true => Err(all.message("there is no service, or none without a --profile")),
-            false => Ok(active),
-        }
+        members.retain(|member| selected.contains(member.name));
+        members.sort_by_key(|member| member.kind != Kind::App);
+        check_ports(&Vec::from_iter(members.iter().zip(&self.apps)), &names, report);
+        networks::warn_of_separation(project, &names, report);
+        self.steps = steps(&members, self.apps.len(), &names)?;
+        Ok(())
     }
 
     pub fn definitions(&self) -> Value {
         self.apps.iter().map(Draft::definition).collect()
     }
 
-    /// The body for `PUT /v2/groups`.
+    /// The body for `PUT /v2/groups`, with `jobs` if there are any.
     pub fn group(&self) -> Value {
-        json!({"id": self.id, "apps": self.definitions()})
+        let mut group = json!({"id": self.id, "apps": self.definitions()});
+        if !self.jobs.is_empty() {
+            group["jobs"] = self.jobs.iter().map(|job| job.definition.clone()).collect();
+        }
+        group
     }
 
     pub fn ids(&self) -> Vec<String> {
@@ -102,11 +129,14 @@ impl Stack {
 
     /// Names the services whose options not every agent supports.
     pub fn option_warnings(&self) -> Vec<String> {
+        let apps = self.apps.iter().enumerate().map(|(index, app)| {
+            let place = self.locate_among(&[index], "(0)/container/docker/parameters");
+            (place.unwrap_or_default(), &app.get("container")["docker"])
+        });
+        let jobs = self.jobs.iter().map(|it| (it.place.clone(), &it.definition["task"]["docker"]));
         let mut lines = Vec::new();
-        for (index, app) in self.apps.iter().enumerate() {
-            let options = items(&app.get("container")["docker"]["parameters"]);
-            let place =
-                self.locate(&format!("({index})/container/docker/parameters")).unwrap_or_default();
+        for (place, docker) in apps.chain(jobs) {
+            let options = items(&docker["parameters"]);
             let warnings =
                 docker_options::warnings(options.map(|it| (text(&it["key"]), text(&it["value"]))));
             lines.extend(warnings.iter().map(|warning| format!("{place}: {warning}")));
@@ -116,22 +146,117 @@ impl Stack {
 
     /// The place in the files for a path in [`Self::definitions`], such as `(0)/cpus`.
     pub fn locate(&self, path: &str) -> Option<String> {
+        self.locate_among(&Vec::from_iter(0..self.apps.len()), path)
+    }
+
+    /// The same for a list of only some of the apps.
+    pub fn locate_among(&self, apps: &[usize], path: &str) -> Option<String> {
         let (index, field) = path.trim_start_matches('/').strip_prefix('(')?.split_once(')')?;
-        let app = self.apps.get(index.parse::<usize>().ok()?)?;
+        let app = self.apps.get(*apps.get(index.parse::<usize>().ok()?)?)?;
         Some(format!("{} ({field})", app.option(field).or_else(|| app.option("/id"))?))
     }
 }
 
-fn check_ports(apps: &[(&Node, &Draft)], report: &mut Report) {
-    let needed = BTreeSet::from_iter(apps.iter().flat_map(|(_, app)| dependencies(app)));
+/// All services of the files.
+fn services<'a>(project: &'a Project, report: &mut Report) -> Checked<&'a [(String, Node)]> {
+    let root = &project.root;
+    let all = root.get("services").ok_or_else(|| {
+        root.message("'services' is missing; files of format 1 need it above their services")
+    })?;
+    report.keys(
+        root,
+        "version name services networks volumes configs secrets include",
+        "models",
+    )?;
+    match all.entries()? {
+        entries if entries.len() <= SERVICES_MAX => Ok(entries),
+        _ => Err(all.message(format_args!("a project can have at most {SERVICES_MAX}"))),
+    }
+}
+
+/// The services whose profiles are active, by name.
+fn active<'a>(
+    project: &'a Project,
+    selection: &Selection,
+    deployed: &Deployed,
+) -> Checked<Vec<Member<'a>>> {
+    let all = project.root.required("services")?;
+    let profiles_of = |node: &'a Node| -> Checked<Vec<&str>> {
+        node.items_at("profiles")?.iter().map(Node::text).collect()
+    };
+    let mut wanted = Vec::from_iter(project.profiles.iter().map(String::as_str));
+    for name in &selection.services {
+        let node = all.entry(name).ok_or_else(|| {
+            let known = all.entries().unwrap_or_default().iter().map(|(name, _)| name.as_str());
+            let (file, hint) = (&all.origin.name, suggestion(name, known));
+            format!("{name:?} is neither a Compose file nor a service of {file}{hint}")
+        })?;
+        wanted.extend(profiles_of(node)?);
+    }
+    let (kinds, usual, mut members) = (Kinds::of(all.entries()?), Usual::of(project)?, Vec::new());
+    for (name, node) in all.entries()? {
+        let profiles = profiles_of(node)?;
+        if profiles.is_empty() || wanted.iter().any(|it| *it == "*" || profiles.contains(it)) {
+            let kind = kinds.kind(name, node, project, deployed);
+            let defaults = match kind {
+                Kind::App => deployed.defaults(name, node, usual),
+                // Both agree on all that a job has.
+                Kind::Job | Kind::LikelyJob => Defaults::Compose,
+            };
+            members.push(Member { name, node, kind, defaults });
+        }
+    }
+    members.sort_by_key(|member| member.name);
+    match members.is_empty() {
+        true => Err(all.message("there is no service, or none without a --profile")),
+        false => Ok(members),
+    }
+}
+
+fn selected<'a>(selection: &Selection, names: &Names<'a>) -> BTreeSet<&'a str> {
+    if selection.services.is_empty() {
+        return names.0.keys().copied().collect();
+    }
+    let (mut open, mut selected) = (Vec::from_iter(&selection.services), BTreeSet::new());
+    while let Some(next) = open.pop() {
+        if let Some((name, own)) = names.0.get_key_value(next.as_str())
+            && selected.insert(*name)
+            && !selection.skips_dependencies
+        {
+            open.extend(&own.needs);
+        }
+    }
+    selected
+}
+
+/// The first `apps` of `members` are apps.
+fn steps(members: &[Member<'_>], apps: usize, names: &Names<'_>) -> Checked<Vec<Step>> {
+    let places = BTreeMap::from_iter(members.iter().enumerate().map(|(at, it)| (it.name, at)));
+    let needs = members.iter().map(|member| {
+        names.0[member.name]
+            .needs
+            .iter()
+            .filter_map(|it| places.get(it.as_str()))
+            .copied()
+            .collect()
+    });
+    order::steps(&Vec::from_iter(needs), apps).map_err(|open| {
+        let all = Vec::from_iter(open.iter().map(|&at| members[at].name)).join(", ");
+        members[open[0]].node.message(format_args!("depends_on and links form a cycle among {all}"))
+    })
+}
+
+fn check_ports(apps: &[(&Member<'_>, &Draft)], names: &Names<'_>, report: &mut Report) {
+    let needed = BTreeSet::from_iter(names.0.values().flat_map(|it| &it.needs).map(String::as_str));
     let mut publishers = BTreeMap::new();
-    for (node, app) in apps {
+    for (Member { name, node, .. }, app) in apps {
         let (id, mappings) = (text(app.get("id")), &app.get("container")["portMappings"]);
-        if !app.has_host_network() && items(mappings).len() == 0 {
+        let own = &names.0[name];
+        if !app.has_host_network() && !own.networks.is_empty() && items(mappings).len() == 0 {
             let why = "declares no port and so is reachable only on its own host";
             // Stack files rarely have `depends_on`, since Swarm ignores it.
-            let may_serve = apps.len() > 1 && dependencies(app).next().is_none();
-            if needed.contains(id) {
+            let may_serve = names.0.len() > 1 && own.needs.is_empty();
+            if needed.contains(name) {
                 report.warn(node, format_args!("others depend on it, but it {why}: add 'expose'"));
             } else if may_serve && node.get("expose").is_none() {
                 report.warn(node, format_args!("{why}: add 'expose', with [] if it has none"));
@@ -145,28 +270,6 @@ fn check_ports(apps: &[(&Node, &Draft)], report: &mut Report) {
                     report.check::<()>(Err(node.message(why)));
                 }
             }
-        }
-    }
-}
-
-fn dependencies(app: &Draft) -> impl Iterator<Item = &str> {
-    items(app.get("dependencies")).map(text)
-}
-
-fn check_cycles(apps: &[(&Node, &Draft)]) -> Checked {
-    let mut open = apps.to_vec();
-    loop {
-        let ids = BTreeSet::from_iter(open.iter().map(|(_, app)| text(app.get("id"))));
-        open.retain(|(_, app)| dependencies(app).any(|id| ids.contains(id)));
-        match open.first() {
-            None => return Ok(()),
-            Some((node, _)) if open.len() == ids.len() => {
-                let ids = Vec::from_iter(ids).join(", ");
-                return Err(
-                    node.message(format_args!("depends_on and links form a cycle among {ids}"))
-                );
-            }
-            Some(_) => {}
         }
     }
 }

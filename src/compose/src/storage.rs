@@ -1,13 +1,12 @@
 //! A service's volumes, configs and secrets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use meros_draft::push;
 use meros_draft::units::mebibytes;
+use meros_draft::{configs, mounts, push};
 use serde_json::json;
 
+use crate::defaults::{Defaults, KEPT};
 use crate::node::{Node, switch};
 use crate::project::{Project, read_bytes};
 use crate::report::Checked;
@@ -25,16 +24,33 @@ struct Mount<'a> {
     target: &'a str,
     is_read_only: bool,
     no_copy: bool,
+    /// `z` or `Z`.
+    selinux: Option<&'a str>,
+    /// The task fails if the source is missing.
+    must_exist: bool,
+}
+
+impl Mount<'_> {
+    /// The value of `--volume`.
+    fn short_form(&self, source: &str) -> String {
+        let mode = if self.is_read_only { "ro" } else { "rw" };
+        let options = [Some(mode), self.no_copy.then_some("nocopy"), self.selinux];
+        format!(
+            "{source}:{}:{}",
+            self.target,
+            Vec::from_iter(options.into_iter().flatten()).join(",")
+        )
+    }
 }
 
 pub(crate) fn volumes(service: &mut Service<'_>) -> Checked {
     let node = service.node;
-    if let Some(from) = node.get("volumes_from") {
-        return Err(from.message("isn't supported: name the volumes in both services"));
-    }
-    let mut mounts = BTreeMap::new();
+    let (mut mounts, mut all) = (BTreeMap::new(), borrowed(service)?);
     for item in node.items_at("volumes")? {
-        let mut mount = if item.is_map() { long(service, item) } else { short(service, item) }?;
+        all.push(read(service, item)?);
+    }
+    for mut mount in all {
+        let item = mount.node;
         mount.target = mount.target.trim_end_matches('/');
         if !mount.target.starts_with('/') {
             return Err(item.message(format_args!(
@@ -64,6 +80,66 @@ pub(crate) fn volumes(service: &mut Service<'_>) -> Checked {
     Ok(())
 }
 
+/// The mounts of the services in `volumes_from`, and of those that these have theirs from. Nearer ones come later.
+fn borrowed<'a>(service: &mut Service<'a>) -> Checked<Vec<Mount<'a>>> {
+    let (mut mounts, mut seen) = (Vec::new(), BTreeSet::from([service.name]));
+    let mut open =
+        Vec::from_iter(service.node.items_at("volumes_from")?.iter().map(|it| (it, false)));
+    while let Some((from, was_read_only)) = open.pop() {
+        let (name, is_read_only) = match from.text()?.split_once(':') {
+            Some(("container", _)) => return Err(from.message("only services can be named")),
+            Some((name, mode @ ("ro" | "rw"))) => (name, was_read_only || mode == "ro"),
+            _ => (from.text()?, was_read_only),
+        };
+        if !seen.insert(name) {
+            continue;
+        }
+        let other = definition(service, "services", name, from)?;
+        let (own, further) = (other.items_at("volumes")?, other.items_at("volumes_from")?);
+        let mut lacks_some = own.is_empty() && further.is_empty();
+        for item in own.iter().rev() {
+            match read(service, item)? {
+                Mount { kind: "tmpfs", .. } => {}
+                Mount { source: "", .. } => lacks_some = true,
+                mount => {
+                    mounts
+                        .push(Mount { is_read_only: is_read_only || mount.is_read_only, ..mount });
+                }
+            }
+        }
+        if lacks_some {
+            service.report.warn(from, "shares only paths and named volumes, not anonymous ones");
+        }
+        open.extend(further.iter().map(|it| (it, is_read_only)));
+    }
+    mounts.reverse();
+    Ok(mounts)
+}
+
+/// Whether one of the service's own volumes is a persistent one.
+pub(crate) fn has_persistent(project: &Project, service: &Node) -> bool {
+    service.items_at("volumes").unwrap_or_default().iter().any(|item| {
+        let volume = project.root.get("volumes").and_then(|all| all.entry(source_of(item)));
+        volume.is_some_and(|volume| volume.get(SIZE).is_some())
+    })
+}
+
+fn source_of(item: &Node) -> &str {
+    let source = item.get("source").unwrap_or(item).text().unwrap_or_default();
+    source.split(':').next().unwrap_or_default()
+}
+
+fn read<'a>(service: &mut Service<'_>, item: &'a Node) -> Checked<Mount<'a>> {
+    let mut mount = if item.is_map() { long(service, item) } else { short(service, item) }?;
+    if service.defaults == Defaults::Marathon && (mount.selinux.is_some() || mount.must_exist) {
+        service
+            .report
+            .warn(item, format_args!("SELinux labels and create_host_path are ignored: {KEPT}"));
+        (mount.selinux, mount.must_exist) = (None, false);
+    }
+    Ok(mount)
+}
+
 /// `[SOURCE:]TARGET[:OPTIONS]`
 fn short<'a>(service: &mut Service<'_>, node: &'a Node) -> Checked<Mount<'a>> {
     let (source, target, options) = match Vec::from_iter(node.text()?.split(':'))[..] {
@@ -76,17 +152,25 @@ fn short<'a>(service: &mut Service<'_>, node: &'a Node) -> Checked<Mount<'a>> {
         _ => return Err(node.message("expecting SOURCE:TARGET or SOURCE:TARGET:ro")),
     };
     let kind = if source.starts_with(['.', '/', '~']) { "bind" } else { "volume" };
-    let mut mount = Mount { node, kind, source, target, is_read_only: false, no_copy: false };
+    let mut mount = Mount {
+        node,
+        kind,
+        source,
+        target,
+        is_read_only: false,
+        no_copy: false,
+        selinux: None,
+        must_exist: false,
+    };
     for option in options.split_terminator(',') {
         match option {
             "ro" => mount.is_read_only = true,
             "nocopy" => mount.no_copy = true,
             // The last three only concern Docker Desktop.
             "rw" | "rprivate" | "cached" | "delegated" | "consistent" => {}
-            "z" | "Z" | "private" | "shared" | "rshared" | "slave" | "rslave" => {
-                service.report.warn(node, format_args!("the option {option} is ignored"));
-            }
-            _ => return Err(node.message(format_args!("unknown option {option:?}: use ro or rw"))),
+            "z" | "Z" => mount.selinux = Some(option),
+            // Docker Compose passes over unknown ones.
+            _ => service.report.warn(node, format_args!("the option {option:?} is ignored")),
         }
     }
     Ok(mount)
@@ -99,7 +183,7 @@ fn long<'a>(service: &mut Service<'_>, node: &'a Node) -> Checked<Mount<'a>> {
         "image",
     )?;
     for (key, known, ignored) in [
-        ("bind", "create_host_path", "propagation selinux recursive"),
+        ("bind", "create_host_path selinux", "propagation recursive"),
         ("volume", "nocopy subpath", "labels"),
         ("tmpfs", "size mode", ""),
     ] {
@@ -116,20 +200,15 @@ fn long<'a>(service: &mut Service<'_>, node: &'a Node) -> Checked<Mount<'a>> {
         target: node.required("target")?.text()?,
         is_read_only: node.is_on("read_only")?,
         no_copy: node.is_on("volume.nocopy")?,
+        selinux: node.word_at("bind.selinux", &["z", "Z"])?,
+        must_exist: node.parse_at("bind.create_host_path", switch)? == Some(false),
     })
 }
 
 fn tmpfs(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
-    let mut options = Vec::from_iter(mount.is_read_only.then(|| "ro".to_owned()));
-    options.extend(
-        mount
-            .node
-            .text_at("tmpfs.size")?
-            .map(|size| format!("size={}", size.to_ascii_lowercase().trim_end_matches(['b', 'i']))),
-    );
-    options.extend(mount.node.parse_at("tmpfs.mode", octal)?.map(|mode| format!("mode={mode:o}")));
-    let value = format!("{}:{}", mount.target, options.join(","));
-    service.parameter("tmpfs", value.trim_end_matches(':'));
+    let (size, mode) =
+        (mount.node.text_at("tmpfs.size")?, mount.node.parse_at("tmpfs.mode", octal)?);
+    service.parameter("tmpfs", &mounts::tmpfs(mount.target, mount.is_read_only, size, mode));
     Ok(())
 }
 
@@ -143,14 +222,37 @@ fn bind(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
             format!("{path} isn't copied and must exist on the agents; 'configs' sends files");
         service.report.warn(mount.node, why);
     }
-    add_volume(service, &path, mount.target, mount.is_read_only);
+    if mount.must_exist {
+        if mount.selinux.is_some() {
+            service.report.warn(mount.node, "'selinux' is ignored with create_host_path: false");
+        }
+        let mut fields = vec![
+            "type=bind".to_owned(),
+            format!("source={path}"),
+            format!("target={}", mount.target),
+        ];
+        fields.extend(mount.is_read_only.then(|| "readonly".to_owned()));
+        service.parameter("mount", &csv(fields));
+    } else if mount.selinux.is_some() {
+        service.parameter("volume", &mount.short_form(&path));
+    } else {
+        add_directory(service, &path, mount);
+    }
     Ok(())
 }
 
-fn add_volume(service: &mut Service<'_>, source: &str, target: &str, is_read_only: bool) {
-    let mode = if is_read_only { "RO" } else { "RW" };
-    let volume = json!({"containerPath": target, "hostPath": source, "mode": mode});
-    push(&mut service.container()["volumes"], volume);
+fn add_directory(service: &mut Service<'_>, path: &str, mount: &Mount<'_>) {
+    let Mount { node, target, is_read_only, .. } = *mount;
+    mounts::add_directory(&mut service.draft, path, target, is_read_only, &node.place());
+}
+
+/// `--mount` takes a line of CSV, and the options of NFS have commas.
+fn csv(fields: Vec<String>) -> String {
+    let quote = |field: String| match field.contains([',', '"']) {
+        true => format!("\"{}\"", field.replace('"', "\"\"")),
+        false => field,
+    };
+    Vec::from_iter(fields.into_iter().map(quote)).join(",")
 }
 
 /// A volume of Docker under the name that Swarm and Compose give it, so that existing data is found.
@@ -172,9 +274,7 @@ fn named(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
                 "{why}: add a placement constraint, or '{SIZE}: 1g' for a persistent volume"
             ),
         );
-        let mode = if mount.is_read_only { "ro" } else { "rw" };
-        let copy = if mount.no_copy { ",nocopy" } else { "" };
-        service.parameter("volume", &format!("{name}:{}:{mode}{copy}", mount.target));
+        service.parameter("volume", &mount.short_form(&name));
         return Ok(());
     }
     let mut fields = vec![
@@ -188,12 +288,7 @@ fn named(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
     for (option, value) in options {
         fields.push(format!("volume-opt={option}={}", value.text()?));
     }
-    // `--mount` takes a line of CSV, and the options of NFS have commas.
-    let quote = |field: String| match field.contains([',', '"']) {
-        true => format!("\"{}\"", field.replace('"', "\"\"")),
-        false => field,
-    };
-    service.parameter("mount", &Vec::from_iter(fields.into_iter().map(quote)).join(","));
+    service.parameter("mount", &csv(fields));
     Ok(())
 }
 
@@ -203,10 +298,7 @@ fn persistent(service: &mut Service<'_>, mount: &Mount<'_>, volume: &Node, size:
     {
         return Err(other.message(format_args!("can't be combined with {SIZE}")));
     }
-    let mounts_it = |item: &Node| {
-        let source = item.get("source").unwrap_or(item).text().unwrap_or_default();
-        source.split(':').next() == Some(key)
-    };
+    let mounts_it = |item: &Node| source_of(item) == key;
     for (name, other) in project.root.entries_at("services")? {
         if name != service.name && other.items_at("volumes")?.iter().any(mounts_it) {
             return Err(mount
@@ -219,13 +311,12 @@ fn persistent(service: &mut Service<'_>, mount: &Mount<'_>, volume: &Node, size:
     let definition =
         json!({"containerPath": folder, "mode": "RW", "persistent": {"size": size.ceil() as u64}});
     push(&mut service.container()["volumes"], definition);
-    add_volume(service, &folder, mount.target, mount.is_read_only);
+    add_directory(service, &folder, mount);
     // Reservations need a role, and the name of the top-level group is always allowed.
     service.set("role", project.id.trim_start_matches('/'), volume);
     Ok(())
 }
 
-/// Each config is fetched into the sandbox from a `data:` URI, and mounted from there.
 pub(crate) fn configs(service: &mut Service<'_>) -> Checked {
     let (node, mut by_target) = (service.node, BTreeMap::new());
     for item in node.items_at("configs")? {
@@ -233,25 +324,17 @@ pub(crate) fn configs(service: &mut Service<'_>) -> Checked {
         let target = item.text_at("target")?.unwrap_or(name).trim_start_matches('/');
         by_target.insert(format!("/{target}"), (name, item));
     }
-    for (index, (target, (name, item))) in by_target.into_iter().enumerate() {
+    for (target, (name, item)) in by_target {
         if item.is_map() {
             service.report.keys(item, "source target mode", "uid gid")?;
         }
-        let mode = item.parse_at("mode", octal)?.unwrap_or(0o444);
-        if mode & 0o004 == 0 {
-            service
-                .report
-                .warn(item, "the mode is ignored: all users of the container can read it");
+        let mode = item.parse_at("mode", octal)?.unwrap_or(configs::MODE);
+        let content = config_content(service, name, item)?;
+        if let Some(warning) =
+            configs::add(&mut service.draft, &target, &content, mode, &item.place())
+        {
+            service.report.warn(item, warning);
         }
-        let (content, file) = (config_content(service, name, item)?, format!("configs/{index}"));
-        let fetch = json!({
-            "uri": format!("data:;base64,{}", STANDARD.encode(content)),
-            "destPath": file,
-            "extract": false,
-            "executable": mode & 0o111 != 0,
-        });
-        service.draft.append("fetch", fetch, &item.place());
-        add_volume(service, &file, &target, true);
     }
     match node.items_at("secrets")?.first() {
         Some(secret) => Err(secret.message(

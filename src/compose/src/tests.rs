@@ -1,6 +1,8 @@
 //! From the text of files to apps and findings.
 
+mod defaults;
 mod files;
+mod jobs;
 mod mapping;
 mod search;
 
@@ -9,7 +11,7 @@ use std::fs;
 use serde_json::Value;
 
 use crate::project::{ProjectFlags, Sources};
-use crate::stack::Stack;
+use crate::{Deployed, Selection, Stack};
 
 struct Mapped {
     group: Value,
@@ -19,6 +21,10 @@ struct Mapped {
 
 /// Maps the files whose names end in `.yaml`, in the folder `My_Shop`. `A=a` is set in the shell.
 fn map(files: &[(&str, &[u8])]) -> Mapped {
+    map_for(files, &Selection::default(), &Deployed::default())
+}
+
+fn map_for(files: &[(&str, &[u8])], selection: &Selection, deployed: &Deployed) -> Mapped {
     let temporary = tempfile::tempdir().expect("a temporary folder");
     let folder = temporary.path().join("My_Shop");
     fs::create_dir_all(folder.join("sub")).expect("it is ours");
@@ -30,7 +36,7 @@ fn map(files: &[(&str, &[u8])]) -> Mapped {
     let (group, findings) = match sources.and_then(Sources::into_project) {
         Err(error) => (Value::Null, vec![format!("error: {error}")]),
         Ok((project, mut report)) => {
-            let group = Stack::of(&project, &mut report).group();
+            let group = Stack::of(&project, selection, deployed, &mut report).group();
             let errors = report.errors.iter().map(|line| format!("error: {line}"));
             (
                 group,

@@ -10,6 +10,11 @@ const BYTES_MAX: usize = 1 << 20;
 
 pub(crate) type Variables = BTreeMap<String, String>;
 
+/// A variable that configures Compose itself. An empty one counts as unset.
+pub(crate) fn setting<'a>(variables: &'a Variables, name: &str) -> Option<&'a str> {
+    variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
+}
+
 /// Replaces variables by their values.
 pub(crate) struct Interpolation<'a> {
     /// The first that has a variable counts.
@@ -157,12 +162,9 @@ fn statement<'a>(
         return Ok((Some((name, interpolation.apply(value.trim_end())?)), next));
     };
     let (value, rest) = quoted(&start[1..], quote).ok_or("the quote is not closed")?;
-    let (after, next) = rest.split_once('\n').unwrap_or((rest, ""));
-    if !after.trim().is_empty() && !after.trim_start().starts_with('#') {
-        return Err("there is text after the closing quote".to_owned());
-    }
     let value = if quote == '"' { interpolation.apply(&value)? } else { value };
-    Ok((Some((name, value)), next))
+    // Text after the quote is the next statement, as in Docker Compose.
+    Ok((Some((name, value)), rest))
 }
 
 /// The text up to the closing quote without its escapes, and the text after that.
@@ -224,7 +226,8 @@ mod tests {
             ("X='$A \\n it\\'s' # comment", Ok("$A \\n it's")),
             ("X=\"$A \\$A\\n\\\"\nb\"\nY=1", Ok("a $A\n\"\nb")),
             ("Y='\n'\nX=\"open", Err("f:3: the quote is not closed")),
-            ("X='a'b", Err("f:1: there is text after the closing quote")),
+            ("X='a'b", Ok("a")),
+            ("Y='a' X=b", Ok("b")),
             ("\nsome words", Err("f:2: expecting NAME=VALUE")),
             (&doubling, Err("f:21: the values are larger than 1 MiB")),
         ] {

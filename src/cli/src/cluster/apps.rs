@@ -78,13 +78,13 @@ impl AppState {
         with_task + waiting.saturating_sub(outdated.count() as u64)
     }
 
-    /// Whether as many tasks serve as were requested.
+    /// Whether as many tasks serve or have completed as were requested.
     pub(crate) fn is_as_requested(&self) -> bool {
         if self.app["labels"][GLOBAL] == "true" {
             return self.queued.is_null()
                 && self.serving().count() == items(&self.app["tasks"]).len();
         }
-        Some(self.serving().count() as u64) >= self.app["instances"].as_u64()
+        Some(self.serving().count() as u64 + completed(&self.app)) >= self.app["instances"].as_u64()
     }
 
     /// Whether exactly the requested tasks exist and serve, so that a deployment has nothing left to do.
@@ -94,7 +94,8 @@ impl AppState {
         self.app["versionInfo"].is_object()
             && self.is_as_requested()
             && self.reasons().is_empty()
-            && (is_global || self.app["instances"] == self.serving().count())
+            && (is_global
+                || self.app["instances"] == self.serving().count() as u64 + completed(&self.app))
     }
 
     /// Whether tasks of an earlier definition run that no deployment will replace.
@@ -164,6 +165,11 @@ impl AppState {
         let unready = items(&self.app["readinessCheckResults"]).find(is_unready)?;
         Some(format!("not ready by the check {}", unready["name"]))
     }
+}
+
+/// How many of an app's instances have exited with 0, and stay ended.
+pub(crate) fn completed(app: &Value) -> u64 {
+    app["tasksCompleted"].as_u64().unwrap_or(0)
 }
 
 /// The status of a pod as an app that has a task for each instance.

@@ -12,6 +12,7 @@ services:
   a: {{image: x, {keys}}}
   my_db: {{image: y, expose: [5432], container_name: pg}}
   quiet: {{image: z, expose: []}}
+x-meros-defaults: swarm
 networks: {{front: , closed: {{internal: true}}, shared: {{external: true}}, named: {{name: My.net}}}}
 volumes:
   data:
@@ -31,8 +32,10 @@ fn default_rollback() -> Value {
 fn a_plain_service_has_swarm_s_defaults() {
     let wanted = json!({
         "id": "/s/a", "instances": 1, "cpus": 0.1, "mem": 128.0,
+        "taskKillGracePeriodSeconds": 10, "backoffSeconds": 5, "backoffFactor": 1,
         "resourceLimits": {"cpus": "unlimited", "mem": "unlimited"},
         "labels": {"MEROS_COMPOSE_SERVICE": "a", "MEROS_ENV_PREFIX": "MARATHON_",
+            "MEROS_COMPOSE_DEFAULTS": "swarm", "MEROS_IMAGE_HEALTHCHECK": "true",
             "MEROS_DNS_SEARCH": "/s_default", "MEROS_DNS_ALIASES": "/s_default/a"},
         "networks": [{"mode": "container/bridge"}],
         "container": {"type": "DOCKER", "docker": {"image": "x"}, "portMappings": []},
@@ -47,7 +50,7 @@ fn a_plain_service_has_swarm_s_defaults() {
 #[test]
 fn keys_become_fields_of_the_app() {
     let check = json!([{
-        "protocol": "COMMAND", "command": {"value": "test 'a b'"}, "intervalSeconds": 90, "timeoutSeconds": 30,
+        "protocol": "COMMAND", "command": {"value": "test 'a b'", "shell": false}, "intervalSeconds": 90, "timeoutSeconds": 30,
         "maxConsecutiveFailures": 3, "delaySeconds": 5, "gracePeriodSeconds": 100,
     }]);
     let limits =
@@ -64,6 +67,18 @@ fn keys_become_fields_of_the_app() {
         (limits, "/cpus", json!(0.05)),
         (limits, "/mem", json!(256.0)),
         ("mem_limit: 64m", "/mem", json!(64.0)),
+        ("mem_limit: -1", "/resourceLimits/mem", json!("unlimited")),
+        ("healthcheck: {disable: true}", "/labels/MEROS_IMAGE_HEALTHCHECK", Value::Null),
+        (
+            "healthcheck: {start_period: 1m, retries: 9}",
+            "/labels/MEROS_IMAGE_HEALTHCHECK",
+            json!("retries=9,start-period=60s"),
+        ),
+        (
+            "ports: ['8000-8005:72', '8000:73']",
+            "/container/portMappings/0/labels/MEROS_PUBLISH",
+            json!("8001"),
+        ),
         ("gpus: [{count: 2}]", "/gpus", json!(2)),
         (
             update,
@@ -132,6 +147,12 @@ fn keys_become_options_of_docker() {
         (
             "volumes: ['data:/d:ro', 'old:/o', /anonymous, /d/below]",
             "volume=s_data:/d:ro volume=/d/below volume=old:/o:rw",
+        ),
+        ("network_mode: none", "network=none"),
+        ("volumes: ['/a:/a:ro,z', 'data:/d:Z']", "volume=/a:/a:ro,z volume=s_data:/d:rw,Z"),
+        (
+            "volumes: [{type: bind, source: /a, target: /b, bind: {create_host_path: false}}]",
+            "mount=type=bind,source=/a,target=/b",
         ),
         (
             "volumes: ['nfs:/n']",
@@ -203,6 +224,8 @@ fn names_belong_to_networks() {
             json!("/s_default/a,/s_front/a,/s_front/www"),
         ),
         ("networks: [shared, named]", "/my-net,/shared", json!("/my-net/a,/shared/a")),
+        ("hostname: Zoo1", "/s_default", json!("/s_default/a,/s_default/zoo1")),
+        ("hostname: '{{.Node.ID}}'", "/s_default", json!("/s_default/a")),
         ("network_mode: bridge", "/s", Value::Null),
     ] {
         let mapped = service(keys);
@@ -211,6 +234,30 @@ fn names_belong_to_networks() {
     }
     let linked = service("network_mode: bridge, links: ['quiet:q']");
     assert_eq!(linked.group["apps"][2]["labels"]["MEROS_DNS_ALIASES"], "/s/q,/s_default/quiet");
+}
+
+#[test]
+fn a_name_with_dots_makes_the_resolvers_of_its_network_search_first() {
+    let mapped = service("networks: {default: {aliases: [db.example.com]}}");
+    mapped
+        .assert_has("/labels/MEROS_DNS_ALIASES", &json!("/s_default/a,/s_default/db.example.com"));
+    let options = |it: &Mapped| it.group["apps"][1]["container"]["docker"]["parameters"].clone();
+    assert_eq!(options(&mapped), json!([{"key": "dns-option", "value": "ndots:3"}]));
+    assert_eq!(options(&service("networks: {front: {aliases: [a.b]}}")), Value::Null);
+}
+
+#[test]
+fn volumes_from_mounts_what_another_service_names() {
+    let text = b"services:
+  a: {image: x, volumes_from: ['b:ro'], volumes: ['/own:/v']}
+  b: {image: x, volumes_from: [c], volumes: ['/b:/v', '/b:/w', /anonymous]}
+  c: {image: x, volumes: ['/c:/w', '/c:/x']}";
+    let mapped = map(&[("c.yaml", text)]);
+    let volume = |from, to, mode| json!({"containerPath": to, "hostPath": from, "mode": mode});
+    let wanted = [volume("/own", "/v", "RW"), volume("/b", "/w", "RO"), volume("/c", "/x", "RO")];
+    mapped.assert_has("/container/volumes", &json!(wanted));
+    mapped.assert_has("/dependencies", &json!(["/my-shop/b"]));
+    mapped.assert_says("warning", "not anonymous ones");
 }
 
 #[test]
@@ -246,11 +293,14 @@ fn what_works_differently_is_reported() {
         ("user: u", "services.a: declares no port"),
         ("networks: [front]", "are no firewall"),
         ("networks: [closed]", "isn't internal"),
-        ("networks: {front: {aliases: [a.b]}}", "won't resolve"),
+        ("networks: {front: {aliases: [a..b]}}", "won't resolve"),
         ("volumes: ['./d:/d']", "must exist on the agents"),
         ("volumes: ['data:/d']", "volumes.data: needs Docker"),
         ("volumes: ['kept:/k'], deploy: {update_config: {order: start-first}}", "stops first"),
-        ("restart: no", "restarted whenever it ends"),
+        ("restart: no, expose: [1]", "means on-failure here"),
+        ("restart: no, volumes: ['kept:/k']", "restarted whenever it ends"),
+        ("restart: 'on-failure:3'", "the number is ignored"),
+        ("volumes: ['/a:/a:r']", "the option \"r\" is ignored"),
         ("command: a && b", "no shell runs it"),
         ("environment: ['N={{.Task.Slot}}']", "templates aren't expanded"),
         ("configs: [{source: page, mode: 0400}]", "the mode is ignored"),
@@ -281,8 +331,10 @@ fn what_cannot_work_is_refused() {
         ("ports: [70000]", "is not a port"),
         ("depends_on: [none]", "there is no service"),
         ("depends_on: [a]", "form a cycle"),
-        ("depends_on: {quiet: {condition: service_completed_successfully}}", "apps never complete"),
-        ("deploy: {mode: replicated-job}", "meros job run"),
+        ("deploy: {mode: replicated-job}, volumes: ['kept:/k']", "can't have a persistent volume"),
+        ("volumes_from: ['container:c']", "only services"),
+        ("volumes_from: [none]", "isn't defined"),
+        ("ports: ['80-81:1', '80:2', '81:3']", "no port of the range is free"),
         ("deploy: {mode: global, replicas: 2}", "one instance on each agent"),
         ("deploy: {rollback_config: {failure_action: rollback}}", "pause"),
         ("deploy: {replicas: -1}", "not a whole number"),

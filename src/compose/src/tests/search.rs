@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::project::{ProjectFlags, Sources};
-use crate::stack::Stack;
+use crate::{Deployed, Selection, Stack};
 
 /// Each Compose file of `names` sets a variable to its name. Returns the names of those that were merged.
 fn merged(names: &str, dot_env: &str, start: &str, is_named: bool) -> Result<String, String> {
@@ -22,7 +22,8 @@ fn merged(names: &str, dot_env: &str, start: &str, is_named: bool) -> Result<Str
     let named = Vec::from_iter(is_named.then(|| start.clone()));
     flags.project_directory = (!is_named).then_some(start);
     let (project, mut report) = Sources::read(&named, &flags, [].into())?.into_project()?;
-    let group = Stack::of(&project, &mut report).group();
+    let group =
+        Stack::of(&project, &Selection::default(), &Deployed::default(), &mut report).group();
     let names = group["apps"][0]["env"].as_object().expect("variables").values();
     Ok(Vec::from_iter(names.filter_map(|it| it.as_str())).join(" "))
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use meros_compose::{ProjectFlags, Sources, Stack, data};
+use meros_compose::{Deployed, ProjectFlags, Selection, Sources, Stack, data};
 use meros_draft::{constraints, fields, mounts, units, words};
 
 use super::{Target, text, texts};
@@ -62,7 +62,7 @@ fn compose(bytes: &[u8]) -> bool {
         let (file, shell) = (folder.path().join("compose.yaml"), [("A".into(), "a".into())].into());
         let sources = Sources::read(&[file], &ProjectFlags::default(), shell);
         let (project, mut report) = sources.and_then(Sources::into_project).ok()?;
-        let stack = Stack::of(&project, &mut report);
+        let stack = Stack::of(&project, &Selection::default(), &Deployed::default(), &mut report);
         Some((stack.group(), report.errors.is_empty()))
     };
     let mapped = map();

@@ -69,8 +69,17 @@ impl Change {
     }
 
     /// Whether the apps run once [`Self::make`] has succeeded.
-    pub(super) fn waits(&self) -> bool {
+    pub(crate) fn waits(&self) -> bool {
         !self.no_wait
+    }
+
+    /// Waits in spite of `--no-wait`, if something else depends on the change.
+    pub(crate) fn waiting_if(self, is_needed: bool) -> Self {
+        Self { no_wait: self.no_wait && !is_needed, ..self }
+    }
+
+    pub(crate) fn timeout(&self) -> Option<Duration> {
+        self.timeout
     }
 
     /// Without progress, if `is_quiet`.

@@ -7,12 +7,15 @@ use meros_draft::ports::{ingress_ports, local_ports};
 use meros_services::labels::PRIVATE;
 use serde_json::Value;
 
-use super::cluster::{read_group, service_of};
+use super::projects::job_state;
+use super::running::{Running, service_of};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::cluster::apps::completed;
 use crate::cluster::services::Services;
 use crate::cluster::target::Target;
 use crate::cluster::tasks::short_name;
+use crate::commands::job::run_path;
 use crate::commands::logs;
 use crate::failure::Failure;
 use crate::output::listing::Listing;
@@ -21,24 +24,27 @@ use crate::output::terminal::escape;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct LogFlags {
-    /// Print only the output of this service
-    #[arg(short, long, value_name = "NAME")]
-    service: Vec<String>,
+    /// The same as SERVICE
+    #[arg(short, long, value_name = "NAME", hide = true)]
+    pub(super) service: Vec<String>,
     #[command(flatten)]
     options: logs::Options,
     #[command(flatten)]
-    cluster: Cluster,
+    pub(super) cluster: Cluster,
 }
 
-pub(super) async fn ps(id: &str, Listing { cluster, format, .. }: Listing) -> Result<(), Failure> {
-    let apps = services(&cluster, id).await?;
+pub(super) async fn ps(
+    running: &Running,
+    batch: &Api,
+    Listing { cluster, format, .. }: Listing,
+) -> Result<(), Failure> {
     if format.is_data() {
-        format.print(&apps.into());
+        format.print(&running.apps().chain(running.jobs.own()).cloned().collect());
         return Ok(());
     }
     let mut table = Table::new(&["SERVICE", "TASK", "STATE", "HEALTH", "AGENT", "PORTS"])
         .wide(format, &["IMAGE", "VERSION"]);
-    for app in &apps {
+    for app in running.apps() {
         let name = service_of(app).unwrap_or_default();
         let image = text(&app["container"]["docker"]["image"]);
         let mut row = |cells: [&str; 5], version: &Value| {
@@ -54,17 +60,24 @@ pub(super) async fn ps(id: &str, Listing { cluster, format, .. }: Listing) -> Re
                 &task["version"],
             );
         }
-        match app["instances"].as_u64().unwrap_or(0).saturating_sub(tasks.len() as u64) {
-            0 if tasks.is_empty() => row(["-", "suspended", "", "", ""], &app["version"]),
+        if completed(app) > 0 {
+            row([&format!("{} ended", completed(app)), "completed", "", "", ""], &app["version"]);
+        }
+        let present = tasks.len() as u64 + completed(app);
+        match app["instances"].as_u64().unwrap_or(0).saturating_sub(present) {
+            0 if present == 0 => row(["-", "suspended", "", "", ""], &app["version"]),
             0 => {}
             missing => row([&format!("{missing} missing"), "waiting", "", "", ""], &app["version"]),
         }
     }
-    table.print(&format!("{id} has no services; `meros compose up` starts them"));
+    for job in running.jobs.own() {
+        table.row(job_row(batch, job).await);
+    }
+    table.print(&format!("{} has no services; `meros compose up` starts them", running.id));
     // The command also works without a master.
     if let Ok(all) = Services::read(&Api::master(&cluster.master)).await {
         for problem in
-            BTreeSet::from_iter(apps.iter().flat_map(|app| all.problems_of(text(&app["id"]))))
+            BTreeSet::from_iter(running.apps().flat_map(|app| all.problems_of(text(&app["id"]))))
         {
             errln!("warning: {}", escape(&problem));
         }
@@ -72,11 +85,31 @@ pub(super) async fn ps(id: &str, Listing { cluster, format, .. }: Listing) -> Re
     Ok(())
 }
 
+/// Its last run, and where that has launched last.
+async fn job_row(batch: &Api, job: &Value) -> Vec<String> {
+    let last = &job["status"]["lastRun"];
+    let (name, run) = match last.is_null() {
+        true => ("-".to_owned(), Value::Null),
+        false => (
+            format!("{}/{}", text(&job["id"]), last["id"]),
+            batch.get(&run_path(&last["id"])).await.unwrap_or_default(),
+        ),
+    };
+    let host = items(&run["attempts"]).rev().find_map(|it| it["host"].as_str()).unwrap_or_default();
+    let (service, image) =
+        (service_of(job).unwrap_or_default(), text(&job["task"]["docker"]["image"]));
+    [service, &name, job_state(job), "", host, "", image, text(&last["createdAt"])]
+        .map(str::to_owned)
+        .into()
+}
+
 fn health(app: &Value, task: &Value) -> &'static str {
     match items(&task["healthCheckResults"]).map(|result| result["alive"] == true).min() {
         Some(true) => "healthy",
         Some(false) => "unhealthy",
-        None if items(&app["healthChecks"]).len() > 0 => "starting",
+        None if items(&app["healthChecks"]).len() > 0 || task["healthPending"] == true => {
+            "starting"
+        }
         None => "",
     }
 }
@@ -103,24 +136,14 @@ fn ports(app: &Value, task: &Value) -> String {
 }
 
 /// Prints both streams of all running tasks; of a service without one, those of the last that ended.
-pub(super) async fn logs(id: &str, flags: LogFlags) -> Result<(), Failure> {
-    let mut apps = services(&flags.cluster, id).await?;
-    let is = |app: &Value, name: &String| service_of(app) == Some(name);
-    if let Some(name) = flags.service.iter().find(|name| !apps.iter().any(|app| is(app, name))) {
-        return Err(Failure::new(format!("{id} has no service {name:?}"))
-            .hint("`meros compose ps` lists them"));
-    }
-    apps.retain(|app| flags.service.is_empty() || flags.service.iter().any(|name| is(app, name)));
-    let targets = apps.iter().map(|app| Target::App(text(&app["id"]).to_owned())).collect();
+pub(super) async fn logs(running: &Running, flags: LogFlags) -> Result<(), Failure> {
+    let id = |member: &Value| text(&member["id"]).to_owned();
+    let jobs = running.jobs.own().map(id).map(Target::Job);
+    let targets = running.apps().map(id).map(Target::App).chain(jobs).collect();
     match logs::print_services(&Api::master(&flags.cluster.master), targets, &flags.options).await?
     {
         true => Ok(()),
-        false => Err(Failure::new(format!("{id} has no tasks"))
+        false => Err(Failure::new(format!("{} has no tasks", running.id))
             .hint("`meros compose ps` shows its services")),
     }
-}
-
-async fn services(cluster: &Cluster, id: &str) -> Result<Vec<Value>, Failure> {
-    let group = read_group(&Api::marathon(&cluster.marathon), id).await?;
-    Ok(items(&group["apps"]).filter(|app| service_of(app).is_some()).cloned().collect())
 }

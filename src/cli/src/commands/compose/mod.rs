@@ -1,18 +1,29 @@
-//! `meros compose`: runs the services of Compose files as a group of apps.
+//! `meros compose`: runs the services of Compose files as a group of apps, and as jobs.
 //!
-//! [`meros_compose`] maps the files to apps, and [`cluster`] sends them. Marathon knows nothing of Compose.
+//! [`meros_compose`] maps the files, and [`up`] sends the result. The frameworks know nothing of Compose.
 //!
-//! Invariant: nothing changes before all apps have passed Marathon's validation.
+//! Invariant: nothing changes before all apps and jobs have passed their framework's validation.
 
-mod cluster;
+mod changes;
+mod exec;
 mod inspect;
+mod jobs;
 mod open_ports;
+mod projects;
+mod running;
+mod up;
 
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use meros_compose::{ProjectFlags, Report, Sources, Stack, group_id};
+use meros_compose::{
+    Deployed, Project, ProjectFlags, Report, Selection, Sources, Stack, group_id, names_files,
+};
 
+use self::running::Running;
+use crate::client::addresses::{BatchAddress, Cluster};
+use crate::client::api::Api;
+use crate::commands::app::change::Change;
 use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::listing::Listing;
@@ -21,7 +32,16 @@ use crate::output::terminal::escape;
 /// Arguments of `meros compose`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
-    /// The same as FILE after the command
+    #[command(flatten)]
+    shared: Shared,
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, clap::Args)]
+struct Shared {
+    /// A Compose file or its folder; later ones override earlier ones, and `-` reads standard input
+    /// [default: COMPOSE_FILE, or the nearest compose.yaml or docker-compose.yml with its .override file]
     #[arg(short, long, value_name = "FILE")]
     file: Vec<PathBuf>,
     #[command(flatten)]
@@ -29,96 +49,180 @@ pub(crate) struct Flags {
     /// Fail if anything can't be mapped exactly
     #[arg(long, global = true)]
     strict: bool,
-    #[command(subcommand)]
-    verb: Verb,
+    #[command(flatten)]
+    batch: BatchAddress,
 }
 
-#[derive(Debug, clap::Args)]
-struct Files {
-    /// Compose files or their folders; later ones override earlier ones, and `-` reads standard input
-    /// [default: COMPOSE_FILE, or the nearest compose.yaml or docker-compose.yml with its .override file]
-    #[arg(value_name = "FILE")]
-    files: Vec<PathBuf>,
+#[derive(Debug, Default, clap::Args)]
+struct Operands {
+    /// Services [default: all], and Compose files or their folders, as with --file
+    #[arg(value_name = "SERVICE|FILE")]
+    operands: Vec<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Create or update the services, and wait until they run
+    /// Create or update the services, and wait until they run or have completed
     #[command(after_long_help = "\
 Examples:
   meros compose up
+  meros compose up web
   meros compose up compose.yaml production.yaml --project-name shop --dry-run")]
     Up {
         #[command(flatten)]
-        files: Files,
+        operands: Operands,
         #[command(flatten)]
-        up: cluster::UpFlags,
+        up: up::UpFlags,
         #[command(flatten)]
-        flags: cluster::ChangeFlags,
+        flags: changes::ChangeFlags,
     },
     /// Remove the services; the data of their volumes is kept
     Down {
         #[command(flatten)]
-        files: Files,
+        operands: Operands,
         #[command(flatten)]
-        flags: cluster::ChangeFlags,
+        flags: changes::ChangeFlags,
+    },
+    /// Replace the tasks of the services; one that has ended runs again if it is named
+    Restart {
+        #[command(flatten)]
+        operands: Operands,
+        #[command(flatten)]
+        change: Change,
     },
     /// List the tasks of the services
     Ps {
         #[command(flatten)]
-        files: Files,
+        operands: Operands,
+        /// The default: services that have ended are listed, too
+        #[arg(short, long, hide = true)]
+        all: bool,
         #[command(flatten)]
         listing: Listing,
     },
     /// Print the output of the services
     Logs {
         #[command(flatten)]
-        files: Files,
+        operands: Operands,
         #[command(flatten)]
         flags: inspect::LogFlags,
     },
-    /// Print the group that the files map to, as JSON for Marathon; needs no cluster
+    /// Run a command in a task of a service
+    #[command(after_long_help = "\
+Examples:
+  meros compose exec web sh
+  meros compose exec -T db psql -U shop <dump.sql")]
+    Exec(exec::Flags),
+    /// List the projects of the cluster
+    #[command(alias = "list")]
+    Ls(Listing),
+    /// Print the apps and jobs that the files map to, as JSON; needs no cluster
     Config {
         #[command(flatten)]
-        files: Files,
+        operands: Operands,
         #[command(flatten)]
         format: Format,
     },
 }
 
-pub(crate) async fn run(Flags { file, project, strict, verb }: Flags) -> Result<(), Failure> {
-    let sources = |Files { files }| {
-        let shell = std::env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        Sources::read(&[file.clone(), files].concat(), &project, shell.collect())
-            .map_err(Failure::new)
-    };
-    // A project can be inspected and removed without its files, or with files that no longer map.
-    let id = |files| match &project.project_name {
-        Some(name) => group_id(name).map_err(Failure::new),
-        None => sources(files).map(|sources| sources.id),
-    };
-    let stack = |files| -> Result<Stack, Failure> {
-        let (project, mut report) = sources(files)?.into_project().map_err(Failure::new)?;
-        let stack = Stack::of(&project, &mut report);
-        finish(report, strict).map(|()| stack)
-    };
+pub(crate) async fn run(Flags { shared, verb }: Flags) -> Result<(), Failure> {
+    let batch = shared.batch.api();
     match verb {
-        Verb::Up { files, up, flags } => cluster::up(&stack(files)?, up, flags).await,
-        Verb::Down { files, flags } => cluster::down(&id(files)?, flags).await,
-        Verb::Ps { files, listing } => inspect::ps(&id(files)?, listing).await,
-        Verb::Logs { files, flags } => {
-            let id =
-                id(files).map_err(|failure| failure.hint("--service NAME selects a service"))?;
-            inspect::logs(&id, flags).await
+        Verb::Up { operands, up, flags } => {
+            let (project, report) = shared.project(&operands)?;
+            let selection =
+                Selection { services: operands.services(), skips_dependencies: up.no_deps };
+            let running = Running::read(&flags.change.cluster, &batch, &project.id).await;
+            // Mistakes in the files are reported also if the cluster is out of reach.
+            let deployed = match &running {
+                Ok(running) => running.deployed(&flags.change.cluster).await,
+                Err(_) => Deployed::default(),
+            };
+            let stack = shared.stack(&project, &selection, &deployed, report)?;
+            up::run(&stack, running?, &batch, up, flags).await
         }
-        Verb::Config { files, format } => {
-            let stack = stack(files)?;
-            // `up` gets the same from Marathon. They depend on the agents, so `--strict` passes them.
+        Verb::Down { operands, flags } => {
+            let running = shared.running(&operands, &flags.change.cluster, &batch).await?;
+            changes::down(&running, &batch, flags).await
+        }
+        Verb::Restart { operands, change } => {
+            let running = shared.running(&operands, &change.cluster, &batch).await?;
+            changes::restart(&running, &batch, !operands.services().is_empty(), change).await
+        }
+        Verb::Ps { operands, listing, .. } => {
+            inspect::ps(
+                &shared.running(&operands, &listing.cluster, &batch).await?,
+                &batch,
+                listing,
+            )
+            .await
+        }
+        Verb::Logs { operands, flags } => {
+            let services = [operands.services(), flags.service.clone()].concat();
+            let running =
+                Running::select(&flags.cluster, &batch, &shared.id(&operands)?, &services).await?;
+            inspect::logs(&running, flags).await
+        }
+        Verb::Exec(flags) => exec::run(&shared.id(&Operands::default())?, &batch, flags).await,
+        Verb::Ls(listing) => projects::list(&batch, listing).await,
+        Verb::Config { operands, format } => {
+            let (project, report) = shared.project(&operands)?;
+            let selection = Selection { services: operands.services(), skips_dependencies: false };
+            let stack = shared.stack(&project, &selection, &Deployed::default(), report)?;
+            // `up` gets the same from the frameworks. They depend on the agents, so `--strict` passes them.
             stack.option_warnings().iter().for_each(|line| errln!("warning: {}", escape(line)));
             format.print(&stack.group());
             Ok(())
         }
+    }
+}
+
+impl Operands {
+    fn services(&self) -> Vec<String> {
+        let services = self.operands.iter().filter(|it| !names_files(it));
+        services.map(|it| it.to_string_lossy().into_owned()).collect()
+    }
+}
+
+impl Shared {
+    fn sources(&self, Operands { operands }: &Operands) -> Result<Sources, Failure> {
+        let files = self.file.iter().chain(operands.iter().filter(|it| names_files(it)));
+        let shell = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        Sources::read(&Vec::from_iter(files.cloned()), &self.project, shell.collect())
+            .map_err(Failure::new)
+    }
+
+    fn project(&self, operands: &Operands) -> Result<(Project, Report), Failure> {
+        self.sources(operands)?.into_project().map_err(Failure::new)
+    }
+
+    /// A project can be inspected and removed without its files, or with files that no longer map.
+    fn id(&self, operands: &Operands) -> Result<String, Failure> {
+        match &self.project.project_name {
+            Some(name) => group_id(name).map_err(Failure::new),
+            None => self.sources(operands).map(|sources| sources.id),
+        }
+    }
+
+    async fn running(
+        &self,
+        operands: &Operands,
+        cluster: &Cluster,
+        batch: &Api,
+    ) -> Result<Running, Failure> {
+        Running::select(cluster, batch, &self.id(operands)?, &operands.services()).await
+    }
+
+    fn stack(
+        &self,
+        project: &Project,
+        selection: &Selection,
+        deployed: &Deployed,
+        mut report: Report,
+    ) -> Result<Stack, Failure> {
+        let stack = Stack::of(project, selection, deployed, &mut report);
+        finish(report, self.strict).map(|()| stack)
     }
 }
 

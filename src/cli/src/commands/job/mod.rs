@@ -318,7 +318,7 @@ pub(crate) fn job_path(id: &str) -> String {
     format!("/v1/batch/jobs/{}", utf8_percent_encode(id, NON_ALPHANUMERIC))
 }
 
-fn run_path(id: &Value) -> String {
+pub(crate) fn run_path(id: &Value) -> String {
     format!("/v1/batch/runs/{id}")
 }
 

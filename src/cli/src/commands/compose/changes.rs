@@ -1,0 +1,183 @@
+//! `down` and `restart`, and what they share with `up`: printing changes, and removing services.
+//!
+//! Removing an app deletes its persistent volumes, so such an app is suspended instead, unless the user asks for
+//! that.
+
+use meros_draft::has_persistent_volume;
+use meros_draft::json::{items, text};
+use meros_sdk::http::Method;
+use serde_json::{Value, json};
+
+use super::jobs::{Runner, Wait};
+use super::running::Running;
+use crate::client::api::Api;
+use crate::cluster::apps::completed;
+use crate::commands::app::change::{Change, ChangeRequest};
+use crate::commands::app::{self, apply, removal};
+use crate::failure::Failure;
+
+/// Longer lines of a difference are cut: they hold whole configs.
+const LINE_BYTES_MAX: usize = 300;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ChangeFlags {
+    /// Only print what would change
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Also remove services with persistent volumes, and delete their data
+    #[arg(short, long)]
+    volumes: bool,
+    #[command(flatten)]
+    pub(super) change: Change,
+}
+
+/// An app or a job that is no longer wanted.
+pub(super) struct Removal<'a> {
+    id: &'a str,
+    job: Option<&'a Value>,
+    /// It is scaled to 0 instead.
+    keeps_data: bool,
+}
+
+/// Replaces the tasks of the apps, those that others depend on first. What has ended runs again only if `is_named`.
+pub(super) async fn restart(
+    running: &Running,
+    batch: &Api,
+    is_named: bool,
+    change: Change,
+) -> Result<(), Failure> {
+    let mut open =
+        Vec::from_iter(running.apps().filter(|app| is_named || app["instances"] != completed(app)));
+    if open.is_empty() && !is_named {
+        return Err(Failure::new(format!("{} has no running services", running.id))
+            .hint("`meros compose up` starts them"));
+    }
+    while !open.is_empty() {
+        let is_free = |app: &&Value| {
+            items(&app["dependencies"]).all(|id| open.iter().all(|it| it["id"] != *id))
+        };
+        let id = text(&open.remove(open.iter().position(is_free).unwrap_or(0))["id"]);
+        let mut request = ChangeRequest::for_app(Method::POST, id, None);
+        request.path.push_str("/restart");
+        // An app that never became healthy is still locked by its deployment.
+        removal::unlocking(change.clone(), &[id]).await.make(request).await?;
+    }
+    for job in running.jobs.own().filter(|_| is_named) {
+        Runner { batch, change: &change }.run(job, wait(&change)).await?;
+    }
+    Ok(())
+}
+
+fn wait(change: &Change) -> Wait {
+    if change.waits() { Wait::UntilEnd } else { Wait::Not }
+}
+
+pub(super) async fn down(
+    running: &Running,
+    batch: &Api,
+    flags: ChangeFlags,
+) -> Result<(), Failure> {
+    let Running { id, group, jobs } = running;
+    let removals = flags.removals(jobs.own().chain(running.apps()));
+    if removals.is_empty() && !flags.change.format.is_data() {
+        outln!("{id} has no services");
+        return Ok(());
+    }
+    flags.print(&removals, Vec::new());
+    if flags.volumes && running.apps().any(has_docker_volume) {
+        errln!(
+            "warning: Docker's volumes are kept; `docker volume rm` on their agents deletes them"
+        );
+    }
+    if flags.dry_run {
+        return Ok(());
+    }
+    let (jobs, removals) = removals.split_at(jobs.own().count());
+    flags.remove(batch, jobs).await?;
+    let members: usize = ["apps", "pods", "groups"].iter().map(|it| items(&group[it]).len()).sum();
+    if removals.iter().filter(|it| !it.keeps_data).count() < members.max(1)
+        || group["enforceRole"] == true
+    {
+        return flags.remove(batch, removals).await;
+    }
+    let apps = removals.iter().map(|it| it.id.to_owned()).collect();
+    let request = ChangeRequest::for_app(Method::DELETE, id, None);
+    let request = ChangeRequest { path: format!("/v2/groups{id}"), apps, ..request };
+    flags.unlocking(removals).await.make(request).await
+}
+
+impl ChangeFlags {
+    pub(super) fn removals<'a>(
+        &self,
+        members: impl Iterator<Item = &'a Value>,
+    ) -> Vec<Removal<'a>> {
+        let removal = |member: &'a Value| Removal {
+            id: text(&member["id"]),
+            job: member["task"].is_object().then_some(member),
+            keeps_data: !self.volumes && has_persistent_volume(&member["container"]),
+        };
+        members.map(removal).collect()
+    }
+
+    pub(super) fn print(&self, removals: &[Removal<'_>], changes: Vec<Value>) {
+        let removed = removals.iter().map(
+            |it| json!({"id": it.id, "action": if it.keeps_data { "suspend" } else { "remove" }}),
+        );
+        let mut all = Vec::from_iter(removed.chain(changes));
+        if self.change.format.is_data() {
+            self.change.format.print(&json!({"changes": all}));
+        } else {
+            for change in &mut all {
+                let lines = text(&change["diff"]).lines().map(shortened);
+                change["diff"] = Vec::from_iter(lines).join("\n").into();
+            }
+            apply::print(&all, self.dry_run);
+        }
+        for Removal { id, .. } in removals.iter().filter(|it| it.keeps_data) {
+            errln!("{id} keeps its persistent volumes; --volumes deletes them");
+        }
+    }
+
+    async fn unlocking(&self, removals: &[Removal<'_>]) -> Change {
+        let ids = Vec::from_iter(removals.iter().map(|it| it.id));
+        removal::unlocking(self.change.clone(), &ids).await
+    }
+
+    pub(super) async fn remove(
+        &self,
+        batch: &Api,
+        removals: &[Removal<'_>],
+    ) -> Result<(), Failure> {
+        for Removal { id, job, keeps_data } in removals {
+            if let Some(job) = job {
+                Runner { batch, change: &self.change }.remove(job, wait(&self.change)).await?;
+                continue;
+            }
+            let request = match keeps_data {
+                true => ChangeRequest::for_app(
+                    Method::PATCH,
+                    id,
+                    Some(app::scaling(&self.change, id, 0).await?),
+                ),
+                false => ChangeRequest::for_app(Method::DELETE, id, None),
+            };
+            self.unlocking(removals).await.make(request).await?;
+        }
+        Ok(())
+    }
+}
+
+fn shortened(line: &str) -> String {
+    match line.len() > LINE_BYTES_MAX {
+        true => {
+            format!("{}… ({} bytes)", &line[..line.floor_char_boundary(LINE_BYTES_MAX)], line.len())
+        }
+        false => line.to_owned(),
+    }
+}
+
+fn has_docker_volume(app: &Value) -> bool {
+    let mut parameters = items(&app["container"]["docker"]["parameters"]);
+    parameters
+        .any(|it| it["key"] == "mount" || it["key"] == "volume" && text(&it["value"]).contains(':'))
+}

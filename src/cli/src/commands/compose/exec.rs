@@ -1,0 +1,74 @@
+//! `exec`: runs a command in a task of a service.
+
+use std::io::IsTerminal;
+
+use meros_draft::json::{items, text};
+use serde_json::Value;
+
+use super::running::Running;
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
+use crate::commands::exec::{self, Streams};
+use crate::commands::job::run_path;
+use crate::failure::Failure;
+
+#[derive(Debug, clap::Args)]
+#[group(id = "compose-exec")]
+pub(super) struct Flags {
+    /// The service's name in the file
+    service: String,
+    /// The program and its arguments
+    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+    command: Vec<String>,
+    /// Which of the service's running tasks, from the oldest
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    index: u16,
+    /// Give the command no terminal, even if this one has one
+    #[arg(short = 'T', long, alias = "no-TTY")]
+    no_tty: bool,
+    /// The default
+    #[arg(short, long, hide = true)]
+    interactive: bool,
+    /// Give the command a terminal, even if this one has none
+    #[arg(short, long, hide = true, conflicts_with = "no_tty")]
+    tty: bool,
+    #[command(flatten)]
+    options: exec::Options,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+pub(super) async fn run(id: &str, batch: &Api, flags: Flags) -> Result<(), Failure> {
+    let Flags { service, index, cluster, .. } = &flags;
+    let running = Running::select(cluster, batch, id, std::slice::from_ref(service)).await?;
+    let mut tasks = Vec::new();
+    for task in running.apps().flat_map(|app| items(&app["tasks"])) {
+        if task["state"] == "TASK_RUNNING" {
+            tasks.push([&task["startedAt"], &task["id"]].map(|it| text(it).to_owned()));
+        }
+    }
+    for last in running
+        .jobs
+        .own()
+        .map(|job| &job["status"]["lastRun"])
+        .filter(|it| it["state"] == "running")
+    {
+        let run: Value = batch.get(&run_path(&last["id"])).await?;
+        let attempts = items(&run["attempts"])
+            .filter(|it| it["startedAt"].is_string() && it["endedAt"].is_null());
+        tasks.extend(
+            attempts.map(|it| [&it["startedAt"], &it["taskId"]].map(|it| text(it).to_owned())),
+        );
+    }
+    tasks.sort();
+    let Some([_, task]) = tasks.get(usize::from(*index) - 1) else {
+        let what = match tasks.len() {
+            0 => format!("{service} has no running task"),
+            count => format!("{service} has no running task with --index {index}, only {count}"),
+        };
+        return Err(Failure::new(what).hint("`meros compose ps` shows the tasks"));
+    };
+    let has_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+    let streams = Streams { interactive: true, tty: flags.tty || has_terminal && !flags.no_tty };
+    exec::run_in(&flags.cluster, task, flags.command, streams, flags.options).await
+}

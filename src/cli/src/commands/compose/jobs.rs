@@ -1,0 +1,210 @@
+//! Runs and removes the jobs of a project.
+//!
+//! A job whose definition changes is deleted and made anew. So its last run always tells whether the present
+//! definition has succeeded, wherever an earlier `up` was interrupted.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use meros_draft::json::{items, text};
+use meros_proto::spans;
+use meros_sdk::http::{Method, StatusCode};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::running::service_of;
+use crate::client::api::Api;
+use crate::client::streams::Events;
+use crate::cluster::tasks::Task;
+use crate::commands::app::change::Change;
+use crate::commands::job::{job_path, run_path};
+use crate::commands::logs;
+use crate::failure::Failure;
+use crate::output::terminal::escape;
+
+/// How often a run is read without an event, for the reasons why it waits.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the framework may be away, as during a failover.
+const OUTAGE_MAX: Duration = Duration::from_secs(60);
+/// How long a job that may never end is watched once it runs.
+const PATIENCE: Duration = Duration::from_secs(10);
+const QUOTED_LINES: usize = 30;
+
+/// How long a command waits for a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wait {
+    Not,
+    /// For [`PATIENCE`].
+    Briefly,
+    UntilEnd,
+}
+
+pub(super) struct Runner<'a> {
+    pub(super) batch: &'a Api,
+    pub(super) change: &'a Change,
+}
+
+impl Runner<'_> {
+    /// Stores a new or changed definition, and returns the job with its state.
+    pub(super) async fn store(
+        &self,
+        definition: &Value,
+        old: Option<&Value>,
+    ) -> Result<Value, Failure> {
+        if let Some(old) = old {
+            self.remove(old, Wait::UntilEnd).await?;
+        }
+        self.batch.call(Method::PUT, &job_path(text(&definition["id"])), Some(definition)).await
+    }
+
+    /// Runs a job, unless its last run has succeeded or still goes on.
+    pub(super) async fn complete(&self, job: &Value, wait: Wait) -> Result<(), Failure> {
+        let last = &job["status"]["lastRun"];
+        if last["state"] == "succeeded" {
+            self.say(job, "succeeded earlier");
+            Ok(())
+        } else if is_active(last) {
+            self.watch(job, last, wait).await
+        } else {
+            self.run(job, wait).await
+        }
+    }
+
+    /// Runs a job once more.
+    pub(super) async fn run(&self, job: &Value, wait: Wait) -> Result<(), Failure> {
+        self.stop(job).await?;
+        // Two commands at once get the same run.
+        let token = json!({"token": format!("after-{}", job["status"]["lastRun"]["id"])});
+        let path = job_path(text(&job["id"])) + "/runs";
+        let run = self.batch.call(Method::POST, &path, Some(&token)).await?;
+        self.watch(job, &run, wait).await
+    }
+
+    pub(super) async fn remove(&self, job: &Value, wait: Wait) -> Result<(), Failure> {
+        if wait != Wait::Not {
+            self.stop(job).await?;
+        }
+        let path = job_path(text(&job["id"])) + "?force=true";
+        match self.batch.call(Method::DELETE, &path, None).await {
+            Err(failure) if !failure.has_status(StatusCode::NOT_FOUND) => Err(failure),
+            _ => Ok(()),
+        }
+    }
+
+    async fn stop(&self, job: &Value) -> Result<(), Failure> {
+        let last = &job["status"]["lastRun"];
+        if is_active(last) {
+            self.batch.call(Method::POST, &(run_path(&last["id"]) + "/stop"), None).await?;
+            self.follow(job, last, Wait::UntilEnd).await?;
+        }
+        Ok(())
+    }
+
+    async fn watch(&self, job: &Value, run: &Value, wait: Wait) -> Result<(), Failure> {
+        self.say(job, &format!("runs as {}/{}", text(&job["id"]), run["id"]));
+        if wait == Wait::Not {
+            return Ok(());
+        }
+        let (run, service) = (self.follow(job, run, wait).await?, name(job));
+        if is_active(&run) {
+            errln!(
+                "warning: {service} is a job and still runs; --wait waits for its end. If it is a server, declare a \
+                 port or remove its restart policy: the name of a job doesn't resolve"
+            );
+        } else if run["state"] == "succeeded" {
+            self.say(job, "succeeded");
+        } else {
+            let (state, why, output) =
+                (text(&run["state"]), text(&run["message"]), self.output(&run).await);
+            return Err(Failure::new(format!("{service} {state}: {}{output}", escape(why))).hint(format!(
+                "`meros compose logs {service}` prints all its output, and the next `up` runs it again"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns the run once it has ended, or has run for as long as `wait` says.
+    async fn follow(&self, job: &Value, run: &Value, wait: Wait) -> Result<Value, Failure> {
+        let mut events = self.batch.events("/v1/batch/events").await.map(Events::new);
+        let (began, mut started, mut printed) = (Instant::now(), None, BTreeSet::new());
+        loop {
+            let run = self.read(run).await?;
+            let has_run_long = run["state"] == "running"
+                && started.get_or_insert_with(Instant::now).elapsed() >= PATIENCE;
+            if !is_active(&run) || wait == Wait::Briefly && has_run_long {
+                return Ok(run);
+            }
+            if let Some(limit) = self.change.timeout().filter(|limit| began.elapsed() >= *limit) {
+                let what = format!("{} hasn't ended after {}", name(job), spans::text(limit));
+                return Err(Failure::new(what).hint("it goes on, and the next `up` waits for it"));
+            }
+            for why in items(&run["waiting"]).map(text).filter(|_| began.elapsed() >= LOOK_INTERVAL)
+            {
+                if run["running"] == 0 && printed.insert(why.to_owned()) {
+                    self.say(job, &format!("waits: {}", escape(why)));
+                }
+            }
+            _ = timeout(LOOK_INTERVAL, next_event(&mut events, &job["id"])).await;
+        }
+    }
+
+    async fn read(&self, run: &Value) -> Result<Value, Failure> {
+        let passing =
+            [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT];
+        let passes = |failure: &Failure| {
+            !failure.is_answer() || passing.iter().any(|it| failure.has_status(*it))
+        };
+        let began = Instant::now();
+        loop {
+            match self.batch.get(&run_path(&run["id"])).await {
+                Err(failure) if passes(&failure) && began.elapsed() < OUTAGE_MAX => {
+                    sleep(LOOK_INTERVAL).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// The last lines of the attempt that failed last, each after a line break.
+    async fn output(&self, run: &Value) -> String {
+        let has_failed = |it: &&Value| it["taskId"].is_string() && it["exitCode"] != 0;
+        let Some(attempt) = items(&run["attempts"]).rfind(has_failed) else { return String::new() };
+        let task = Task {
+            id: text(&attempt["taskId"]).to_owned(),
+            framework_id: text(&attempt["frameworkId"]).to_owned(),
+            slave_id: text(&attempt["agentId"]).to_owned(),
+            state: "TASK_FAILED".to_owned(),
+            ..Task::default()
+        };
+        let lines =
+            logs::last_lines(&Api::master(&self.change.cluster.master), &task, QUOTED_LINES).await;
+        // The result matters more than the output.
+        lines.unwrap_or_default().iter().flat_map(|line| ["\n  | ", line]).collect()
+    }
+
+    fn say(&self, job: &Value, what: &str) {
+        if !self.change.format.is_data() {
+            outln!("{} {what}", name(job));
+        }
+    }
+}
+
+/// Returns when a run of `job` has changed. Without a stream it never does.
+async fn next_event(events: &mut Option<Events>, job: &Value) {
+    while let Some(stream) = events {
+        match stream.next().await {
+            Ok(Some(event)) if event["job"] == *job => return,
+            Ok(Some(_)) => {}
+            Ok(None) | Err(_) => *events = None,
+        }
+    }
+    std::future::pending::<()>().await;
+}
+
+fn name(job: &Value) -> String {
+    escape(service_of(job).unwrap_or_default()).into_owned()
+}
+
+fn is_active(run: &Value) -> bool {
+    run.is_object() && run["endedAt"].is_null()
+}

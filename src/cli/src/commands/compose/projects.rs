@@ -1,0 +1,53 @@
+//! `ls`: the projects of a cluster.
+
+use std::collections::BTreeMap;
+
+use meros_draft::json::text;
+use meros_proto::labels::COMPOSE_SERVICE;
+use serde_json::{Value, json};
+
+use super::running::Jobs;
+use crate::client::api::Api;
+use crate::cluster::statuses::{Kind, Status};
+use crate::failure::Failure;
+use crate::output::listing::Listing;
+use crate::output::table::Table;
+
+pub(super) async fn list(
+    batch: &Api,
+    Listing { cluster, format, .. }: Listing,
+) -> Result<(), Failure> {
+    let mut apps = Status::within(&Api::marathon(&cluster.marathon), "/", "").await?;
+    apps.retain(|it| it.kind == Kind::App && it.labels[COMPOSE_SERVICE].is_string());
+    let jobs = Jobs::read(&cluster, batch, "").await;
+    jobs.warn_if_unread();
+
+    let of_apps = apps.iter().map(|app| (app.id.split('/').nth(1), app.state.as_str()));
+    let of_jobs = jobs.own().map(|job| (text(&job["id"]).split('.').next(), job_state(job)));
+    let mut projects = BTreeMap::<&str, BTreeMap<&str, usize>>::new();
+    for (project, state) in of_apps.chain(of_jobs) {
+        *projects.entry(project.unwrap_or_default()).or_default().entry(state).or_default() += 1;
+    }
+    if format.is_data() {
+        let all = projects.iter().map(|(name, states)| json!({"name": name, "services": states}));
+        format.print(&all.collect());
+        return Ok(());
+    }
+    let mut table = Table::new(&["NAME", "SERVICES", "STATUS"]);
+    for (name, states) in projects {
+        let status =
+            Vec::from_iter(states.iter().map(|(state, count)| format!("{state}({count})")));
+        table.row(vec![
+            name.to_owned(),
+            states.values().sum::<usize>().to_string(),
+            status.join(", "),
+        ]);
+    }
+    table.print("no projects; `meros compose up` starts one");
+    Ok(())
+}
+
+/// That of its last run.
+pub(super) fn job_state(job: &Value) -> &str {
+    job["status"]["lastRun"]["state"].as_str().unwrap_or("suspended")
+}

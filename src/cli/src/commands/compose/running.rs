@@ -1,0 +1,142 @@
+//! What a cluster has of a project: apps in Marathon, and jobs in the batch framework.
+//!
+//! Only those with the label [`COMPOSE_SERVICE`] belong to it. A cluster needs no batch framework for projects
+//! without jobs.
+
+use meros_compose::{Deployed, job_prefix};
+use meros_draft::json::{items, text};
+use meros_proto::labels::COMPOSE_SERVICE;
+use meros_proto::spelling::suggestion;
+use meros_sdk::http::StatusCode;
+use serde_json::Value;
+
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
+use crate::failure::Failure;
+
+/// The default name of the batch framework.
+const BATCH: &str = "batch";
+
+pub(super) struct Running {
+    pub(super) id: String,
+    /// With its members and their tasks; null if there is none.
+    pub(super) group: Value,
+    pub(super) jobs: Jobs,
+}
+
+/// Jobs with their states.
+#[derive(Default)]
+pub(super) struct Jobs {
+    /// Also those that aren't from a Compose file.
+    pub(super) all: Vec<Value>,
+    /// Why none could be read.
+    pub(super) failure: Option<Failure>,
+    /// Whether the cluster has a batch framework, be it out of reach.
+    is_expected: bool,
+}
+
+impl Running {
+    pub(super) async fn read(cluster: &Cluster, batch: &Api, id: &str) -> Result<Self, Failure> {
+        let group = read_group(&Api::marathon(&cluster.marathon), id).await?;
+        Ok(Self {
+            id: id.to_owned(),
+            group,
+            jobs: Jobs::read(cluster, batch, &job_prefix(id)).await,
+        })
+    }
+
+    /// The same with only the services `names`, unless that is empty.
+    pub(super) async fn select(
+        cluster: &Cluster,
+        batch: &Api,
+        id: &str,
+        names: &[String],
+    ) -> Result<Self, Failure> {
+        let mut running = Self::read(cluster, batch, id).await?;
+        running.jobs.warn_if_unread();
+        let known = || running.apps().chain(running.jobs.own()).filter_map(service_of);
+        if let Some(name) = names.iter().find(|name| known().all(|other| other != *name)) {
+            let what = format!("{id} has no service {name:?}{}", suggestion(name, known()));
+            return Err(Failure::new(what).hint("`meros compose ps` lists them"));
+        }
+        // The others stay in the group, as apps that aren't the project's.
+        let apps = running.group.get_mut("apps").and_then(Value::as_array_mut);
+        for member in apps.into_iter().flatten().chain(&mut running.jobs.all) {
+            if !names.is_empty() && names.iter().all(|name| service_of(member) != Some(name)) {
+                *member = Value::Null;
+            }
+        }
+        Ok(running)
+    }
+
+    pub(super) fn apps(&self) -> impl Iterator<Item = &Value> + Clone {
+        items(&self.group["apps"]).filter(|app| service_of(app).is_some())
+    }
+
+    pub(super) async fn deployed(&self, cluster: &Cluster) -> Deployed {
+        let mut deployed = Deployed::of(self.apps());
+        // An ACL may hide it from those who can deploy.
+        let info: Value =
+            Api::marathon(&cluster.marathon).get("/v2/info").await.unwrap_or_default();
+        if let Some(name) = info["marathon_config"]["framework_name"].as_str() {
+            name.clone_into(&mut deployed.marathon);
+        }
+        deployed.runs_jobs = self.jobs.is_expected;
+        deployed
+    }
+}
+
+impl Jobs {
+    /// Those whose ids begin with `prefix`.
+    pub(super) async fn read(cluster: &Cluster, batch: &Api, prefix: &str) -> Self {
+        match read_jobs(batch, prefix).await {
+            Ok(all) => Self { all, failure: None, is_expected: true },
+            Err(failure) => {
+                let summary: Value =
+                    Api::master(&cluster.master).get("/state-summary").await.unwrap_or_default();
+                let is_expected = items(&summary["frameworks"]).any(|it| it["name"] == BATCH);
+                Self { all: Vec::new(), failure: Some(failure), is_expected }
+            }
+        }
+    }
+
+    pub(super) fn own(&self) -> impl Iterator<Item = &Value> + Clone {
+        self.all.iter().filter(|job| service_of(job).is_some())
+    }
+
+    pub(super) fn warn_if_unread(&self) {
+        if let Some(failure) = self.failure.as_ref().filter(|_| self.is_expected) {
+            errln!("warning: jobs are left out: {failure}");
+        }
+    }
+}
+
+/// The list is sorted by id.
+async fn read_jobs(batch: &Api, prefix: &str) -> Result<Vec<Value>, Failure> {
+    let (mut all, mut after) = (Vec::new(), prefix.to_owned());
+    loop {
+        let escaped =
+            percent_encoding::utf8_percent_encode(&after, percent_encoding::NON_ALPHANUMERIC);
+        let page: Value = batch.get(&format!("/v1/batch/jobs?after={escaped}")).await?;
+        all.extend(
+            items(&page["jobs"]).filter(|job| text(&job["id"]).starts_with(prefix)).cloned(),
+        );
+        match page["next"].as_str().filter(|next| next.starts_with(prefix) && **next > *after) {
+            Some(next) => next.clone_into(&mut after),
+            None => return Ok(all),
+        }
+    }
+}
+
+pub(super) async fn read_group(marathon: &Api, id: &str) -> Result<Value, Failure> {
+    let embed = "embed=group.groups&embed=group.pods&embed=group.apps&embed=group.apps.tasks";
+    match marathon.get(&format!("/v2/groups{id}?{embed}")).await {
+        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Ok(Value::Null),
+        answer => answer,
+    }
+}
+
+/// The name of the service that an app or a job was made from.
+pub(super) fn service_of(member: &Value) -> Option<&str> {
+    member["labels"][COMPOSE_SERVICE].as_str()
+}

@@ -1,0 +1,287 @@
+//! `up`: checks all services, prints the differences, and starts apps and jobs in their order.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use meros_compose::{Job, Kind, Stack, Work};
+use meros_draft::json::{items, text};
+use meros_proto::labels::{COMPOSE_DEFAULTS, COMPOSE_SERVICE};
+use meros_sdk::http::Method;
+use serde_json::Value;
+
+use super::changes::{ChangeFlags, Removal};
+use super::jobs::{Runner, Wait};
+use super::open_ports;
+use super::running::{Running, read_group, service_of};
+use crate::client::api::Api;
+use crate::client::streams::Events;
+use crate::commands::app::change::{Change, ChangeRequest};
+use crate::commands::app::{apply, collision, removal};
+use crate::failure::Failure;
+use crate::output::terminal::escape;
+
+/// How often health is read while Marathon's events are out of reach.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
+pub(super) struct UpFlags {
+    /// Remove services that are no longer in the files
+    #[arg(long, visible_alias = "remove-orphans")]
+    prune: bool,
+    /// Leave out the services that the named ones depend on
+    #[arg(long)]
+    pub(super) no_deps: bool,
+    /// Wait until all apps are healthy and all jobs have ended, also with --detach
+    #[arg(long)]
+    wait: bool,
+    /// Also restart services whose only change is that a port becomes private
+    #[arg(long)]
+    close_ports: bool,
+}
+
+/// A project whose definitions have been checked.
+struct Start<'a> {
+    stack: &'a Stack,
+    before: &'a Running,
+    /// Those of the apps, as they are sent.
+    definitions: Value,
+    /// The ids of the apps and jobs that are new or differ.
+    changed: BTreeSet<String>,
+    change: Change,
+    batch: &'a Api,
+    waits_for_all: bool,
+}
+
+pub(super) async fn run(
+    stack: &Stack,
+    mut before: Running,
+    batch: &Api,
+    up: UpFlags,
+    flags: ChangeFlags,
+) -> Result<(), Failure> {
+    let marathon = Api::marathon(&flags.change.cluster.marathon);
+    if let (Some(job), Some(failure)) = (stack.jobs.first(), before.jobs.failure.take()) {
+        return Err(failure.hint(format!(
+            "{} is a job, which needs `meros batch`; --batch gives its address",
+            job.service
+        )));
+    }
+    check_owners(&marathon, stack, &before).await?;
+    let removals = removals(stack, &before, up.prune, &flags);
+    let (mut definitions, locate) = (stack.definitions(), |path: &str| stack.locate(path));
+    if !up.close_ports {
+        // A client of its own, whose warnings aren't printed a second time.
+        open_ports::keep(
+            &Api::marathon(&flags.change.cluster.marathon),
+            &before.group,
+            &mut definitions,
+        )
+        .await;
+    }
+    let mut changes = match stack.apps.is_empty() {
+        true => Vec::new(),
+        false => apply::preview(&marathon, "/v2/preview/apps", &definitions, &locate).await?,
+    };
+    let changes_apps = !changes.is_empty();
+    for job in &stack.jobs {
+        let locate = |path: &str| Some(format!("{} ({path})", job.place));
+        changes.extend(apply::preview(batch, "/v1/batch/preview", &job.definition, &locate).await?);
+        batch.print_warnings(&locate);
+    }
+    let changed = changes.iter().map(|it| text(&it["id"]).to_owned()).collect();
+    flags.print(&removals, changes);
+    if flags.dry_run {
+        marathon.print_warnings(&locate);
+        return Ok(());
+    }
+    // First, because a renamed service needs the ports of its predecessor.
+    flags.remove(batch, &removals).await?;
+    let (mut change, ids) = (flags.change, stack.ids());
+    if changes_apps {
+        // The deployment of a service that doesn't come up never ends, and this may be its repair.
+        change = removal::unlocking(change, &Vec::from_iter(ids.iter().map(String::as_str))).await;
+    }
+    let start = Start {
+        stack,
+        before: &before,
+        definitions,
+        changed,
+        change,
+        batch,
+        waits_for_all: up.wait,
+    };
+    start.all_steps().await
+}
+
+/// Fails if an id of the project belongs to something else.
+async fn check_owners(marathon: &Api, stack: &Stack, before: &Running) -> Result<(), Failure> {
+    if let Some(kind) = collision::owner(marathon, &stack.id).await {
+        let (name, id) = (kind.name(), &stack.id);
+        let what = format!("the {name} {id} exists, and the project needs a group of that name");
+        let hint = format!("choose another --project-name, or remove it with {}", kind.removal(id));
+        return Err(Failure::new(what).hint(hint));
+    }
+    let mut members = items(&before.group["apps"]).chain(&before.jobs.all);
+    match members.find(|member| service_of(member).is_none() && is_wanted(stack, member)) {
+        Some(member) => {
+            let what = format!("{} exists, and is not from a Compose file", text(&member["id"]));
+            Err(Failure::new(what).hint("remove it, or choose another --project-name"))
+        }
+        None => Ok(()),
+    }
+}
+
+fn is_wanted(stack: &Stack, member: &Value) -> bool {
+    let apps = stack.apps.iter().map(|app| app.get("id"));
+    apps.chain(stack.jobs.iter().map(|job| &job.definition["id"])).any(|id| *id == member["id"])
+}
+
+/// The apps that have become jobs and the reverse, and with `prune` what is no longer in the files.
+fn removals<'a>(
+    stack: &Stack,
+    before: &'a Running,
+    prune: bool,
+    flags: &ChangeFlags,
+) -> Vec<Removal<'a>> {
+    let apps = stack.apps.iter().map(|app| text(&app.get("labels")[COMPOSE_SERVICE]));
+    let selected =
+        BTreeSet::from_iter(apps.chain(stack.jobs.iter().map(|job| job.service.as_str())));
+    let goes = |member: &&Value| {
+        let service = service_of(member).unwrap_or_default();
+        if is_wanted(stack, member) || stack.others.contains(service) {
+            return false;
+        }
+        let goes = prune || selected.contains(service);
+        if !goes {
+            errln!(
+                "warning: {} is no longer in the files; --prune removes it",
+                text(&member["id"])
+            );
+        }
+        goes
+    };
+    flags.removals(before.jobs.own().chain(before.apps()).filter(goes))
+}
+
+impl Start<'_> {
+    /// Begins each step when those before it have ended. After a failure, what has begun goes on in the cluster.
+    async fn all_steps(&self) -> Result<(), Failure> {
+        let steps = &self.stack.steps;
+        let (mut open, mut done) = (Vec::from_iter(0..steps.len()), BTreeSet::new());
+        let mut under_way = FuturesUnordered::new();
+        loop {
+            for at in open.extract_if(.., |at| steps[*at].after.is_subset(&done)) {
+                under_way.push(async move { self.step(at).await.map(|()| at) });
+            }
+            match under_way.next().await {
+                Some(result) => done.insert(result?),
+                None => return Ok(()),
+            };
+        }
+    }
+
+    async fn step(&self, at: usize) -> Result<(), Failure> {
+        let is_awaited =
+            self.waits_for_all || self.stack.steps.iter().any(|it| it.after.contains(&at));
+        match &self.stack.steps[at].work {
+            Work::Apps(apps) => self.deploy(apps, is_awaited).await,
+            Work::Job(job) => self.run_job(&self.stack.jobs[*job], is_awaited).await,
+        }
+    }
+
+    /// Also without differences, so that the exit code says whether the services run.
+    async fn deploy(&self, apps: &[usize], is_awaited: bool) -> Result<(), Failure> {
+        let body = Vec::from_iter(apps.iter().map(|at| self.definitions[at].clone()));
+        let ids = Vec::from_iter(body.iter().map(|app| text(&app["id"]).to_owned()));
+        let change = self.change.clone().waiting_if(is_awaited);
+        let is_watched = change.waits();
+        let request = ChangeRequest {
+            method: Method::PUT,
+            path: "/v2/apps?partialUpdate=false".to_owned(),
+            body: Some(body.into()),
+            apps: ids.clone(),
+            name_field: &|path| self.stack.locate_among(apps, path),
+        };
+        tokio::select! {
+            result = change.make(request) => result,
+            failure = self.until_unhealthy(&ids), if is_watched => Err(failure),
+        }
+    }
+
+    /// Docker Compose replaces no unhealthy task, so the deployment would wait for it for ever.
+    async fn until_unhealthy(&self, ids: &[String]) -> Failure {
+        let marathon = Api::marathon(&self.change.cluster.marathon);
+        let mut events = Events::open(&marathon).await;
+        loop {
+            let group = read_group(&marathon, &self.stack.id).await.unwrap_or_default();
+            let mut apps =
+                items(&group["apps"]).filter(|app| ids.iter().any(|id| app["id"] == *id));
+            if let Some(failure) = apps.find_map(|app| self.unhealthy(app)) {
+                return failure;
+            }
+            if !next_sign(&mut events, ids).await {
+                tokio::time::sleep(LOOK_INTERVAL).await;
+                events = Events::open(&marathon).await;
+            }
+        }
+    }
+
+    fn unhealthy(&self, app: &Value) -> Option<Failure> {
+        let is_as_before = self
+            .before
+            .apps()
+            .any(|old| old["id"] == app["id"] && old["version"] == app["version"]);
+        let awaits_change = is_as_before && self.changed.contains(text(&app["id"]));
+        if awaits_change || app["labels"][COMPOSE_DEFAULTS] != "compose" {
+            return None;
+        }
+        // Versions are times in one format, so they sort as text.
+        let is_current = |task: &&Value| {
+            text(&task["version"]) >= text(&app["versionInfo"]["lastConfigChangeAt"])
+        };
+        let mut results =
+            items(&app["tasks"]).filter(is_current).flat_map(|it| items(&it["healthCheckResults"]));
+        let cause = text(&results.find(|it| it["alive"] == false)?["lastFailureCause"]);
+        let service = service_of(app)?;
+        let what = format!(
+            "{service} is unhealthy{}{}",
+            if cause.is_empty() { "" } else { ": " },
+            escape(cause)
+        );
+        Some(
+            Failure::new(what).hint(format!(
+                "it keeps running; `meros compose logs {service}` prints its output"
+            )),
+        )
+    }
+
+    async fn run_job(&self, job: &Job, is_awaited: bool) -> Result<(), Failure> {
+        let (runner, id) =
+            (Runner { batch: self.batch, change: &self.change }, &job.definition["id"]);
+        let stored = match self.before.jobs.own().find(|old| old["id"] == *id) {
+            Some(old) if !self.changed.contains(text(id)) => old.clone(),
+            old => runner.store(&job.definition, old).await?,
+        };
+        let wait = match (is_awaited, self.change.waits(), job.kind) {
+            (false, false, _) => Wait::Not,
+            (false, true, Kind::LikelyJob) => Wait::Briefly,
+            _ => Wait::UntilEnd,
+        };
+        if job.runs { runner.complete(&stored, wait).await } else { Ok(()) }
+    }
+}
+
+/// Waits for an event after which one of the apps may count as unhealthy. False: the stream has ended.
+async fn next_sign(events: &mut Option<Events>, ids: &[String]) -> bool {
+    let Some(events) = events else { return false };
+    while let Ok(Some(event)) = events.next().await {
+        let is_theirs = ids.iter().any(|id| event["runSpecId"] == *id);
+        if event["eventType"] == "api_post_event" || is_theirs && event["healthy"] == false {
+            return true;
+        }
+    }
+    false
+}

@@ -1,0 +1,122 @@
+//! Whose defaults a service has where its file says nothing: Docker Compose's, Swarm's or Marathon's.
+//!
+//! Both tools read the same format, so a stack file is recognised by keys that only Swarm follows. A running
+//! service keeps its defaults, which are in a label: adding such a key to one service restarts no other.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use meros_draft::json::text;
+use meros_proto::labels::{COMPOSE_DEFAULTS, COMPOSE_SERVICE};
+use serde_json::Value;
+
+use crate::node::Node;
+use crate::project::Project;
+use crate::report::Checked;
+
+/// The top-level key that chooses for all services.
+const KEY: &str = "x-meros-defaults";
+/// Why a key has no effect under [`Defaults::Marathon`].
+pub(crate) const KEPT: &str = "the service is as 0.2.0 deployed it, until x-meros-defaults is set";
+/// Keys of `deploy` that have no effect in Docker Compose.
+const SWARM_KEYS: [&str; 6] =
+    ["mode", "placement", "update_config", "rollback_config", "endpoint_mode", "labels"];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Defaults {
+    Compose,
+    Swarm,
+    /// Of a service that 0.2.0 deployed. Keys that this release didn't follow stay without effect, too.
+    Marathon,
+}
+
+/// What a cluster has, as far as it changes the mapping. The default is a new cluster.
+#[derive(Debug)]
+pub struct Deployed {
+    /// The project's apps, by service.
+    apps: BTreeMap<String, Defaults>,
+    /// Whether the cluster has a batch framework.
+    pub runs_jobs: bool,
+    /// Marathon's framework name, which is part of its apps' DNS names.
+    pub marathon: String,
+}
+
+/// The defaults of a project as a whole.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Usual {
+    /// By [`KEY`].
+    Chosen(Defaults),
+    Recognised(Defaults),
+}
+
+impl Default for Deployed {
+    fn default() -> Self {
+        Self { apps: BTreeMap::new(), runs_jobs: true, marathon: "marathon".to_owned() }
+    }
+}
+
+impl Deployed {
+    /// `apps` are those of the project's group, as Marathon shows them.
+    pub fn of<'a>(apps: impl Iterator<Item = &'a Value>) -> Self {
+        let entry = |app: &Value| {
+            let defaults = Defaults::named(text(&app["labels"][COMPOSE_DEFAULTS]));
+            Some((app["labels"][COMPOSE_SERVICE].as_str()?.to_owned(), defaults))
+        };
+        Self { apps: apps.filter_map(entry).collect(), ..Self::default() }
+    }
+
+    pub(crate) fn has_app(&self, service: &str) -> bool {
+        self.apps.contains_key(service)
+    }
+
+    pub(crate) fn defaults(&self, name: &str, node: &Node, usual: Usual) -> Defaults {
+        match (usual, self.apps.get(name).copied()) {
+            (Usual::Chosen(defaults), _) => defaults,
+            (_, had) if had != Some(Defaults::Marathon) && has_swarm_key(node) => Defaults::Swarm,
+            (Usual::Recognised(defaults), had) => had.unwrap_or(defaults),
+        }
+    }
+}
+
+impl Usual {
+    pub(crate) fn of(project: &Project) -> Checked<Self> {
+        let root = &project.root;
+        if let Some(name) = root.word_at(KEY, &["compose", "swarm"])? {
+            return Ok(Self::Chosen(Defaults::named(name)));
+        }
+        let file = Path::new(&root.origin.name).file_name().unwrap_or_default().to_string_lossy();
+        let is_overlay =
+            |(_, network): &(_, Node)| network.text_at("driver") == Ok(Some("overlay"));
+        let words = Vec::from_iter(file.split(['.', '-', '_']));
+        // `full-stack.yml` means something else.
+        let is_stack = matches!(words[..], ["stack", ..] | ["docker", "stack", ..])
+            || words.contains(&"swarm")
+            || root.entries_at("networks").unwrap_or_default().iter().any(is_overlay)
+            || root.entries_at("services")?.iter().any(|(_, service)| has_swarm_key(service));
+        Ok(Self::Recognised(if is_stack { Defaults::Swarm } else { Defaults::Compose }))
+    }
+}
+
+impl Defaults {
+    fn named(name: &str) -> Self {
+        let mut all = [Self::Compose, Self::Swarm].into_iter();
+        all.find(|it| it.name() == Some(name)).unwrap_or(Self::Marathon)
+    }
+
+    /// The value of the label.
+    pub(crate) fn name(self) -> Option<&'static str> {
+        match self {
+            Self::Compose => Some("compose"),
+            Self::Swarm => Some("swarm"),
+            Self::Marathon => None,
+        }
+    }
+}
+
+fn has_swarm_key(service: &Node) -> bool {
+    // `docker compose config` writes `placement: {}` into every `deploy`.
+    let is_set = |value: &Node| !value.entries().is_ok_and(<[_]>::is_empty);
+    service
+        .get("deploy")
+        .is_some_and(|it| SWARM_KEYS.iter().filter_map(|key| it.get(key)).any(is_set))
+}

@@ -1,0 +1,186 @@
+//! Services that end, as jobs of the batch framework.
+//!
+//! Few files say whether a service ends. One is a job only if its file does say so; any other is an app, which
+//! may still complete (see [`crate::restart`]).
+
+use std::collections::BTreeSet;
+
+use meros_draft::json::{items, text};
+use meros_proto::labels::{COMPOSE_DEFAULTS, LINKS};
+use meros_services::labels::{ALIASES, SEARCH};
+use meros_services::names::search_domains;
+use serde_json::{Value, json};
+
+use crate::defaults::Deployed;
+use crate::names::{COMPLETED, referred_to};
+use crate::node::Node;
+use crate::project::Project;
+use crate::report::Checked;
+use crate::restart::{self, Condition, Policy};
+use crate::service::Service;
+use crate::storage;
+
+/// Where the file sets no limit. Docker has none, but then a job could never fail.
+const RETRIES: u32 = 3;
+const HISTORY_LIMIT: u32 = 10;
+
+/// What a service becomes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    App,
+    /// A job that is known to end: by its mode, or because another service waits for that.
+    Job,
+    /// A job because it is never restarted, and nothing refers to it. It may be a worker that doesn't end.
+    LikelyJob,
+}
+
+/// A service as a job.
+#[derive(Debug)]
+pub struct Job {
+    pub service: String,
+    pub kind: Kind,
+    /// For the batch framework's own API.
+    pub definition: Value,
+    /// False with 0 replicas.
+    pub runs: bool,
+    /// In the files.
+    pub place: String,
+}
+
+/// What the ids of a project's jobs begin with. `group` is the project's id.
+pub fn job_prefix(group: &str) -> String {
+    format!("{}.", group.trim_start_matches('/'))
+}
+
+/// Decides by all services of the files, so that a profile doesn't change the kind of another service.
+pub(crate) struct Kinds<'a> {
+    awaited: BTreeSet<&'a str>,
+    referred_to: BTreeSet<&'a str>,
+}
+
+impl<'a> Kinds<'a> {
+    pub(crate) fn of(services: &'a [(String, Node)]) -> Self {
+        let all = || services.iter().map(|(_, service)| service);
+        let awaited = all()
+            .flat_map(|service| service.entries_at("depends_on").unwrap_or_default())
+            .filter(|(_, how)| how.text_at("condition") == Ok(Some(COMPLETED)))
+            .map(|(other, _)| other.as_str());
+        Self { awaited: awaited.collect(), referred_to: all().flat_map(referred_to).collect() }
+    }
+
+    pub(crate) fn kind(
+        &self,
+        name: &str,
+        node: &Node,
+        project: &Project,
+        deployed: &Deployed,
+    ) -> Kind {
+        if self.awaited.contains(name) || has_job_mode(node) {
+            return Kind::Job;
+        }
+        let needs_app = restart::is_server(node)
+            || self.referred_to.contains(name)
+            || node.text_at("deploy.mode") == Ok(Some("global"))
+            || node.get("gpus").or(node.get("deploy.resources.reservations.devices")).is_some()
+            || storage::has_persistent(project, node)
+            || deployed.has_app(name)
+            || !deployed.runs_jobs;
+        match Policy::of(node).ok().and_then(|policy| policy.condition) {
+            Some((Condition::Never, _)) if !needs_app => Kind::LikelyJob,
+            _ => Kind::App,
+        }
+    }
+}
+
+fn has_job_mode(service: &Node) -> bool {
+    service.text_at("deploy.mode").is_ok_and(|mode| mode.is_some_and(|it| it.ends_with("-job")))
+}
+
+/// Makes a job of what the steps that apps and jobs share have left in the service's draft.
+pub(crate) fn map(service: &mut Service<'_>, marathon: &str) -> Checked<Job> {
+    let Service { name, node, names, project, kind, .. } = *service;
+    report_differences(service)?;
+    // Short names would be looked up among the batch framework's tasks.
+    let groups = Vec::from_iter(names.networks.iter().cloned());
+    for domain in search_domains(&names.segment, &groups, marathon) {
+        service.parameter("dns-search", &domain);
+    }
+    if service.draft.get("tty") == true {
+        service.parameter("tty", "true");
+    }
+    let app = service.draft.definition();
+    let mut labels = app["labels"].as_object().cloned().unwrap_or_default();
+    labels.retain(|key, _| ![COMPOSE_DEFAULTS, LINKS, ALIASES, SEARCH].contains(&key.as_str()));
+    let replicas = app["instances"].as_u64().unwrap_or(1);
+    let definition = json!({
+        "id": job_prefix(&project.id) + &names.segment,
+        "labels": labels,
+        "task": task(service, &app)?,
+        "completions": replicas.max(1),
+        "everyAgent": app["global"] == true,
+        "retry": retry(service)?,
+        "overlap": "forbid",
+        "historyLimit": HISTORY_LIMIT,
+    });
+    Ok(Job { service: name.to_owned(), kind, definition, runs: replicas > 0, place: node.place() })
+}
+
+fn report_differences(service: &mut Service<'_>) -> Checked {
+    let node = service.node;
+    let exposed =
+        node.get("expose").filter(|_| node.items_at("expose").is_ok_and(|it| !it.is_empty()));
+    let keys = ["ports", "healthcheck.test", "deploy.update_config", "deploy.rollback_config"];
+    for value in keys.iter().filter_map(|key| node.get(key)).chain(exposed) {
+        service.report.warn(value, "is ignored: the service is a job");
+    }
+    if let Some(links) = node.get("links") {
+        service.report.warn(links, "give a job names, but no variables");
+    }
+    if storage::has_persistent(service.project, node) {
+        return Err(node.message("is a job, and so can't have a persistent volume"));
+    }
+    match service.draft.get("gpus").is_null() {
+        true => Ok(()),
+        false => Err(node.message("is a job, and so can't have GPUs")),
+    }
+}
+
+fn task(service: &mut Service<'_>, app: &Value) -> Checked<Value> {
+    let (node, mut docker) = (service.node, app["container"]["docker"].clone());
+    let network = node.text_at("network_mode")?.filter(|it| matches!(*it, "host" | "none"));
+    docker["network"] = network.unwrap_or("bridge").into();
+    docker["volumes"] = items(&app["container"]["volumes"]).cloned().collect();
+    let (constraints, others): (Vec<_>, Vec<_>) =
+        items(&app["constraints"]).partition(|it| matches!(text(&it[1]), "IS" | "LIKE" | "UNLIKE"));
+    if !others.is_empty() {
+        service
+            .report
+            .warn(node.required("deploy.placement")?, "only the constraints apply to a job");
+    }
+    let grace = &app["taskKillGracePeriodSeconds"];
+    let mut task = json!({"docker": docker, "constraints": constraints, "killGraceSeconds": grace});
+    for field in ["args", "env", "fetch", "cpus", "mem", "resourceLimits"] {
+        if !app[field].is_null() {
+            task[field] = app[field].clone();
+        }
+    }
+    Ok(task)
+}
+
+fn retry(service: &mut Service<'_>) -> Checked<Value> {
+    let (node, policy) = (service.node, Policy::checked(service)?);
+    let retries = match policy.condition {
+        Some((Condition::Always, at)) if !has_job_mode(node) => {
+            service.report.warn(at, "means on-failure here: another service waits for its end");
+            true
+        }
+        Some((condition, _)) => condition != Condition::Never,
+        None => has_job_mode(node) || node.get("deploy.restart_policy").is_some(),
+    };
+    let limit = policy.attempts.map_or(RETRIES, |(number, _)| number);
+    Ok(json!({
+        "limit": if retries { limit } else { 0 },
+        "delaySeconds": policy.delay.unwrap_or(restart::SWARM_DELAY).as_secs_f64(),
+        "factor": 1,
+    }))
+}

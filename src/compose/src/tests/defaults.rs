@@ -1,0 +1,77 @@
+//! Whose defaults a service has.
+
+use serde_json::{Value, json};
+
+use super::{Mapped, map, map_for};
+use crate::{Deployed, Selection};
+
+/// Maps a file in a cluster whose app of the service `a` has the label `defaults`, or none.
+fn update(text: &str, defaults: Option<&str>) -> Mapped {
+    let app = json!({"labels": {"MEROS_COMPOSE_SERVICE": "a", "MEROS_COMPOSE_DEFAULTS": defaults}});
+    map_for(
+        &[("c.yaml", text.as_bytes())],
+        &Selection::default(),
+        &Deployed::of([&app].into_iter()),
+    )
+}
+
+#[test]
+fn a_stack_file_is_recognised_by_its_name_or_by_keys_of_swarm() {
+    for (file, more, wanted) in [
+        ("c.yaml", "}", "compose"),
+        ("full-stack.yaml", ", b: {image: x, deploy: {replicas: 2, placement: {}}}}", "compose"),
+        ("docker-stack.yaml", "}", "swarm"),
+        ("c.yaml", ", b: {image: x, deploy: {endpoint_mode: vip}}}", "swarm"),
+        ("c.yaml", "}\nnetworks: {n: {driver: overlay}}", "swarm"),
+        ("stack.yaml", "}\nx-meros-defaults: compose", "compose"),
+    ] {
+        let text = format!("services: {{a: {{image: x}}{more}");
+        map(&[(file, text.as_bytes())])
+            .assert_has("/labels/MEROS_COMPOSE_DEFAULTS", &json!(wanted));
+    }
+}
+
+#[test]
+fn compose_and_swarm_differ_in_restarts_and_in_what_a_failing_check_does() {
+    let check = "healthcheck: {test: x, interval: 10s, retries: 4}";
+    for (keys, pointer, of_compose, of_swarm) in [
+        ("", "/taskKillGracePeriodSeconds", json!(10), json!(10)),
+        ("", "/backoffSeconds", Value::Null, json!(5)),
+        ("", "/maxLaunchDelaySeconds", json!(60), Value::Null),
+        ("", "/labels/MEROS_RESTART", json!("on-failure"), Value::Null),
+        ("", "/labels/MEROS_IMAGE_HEALTHCHECK", json!("kill=false"), json!("true")),
+        ("expose: [1]", "/labels/MEROS_RESTART", Value::Null, Value::Null),
+        (check, "/labels/MEROS_RESTART", Value::Null, Value::Null),
+        ("restart: always", "/labels/MEROS_RESTART", Value::Null, Value::Null),
+        ("restart: on-failure", "/labels/MEROS_RESTART", json!("on-failure"), json!("on-failure")),
+        (check, "/healthChecks/0/maxConsecutiveFailures", json!(0), json!(4)),
+        (check, "/healthChecks/0/gracePeriodSeconds", json!(40), json!(10)),
+    ] {
+        let text = format!("services: {{a: {{image: x, {keys}}}}}");
+        map(&[("c.yaml", text.as_bytes())]).assert_has(pointer, &of_compose);
+        map(&[("stack.yaml", text.as_bytes())]).assert_has(pointer, &of_swarm);
+    }
+}
+
+#[test]
+fn a_deployed_service_keeps_its_defaults_unless_its_own_keys_or_the_file_choose() {
+    let (plain, marked) = ("{image: x}", "{image: x, deploy: {endpoint_mode: vip}}");
+    for (a, top, had, wanted) in [
+        (plain, "", Some("compose"), Some("compose")),
+        (marked, "", Some("compose"), Some("swarm")),
+        (marked, "", None, None),
+        (plain, "x-meros-defaults: compose", None, Some("compose")),
+    ] {
+        let text = format!("services: {{a: {a}, b: {marked}}}\n{top}");
+        update(&text, had).assert_has("/labels/MEROS_COMPOSE_DEFAULTS", &json!(wanted));
+    }
+}
+
+/// `0.2.0.json` is what that release's `meros compose config` prints for `0.2.0.yaml`.
+#[test]
+fn services_of_release_0_2_0_keep_their_definitions() {
+    let wanted: Value = serde_json::from_str(include_str!("0.2.0.json")).expect("JSON");
+    let deployed = Deployed::of(wanted["apps"].as_array().expect("apps").iter());
+    let files = [("c.yaml", &include_bytes!("0.2.0.yaml")[..])];
+    assert_eq!(map_for(&files, &Selection::default(), &deployed).group, wanted);
+}
