@@ -63,7 +63,8 @@ impl Dev {
             (self.master.address.to_string(), self.marathon.address.to_string());
         let mut line = arguments.to_vec();
         line.extend(["--master", &master, "--marathon", &marathon]);
-        Process::run(&self.home, &line).await
+        // The default port of the batch framework may be another cluster's.
+        Process::start_with(&self.home, &line, &[("MEROS_BATCH", "127.0.0.1:0")]).ended().await
     }
 
     /// Sends SIGINT, and checks that the cluster stops gracefully, leaves nothing behind and logged

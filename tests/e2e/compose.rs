@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::app_docker::with_docker;
 use crate::cluster::Dev;
+use crate::home::Home;
 use crate::marathon::{deploy, ids, running, sleeper};
 use crate::process::{Ended, Process};
 use crate::wait::until;
@@ -98,13 +99,13 @@ async fn check_life_cycle(dev: Dev) {
     dev.stop().await;
 }
 
-#[tokio::test]
-async fn a_project_is_started_scaled_updated_and_removed_without_docker() {
+/// A directory in which agents without Docker find the image `busybox`. `None` skips the test.
+pub(crate) fn home_with_busybox() -> Option<Home> {
     if !rustix::process::geteuid().is_root() || std::fs::metadata("/bin/busybox").is_err() {
         eprintln!("skipped: needs root and busybox");
-        return;
+        return None;
     }
-    let home = crate::home::Home::new();
+    let home = Home::new();
     // An archive as `docker save` writes it.
     let script = r#"mkdir -p image/bin; cd image; cp /bin/busybox bin
         for name in sh cat head sleep test; do ln -s busybox bin/$name; done; tar cf layer.tar bin
@@ -113,6 +114,12 @@ async fn a_project_is_started_scaled_updated_and_removed_without_docker() {
         tar cf ../busybox.tar layer.tar config.json manifest.json"#;
     let made = Command::new("sh").args(["-ec", script]).current_dir(home.path()).status();
     assert!(made.expect("a shell").success());
+    Some(home)
+}
+
+#[tokio::test]
+async fn a_project_is_started_scaled_updated_and_removed_without_docker() {
+    let Some(home) = home_with_busybox() else { return };
     check_life_cycle(Dev::start_in(home, &["--agents", "1"]).await).await;
 }
 

@@ -58,6 +58,8 @@ mod app_waiting;
 mod cli;
 mod client_habits;
 mod compose;
+mod compose_jobs;
+mod compose_reference;
 mod daily_commands;
 mod logs;
 mod nouns;

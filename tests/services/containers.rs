@@ -143,6 +143,30 @@ async fn compose_services_know_the_names_of_their_networks_also_across_projects(
 }
 
 #[tokio::test]
+async fn a_job_of_a_compose_file_reaches_a_service_by_its_name_hostname_and_alias() {
+    let Some(lan) = Lan::start(Plan { agents: 2, ..Plan::default() }).await else { return };
+    let batch = lan.start_batch().await;
+    crate::upstream::start();
+    // Its agent may learn the service's addresses later than the job starts.
+    let script = "for name in db primary db.shop.test; do until wget -Y off -T 3 -qO- http://$$name; do sleep 1; done; done";
+    let services = json!({
+        "db": {
+            "image": "busybox", "command": ["sh", "-c", "echo found > /tmp/index.html; exec httpd -f -h /tmp"],
+            "hostname": "primary", "networks": {"default": {"aliases": ["db.shop.test"]}},
+            "expose": [80], "stop_grace_period": "0s",
+        },
+        "seed": {"image": "busybox", "command": ["sh", "-c", script], "restart": "no", "depends_on": ["db"]},
+    });
+    let file = lan.home.write("compose.yaml", json!({"name": "shop", "services": services}));
+    let compose = format!("compose --batch {} -f {file}", batch.api.address);
+    let output = lan.cli(&format!("{compose} up --wait --monitor 0s")).await;
+    assert!(output.contains("seed succeeded"), "{output}");
+    let output = lan.cli(&format!("{compose} logs seed")).await;
+    assert_eq!(output.matches("| found").count(), 3, "{output}");
+    lan.stop(&["overlayfs"]).await;
+}
+
+#[tokio::test]
 async fn dockers_containers_use_short_names_on_a_host_that_drops_forwarded_packets() {
     if std::env::var_os("MEROS_TEST_DOCKER").is_none() {
         return eprintln!("skipped: MEROS_TEST_DOCKER is not set");

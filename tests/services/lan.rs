@@ -141,6 +141,21 @@ impl Lan {
         Some(Self { marathon, agents, masters, docker, hosts, strangers, home })
     }
 
+    /// Starts the batch framework on its default port, and waits until it leads.
+    pub(crate) async fn start_batch(&self) -> Role {
+        let (meros, work_dir) = (env!("CARGO_BIN_EXE_meros"), self.home.join("batch"));
+        let line = format!(
+            "{meros} batch --ip {HUB} --hostname {HUB} --master {HUB}:5050 --work-dir {work_dir}"
+        );
+        let batch = Member::start(&self.home, line).await.role;
+        until("the batch framework", async || {
+            let answer = batch.api.http.get(&format!("http://{HUB}:4400/v1/batch/jobs")).await;
+            if answer.is_ok_and(|it| it.status.is_success()) { Ok(()) } else { Err("no leader") }
+        })
+        .await;
+        batch
+    }
+
     /// An app of `backend.py` whose port has these labels, and that Marathon checks.
     pub(crate) fn app(&self, id: &str, instances: u32, port_labels: Value) -> Value {
         let python = shell("python3 -c 'import sys; print(sys.executable)'");
