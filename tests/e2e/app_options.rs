@@ -19,6 +19,7 @@ pub(crate) async fn shell(dev: &Dev, line: &str) -> Ended {
 
 /// What the container says of itself.
 const PROBE: &str = r#"
+    until pidof sleep; do usleep 10000; done
     echo "first $(cat /proc/1/comm)"
     echo "groups $(id -G)."
     echo "files $(ulimit -n)"
