@@ -24,7 +24,7 @@ impl Default for Budget {
 
 impl Budget {
     pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), String> {
-        let too_large = "the project is larger than 16 MiB with its aliases and variables expanded";
+        let too_large = "the YAML is larger than 16 MiB with its aliases and variables expanded";
         self.0 = self.0.checked_sub(bytes).ok_or(too_large)?;
         Ok(())
     }
