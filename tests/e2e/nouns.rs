@@ -146,7 +146,7 @@ async fn what_keeps_crashing_or_fits_nowhere_needs_attention() {
     let rows = ["/pay app failing", "/clock pod failing", "/big app waiting", "report job failed"];
     prints(&dev, "status", &rows).await;
 
-    change(&dev, "rm pay clock").await;
+    change(&dev, "rm pay clock --force").await;
     run(&dev.home, "agent drain S0").await;
     prints(&dev, "status", &["0 unreachable, 1 drained\n", "127.0.0.1 agent drained"]).await;
     prints(&dev, "why big", &["agent S0 on 127.0.0.1 is drained"]).await;
