@@ -108,6 +108,9 @@ fn main() -> ExitCode {
     let mut words = std::env::args_os();
     let program = words.next();
     let (meros, words) = grammar::spell_out(command(), words.collect());
+    if let Err(failure) = grammar::require_noun(&meros, &words) {
+        return fail(EXIT_USAGE, failure);
+    }
     let variable = |name: &str| std::env::var(name).ok();
     let line = match mesos_flags::translate(&meros, words, variable) {
         Ok(line) => line,

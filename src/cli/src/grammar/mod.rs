@@ -11,6 +11,7 @@ use std::ffi::OsString;
 
 use clap::{ArgMatches, Command, Subcommand};
 
+use crate::failure::Failure;
 use crate::verb::Verb;
 
 /// The nouns with their other names. Without a verb they list.
@@ -106,6 +107,17 @@ pub fn spell_out(mut root: Command, mut words: Vec<OsString>) -> (Command, Vec<O
         root = root.mut_subcommand(role, |it| only_verbs(role, &it));
     }
     (root, words)
+}
+
+/// Fails if the line begins with a verb, and names the nouns that have it. clap would suggest what only looks alike.
+pub fn require_noun(root: &Command, words: &[OsString]) -> Result<(), Failure> {
+    let verb = word(words, skip_options(words, 0, &[root]));
+    let nouns = root.get_subcommands().filter(|noun| noun.find_subcommand(verb).is_some());
+    let commands = Vec::from_iter(nouns.map(|noun| format!("`meros {noun} {verb}`")));
+    if commands.is_empty() || root.find_subcommand(verb).is_some() {
+        return Ok(());
+    }
+    Err(Failure::new(format!("{verb} needs a noun before it")).hint(commands.join(", ")))
 }
 
 /// Whether the line has a command for a running cluster.

@@ -11,6 +11,7 @@ fn root() -> Command {
 /// The names of the subcommands that a line runs.
 fn parsed(line: &str) -> Result<String, String> {
     let (root, words) = spell_out(root(), line.split(' ').map(OsString::from).collect());
+    require_noun(&root, &words).map_err(|failure| failure.to_string())?;
     let matches = root.no_binary_name(true).try_get_matches_from(words);
     let matches = matches.map_err(|error| error.to_string())?;
     let path = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
@@ -49,6 +50,7 @@ fn a_mistake_starts_no_role_and_lists_nothing() {
         ("agents --port 1", "unexpected argument '--port'"),
         ("agent lst", "'list'"),
         ("apps shwo a", "'show'"),
+        ("stop web", "`app stop`, "),
         ("help drain", "Usage: agent drain"),
         ("--context", "a value is required"),
     ] {
