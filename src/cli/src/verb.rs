@@ -98,8 +98,7 @@ pub fn run(line: &ArgMatches) -> ExitCode {
         return carry_out(once());
     }
     let source = match line.subcommand_name() {
-        // These read several roles.
-        Some("top" | "status" | "why") => None,
+        Some("top") => None,
         Some("app" | "pod" | "group" | "deployment" | "marathon") => api_in(line, "marathon"),
         Some("job") => api_in(line, "batch"),
         _ => api_in(line, "master"),

@@ -30,8 +30,8 @@ pub(crate) async fn run(cluster: &Cluster, found: Found, format: Format) -> Resu
     let mut members = Status::within(&marathon, &found.id, "").await?;
     members.retain(|it| it.kind != Kind::Group);
     let count = members.len();
-    members.retain(|it| !matches!(&*it.state, "running" | "completed" | "suspended"));
     if !format.is_data() {
+        members.retain(|it| !matches!(&*it.state, "running" | "completed" | "suspended"));
         outln!("{}: {} of {count} apps and pods are as requested", found.id, count - members.len());
     }
     for member in members {

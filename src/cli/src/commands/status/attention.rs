@@ -109,12 +109,13 @@ fn of_app(app: &Status) -> Option<Problem> {
         .then(|| problem(app.kind.name(), &app.id, &app.state_with_progress(), detail))
 }
 
-/// A suspended job is one that somebody has attended to.
+/// Somebody has attended to a suspended job, and has seen how a single command ended.
 fn of_job(job: &Value) -> Option<Problem> {
     let run = &job["status"]["lastRun"];
     let (number, state) = (&run["id"], text(&run["state"]));
     let detail = match state {
         _ if job["suspended"] == true => return None,
+        "failed" if job["deleteAfterSeconds"].is_number() => return None,
         "failed" => {
             format!("run {number}, {}: {}", ago(text(&run["endedAt"])), text(&run["message"]))
         }
