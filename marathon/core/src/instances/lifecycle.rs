@@ -196,7 +196,9 @@ impl Marathon {
         self.timers.cancel(&Timer::LaunchOverdue(instance.id.clone()));
         self.stop_watching_unreachable(&instance.id);
         self.stop_watching_health(&instance);
-        if task.condition.is_failure() {
+        // The agent's message is all that is left of why its check failed.
+        let was_unhealthy = update.healthy == Some(false) && instance.goal == Goal::Running;
+        if task.condition.is_failure() || (task.condition == Condition::Killed && was_unhealthy) {
             self.keep_failure(now, &instance, &task, update, out);
         }
         let condition = task.condition;
