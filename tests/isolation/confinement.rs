@@ -22,7 +22,7 @@ async fn an_image_is_confined_by_default_and_by_its_options() {
         (
             &[],
             "ls /.. /dev",
-            "/..: bin dev etc mnt proc sys tmp /dev: fd full null ptmx pts random shm stderr stdin stdout tty urandom zero",
+            "/..: bin dev etc mnt proc sys tmp /dev: fd full mqueue null ptmx pts random shm stderr stdin stdout tty urandom zero",
         ),
         (&[], STATUS, "a00425fb a00425fb 0 2"),
         (
@@ -279,4 +279,32 @@ async fn an_xfs_quota_covers_the_sandbox_and_the_changes_to_the_image() {
         assert_eq!(written, "fits fallocate: fallocate '/b': No space left on device");
     }
     host.stop().await;
+}
+
+/// `tests/differential` compares these options with Docker's on an agent that is root.
+#[tokio::test]
+async fn the_common_options_work_in_user_namespaces_too() {
+    let options = [
+        "init=true",
+        "user=guest",
+        "group-add=99",
+        "network=none",
+        "sysctl=net.core.somaxconn=77",
+        "tmpfs=/private",
+        "domainname=example.test",
+    ];
+    let script = "echo $PPID; id -G; cat /proc/sys/net/core/somaxconn /proc/sys/kernel/domainname; \
+                  stat -c '%a %u' /private; awk '{ print ($2 >= 65535) }' /proc/sys/net/ipv4/ping_group_range";
+    for is_rootless in [false, true] {
+        let host = match is_rootless {
+            true => Host::start_rootless_with(crate::host::RANGE, &[]).await,
+            false => Host::start(&["--userns-remap", "200000"]).await,
+        };
+        let Some(host) = host else { return };
+        let layer = Layer::default().private_directory("private", 0);
+        Image::busybox().layer(layer).save(&host.home, "private");
+        let seen = host.run(&docker("private", &options), script).await;
+        assert_eq!(seen, "1 1001 7 99 77 example.test 700 1000 1", "rootless: {is_rootless}");
+        host.stop().await;
+    }
 }
