@@ -68,6 +68,8 @@ pub(crate) struct Task {
     pub(crate) oom: bool,
     /// Its start was reported as failed: nothing further is reported.
     pub(crate) given_up: bool,
+    /// See [`Start::is_guest`]. An upgrade forgets it: the agent ends such tasks then anyway.
+    pub(crate) is_guest: bool,
 }
 
 impl Task {
@@ -175,6 +177,7 @@ impl Tasks {
             oom_events: None,
             oom: false,
             given_up: false,
+            is_guest: order.is_guest(),
         };
         self.tasks.insert(name.into(), task);
         self.workers.start(order);
@@ -291,11 +294,11 @@ impl Tasks {
     }
 
     /// Whether the process group of a child that ended must be killed: the child is a task's main
-    /// process outside a grace period, or one whose start isn't reported yet.
+    /// process outside a grace period, or one whose start isn't reported yet; and not a guest.
     pub(crate) fn ends_its_group(&self, pid: i32, now: Instant) -> bool {
         match self.mains.get(&pid).and_then(|name| self.tasks.get(name)) {
-            Some(task) => !task.is_in_grace(now),
-            None => self.workers.is_starting(pid),
+            Some(task) => !task.is_in_grace(now) && !task.is_guest,
+            None => self.workers.is_starting_own(pid),
         }
     }
 

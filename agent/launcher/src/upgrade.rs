@@ -191,7 +191,7 @@ pub(crate) fn resume(
         let kill_at = task.kill_ms.map(|millis| now + Duration::from_millis(millis));
         let traces = tasks.traces(&task.name, &task.groups, &task.reports, &task.marker);
         let (oom, given_up) = (task.oom, task.given_up);
-        let resumed = Task { stage, kill_at, traces, oom_events, oom, given_up };
+        let resumed = Task { stage, kill_at, traces, oom_events, oom, given_up, is_guest: false };
         tasks.resume(&task.name, resumed, now);
     }
 }

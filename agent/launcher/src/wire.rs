@@ -22,7 +22,7 @@ pub(crate) mod samples;
 
 use meros_proto::versions;
 
-use super::setup::Setup;
+use super::setup::{Setup, SetupStep};
 
 /// The lowest version of this protocol that this build supports. Version 1 has no list: an agent
 /// could not know what such a launcher runs.
@@ -121,6 +121,14 @@ pub struct Start {
     /// Appended within version 2. A launcher that can't read it fails the start.
     /// With a setup, `user` only owns the output: the steps switch to it.
     pub setup: Option<Box<Setup>>,
+}
+
+impl Start {
+    /// Whether it runs in the cgroups of another task, which keeps the processes that it leaves.
+    pub(crate) fn is_guest(&self) -> bool {
+        let mut steps = self.setup.iter().flat_map(|setup| &setup.steps);
+        steps.any(|step| matches!(step, SetupStep::JoinCgroup(_)))
+    }
 }
 
 /// The user and groups that a task runs as.

@@ -88,6 +88,8 @@ struct Queue {
 struct Slot {
     /// The child of the start in progress, once there is one.
     pid: AtomicI32,
+    /// [`Start::is_guest`] of that start.
+    is_guest: AtomicBool,
     busy: Mutex<Option<Busy>>,
     /// Another thread has replaced this one, which has to end.
     replaced: AtomicBool,
@@ -216,6 +218,12 @@ impl Workers {
         self.slots.iter().any(|slot| slot.pid.load(Ordering::SeqCst) == pid)
     }
 
+    /// The same, unless that start is a guest's.
+    pub(crate) fn is_starting_own(&self, pid: i32) -> bool {
+        let is_own = |slot: &Slot| !slot.is_guest.load(Ordering::SeqCst);
+        self.slots.iter().any(|slot| is_own(slot) && slot.pid.load(Ordering::SeqCst) == pid)
+    }
+
     /// Whether enough isolated containers wait to occupy the threads for tens of milliseconds.
     pub(crate) fn has_backlog(&self) -> bool {
         let queue = lock(&self.shared.queue);
@@ -265,6 +273,7 @@ impl Shared {
             let done = match self.next(slot) {
                 Job::Clean(clean) => clean_up(clean, &self.common),
                 Job::Start(order) => {
+                    slot.is_guest.store(order.is_guest(), Ordering::SeqCst);
                     let outcome = start::start(&order, &self.common, &mut stack, &slot.pid);
                     let container = order.container;
                     match outcome {

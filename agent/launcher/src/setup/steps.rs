@@ -87,7 +87,7 @@ pub enum SetupStep {
         path: CString,
         value: String,
     },
-    /// Joins a cgroup that stays as it is when the task ends.
+    /// Joins a cgroup of another task, which keeps the processes that this one leaves.
     JoinCgroup(CString),
 }
 
