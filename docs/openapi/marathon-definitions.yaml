@@ -124,7 +124,11 @@ HealthCheck:
     path: {type: string}
     port: {type: integer}
     portIndex: {type: integer}
-    command: {type: object, properties: {value: {type: string}}}
+    command:
+      type: object
+      properties:
+        value: {type: string}
+        shell: {type: boolean, description: 'With false, the words of `value` are a program and its arguments. Only in Meros.'}
     ipProtocol: {enum: [IPv4, IPv6]}
     delaySeconds: {type: integer}
     gracePeriodSeconds: {type: integer}
@@ -386,6 +390,7 @@ Task:
     stagedAt: {type: string}
     startedAt: {type: string}
     version: {type: string}
+    healthPending: {type: boolean, description: The check of the task's image has no result yet. Only in Meros.}
     healthCheckResults:
       type: array
       items: {type: object, properties: {alive: {type: boolean}, consecutiveFailures: {type: integer}}}
@@ -499,7 +504,8 @@ QueueItem:
       items:
         type: object
         properties:
-          reason: {enum: [volume, full, outdated, backoff, affinity]}
+          reason: {enum: [volume, full, outdated, backoff, affinity, unsupported]}
+          everywhere: {type: boolean, description: No agent can run its tasks}
           message: {type: string}
           agentId: {type: string}
           hostname: {type: string}
