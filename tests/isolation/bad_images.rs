@@ -107,6 +107,15 @@ async fn corrupt_images_are_refused_with_the_reason() {
             assert_contains(&host.run(&mesos(name), "true").await, reason);
         }
     }
+    let mut foreign = Image::busybox().layer(Layer::default().file("foreign", b"\x7fELF"));
+    (foreign.config["architecture"], foreign.config["config"]) =
+        (json!("s390x"), json!({"cmd": ["/foreign"]}));
+    foreign.save(&host.home, "foreign");
+    assert_eq!(host.run(&mesos("foreign"), "echo ran").await, "ran");
+    assert_contains(
+        &host.run(&mesos("foreign"), json!(null)).await,
+        "Exec format error (the image is for linux/s390x)",
+    );
     let pinned = Digest::of(b"another manifest").to_string();
     for (reference, manifest, reason) in [
         (":old", r#"{"schemaVersion":1}"#, "schema 1"),

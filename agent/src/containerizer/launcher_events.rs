@@ -110,7 +110,13 @@ impl Actor {
 
     fn start_failed(&mut self, container: String, step: String, errno: i32) {
         let Some(container) = self.over(&container) else { return };
-        self.fail(container, failure_text(step, errno));
+        let mut message = failure_text(step, errno);
+        let live = self.base.provisioner.live.get(&container).filter(|_| errno == libc::ENOEXEC);
+        let image = live.as_ref().and_then(|live| live.provision.get()?.images.first());
+        if let Some(image) = image.filter(|image| !image.platform.is_native()) {
+            message += &format!(" (the image is for {})", image.platform);
+        }
+        self.fail(container, message);
     }
 
     fn exited(&mut self, container: String, status: WaitStatus, oom: bool, reports: &[Vec<u8>]) {

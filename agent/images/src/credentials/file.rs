@@ -67,20 +67,19 @@ impl Credentials {
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim_start_matches('\u{feff}');
         // An error of serde_json may quote the text.
+        let plain = meros_runtime::relaxed_json::without_extensions(text).ok();
         let value: Value =
-            serde_json::from_str(text).map_err(|_| "it is not valid JSON".to_owned())?;
-        let Value::Object(mut object) = value else {
+            plain.and_then(|it| serde_json::from_str(&it).ok()).ok_or("it is not valid JSON")?;
+        let Value::Object(object) = &value else {
             return Err("it is not a JSON object".to_owned());
         };
-        let store = object.get("credsStore").and_then(Value::as_str).map(str::to_owned);
-        let mut take = |key: &str| match object.remove(key) {
-            Some(Value::Object(entries)) => Some(entries),
-            _ => None,
-        };
-        let (auths, helpers) = (take("auths"), take("credHelpers").unwrap_or_default());
+        let store = field(&value, "credsStore").and_then(Value::as_str).map(str::to_owned);
+        let section = |key| field(&value, key).and_then(Value::as_object).cloned();
+        let (auths, helpers) = (section("auths"), section("credHelpers").unwrap_or_default());
         // Old files have the entries at the top.
-        let auths =
-            auths.unwrap_or_else(|| object.into_iter().filter(|(_, it)| it.is_object()).collect());
+        let auths = auths.unwrap_or_else(|| {
+            object.clone().into_iter().filter(|(_, it)| it.is_object()).collect()
+        });
         Ok(Self { auths, helpers, store })
     }
 
@@ -110,7 +109,7 @@ impl RegistryAuth {
 
     fn new(registry: &str, entry: &Value) -> Result<Self, String> {
         let field =
-            |name: &str| entry.get(name).and_then(Value::as_str).filter(|it| !it.is_empty());
+            |name: &str| field(entry, name).and_then(Value::as_str).filter(|it| !it.is_empty());
         let invalid = || format!("the entry for {registry} is not valid");
         let (mut user, mut password) = (
             field("username").unwrap_or_default().to_owned(),
@@ -142,6 +141,11 @@ impl RegistryAuth {
         });
         URL_SAFE.encode(header.to_string())
     }
+}
+
+/// As in Go, the case of a key doesn't matter.
+fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
+    object.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|it| it.1)
 }
 
 /// Whether a key of the file, such as `https://r.io/v1/`, means a registry.
@@ -186,7 +190,11 @@ mod tests {
         let new = format!(r#"{{"auths":{{"https://r.io/v2/":{entry}}},"credsStore":"x"}}"#);
         let old = format!(r#"{{"r.io":{entry}}}"#);
         let hub = format!(r#"{{"auths":{{"https://index.docker.io/v1/":{entry}}}}}"#);
+        let typed =
+            r#"{"Auths": {"R.io:443": {"Username": "ann", "Password": "pa~>ss",}}} // ours"#
+                .to_owned();
         for (config, image, found) in [
+            (&typed, "r.io/a", true),
             (&new, "r.io/a", true),
             (&new, "other.io/a", false),
             (&new, "a", false),

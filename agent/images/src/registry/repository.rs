@@ -242,6 +242,8 @@ impl Found<'_> {
         }
         while let Some(piece) = self.session.piece(&mut response).await? {
             if partial.length + piece.len() as u64 > blob.size {
+                // The next source must not continue it.
+                partial.file.set_len(0).await?;
                 return Err(Failure::new(Retry::Never, "a layer is longer than its manifest says"));
             }
             partial.file.write_all(&piece).await?;

@@ -2,14 +2,17 @@
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
 use meros_runtime::tls::public::Trust;
 use reqwest::{Client, Proxy, Url, redirect};
-use rustls::ClientConfig;
+use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, InconsistentKeys};
 
 use super::proxy::Proxies;
 use super::retry::{Failure, Retry};
@@ -58,20 +61,27 @@ fn tls(directory: &Path, is_insecure: bool, problems: &mut Vec<String>) -> Clien
     }
     let trust = if is_insecure { Trust::everyone() } else { Trust::of_host(authorities) };
     let builder = trust.into_builder();
-    for file in ending_in("cert") {
-        let identify = || {
-            let key_file = file.with_extension("key");
-            let key = PrivateKeyDer::from_pem_slice(small_file::read(&key_file)?.as_bytes());
-            let key = key.map_err(|_| format!("{} has no private key", key_file.display()))?;
-            let config = builder.clone().with_client_auth_cert(certificates(file)?, key);
-            config.map_err(|error| format!("{}: {error}", file.display()))
-        };
-        match identify() {
-            Ok(config) => return config,
-            Err(problem) => problems.push(problem),
+    match ending_in("cert").find_map(|file| identity(file).map_err(|it| problems.push(it)).ok()) {
+        Some(identity) => {
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
         }
+        None => builder.with_no_client_auth(),
     }
-    builder.with_no_client_auth()
+}
+
+fn identity(file: &Path) -> Result<CertifiedKey, String> {
+    let key_file = file.with_extension("key");
+    let key = PrivateKeyDer::from_pem_slice(small_file::read(&key_file)?.as_bytes()).ok();
+    let key = key.and_then(|key| any_supported_type(&key).ok());
+    let key = key.ok_or_else(|| format!("{} has no usable private key", key_file.display()))?;
+    let identity = CertifiedKey::new(certificates(file)?, key);
+    // It can't be told for a certificate of version 1, which `openssl x509 -req` makes.
+    match identity.keys_match() {
+        Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
+            Err(format!("{} is not the key of {}", key_file.display(), file.display()))
+        }
+        _ => Ok(identity),
+    }
 }
 
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {

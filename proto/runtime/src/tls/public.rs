@@ -8,7 +8,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{
     WantsClientCert, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
-use rustls::crypto::{self, CryptoProvider};
+use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
@@ -72,6 +72,17 @@ impl Trust {
         let (own, issuers) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
         self.verify_server_cert(own, issuers, &name, &[], UnixTime::now()).map(drop)
     }
+
+    /// The signature of an unchecked certificate proves nothing, and webpki can't read old ones.
+    fn check_signature(
+        &self,
+        check: impl FnOnce(&WebPkiSupportedAlgorithms) -> Result<HandshakeSignatureValid, Error>,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        match self.roots {
+            Some(_) => check(&self.provider.signature_verification_algorithms),
+            None => Ok(HandshakeSignatureValid::assertion()),
+        }
+    }
 }
 
 impl ServerCertVerifier for Trust {
@@ -102,8 +113,9 @@ impl ServerCertVerifier for Trust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        crypto::verify_tls12_signature(message, certificate, signature, algorithms)
+        self.check_signature(|it| {
+            crypto::verify_tls12_signature(message, certificate, signature, it)
+        })
     }
 
     fn verify_tls13_signature(
@@ -112,8 +124,9 @@ impl ServerCertVerifier for Trust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        crypto::verify_tls13_signature(message, certificate, signature, algorithms)
+        self.check_signature(|it| {
+            crypto::verify_tls13_signature(message, certificate, signature, it)
+        })
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

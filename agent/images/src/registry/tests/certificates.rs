@@ -5,8 +5,10 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use rustls::server::WebPkiClientVerifier;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{RootCertStore, ServerConfig};
 use serde_json::json;
 
@@ -118,6 +120,8 @@ async fn a_client_certificate_is_read_at_each_pull() {
         let failure = pull(&store, &format!("{}/a", front.host)).await;
         assert_contains(&failure, "CertificateRequired");
         assert_contains(&failure, "client.key: No such file");
+        write("client.key", pem("PRIVATE KEY", &server.key.serialize_der()));
+        assert_contains(&pull(&store, &format!("{}/a", front.host)).await, "is not the key of");
         write("client.key", pem("PRIVATE KEY", &client.key.serialize_der()));
         assert_eq!(pull(&store, &format!("{}/a", front.host)).await, "one");
     }
@@ -128,7 +132,16 @@ async fn an_insecure_registry_needs_no_valid_certificate_and_no_tls() {
     let Some(registry) = Registry::start() else { return };
     registry.push("a", "one", &[]);
     let invalid = Identity::new("other.test", None, 2001).server(None);
-    for (tls, reason) in [(invalid, "invalid peer certificate"), (None, "plain HTTP needs")] {
+    let key = PrivatePkcs8KeyDer::from(KeyPair::generate().expect("a key").serialize_der());
+    let key = any_supported_type(&key.into()).expect("a usual key");
+    let unreadable = SingleCertAndKey::from(CertifiedKey::new(vec![vec![1, 2].into()], key));
+    let unreadable =
+        ServerConfig::builder().with_no_client_auth().with_cert_resolver(Arc::new(unreadable));
+    for (tls, reason) in [
+        (Some(unreadable), "invalid peer certificate"),
+        (invalid, "invalid peer certificate"),
+        (None, "plain HTTP needs"),
+    ] {
         let front = registry.front_with(tls, Call::forward);
         let name = format!("{}/a", front.host);
         assert_contains(&pull(&strict(&[]), &name).await, reason);
