@@ -15,6 +15,16 @@ paths:
       responses:
         '200': {description: OK, content: {text/event-stream: {}}}
         default: {$ref: '#/components/responses/Error'}
+  /pulls:
+    get:
+      operationId: followPulls
+      summary: An event at once and after each change, with the current pulls of these images
+      description: 'Its data is `{"pulls": [...]}`, each with image, bytes, bytes_downloaded, layers, layers_unpacked and retry.'
+      parameters:
+      - {name: images, in: query, required: true, schema: {type: string}, description: 'Names of images, separated by commas'}
+      responses:
+        '200': {description: OK, content: {text/event-stream: {}}}
+        default: {$ref: '#/components/responses/Error'}
   /sessions/copy-out:
     post:
       operationId: copyOut

@@ -122,12 +122,13 @@ async fn serve(
 ) -> Result<(), Failure> {
     report::addresses(cluster);
     let marathon = Api::marathon(&cluster.marathon.to_string());
+    let master = cluster.master.to_string();
     if apps.is_empty() {
         let stored: serde_json::Value = marathon.get("/v2/apps").await?;
         report::how_to_submit(cluster, stored["apps"].as_array().map_or(0, Vec::len));
     } else {
         tokio::select! {
-            deployed = deploy(&marathon, apps) => deployed?,
+            deployed = deploy(&marathon, &master, apps) => deployed?,
             () = shutdown.cancelled() => return Ok(()),
             failure = cluster.failed() => return Err(failure),
         }
@@ -138,10 +139,10 @@ async fn serve(
     }
 }
 
-async fn deploy(marathon: &Api, apps: Definitions) -> Result<(), Failure> {
+async fn deploy(marathon: &Api, master: &str, apps: Definitions) -> Result<(), Failure> {
     let ids = apps.ids();
     outln!("deploying {}", ids.join(", "));
-    let mut follower = Follower::start(marathon, &ids, Progress::Shown).await;
+    let mut follower = Follower::start(marathon, master, &ids, Progress::Shown).await;
     for (path, apps) in apps.requests() {
         let answer = marathon
             .deploy(Method::PUT, &format!("{path}?force=true"), Some(&apps.to_body()))

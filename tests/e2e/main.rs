@@ -52,6 +52,7 @@ mod app_docker;
 mod app_groups;
 mod app_mounts;
 mod app_options;
+mod app_pulls;
 mod app_rollouts;
 mod app_run;
 mod app_waiting;

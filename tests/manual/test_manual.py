@@ -200,6 +200,7 @@ class Manual(unittest.TestCase):
         state = json.load(urlopen(f"http://{ADDRESSES['agent']}/state"))
         executors = [it for one in state["frameworks"] + state["completed_frameworks"] for it in one["executors"] + one["completed_executors"]]
         api("followWrites", query=f"path={quote(executors[0]['directory'])}")
+        api("followPulls", query="images=nginx")
         # It authenticates nobody.
         for name in ("copyOut", "copyIn", "connect"):
             api(name, query=f"id={executors[0]['container']}.session&path=stdout&port=80", refused=403)

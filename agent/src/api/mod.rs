@@ -15,6 +15,7 @@ mod legacy;
 mod metrics;
 mod model;
 mod operator;
+mod pulls;
 mod reads;
 mod serve;
 mod session_input;
@@ -73,6 +74,7 @@ pub(crate) struct Api {
     gc: Arc<GcMetrics>,
     recovery_time: Duration,
     sessions: sessions::Sessions,
+    pull_followers: pulls::Followers,
     access: Option<ContainerAccess>,
 }
 
@@ -106,6 +108,7 @@ impl Api {
             gc: Arc::default(),
             recovery_time: Duration::ZERO,
             sessions: sessions::Sessions::default(),
+            pull_followers: pulls::Followers::default(),
             access: None,
         }
     }
@@ -194,6 +197,7 @@ impl Api {
                 let refusal = media::unexpected_method("GET", &request.method);
                 Answer::text(StatusCode::METHOD_NOT_ALLOWED, refusal).with("allow", "GET, HEAD")
             }
+            ["pulls"] => self.pulls(request),
             ["files", "browse"] => self.browse(request).await,
             ["files", "read"] => self.read(request).await,
             ["files", "changes"] => self.changes(request).await.unwrap_or_else(|refusal| refusal),
@@ -265,8 +269,14 @@ const ENDPOINTS: &[&str] = &[
 ];
 
 /// Those that Mesos doesn't have.
-const OWN_ENDPOINTS: &[&str] =
-    &["files/changes", "metrics", "sessions/copy-in", "sessions/copy-out", "sessions/port"];
+const OWN_ENDPOINTS: &[&str] = &[
+    "files/changes",
+    "metrics",
+    "pulls",
+    "sessions/copy-in",
+    "sessions/copy-out",
+    "sessions/port",
+];
 
 /// Whether an agent answers at `path`, so that a firewall rule for it has an effect.
 pub fn has_endpoint(path: &str) -> bool {

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use meros_plugin_api::pulls::Pulls;
 use meros_proto::{containers::Limits, ids::ContainerId, v1};
 use tokio::sync::{mpsc, oneshot};
 
@@ -81,6 +82,10 @@ impl Containerizer {
             self.provisioner.images.get(&image, &spec.sandbox).await?;
         }
         Ok(())
+    }
+
+    pub(crate) fn pulls(&self) -> &Pulls {
+        &self.provisioner.images.pulls
     }
 
     /// Removes the images that no container uses.

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::{fs, io};
 
-use meros_images::{Credentials, Image, LayerFormat, PullRequest, Store, tree};
+use meros_images::{Credentials, Image, LayerFormat, PullRequest, Settings, Store, tree};
+use meros_plugin_api::pulls::Pulls;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
@@ -19,6 +20,7 @@ pub(super) struct Images {
     directory: PathBuf,
     store: OnceLock<Arc<Store>>,
     opening: Mutex<()>,
+    pub(super) pulls: Pulls,
 }
 
 impl Images {
@@ -31,6 +33,7 @@ impl Images {
             directory,
             store: OnceLock::new(),
             opening: Mutex::default(),
+            pulls: Pulls::default(),
         })
     }
 
@@ -82,8 +85,8 @@ impl Images {
                 .then(|| flags.userns_remap.unwrap_or(0)),
             subordinate_ids: Privileges::get().subordinate_ids().map(|ids| ids.first),
         };
-        let store =
-            Store::open(&std::path::absolute(&self.directory)?, flags.image_settings(), format)?;
+        let settings = Settings { pulls: self.pulls.clone(), ..flags.image_settings() };
+        let store = Store::open(&std::path::absolute(&self.directory)?, settings, format)?;
         overlay::make_scaffold(
             &store.layers_directory(),
             &self.config.sandbox_directory,

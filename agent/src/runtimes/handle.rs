@@ -6,6 +6,7 @@ use meros_agent_core::Input;
 use meros_plugin_api::container_runtime::{
     AtShutdown, ContainerRuntime, EventSink, RuntimeFactory, RuntimeHost,
 };
+use meros_plugin_api::pulls::Pulls;
 use meros_proto::containers::RuntimeKind;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -73,6 +74,11 @@ impl Runtimes {
     /// The runtime of a kind; `None` for the built-in one.
     pub(crate) fn get(&self, kind: RuntimeKind) -> Option<&Arc<dyn ContainerRuntime>> {
         self.entry(kind).map(|entry| &entry.runtime)
+    }
+
+    /// Those of the runtimes that report any.
+    pub(crate) fn pulls(&self) -> impl Iterator<Item = &Pulls> {
+        self.0.iter().filter_map(|entry| entry.runtime.pulls())
     }
 
     /// Ends their containers or leaves them running, and lets go of the runtimes.

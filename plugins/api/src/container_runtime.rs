@@ -25,6 +25,8 @@ use meros_proto::image_check::ImageCheck;
 use meros_proto::v1;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::pulls::Pulls;
+
 /// A future that a trait object can return.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -89,6 +91,11 @@ pub trait ContainerRuntime: fmt::Debug + Send + Sync {
         _sandbox: &'a Path,
     ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Where it reports the progress of its pulls. By default it doesn't.
+    fn pulls(&self) -> Option<&Pulls> {
+        None
     }
 
     /// Changes the limits of a running container. That of memory is never lowered.

@@ -10,6 +10,7 @@ use meros_plugin_api::container_runtime::{
     AtShutdown, BoxFuture, ContainerLaunch, ContainerRuntime, Event, EventSink, ExecCommand,
     RuntimeFactory, RuntimeHost, Session,
 };
+use meros_plugin_api::pulls::Pulls;
 use meros_proto::containers::{Limits, Recovered, RuntimeKind};
 use meros_proto::ids::ContainerId;
 use meros_proto::image_check::ImageCheck;
@@ -215,6 +216,10 @@ impl ContainerRuntime for Runtime {
         sandbox: &'a Path,
     ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(images::pull_ahead(&self.context, info, sandbox))
+    }
+
+    fn pulls(&self) -> Option<&Pulls> {
+        Some(&self.context.pulls.reports)
     }
 
     fn update(&self, id: ContainerId, limits: Limits) {

@@ -51,6 +51,15 @@ impl AppState {
         text(&self.app["id"])
     }
 
+    /// Those of the app, or of the pod's containers.
+    pub(crate) fn images(&self) -> BTreeSet<&str> {
+        let of_pod = items(&self.app["containers"]).map(|it| &it["image"]["id"]);
+        of_pod
+            .chain([&self.app["container"]["docker"]["image"]])
+            .filter_map(Value::as_str)
+            .collect()
+    }
+
     /// The ids of the tasks that run the current definition and pass its health checks.
     pub(crate) fn serving(&self) -> impl Iterator<Item = &str> {
         let serves = |task: &&Value| self.is_current(task) && self.obstacle(task).is_none();
@@ -204,6 +213,7 @@ pub(crate) async fn pod_as_app(marathon: &Api, pod: &Value) -> Result<Value, Fai
         "version": spec["version"],
         "versionInfo": is_complete.then(|| json!({"lastConfigChangeAt": status.changed_at})),
         "labels": spec["labels"],
+        "containers": spec["containers"],
         "instances": spec["scaling"]["instances"],
         "cpus": status.cpus,
         "mem": status.mem,

@@ -12,6 +12,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::apps::AppState;
+use super::pulls::Pulls;
 use crate::client::api::Api;
 use crate::client::streams::Events;
 use crate::failure::Failure;
@@ -36,6 +37,7 @@ pub enum Progress {
 /// Watches events. It is created before a change is sent, so that no event of it is missed.
 pub struct Follower {
     events: Option<Events>,
+    pulls: Pulls,
     /// The absolute ids of the apps that the change is about.
     apps: BTreeSet<String>,
     /// What they waited for at the last look, and all such lines that were printed.
@@ -51,9 +53,10 @@ pub struct Follower {
 
 impl Follower {
     /// Opens the event stream. Call this before the change.
-    pub async fn start(marathon: &Api, apps: &[String], progress: Progress) -> Self {
+    pub async fn start(marathon: &Api, master: &str, apps: &[String], progress: Progress) -> Self {
         Self {
             events: Events::open(marathon).await,
+            pulls: Pulls::new(master),
             apps: apps.iter().cloned().collect(),
             reasons: Vec::new(),
             printed: BTreeSet::new(),
@@ -83,7 +86,13 @@ impl Follower {
                 {
                     self.say(&format!("    {line}"));
                 }
-                self.look(marathon).await?;
+                for state in self.look(marathon).await? {
+                    // Before an old instance stops, its agent pulls the new image.
+                    let waits = |it: &Value| it["app"] == state.id() && it["waitsFor"].is_string();
+                    if items(&deployment["progress"]).any(waits) {
+                        self.follow_pulls(&state, |_| true);
+                    }
+                }
                 for line in items(&deployment["progress"]).filter_map(fetch_wait) {
                     self.add_reason(line);
                 }
@@ -203,6 +212,7 @@ impl Follower {
         let states = AppState::read(marathon, &self.apps).await?;
         self.reasons.clear();
         for state in &states {
+            self.follow_pulls(state, |task| text(&task["state"]).ends_with("STAGING"));
             for reason in state.reasons() {
                 self.add_reason(format!("{}: {}", state.id(), escape(&reason)));
             }
@@ -213,6 +223,15 @@ impl Follower {
             self.say(&format!("    hint: {}", self.way_out()));
         }
         Ok(states)
+    }
+
+    fn follow_pulls(&mut self, state: &AppState, may_pull: impl Fn(&Value) -> bool) {
+        let images = state.images();
+        for task in items(&state.app["tasks"]).filter(|task| may_pull(task)) {
+            if self.progress == Progress::Shown {
+                self.pulls.follow(text(&task["slaveId"]), &images, Duration::ZERO);
+            }
+        }
     }
 
     fn add_reason(&mut self, line: String) {
@@ -233,7 +252,8 @@ impl Follower {
             self.events = Events::open(marathon).await;
             return Ok(None);
         };
-        let Ok(event) = timeout_at(until, events.next()).await else { return Ok(None) };
+        let next = self.pulls.during(timeout_at(until, events.next()), |line| outln!("    {line}"));
+        let Ok(event) = next.await else { return Ok(None) };
         let Some(event) = event? else {
             self.events = None;
             return Ok(None);

@@ -8,6 +8,7 @@ pub(crate) mod demand;
 pub(crate) mod deployment;
 pub(crate) mod frameworks;
 pub(crate) mod names;
+pub(crate) mod pulls;
 pub(crate) mod services;
 pub(crate) mod statuses;
 pub(crate) mod target;

@@ -124,7 +124,7 @@ impl Change {
         let shown = if is_silent { Progress::Silent } else { Progress::Shown };
         let follower = match self.no_wait {
             true => None,
-            false => Some(Follower::start(&marathon, &apps, shown).await),
+            false => Some(Follower::start(&marathon, &self.cluster.master, &apps, shown).await),
         };
         let answer = marathon.deploy(method.clone(), &path, body.as_ref()).await;
         marathon.print_warnings(name_field);

@@ -1,14 +1,15 @@
 //! Follows a run: prints its output or its progress, and why it waits.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
 use meros_draft::json::items;
 use meros_sdk::http::{StatusCode, Streaming};
 use serde_json::Value;
 
-use super::{report, run_path, text, title};
+use super::{job_path, report, run_path, text, title};
 use crate::client::api::Api;
+use crate::cluster::pulls::Pulls;
 use crate::commands::logs::{Followers, Lines, Output, POLL_INTERVAL, Source, Style, TaskKey};
 use crate::failure::{EXIT_FAILED, Failure};
 use crate::output::watch::next_change;
@@ -26,12 +27,15 @@ pub(super) async fn wait(batch: &Api, master: &Api, run: &Value) -> Result<(), F
     let mut versions = RunVersions { batch, path, changes: None };
     let mut attempts = Attempts::new(master, 0, Lines::beside_work());
     let (mut reported, mut reported_at, mut has_news) = (Vec::new(), Instant::now(), true);
+    let (mut pulls, mut job) = (Pulls::new(&master.address()), None);
     let run = loop {
-        let run = attempts.during(versions.next(has_news.then_some(REPORT_INTERVAL))).await?;
+        let next = attempts.during(versions.next(has_news.then_some(REPORT_INTERVAL)));
+        let run = pulls.during(next, |line| errln!("{line}")).await?;
         attempts.update(&run).await;
         if run["endedAt"].is_string() {
             break run;
         }
+        follow_pulls(batch, &run, &mut job, &mut pulls).await;
         let waiting = items(&run["waiting"]).filter(|_| run["running"] == 0);
         let lines: Vec<_> = waiting
             .map(|why| format!("waiting: {}", text(why)))
@@ -63,6 +67,20 @@ pub(super) async fn wait(batch: &Api, master: &Api, run: &Value) -> Result<(), F
     let failure =
         Failure::new(format!("{} {}: {}", title(&run), text(&run["state"]), text(&run["message"])));
     Err(failure.exit_code(code.filter(|code| *code != 0).unwrap_or(EXIT_FAILED)))
+}
+
+/// Of the attempts that are launched and haven't started. `job` is read when the first one needs its image.
+async fn follow_pulls(batch: &Api, run: &Value, job: &mut Option<Value>, pulls: &mut Pulls) {
+    let is_staging = |it: &&Value| {
+        it["launchedAt"].is_string() && it["startedAt"].is_null() && it["endedAt"].is_null()
+    };
+    for attempt in items(&run["attempts"]).filter(is_staging) {
+        if job.is_none() {
+            *job = Some(batch.get(&job_path(&text(&run["job"]))).await.unwrap_or_default());
+        }
+        let image = job.as_ref().and_then(|job| job["task"]["docker"]["image"].as_str());
+        pulls.follow(&text(&attempt["agentId"]), &BTreeSet::from_iter(image), REPORT_INTERVAL);
+    }
 }
 
 /// As a shell reports it: 128 plus the number of a signal.

@@ -1,0 +1,166 @@
+//! Follows the pulls of images at the agents that a command waits for.
+//!
+//! This is only for show: an agent that can't be reached, or is of an earlier release, has no lines.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use futures_util::stream::{self, LocalBoxStream, SelectAll, StreamExt};
+use meros_draft::json::{items, text};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+
+use super::agents::Agents;
+use crate::client::api::Api;
+use crate::client::streams::Events;
+use crate::output::terminal::escape;
+
+/// More would be more lines than anybody reads.
+const AGENTS_MAX: usize = 16;
+/// A pull that doesn't reach its next tenth gets a line after so long.
+const QUIET_MAX: Duration = Duration::from_secs(5);
+
+pub(crate) struct Pulls {
+    master: String,
+    /// Agents' ids, with the images that were asked for.
+    followed: BTreeSet<(String, String)>,
+    /// The agents' events, with their host names.
+    events: SelectAll<LocalBoxStream<'static, (String, Value)>>,
+    /// The last line of each host and image.
+    shown: BTreeMap<(String, String), Shown>,
+}
+
+struct Shown {
+    line: String,
+    /// What has to change for a new line at once.
+    stage: String,
+    at: Instant,
+}
+
+impl Pulls {
+    pub(crate) fn new(master: &str) -> Self {
+        let (followed, events, shown) = Default::default();
+        Self { master: master.to_owned(), followed, events, shown }
+    }
+
+    /// Asks the agent `after` this time. Doesn't wait, and ignores what is followed already.
+    pub(crate) fn follow(&mut self, agent: &str, images: &BTreeSet<&str>, after: Duration) {
+        let images = Vec::from_iter(images.iter().copied()).join(",");
+        if images.is_empty()
+            || agent.is_empty()
+            || self.followed.len() == AGENTS_MAX
+            || !self.followed.insert((agent.to_owned(), images.clone()))
+        {
+            return;
+        }
+        let opened = stream::once(open(self.master.clone(), agent.to_owned(), images, after));
+        let read = |opened| {
+            stream::unfold(opened, async |opened: Option<(String, Events)>| {
+                let (host, mut events) = opened?;
+                let event = events.next().await.ok()??;
+                Some(((host.clone(), event), Some((host, events))))
+            })
+        };
+        self.events.push(opened.flat_map(read).boxed_local());
+    }
+
+    /// Prints lines until `work` is done.
+    pub(crate) async fn during<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+        print: impl Fn(&str),
+    ) -> T {
+        let mut work = std::pin::pin!(work);
+        loop {
+            let (host, event) = tokio::select! {
+                done = &mut work => return done,
+                Some(next) = self.events.next() => next,
+            };
+            let lines =
+                items(&event["pulls"]).filter_map(|it| self.line(&host, it, Instant::now()));
+            lines.for_each(|line| print(&escape(&line)));
+        }
+    }
+
+    fn line(&mut self, host: &str, pull: &Value, now: Instant) -> Option<String> {
+        let (image, (line, stage)) = (text(&pull["image"]), describe(pull)?);
+        let key = (host.to_owned(), image.to_owned());
+        let is_known = |last: &Shown| {
+            last.line == line || (last.stage == stage && now.duration_since(last.at) < QUIET_MAX)
+        };
+        if self.shown.get(&key).is_some_and(is_known) {
+            return None;
+        }
+        let whole = format!("pulling  {image} on {host}: {line}");
+        self.shown.insert(key, Shown { line, stage, at: now });
+        Some(whole)
+    }
+}
+
+async fn open(
+    master: String,
+    agent: String,
+    images: String,
+    after: Duration,
+) -> Option<(String, Events)> {
+    tokio::time::sleep(after).await;
+    let (master, encoded) = (Api::master(&master), |it| utf8_percent_encode(it, NON_ALPHANUMERIC));
+    let agents: Agents = master.get(&format!("/slaves?slave_id={}", encoded(&agent))).await.ok()?;
+    let agent = agents.find(&agent)?;
+    // The credential is not sent in plain text unless the master gets it that way.
+    let scheme = if master.address().starts_with("https://") { "https://" } else { "" };
+    let api = Api::agent(&format!("{scheme}{}", agent.address()));
+    let stream = api.events(&format!("/pulls?images={}", encoded(&images))).await?;
+    Some((agent.hostname.clone(), Events::new(stream)))
+}
+
+/// A line and its stage. `None`: there is nothing to say yet.
+fn describe(pull: &Value) -> Option<(String, String)> {
+    let [layers, unpacked, bytes, downloaded] =
+        ["layers", "layers_unpacked", "bytes", "bytes_downloaded"]
+            .map(|key| pull[key].as_u64().unwrap_or(0));
+    let megabytes = |bytes| bytes as f64 / 1e6;
+    let line = match pull["retry"].as_str() {
+        Some(why) => format!("trying again: {why}"),
+        None if downloaded < bytes => {
+            let line =
+                format!("{:.1} of {:.1} MB downloaded", megabytes(downloaded), megabytes(bytes));
+            return Some((line, (downloaded.saturating_mul(10) / bytes).to_string()));
+        }
+        None if layers > 0 => format!("{unpacked} of {layers} layers unpacked"),
+        None => return None,
+    };
+    Some((line.clone(), line))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_pull_gets_a_line_for_each_tenth_and_when_it_is_slow() {
+        let (mut pulls, began) = (Pulls::new(""), Instant::now());
+        for (seconds, megabytes, unpacked, retry, expected) in [
+            (0, 1, 0, None, "1.0 of 50.0 MB downloaded"),
+            (1, 2, 0, None, ""),
+            (2, 5, 0, None, "5.0 of 50.0 MB downloaded"),
+            (8, 6, 0, None, "6.0 of 50.0 MB downloaded"),
+            (9, 6, 0, Some("429"), "trying again: 429"),
+            (20, 6, 0, Some("429"), ""),
+            (21, 50, 1, None, "1 of 2 layers unpacked"),
+        ] {
+            let pull = json!({
+                "image": "a:1", "layers": 2, "layers_unpacked": unpacked, "retry": retry,
+                "bytes": 50_000_000, "bytes_downloaded": megabytes * 1_000_000,
+            });
+            let line = pulls.line("node", &pull, began + Duration::from_secs(seconds));
+            assert_eq!(
+                line.unwrap_or_default().trim_start_matches("pulling  a:1 on node: "),
+                expected
+            );
+        }
+        assert_eq!(pulls.line("node", &json!({"image": "b", "layers": 0}), began), None);
+    }
+}
