@@ -40,7 +40,13 @@ async fn exec_has_the_tasks_surroundings_and_passes_input_signals_and_the_exit_c
         for (signal, code) in [(Signal::TERM, Some(9)), (Signal::KILL, None)] {
             let mut exec = Process::start(
                 &host.home,
-                &["exec", task, "sh", "-c", "trap 'exit 9' TERM; echo ready; sleep 601 & wait"],
+                &[
+                    "exec",
+                    task,
+                    "sh",
+                    "-c",
+                    "sleep 601 & trap 'kill $!; exit 9' TERM; echo ready; wait",
+                ],
             );
             exec.says("ready").await;
             exec.signal(signal);
