@@ -212,7 +212,8 @@ impl Follower {
         let states = AppState::read(marathon, &self.apps).await?;
         self.reasons.clear();
         for state in &states {
-            self.follow_pulls(state, |task| text(&task["state"]).ends_with("STAGING"));
+            let starting = ["TASK_STAGING", "TASK_STARTING", "STAGING"];
+            self.follow_pulls(state, |task| starting.contains(&text(&task["state"])));
             for reason in state.reasons() {
                 self.add_reason(format!("{}: {}", state.id(), escape(&reason)));
             }
