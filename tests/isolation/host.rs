@@ -259,7 +259,9 @@ impl Host {
         cgroups.retain(|group| group.ends_with(&instance));
         leaks::until_idle(&self.home, self.agent.process.pid(), &cgroups).await;
         self.frameworks.clear();
-        self.agent.stop_allowing(&[AWAY, &["overlayfs", "no NAT"]].concat()).await;
+        self.agent
+            .stop_allowing(&[AWAY, &["overlayfs", "no NAT", "another platform"]].concat())
+            .await;
         drop(self.master);
         shell(&format!("! mountpoint -q {0} || umount {0}", self.home.join("agent")));
         self.home.assert_nothing_left(cgroups);
