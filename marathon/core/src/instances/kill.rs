@@ -38,6 +38,10 @@ impl Kills {
         self.begun.remove(task);
     }
 
+    pub(crate) fn is_pending(&self, task: &TaskId) -> bool {
+        [&self.waiting, &self.sent, &self.begun].iter().any(|all| all.contains(task))
+    }
+
     /// The task is TASK_KILLING.
     pub(crate) fn confirm(&mut self, task: &TaskId) {
         self.begun.extend(self.sent.take(task));

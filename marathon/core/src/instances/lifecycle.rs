@@ -110,7 +110,16 @@ impl Marathon {
         if task.containers.is_empty() {
             self.publish_status(now, &moved, &task, update, out);
         }
-        self.note_condition(now, instance, condition, update);
+        // A task of Docker also ends as finished if it exits with 0 because it is being killed.
+        moved.is_complete = condition == Condition::Finished
+            && instance.goal == Goal::Running
+            && instance.spec.may_complete()
+            && instance.condition() != Condition::Killing
+            && !self.kills.is_pending(&task.id);
+        match moved.is_complete {
+            true => self.demand.note_progress(instance.id.app()),
+            false => self.note_condition(now, instance, condition, update),
+        }
         match condition {
             ended if ended.is_terminal() => self.task_ended(now, moved, task, update, out),
             _ => {
@@ -243,7 +252,6 @@ impl Marathon {
         if health.is_some() {
             self.publish_health(now, &instance, out);
         }
-        instance.is_complete = completes(&instance, condition);
         if instance.is_parked() || instance.is_complete {
             return self.save(Arc::new(instance), out);
         }
@@ -259,9 +267,6 @@ impl Marathon {
         condition: Condition,
         update: &TaskUpdate,
     ) {
-        if completes(instance, condition) {
-            return self.demand.note_progress(instance.id.app());
-        }
         let drained = update.reason == Some(Reason::AgentDraining)
             && matches!(update.state, TaskState::TaskKilled | TaskState::TaskGoneByOperator);
         let was_unhealthy = condition == Condition::Killed
@@ -350,11 +355,4 @@ impl Marathon {
         };
         self.publish(now, event, out);
     }
-}
-
-/// Whether an instance has done its work when its task ends in `condition`.
-fn completes(instance: &Instance, condition: Condition) -> bool {
-    condition == Condition::Finished
-        && instance.goal == Goal::Running
-        && instance.spec.may_complete()
 }

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use meros_marathon_core::apps::RunSpec;
+use meros_marathon_core::input::{Input, KillMode, KillTargets};
+use meros_proto::caller::Caller;
 use meros_proto::labels::RESTART;
 use meros_proto::v1::TaskState;
 
@@ -40,6 +42,30 @@ fn only_a_task_that_succeeds_under_the_label_is_not_replaced() {
         world.run_until_deployed();
         end(&mut world, state);
         assert_eq!(counts(&mut world), wanted, "{state:?}");
+    }
+}
+
+/// Docker's tasks end as finished if they exit with 0 after a kill.
+#[test]
+fn a_task_that_succeeds_because_it_is_killed_is_replaced() {
+    for is_ours in [true, false] {
+        let mut world = World::new(1, 2);
+        world.put(seed(1)).unwrap();
+        world.run_until_deployed();
+        let (task, now) = (task_of(&world.only("/a")), world.now);
+        world.master.behaviour.lost_kills = 1.0;
+        if is_ours {
+            let (caller, mode) = (Caller::default(), KillMode::Relaunch);
+            let targets = KillTargets::App { app: id("/a"), host: None };
+            world.ask(|reply| Input::Kill { caller, reply, targets, mode });
+        } else {
+            world.master.becomes(now, &task, TaskState::TaskKilling, None);
+        }
+        world.run_for(Duration::from_secs(1));
+        let now = world.now;
+        world.master.becomes(now, &task, TaskState::TaskFinished, None);
+        world.run_for(Duration::from_secs(60));
+        assert_eq!(counts(&mut world), (1, 0), "{is_ours}");
     }
 }
 
