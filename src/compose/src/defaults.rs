@@ -19,8 +19,8 @@ const KEY: &str = "x-meros-defaults";
 /// Why a key has no effect under [`Defaults::Marathon`].
 pub(crate) const KEPT: &str = "the service is as 0.2.0 deployed it, until x-meros-defaults is set";
 /// Keys of `deploy` that have no effect in Docker Compose.
-const SWARM_KEYS: [&str; 6] =
-    ["mode", "placement", "update_config", "rollback_config", "endpoint_mode", "labels"];
+const SWARM_KEYS: [&str; 5] =
+    ["placement", "update_config", "rollback_config", "endpoint_mode", "labels"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Defaults {
@@ -116,7 +116,8 @@ impl Defaults {
 fn has_swarm_key(service: &Node) -> bool {
     // `docker compose config` writes `placement: {}` into every `deploy`.
     let is_set = |value: &Node| !value.entries().is_ok_and(<[_]>::is_empty);
-    service
-        .get("deploy")
-        .is_some_and(|it| SWARM_KEYS.iter().filter_map(|key| it.get(key)).any(is_set))
+    let Some(deploy) = service.get("deploy") else { return false };
+    // A job mode is also how a Compose file asks for a job.
+    matches!(deploy.text_at("mode"), Ok(Some("replicated" | "global")))
+        || SWARM_KEYS.iter().filter_map(|key| deploy.get(key)).any(is_set)
 }

@@ -20,6 +20,8 @@ fn a_stack_file_is_recognised_by_its_name_or_by_keys_of_swarm() {
     for (file, more, wanted) in [
         ("c.yaml", "}", "compose"),
         ("full-stack.yaml", ", b: {image: x, deploy: {replicas: 2, placement: {}}}}", "compose"),
+        ("c.yaml", ", b: {image: x, deploy: {mode: replicated-job}}}", "compose"),
+        ("c.yaml", ", b: {image: x, deploy: {mode: global}}}", "swarm"),
         ("docker-stack.yaml", "}", "swarm"),
         ("c.yaml", ", b: {image: x, deploy: {endpoint_mode: vip}}}", "swarm"),
         ("c.yaml", "}\nnetworks: {n: {driver: overlay}}", "swarm"),

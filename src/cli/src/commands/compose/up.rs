@@ -206,7 +206,7 @@ impl Start<'_> {
             name_field: &|path| self.stack.locate_among(apps, path),
         };
         tokio::select! {
-            result = change.make(request) => result,
+            result = change.make(request) => result.map_err(explain_success),
             failure = self.until_unhealthy(&ids), if is_watched => Err(failure),
         }
     }
@@ -271,6 +271,17 @@ impl Start<'_> {
             _ => Wait::UntilEnd,
         };
         if job.runs { runner.complete(&stored, wait).await } else { Ok(()) }
+    }
+}
+
+/// The advice for crashes is of no use for a service that is meant to end.
+fn explain_success(failure: Failure) -> Failure {
+    match failure.to_string().lines().next().is_some_and(|it| it.ends_with("exited with status 0")) {
+        true => failure.hint(
+            "a service is restarted after a success, too, if it has a port or a health check or is in a stack file; \
+             with `restart: on-failure` it runs once",
+        ),
+        false => failure,
     }
 }
 
