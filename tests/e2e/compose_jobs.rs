@@ -214,3 +214,16 @@ async fn an_unhealthy_service_keeps_running_and_fails_up_until_its_file_is_repai
     project.check("down", 0, &[]).await;
     project.dev.stop().await;
 }
+
+#[tokio::test]
+async fn a_service_has_longer_to_stop_than_an_app() {
+    let Some(project) = Project::without_docker().await else { return };
+    let script =
+        "trap 'sleep 3.5; printf saved >> /out/db; exit' TERM; echo ready; sleep 600 & wait";
+    project.write(&[("db", script, json!({"stop_grace_period": null}))]);
+    project.check("up --monitor 0s", 0, &[]).await;
+    project.until_shown("logs", "ready").await;
+    project.check("down", 0, &[]).await;
+    assert_eq!(project.read("db"), "saved");
+    project.dev.stop().await;
+}

@@ -148,7 +148,8 @@ async fn a_job_of_a_compose_file_reaches_a_service_by_its_name_hostname_and_alia
     let batch = lan.start_batch().await;
     crate::upstream::start();
     // Its agent may learn the service's addresses later than the job starts.
-    let script = "for name in db primary db.shop.test; do until wget -Y off -T 3 -qO- http://$$name; do sleep 1; done; done";
+    let script = "for name in db primary db.shop.test; do \
+        until timeout 3 wget -Y off -qO- http://$$name | grep -q found; do sleep 1; done; echo reached; done";
     let services = json!({
         "db": {
             "image": "busybox", "command": ["sh", "-c", "echo found > /tmp/index.html; exec httpd -f -h /tmp"],
@@ -162,7 +163,7 @@ async fn a_job_of_a_compose_file_reaches_a_service_by_its_name_hostname_and_alia
     let output = lan.cli(&format!("{compose} up --wait --monitor 0s")).await;
     assert!(output.contains("seed succeeded"), "{output}");
     let output = lan.cli(&format!("{compose} logs seed")).await;
-    assert_eq!(output.matches("| found").count(), 3, "{output}");
+    assert_eq!(output.matches("| reached").count(), 3, "{output}");
     lan.stop(&["overlayfs"]).await;
 }
 
