@@ -225,7 +225,7 @@ paths:
                 properties:
                   services: {type: array, items: {$ref: '#/components/schemas/Service'}}
                   silent_agents: {type: array, items: {type: string}, description: The ids of agents whose heartbeats have stopped}
-                  awaited_agents: {type: integer, description: How many agents have registered in the last 15 s and not reported yet}
+                  awaited_agents: {type: integer, description: How many agents have registered in the last 15 s on hosts that have not reported yet}
                   balancing_agents: {type: integer, description: How many agents report that they have a load balancer}
                   balancers:
                     type: array

@@ -221,14 +221,17 @@ impl Liveness {
         )
     }
 
-    /// How many agents have no report yet, although one may still come.
+    /// How many agents have no report yet, although one may still come. One agent reports for its whole host.
     pub fn awaited(&self) -> usize {
-        let lacks_report = |it: &&Agent| match it.state {
-            State::Unwatched => true,
-            State::Expected { .. } => it.heartbeat.is_none(),
-            State::Suspect => false,
+        let is_known = |it: &&Agent| match it.state {
+            State::Unwatched => false,
+            State::Expected { .. } => it.heartbeat.is_some(),
+            State::Suspect => true,
         };
-        self.agents.values().filter(lacks_report).filter(|it| self.now < it.since + GRACE).count()
+        let known = self.agents.values().filter(is_known);
+        let hosts = BTreeSet::from_iter(known.map(|it| it.address.ip()));
+        let others = self.agents.values().filter(|it| !hosts.contains(&it.address.ip()));
+        others.filter(|it| self.now < it.since + GRACE).count()
     }
 
     fn mark(&self, endpoint: &mut Endpoint) {
@@ -329,13 +332,15 @@ mod tests {
     #[test]
     fn an_agent_is_awaited_until_its_first_heartbeat_or_the_end_of_the_grace_period() {
         let mut cluster = Cluster::new(9);
-        assert_eq!(cluster.liveness.awaited(), 3);
+        let (key, agent_id) = (format!("{AGENT_KEY}c-S4"), "c-S4".to_owned());
+        cluster.put(vec![Endpoint { key, agent_id, host_port: 5_052, ..agent(1) }]);
+        assert_eq!(cluster.liveness.awaited(), 4);
         cluster.run(14, &[1, 2], None);
         assert_eq!(cluster.liveness.awaited(), 1);
         cluster.run(1, &[1, 2], None);
         assert_eq!(cluster.liveness.awaited(), 0);
         cluster.liveness.begin_leading(&cluster.table);
-        assert_eq!(cluster.liveness.awaited(), 3);
+        assert_eq!(cluster.liveness.awaited(), 4);
     }
 
     #[test]
