@@ -61,6 +61,7 @@ class BothRuntimes(unittest.TestCase):
         for app in apps:
             self.assertTrue(cluster.task(app)["healthPending"])
             self.assertTrue(cluster.app(app)["deployments"])
+            self.assertIn("not healthy yet by the image's HEALTHCHECK", cluster.cli("app", "why", app).stdout)
             self.assertEqual(cluster.exec(app, "touch", "/tmp/well").returncode, 0)
         for app, runtime in zip(apps, RUNTIMES, strict=True):
             until(f"the deployment of {app}", lambda app=app: not cluster.app(app)["deployments"])

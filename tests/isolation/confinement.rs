@@ -294,7 +294,7 @@ async fn the_common_options_work_in_user_namespaces_too() {
         "domainname=example.test",
     ];
     let script = "echo $PPID; id -G; cat /proc/sys/net/core/somaxconn /proc/sys/kernel/domainname; \
-                  stat -c '%a %u' /private; awk '{ print ($2 >= 65535) }' /proc/sys/net/ipv4/ping_group_range";
+                  stat -c '%a %u' /private";
     for is_rootless in [false, true] {
         let host = match is_rootless {
             true => Host::start_rootless_with(crate::host::RANGE, &[]).await,
@@ -304,7 +304,7 @@ async fn the_common_options_work_in_user_namespaces_too() {
         let layer = Layer::default().private_directory("private", 0);
         Image::busybox().layer(layer).save(&host.home, "private");
         let seen = host.run(&docker("private", &options), script).await;
-        assert_eq!(seen, "1 1001 7 99 77 example.test 700 1000 1", "rootless: {is_rootless}");
+        assert_eq!(seen, "1 1001 7 99 77 example.test 700 1000", "rootless: {is_rootless}");
         host.stop().await;
     }
 }

@@ -160,6 +160,9 @@ impl AppState {
             let cause = Some(text(&failed["lastFailureCause"])).filter(|cause| !cause.is_empty());
             return Some(format!("unhealthy: {}", cause.unwrap_or("a health check failed")));
         }
+        if task["healthPending"] == true {
+            return Some("not healthy yet by the image's HEALTHCHECK".to_owned());
+        }
         if results().count() < checks().count() {
             let most =
                 |field| checks().filter_map(|check| check[field].as_u64()).max().unwrap_or(0);

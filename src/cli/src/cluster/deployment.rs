@@ -167,10 +167,6 @@ impl Follower {
         if text(&state.app["version"]) > version {
             return Err(Failure::new(format!("another request has changed {id}")));
         }
-        if let Some(blocker) = items(&state.queued["blockers"]).find(|it| it["everywhere"] == true)
-        {
-            return Err(self.giving_up(&format!("{id} can't start: {}", text(&blocker["message"]))));
-        }
         if state.is_outdated()
             && items(&state.queued["blockers"]).any(|it| it["reason"] == "outdated")
         {
@@ -217,6 +213,11 @@ impl Follower {
             for reason in state.reasons() {
                 self.add_reason(format!("{}: {}", state.id(), escape(&reason)));
             }
+        }
+        let is_hopeless =
+            |state: &&AppState| items(&state.queued["blockers"]).any(|it| it["everywhere"] == true);
+        if let Some(state) = states.iter().find(is_hopeless) {
+            return Err(self.giving_up(&format!("no agent can run {}", state.id())));
         }
         if self.failed.values().any(|count| *count > FAILURES_MAX)
             && self.printed.insert(self.way_out())

@@ -19,6 +19,13 @@ pub(crate) fn reason(item: &Value) -> Option<String> {
         true => "waiting for offers of agents".to_owned(),
         false => format!("no agent fits: {}", rejections.join(", ")),
     };
+    // Marathon counts both under one reason.
+    let why = match items(&item["blockers"]).any(|it| it["reason"] == "unsupported") {
+        true => {
+            why.replace("against the constraints", "unable to run it or against the constraints")
+        }
+        false => why,
+    };
     Some(format!("{count} {instances} to start: {why}"))
 }
 
