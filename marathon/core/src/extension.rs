@@ -50,6 +50,7 @@ impl Marathon {
         if self.agents.take_new_runtimes() {
             let waiting: Vec<_> = self.instances.all_waiting().keys().cloned().collect();
             waiting.iter().for_each(|app| self.request_offers(app));
+            self.survey_for_all(now);
         }
         self.review_agents(now, changed, out);
         self.reconsider_balance(changed);

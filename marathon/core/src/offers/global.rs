@@ -46,6 +46,14 @@ impl Marathon {
             || !self.qualifies(agent, &self.queue.known_rules_of(target))
     }
 
+    /// Asks for offers for all global apps, because an agent that was of no use may be of use now.
+    pub(crate) fn survey_for_all(&mut self, now: Now) {
+        let specs = self.vacancies.0.keys().filter_map(|app| self.global_spec(app));
+        for spec in specs.cloned().collect::<Vec<_>>() {
+            self.survey_agents(now, &spec);
+        }
+    }
+
     /// Asks for the offers of all agents.
     pub(crate) fn survey_agents(&mut self, now: Now, spec: &RunSpec) {
         let rules = self.queue.rules_of(spec);
