@@ -97,13 +97,25 @@ async fn check_pull(home: Home, socket: &str) {
             .zip(addresses.iter().map(String::as_str)),
     );
     let image = format!("{registry}/slow:1");
-    let app = Process::start_with(&dev.home, &["app", "run", "--name", "slow", &image], &variables);
-    let job = Process::start_with(
+    let app = Process::start_with(
         &dev.home,
-        &["job", "run", "--image", &image, "--", "true"],
+        &["app", "run", "--name", "slow", "--reserve-cpu", "0.01", &image],
         &variables,
     );
-    for process in [app, job] {
+    let job = Process::start_with(
+        &dev.home,
+        &["job", "run", "--cpus", "0.01", "--image", &image, "--", "true"],
+        &variables,
+    );
+    // An update that stops first has no new task until its agent has the image.
+    let stops_first = json!({"minimumHealthCapacity": 0, "maximumOverCapacity": 0});
+    let mut old =
+        json!({"id": "/old", "cmd": "sleep 600", "cpus": 0.01, "upgradeStrategy": stops_first});
+    crate::marathon::deploy(&dev.marathon, &old).await;
+    old["container"] = json!({"type": "DOCKER", "docker": {"image": image}});
+    let file = dev.home.write("old.json", old);
+    let update = Process::start_with(&dev.home, &["app", "deploy", &file], &variables);
+    for process in [app, job, update] {
         until("a line of progress", async || {
             let output = process.stdout() + &process.stderr();
             let is_it = |line: &str| {
