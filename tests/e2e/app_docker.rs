@@ -4,7 +4,7 @@
 
 use serde_json::json;
 
-use crate::cluster::Dev;
+use crate::cluster::{Dev, Role, Roles};
 use crate::home::Home;
 use crate::http::{Api, text};
 use crate::marathon::running;
@@ -182,6 +182,72 @@ async fn files_and_loopback_ports_of_a_container_are_reached() {
     forwarder.signal(rustix::process::Signal::TERM);
     forwarder.ended().await;
     dev.stop().await;
+}
+
+#[tokio::test]
+async fn an_agent_without_root_reaches_files_through_the_daemon_and_ports_by_their_address() {
+    let socket = std::env::var("MEROS_TEST_DOCKER").unwrap_or_default();
+    let (Ok(about), true) = (std::fs::metadata(&socket), rustix::process::geteuid().is_root())
+    else {
+        return eprintln!("skipped: needs root and MEROS_TEST_DOCKER");
+    };
+    let roles = Roles::start(0).await;
+    let (home, master) = (&roles.home, roles.master.address());
+    // A copy, because that user may not be able to read the build.
+    let script = format!(
+        "chmod 755 .; cp {} meros; mkdir agent; chown 65534 agent; DOCKER_HOST=unix://{socket} \
+         exec setpriv --reuid 65534 --regid {} --clear-groups {} agent --master {master} --work-dir {} --ip 127.0.0.1 \
+         --port 0 --hostname 127.0.0.1 --anonymous-exec --containerizers docker,mesos \
+         --resources 'cpus:4;mem:2048;disk:4096'",
+        env!("CARGO_BIN_EXE_meros"),
+        std::os::unix::fs::MetadataExt::gid(&about),
+        home.join("meros"),
+        home.join("agent"),
+    );
+    let mut agent =
+        Role::listening(Process::start_program(home, "/bin/sh".as_ref(), &["-c", &script])).await;
+    let marathon = roles.marathon().await;
+    crate::marathons::leader(&marathon.api, "").await;
+    let app = json!({
+        "id": "box", "cpus": 0.1, "cmd": "httpd -p 127.0.0.1:82; exec httpd -f -p 81 -h /", "taskKillGracePeriodSeconds": 0,
+        "container": {"docker": {"image": "busybox"}}, "networks": [{"mode": "container/bridge"}],
+    });
+    crate::marathon::deploy(&marathon.api, &app).await;
+    let script = format!(
+        "m() {{ MEROS_MASTER={master} ./meros \"$@\"; }}; exec 2>&1; mkdir in; echo page > in/f; ln -s f in/l; chown 7 in/f; \
+         m cp in box:/www; m cp in/f box:/index.html; m cp in/f box:/bin; m cp -a in/. box:/www; m exec box -- stat -c %u /bin/f /www/f; \
+         m cp box:/www out; diff -r --no-dereference in out; m cp -L box:/www/l - | tar xO l; m cp box:/www/. - | tar t; \
+         m cp in box:/index.html; m cp in/f box:/new/; m cp in/f box:/a/b; m cp box:/new ."
+    );
+    let printed =
+        Process::start_program(home, "/bin/sh".as_ref(), &["-c", &script]).ended().await.stdout;
+    let expected = "0\n7\npage\n./\nf\nl\n\
+                    error: in box: /index.html: a folder can't be copied to a file\n\
+                    error: in box: /new/: No such file or directory\n\
+                    error: in box: /a/b: No such file or directory\n\
+                    error: in box: /new: No such file or directory\n";
+    assert_eq!(printed, expected);
+
+    for (port, is_open) in [(":81", true), (":82", false)] {
+        let mut forwarder =
+            Process::start(home, &["port-forward", "box", port, "--master", &master]);
+        let line = forwarder.says("Forwarding from ").await;
+        let url = format!("http://{}/", line.split(' ').next().expect("an address"));
+        // The second server starts first, so it listens when the other one answers.
+        until(port, async || match marathon.api.http.get(&url).await {
+            answer if answer.as_ref().is_ok_and(|it| it.text() == "page\n") == is_open => Ok(()),
+            answer => Err(format!("{answer:?}")),
+        })
+        .await;
+        if !is_open {
+            forwarder.logs("only from inside").await;
+        }
+        forwarder.signal(rustix::process::Signal::TERM);
+        forwarder.ended().await;
+    }
+    marathon.stop().await;
+    agent.process.left().await;
+    roles.stop().await;
 }
 
 #[tokio::test]

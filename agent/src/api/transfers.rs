@@ -3,11 +3,13 @@
 //! They are authorized as a command in the container is, and take their input by ATTACH_CONTAINER_INPUT.
 
 use std::io;
+use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use meros_archive::{Links, Unpacking};
 use meros_plugin_api::authz::Action;
 use meros_plugin_api::container_runtime::Session;
+use meros_plugin_api::daemon_access::DaemonAccess;
 use meros_proto::ids::ContainerId;
 use meros_runtime::http::media;
 use rustix::process::geteuid;
@@ -17,7 +19,7 @@ use super::answer::invalid;
 use super::sessions::{Purpose, output_encoding};
 use super::target::{ContainerAccess, Target};
 use super::{Answer, Api, Request};
-use crate::transfer::{self, Direction, PortError, Process, Rights};
+use crate::transfer::{self, Direction, PortError, Process, Reach, Rights};
 
 const ROOT: &str = "root";
 
@@ -77,6 +79,14 @@ impl Api {
             self.permit_user(request, Action::ExecAsUser, &target, Some(ROOT)).is_ok();
         let start = move || {
             let process = main_process(&target)?;
+            if let Some(access) = delegate(&target, &process) {
+                return match may_be_root {
+                    true => transfer::copy_through(access, target.spec.container, direction),
+                    false => Err(io::Error::other(
+                        "its runtime copies only as root, which ACLs forbid you",
+                    )),
+                };
+            }
             let rights = match user {
                 // All of its containers' users are the agent's user, or belong to it.
                 _ if !geteuid().is_root() => Rights::of_root(&process),
@@ -114,11 +124,21 @@ impl Transfer {
 
 async fn connect(target: &Target, port: u16) -> Result<Session, Answer> {
     let process = main_process(target).map_err(unreachable)?;
-    let connected = transfer::connect(process, port, target.spec.ports.has(port.into())).await;
+    let reach = match delegate(target, &process) {
+        Some(access) => {
+            let addresses = access.addresses(&target.spec.container).await;
+            Reach::Outside(addresses.map_err(|why| unreachable(io::Error::other(why)))?)
+        }
+        None => Reach::Inside,
+    };
+    let connected =
+        transfer::connect(process, reach, port, target.spec.ports.has(port.into())).await;
     connected.map_err(|error| {
         let status = match error {
             PortError::Foreign(_) => StatusCode::CONFLICT,
-            PortError::Closed(_) | PortError::Failed(_) => StatusCode::BAD_GATEWAY,
+            PortError::Closed(_) | PortError::Hidden(_) | PortError::Failed(_) => {
+                StatusCode::BAD_GATEWAY
+            }
         };
         Answer::text(status, error.to_string())
     })
@@ -131,6 +151,11 @@ fn main_process(target: &Target) -> io::Result<Process> {
         process.check_is_in(&target.spec.container)?;
     }
     Ok(process)
+}
+
+/// The runtime's way into a container that the agent can't reach itself.
+fn delegate(target: &Target, process: &Process) -> Option<Arc<dyn DaemonAccess>> {
+    target.runtime.as_ref()?.access().filter(|_| !process.is_reachable())
 }
 
 fn required<'a>(request: &'a Request, name: &str) -> Result<&'a str, Answer> {

@@ -13,7 +13,7 @@ use super::rights::Rights;
 
 /// Each takes a thread.
 const COPIES_MAX: usize = 64;
-const PIECE_BYTES: usize = 64 << 10;
+pub(super) const PIECE_BYTES: usize = 64 << 10;
 
 static COPIES: Semaphore = Semaphore::const_new(COPIES_MAX);
 
@@ -28,19 +28,28 @@ pub(crate) enum Direction {
 
 /// Starts a copy. It ends when the session is dropped.
 pub(crate) fn copy(process: &Process, rights: Rights, direction: Direction) -> io::Result<Session> {
+    let root = Root::Directory(process.root()?);
+    start(|mut input, mut output| {
+        rights.act(move || match &direction {
+            Direction::Out { path, links } => {
+                pack(&root, path, *links, BufWriter::with_capacity(PIECE_BYTES, &mut output))
+            }
+            Direction::In(unpacking) => unpack(&root, unpacking, &mut input),
+        })
+    })
+}
+
+/// Opens a session whose input and output `copy` uses on a thread.
+pub(super) fn start<F>(copy: impl FnOnce(Reader, Writer<Output>) -> F) -> io::Result<Session>
+where
+    F: Future<Output = io::Result<()>> + Send + 'static,
+{
     let is_busy = |_| io::Error::other(format!("the agent makes {COPIES_MAX} copies already"));
     let turn = COPIES.try_acquire().map_err(is_busy)?;
-    let root = Root::Directory(process.root()?);
     let (session, SessionEnd { input, output, exit, .. }) = Session::open();
-    let (mut reader, mut writer) = (Reader { input, rest: Bytes::new() }, Writer(output.clone()));
-    let work = move || match &direction {
-        Direction::Out { path, links } => {
-            pack(&root, path, *links, BufWriter::with_capacity(PIECE_BYTES, &mut writer))
-        }
-        Direction::In(unpacking) => unpack(&root, unpacking, &mut reader),
-    };
+    let copying = copy(Reader::of(input), Writer(output.clone(), Output::Stdout));
     tokio::spawn(async move {
-        let copied = rights.act(work).await;
+        let copied = copying.await;
         drop(turn);
         // The client may have left.
         if let Err(error) = &copied {
@@ -51,9 +60,15 @@ pub(crate) fn copy(process: &Process, rights: Rights, direction: Direction) -> i
     Ok(session)
 }
 
-struct Reader {
+pub(super) struct Reader {
     input: mpsc::Receiver<Bytes>,
     rest: Bytes,
+}
+
+impl Reader {
+    pub(super) fn of(input: mpsc::Receiver<Bytes>) -> Self {
+        Self { input, rest: Bytes::new() }
+    }
 }
 
 impl Read for Reader {
@@ -68,11 +83,12 @@ impl Read for Reader {
     }
 }
 
-struct Writer(mpsc::Sender<Output>);
+/// Sends each write as the message that the function makes of it.
+pub(super) struct Writer<T>(pub(super) mpsc::Sender<T>, pub(super) fn(Bytes) -> T);
 
-impl Write for Writer {
+impl<T> Write for Writer<T> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.0.blocking_send(Output::Stdout(Bytes::copy_from_slice(bytes)));
+        let sent = self.0.blocking_send(self.1(Bytes::copy_from_slice(bytes)));
         sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 

@@ -14,6 +14,7 @@ const LISTEN: &str = "0A";
 pub(super) struct Listener {
     /// Loopback, if it listens on all addresses.
     pub(super) address: SocketAddr,
+    pub(super) is_on_all: bool,
     inode: u64,
 }
 
@@ -77,13 +78,14 @@ fn parse(line: &str) -> Option<Listener> {
         Ok(bytes) => IpAddr::from(bytes),
         Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_canonical(),
     };
+    let is_on_all = ip.is_unspecified();
     let ip = match ip {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
         ip => ip,
     };
     let address = SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?);
-    Some(Listener { address, inode: inode.parse().ok()? })
+    Some(Listener { address, is_on_all, inode: inode.parse().ok()? })
 }
 
 #[cfg(test)]

@@ -2,10 +2,12 @@
 //!
 //! Both work alike for every container runtime, and need no program in the container: the agent reaches its file
 //! system and network through its main [`Process`]. Each is a session like a command's: the data is its input and
-//! output, and a failure is written to its standard error.
+//! output, and a failure is written to its standard error. An agent without root can't reach a daemon's
+//! processes: copies are then `delegated` to the runtime, and connections go to the container's address.
 //!
 //! Knows nothing of HTTP or ACLs. Invariant: neither reaches more than a command in the container could.
 
+mod delegated;
 mod files;
 mod port;
 mod process;
@@ -13,7 +15,8 @@ mod process;
 mod listeners;
 mod rights;
 
+pub(crate) use delegated::copy_through;
 pub(crate) use files::{Direction, copy};
-pub(crate) use port::{PortError, connect};
+pub(crate) use port::{PortError, Reach, connect};
 pub(crate) use process::Process;
 pub(crate) use rights::Rights;

@@ -1,7 +1,7 @@
 //! A TCP connection to a port of a container.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -24,8 +24,18 @@ pub(crate) enum PortError {
     Closed(u16),
     #[error("the task uses the host's network, where port {0} belongs to another program")]
     Foreign(u16),
+    #[error("port {0} of the task can be reached only from inside, for which the agent needs root")]
+    Hidden(u16),
     #[error("connect to the port: {0}")]
     Failed(#[from] io::Error),
+}
+
+/// How a container's own network is reached.
+#[derive(Debug)]
+pub(crate) enum Reach {
+    Inside,
+    /// At these addresses.
+    Outside(Vec<IpAddr>),
 }
 
 /// Connects to the address on which the container listens. On the host's network the socket must be the container's,
@@ -34,10 +44,12 @@ pub(crate) enum PortError {
 /// Empty output means that the container has closed its side. The session ends when the client has, too.
 pub(crate) async fn connect(
     process: Process,
+    reach: Reach,
     port: u16,
     is_assigned: bool,
 ) -> Result<Session, PortError> {
-    let found = tokio::task::spawn_blocking(move || Route::find(process, port, is_assigned));
+    let found =
+        tokio::task::spawn_blocking(move || Route::find(process, &reach, port, is_assigned));
     let route = found.await.map_err(io::Error::other)??;
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, route.connect()).await;
     let stream = match connected.map_err(io::Error::from)? {
@@ -68,10 +80,16 @@ enum Route {
 }
 
 impl Route {
-    fn find(process: Process, port: u16, is_assigned: bool) -> Result<Self, PortError> {
+    fn find(
+        process: Process,
+        reach: &Reach,
+        port: u16,
+        is_assigned: bool,
+    ) -> Result<Self, PortError> {
         let mut listeners = listeners::on_port(&process, port);
         let first = |listeners: &[Listener]| listeners.first().map(|it| it.address);
-        if process.own_namespace("net")?.is_some() {
+        let has_own_network = process.has_own_network()?;
+        if has_own_network && matches!(reach, Reach::Inside) {
             let enters_user_namespace =
                 !rustix::process::geteuid().is_root() && process.own_namespace("user")?.is_some();
             // Without a listener, the container's own rules may redirect the port.
@@ -80,6 +98,12 @@ impl Route {
         }
         if listeners.is_empty() {
             return Err(PortError::Closed(port));
+        }
+        if let (true, Reach::Outside(addresses)) = (has_own_network, reach) {
+            let is_open =
+                |ip: &&IpAddr| listeners.iter().any(|it| it.is_on_all || it.address.ip() == **ip);
+            let ip = addresses.iter().find(is_open).ok_or(PortError::Hidden(port))?;
+            return Ok(Self::Host((*ip, port).into()));
         }
         if !is_assigned {
             listeners::keep_own(&mut listeners, &process);

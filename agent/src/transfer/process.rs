@@ -25,10 +25,27 @@ impl Process {
     /// another process if the agent has a PID namespace of its own.
     pub(crate) fn check_is_in(&self, container: &ContainerId) -> io::Result<()> {
         let mounts = self.read("mountinfo")?;
-        match mounts.contains(container.as_str()) && self.own_namespace("mnt")?.is_some() {
+        match mounts.contains(container.as_str()) && !self.has_agents_mounts()? {
             true => Ok(()),
             false => Err(io::Error::other("the agent doesn't see the container's processes")),
         }
+    }
+
+    /// Whether the agent may use its root directory and namespaces.
+    pub(crate) fn is_reachable(&self) -> bool {
+        !self.root().is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+    }
+
+    /// The host may show the sandbox's mounts too. A mount's id is its own in each namespace.
+    fn has_agents_mounts(&self) -> io::Result<bool> {
+        let own = fs::read("/proc/self/mountinfo")?;
+        Ok(self.read("mountinfo")?.lines().next() == String::from_utf8_lossy(&own).lines().next())
+    }
+
+    /// Each network has its own entries in `/proc`, which all users may look at.
+    pub(super) fn has_own_network(&self) -> io::Result<bool> {
+        let [own, agents] = [&*self.path("net/dev"), "/proc/self/net/dev"].map(fs::metadata);
+        self.checked(own?.ino() != agents?.ino())
     }
 
     pub(super) fn root(&self) -> io::Result<OwnedFd> {
@@ -36,7 +53,7 @@ impl Process {
         self.checked(rustix::fs::open(self.path("root"), flags, Mode::empty())?)
     }
 
-    /// Its namespace of a kind such as `net`, unless that is the agent's.
+    /// Its namespace of a kind such as `user`, unless that is the agent's.
     pub(super) fn own_namespace(&self, kind: &str) -> io::Result<Option<File>> {
         // The kernel may lack the kind.
         let Ok(ours) = fs::metadata(format!("/proc/self/ns/{kind}")) else { return Ok(None) };

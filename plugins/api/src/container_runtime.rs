@@ -25,6 +25,8 @@ use meros_proto::image_check::ImageCheck;
 use meros_proto::v1;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::daemon_access::DaemonAccess;
+
 use crate::pulls::Pulls;
 
 /// A future that a trait object can return.
@@ -125,6 +127,11 @@ pub trait ContainerRuntime: fmt::Debug + Send + Sync {
 
     /// Connects to the input and output of a container's first process.
     fn attach(&self, container: ContainerId) -> BoxFuture<'_, Result<Session, String>>;
+
+    /// The way to its containers' files and addresses for an agent that can't reach into them. By default none.
+    fn access(&self) -> Option<Arc<dyn DaemonAccess>> {
+        None
+    }
 
     /// What a running container uses. `None`: it can't be told.
     fn usage(&self, container: ContainerId) -> BoxFuture<'_, Option<v1::ResourceStatistics>>;

@@ -6,6 +6,7 @@
 pub mod authn;
 pub mod authz;
 pub mod container_runtime;
+pub mod daemon_access;
 mod plugins;
 pub mod pulls;
 

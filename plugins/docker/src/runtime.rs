@@ -10,6 +10,7 @@ use meros_plugin_api::container_runtime::{
     AtShutdown, BoxFuture, ContainerLaunch, ContainerRuntime, Event, EventSink, ExecCommand,
     RuntimeFactory, RuntimeHost, Session,
 };
+use meros_plugin_api::daemon_access::DaemonAccess;
 use meros_plugin_api::pulls::Pulls;
 use meros_proto::containers::{Limits, Recovered, RuntimeKind};
 use meros_proto::ids::ContainerId;
@@ -250,6 +251,10 @@ impl ContainerRuntime for Runtime {
 
     fn attach(&self, id: ContainerId) -> BoxFuture<'_, Result<Session, String>> {
         Box::pin(session::attach(Arc::clone(&self.context.daemon), container_name(&id)))
+    }
+
+    fn access(&self) -> Option<Arc<dyn DaemonAccess>> {
+        Some(Arc::clone(&self.context.daemon) as _)
     }
 
     fn usage(&self, id: ContainerId) -> BoxFuture<'_, Option<ResourceStatistics>> {

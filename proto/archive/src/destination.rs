@@ -20,6 +20,11 @@ pub(crate) type Parts = Vec<Vec<u8>>;
 #[derive(Debug)]
 pub(crate) struct Destination {
     pub(crate) folder: OwnedFd,
+    pub(crate) renaming: Renaming,
+}
+
+#[derive(Debug)]
+pub(crate) struct Renaming {
     /// The first part of every entry in the archive.
     packed_as: Option<Vec<u8>>,
     /// What takes its place.
@@ -29,7 +34,7 @@ pub(crate) struct Destination {
 impl Destination {
     /// For an archive of any contents: `path` must be a folder.
     pub(crate) fn folder(root: &Root, path: &str) -> io::Result<Self> {
-        Self::of(root.find(path.as_ref(), OFlags::DIRECTORY)?, None, None)
+        Self::of(root.find(path.as_ref(), OFlags::DIRECTORY)?, Renaming::new(".", b"."))
     }
 
     /// For the archive of one file or folder, which is called `name` there.
@@ -39,11 +44,12 @@ impl Destination {
         name: &str,
         is_folder: bool,
     ) -> io::Result<Self> {
-        let packed_as = (name != ".").then(|| name.as_bytes().to_vec());
         let refuse = |why| Err(io::Error::other(why));
         match root.find(path.as_ref(), OFlags::empty()) {
             Ok(found) => match type_of(&found)? {
-                FileType::Directory => return Self::of(found, packed_as.clone(), packed_as),
+                FileType::Directory => {
+                    return Self::of(found, Renaming::new(name, name.as_bytes()));
+                }
                 FileType::RegularFile if is_folder => {
                     return refuse("a folder can't be copied to a file");
                 }
@@ -54,17 +60,21 @@ impl Destination {
             Err(error) => return Err(error.into()),
         }
         let path = behind_links(root, path.as_ref())?;
-        let name = path.file_name().ok_or(Errno::NOENT)?.as_bytes().to_vec();
+        let renaming = Renaming::new(name, path.file_name().ok_or(Errno::NOENT)?.as_bytes());
         let parent = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(".".as_ref());
-        Self::of(root.find(parent, OFlags::DIRECTORY)?, packed_as, Some(name))
+        Self::of(root.find(parent, OFlags::DIRECTORY)?, renaming)
     }
 
-    fn of(
-        folder: OwnedFd,
-        packed_as: Option<Vec<u8>>,
-        saved_as: Option<Vec<u8>>,
-    ) -> io::Result<Self> {
-        refuse_kernel(&folder).map(|()| Self { folder, packed_as, saved_as })
+    fn of(folder: OwnedFd, renaming: Renaming) -> io::Result<Self> {
+        refuse_kernel(&folder).map(|()| Self { folder, renaming })
+    }
+}
+
+impl Renaming {
+    /// `.` stands for a folder's contents.
+    pub(crate) fn new(packed_as: &str, saved_as: &[u8]) -> Self {
+        let part = |name: &[u8]| (name != b".").then(|| name.to_vec());
+        Self { packed_as: part(packed_as.as_bytes()), saved_as: part(saved_as) }
     }
 
     /// Where the entry of this name goes. No parts: it is the folder itself.

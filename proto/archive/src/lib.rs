@@ -7,6 +7,7 @@
 //! the kernel's own file systems are never opened.
 
 mod pack;
+mod repack;
 mod root;
 mod unpack;
 
@@ -18,6 +19,7 @@ mod reader;
 mod tests;
 
 pub use pack::{Links, name_of, pack};
+pub use repack::{Repacking, repack};
 pub use root::Root;
 pub use unpack::{Unpacking, unpack};
 

@@ -1,6 +1,7 @@
 //! Writes a file or a tree as a tar archive.
 
 use std::collections::HashMap;
+use std::ffi::OsStr;
 use std::fs::{File, Metadata};
 use std::io::{self, Read, Write};
 use std::mem::ManuallyDrop;
@@ -103,12 +104,7 @@ impl<W: Write> Packer<'_, W> {
             }
             EntryType::Symlink => {
                 let target = rustix::fs::readlinkat(found, "", Vec::new())?;
-                let target = std::ffi::OsStr::from_bytes(target.as_bytes());
-                // Otherwise the target would be normalised.
-                match header.set_link_name_literal(target.as_bytes()) {
-                    Ok(()) => self.builder.append_data(&mut header, name, io::empty())?,
-                    Err(_) => self.builder.append_link(&mut header, name, target)?,
-                }
+                append_symlink(self.builder, header, name, target.as_bytes())?;
             }
             EntryType::Regular if is_of_kernel(found)? => {}
             EntryType::Regular => self.add_file(found, &metadata, header, name)?,
@@ -141,6 +137,19 @@ impl<W: Write> Packer<'_, W> {
             0 => Ok(()),
             _ => Err(io::Error::other("it was shortened while it was read")),
         }
+    }
+}
+
+pub(crate) fn append_symlink(
+    builder: &mut Builder<impl Write>,
+    mut header: Header,
+    name: &Path,
+    target: &[u8],
+) -> io::Result<()> {
+    // Otherwise the target would be normalised.
+    match header.set_link_name_literal(target) {
+        Ok(()) => builder.append_data(&mut header, name, io::empty()),
+        Err(_) => builder.append_link(&mut header, name, OsStr::from_bytes(target)),
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use tar::{Builder, EntryType, Header};
 use tempfile::TempDir;
 
-use crate::{Links, Root, Unpacking, name_of, pack, unpack};
+use crate::{Links, Repacking, Root, Unpacking, name_of, pack, repack, unpack};
 
 /// `a/` is a folder, `a=text` a file and `a>b` a link.
 fn tree(entries: &str) -> TempDir {
@@ -168,6 +168,34 @@ fn any_archive_goes_into_a_folder_and_gets_its_missing_parents() {
     unpacked(&target, "o", None, &archive).unwrap();
     assert_eq!(unpacked(&target, "f", None, &archive), Err("f: Not a directory".into()));
     assert_eq!(listing(target.path(), ""), "f=1 o/ o/a/ o/a/b= o/c=");
+}
+
+#[test]
+fn a_repacked_archive_has_another_top_name() {
+    let source = tree("d/ d/f=1 d/l>f");
+    fs::hard_link(source.path().join("d/f"), source.path().join("d/h")).unwrap();
+    for (path, name, expected) in [
+        ("d", "e", Ok("e/ e/f=1 e/h=1 e/l>f")),
+        ("d/.", "e", Ok("e/ e/f=1 e/h=1 e/l>f")),
+        ("d", ".", Ok("f=1 h=1 l>f")),
+        ("d/f", "g", Err("no file".to_owned())),
+    ] {
+        let (names, refuses_file) =
+            ([name_of(path), name].map(str::to_owned), Some("no file".into()));
+        let (repacking, mut archive) =
+            (Repacking { names, refuses_file, ..Repacking::default() }, Vec::new());
+        let repacked =
+            repack(&repacking, &packed(&source, path, Links::Keep).unwrap()[..], &mut archive);
+        let target = tree("");
+        let copied = repacked
+            .map_err(|it| it.to_string())
+            .and_then(|()| unpacked(&target, "/", None, &archive));
+        assert_eq!(
+            copied.map(|()| listing(target.path(), "")),
+            expected.map(str::to_owned),
+            "{path}"
+        );
+    }
 }
 
 #[test]

@@ -73,7 +73,7 @@ impl Unpacker<'_> {
             return Ok(());
         }
         let attributes = self.attributes(entry.header())?;
-        let parts = self.destination.place_of(&entry.path_bytes())?;
+        let parts = self.destination.renaming.place_of(&entry.path_bytes())?;
         if kind.is_dir() {
             self.folders.enter(&parts)?;
             self.folders.describe(attributes);
@@ -106,9 +106,8 @@ impl Unpacker<'_> {
             true => Some((Uid::from_raw(id(header.uid()?)?), Gid::from_raw(id(header.gid()?)?))),
             false => None,
         };
-        let is_harmless = self.keeps_owners || header.entry_type().is_dir();
         Ok(Attributes {
-            mode: Mode::from(header.mode()? & if is_harmless { 0o7777 } else { 0o1777 }),
+            mode: Mode::from(mode_of(header, self.keeps_owners)?),
             owner,
             modified: header.mtime()?.try_into().unwrap_or(0),
         })
@@ -137,7 +136,7 @@ impl<'a> NewFile<'a> {
     }
 
     fn link_to(&self, destination: &Destination, target: &[u8]) -> io::Result<()> {
-        let parts = destination.place_of(target)?;
+        let parts = destination.renaming.place_of(target)?;
         let (name, parents) = parts.split_last().ok_or(Errno::ISDIR)?;
         let base = destination.folder.try_clone()?;
         let folder = parents.iter().try_fold(base, |folder, part| open_folder(folder, part))?;
@@ -160,6 +159,11 @@ impl Drop for NewFile<'_> {
     }
 }
 
-fn unreadable(error: io::Error) -> io::Error {
+/// A setuid program must not get the rights of another owner.
+pub(crate) fn mode_of(header: &Header, keeps_owners: bool) -> io::Result<u32> {
+    Ok(header.mode()? & if keeps_owners || header.entry_type().is_dir() { 0o7777 } else { 0o1777 })
+}
+
+pub(crate) fn unreadable(error: io::Error) -> io::Error {
     about("read the tar archive", error)
 }

@@ -3,6 +3,7 @@
 //! Every request has a limit. A request without an answer is [`Failure::NoAnswer`]: it may have had its effect, so
 //! inspect the container before repeating it. [`Daemon::watch`] reports whether the daemon is available.
 
+mod access;
 mod failure;
 mod presence;
 mod requests;

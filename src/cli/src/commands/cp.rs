@@ -19,6 +19,9 @@ use crate::output::raw;
 use crate::output::terminal::escape;
 
 const GZIP: [u8; 2] = [0x1f, 0x8b];
+/// How other compressed files begin, and the program that reads each.
+const OTHERS: [(&[u8], &str); 3] =
+    [(b"\xfd7zXZ\0", "xzcat"), (b"BZh91AY", "bzcat"), (b"\x28\xb5\x2f\xfd", "zstdcat")];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
@@ -167,7 +170,13 @@ async fn next(
 
 fn copy_input(writer: &mut PipeWriter) -> io::Result<()> {
     let mut input = io::stdin().lock();
-    match input.fill_buf()?.starts_with(&GZIP) {
+    let start = input.fill_buf()?;
+    if let Some((_, program)) = OTHERS.iter().find(|(magic, _)| start.starts_with(magic)) {
+        return Err(io::Error::other(format!(
+            "the archive is compressed: pass it through {program}"
+        )));
+    }
+    match start.starts_with(&GZIP) {
         true => io::copy(&mut flate2::bufread::MultiGzDecoder::new(input), writer).map(drop),
         false => io::copy(&mut input, writer).map(drop),
     }
