@@ -128,8 +128,10 @@ async fn what_keeps_crashing_or_fits_nowhere_needs_attention() {
     (crashing["backoffSeconds"], crashing["backoffFactor"], big["cpus"]) =
         (json!(0), json!(1), json!(999));
     let job = json!({"id": "report", "task": {"cmd": "echo 'no input' >&2; exit 1"}});
-    let all = json!([crashing, big, pod("/clock", "echo 'no time' >&2; exit 1"), job]);
+    let all = json!([crashing, pod("/clock", "echo 'no time' >&2; exit 1"), job]);
     run(&dev.home, &format!("apply -d -f {}", dev.home.write("all.json", all))).await;
+    // In a deployment of its own, which never ends and locks nothing else.
+    run(&dev.home, &format!("apply -d -f {}", dev.home.write("big.json", big))).await;
     let started = run(&dev.home, "job run -d report").await;
 
     prints(&dev, "ls", &["/pay 1/1 failing", "/big 0/1 waiting 999 32 0 "]).await;
@@ -146,7 +148,7 @@ async fn what_keeps_crashing_or_fits_nowhere_needs_attention() {
     let rows = ["/pay app failing", "/clock pod failing", "/big app waiting", "report job failed"];
     prints(&dev, "status", &rows).await;
 
-    change(&dev, "rm pay clock --force").await;
+    change(&dev, "rm pay clock").await;
     run(&dev.home, "agent drain S0").await;
     prints(&dev, "status", &["0 unreachable, 1 drained\n", "127.0.0.1 agent drained"]).await;
     prints(&dev, "why big", &["agent S0 on 127.0.0.1 is drained"]).await;
