@@ -69,7 +69,7 @@ fn notices(cx: &Context, reports: &[Report], is_wanted: impl Fn(&str) -> bool) -
             }
         }
         @if agents.len() > SHOWN_MAX {
-            p.notice.warn { (show::code("meros services")) " lists " (agents.len() - SHOWN_MAX) " more." }
+            p.notice.warn { (show::code("meros service list")) " lists " (agents.len() - SHOWN_MAX) " more." }
         }
     }
 }
