@@ -67,7 +67,6 @@ fn descriptors(pid: &str) -> Vec<String> {
         "mnt:",
         "pipe:",
         "/dev/pt",
-        "inotify",
         "/cgroup",
         "/std",
         "/output-v1/",
@@ -75,6 +74,10 @@ fn descriptors(pid: &str) -> Vec<String> {
         "/provisions",
     ];
     others.retain(|it| of_containers.iter().any(|part| it.contains(part)));
+    // All who follow output share one inotify instance, which stays. Its watches don't.
+    let details = entries(format!("/proc/{pid}/fdinfo")).into_iter();
+    let details = String::from_iter(details.filter_map(|it| fs::read_to_string(it).ok()));
+    others.extend(details.lines().filter(|it| it.starts_with("inotify wd:")).map(str::to_owned));
     // The agent holds its launcher.
     processes.pop();
     [processes, others].concat()
