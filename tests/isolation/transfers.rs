@@ -112,6 +112,8 @@ async fn a_copy_has_no_more_rights_than_the_task() {
         ("meros cp plain:/proc/self/status .", "can't be copied 1"),
         ("meros cp image:/shared/secret .", "secret: Permission denied 1"),
         ("meros cp note image:/shared", "note: Permission denied 1"),
+        ("meros cp note image:/etc/hosts", "mounted, and can't be replaced 1"),
+        ("meros exec image -- grep -c ' /etc/hosts ' /proc/mounts", "1 0"),
         ("meros cp missing image:/", "error: missing: No such file or directory 1"),
         ("echo text | meros cp - image:/", "the archive is incomplete 1"),
     ] {

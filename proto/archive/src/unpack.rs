@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rustix::fs::{self, AtFlags, FileType, Gid, Mode, OFlags, Uid};
+use rustix::fs::{self, AtFlags, FileType, Gid, Mode, OFlags, ResolveFlags, Uid};
 use rustix::io::Errno;
 use tar::{Archive, Entry, EntryType, Header};
 
@@ -16,6 +16,7 @@ use crate::reader::Allowance;
 use crate::root::{Root, about, find_in};
 
 const WRITE_BYTES: usize = 128 << 10;
+const MOUNTED: &str = "the destination is mounted, and can't be replaced";
 
 /// What to do with an archive.
 #[derive(Debug, Clone, Default)]
@@ -81,6 +82,9 @@ impl Unpacker<'_> {
         }
         let (name, parents) = parts.split_last().ok_or(Errno::ISDIR)?;
         let new = NewFile::in_folder(self.folders.enter(parents)?);
+        if is_mounted(new.folder, name) {
+            return Err(io::Error::other(MOUNTED));
+        }
         let target = entry.link_name_bytes().unwrap_or_default().into_owned();
         match kind {
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
@@ -146,7 +150,7 @@ impl<'a> NewFile<'a> {
     fn rename(self, name: &[u8]) -> io::Result<()> {
         fs::renameat(self.folder, &self.name, self.folder, name).map_err(|error| match error {
             Errno::ISDIR => io::Error::other("a folder has this name"),
-            Errno::BUSY => io::Error::other("it is mounted, and can't be replaced"),
+            Errno::BUSY => io::Error::other(MOUNTED),
             error => error.into(),
         })
     }
@@ -162,6 +166,13 @@ impl Drop for NewFile<'_> {
 /// A setuid program must not get the rights of another owner.
 pub(crate) fn mode_of(header: &Header, keeps_owners: bool) -> io::Result<u32> {
     Ok(header.mode()? & if keeps_owners || header.entry_type().is_dir() { 0o7777 } else { 0o1777 })
+}
+
+/// The kernel protects only the mounts of the caller's namespace from a rename. It detaches a container's.
+fn is_mounted(folder: BorrowedFd<'_>, name: &[u8]) -> bool {
+    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let found = fs::openat2(folder, name, flags, Mode::empty(), ResolveFlags::NO_XDEV);
+    matches!(found, Err(Errno::XDEV))
 }
 
 pub(crate) fn unreadable(error: io::Error) -> io::Error {
