@@ -18,6 +18,9 @@ pub(crate) struct Container {
     pub(crate) id: ContainerId,
 }
 
+/// This many characters of a generated id count as all of it.
+const WHOLE_ID_MIN: usize = 8;
+
 /// One running instance of what a name stands for.
 pub(crate) struct Running {
     pub(crate) target: Target,
@@ -56,7 +59,7 @@ impl Running {
         let found = Self::among(master, &tasks, target, name).await?;
         if let (Target::Part(_) | Target::Group(_), Some(app)) =
             (&found.target, app_of(&found.container.task))
-            && in_task_id(&app).contains(&in_task_id(name))
+            && (in_task_id(&app).contains(&in_task_id(name)) || name.len() < WHOLE_ID_MIN)
         {
             confirmation.change_by_short_name(name, &app)?;
         }

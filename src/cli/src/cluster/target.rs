@@ -9,6 +9,9 @@ use super::tasks::{Task, app_of, id_matches, in_task_id, is_named, job_of, short
 use crate::client::api::Api;
 use crate::failure::Failure;
 
+/// A shorter text isn't looked for in the generated part of an id.
+const GENERATED_PART_MIN: usize = 4;
+
 /// What a name stands for. Apps, pods and groups have absolute ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Target {
@@ -69,6 +72,7 @@ impl Target {
             Some(Self::Instance(wanted.to_owned())),
             container,
             Some(Self::Job(wanted.to_owned())),
+            Some(Self::Job(job_of_service(wanted))),
             last.parse().ok().map(|run| Self::Run { job: above.to_owned(), run }),
             Some(Self::Group(path)),
             Some(Self::Part(wanted.to_owned())),
@@ -101,8 +105,20 @@ impl Target {
             Self::Job(id) => job_of(task).is_some_and(|(job, _)| job == id),
             Self::Run { job, run } => job_of(task) == Some((job, *run)),
             Self::Framework(id) => framework == id,
+            // Words such as `db` occur in generated ids by chance.
+            Self::Part(text) if text.len() < GENERATED_PART_MIN => {
+                id_matches(task.split(".instance-").next().unwrap_or(task), text)
+            }
             Self::Part(text) => id_matches(task, text),
         }
+    }
+}
+
+/// The job that the service `PROJECT/SERVICE` of a Compose file becomes if it ends.
+pub(crate) fn job_of_service(name: &str) -> String {
+    match name.trim_start_matches('/').split_once('/') {
+        Some((project, service)) => format!("{project}.{}", service.replace(['_', '.'], "-")),
+        None => name.to_owned(),
     }
 }
 
@@ -138,11 +154,11 @@ mod tests {
             ("shop /shop /shop/", &[0, 1, 2, 3]),
             ("clock clock.99999999", &[4, 5]),
             ("clock/tock clock.99999999.tock clock.99999999.tock.1", &[5]),
-            ("daily.report", &[6, 7]),
+            ("daily.report daily/report", &[6, 7]),
             ("daily.report/8", &[7]),
             ("backup backup/9", &[8]),
             ("clean_up clean_up/10", &[9]),
-            ("daily.report/9 shop.web nothing", &[]),
+            ("daily.report/9 shop.web nothing bb 2f3", &[]),
         ] {
             for name in names.split(' ') {
                 let target = Target::among(&tasks, name);

@@ -16,9 +16,11 @@ use crate::client::api::Api;
 use crate::client::session::Session;
 use crate::client::streams::Records;
 use crate::cluster::containers::{Container, Running};
+use crate::cluster::tasks::short_id;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::raw;
+use crate::output::terminal::escape;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
@@ -197,7 +199,13 @@ async fn locate(
     name: &str,
     confirmation: Confirmation,
 ) -> Result<Container, Failure> {
-    Running::find(&Api::master(&cluster.master), name, confirmation).await.map(|it| it.container)
+    let Running { container, siblings, .. } =
+        Running::find(&Api::master(&cluster.master), name, confirmation).await?;
+    if !siblings.is_empty() {
+        let task = short_id(&container.task);
+        errln!("{} means {}; POD/CONTAINER names another one", escape(name), escape(&task));
+    }
+    Ok(container)
 }
 
 async fn print_output(mut output: Records) -> Result<(), Failure> {
