@@ -124,6 +124,7 @@ impl Follower {
             "`meros deployment resume {app}` continues, `meros deployment rollback {app}` goes back"
         );
         if items(&deployment["paused"]).any(|pause| pause["failure"].is_string()) {
+            let hint = format!("{hint}, `meros why {app}` shows the failure");
             return Err(Failure::new(format!("the deployment is {}", state(deployment))).hint(hint));
         }
         self.say(&format!("the deployment is {}\nhint: {hint}", escape(&state(deployment))));

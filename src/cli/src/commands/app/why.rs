@@ -1,13 +1,14 @@
 //! `meros app why`: what an app or pod waits for, why each agent was turned down, and what a crashed task said.
 
 use meros_draft::json::{items, text};
+use meros_proto::labels::RESTART;
 use serde_json::{Value, json};
 
 use super::found::Found;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents, short_agent_id};
-use crate::cluster::apps::AppState;
+use crate::cluster::apps::{AppState, completed};
 use crate::cluster::demand::Demands;
 use crate::cluster::deployment::updated;
 use crate::cluster::services::Services;
@@ -101,6 +102,13 @@ async fn explain(
             state.id(),
             up + old
         ),
+    }
+    if let count @ 1.. = completed(app) {
+        let id = state.id();
+        outln!(
+            "  {count} exited with 0, which ends an instance of an app with {RESTART}=on-failure"
+        );
+        outln!("  `meros app restart {id}` runs it again");
     }
     let progress = updated([&app["progress"]]);
     let waits_for = app["progress"]["waitsFor"].as_str().map(str::to_owned);

@@ -13,6 +13,7 @@ use crate::commands::job;
 use crate::output::format::Format;
 use crate::output::numbers::ago;
 use crate::output::table::Table;
+use crate::output::terminal::escape;
 
 /// Of each kind, unless the table is wide.
 const SHOWN_MAX: usize = 10;
@@ -40,8 +41,7 @@ pub(super) async fn find(
         Some(marathon) => Status::all(marathon).await.unwrap_or_default(),
         None => Vec::new(),
     };
-    let jobs = tokio::time::timeout(BATCH_TIMEOUT, job::report::all(batch)).await;
-    let jobs = jobs.ok().and_then(Result::ok).unwrap_or_default();
+    let jobs = all_jobs(batch).await;
     let mut all = Vec::from_iter(items(&masters["masters"]).filter_map(of_master));
     all.extend(agents.iter().filter_map(of_agent));
     all.extend(items(&summary["frameworks"]).filter_map(of_framework));
@@ -75,6 +75,21 @@ pub(super) fn print(all: &[Problem], format: Format) {
     if !all.is_empty() {
         outln!("`meros why NAME` explains");
     }
+}
+
+/// Prints a line for each job of a Compose project that has failed or waits.
+pub(crate) async fn print_jobs_of(batch: &Api, project: &str) {
+    let prefix = format!("{}.", project.trim_start_matches('/'));
+    let jobs = all_jobs(batch).await;
+    let own = jobs.iter().filter_map(of_job).filter(|it| it.name.starts_with(&prefix));
+    for Problem { name, state, detail, .. } in own {
+        outln!("\n{}", escape(&format!("job {name}: {state}, {detail} (see `meros why {name}`)")));
+    }
+}
+
+async fn all_jobs(batch: &Api) -> Vec<Value> {
+    let jobs = tokio::time::timeout(BATCH_TIMEOUT, job::report::all(batch)).await;
+    jobs.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 fn of_master(master: &Value) -> Option<Problem> {

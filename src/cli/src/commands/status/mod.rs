@@ -1,6 +1,6 @@
 //! `meros status`: a summary of the cluster, and what needs attention.
 
-mod attention;
+pub(super) mod attention;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -6,13 +6,14 @@ use meros_draft::json::items;
 use serde_json::Value;
 
 use super::app::found::{Found, Scope};
-use super::{agent, app, job, task};
+use super::{agent, app, job, status, task};
 use crate::client::addresses::BatchAddress;
 use crate::client::api::Api;
-use crate::cluster::agents::Agents;
+use crate::cluster::agents::{Agent, Agents};
 use crate::cluster::deployment::RUNNING;
 use crate::cluster::frameworks;
-use crate::cluster::target::Target;
+use crate::cluster::statuses::Kind;
+use crate::cluster::target::{Target, job_of_service};
 use crate::cluster::tasks::{Tasks, job_of};
 use crate::failure::Failure;
 use crate::output::listing::Listing;
@@ -52,8 +53,9 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         other => other,
     };
     let (job, run) = flags.job_and_run();
+    let job = &job_of_service(job);
     let whole_job = job::whole_id(&flags.batch.api(), job).await.ok();
-    if whole_job.as_deref() == Some(job) {
+    if whole_job.as_ref() == Some(job) {
         return flags.explain_job(job, run).await;
     }
     let has_ended = items(&all["completed_frameworks"]).any(|it| it["name"] == **name);
@@ -94,7 +96,13 @@ impl Flags {
 
     async fn explain_app(&self, found: Found) -> Result<(), Failure> {
         found.mention(&self.name);
-        app::why::run(&self.listing.cluster, found, self.listing.format).await
+        let format = self.listing.format;
+        let project = (found.kind == Kind::Group && !format.is_data()).then(|| found.id.clone());
+        app::why::run(&self.listing.cluster, found, format).await?;
+        if let Some(project) = project {
+            status::attention::print_jobs_of(&self.batch.api(), &project).await;
+        }
+        Ok(())
     }
 
     async fn explain_job(&self, job: &str, run: Option<u64>) -> Result<(), Failure> {
@@ -113,7 +121,8 @@ impl Flags {
     async fn explain_other(&self, master: &Api, marathon: &Api) -> Result<bool, Failure> {
         let (name, format) = (&*self.name, self.listing.format);
         let agents = Agents::all(master).await.unwrap_or_default();
-        if agents.iter().any(|it| it.names().contains(&name)) {
+        let has_ip = |it: &Agent| it.address().rsplit_once(':').is_some_and(|(ip, _)| ip == name);
+        if agents.iter().any(|it| it.names().contains(&name) || has_ip(it)) {
             agent::show::run(&agent::which::find(agents, name)?, &self.listing).await?;
             return Ok(true);
         }
