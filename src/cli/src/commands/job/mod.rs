@@ -84,9 +84,9 @@ enum Order {
     Logs {
         #[command(flatten)]
         name: RunName,
-        /// The element of an array
-        #[arg(long, default_value_t = 0)]
-        index: u32,
+        /// The element of an array [default: 0]
+        #[arg(long)]
+        index: Option<u32>,
         #[command(flatten)]
         lines: super::logs::Lines,
     },
@@ -167,7 +167,11 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
         Order::Why(name) => report::why(batch, master, &name.job, name.run).await,
         Order::History { name, format, .. } => report::history(batch, &name.job, format).await,
         Order::Logs { name, index, lines } => {
-            follow::logs(batch, master, name.get(batch).await?, index, lines).await
+            let run = name.get(batch).await?;
+            if let (None, Some(count @ 2..)) = (index, run["completions"].as_u64()) {
+                errln!("index 0 of {count}; `meros logs {}/{}` prints all", name.job, run["id"]);
+            }
+            follow::logs(batch, master, run, index.unwrap_or(0), lines).await
         }
         Order::Stop { name, run, .. } => stop(batch, &name.job, run).await,
         Order::Retry(Confirmed { name, .. }) => {

@@ -26,11 +26,13 @@ pub(super) fn current<'a>(target: &Target, tasks: &'a [Task]) -> Vec<&'a Task> {
     owners.into_values().flat_map(choose).collect()
 }
 
-/// The one that ended last; before a task, the last of its instance or else of its app.
+/// The one that ended last; before a task, the last of its instance or else of its app. For a part of ids, all that
+/// have ended.
 pub(super) fn previous<'a>(target: &Target, tasks: &'a [Task]) -> Vec<&'a Task> {
     let ended = tasks.iter().filter(|task| task.has_ended());
     let Target::Task(id) = target else {
-        return last_ended(ended.filter(|task| target.contains(task)).collect());
+        let own = ended.filter(|task| target.contains(task)).collect();
+        return if matches!(target, Target::Part(_)) { own } else { last_ended(own) };
     };
     let began = tasks.iter().find(|task| task.id == *id).and_then(Task::began_at);
     let is_earlier = |task: &&Task| {
@@ -107,7 +109,7 @@ mod tests {
             ("pod", &[6, 7], &[6, 7]),
             ("job", &[9, 10], &[9]),
             ("job/7", &[11], &[11]),
-            ("_we", &[0, 1], &[3]),
+            ("_we", &[0, 1], &[2, 3]),
         ] {
             let target = Target::among(&tasks, name).expect(name);
             let places = |found: Vec<&Task>| {

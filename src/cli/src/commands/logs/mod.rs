@@ -47,7 +47,7 @@ const QUOTED_BYTES_MAX: usize = 300;
 pub(crate) struct Flags {
     /// An app, pod, group or job for all its tasks; or a task, or a unique part of its id
     task: String,
-    /// Print the output of all tasks whose id contains the text, each line with its task
+    /// Print the output of all running tasks whose id contains the text; with --previous, of all that have ended
     #[arg(short, long)]
     all: bool,
     #[command(flatten)]
