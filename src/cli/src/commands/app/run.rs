@@ -187,6 +187,12 @@ mod tests {
     }
 
     #[test]
+    fn an_image_is_pulled_at_each_launch_on_request() {
+        let app = defined("--pull always x").expect("it is valid");
+        assert_eq!(app["container"]["docker"], json!({"image": "x", "forcePullImage": true}));
+    }
+
+    #[test]
     fn an_image_keeps_its_own_port_and_host_unless_it_needs_the_agent_s() {
         for (line, prefix) in [
             ("x", Some("MARATHON_")),

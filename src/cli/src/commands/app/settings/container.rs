@@ -89,6 +89,9 @@ pub(super) struct ContainerFlags {
     /// The variant of the image to run, such as linux/arm64
     #[arg(long, help_heading = "Container", value_name = "PLATFORM")]
     platform: Option<String>,
+    /// When agents ask the registry for the image: at each launch, or if they lack it [default: missing]
+    #[arg(long, help_heading = "Container", value_name = "WHEN", value_parser = ["always", "missing"])]
+    pull: Option<String>,
     /// Set a label of the Docker container
     #[arg(
         long,
@@ -133,6 +136,9 @@ impl ContainerFlags {
         self.apply_command(draft, arguments)?;
         self.apply_lists(draft)?;
         self.apply_capabilities(draft)?;
+        if let Some(when) = &self.pull {
+            draft.docker("--pull")?["forcePullImage"] = (when == "always").into();
+        }
         if let Some(tty) = self.tty {
             draft.set("tty", tty, "--tty");
         }
