@@ -3,6 +3,7 @@
 //! [`assemble`] builds the tree of commands, with the usual aliases of nouns and verbs. [`spell_out`] turns what is not
 //! in the tree into what is: shortcuts, the commands of earlier releases, and nouns without a verb.
 
+mod guesses;
 mod help;
 #[cfg(test)]
 mod tests;
@@ -109,9 +110,14 @@ pub fn spell_out(mut root: Command, mut words: Vec<OsString>) -> (Command, Vec<O
     (root, words)
 }
 
-/// Fails if the line begins with a verb, and names the nouns that have it. clap would suggest what only looks alike.
+/// Fails if the line begins with a verb or with another tool's command, and names what is meant. clap would suggest
+/// what only looks alike.
 pub fn require_noun(root: &Command, words: &[OsString]) -> Result<(), Failure> {
-    let verb = word(words, skip_options(words, 0, &[root]));
+    let at = skip_options(words, 0, &[root]);
+    let verb = word(words, at);
+    if let Some((command, hint)) = guesses::find(verb, word(words, at + 1)) {
+        return Err(Failure::new(format!("there is no command `meros {command}`")).hint(hint));
+    }
     let nouns = root.get_subcommands().filter(|noun| noun.find_subcommand(verb).is_some());
     let commands = Vec::from_iter(nouns.map(|noun| format!("`meros {noun} {verb}`")));
     if commands.is_empty() || root.find_subcommand(verb).is_some() {

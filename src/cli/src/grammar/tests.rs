@@ -51,6 +51,9 @@ fn a_mistake_starts_no_role_and_lists_nothing() {
         ("agent lst", "'list'"),
         ("apps shwo a", "'show'"),
         ("stop web", "`app stop`, "),
+        ("service ps web", "`app run`, "),
+        ("stack deploy -c a.yml a", "`compose up FILE`"),
+        ("compose stop", "`app suspend PROJECT`"),
         ("help drain", "Usage: agent drain"),
         ("--context", "a value is required"),
     ] {

@@ -27,6 +27,9 @@ pub(super) struct LogFlags {
     /// The same as SERVICE
     #[arg(short, long, value_name = "NAME", hide = true)]
     pub(super) service: Vec<String>,
+    /// The default
+    #[arg(long, hide = true)]
+    no_color: bool,
     #[command(flatten)]
     options: logs::Options,
     #[command(flatten)]

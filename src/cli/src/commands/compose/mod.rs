@@ -82,6 +82,9 @@ Examples:
         operands: Operands,
         #[command(flatten)]
         flags: changes::ChangeFlags,
+        /// The default: services that are no longer in the files are removed, too
+        #[arg(long, hide = true)]
+        remove_orphans: bool,
     },
     /// Replace the tasks of the services; one that has ended runs again if it is named
     Restart {
@@ -141,7 +144,7 @@ pub(crate) async fn run(Flags { shared, verb }: Flags) -> Result<(), Failure> {
             let stack = shared.stack(&project, &selection, &deployed, report)?;
             up::run(&stack, running?, &batch, up, flags).await
         }
-        Verb::Down { operands, flags } => {
+        Verb::Down { operands, flags, .. } => {
             let running = shared.running(&operands, &flags.change.cluster, &batch).await?;
             changes::down(&running, &batch, flags).await
         }
