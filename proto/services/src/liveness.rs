@@ -228,9 +228,10 @@ impl Liveness {
             State::Expected { .. } => it.heartbeat.is_some(),
             State::Suspect => true,
         };
-        let known = self.agents.values().filter(is_known);
-        let hosts = BTreeSet::from_iter(known.map(|it| it.address.ip()));
-        let others = self.agents.values().filter(|it| !hosts.contains(&it.address.ip()));
+        // All loopback addresses are of one host.
+        let host = |it: &Agent| Some(it.address.ip()).filter(|ip| !ip.is_loopback());
+        let hosts = BTreeSet::from_iter(self.agents.values().filter(is_known).map(host));
+        let others = self.agents.values().filter(|it| !hosts.contains(&host(it)));
         others.filter(|it| self.now < it.since + GRACE).count()
     }
 
