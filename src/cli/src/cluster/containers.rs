@@ -57,9 +57,11 @@ impl Running {
             return Err(ambiguous(name, &live).hint("name one of them"));
         }
         let found = Self::among(master, &tasks, target, name).await?;
+        let may_match_by_chance =
+            name.len() < WHOLE_ID_MIN && name.bytes().all(|byte| byte.is_ascii_hexdigit());
         if let (Target::Part(_) | Target::Group(_), Some(app)) =
             (&found.target, app_of(&found.container.task))
-            && (in_task_id(&app).contains(&in_task_id(name)) || name.len() < WHOLE_ID_MIN)
+            && (in_task_id(&app).contains(&in_task_id(name)) || may_match_by_chance)
         {
             confirmation.change_by_short_name(name, &app)?;
         }
