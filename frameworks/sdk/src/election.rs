@@ -169,11 +169,13 @@ impl Election {
         let tenure = Tenure { store: renewal.store.clone(), lease, until: seen };
         let (lost_token, stopped) = (lost.clone(), stop.clone());
         tokio::spawn(async move {
-            if stopped.run_until_cancelled(renewal.run()).await.is_some() {
-                lost_token.cancel();
+            tokio::select! {
+                biased;
+                () = stopped.cancelled() => {}
+                () = renewal.run() => lost_token.cancel(),
             }
         });
-        Leadership { store: self.store.clone(), tenure, lost, _renewal: stop.drop_guard() }
+        Leadership { store: self.store.clone(), tenure, lost, renewal: stop.drop_guard() }
     }
 }
 
@@ -184,7 +186,7 @@ pub struct Leadership {
     store: Masters,
     tenure: Tenure,
     lost: CancellationToken,
-    _renewal: DropGuard,
+    renewal: DropGuard,
 }
 
 impl Leadership {
@@ -219,6 +221,8 @@ impl Leadership {
     /// # Errors
     /// See [`StateError`]; then another candidate takes over once the lease has expired.
     pub async fn resign(self) -> Result<(), StateError> {
+        // A renewal that crossed the request would report the lease as lost.
+        drop(self.renewal);
         match self.store.end_lease(self.tenure.lease).await {
             Ok(()) | Err(StateError::LeaseEnded(_)) => Ok(()),
             Err(error) => Err(error),

@@ -52,6 +52,23 @@ async fn writes_of_a_replaced_leader_are_rejected() {
 }
 
 #[tokio::test]
+async fn a_leader_that_resigns_has_not_lost_its_lease_however_late_the_answer_is() {
+    let master = TestMaster::start().await;
+    let (store, ttl) = (store(&master), Duration::from_secs(3));
+    let election = Election::new(store.clone(), "office", ttl);
+    let leadership = election.campaign("first", |_| {}).await.expect("nobody leads");
+    let (lost, id) = (leadership.lost().clone(), leadership.token());
+    let mut resigning = Box::pin(leadership.resign());
+    _ = tokio::time::timeout(Duration::ZERO, &mut resigning).await;
+    // The request may have ended it already.
+    _ = store.end_lease(meros_sdk::state::Lease { id, ttl }).await;
+    // A renewal would be due meanwhile.
+    tokio::time::sleep(ttl / 2).await;
+    assert!(!lost.is_cancelled());
+    master.stop().await;
+}
+
+#[tokio::test]
 async fn a_waiting_candidate_leads_as_soon_as_the_leader_resigns() {
     let master = TestMaster::start().await;
     // The test must not depend on a lease's expiry.
