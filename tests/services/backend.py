@@ -34,5 +34,7 @@ class Datagram(socketserver.DatagramRequestHandler):
 
 
 threading.Thread(target=socketserver.UDPServer(ADDRESS, Datagram).serve_forever, daemon=True).start()
+# An earlier task may have had the port.
+socketserver.ThreadingTCPServer.allow_reuse_address = True
 socketserver.ThreadingTCPServer.request_queue_size = 128
 socketserver.ThreadingTCPServer(ADDRESS, Stream).serve_forever()
