@@ -154,6 +154,10 @@ async fn a_full_disk_blocks_no_task_and_logging_goes_on_once_there_is_room() {
     finished(&mut host).await;
     let output = host.output("a");
     unmount(&disk, UnmountFlags::DETACH).expect("it is mounted");
-    assert!(output.ends_with(" bytes are missing here]\nagain\n") && !output.starts_with("1\n2\n"));
+    assert!(!output.starts_with("1\n2\n"));
+    // What was still in the pipe comes after the note.
+    let (_, later) = output.split_once(" bytes are missing here]\n").expect("a note");
+    let printed = String::from_iter((1..=1_000_000).map(|it| format!("{it}\n"))) + "again\n";
+    assert!(later.ends_with("again\n") && printed.ends_with(later), "{later:.100}");
     stop(host).await;
 }
