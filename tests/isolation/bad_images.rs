@@ -44,9 +44,12 @@ async fn check_malicious_layers(backend: &str) {
             "directories deep",
         ),
         (vec![new().symlink("proc", &outside)], "mount \"/proc\": No such file"),
-        (vec![new().symlink("mnt", &outside)], "/mnt/mesos/sandbox\": No such file"),
+        (vec![new().symlink("mnt", "mnt/a")], "Too many levels of symbolic links"),
         (vec![new().symlink("mnt/mesos/sandbox", "/")], "change its root directory"),
         // These are valid, and stay inside.
+        (vec![new().symlink("mnt", &outside)], "harmless"),
+        (vec![new().symlink("mnt", &format!("../../../../../..{outside}"))], "harmless"),
+        (vec![new().symlink("mnt", "next").symlink("next", "var/mnt")], "harmless"),
         (vec![link().file("out/file", "x")], "harmless"),
         (vec![link().file("out/.wh.file", "")], "harmless"),
         (vec![link().file("out/.wh..wh..opq", "")], "harmless"),

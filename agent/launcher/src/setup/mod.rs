@@ -10,6 +10,7 @@ mod steps;
 
 mod devices;
 mod mounts;
+mod path_buffer;
 mod process;
 
 pub use devices::DevicePrograms;

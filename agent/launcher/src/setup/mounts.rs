@@ -4,6 +4,7 @@
 //! can't redirect a mount, even if it is swapped meanwhile.
 
 use std::ffi::CStr;
+use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 use rustix::fs::{self, AtFlags, CWD, FileType, Mode, OFlags, ResolveFlags, StatxFlags};
@@ -14,6 +15,7 @@ use rustix::thread::{
     ThreadNameSpaceType, move_into_link_name_space, move_into_thread_name_spaces,
 };
 
+use super::path_buffer::{PathBuffer, terminate};
 use super::steps::{Missing, Mount, MountSource};
 use crate::sys::check;
 
@@ -33,6 +35,7 @@ const LINKS: [(&CStr, &CStr); 5] = [
     (c"stderr", c"/proc/self/fd/2"),
     (c"ptmx", c"pts/ptmx"),
 ];
+const LINKS_MAX: usize = 40;
 const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o755);
 
 /// The root directory that is being prepared.
@@ -125,8 +128,26 @@ impl Root {
         self.resolve(path, flags)
     }
 
+    /// Where a link of the image leads nowhere, its target is created, as `/var/mnt` for `/mnt` in ostree's images.
     fn create(&self, path: &CStr, is_directory: bool) -> Result<()> {
-        let path = path.to_bytes();
+        let mut current = PathBuffer::default();
+        current.splice(0..0, path.to_bytes())?;
+        for _ in 0..LINKS_MAX {
+            let Some((parent, name)) = self.create_up_to_link(current.bytes(), is_directory)?
+            else {
+                return Ok(());
+            };
+            current.follow_link(&parent, name)?;
+        }
+        Err(Errno::LOOP)
+    }
+
+    /// Returns the directory of a dangling link of the image, and where `path` has its name.
+    fn create_up_to_link(
+        &self,
+        path: &[u8],
+        is_directory: bool,
+    ) -> Result<Option<(OwnedFd, Range<usize>)>> {
         let mut buffer = [0_u8; libc::PATH_MAX as usize];
         let mut parent = self.resolve(c"/", OFlags::DIRECTORY)?;
         let mut end = 0;
@@ -135,6 +156,7 @@ impl Root {
             if name.is_empty() {
                 continue;
             }
+            let place = end - 1 - name.len()..end - 1;
             let name = terminate(&mut buffer, name)?;
             let create = || match is_directory || end < path.len() {
                 true => fs::mkdirat(&parent, name, DIRECTORY_MODE),
@@ -146,9 +168,17 @@ impl Root {
                 created => created?,
             }
             let walked = path.get(..end - 1).unwrap_or(path);
-            parent = self.resolve(terminate(&mut buffer, walked)?, OFlags::empty())?;
+            parent = match self.resolve(terminate(&mut buffer, walked)?, OFlags::empty()) {
+                // The kernel's file systems stay where programs and masks expect them.
+                Err(Errno::NOENT)
+                    if is_in_image && !matches!(walked, b"/proc" | b"/sys" | b"/dev") =>
+                {
+                    return Ok(Some((parent, place)));
+                }
+                next => next?,
+            };
         }
-        Ok(())
+        Ok(None)
     }
 
     fn resolve(&self, path: &CStr, flags: OFlags) -> Result<OwnedFd> {
@@ -220,12 +250,6 @@ pub(crate) fn read_only_view(path: &CStr) -> Result<OwnedFd> {
 
 pub(super) fn open(directory: BorrowedFd<'_>, path: &CStr, rules: ResolveFlags) -> Result<OwnedFd> {
     fs::openat2(directory, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), rules)
-}
-
-fn terminate<'a>(buffer: &'a mut [u8], text: &[u8]) -> Result<&'a CStr> {
-    *buffer.get_mut(text.len()).ok_or(Errno::NAMETOOLONG)? = 0;
-    buffer[..text.len()].copy_from_slice(text);
-    CStr::from_bytes_until_nul(buffer).map_err(|_| Errno::INVAL)
 }
 
 fn mount_new(target: OwnedFd, kind: &CStr, flags: MountFlags, options: &CStr) -> Result<()> {
