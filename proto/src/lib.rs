@@ -41,6 +41,7 @@ pub mod containers;
 pub mod docker_options;
 pub mod docker_values;
 pub mod image_check;
+pub mod image_name;
 pub mod labels;
 mod operation_uuid;
 pub use operation_uuid::operation_uuid;

@@ -11,8 +11,8 @@ use serde::Deserialize;
 use crate::budget::Budget;
 use crate::digest::Digest;
 use crate::manifest::{self, DEPTH_MAX, DOCUMENT_BYTES_MAX, Descriptor, Manifest, Selection};
-use crate::name::ImageName;
 use crate::{decompress, tree};
+use meros_proto::image_name::ImageName;
 
 pub(crate) enum Archive {
     Directory(PathBuf),

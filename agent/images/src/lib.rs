@@ -16,7 +16,6 @@ mod archive;
 mod credentials;
 mod documents;
 mod manifest;
-mod name;
 mod platform;
 mod registry;
 
@@ -36,7 +35,7 @@ pub use digest::Digest;
 pub use image::{Image, ImageUser, find_user};
 pub use layer::{LayerFormat, unpack_layer};
 pub use manifest::{Healthcheck, ProcessConfig};
-pub use name::ImageName;
+pub use meros_proto::image_name::ImageName;
 pub use platform::Platform;
 pub use registry::{InsecureRegistries, Mirror, Proxies};
 pub use settings::{Settings, Source};

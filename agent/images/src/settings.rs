@@ -8,8 +8,8 @@ use meros_plugin_api::pulls::Pulls;
 use reqwest::Url;
 
 use crate::credentials::Keychain;
-use crate::name::ImageName;
 use crate::registry::{InsecureRegistries, Mirror, Proxies, parse_url};
+use meros_proto::image_name::ImageName;
 
 /// The settings of a [`Store`](crate::Store).
 #[derive(Debug, Clone)]

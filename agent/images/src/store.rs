@@ -23,11 +23,11 @@ use crate::documents::{CONFIGS, MANIFESTS};
 use crate::image::Image;
 use crate::layer::LayerFormat;
 use crate::manifest::ImageConfig;
-use crate::name::ImageName;
 use crate::platform::Platform;
 use crate::pull::{DOWNLOADS, LAYERS, Puller, STAGING};
 use crate::settings::Settings;
 use crate::tree;
+use meros_proto::image_name::ImageName;
 
 const NAMES: &str = "names.json";
 

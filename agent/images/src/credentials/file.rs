@@ -9,8 +9,8 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use serde_json::{Map, Value, json};
 
-use crate::name::{ImageName, same_registry};
 use crate::small_file;
+use meros_proto::image_name::{ImageName, same_registry};
 
 /// What one file or flag says.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]

@@ -12,7 +12,7 @@ use tracing::warn;
 
 use super::file::RegistryAuth;
 use crate::manifest;
-use crate::name::{DEFAULT_REGISTRY, same_registry};
+use meros_proto::image_name::{DEFAULT_REGISTRY, same_registry};
 
 const HELPER_TIME_MAX: Duration = Duration::from_secs(30);
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;

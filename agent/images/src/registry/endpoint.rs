@@ -6,8 +6,8 @@ use std::str::FromStr;
 use reqwest::Url;
 
 use super::transport::host_and_port;
-use crate::name::{DEFAULT_REGISTRY, ImageName, same_registry};
 use crate::settings::{Settings, Source};
+use meros_proto::image_name::{DEFAULT_REGISTRY, ImageName, same_registry};
 
 /// A host that is asked before a registry: `[REGISTRY=]URL`.
 #[derive(Debug, Clone)]

@@ -16,9 +16,9 @@ use super::session::{Request, Session};
 use crate::digest::Digest;
 use crate::documents::Documents;
 use crate::manifest::{DEPTH_MAX, Descriptor, Manifest, Selection};
-use crate::name::ImageName;
 use crate::settings::Settings;
 use crate::store::PullRequest;
+use meros_proto::image_name::ImageName;
 
 /// Asks the endpoints in their order. One that fails for now gives way to the next, and is asked again later.
 pub(crate) struct Search<'a> {

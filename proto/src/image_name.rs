@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// The registry of names without a host.
-pub(crate) const DEFAULT_REGISTRY: &str = "docker.io";
+pub const DEFAULT_REGISTRY: &str = "docker.io";
 
 /// The greatest length of a name without its tag and digest, in bytes.
 const NAME_BYTES_MAX: usize = 255;
@@ -19,10 +19,12 @@ pub struct ImageName {
 }
 
 impl ImageName {
+    /// Reads a name.
+    ///
     /// # Errors
     /// The text isn't a valid name. Such a text must not get into a URL either.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let invalid = || format!("'{text}' is not a valid image name");
+        let invalid = || format!("'{text:.300}' is not a valid image name");
         let (rest, digest) = match text.split_once('@') {
             Some((rest, digest)) if is_digest(digest) => (rest, Some(digest.to_owned())),
             Some(_) => return Err(invalid()),
@@ -52,18 +54,19 @@ impl ImageName {
     }
 
     /// Whether it names no registry, or Docker Hub.
-    pub(crate) fn is_of_default_registry(&self) -> bool {
+    pub fn is_of_default_registry(&self) -> bool {
         matches!(self.registry(), DEFAULT_REGISTRY | "index.docker.io")
     }
 
     /// Its path in the registry.
-    pub(crate) fn repository(&self) -> String {
+    pub fn repository(&self) -> String {
         let path = split_host(&self.name).1;
         let is_official = self.is_of_default_registry() && !path.contains('/');
         if is_official { format!("library/{path}") } else { path.to_owned() }
     }
 
-    pub(crate) fn digest(&self) -> Option<&str> {
+    /// Its digest, if it has one.
+    pub fn digest(&self) -> Option<&str> {
         self.digest.as_deref()
     }
 
@@ -91,7 +94,7 @@ impl fmt::Display for ImageName {
 }
 
 /// Docker Hub has several names.
-pub(crate) fn same_registry(one: &str, other: &str) -> bool {
+pub fn same_registry(one: &str, other: &str) -> bool {
     const HUB: [&str; 4] =
         [DEFAULT_REGISTRY, "index.docker.io", "registry-1.docker.io", "registry.hub.docker.com"];
     let [one, other] = [one, other].map(|host| host.strip_suffix(":443").unwrap_or(host));
