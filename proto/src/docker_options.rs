@@ -1,14 +1,17 @@
 //! The options of `docker run` that a task may have, and the runtimes that support each.
 //!
 //! Both runtimes ask here before they read a value, and the APIs use the same table to warn before a
-//! launch. Whether a value is well formed is left to the runtimes.
+//! launch. [`check_value`] finds values that no runtime can read; the rest is left to the runtimes.
 
 use crate::containers::RuntimeKind;
-use crate::docker_values::{boolean, fields};
+use crate::docker_values::{self, boolean, bytes, fields, integer, key_and_value};
+use crate::image_name::ImageName;
+use crate::signals;
 use crate::spelling::suggestion;
 
 /// Longer names are cut in warnings.
 const SHOWN_CHARS_MAX: usize = 60;
+const REASON_CHARS_MAX: usize = 3 * SHOWN_CHARS_MAX;
 
 /// The runtimes that support an option.
 #[derive(Clone, Copy)]
@@ -121,11 +124,49 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     OPTIONS.iter().flat_map(|(names, _)| names.split(' '))
 }
 
+/// Whether `value` is well formed for the option `name`.
+///
+/// # Errors
+/// Why every launch with it would fail.
+pub fn check_value(name: &str, value: &str) -> Result<(), String> {
+    match name {
+        "init" | "tty" | "interactive" | "read-only" | "privileged" | "oom-kill-disable"
+        | "publish-all" => boolean(value).map(drop),
+        "pids-limit" | "cpu-shares" | "cpu-period" | "cpu-quota" | "blkio-weight"
+        | "health-retries" => integer::<i64>(value).map(drop),
+        "shm-size" | "memory" | "memory-reservation" => bytes(value).map(drop),
+        "memory-swap" => docker_values::bytes_or_unlimited(value).map(drop),
+        "cpus" => docker_values::nano_cpus(value).map(drop),
+        "health-interval" | "health-timeout" | "health-start-period" | "health-start-interval" => {
+            docker_values::nanoseconds(value).map(drop)
+        }
+        "cap-add" | "cap-drop" => docker_values::capability(value).map(drop),
+        "ulimit" => docker_values::ulimit(value).map(drop),
+        "add-host" => docker_values::extra_host(value).map(drop),
+        "stop-signal" => signals::parse(value).map(drop),
+        "oom-score-adj" => match integer(value)? {
+            -1000..=1000 => Ok(()),
+            _ => Err("it must be a number from -1000 to 1000".to_owned()),
+        },
+        "sysctl" => check_sysctl(&key_and_value(value)?.0),
+        _ => Ok(()),
+    }
+}
+
+fn check_sysctl(name: &str) -> Result<(), String> {
+    // runc also takes the names of files.
+    let dotted = name.replace('/', ".");
+    let is_own = docker_values::is_ipc_sysctl(&dotted)
+        || ["net.", "user.", "kernel.domainname"].iter().any(|it| dotted.starts_with(it));
+    if is_own { Ok(()) } else { Err(format!("'{name}' would change the whole host")) }
+}
+
 /// Whether `runtime` supports the option `name` with `value`.
 ///
 /// # Errors
 /// Why not, to follow the option's name.
 pub fn check(runtime: RuntimeKind, name: &str, value: &str) -> Result<(), String> {
+    check_value(name, value)?;
     let row = OPTIONS.iter().find(|(names, _)| names.split(' ').any(|it| it == name));
     let (_, support) = row.ok_or("it is not supported")?;
     let why = match (*support, runtime) {
@@ -175,7 +216,18 @@ pub fn warnings<'a>(options: impl IntoIterator<Item = (&'a str, &'a str)>) -> Ve
 pub(crate) fn failure(written: &str, name: &str, why: &str) -> String {
     let is_known = names().any(|it| it == name);
     let hint = if is_known { String::new() } else { suggestion(name, names()) };
-    format!("tasks fail because of '{}': {why}{hint}", shown(written))
+    format!("tasks fail because of '{}': {}{hint}", shown(written), printable(why))
+}
+
+/// The warning for an image whose name is invalid.
+pub fn image_warning(image: &str) -> Option<String> {
+    ImageName::parse(image).err().map(|why| format!("tasks fail because {}", printable(&why)))
+}
+
+/// A reason that may quote a user's text, for a response header.
+fn printable(why: &str) -> String {
+    let plain = |it: char| if it == ' ' || it.is_ascii_graphic() { it } else { '?' };
+    why.chars().take(REASON_CHARS_MAX).map(plain).collect()
 }
 
 /// A user's text for a response header.
@@ -199,11 +251,16 @@ mod tests {
             ("hostnme", "a"),
             ("restart", "always"),
             ("é\n", ""),
+            ("cap-add", "é\n"),
+            ("sysctl", "vm.swappiness=1"),
+            ("sysctl", "net.core.somaxconn=1"),
         ];
         let expected = [
             "tasks fail because of 'hostnme': it is not supported; did you mean 'hostname'?",
             "tasks fail because of 'restart': the framework restarts tasks, not the daemon",
             r"tasks fail because of '\u{e9}\n': it is not supported",
+            "tasks fail because of 'cap-add': '??' is not a capability",
+            "tasks fail because of 'sysctl': 'vm.swappiness' would change the whole host",
             "agents without Docker can't run its tasks because of 'link', 'volume'",
             "agents with Docker can't run its tasks because of 'hugetlb'",
         ];

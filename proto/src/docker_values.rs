@@ -1,6 +1,22 @@
 //! Values of options, read as Docker's command line reads them.
 
+use std::net::IpAddr;
 use std::time::Duration;
+
+use crate::v1::capability_info::Capability;
+use crate::v1::r_limit_info::r_limit;
+
+/// The sysctls of an IPC namespace, beside `fs.mqueue.*`.
+const IPC_SYSCTLS: [&str; 8] = [
+    "kernel.msgmax",
+    "kernel.msgmnb",
+    "kernel.msgmni",
+    "kernel.sem",
+    "kernel.shmall",
+    "kernel.shmmax",
+    "kernel.shmmni",
+    "kernel.shm_rmid_forced",
+];
 
 /// `1`, `t`, `true`, `0`, `f`, `false` in the usual spellings. An option without a value is set.
 pub fn boolean(text: &str) -> Result<bool, String> {
@@ -121,6 +137,51 @@ pub fn fields(text: &str) -> Result<Vec<String>, String> {
     }
     fields.push(field);
     Ok(fields)
+}
+
+/// The bits of a capability such as `NET_ADMIN` or `cap_kill`, or of `ALL`.
+pub fn capability(text: &str) -> Result<u64, String> {
+    match text.to_ascii_uppercase().trim_start_matches("CAP_") {
+        "ALL" => Ok(u64::MAX),
+        name => Capability::from_str_name(name)
+            .map(Capability::bit)
+            .ok_or_else(|| format!("'{text}' is not a capability")),
+    }
+}
+
+/// `name=soft[:hard]`. -1 is no limit, and becomes the greatest number.
+pub fn ulimit(text: &str) -> Result<(r_limit::Type, u64, u64), String> {
+    let invalid = || format!("'{text}' is not a limit, as in nofile=1024:2048");
+    let (name, limits) = text.split_once('=').ok_or_else(invalid)?;
+    let kind = r_limit::Type::from_str_name(&format!("RLMT_{}", name.to_ascii_uppercase()));
+    let kind = kind.ok_or_else(|| format!("there is no limit '{name}'"))?;
+    let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
+    let number = |text: &str| match text {
+        "-1" => Ok(u64::MAX),
+        _ => text.parse().map_err(|_| invalid()),
+    };
+    let (soft, hard) = (number(soft)?, number(hard)?);
+    if soft > hard {
+        return Err(format!("the soft limit of '{name}' is above the hard one"));
+    }
+    Ok((kind, soft, hard))
+}
+
+/// `name:address` or `name=address`. No address: `host-gateway`.
+pub fn extra_host(text: &str) -> Result<(&str, Option<IpAddr>), String> {
+    let invalid = || format!("'{text}' is not a host and its address, as in db:10.0.0.1");
+    let parts = text.split_once('=').or_else(|| text.split_once(':'));
+    match parts.filter(|(name, _)| !name.is_empty()).ok_or_else(invalid)? {
+        (name, "host-gateway") => Ok((name, None)),
+        (name, address) => {
+            Ok((name, Some(address.trim_matches(['[', ']']).parse().map_err(|_| invalid())?)))
+        }
+    }
+}
+
+/// Whether a sysctl belongs to an IPC namespace.
+pub fn is_ipc_sysctl(name: &str) -> bool {
+    IPC_SYSCTLS.contains(&name) || name.starts_with("fs.mqueue.")
 }
 
 /// Whole seconds of a span, for fields of the API that count so; a started second counts.

@@ -1,4 +1,40 @@
-//! Signals as the messages of task statuses name them.
+//! Signals as options and the messages of task statuses name them.
+
+use std::ops::RangeInclusive;
+
+/// In the order of their numbers on Linux.
+const NAMES: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT \
+    CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS";
+/// As the C libraries of images number them.
+const REAL_TIME: RangeInclusive<i32> = 34..=64;
+
+/// Reads a number, or a name with or without `SIG`, such as `TERM` or `SIGRTMIN+3`.
+///
+/// # Errors
+/// There is no such signal.
+pub fn parse(given: &str) -> Result<i32, String> {
+    let upper = given.to_ascii_uppercase();
+    let name = match upper.trim_start_matches("SIG") {
+        "IOT" => "ABRT",
+        "CLD" => "CHLD",
+        "POLL" => "IO",
+        name => name,
+    };
+    let from = |base: &i32, offset: &str| {
+        let offset = match offset {
+            "" => 0,
+            _ => offset.parse::<i8>().ok().filter(|_| offset.starts_with(['+', '-']))?,
+        };
+        Some(base + i32::from(offset)).filter(|it| REAL_TIME.contains(it))
+    };
+    let number = match (name.split_at_checked(5), given.parse()) {
+        (Some(("RTMIN", offset)), _) => from(REAL_TIME.start(), offset),
+        (Some(("RTMAX", offset)), _) => from(REAL_TIME.end(), offset),
+        (_, Ok(number)) => Some(number).filter(|it| (1..=*REAL_TIME.end()).contains(it)),
+        _ => NAMES.split(' ').zip(1..).find(|it| it.0 == name).map(|it| it.1),
+    };
+    number.ok_or_else(|| format!("'{given}' is not a signal"))
+}
 
 /// The text of strsignal(3) on Linux, which is what Mesos writes.
 pub fn text(signal: i32) -> Option<&'static str> {
@@ -41,4 +77,28 @@ pub fn text(signal: i32) -> Option<&'static str> {
 /// The signal that [`text`] describes so.
 pub fn number(description: &str) -> Option<i32> {
     (1..32).find(|signal| text(*signal) == Some(description))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signals_have_numbers_and_names_also_the_real_time_ones() {
+        for (text, number) in [
+            ("quit", 3),
+            ("15", 15),
+            ("SIGCLD", 17),
+            ("SIGSYS", 31),
+            ("37", 37),
+            ("SIGRTMIN+3", 37),
+            ("RTMIN", 34),
+            ("RTMAX-2", 62),
+        ] {
+            assert_eq!(parse(text), Ok(number), "{text}");
+        }
+        for wrong in ["", "0", "65", "RTMIN-3", "RTMAX+1", "RTMIN3", "RTMéé"] {
+            assert!(parse(wrong).is_err(), "{wrong}");
+        }
+    }
 }

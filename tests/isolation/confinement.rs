@@ -64,7 +64,7 @@ async fn an_image_is_confined_by_default_and_by_its_options() {
             "hostname; tail -n 1 /etc/hosts; grep nameserver /etc/resolv.conf",
             "web 192.0.2.7 db nameserver 192.0.2.8",
         ),
-        (&["sysctl=a=b"], "true", "the sysctl \"a\" would change the whole host"),
+        (&["sysctl=a=b"], "true", "parameter \"sysctl\": 'a' would change the whole host"),
         (&["link=a"], "true", "parameter \"link\": it needs a Docker daemon"),
         (
             &["add-host=a\nb:192.0.2.7"],

@@ -24,7 +24,7 @@ use super::isolators::{
 };
 use super::live::{LiveContainer, LiveContainers, Provision};
 use super::process_user::{Mapping, Users};
-use super::request::{self, Request};
+use super::request::Request;
 use super::spec::{LaunchSpec, Nesting};
 use super::state::State;
 use super::{command, entrypoint, layout, program};
@@ -158,9 +158,9 @@ impl Provisioner {
         let shares = container.parent.is_some() && (is_exec || request.linux.share_cgroups());
         let sharing = if shares { Sharing::Parent } else { Sharing::Own };
         plan.cgroups = self.cgroups.isolate(spec.container.as_str(), &spec.limits, sharing);
-        let of_image = container
-            .image
-            .and_then(|image| request::signal(image.process.stop_signal.as_ref()?).ok());
+        let of_image = container.image.and_then(|image| {
+            meros_proto::signals::parse(image.process.stop_signal.as_ref()?).ok()
+        });
         plan.state.stop_signal = request.stop_signal.or(of_image).filter(|it| *it != libc::SIGTERM);
         // What a user's command leaves running becomes a process of the container, and ends with that.
         if matches!(spec.nesting, Nesting::Exec { stdio: Some(_), .. })

@@ -187,7 +187,10 @@ impl Context<'_> {
         };
         let options = spec.task.docker.iter().flat_map(|docker| &docker.parameters);
         let options = docker_options::warnings(options.map(|it| (&*it.key, &*it.value)));
+        let image =
+            spec.task.docker.iter().filter_map(|it| docker_options::image_warning(&it.image));
         let all = (first.into_iter())
+            .chain(image)
             .chain(options.into_iter().map(|text| format!("{path}: {text}")))
             .chain(
                 labels::warnings(&spec.labels, labels::Owner::Job)

@@ -143,12 +143,12 @@ fn pairs(node: &Node) -> Checked<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use meros_proto::containers::RuntimeKind;
-    use meros_proto::docker_options::check;
+    use meros_proto::docker_options::{check, check_value};
 
     #[test]
     fn docker_supports_every_option_that_a_key_becomes() {
         for (key, option, _) in super::OPTIONS {
-            assert_eq!(check(RuntimeKind::Docker, option, ""), Ok(()), "{key}");
+            assert_eq!(check(RuntimeKind::Docker, option, ""), check_value(option, ""), "{key}");
         }
     }
 }

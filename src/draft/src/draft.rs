@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use meros_proto::docker_options::check_value;
 use meros_proto::labels::GLOBAL;
 use serde_json::{Map, Value, json};
 
@@ -85,6 +86,7 @@ impl Draft {
     /// Adds such an option beside those with the same key.
     pub fn add_parameter(&mut self, key: &str, value: &str, option: &str) -> Result<(), Mistake> {
         self.docker(option)?;
+        check_value(key, value).map_err(|why| Mistake::new(format!("{option}: {why}")))?;
         if let Some((label, mut values)) = self.option_label(key) {
             if value.is_empty() || value.contains(char::is_whitespace) {
                 let why = "in a container of type MESOS its value must be one word";

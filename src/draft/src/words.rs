@@ -1,4 +1,14 @@
-//! Command lines in one text, and Swarm's templates in values.
+//! Command lines in one text, names of images, and Swarm's templates in values.
+
+use meros_proto::image_name::ImageName;
+
+/// The name of an image, as it was typed.
+///
+/// # Errors
+/// No runtime would take it.
+pub fn image(text: &str) -> Result<String, String> {
+    ImageName::parse(text).map(|_| text.to_owned())
+}
 
 /// Splits a text into words by the quoting rules of a shell. As for Docker, `#` begins no comment.
 ///

@@ -1,20 +1,10 @@
 //! Sysctls of a container's own namespaces, and its `oom_score_adj`.
 
 use meros_launcher::setup::SetupStep;
+use meros_proto::docker_values::is_ipc_sysctl;
 
 use super::isolator::{Container, Isolator, Plan, c_text};
 use crate::containerizer::request::Network;
-
-const OF_IPC: [&str; 8] = [
-    "kernel.msgmax",
-    "kernel.msgmnb",
-    "kernel.msgmni",
-    "kernel.sem",
-    "kernel.shmall",
-    "kernel.shmmax",
-    "kernel.shmmni",
-    "kernel.shm_rmid_forced",
-];
 
 #[derive(Debug)]
 pub(super) struct KernelSettings;
@@ -43,8 +33,7 @@ impl Isolator for KernelSettings {
 /// Any other than those of its own namespaces would change the host.
 fn file_of(name: &str, own_network: bool, own_ipc: bool) -> Result<String, &'static str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    let of_ipc = OF_IPC.contains(&name) || name.starts_with("fs.mqueue.");
-    match (name.starts_with("net."), of_ipc) {
+    match (name.starts_with("net."), is_ipc_sysctl(name)) {
         _ if !name.bytes().all(is_plain) => Err("is not a valid name"),
         (true, _) if !own_network => Err("needs a network of the container's own"),
         (_, true) if !own_ipc => Err("needs an IPC namespace of the container's own"),

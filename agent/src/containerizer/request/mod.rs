@@ -8,6 +8,5 @@ mod types;
 mod volumes;
 
 pub(super) use info::images_of;
-pub(super) use options::signal;
 pub(super) use types::{IoLimit, Network, PortMapping, Request, Volume, VolumeSource};
 pub(super) use volumes::shared_directories;

@@ -2,24 +2,19 @@
 //!
 //! They are a DOCKER container's parameters, or labels: `MEROS_CONTAINER_PIDS_LIMIT` is `pids-limit`.
 
-use std::ops::RangeInclusive;
-use std::str::FromStr;
-
 use meros_images::PullRequest;
 use meros_proto::containers::RuntimeKind;
-use meros_proto::docker_values::{boolean, bytes, fields, integer, key_and_value, key_value};
-use meros_proto::v1::capability_info::Capability;
+use meros_proto::docker_values::{
+    boolean, bytes, capability, extra_host, fields, integer, key_and_value, key_value, ulimit,
+};
 use meros_proto::v1::linux_info::IpcMode;
-use meros_proto::v1::r_limit_info::{RLimit, r_limit};
-use meros_proto::{docker_options, labels, spans, v1};
-use nix::sys::signal::Signal;
+use meros_proto::v1::r_limit_info::RLimit;
+use meros_proto::{docker_options, labels, signals, spans, v1};
 
 use super::types::{IoLimit, Network, Request, Volume, VolumeSource};
 use super::volumes;
 
 const UNREAD: &str = "it is not supported";
-/// As the C libraries of images number them.
-const REAL_TIME_SIGNALS: RangeInclusive<i32> = 34..=64;
 
 /// Labels are unique, so spaces separate several values.
 pub(super) fn apply_labels(request: &mut Request, labels: &[v1::Label]) -> Result<(), String> {
@@ -53,7 +48,11 @@ pub(super) fn apply(request: &mut Request, key: &str, value: &str) -> Result<(),
             let (page, limit) = pair(value, ':', "2m:512m")?;
             request.huge_pages.push((size(page)?, size(limit)?));
         }
-        ("ulimit", _) => request.rlimits.push(ulimit(value)?),
+        ("ulimit", _) => {
+            let (kind, soft, hard) = ulimit(value)?;
+            let limit = RLimit { r#type: Some(kind.into()), soft: Some(soft), hard: Some(hard) };
+            request.rlimits.push(limit);
+        }
         ("shm-size", _) => request.shm_bytes = Some(size(value)?),
 
         ("entrypoint", _) => request.entrypoint = Some(value.to_owned()),
@@ -63,16 +62,13 @@ pub(super) fn apply(request: &mut Request, key: &str, value: &str) -> Result<(),
         ("user", _) => request.user = Some(value.to_owned()),
         ("group-add", _) => request.groups.push(word(value)?),
         ("init", _) => request.init = boolean(value)?,
-        ("oom-score-adj", _) => {
-            let score = integer(value).ok().filter(|it| (-1000..=1000).contains(it));
-            request.oom_score = Some(score.ok_or("it must be a number from -1000 to 1000")?);
-        }
+        ("oom-score-adj", _) => request.oom_score = Some(integer(value)?),
         ("platform" | "pull", _) => match &mut request.image {
             Some(image) => choose_image(image, key, value)?,
             None => return Err("it needs an image".to_owned()),
         },
         ("workdir", _) => request.working_directory = Some(value.to_owned()),
-        ("stop-signal", _) => request.stop_signal = Some(signal(value)?),
+        ("stop-signal", _) => request.stop_signal = Some(signals::parse(value)?),
         ("interactive", _) => request.interactive = boolean(value)?,
         ("tty", _) => request.terminal = boolean(value)?.then(|| (&v1::TtyInfo::default()).into()),
 
@@ -98,13 +94,8 @@ pub(super) fn apply(request: &mut Request, key: &str, value: &str) -> Result<(),
 
         ("hostname", _) => request.hostname = Some(value.to_owned()),
         ("add-host", _) => {
-            let (name, address) =
-                pair(value, if value.contains('=') { '=' } else { ':' }, "db:10.0.0.5")?;
-            let address = (address != "host-gateway").then(|| {
-                let parsed = address.trim_matches(['[', ']']).parse();
-                parsed.map_err(|_| format!("{address:?} is not an address"))
-            });
-            request.hosts.push((address.transpose()?, word(name)?));
+            let (name, address) = extra_host(value)?;
+            request.hosts.push((address, word(name)?));
         }
         ("domainname", _) => request.domain_name = Some(word(value)?),
         ("uts", "host") => request.shares_hostname = true,
@@ -146,27 +137,6 @@ pub(super) fn choose_image(image: &mut PullRequest, key: &str, value: &str) -> R
         _ => {}
     }
     Ok(())
-}
-
-/// A number, or a name with or without `SIG`, such as `TERM` or `SIGRTMIN+3`.
-pub(crate) fn signal(text: &str) -> Result<i32, String> {
-    let upper = text.to_ascii_uppercase();
-    let name = upper.trim_start_matches("SIG");
-    let offset = |text: &str| match text {
-        "" => Some(0),
-        _ => text.parse::<i8>().ok().filter(|_| text.starts_with(['+', '-'])).map(i32::from),
-    };
-    let real_time = match name.split_at_checked(5) {
-        Some(("RTMIN", rest)) => offset(rest).map(|it| REAL_TIME_SIGNALS.start() + it),
-        Some(("RTMAX", rest)) => offset(rest).map(|it| REAL_TIME_SIGNALS.end() + it),
-        _ => text.parse().ok(),
-    };
-    let named = text
-        .parse::<i32>()
-        .map_or_else(|_| Signal::from_str(&format!("SIG{name}")), Signal::try_from);
-    let number =
-        named.ok().map(|it| it as i32).or(real_time.filter(|it| REAL_TIME_SIGNALS.contains(it)));
-    number.ok_or_else(|| format!("{text:?} is not a signal"))
 }
 
 /// A value that stays one field in the files of `/etc`.
@@ -213,48 +183,13 @@ fn mount(text: &str) -> Result<Volume, String> {
     volumes::at(source, &target, read_only)
 }
 
-fn capability(text: &str) -> Result<u64, String> {
-    match text.to_ascii_uppercase().trim_start_matches("CAP_") {
-        "ALL" => Ok(u64::MAX),
-        name => Capability::from_str_name(name)
-            .map(Capability::bit)
-            .ok_or_else(|| format!("{text:?} is not a capability")),
-    }
-}
-
-fn ulimit(text: &str) -> Result<RLimit, String> {
-    let (name, limits) = pair(text, '=', "nofile=1024:4096")?;
-    let kind = r_limit::Type::from_str_name(&format!("RLMT_{}", name.to_ascii_uppercase()));
-    let kind = kind.ok_or_else(|| format!("{name:?} is not a ulimit"))?;
-    let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
-    let number = |text| if text == "-1" { Ok(u64::MAX) } else { integer(text) };
-    Ok(RLimit { r#type: Some(kind.into()), soft: Some(number(soft)?), hard: Some(number(hard)?) })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn signals_have_numbers_and_names_also_the_real_time_ones() {
-        for (text, number) in [
-            ("quit", 3),
-            ("15", 15),
-            ("37", 37),
-            ("SIGRTMIN+3", 37),
-            ("RTMIN", 34),
-            ("RTMAX-2", 62),
-        ] {
-            assert_eq!(signal(text), Ok(number), "{text}");
-        }
-        for wrong in ["", "0", "32", "65", "RTMIN-1", "RTMAX+1", "RTMIN3", "RTMéé"] {
-            assert!(signal(wrong).is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
     fn every_option_that_the_table_promises_is_read() {
-        let values = "host private none always no false /a:/b type=tmpfs local no-new-privileges seccomp=unconfined";
+        let values = "host private none always no false /a:/b type=tmpfs local no-new-privileges seccomp=unconfined 1 KILL nofile=1 a:::1 net.a=1";
         let values = || values.split(' ');
         for (name, value) in
             docker_options::names().flat_map(|name| values().map(move |it| (name, it)))

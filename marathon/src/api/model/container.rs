@@ -121,6 +121,9 @@ pub(crate) fn container(at: At<'_>) -> Option<ContainerBody> {
 fn docker(at: At<'_>) -> Option<Docker> {
     let fields = at.fields()?;
     let image = fields.required("image", nonempty_text);
+    if let Some(warning) = image.as_deref().and_then(meros_proto::docker_options::image_warning) {
+        at.warn("/image", &warning);
+    }
     let flag = |name| fields.optional(name, boolean).unwrap_or(false);
     Some(Docker {
         force_pull: flag("forcePullImage"),

@@ -1,29 +1,10 @@
 //! Options for limits: CPUs, memory, processes, block devices.
 
 use bollard::models::{ResourcesBlkioWeightDevice, ResourcesUlimits, ThrottleDevice};
-use meros_proto::docker_values::{boolean, bytes, bytes_or_unlimited, integer, nano_cpus};
+use meros_proto::docker_values::{self, boolean, bytes, bytes_or_unlimited, integer, nano_cpus};
 
 use super::{Applied, push};
 use crate::request::Draft;
-
-/// Names of resource limits, as `ulimit` has them.
-const ULIMITS: &[&str] = &[
-    "core",
-    "cpu",
-    "data",
-    "fsize",
-    "locks",
-    "memlock",
-    "msgqueue",
-    "nice",
-    "nofile",
-    "nproc",
-    "rss",
-    "rtprio",
-    "rttime",
-    "sigpending",
-    "stack",
-];
 
 pub(super) fn apply(draft: &mut Draft, key: &str, value: &str) -> Applied {
     let host = &mut draft.host;
@@ -77,20 +58,11 @@ fn swappiness(value: &str) -> Result<Option<i64>, String> {
     }
 }
 
-/// `name=soft[:hard]`, where -1 is no limit.
 fn ulimit(value: &str) -> Result<ResourcesUlimits, String> {
-    let invalid = || format!("'{value}' is not a limit, as in nofile=1024:2048");
-    let (name, limits) = value.split_once('=').ok_or_else(invalid)?;
-    if !ULIMITS.contains(&name) {
-        return Err(format!("there is no limit '{name}'"));
-    }
-    let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
-    let parse = |text: &str| text.parse::<i64>().ok().filter(|it| *it >= -1).ok_or_else(invalid);
-    let (soft, hard) = (parse(soft)?, parse(hard)?);
-    if hard != -1 && (soft == -1 || soft > hard) {
-        return Err(format!("the soft limit of '{name}' is above the hard one"));
-    }
-    Ok(ResourcesUlimits { name: Some(name.to_owned()), soft: Some(soft), hard: Some(hard) })
+    let (kind, soft, hard) = docker_values::ulimit(value)?;
+    let name = kind.as_str_name().trim_start_matches("RLMT_").to_ascii_lowercase();
+    let [soft, hard] = [soft, hard].map(|it| Some(i64::try_from(it).unwrap_or(-1)));
+    Ok(ResourcesUlimits { name: Some(name), soft, hard })
 }
 
 /// A later limit replaces an earlier one of its name.

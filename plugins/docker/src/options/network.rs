@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bollard::models::EndpointSettings;
-use meros_proto::docker_values::{boolean, fields, key_and_value};
+use meros_proto::docker_values::{boolean, extra_host, fields, key_and_value};
 
 use super::{Applied, push};
 use crate::request::Draft;
@@ -30,7 +30,10 @@ pub(super) fn apply(draft: &mut Draft, key: &str, value: &str) -> Applied {
             push(&mut host.links, value.to_owned());
             Ok(())
         }
-        "add-host" => extra_host(value).map(|it| push(&mut host.extra_hosts, it)),
+        "add-host" => extra_host(value).map(|(name, address)| {
+            let address = address.map_or_else(|| "host-gateway".to_owned(), |it| it.to_string());
+            push(&mut host.extra_hosts, format!("{name}:{address}"));
+        }),
         "dns" => address::<IpAddr>(value).map(|it| push(&mut host.dns, it)),
         "dns-opt" | "dns-option" => {
             push(&mut host.dns_options, value.to_owned());
@@ -92,17 +95,6 @@ fn address<T: std::str::FromStr>(value: &str) -> Result<String, String> {
         Ok(_) => Ok(value.to_owned()),
         Err(_) => Err(format!("'{value}' is not a valid address")),
     }
-}
-
-/// `name:address` or `name=address`; the address may be `host-gateway`.
-fn extra_host(value: &str) -> Result<String, String> {
-    let invalid = || format!("'{value}' is not a host and its address, as in db:10.0.0.1");
-    let (name, address) =
-        value.split_once('=').or_else(|| value.split_once(':')).ok_or_else(invalid)?;
-    let address = address.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(address);
-    let is_valid =
-        !name.is_empty() && (address == "host-gateway" || address.parse::<IpAddr>().is_ok());
-    if is_valid { Ok(format!("{name}:{address}")) } else { Err(invalid()) }
 }
 
 /// `[[address:]host port[s]:]port[s][/protocol]`, or `published=...,target=...`.

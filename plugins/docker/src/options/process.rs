@@ -37,7 +37,10 @@ pub(super) fn apply(draft: &mut Draft, key: &str, value: &str) -> Applied {
         "init" => boolean(value).map(|on| host.init = Some(on)),
         "tty" => boolean(value).map(|on| body.tty = Some(on)),
         "interactive" => boolean(value).map(|on| body.open_stdin = Some(on)),
-        "stop-signal" => signal(value).map(|signal| body.stop_signal = Some(signal)),
+        "stop-signal" => {
+            body.stop_signal = text();
+            Ok(())
+        }
         "stop-timeout" => integer(value).map(|seconds| body.stop_timeout = Some(seconds)),
         "label" => return Some(add_label(draft, value)),
         "annotation" => key_and_value(value).map(|(key, value)| {
@@ -112,13 +115,6 @@ fn pull(value: &str) -> Result<Pull, String> {
         "never" => Ok(Pull::Never),
         _ => Err(format!("'{value}' is none of always, missing and never")),
     }
-}
-
-/// A name such as `SIGUSR1` or `USR1`, or a number. The daemon knows which there are.
-fn signal(value: &str) -> Result<String, String> {
-    let is_signal = !value.is_empty()
-        && value.bytes().all(|it| it.is_ascii_alphanumeric() || b"+-".contains(&it));
-    if is_signal { Ok(value.to_owned()) } else { Err(format!("'{value}' is not a signal")) }
 }
 
 fn absolute(value: &str) -> Result<String, String> {

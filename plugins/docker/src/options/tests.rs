@@ -243,7 +243,10 @@ fn a_variable_without_a_value_comes_from_the_agents_environment_but_for_its_sett
 #[test]
 fn every_option_that_the_table_promises_is_read() {
     let is_promised = |name| {
-        ["", "false"].iter().any(|it| docker_options::check(RuntimeKind::Docker, name, it).is_ok())
+        ["", "false"].iter().any(|it| {
+            docker_options::check(RuntimeKind::Docker, name, it)
+                == docker_options::check_value(name, it)
+        })
     };
     for name in docker_options::names() {
         assert_eq!(

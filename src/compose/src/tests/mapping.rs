@@ -143,7 +143,10 @@ fn keys_become_options_of_docker() {
             "labels: [l], dns: 192.0.2.1, extra_hosts: {h: 192.0.2.2}",
             "label=l= dns=192.0.2.1 add-host=h=192.0.2.2",
         ),
-        ("ulimits: {nofile: {soft: 1, hard: 2}}, sysctls: [k=1]", "sysctl=k=1 ulimit=nofile=1:2"),
+        (
+            "ulimits: {nofile: {soft: 1, hard: 2}}, sysctls: [net.k=1]",
+            "sysctl=net.k=1 ulimit=nofile=1:2",
+        ),
         (
             "volumes: ['data:/d:ro', 'old:/o', /anonymous, /d/below]",
             "volume=s_data:/d:ro volume=/d/below volume=old:/o:rw",

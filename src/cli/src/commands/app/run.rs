@@ -100,6 +100,7 @@ fn define(flags: &Flags) -> Result<Draft, Failure> {
         draft.set("cmd", cmd.clone(), "--cmd");
     }
     if let Some(image) = image {
+        meros_draft::words::image(image).map_err(Failure::new)?;
         draft.set("container", json!({ "type": "DOCKER", "docker": { "image": image } }), "IMAGE");
     }
     network::set(&mut draft, &flags.network)?;
@@ -218,7 +219,7 @@ mod tests {
         for (image, id) in [
             ("nginx", "/nginx"),
             ("registry:5000/team/web_app:1.2", "/web-app"),
-            ("redis@sha256:0123", "/redis"),
+            ("redis@sha256:0123456789abcdef0123456789abcdef", "/redis"),
         ] {
             assert_eq!(defined(image).expect(image)["id"], id, "{image}");
         }
@@ -300,7 +301,7 @@ mod tests {
     fn docker_supports_every_parameter_that_an_option_becomes() {
         let line = "--init --read-only --stop-signal INT --limit-pids 9 --oom-score-adj -5 --group 7 \
                     --platform linux/amd64 --log-driver local --log-opt a=b --host a=::1 --dns 10.0.0.1 \
-                    --dns-search a --dns-option ndots:2 --sysctl a=1 --ulimit nofile=9 --container-label a \
+                    --dns-search a --dns-option ndots:2 --sysctl net.a=1 --ulimit nofile=9 --container-label a \
                     --cap-add cap_kill --cap-drop all --network none x";
         let app = defined(line).expect("an app");
         let parameters = items(&app["container"]["docker"]["parameters"]);
@@ -347,6 +348,11 @@ mod tests {
             ("--no-healthcheck --health-retries 2 x", "needs --health-cmd"),
             ("-p 80 --health-http / --health-start-interval 1s x", "needs --health-cmd"),
             ("--hostname {{.Node.ID}} x", "templates aren't expanded"),
+            ("Nginx", "'Nginx' is not a valid image name"),
+            ("--cap-add NET_ADMN x", "--cap-add: 'NET_ADMN' is not a capability"),
+            ("--ulimit nofile=10:5 x", "above the hard one"),
+            ("--stop-signal TERMINATE x", "is not a signal"),
+            ("--sysctl vm.max_map_count=1 x", "would change the whole host"),
             ("--host db x", "expecting NAME:ADDRESS"),
             ("--config site x", "name a local file, as in ./site"),
             ("--generic-resource ssd=1 x", "only GPUs"),

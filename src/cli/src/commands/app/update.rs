@@ -20,7 +20,7 @@ pub(super) struct Flags {
     /// The app's id
     id: String,
     /// Run another image
-    #[arg(long, value_name = "IMAGE")]
+    #[arg(long, value_name = "IMAGE", value_parser = meros_draft::words::image)]
     image: Option<String>,
     /// Run another shell command
     #[arg(long, value_name = "COMMAND", conflicts_with = "command")]
@@ -329,8 +329,11 @@ mod tests {
     #[test]
     fn parameters_are_added_replaced_and_removed_one_by_one() {
         for (lines, wanted) in [
-            ("--sysctl-add a=1 --sysctl-add b=2; --sysctl-add a=3", "sysctl=b=2 sysctl=a=3"),
-            ("--ulimit-add a=1 --container-label-add a=2; --ulimit-rm a", "label=a=2"),
+            (
+                "--sysctl-add net.a=1 --sysctl-add net.b=2; --sysctl-add net.a=3",
+                "sysctl=net.b=2 sysctl=net.a=3",
+            ),
+            ("--ulimit-add core=1 --container-label-add core=2; --ulimit-rm core", "label=core=2"),
             ("--host-add a:::1 --host-add a=10.0.0.1; --host-rm a:::1", "add-host=a:10.0.0.1"),
             ("--host-add a:::1 --group-add 7 --dns-add ::1; --host-rm a --group-rm 7", "dns=::1"),
             ("--init -u a -w /a; --init", "user=a workdir=/a init=true"),

@@ -66,7 +66,7 @@ struct Settings {
     #[arg(long, visible_alias = "mem", value_parser = units::mebibytes)]
     memory: Option<f64>,
     /// Run in a container of this Docker image
-    #[arg(long)]
+    #[arg(long, value_parser = meros_draft::words::image)]
     image: Option<String>,
     /// Set a variable
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]

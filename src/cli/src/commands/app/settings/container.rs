@@ -1,4 +1,4 @@
-//! What a container is like. Most of it becomes options of `docker run`, whose values the agent checks.
+//! What a container is like. Most of it becomes options of `docker run`.
 
 use std::net::IpAddr;
 use std::time::Duration;
