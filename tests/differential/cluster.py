@@ -83,7 +83,8 @@ def busybox(without: str = "") -> bytes:
 class Cluster(ExitStack):
     """Closing it removes all that it has made."""
 
-    def start(self) -> None:
+    def start(self, agent_flags: str = "") -> None:
+        self.agent_flags = agent_flags
         self.home = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="meros-differential-")))
         self.name = f"differential-{uuid.uuid4().hex[:8]}"
         self.home.chmod(0o755)
@@ -101,7 +102,7 @@ class Cluster(ExitStack):
         number = list(RUNTIMES).index(runtime)
         flags = f"""--master 127.0.0.1:5050 --port {5051 + number} --advertise-ip 127.0.0.1 --attributes runtime:{runtime}
             --containerizers {RUNTIMES[runtime]} --docker-socket {SOCKET} --docker-remove-delay 0secs --kill-delay 0secs
-            --docker-registry {self.home}/images --anonymous-exec --resources cpus:40;mem:8000;disk:4000"""
+            --docker-registry {self.home}/images --anonymous-exec --resources cpus:40;mem:8000;disk:4000 {self.agent_flags}"""
         # This signal also ends its tasks.
         return self.role(runtime, "agent", *flags.split(), stop=signal.SIGUSR1)
 

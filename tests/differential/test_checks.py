@@ -99,3 +99,23 @@ class BothRuntimes(unittest.TestCase):
         self.assertEqual({agents[task["slaveId"]] for task in cluster.app(app)["tasks"]}, {"docker"})
         until("the reason", lambda: "2 agents can't run it: the option 'hostnme'" in cluster.cli("app", "why", nowhere).stdout)
         self.assertNotIn("lastTaskFailure", cluster.app(nowhere))
+
+
+class RestrictedAgents(unittest.TestCase):
+    def test_no_task_is_launched_where_an_agent_lacks_or_forbids_what_it_needs(self) -> None:
+        with Cluster() as cluster:
+            cluster.start("--no-cgroups --docker-forbid capabilities --container-networks blue")
+            image = cluster.image("plain", busybox(), {"Cmd": ["sleep", "600"]})
+            agents = {it["id"]: it["attributes"]["runtime"] for it in cluster.call("GET", "/slaves", port=5050)["slaves"]}
+            # Instances would be spread over both.
+            for name, option, runtime in [("pids", "pids-limit=50", "docker"), ("cap", "cap-add=KILL", "built-in")]:
+                app = cluster.deploy(name, None, image, [option], instances=2)
+                until("both instances", lambda app=app: cluster.task(app) and cluster.app(app)["tasksRunning"] == 2)
+                self.assertEqual({agents[task["slaveId"]] for task in cluster.app(app)["tasks"]}, {runtime})
+
+            run = ("app", "run", "--name", "red", "--network", "red", "--cap-add", "KILL", image)
+            refused = cluster.cli(*run)
+            self.assertIn("no agent can run /red", refused.stderr)
+            for reason in ["the agent has --docker-forbid capabilities", "the network 'red' isn't in the agent's"]:
+                self.assertIn(reason, cluster.cli("app", "why", "red").stdout)
+            self.assertNotIn("lastTaskFailure", cluster.app("red"))

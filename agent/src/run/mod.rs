@@ -134,7 +134,11 @@ async fn run_role(
     let (link, link_handle) =
         Link::new(masters, Arc::clone(&host), StdRng::from_seed(random::seed()));
     let dialling = Dialling { identities: Some(membership.identities()), ..Dialling::default() };
-    let link = link.dialling(dialling).announcing(recovery::runtime_features(&config, &plugins));
+    let link = link.dialling(dialling).announcing(recovery::runtime_features(
+        &config,
+        &plugins,
+        &containerizer,
+    ));
     let settings = Arc::new(config.launch_settings(socket));
     let agent = RuntimeHost {
         instance: containerizer.instance().to_owned(),

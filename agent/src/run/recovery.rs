@@ -6,7 +6,7 @@ use meros_agent_core::{Agent, Input};
 use meros_plugin_api::Plugins;
 use meros_proto::containers::{RuntimeKind, SEE_DOCTOR};
 use meros_proto::docker_options::architecture_of;
-use meros_proto::versions::RUNTIME_PREFIX;
+use meros_proto::versions::{RUNTIME_FEATURE_CHARS_MAX, RUNTIME_PREFIX};
 
 use super::runs_images;
 use crate::config::{Config, Recover};
@@ -50,7 +50,11 @@ pub(super) fn core(
 }
 
 /// What frameworks are told of the runtimes, as `Agent.runtimes` in `extension.proto` describes it.
-pub(super) fn runtime_features(config: &Config, plugins: &Plugins) -> Vec<String> {
+pub(super) fn runtime_features(
+    config: &Config,
+    plugins: &Plugins,
+    containerizer: &Containerizer,
+) -> Vec<String> {
     let kinds = config.runtimes(plugins.container_runtimes.iter().map(|one| one.kind()));
     let has = [
         (kinds.contains(&RuntimeKind::Mesos), "commands"),
@@ -60,7 +64,20 @@ pub(super) fn runtime_features(config: &Config, plugins: &Plugins) -> Vec<String
     let has = has.into_iter().filter(|(has, _)| *has).map(|(_, name)| name.to_owned());
     let architecture = architecture_of(std::env::consts::ARCH).map(|it| format!("arch={it}"));
     let obstacle = Privileges::obstacle().map(|why| format!("obstacle={why} {SEE_DOCTOR}"));
-    has.chain(architecture).chain(obstacle).map(|it| format!("{RUNTIME_PREFIX}{it}")).collect()
+    let cgroups = containerizer.cgroups();
+    let lacking =
+        ["cpu", "hugetlb", "io", "pids"].into_iter().filter(|it| cgroups.version(it).is_none());
+    let networks = config.containers.container_networks.iter().map(|(name, _)| name.as_str());
+    let forbidden = plugins.container_runtimes.iter().flat_map(|it| it.forbidden());
+    let lists = [
+        format!("lacks={}", Vec::from_iter(lacking).join(",")),
+        format!("networks={}", Vec::from_iter(networks).join(",")),
+        format!("forbids={}", Vec::from_iter(forbidden).join(",")),
+    ];
+    // A list that the master has cut would rule the agent out for the wrong tasks.
+    let lists = lists.into_iter().filter(|it| it.len() <= RUNTIME_FEATURE_CHARS_MAX);
+    let all = has.chain(architecture).chain(obstacle).chain(lists);
+    all.map(|it| format!("{RUNTIME_PREFIX}{it}")).collect()
 }
 
 /// `found` are the containers of the built-in runtime, and `expected` those of the others.

@@ -16,6 +16,7 @@ mod offer;
 mod pattern;
 mod placement;
 mod ports;
+mod privileges;
 mod resources;
 mod rules;
 mod runtimes;

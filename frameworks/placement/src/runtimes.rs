@@ -2,9 +2,17 @@
 //!
 //! An agent is ruled out only where a launch is certain to fail. One that has said nothing is never ruled out.
 
+use std::collections::BTreeSet;
+
 use meros_proto::containers::RuntimeKind;
+use meros_proto::image_name::ImageName;
 use meros_proto::v1::container_info::Type;
 use meros_proto::{docker_options, labels, v1};
+
+use crate::privileges;
+
+/// Every agent has this network.
+const DEFAULT_BRIDGE: &str = "mesos-bridge";
 
 /// What an agent says of its runtimes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,6 +24,12 @@ pub struct Runtimes {
     architecture: Option<String>,
     /// Why it lacks images.
     obstacle: Option<String>,
+    /// The cgroup controllers that the built-in runtime can't use.
+    lacking: Vec<String>,
+    /// The built-in runtime's, if the agent has named them.
+    networks: Option<Vec<String>>,
+    /// What Docker containers may not have.
+    forbidden: Vec<String>,
 }
 
 /// What a task needs. The default is that of a plain command.
@@ -28,6 +42,11 @@ pub struct RuntimeNeeds {
     built_in_refusal: Option<String>,
     /// Why a Docker daemon can't.
     daemon_refusal: Option<String>,
+    /// The cgroup controllers that its options need in the built-in runtime.
+    controllers: BTreeSet<&'static str>,
+    network: Option<String>,
+    /// What it has of the things that an operator can forbid to Docker containers.
+    privileges: BTreeSet<&'static str>,
 }
 
 impl Runtimes {
@@ -36,12 +55,18 @@ impl Runtimes {
         let has = |name: &str| entries.iter().any(|it| it == name);
         let value =
             |prefix| Some(entries.iter().find_map(|it| it.strip_prefix(prefix))?.to_owned());
+        let list = |prefix| {
+            value(prefix).map(|all: String| all.split_terminator(',').map(str::to_owned).collect())
+        };
         (!entries.is_empty()).then(|| Self {
             has_built_in: has("commands"),
             has_images: has("images"),
             has_daemon: has("docker"),
             architecture: value("arch="),
             obstacle: value("obstacle="),
+            lacking: list("lacks=").unwrap_or_default(),
+            networks: list("networks="),
+            forbidden: list("forbids=").unwrap_or_default(),
         })
     }
 }
@@ -61,6 +86,13 @@ impl RuntimeNeeds {
         needs
     }
 
+    /// The same with GPUs.
+    #[must_use]
+    pub fn with_gpus(mut self) -> Self {
+        self.built_in_refusal.get_or_insert_with(|| "GPUs need a Docker daemon".to_owned());
+        self
+    }
+
     /// Those of two tasks of a group.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
@@ -68,6 +100,7 @@ impl RuntimeNeeds {
             has_namespaces: self.has_namespaces || other.has_namespaces,
             architecture: self.architecture.or(other.architecture),
             built_in_refusal: self.built_in_refusal.or(other.built_in_refusal),
+            controllers: &self.controllers | &other.controllers,
             ..self
         }
     }
@@ -75,7 +108,8 @@ impl RuntimeNeeds {
     /// Why an agent with these runtimes can't run the task.
     pub fn refusal(&self, runtimes: &Runtimes) -> Option<String> {
         if self.is_docker && runtimes.has_daemon {
-            return self.daemon_refusal.clone();
+            let forbidden = || privileges::refusal(&self.privileges, &runtimes.forbidden);
+            return self.daemon_refusal.clone().or_else(forbidden);
         }
         if !self.is_docker && !runtimes.has_built_in {
             return Some("it isn't a Docker container, and the agent runs only those".to_owned());
@@ -94,15 +128,36 @@ impl RuntimeNeeds {
             foreign.filter(|it| it.0 != it.1 && ![("386", "amd64"), ("arm", "arm64")].contains(it));
         let foreign =
             foreign.map(|(wanted, own)| format!("it is for {wanted}, and the agent has {own}"));
-        self.built_in_refusal.clone().or(foreign)
+        self.built_in_refusal.clone().or(foreign).or_else(|| self.lack_in(runtimes))
+    }
+
+    fn lack_in(&self, runtimes: &Runtimes) -> Option<String> {
+        if let Some(name) =
+            runtimes.lacking.iter().find(|it| self.controllers.contains(it.as_str()))
+        {
+            return Some(format!(
+                "it needs the cgroup controller {name}, which the agent can't use"
+            ));
+        }
+        let (name, known) = self.network.as_ref().zip(runtimes.networks.as_ref())?;
+        (!known.contains(name))
+            .then(|| format!("the network '{name:.60}' isn't in the agent's --container-networks"))
     }
 
     fn of_container(info: &v1::ContainerInfo) -> Self {
         let docker = info.docker.as_ref().filter(|_| info.r#type() == Type::Docker);
-        let has_image = docker.is_some() || info.mesos.iter().any(|it| it.image.is_some());
+        let image = info.mesos.as_ref().and_then(|it| it.image.as_ref());
+        let name =
+            docker.map(|it| it.image()).or(image.and_then(|it| Some(it.docker.as_ref()?.name())));
+        let invalid_name = name.and_then(|it| ImageName::parse(it).err());
         let mut needs = Self {
             is_docker: docker.is_some(),
-            has_namespaces: has_image
+            built_in_refusal: invalid_name.clone(),
+            daemon_refusal: invalid_name,
+            network: named_network(info).map(str::to_owned),
+            privileges: docker.map(|it| privileges::of(info, it)).unwrap_or_default(),
+            has_namespaces: docker.is_some()
+                || image.is_some()
                 || info.volumes.iter().any(|it| it.host_path().starts_with('/'))
                 || info.network_infos.iter().any(|it| it.name.is_some()),
             ..Self::default()
@@ -123,6 +178,11 @@ impl RuntimeNeeds {
             needs.daemon_refusal =
                 needs.daemon_refusal.or_else(|| refusal(RuntimeKind::Docker, name, value));
         }
+        if docker.is_some_and(privileges::changes_host_network) {
+            let why = "a sysctl of the network needs a network of the container's own";
+            needs.built_in_refusal.get_or_insert_with(|| why.to_owned());
+            needs.daemon_refusal.get_or_insert_with(|| why.to_owned());
+        }
         needs
     }
 
@@ -130,11 +190,35 @@ impl RuntimeNeeds {
         if self.built_in_refusal.is_none() {
             self.built_in_refusal = refusal(RuntimeKind::Mesos, name, value);
         }
-        if name == "platform" {
-            self.architecture =
-                docker_options::architecture_of(value).map(|it| format!("{it:.60}"));
+        match name {
+            "platform" => {
+                self.architecture =
+                    docker_options::architecture_of(value).map(|it| format!("{it:.60}"));
+            }
+            "net" | "network" => self.network = None,
+            _ => self.controllers.extend(controller_of(name, value)),
         }
     }
+}
+
+fn controller_of(option: &str, value: &str) -> Option<&'static str> {
+    match option {
+        "pids-limit" if !matches!(value, "0" | "-1") => Some("pids"),
+        "cpu-burst" => Some("cpu"),
+        "hugetlb" => Some("hugetlb"),
+        "device-read-bps" | "device-write-bps" | "device-read-iops" | "device-write-iops" => {
+            Some("io")
+        }
+        _ => None,
+    }
+}
+
+/// The network that the built-in runtime has to have for the container.
+fn named_network(info: &v1::ContainerInfo) -> Option<&str> {
+    use v1::container_info::docker_info::Network;
+    let is_named = info.docker.as_ref().is_none_or(|it| it.network() == Network::User);
+    let name = info.network_infos.iter().find_map(|it| it.name.as_deref());
+    name.filter(|it| is_named && !["", DEFAULT_BRIDGE].contains(it))
 }
 
 fn refusal(runtime: RuntimeKind, name: &str, value: &str) -> Option<String> {
@@ -154,7 +238,11 @@ mod tests {
             value: Some((*value).into()),
         };
         let parameters = options.iter().map(parameter).collect();
-        let docker = v1::container_info::DockerInfo { parameters, ..Default::default() };
+        let docker = v1::container_info::DockerInfo {
+            image: Some("a".into()),
+            parameters,
+            ..Default::default()
+        };
         v1::ContainerInfo {
             r#type: Some(Type::Docker.into()),
             docker: Some(docker),
@@ -195,5 +283,54 @@ mod tests {
             assert_eq!(String::from_iter(fits), expected, "{needs:?}");
         }
         assert_eq!(Runtimes::parse(&[]), None);
+    }
+
+    #[test]
+    fn an_agent_is_left_out_for_what_it_lacks_or_forbids() {
+        use v1::container_info::docker_info::Network;
+        let agents = [
+            "commands images",
+            "commands images lacks=io,pids networks=",
+            "commands images lacks= networks=red,blue",
+            "commands images docker lacks=pids networks= forbids=",
+            "docker forbids=host-volumes,devices",
+            "docker forbids=host-namespaces,capabilities",
+        ];
+        let agents = agents.map(|it| Vec::from_iter(it.split(' ').map(str::to_owned)));
+        let agents = agents.map(|it| Runtimes::parse(&it).expect("it has said something"));
+        let on = |network: Network, options: &[(&str, &str)]| {
+            let mut info = docker(options);
+            info.docker.get_or_insert_default().set_network(network);
+            let name = (network == Network::User).then(|| "blue".to_owned());
+            info.network_infos.push(v1::NetworkInfo { name, ..Default::default() });
+            info
+        };
+        let bridged = |option| on(Network::Bridge, &[option]);
+        let mut misnamed = bridged(("init", ""));
+        misnamed.docker.get_or_insert_default().image = Some("Nginx".into());
+        for (container, expected) in [
+            (bridged(("pids-limit", "9")), "y.yyyy"),
+            (bridged(("pids-limit", "-1")), "yyyyyy"),
+            (on(Network::User, &[]), "y.yyyy"),
+            (on(Network::User, &[("network", "none")]), "yyyyyy"),
+            (on(Network::Host, &[]), "yyyyy."),
+            (on(Network::Host, &[("network", "none")]), "yyyyyy"),
+            (on(Network::Host, &[("sysctl", "net.core.somaxconn=9")]), "......"),
+            (bridged(("sysctl", "net.core.somaxconn=9")), "yyyyyy"),
+            (bridged(("volume", "/a:/b")), "yyyy.y"),
+            (bridged(("volume", "a:/b")), "...yyy"),
+            (bridged(("mount", "type=bind,src=/a,dst=/b")), "yyyy.y"),
+            (bridged(("device", "/dev/fuse")), "yyyy.y"),
+            (bridged(("pid", "host")), "yyyyy."),
+            (bridged(("cap-add", "KILL")), "yyyyy."),
+            (bridged(("security-opt", "no-new-privileges")), "yyyyyy"),
+            (bridged(("privileged", "true")), "...y.."),
+            (bridged(("cap-drop", "KILLS")), "......"),
+            (misnamed, "......"),
+        ] {
+            let needs = RuntimeNeeds::of(Some(&container), &BTreeMap::new());
+            let fits = agents.iter().map(|it| needs.refusal(it).map_or('y', |_| '.'));
+            assert_eq!(String::from_iter(fits), expected, "{container:?}");
+        }
     }
 }

@@ -37,7 +37,6 @@ use crate::metrics::Counter;
 const HELLO_TIMEOUT: Duration = Duration::from_secs(30);
 /// What an agent says of its runtimes goes to every framework, so the rest is cut off.
 const RUNTIME_FEATURES_MAX: usize = 32;
-const RUNTIME_FEATURE_CHARS_MAX: usize = 512;
 
 /// How long the stream of an agent that the ACLs refuse stays open.
 const REFUSAL_DELIVERY: Duration = Duration::from_secs(1);
@@ -214,7 +213,7 @@ impl Session {
                     features.iter().any(|it| it == versions::FETCH_AHEAD);
                 let runtimes =
                     features.iter().filter_map(|it| it.strip_prefix(versions::RUNTIME_PREFIX));
-                let cut = |it: &str| it.chars().take(RUNTIME_FEATURE_CHARS_MAX).collect();
+                let cut = |it: &str| it.chars().take(versions::RUNTIME_FEATURE_CHARS_MAX).collect();
                 registration.spec.runtimes = runtimes.take(RUNTIME_FEATURES_MAX).map(cut).collect();
             }
             self.forward(input).await.map_err(|_| SessionError::Stopping)?;

@@ -37,6 +37,12 @@ pub trait RuntimeFactory: fmt::Debug + Send + Sync {
     /// Which tasks the runtimes are for.
     fn kind(&self) -> RuntimeKind;
 
+    /// What its containers may not have, by the names of `--docker-forbid`. Frameworks then send such tasks to
+    /// other agents. The runtime still has to refuse them.
+    fn forbidden(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Makes the runtime of one agent. It must not wait for a daemon: one that is away now may come later.
     ///
     /// # Errors

@@ -48,6 +48,11 @@ impl RuntimeFactory for Factory {
         RuntimeKind::Docker
     }
 
+    fn forbidden(&self) -> Vec<String> {
+        let values = self.0.forbidden.iter().filter_map(clap::ValueEnum::to_possible_value);
+        values.map(|it| it.get_name().to_owned()).collect()
+    }
+
     fn create(
         &self,
         host: RuntimeHost,

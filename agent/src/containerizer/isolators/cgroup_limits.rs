@@ -36,6 +36,8 @@ impl Isolator for CgroupLimits {
             .chain(container.config.flags.container_pids_limit)
             .min()
             .or(default)
+            // Without the controller there is no limit anyway.
+            .filter(|it| *it < u32::MAX || cgroups.version("pids").is_some())
         {
             limit("pids", vec![("pids.max", pids.min(PIDS_MAX).to_string())])?;
         }

@@ -22,6 +22,7 @@ pub(crate) fn runtime_needs(spec: &RunSpec) -> RuntimeNeeds {
         RuntimeNeeds::of(info.as_ref(), spec.labels.iter().filter(|_| is_command))
     };
     let own = of(spec, spec.pod.is_none() && spec.custom_executor().is_none());
+    let own = if spec.gpus > 0 { own.with_gpus() } else { own };
     spec.containers().iter().map(|it| of(&it.task, true)).fold(own, RuntimeNeeds::and)
 }
 
