@@ -140,8 +140,14 @@ fn output(shows_errors: bool) -> Markup {
     }
 }
 
-fn name(task: &Task) -> &str {
-    if task.name.trim().is_empty() { task.id.as_str() } else { &task.name }
+/// Marathon names a task of the app `/shop/web` `web.shop`, and begins its id with `shop_web`.
+fn name(task: &Task) -> String {
+    let app = task.id.as_str().split_once(".instance-").map(|(app, _)| app);
+    match app.filter(|app| Vec::from_iter(app.rsplit('_')).join(".") == *task.name) {
+        Some(app) => format!("/{}", app.replace('_', "/")),
+        None if task.name.trim().is_empty() => task.id.to_string(),
+        None => task.name.to_string(),
+    }
 }
 
 pub(super) fn link(task: &Task) -> Link {
