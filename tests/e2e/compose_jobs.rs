@@ -160,21 +160,29 @@ async fn seeds_run_once_and_commands_take_the_names_of_services() {
         project.write(&[
             ("plain", "printf x >> /out/plain", json!({})),
             ("seed", "printf x >> /out/seed", json!({"restart": policy})),
-            ("web", "exec sleep 600", json!({})),
+            (
+                "web",
+                "exec sleep 600",
+                json!({"pre_start": [{"command": ["sh", "-c", "printf x >> /out/step"]}]}),
+            ),
         ]);
     };
     write("no");
+    let checked = project.run("config -q").await;
+    assert_eq!((checked.code, &*checked.stdout), (Some(0), ""));
     // A folder of sources doesn't hide its service.
     fs::create_dir(project.dev.home.join("web")).unwrap();
     project.check("up --monitor 0s web", 0, &["create /shop/web"]).await;
-    project.check("ls", 0, &["shop 1 running(1)"]).await;
+    project.check("ls", 0, &["shop 2 running(1), succeeded(1)"]).await;
     let first = ids(&running(&project.dev.marathon, "shop/web", 1).await);
+    assert_eq!([project.check("ps -q web", 0, &[]).await], *first);
     project.check("up --monitor 0s --wait", 0, &["seed succeeded"]).await;
     project.until_shown("ps plain", "completed").await;
     project.check("up --monitor 0s", 0, &["no differences"]).await;
     project.check("restart --monitor 0s", 0, &[]).await;
     assert_ne!(ids(&running(&project.dev.marathon, "shop/web", 1).await), first);
-    assert_eq!([project.read("plain"), project.read("seed")], ["x", "x"]);
+    project.check("restart --monitor 0s web", 0, &[]).await;
+    assert_eq!(["plain", "seed", "step"].map(|it| project.read(it)), ["x"; 3]);
 
     project.check("exec web sh -c exit\t7", 7, &[]).await;
     project.check("exec plain true", 1, &["plain has no running task"]).await;
@@ -185,7 +193,7 @@ async fn seeds_run_once_and_commands_take_the_names_of_services() {
     write("on-failure");
     project.check("up --monitor 0s seed", 0, &["remove shop.seed", "create /shop/seed"]).await;
     project.until_shown("ls", "completed(2), running(1)").await;
-    project.check("down web", 0, &["remove /shop/web"]).await;
+    project.check("down web", 0, &["remove /shop/web", "remove shop.web-pre-start-1"]).await;
     project.check("ls", 0, &["shop 2 completed(2)"]).await;
     project.check("down", 0, &[]).await;
     project.dev.stop().await;

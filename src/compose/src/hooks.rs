@@ -8,6 +8,7 @@ use crate::node::{Content, Merge, Node};
 use crate::report::{Checked, Report};
 use crate::yaml::Budget;
 
+const INFIX: &str = "-pre-start-";
 const KEYS: &str = "command image user privileged working_dir environment";
 /// What a step has of its service.
 const INHERITED: &str = "image working_dir environment env_file volumes volumes_from configs networks \
@@ -28,7 +29,7 @@ pub(crate) fn expand(root: &mut Node, budget: &mut Budget, report: &mut Report) 
             if let Some((previous, _)) = steps[first..].last() {
                 wait_for(&mut step, previous);
             }
-            steps.push((format!("{name}-pre-start-{number}"), step));
+            steps.push((format!("{name}{INFIX}{number}"), step));
         }
         if let Some((last, _)) = steps[first..].last() {
             wait_for(service, last);
@@ -78,4 +79,10 @@ fn nested(keys: &[&str], value: Node) -> Node {
 /// At the place of `node`, without its tag.
 fn plain(node: &Node, content: Content) -> Node {
     Node { merge: Merge::Combine, ..node.with(content) }
+}
+
+/// Whether the service `name` is a step of `pre_start` of `service`.
+pub fn is_step_of(name: &str, service: &str) -> bool {
+    name.rsplit_once(INFIX)
+        .is_some_and(|(owner, number)| owner == service && number.parse::<u32>().is_ok())
 }

@@ -37,6 +37,7 @@ mod storage;
 mod tests;
 
 pub use defaults::Deployed;
+pub use hooks::is_step_of;
 pub use jobs::{Job, Kind, job_prefix};
 pub use names::group_id;
 pub use order::{Step, Work};

@@ -9,7 +9,7 @@ use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use super::jobs::{Runner, Wait};
-use super::running::Running;
+use super::running::{Running, service_of};
 use crate::client::api::Api;
 use crate::cluster::apps::completed;
 use crate::commands::app::change::{Change, ChangeRequest};
@@ -39,13 +39,14 @@ pub(super) struct Removal<'a> {
     keeps_data: bool,
 }
 
-/// Replaces the tasks of the apps, those that others depend on first. What has ended runs again only if `is_named`.
+/// Replaces the tasks of the apps, those that others depend on first. What has ended runs again only if it is among `names`.
 pub(super) async fn restart(
     running: &Running,
     batch: &Api,
-    is_named: bool,
+    names: &[String],
     change: Change,
 ) -> Result<(), Failure> {
+    let is_named = !names.is_empty();
     let mut open =
         Vec::from_iter(running.apps().filter(|app| is_named || app["instances"] != completed(app)));
     if open.is_empty() && !is_named {
@@ -62,7 +63,7 @@ pub(super) async fn restart(
         // An app that never became healthy is still locked by its deployment.
         removal::unlocking(change.clone(), &[id]).await.make(request).await?;
     }
-    for job in running.jobs.own().filter(|_| is_named) {
+    for job in running.jobs.own().filter(|job| names.iter().any(|it| service_of(job) == Some(it))) {
         Runner { batch, change: &change }.run(job, wait(&change)).await?;
     }
     Ok(())

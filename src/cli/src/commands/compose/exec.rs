@@ -2,14 +2,10 @@
 
 use std::io::IsTerminal;
 
-use meros_draft::json::{items, text};
-use serde_json::Value;
-
 use super::running::Running;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::commands::exec::{self, Streams};
-use crate::commands::job::run_path;
 use crate::failure::Failure;
 
 #[derive(Debug, clap::Args)]
@@ -41,27 +37,8 @@ pub(super) struct Flags {
 pub(super) async fn run(id: &str, batch: &Api, flags: Flags) -> Result<(), Failure> {
     let Flags { service, index, cluster, .. } = &flags;
     let running = Running::select(cluster, batch, id, std::slice::from_ref(service)).await?;
-    let mut tasks = Vec::new();
-    for task in running.apps().flat_map(|app| items(&app["tasks"])) {
-        if task["state"] == "TASK_RUNNING" {
-            tasks.push([&task["startedAt"], &task["id"]].map(|it| text(it).to_owned()));
-        }
-    }
-    for last in running
-        .jobs
-        .own()
-        .map(|job| &job["status"]["lastRun"])
-        .filter(|it| it["state"] == "running")
-    {
-        let run: Value = batch.get(&run_path(&last["id"])).await?;
-        let attempts = items(&run["attempts"])
-            .filter(|it| it["startedAt"].is_string() && it["endedAt"].is_null());
-        tasks.extend(
-            attempts.map(|it| [&it["startedAt"], &it["taskId"]].map(|it| text(it).to_owned())),
-        );
-    }
-    tasks.sort();
-    let Some([_, task]) = tasks.get(usize::from(*index) - 1) else {
+    let tasks = running.tasks(batch).await?;
+    let Some(task) = tasks.get(usize::from(*index) - 1) else {
         let what = match tasks.len() {
             0 => format!("{service} has no running task"),
             count => format!("{service} has no running task with --index {index}, only {count}"),

@@ -26,7 +26,7 @@ use crate::client::api::Api;
 use crate::commands::app::change::Change;
 use crate::failure::Failure;
 use crate::output::format::Format;
-use crate::output::listing::Listing;
+use crate::output::listing::{Listing, Quiet};
 use crate::output::terminal::escape;
 
 /// Arguments of `meros compose`.
@@ -101,6 +101,8 @@ Examples:
         #[arg(short, long, hide = true)]
         all: bool,
         #[command(flatten)]
+        quiet: Quiet,
+        #[command(flatten)]
         listing: Listing,
     },
     /// Print the output of the services
@@ -123,6 +125,9 @@ Examples:
     Config {
         #[command(flatten)]
         operands: Operands,
+        /// Only check the files
+        #[arg(short, long)]
+        quiet: bool,
         #[command(flatten)]
         format: Format,
     },
@@ -150,15 +155,15 @@ pub(crate) async fn run(Flags { shared, verb }: Flags) -> Result<(), Failure> {
         }
         Verb::Restart { operands, change } => {
             let running = shared.running(&operands, &change.cluster, &batch).await?;
-            changes::restart(&running, &batch, !operands.services().is_empty(), change).await
+            changes::restart(&running, &batch, &operands.services(), change).await
         }
-        Verb::Ps { operands, listing, .. } => {
-            inspect::ps(
-                &shared.running(&operands, &listing.cluster, &batch).await?,
-                &batch,
-                listing,
-            )
-            .await
+        Verb::Ps { operands, quiet, listing, .. } => {
+            let running = shared.running(&operands, &listing.cluster, &batch).await?;
+            if quiet.quiet {
+                running.tasks(&batch).await?.iter().for_each(|id| outln!("{}", escape(id)));
+                return Ok(());
+            }
+            inspect::ps(&running, &batch, listing).await
         }
         Verb::Logs { operands, flags } => {
             let services = [operands.services(), flags.service.clone()].concat();
@@ -168,13 +173,15 @@ pub(crate) async fn run(Flags { shared, verb }: Flags) -> Result<(), Failure> {
         }
         Verb::Exec(flags) => exec::run(&shared.id(&Operands::default())?, &batch, flags).await,
         Verb::Ls(listing) => projects::list(&batch, listing).await,
-        Verb::Config { operands, format } => {
+        Verb::Config { operands, quiet, format } => {
             let (project, report) = shared.project(&operands)?;
             let selection = Selection { services: operands.services(), skips_dependencies: false };
             let stack = shared.stack(&project, &selection, &Deployed::default(), report)?;
             // `up` gets the same from the frameworks. They depend on the agents, so `--strict` passes them.
             stack.option_warnings().iter().for_each(|line| errln!("warning: {}", escape(line)));
-            format.print(&stack.group());
+            if !quiet {
+                format.print(&stack.group());
+            }
             Ok(())
         }
     }

@@ -3,7 +3,7 @@
 //! Only those with the label [`COMPOSE_SERVICE`] belong to it. A cluster needs no batch framework for projects
 //! without jobs.
 
-use meros_compose::{Deployed, job_prefix};
+use meros_compose::{Deployed, is_step_of, job_prefix};
 use meros_draft::json::{items, text};
 use meros_proto::labels::COMPOSE_SERVICE;
 use meros_proto::spelling::suggestion;
@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::commands::job::run_path;
 use crate::failure::Failure;
 
 /// The default name of the batch framework.
@@ -45,7 +46,7 @@ impl Running {
         })
     }
 
-    /// The same with only the services `names`, unless that is empty.
+    /// The same with only the services `names` and their steps of `pre_start`, unless that is empty.
     pub(super) async fn select(
         cluster: &Cluster,
         batch: &Api,
@@ -62,7 +63,9 @@ impl Running {
         // The others stay in the group, as apps that aren't the project's.
         let apps = running.group.get_mut("apps").and_then(Value::as_array_mut);
         for member in apps.into_iter().flatten().chain(&mut running.jobs.all) {
-            if !names.is_empty() && names.iter().all(|name| service_of(member) != Some(name)) {
+            let service = service_of(member).unwrap_or_default();
+            let is_meant = |name: &String| name == service || is_step_of(service, name);
+            if !names.is_empty() && !names.iter().any(is_meant) {
                 *member = Value::Null;
             }
         }
@@ -71,6 +74,31 @@ impl Running {
 
     pub(super) fn apps(&self) -> impl Iterator<Item = &Value> + Clone {
         items(&self.group["apps"]).filter(|app| service_of(app).is_some())
+    }
+
+    /// The ids of the running tasks, the oldest first.
+    pub(super) async fn tasks(&self, batch: &Api) -> Result<Vec<String>, Failure> {
+        let mut tasks = Vec::new();
+        for task in self.apps().flat_map(|app| items(&app["tasks"])) {
+            if task["state"] == "TASK_RUNNING" {
+                tasks.push([&task["startedAt"], &task["id"]].map(|it| text(it).to_owned()));
+            }
+        }
+        for last in self
+            .jobs
+            .own()
+            .map(|job| &job["status"]["lastRun"])
+            .filter(|it| it["state"] == "running")
+        {
+            let run: Value = batch.get(&run_path(&last["id"])).await?;
+            let attempts = items(&run["attempts"])
+                .filter(|it| it["startedAt"].is_string() && it["endedAt"].is_null());
+            tasks.extend(
+                attempts.map(|it| [&it["startedAt"], &it["taskId"]].map(|it| text(it).to_owned())),
+            );
+        }
+        tasks.sort();
+        Ok(tasks.into_iter().map(|[_, id]| id).collect())
     }
 
     pub(super) async fn deployed(&self, cluster: &Cluster) -> Deployed {
