@@ -66,7 +66,7 @@ test("controls follow permissions", async () => {
 test("output needs access to the sandbox, and the agent gets the credential", async () => {
   const [ops, auditor] = [await signedIn("ops"), await signedIn("auditor")];
   await ops.goto(`${urls.master}/ui/tasks`);
-  await follow(ops, "db.payroll");
+  await follow(ops, "/payroll/db");
   await sees(ops, "salaries");
   assert.equal((await auditor.request.get(ops.url().replace("/task?", "/task/output?"))).status(), 403);
 });
