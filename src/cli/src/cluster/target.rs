@@ -46,7 +46,7 @@ impl Target {
         match frameworks::named(&all, wanted).and_then(|it| it["id"].as_str()) {
             Some(id) => Ok(Self::Framework(id.to_owned())),
             None => Err(Failure::new(format!("no task id contains {wanted:?}"))
-                .hint("`meros task list --all` lists them")),
+                .hint("`meros task list --all` lists them; `meros why NAME` explains an app or job without one")),
         }
     }
 
