@@ -289,11 +289,11 @@ async fn the_common_options_work_in_user_namespaces_too() {
         "user=guest",
         "group-add=99",
         "network=none",
-        "sysctl=net.core.somaxconn=77",
+        "sysctl=net.ipv4.ip_default_ttl=77",
         "tmpfs=/private",
         "domainname=example.test",
     ];
-    let script = "echo $PPID; id -G; cat /proc/sys/net/core/somaxconn /proc/sys/kernel/domainname; \
+    let script = "echo $PPID; id -G; cat /proc/sys/net/ipv4/ip_default_ttl /proc/sys/kernel/domainname; \
                   stat -c '%a %u' /private";
     for is_rootless in [false, true] {
         let host = match is_rootless {
