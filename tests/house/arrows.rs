@@ -19,7 +19,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-plugin-api", &["meros-proto"]),
     ("meros-access", &["meros-plugin-api", "meros-proto"]),
     ("meros-launcher", &["meros-proto", "meros-runtime"]),
-    ("meros-images", &["meros-plugin-api", "meros-runtime"]),
+    ("meros-images", &["meros-plugin-api", "meros-proto", "meros-runtime"]),
     ("meros-docker", &["meros-images", "meros-plugin-api", "meros-proto", "meros-runtime"]),
     ("meros-master-core", &["meros-proto"]),
     ("meros-master-store", &["meros-proto"]),
