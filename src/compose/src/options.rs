@@ -143,12 +143,16 @@ fn pairs(node: &Node) -> Checked<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use meros_proto::containers::RuntimeKind;
-    use meros_proto::docker_options::{check, check_value};
+    use meros_proto::docker_options::check;
 
     #[test]
     fn docker_supports_every_option_that_a_key_becomes() {
         for (key, option, _) in super::OPTIONS {
-            assert_eq!(check(RuntimeKind::Docker, option, ""), check_value(option, ""), "{key}");
+            let values = ["", "1", "KILL", "nofile=1", "a:::1", "net.a=1"];
+            assert!(
+                values.iter().any(|it| check(RuntimeKind::Docker, option, it).is_ok()),
+                "{key}"
+            );
         }
     }
 }
