@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal;
 
-use super::running::Running;
+use super::running::{Running, service_of};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::commands::exec::{self, Streams};
@@ -36,7 +36,9 @@ pub(super) struct Flags {
 
 pub(super) async fn run(id: &str, batch: &Api, flags: Flags) -> Result<(), Failure> {
     let Flags { service, index, cluster, .. } = &flags;
-    let running = Running::select(cluster, batch, id, std::slice::from_ref(service)).await?;
+    let mut running = Running::select(cluster, batch, id, std::slice::from_ref(service)).await?;
+    // Its steps of `pre_start` may have other images.
+    running.jobs.all.retain(|job| service_of(job) == Some(service));
     let tasks = running.tasks(batch).await?;
     let Some(task) = tasks.get(usize::from(*index) - 1) else {
         let what = match tasks.len() {
