@@ -97,7 +97,7 @@ mod tests {
         ] {
             assert_eq!(parse(text), Ok(number), "{text}");
         }
-        for wrong in ["", "0", "65", "RTMIN-3", "RTMAX+1", "RTMIN3", "RTMéé"] {
+        for wrong in ["", "0", "65", "RTMIN-1", "RTMAX+1", "RTMIN3", "RTMéé"] {
             assert!(parse(wrong).is_err(), "{wrong}");
         }
     }
