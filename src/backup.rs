@@ -1,19 +1,29 @@
-//! `meros master backup`, `meros master restore` and `meros master recover`: the commands that need the master's code.
+//! `meros master backup`, `recovery-key`, `restore` and `recover`: the commands that need the master's code.
 
 use std::fs;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use meros_cli::{Api, Cluster, Failure, errln, outln};
-use meros_master::backup;
-use meros_runtime::whole_file;
+use meros_master::backup::{self, RecoveryKey};
+use meros_runtime::{text_file, whole_file};
 use meros_sdk::http::Method;
 
 /// Arguments of `meros master backup`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Backup {
-    /// The file to write. It contains the private key of the cluster's certificate authority: keep it secret
+    /// The file to write. Without a recovery key it reveals the key of the cluster's certificate authority: keep it secret
     file: PathBuf,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+/// Arguments of `meros master recovery-key`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct NewKey {
+    /// Replace the cluster's recovery key. Earlier backups still need the previous one
+    #[arg(long)]
+    replace: bool,
     #[command(flatten)]
     cluster: Cluster,
 }
@@ -23,6 +33,9 @@ pub(crate) struct Backup {
 pub(crate) struct Restore {
     /// A backup, written by `meros master backup`
     file: PathBuf,
+    /// A file with the recovery key of an encrypted backup; - reads standard input
+    #[arg(long, value_name = "FILE")]
+    recovery_key_file: Option<PathBuf>,
     #[command(flatten)]
     master: Stopped,
 }
@@ -42,30 +55,78 @@ pub(crate) struct Stopped {
 
 /// Writes a backup of registry and state store.
 pub(crate) async fn backup(flags: Backup) -> Result<(), Failure> {
-    let copy =
-        Api::master(&flags.cluster.master).bytes(Method::POST, "/masters/backup?format=2").await?;
+    let master = Api::master(&flags.cluster.master);
+    let copy = master.bytes(Method::POST, "/masters/backup?format=2").await?;
+    master.print_warnings(&|_| None);
     let failed =
         |error: &dyn std::fmt::Display| Failure::new(format!("{}: {error}", flags.file.display()));
-    warn_if_incomplete(&backup::check(&copy).map_err(|error| failed(&error))?);
+    let contents = backup::check(&copy).map_err(|error| failed(&error))?;
+    warn_if_incomplete(&contents);
     whole_file::replace(&flags.file, &copy, 0o600).map_err(|error| failed(&error))?;
-    outln!("{} has a backup of the cluster, {} bytes", flags.file.display(), copy.len());
+    let what = if contents.is_encrypted() { "an encrypted backup" } else { "a backup" };
+    outln!("{} has {what} of the cluster, {} bytes", flags.file.display(), copy.len());
     Ok(())
+}
+
+/// Creates a recovery key, and gives the cluster its public half.
+pub(crate) async fn new_recovery_key(flags: NewKey) -> Result<(), Failure> {
+    let key = RecoveryKey::generate();
+    let order =
+        serde_json::json!({"public_key": key.recipient().to_string(), "replace": flags.replace});
+    let master = Api::master(&flags.cluster.master);
+    master.call(Method::POST, "/masters/recovery-key", Some(&order)).await.map_err(|failure| {
+        match failure.to_string().contains("already") {
+            true => failure
+                .hint("--replace creates another one; earlier backups still need the previous one"),
+            false => failure,
+        }
+    })?;
+    outln!("{}", key.reveal());
+    errln!(
+        "Backups are encrypted from now on, and only this key restores them. The cluster doesn't have it:\n\
+         keep it away from the hosts and from the backups. Its public half is {}.",
+        key.recipient()
+    );
+    Ok(())
+}
+
+fn read_key(path: &Path) -> Result<RecoveryKey, Failure> {
+    let text = if path == "-" { io::read_to_string(io::stdin()) } else { text_file::read(path) };
+    let key = text.map_err(|error| error.to_string()).and_then(|text| text.parse());
+    key.map_err(|why| Failure::new(format!("--recovery-key-file {}: {why}", path.display())))
 }
 
 /// Creates a master's work directory from a backup.
 pub(crate) fn restore(flags: &Restore) -> Result<(), Failure> {
-    let failed =
-        |error: &dyn std::fmt::Display| Failure::new(format!("{}: {error}", flags.file.display()));
-    let copy = fs::read(&flags.file).map_err(|error| failed(&error))?;
     let work_dir = &flags.master.work_dir;
-    warn_if_incomplete(&backup::check(&copy).map_err(|error| failed(&error))?);
-    backup::restore(work_dir, &copy).map_err(|error| failed(&error))?;
+    let invalidated = restore_into(work_dir, &flags.file, flags.recovery_key_file.as_deref())?;
+    if invalidated.api_tokens {
+        outln!(
+            "all API tokens are removed, because some may have been revoked since: create new ones"
+        );
+    }
+    if invalidated.join_tokens {
+        outln!("earlier join tokens are invalid: `meros master tokens` prints the new ones");
+    }
     outln!(
         "start the master with --work-dir {} at the address of one of the lost masters, where agents \
          and frameworks look for it\nother masters join it with empty work directories",
         work_dir.display()
     );
     Ok(())
+}
+
+pub(crate) fn restore_into(
+    work_dir: &Path,
+    file: &Path,
+    key_file: Option<&Path>,
+) -> Result<backup::Invalidated, Failure> {
+    let failed =
+        |error: &dyn std::fmt::Display| Failure::new(format!("{}: {error}", file.display()));
+    let copy = fs::read(file).map_err(|error| failed(&error))?;
+    warn_if_incomplete(&backup::check(&copy).map_err(|error| failed(&error))?);
+    let key = key_file.map(read_key).transpose()?;
+    backup::restore(work_dir, &copy, key.as_ref()).map_err(|error| failed(&error))
 }
 
 fn warn_if_incomplete(contents: &backup::Contents<'_>) {

@@ -8,8 +8,8 @@ use meros_proto::containers::RuntimeKind;
 use rustix::fs::{Access, AtFlags, CWD};
 use tracing::{info, warn};
 
-/// The runtimes that `named` lists. Without such a list there is Docker if its daemon's socket exists and may be
-/// opened; the daemon itself may come later.
+/// The runtimes that `named` lists. Without such a list there is Docker if its socket exists and may
+/// be opened; the daemon itself may come later. Otherwise it stands by for the containers of the previous agent.
 ///
 /// # Errors
 /// What is wrong with a flag, in a line for the operator.
@@ -18,15 +18,23 @@ pub(crate) fn factories(
     docker: &meros_docker::Flags,
 ) -> Result<Vec<Arc<dyn RuntimeFactory>>, String> {
     let socket = docker.socket();
-    if let Some(why) = refusal(&socket).filter(|_| has_docker(named, &socket)) {
-        if named.is_none() {
-            warn!("images run without Docker, because {why}");
-            return Ok(Vec::new());
+    match (has_docker(named, &socket), named, refusal(&socket)) {
+        (false, Some(_), _) => return Ok(Vec::new()),
+        (false, None, _) => {
+            if docker.docker_socket.is_some() {
+                info!(
+                    socket = %socket.display(),
+                    "no Docker, because its socket is missing; --containerizers=docker,mesos waits for it"
+                );
+            }
+            return Ok(vec![docker.standby_factory()?]);
         }
-        warn!("Docker containers can't start, because {why}");
-    }
-    if !has_docker(named, &socket) {
-        return Ok(Vec::new());
+        (true, None, Some(why)) => {
+            warn!("images run without Docker, because {why}");
+            return Ok(vec![docker.standby_factory()?]);
+        }
+        (true, Some(_), Some(why)) => warn!("Docker containers can't start, because {why}"),
+        (true, _, None) => {}
     }
     info!(socket = %socket.display(), "Docker containers run on the daemon behind this socket");
     Ok(vec![docker.factory()?])

@@ -18,6 +18,7 @@ mod mesos_flags;
 mod released_commands;
 mod role;
 mod serve;
+mod setup;
 mod signal;
 mod telemetry;
 mod variables;
@@ -42,14 +43,23 @@ struct Cli {
     /// The cluster that the command goes to; see `meros context`. Roles ignore it
     #[arg(long, global = true, env = "MEROS_CONTEXT", value_name = "NAME", display_order = 900)]
     context: Option<String>,
+    /// Act as the cluster's admin, with the file identity.pem of a master. Roles ignore it
+    #[arg(long, global = true, env = "MEROS_IDENTITY", value_name = "FILE", display_order = 901)]
+    identity: Option<std::path::PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 enum Verb {
     /// Run a whole cluster in one process, and deploy apps on it
     Dev(dev::Flags),
+    /// Make this host the first server of a new, secure cluster
+    Init(Box<setup::Init>),
+    /// Make this host a server or an agent of a cluster
+    Join(Box<setup::Join>),
+    /// Take this host out of its cluster, and delete its data
+    Leave(setup::Leave),
     /// Run a master; list, change, back up or restore the masters
-    Master(Box<access::Guarded<meros_master::Flags, access::MasterFlags>>),
+    Master(Box<MasterLine>),
     /// Run an agent on this host; list, show, label, drain or remove agents
     Agent(Box<AgentLine>),
     /// Run Marathon, which keeps apps up; show it, or import the apps of another one
@@ -60,6 +70,10 @@ enum Verb {
     Doctor(doctor::Flags),
     /// List, save or choose the clusters that commands go to
     Context(context::Flags),
+    /// Sign in to a cluster, and store a context for it
+    Login(meros_cli::login::Flags),
+    /// End your session, and remove the token from its context
+    Logout,
     /// Print the script with which a shell completes commands and names
     #[command(alias = "completion")]
     Completions(completion::Flags),
@@ -77,6 +91,8 @@ enum Verb {
 enum MasterVerb {
     /// Back up the masters: apps, state of frameworks, agents, quota, weights, certificates
     Backup(backup::Backup),
+    /// Create the key to which backups are encrypted, and print it once
+    RecoveryKey(backup::NewKey),
     /// Create a new master from a backup
     Restore(backup::Restore),
     /// Make a stopped master continue alone, when the majority of masters is permanently lost
@@ -89,6 +105,15 @@ enum MasterVerb {
     },
 }
 
+/// A master's command line.
+#[derive(Debug, clap::Args)]
+struct MasterLine {
+    #[command(flatten)]
+    flags: access::Guarded<meros_master::Flags, access::MasterFlags>,
+    #[command(flatten)]
+    vault: meros_vault::Flags,
+}
+
 /// An agent's command line.
 #[derive(Debug, clap::Args)]
 struct AgentLine {
@@ -96,6 +121,9 @@ struct AgentLine {
     flags: access::Guarded<meros_agent::Flags, access::AgentFlags>,
     #[command(flatten)]
     docker: meros_docker::Flags,
+    /// Adds the attribute `node.role`, for Swarm's constraints. `meros init` and `join` set it
+    #[arg(long, env = "MEROS_NODE_ROLE", value_name = "ROLE", value_parser = ["manager", "worker"])]
+    node_role: Option<String>,
 }
 
 fn main() -> ExitCode {
@@ -103,6 +131,9 @@ fn main() -> ExitCode {
     let mut arguments = std::env::args_os().skip(1);
     if arguments.next().is_some_and(|verb| verb == "launcher") {
         return meros_agent::launcher::main(arguments);
+    }
+    if let Err(why) = setup::enter_if_supervised() {
+        return fail(EXIT_NOT_STARTED, why);
     }
     completion::answer_shell(command);
     let mut words = std::env::args_os();
@@ -131,19 +162,29 @@ fn main() -> ExitCode {
     // A role lives long, and has no more use for it.
     drop(meros);
     let notes = role::Notes { infos: line.notes.clone(), warnings };
-    match Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).verb {
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    match cli.verb {
         Verb::Dev(flags) => {
             notes.warnings.iter().for_each(|warning| errln!("warning: {warning}"));
             dev::run(flags)
         }
-        Verb::Master(flags) => {
-            let flags = *flags;
+        Verb::Init(flags) => carry_out(setup::init(*flags)),
+        Verb::Join(flags) => carry_out(setup::join(*flags)),
+        Verb::Leave(flags) => carry_out(setup::leave(flags)),
+        Verb::Master(master) => {
+            let MasterLine { flags, vault } = *master;
             let log = flags.log.open("master");
             let plugins = || flags.access.plugins();
-            role::run(flags.role, log, &notes, plugins, meros_master::run)
+            let run = async |mut config: meros_master::Config, plugins, shutdown, ready| {
+                config.secret_resolvers.extend(vault.resolver()?);
+                meros_master::run(config, plugins, shutdown, ready)
+                    .await
+                    .map_err(|it| it.to_string())
+            };
+            role::run(flags.role, log, &notes, plugins, run)
         }
         Verb::Agent(agent) => {
-            let AgentLine { mut flags, docker } = *agent;
+            let AgentLine { mut flags, docker, node_role } = *agent;
             let credentials =
                 flags.role.containers.read_credentials(docker.docker_config.as_deref());
             let log = flags.log.open("agent");
@@ -153,7 +194,10 @@ fn main() -> ExitCode {
                 let container_runtimes = containerizers::factories(named.as_deref(), &docker)?;
                 Ok(Plugins { container_runtimes, ..flags.access.plugins()? })
             };
-            role::run(flags.role, log, &notes, plugins, role::agent)
+            let run = async |config, plugins, shutdown, ready| {
+                role::agent(config, node_role, plugins, shutdown, ready).await
+            };
+            role::run(flags.role, log, &notes, plugins, run)
         }
         Verb::Marathon(flags) => {
             let (flags, plugins) = flags.split();
@@ -165,6 +209,8 @@ fn main() -> ExitCode {
         }
         Verb::Doctor(flags) => doctor::run(&flags),
         Verb::Context(flags) => context::run(flags),
+        Verb::Login(flags) => carry_out(meros_cli::login::log_in(flags, cli.context)),
+        Verb::Logout => carry_out(meros_cli::login::log_out(cli.context)),
         Verb::Completions(flags) => carry_out(async { completion::print_script(&flags) }),
         Verb::Man { folder } => match std::fs::create_dir_all(&folder)
             .and_then(|()| clap_mangen::generate_to(command(), &folder))
@@ -194,6 +240,7 @@ fn run_verb(line: &ArgMatches) -> ExitCode {
     };
     match MasterVerb::from_arg_matches(master).unwrap_or_else(|error| error.exit()) {
         MasterVerb::Backup(flags) => carry_out(backup::backup(flags)),
+        MasterVerb::RecoveryKey(flags) => carry_out(backup::new_recovery_key(flags)),
         MasterVerb::Restore(flags) => carry_out(async { backup::restore(&flags) }),
         MasterVerb::Recover { master, others_are_lost } => {
             carry_out(async { backup::recover(&master, others_are_lost) })

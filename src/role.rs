@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use meros_cli::{EXIT_FAILED, fail};
 use meros_plugin_api::Plugins;
+use meros_proto::attributes::Attributes;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -74,10 +75,19 @@ where
 /// An agent: SIGTERM leaves its tasks to the next one, SIGUSR1 ends them and leaves the cluster.
 pub(crate) async fn agent(
     mut config: meros_agent::Config,
+    node_role: Option<String>,
     plugins: Plugins,
     shutdown: CancellationToken,
     ready: oneshot::Sender<meros_agent::Bound>,
 ) -> Result<(), String> {
+    if let Some(role) = node_role {
+        let mut all = config.attributes.to_protos();
+        all.retain(|it| it.name() != "node.role");
+        all.extend(
+            Attributes::parse(&format!("node.role:{role}")).iter().flat_map(Attributes::to_protos),
+        );
+        config.attributes = Attributes::from_protos(&all).map_err(|error| error.to_string())?;
+    }
     config.leave = signal::leave().map_err(|error| error.to_string())?;
     meros_agent::run(config, plugins, shutdown, ready).await.map_err(|error| error.to_string())
 }

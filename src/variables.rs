@@ -23,11 +23,12 @@ const SHARED: [(&[&str], &str, &str); 3] = [
 ];
 
 /// How the variables of the APIs' access control begin. `meros dev` has none of them.
-const ACCESS: [&str; 6] =
-    ["ACLS", "API_", "AUTHENTICATE_", "CREDENTIALS", "FIREWALL_RULES", "JWT_SECRET_KEY"];
+const ACCESS: [&str; 7] =
+    ["ACCESS", "ACLS", "API_", "AUTHENTICATE_", "CREDENTIALS", "FIREWALL_RULES", "JWT_SECRET_KEY"];
 
 /// How the variables of the other security settings begin.
-const SECURITY: [&str; 13] = [
+const SECURITY: [&str; 14] = [
+    "AGENT_TLS",
     "AUDIT_LOG",
     "BOUNDING_CAPABILITIES",
     "DISALLOW_",
@@ -67,7 +68,7 @@ pub(crate) fn check(
     if verb == "master" && is_on("LIBPROCESS_SSL_ENABLED") && !role.is_set("TLS") {
         return Err("LIBPROCESS_SSL_ENABLED would be ignored: use --init and --tls require".into());
     }
-    let mut known = BTreeSet::from(["CREDENTIAL"]);
+    let mut known = BTreeSet::from(["CREDENTIAL", "TOKEN"]);
     collect_variables(meros, &mut known);
     let mut warnings = Vec::new();
     for (variable, name) in environment.keys().filter_map(|it| Some((it, it.strip_prefix(PREFIX)?)))
@@ -155,7 +156,9 @@ impl<'a> Role<'a> {
 }
 
 fn begins(name: &str, beginnings: &[&str]) -> bool {
-    beginnings.iter().any(|beginning| name.starts_with(beginning))
+    // Of another flag than `--access`.
+    name != "ACCESS_CONTROL_ALLOW_ORIGIN"
+        && beginnings.iter().any(|beginning| name.starts_with(beginning))
 }
 
 fn variable_of(option: &clap::Arg) -> Option<&str> {

@@ -14,6 +14,7 @@ use meros_proto::resources::{Ranges, Resources, Role, Scalar};
 use meros_proto::v1::DomainInfo;
 use meros_proto::{json, spans, v1};
 use meros_runtime::host_name;
+use meros_runtime::tls::accept::TlsMode;
 use meros_runtime::tls::token::Invitation;
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +27,7 @@ pub use crate::flags::Recover;
 pub use crate::oversubscription::settings::{
     Settings as OversubscriptionSettings, Source as OversubscriptionSource,
 };
+use crate::prepare::AllAdditions;
 pub use crate::reconfigure::ReconfigurationPolicy;
 pub use crate::sandbox::gc::Settings as GcSettings;
 pub use crate::sandbox::quota::Settings as QuotaSettings;
@@ -38,6 +40,8 @@ pub struct Config {
     pub masters: Vec<String>,
     /// How the agent gets a certificate, if it has none yet.
     pub join: Option<Invitation>,
+    /// What the port accepts.
+    pub tls: TlsMode,
     /// Address to listen on.
     pub ip: IpAddr,
     /// Port to listen on; 0 takes a free one.
@@ -84,10 +88,14 @@ pub struct Config {
     pub switch_user: bool,
     /// Whether callers without a principal may run commands in containers.
     pub anonymous_exec: bool,
+    /// Who is admitted, and the audit log.
+    pub guard: meros_access::GuardFlags,
     /// The container runtimes that the agent has; `None`: the built-in one and all that were injected.
     pub containerizers: Option<BTreeSet<RuntimeKind>>,
     /// Where a container with a file system of its own has its sandbox.
     pub sandbox_directory: String,
+    /// Where the secrets of tasks are kept. `None`: in a usual place.
+    pub secrets_dir: Option<PathBuf>,
     /// The unix socket for executors.
     pub executor_socket: SocketSettings,
     /// What is done with the URIs of commands.
@@ -170,6 +178,10 @@ pub(crate) struct LaunchSettings {
     /// How long one that is back waits for them.
     pub(crate) reregistration_timeout: Duration,
     pub(crate) resolver: Resolver,
+    /// The registries that the operator has named, which confined tasks may use wherever they are.
+    pub(crate) registries: Vec<String>,
+    /// What was prepared for each container.
+    pub(crate) additions: AllAdditions,
 }
 
 impl LaunchSettings {
@@ -178,9 +190,14 @@ impl LaunchSettings {
         &self,
         command: &v1::CommandInfo,
         framework: &v1::FrameworkInfo,
+        is_confined: bool,
     ) -> Option<String> {
-        let named = command.user.as_ref().or(framework.user.as_ref());
-        named.filter(|_| self.switch_user).cloned()
+        // The user that a confined task names is only one of its image.
+        let named = is_confined
+            .then_some("nobody")
+            .or(command.user.as_deref())
+            .or(framework.user.as_deref());
+        named.filter(|_| self.switch_user).map(str::to_owned)
     }
 }
 
@@ -199,6 +216,7 @@ impl TryFrom<Flags> for Config {
         let config = Self {
             masters,
             join: flags.join,
+            tls: flags.tls,
             ip: flags.ip,
             port: flags.port,
             advertise_ip: flags.advertise_ip,
@@ -232,8 +250,10 @@ impl TryFrom<Flags> for Config {
             task_environment: task_environment(flags.executor_environment_variables)?,
             switch_user: flags.switch_user,
             anonymous_exec: flags.anonymous_exec,
+            guard: flags.guard.clone(),
             containerizers: flags.containerizers.map(|named| named.into_iter().collect()),
             sandbox_directory: sandbox_directory(flags.sandbox_directory)?,
+            secrets_dir: flags.secrets_dir,
             executor_socket: flags.socket.into(),
             fetcher: flags.fetcher.try_into()?,
             gc: flags.gc.try_into()?,
@@ -292,7 +312,9 @@ impl Config {
             socket,
             recovery_timeout: self.recovery_timeout,
             reregistration_timeout: self.executor_reregistration,
+            additions: AllAdditions::default(),
             resolver: self.resolver.clone(),
+            registries: self.containers.insecure_registries.clone(),
         }
     }
 

@@ -20,10 +20,10 @@ use crate::config::LaunchSettings;
 use crate::containerizer::{self, Containerizer, WaitStatus};
 use crate::executor::streams::Streams;
 use crate::executor::{command, launch};
-use crate::fetcher::Fetches;
 use crate::health::CheckerHandle;
 use crate::host::Host;
 use crate::link::{LinkHandle, Order};
+use crate::prepare::{Job, Preparations};
 use crate::runtimes::Router;
 use crate::sandbox::volumes;
 
@@ -35,7 +35,7 @@ pub(crate) struct Performer {
     pub(crate) secrets: Option<Arc<dyn SecretGenerator>>,
     pub(crate) router: Router,
     pub(crate) link: LinkHandle,
-    pub(crate) fetches: Fetches,
+    pub(crate) preparations: Preparations,
     pub(crate) checker: CheckerHandle,
     pub(crate) streams: Streams,
     /// What went wrong before anybody was asked.
@@ -51,14 +51,16 @@ impl Performer {
             Effect::Disconnect { session, reason } => {
                 self.link.order(Order::Disconnect(session, reason));
             }
-            Effect::Fetch(launch) => {
+            Effect::Prepare(launch) => {
                 let spec = command::launch_spec(&self.host, &self.settings, &launch);
-                self.check_launch(launch.container, spec.map(|spec| self.fetches.fetch(spec)));
+                let job = spec.and_then(|spec| Job::of_task(spec, &launch.task));
+                self.check_launch(launch.container, job.map(|job| self.preparations.prepare(job)));
             }
-            Effect::FetchForExecutor(order) => {
+            Effect::PrepareExecutor(order) => {
                 let spec = launch::launch_spec(&self.host, &self.settings, &order);
                 let spec = spec.map_err(|error| error.to_string());
-                self.check_launch(order.container, spec.map(|spec| self.fetches.fetch(spec)));
+                let job = spec.and_then(|spec| Job::of_executor(spec, &order.executor));
+                self.check_launch(order.container, job.map(|job| self.preparations.prepare(job)));
             }
             Effect::Launch(launch) => {
                 let container = launch.container.clone();
@@ -80,11 +82,14 @@ impl Performer {
             Effect::Answer(answer, result) => answer.send(result),
             Effect::Kill { container, grace } => {
                 // Whichever has it.
-                self.fetches.stop(container.clone());
+                self.preparations.stop(&container);
                 self.router.kill(container, grace);
             }
             Effect::Check(probe) => self.checker.check(probe),
-            Effect::Forget(container) => self.router.forget(container),
+            Effect::Forget(container) => {
+                self.preparations.release(&container);
+                self.router.forget(container);
+            }
             // Here, not behind a queue: the launches that follow count on it. It is just renaming.
             Effect::CreateVolume { volume, mark } => {
                 changed("create", &volume, volumes::create(&self.host.work_dir, &volume, &mark));

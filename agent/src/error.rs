@@ -7,16 +7,27 @@ use meros_proto::containers::RuntimeKind;
 use meros_proto::resources::Resources;
 use meros_runtime::log_file::OpenError;
 use meros_runtime::server::ListenError;
+use meros_runtime::tls::enrol::JoinError;
 use meros_runtime::work_dir::WorkDirError;
 
 use crate::containerizer::StartError;
 use crate::flag_value::ConfigError;
-use crate::membership::MembershipError;
 
 /// Why the agent could not start, or had to end. With [`RunError::Ended`] its tasks have ended too;
 /// otherwise they run on without it for the recovery timeout.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
+    /// The API can't be guarded as the flags say.
+    #[error(transparent)]
+    Guard(#[from] meros_access::GuardError),
+    /// The key of executors' tokens can't be read or stored.
+    #[error("{}: {error}", path.display())]
+    ExecutorsKey {
+        /// Its file.
+        path: std::path::PathBuf,
+        /// Why not.
+        error: std::io::Error,
+    },
     /// It can't listen.
     #[error(transparent)]
     Listen(#[from] ListenError),
@@ -36,7 +47,7 @@ pub enum RunError {
     WorkDir(#[from] WorkDirError),
     /// It can't join its cluster.
     #[error("cannot join: {0}")]
-    Join(#[from] MembershipError),
+    Join(#[from] JoinError),
     /// The log can't be read.
     #[error("read the agent's log: {0}{hint}", hint = what_to_do(.0))]
     Log(#[from] OpenError),

@@ -12,6 +12,7 @@ use meros_proto::ids::ContainerId;
 use meros_proto::v1::container_info::Type;
 use meros_proto::wire::{self, Encoding};
 use meros_proto::{link, v1};
+use meros_secrets::places::{self, Place};
 use tokio_util::sync::CancellationToken;
 
 use crate::containerizer::{Containerizer, LaunchSpec};
@@ -94,7 +95,11 @@ impl FetchAhead {
         if has_uris {
             self.fetches.fetch_ahead(&spec, stop).await?;
         }
-        if let Some(info) = &spec.info {
+        // An agent gets the secrets of a task only with its launch.
+        let needs_secret = |info: &v1::ContainerInfo| {
+            places::of_container(info).any(|it| it.0 == Place::Pull && it.1.reference.is_some())
+        };
+        if let Some(info) = spec.info.as_deref().filter(|it| !needs_secret(it)) {
             let is_docker = info.r#type() == Type::Docker;
             match self.others.get(if is_docker { RuntimeKind::Docker } else { RuntimeKind::Mesos })
             {

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use meros_proto::containers::RuntimeKind;
+use meros_runtime::tls::accept::TlsMode;
 use meros_runtime::tls::token::Invitation;
 
 use crate::reconfigure::ReconfigurationPolicy;
@@ -25,6 +26,11 @@ pub struct Flags {
     /// Join a cluster that has certificates, with a token that one of its masters printed.
     #[arg(long, env = "MEROS_JOIN", value_name = "TOKEN@HOST:PORT", hide_env_values = true)]
     pub join: Option<Invitation>,
+
+    /// What the API's port accepts, with the certificate of --join: `prefer` allows TLS and plain text. With
+    /// `require`, plain text remains for /health and for executors.
+    #[arg(long, env = "MEROS_AGENT_TLS", value_name = "off|prefer|require", default_value = "off")]
+    pub tls: TlsMode,
 
     /// Address to listen on. When it is unspecified (0.0.0.0), the one that routes to the master is
     /// announced.
@@ -117,6 +123,10 @@ pub struct Flags {
           action = clap::ArgAction::Set)]
     pub switch_user: bool,
 
+    /// Who is admitted, and the audit log.
+    #[command(flatten)]
+    pub guard: meros_access::GuardFlags,
+
     /// Allow exec, attach and the launch of containers without authentication: everybody who reaches the agent can run
     /// commands on its host.
     #[arg(long, env = "MEROS_ANONYMOUS_EXEC")]
@@ -136,6 +146,10 @@ pub struct Flags {
         default_value = "/mnt/mesos/sandbox"
     )]
     pub sandbox_directory: String,
+
+    /// A folder on a tmpfs for the secrets of tasks. Default: /run, or without root $XDG_RUNTIME_DIR; else /dev/shm.
+    #[arg(long, env = "MEROS_SECRETS_DIR", value_name = "DIR")]
+    pub secrets_dir: Option<PathBuf>,
 
     /// Don't put tasks into cgroups, also where the host would let us: nothing limits them then.
     #[arg(long, env = "MEROS_NO_CGROUPS")]

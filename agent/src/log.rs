@@ -53,6 +53,11 @@ impl AgentLog {
         Ok((log, records))
     }
 
+    /// The fewest records that describe the state.
+    pub(crate) fn present(&self) -> Vec<Record> {
+        self.reader.records()
+    }
+
     /// Assigns the ports of the tasks in `recovered`, and from now on those of each task before it starts.
     pub(crate) fn assign_ports(&mut self, private_ports: &PrivatePorts, recovered: &[Record]) {
         self.private_ports = private_ports.clone();

@@ -21,8 +21,17 @@ pub(crate) const DESCRIPTION: &str = "agent.info";
 /// The file in it with the agent's certificate, if its cluster has some.
 pub(crate) const IDENTITY: &str = "identity.pem";
 
+/// The file in it with the key of executors' tokens, under `--access cluster`.
+pub(crate) const EXECUTORS_KEY: &str = "executors.key";
+
+/// The file in it with the containers of the executors that are older than that key.
+pub(crate) const TOKENLESS_EXECUTORS: &str = "executors.tokenless";
+
 /// The file in it that says where the masters were last.
 pub(crate) const MASTERS: &str = "masters";
+
+/// The file in it with the last agent's runtimes beside the built-in one.
+pub(crate) const RUNTIMES: &str = "runtimes-v1";
 
 /// The file in it with the endpoints for DNS and load balancing.
 pub(crate) const ENDPOINTS: &str = "endpoints";

@@ -156,6 +156,15 @@ paths:
       responses:
         '204': {description: Done}
         default: {$ref: '#/components/responses/Error'}
+  /v1/batch/tasks/{task}/kill:
+    parameters:
+    - {$ref: '#/components/parameters/task'}
+    post:
+      operationId: killTask
+      summary: Kill one task of a run. Its attempt counts as lost
+      responses:
+        '202': {description: The kill was sent}
+        default: {$ref: '#/components/responses/Error'}
   /v1/batch/events:
     get:
       operationId: followEvents
@@ -250,6 +259,13 @@ components:
         resourceLimits: {type: object, additionalProperties: {anyOf: [{type: number}, {enum: [unlimited]}]}}
         user: {type: string}
         env: {type: object, additionalProperties: {type: string}}
+        secrets:
+          type: array
+          items:
+            type: object
+            description: Has one of env, file and pull
+            required: [source]
+            properties: {source: {type: string}, key: {type: string}, env: {type: string}, file: {type: string}, pull: {type: boolean}}
         fetch: {type: array, items: {$ref: '#/components/schemas/Fetch'}}
         constraints: {type: array, items: {type: array, items: {type: string}}}
         docker: {$ref: '#/components/schemas/Docker'}

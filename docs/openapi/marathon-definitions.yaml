@@ -15,7 +15,8 @@ App:
     executor: {type: string}
     executorResources: {$ref: '#/Resources'}
     resourceLimits: {type: object, additionalProperties: {anyOf: [{type: number}, {enum: [unlimited]}]}}
-    env: {type: object, additionalProperties: {type: string}}
+    env: {$ref: '#/Variables'}
+    secrets: {$ref: '#/Secrets'}
     labels: {type: object, additionalProperties: {type: string}}
     constraints: {type: array, items: {type: array, items: {type: string}}}
     acceptedResourceRoles: {type: array, items: {type: string}}
@@ -65,6 +66,7 @@ Container:
       properties:
         image: {type: string}
         forcePullImage: {type: boolean}
+        pullConfig: {$ref: '#/SecretName'}
         privileged: {type: boolean}
         parameters:
           type: array
@@ -74,6 +76,11 @@ Container:
     portMappings: {type: array, items: {$ref: '#/PortMapping'}}
     volumes: {type: array, items: {$ref: '#/Volume'}}
     linuxInfo: {$ref: '#/LinuxInfo'}
+Variables: {type: object, additionalProperties: {anyOf: [{type: string}, {$ref: '#/SecretName'}]}}
+SecretName: {type: object, required: [secret], properties: {secret: {type: string, description: One of secrets}}}
+Secrets:
+  type: object
+  additionalProperties: {type: object, required: [source], properties: {source: {type: string}, key: {type: string}}}
 LinuxInfo:
   type: object
   properties:
@@ -102,6 +109,7 @@ Volume:
     containerPath: {type: string}
     mode: {enum: [RO, RW]}
     hostPath: {type: string}
+    secret: {type: string, description: One of secrets}
     persistent: {$ref: '#/PersistentVolume'}
     external:
       type: object
@@ -264,7 +272,8 @@ Pod:
     user: {type: string}
     role: {type: string}
     labels: {type: object, additionalProperties: {type: string}}
-    environment: {type: object, additionalProperties: {type: string}}
+    environment: {$ref: '#/Variables'}
+    secrets: {$ref: '#/Secrets'}
     networks: {type: array, items: {$ref: '#/Network'}}
     volumes:
       type: array
@@ -273,6 +282,7 @@ Pod:
         properties:
           name: {type: string}
           host: {type: string}
+          secret: {type: string}
           persistent: {$ref: '#/PersistentVolume'}
     placement: {$ref: '#/Placement'}
     disruptionBudget: {$ref: '#/DisruptionBudget'}
@@ -309,7 +319,7 @@ PodContainer:
   type: object
   required: [name, resources]
   properties:
-    image: {type: object, properties: {kind: {enum: [DOCKER]}, id: {type: string}, forcePull: {type: boolean}}}
+    image: {type: object, properties: {kind: {enum: [DOCKER]}, id: {type: string}, forcePull: {type: boolean}, pullConfig: {$ref: '#/SecretName'}}}
     resourceLimits: {type: object, additionalProperties: {anyOf: [{type: number}, {enum: [unlimited]}]}}
     linuxInfo: {$ref: '#/LinuxInfo'}
     tty: {type: boolean}
@@ -318,7 +328,7 @@ PodContainer:
     exec: {$ref: '#/Exec'}
     user: {type: string}
     labels: {type: object, additionalProperties: {type: string}}
-    environment: {type: object, additionalProperties: {type: string}}
+    environment: {$ref: '#/Variables'}
     endpoints:
       type: array
       items:
@@ -357,7 +367,8 @@ AppStatus:
       tasksRunning: {type: integer}
       tasksHealthy: {type: integer}
       tasksUnhealthy: {type: integer}
-      tasksCompleted: {type: integer, description: Instances that have exited with 0. Only with the label MEROS_RESTART=on-failure.}
+      tasksCompleted: {type: integer, description: Instances that have exited with 0. Only for an app with a restart policy.}
+      tasksGivenUp: {type: integer, description: Instances that stay ended after a failure. Only for an app with a restart policy.}
       progress: {$ref: '#/Progress'}
       deployments: {type: array, items: {type: object, properties: {id: {type: string}}}}
       tasks: {type: array, items: {$ref: '#/Task'}}
@@ -504,7 +515,7 @@ QueueItem:
       items:
         type: object
         properties:
-          reason: {enum: [volume, full, outdated, backoff, affinity, unsupported]}
+          reason: {enum: [volume, full, outdated, backoff, affinity, unsupported, secret]}
           everywhere: {type: boolean, description: No agent can run its tasks}
           message: {type: string}
           agentId: {type: string}

@@ -483,11 +483,11 @@ paths:
                       properties:
                         id: {type: string}
                         kind: {enum: [app, pod, group]}
-                        state: {enum: [failing, unhealthy, paused, waiting, deploying, starting, running, completed, suspended, empty]}
+                        state: {enum: [failed, failing, unhealthy, paused, waiting, deploying, starting, running, completed, suspended, empty]}
                         wanted: {type: integer}
                         running: {type: integer}
                         up: {type: integer, description: Instances that run and pass their health checks}
-                        restarts: {type: integer, description: Since changedAt or the election of this leader}
+                        restarts: {type: integer, description: Since changedAt}
                         version: {type: string}
                         changedAt: {type: string, description: The last change other than scaling}
                         global: {type: boolean}

@@ -22,6 +22,7 @@ paths:
                 properties:
                   term: {type: integer}
                   masters: {type: array, items: {$ref: '#/components/schemas/Master'}}
+                  leaving: {type: array, items: {type: string}, description: Ids of removed masters that the state store still counts; keep them running until they are gone from here}
         default: {$ref: '#/components/responses/Error'}
   /masters/remove:
     post:
@@ -55,7 +56,13 @@ paths:
       operationId: getTokens
       summary: Show or change the tokens for joining
       requestBody:
-        content: {application/json: {schema: {type: object, properties: {change: {type: boolean}}}}}
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                change: {type: boolean}
+                ttl_seconds: {type: integer, minimum: 1, description: Without it the tokens don't expire}
       responses:
         '200':
           description: OK
@@ -67,6 +74,23 @@ paths:
                 properties:
                   master: {type: string}
                   agent: {type: string}
+                  expires: {type: string}
+        default: {$ref: '#/components/responses/Error'}
+  /masters/recovery-key:
+    post:
+      operationId: setRecoveryKey
+      summary: Set the public key to which backups are encrypted
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [public_key]
+              properties:
+                public_key: {type: string, description: 'A key of X25519 in Base64 for URLs, without padding'}
+                replace: {type: boolean}
+      responses:
+        '200': {description: OK}
         default: {$ref: '#/components/responses/Error'}
   /masters/renew-ca:
     post:
@@ -183,6 +207,144 @@ paths:
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Explanation'}}}}
         default: {$ref: '#/components/responses/Error'}
+  /auth/whoami:
+    get:
+      operationId: whoami
+      summary: Show the caller's principal, and with a token its groups and grants
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /auth/can-i:
+    get:
+      operationId: canI
+      summary: Ask whether the caller has a right
+      parameters:
+        - {name: right, in: query, required: true, schema: {type: string}, description: Its name in ACLs}
+        - {name: object, in: query, schema: {type: string}, description: 'An id, a route, KIND/NAMESPACE/NAME or a namespace'}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: object, properties: {allowed: {type: boolean}}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /session:
+    post:
+      operationId: beginSession
+      summary: Turn the request's credential into a browser's session, which is a cookie together with the header `meros-proof`. All routes below `/session` need `--access cluster`, and only this one a credential
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, properties: {proof: {type: string}}}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      operationId: endSession
+      summary: Delete the cookie, and end its session if that is one of single sign-on
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, properties: {ended: {type: boolean}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /session/options:
+    get:
+      operationId: getSignInOptions
+      summary: List the identity providers, and show the authority's certificate as DER in base64
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, properties: {providers: {type: array, items: {type: string}}, authority: {type: string}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /session/authorize:
+    post:
+      operationId: beginCodeFlow
+      summary: Get the URL at which a browser signs in. The caller compares `state` when it returns
+      requestBody:
+        content: {application/json: {schema: {type: object, properties: {provider: {type: string}, redirectUri: {type: string}}}}}
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, properties: {url: {type: string}, state: {type: string}, verifier: {type: string}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /session/device:
+    post:
+      operationId: beginDeviceFlow
+      summary: Get a code that the user confirms at `url`
+      requestBody:
+        content: {application/json: {schema: {type: object, properties: {provider: {type: string}}}}}
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, properties: {url: {type: string}, userCode: {type: string}, deviceCode: {type: string}, intervalSeconds: {type: integer}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /session/token:
+    post:
+      operationId: finishSignIn
+      summary: Exchange `code`, `verifier` and `redirectUri`, or `deviceCode`, for a token. With `cookie`, for a cookie and its proof
+      requestBody:
+        content: {application/json: {schema: {type: object, properties: {provider: {type: string}, code: {type: string}, verifier: {type: string}, redirectUri: {type: string}, deviceCode: {type: string}, cookie: {type: boolean}}}}}
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, properties: {token: {type: string}, principal: {type: string}, expires: {type: string}, proof: {type: string}}}}}
+        '202':
+          description: The user hasn't confirmed the device's code yet
+          content: {application/json: {schema: {type: object, properties: {slowDown: {type: boolean}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /session/revoke:
+    post:
+      operationId: revokeSession
+      summary: End a session of single sign-on. Other tokens stay valid
+      requestBody:
+        content: {application/json: {schema: {type: object, properties: {token: {type: string}}}}}
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, properties: {ended: {type: boolean}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /objects/{kinds}:
+    parameters:
+      - {$ref: '#/components/parameters/kinds'}
+      - {$ref: '#/components/parameters/namespace'}
+      - {name: removed, in: query, schema: {type: boolean}, description: Also the held names of removed namespaces}
+    get:
+      operationId: listObjects
+      summary: List or watch the objects of a kind
+      parameters:
+        - {name: watch, in: query, schema: {type: boolean}, description: 'Stream lines with `all`, `put` or `remove`'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Object'}}}
+            application/x-ndjson: {}
+        default: {$ref: '#/components/responses/Error'}
+  /objects/{kinds}/{name}:
+    parameters:
+      - {$ref: '#/components/parameters/kinds'}
+      - {name: name, in: path, required: true, schema: {type: string}}
+      - {$ref: '#/components/parameters/namespace'}
+      - {name: removed, in: query, schema: {type: boolean}, description: 'GET also shows the held name of a removed namespace, and DELETE releases it'}
+    get:
+      operationId: getObject
+      summary: Show an object
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Object'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    put:
+      operationId: putObject
+      summary: Create or replace an object
+      requestBody:
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/Object'}
+      responses:
+        '200': {description: Replaced, content: {application/json: {schema: {$ref: '#/components/schemas/Object'}}}}
+        '201': {description: Created, content: {application/json: {schema: {$ref: '#/components/schemas/Object'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      operationId: removeObject
+      summary: Remove an object
+      parameters:
+        - {name: version, in: query, schema: {type: integer}, description: Only if it has this version}
+      responses:
+        '204': {description: Removed}
+        default: {$ref: '#/components/responses/Error'}
   /priority-classes:
     get:
       operationId: listPriorityClasses
@@ -258,11 +420,26 @@ components:
     format: {name: format, in: query, schema: {type: integer}, description: 2 includes the state of frameworks}
     framework_id: {name: framework_id, in: query, required: true, schema: {type: string}, description: A framework's id}
     role: {name: role, in: query, schema: {type: string}, description: Only this role}
+    kinds: {name: kinds, in: path, required: true, schema: {type: string}, description: 'A kind of objects, in the plural'}
+    namespace: {name: namespace, in: query, schema: {type: string}, description: 'Default: all in lists, otherwise `default`'}
   responses:
     Error:
       description: The request was refused or failed
       content: {text/plain: {}}
   schemas:
+    Object:
+      type: object
+      properties:
+        kind: {type: string, readOnly: true}
+        namespace: {type: string, readOnly: true}
+        name: {type: string, readOnly: true}
+        version: {type: integer, description: 'In a PUT, the version that the object must have; 0 if it must not exist'}
+        created: {type: string, readOnly: true}
+        updated: {type: string, readOnly: true}
+        labels: {type: object, additionalProperties: {type: string}}
+        spec: {type: object, additionalProperties: true, description: Depends on the kind}
+        status: {type: object, additionalProperties: true, readOnly: true}
+        token: {type: string, readOnly: true, description: Only in the answer that creates an API token}
     Service:
       type: object
       required: [host, port, protocol, backends]

@@ -79,7 +79,7 @@ pub struct Flags {
         long,
         env = "MEROS_MESOS_BRIDGE_NAME",
         value_name = "NAME",
-        default_value = "mesos-bridge"
+        default_value = meros_proto::containers::DEFAULT_BRIDGE
     )]
     pub mesos_bridge_name: String,
 

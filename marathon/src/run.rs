@@ -51,6 +51,8 @@ struct MarathonFramework {
 
 impl Framework for MarathonFramework {
     const NAMES: Names = Names {
+        party: meros_runtime::tls::Party::Marathon,
+        audience: meros_service::Audience::Marathon,
         title: "Marathon",
         kind: "marathon",
         via_header: "x-marathon-via",

@@ -3,18 +3,23 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use meros_master_core::PatternLimits;
 use meros_master_core::allocator::Sorter;
+use meros_plugin_api::secret_resolver::SecretResolver;
 use meros_proto::json;
 use meros_proto::resources::{Name, Quantities, Resources, Role};
 use meros_proto::v1::DomainInfo;
+use meros_runtime::tls::certificate::is_server_name;
+use meros_runtime::tls::supplied::SuppliedCertificate;
 use meros_runtime::tls::token::Invitation;
 use meros_runtime::{bytes, host_name};
 
 use crate::flags::{Flags, Tls};
 use crate::limits::{Percent, RateLimit};
+use crate::trust::NAMES_MAX;
 
 /// What [`crate::run`] needs.
 #[derive(Debug, Clone)]
@@ -34,6 +39,7 @@ pub struct Config {
     pub work_dir: PathBuf,
     /// Whether to let other hosts join from now on.
     pub init: bool,
+    pub guard: meros_access::GuardFlags,
     /// How to join an existing cluster. `None`: this master starts its own, or belongs to one
     /// already.
     pub join: Option<Invitation>,
@@ -44,6 +50,13 @@ pub struct Config {
     pub registry_version: u32,
     /// Whether tools and frameworks must use TLS once there are certificates.
     pub tls_only: bool,
+    /// The host names and addresses in this master's certificate.
+    pub tls_names: Vec<String>,
+    pub supplied_certificate: Option<SuppliedCertificate>,
+    /// Where the API is served in plain text, too.
+    pub plain_address: Option<SocketAddr>,
+    /// Where secrets come from that the masters don't store.
+    pub secret_resolvers: Vec<Arc<dyn SecretResolver>>,
     pub cluster: Option<String>,
     /// The minimum time between offers of the same unused resources to a framework.
     pub allocation_interval: Duration,
@@ -110,6 +123,8 @@ pub enum ConfigError {
     Hostname(String),
     #[error("--min_allocatable_resources: {0}")]
     MinAllocatable(String),
+    #[error("{0}")]
+    Tls(String),
 }
 
 impl Config {
@@ -136,6 +151,15 @@ impl TryFrom<Flags> for Config {
             Some(name) => name,
             None => host_name::of_listener(flags.ip),
         };
+        let mut tls_names =
+            [vec![hostname.clone(), advertised_ip.to_string()], flags.tls_names].concat();
+        tls_names.retain(|name| is_server_name(name));
+        if tls_names.len() > NAMES_MAX {
+            return Err(ConfigError::Tls(format!(
+                "--tls-names: a certificate has at most {NAMES_MAX} names"
+            )));
+        }
+        let supplied = SuppliedCertificate::open(flags.tls_certificate, flags.tls_key);
         Ok(Self {
             listen: SocketAddr::new(flags.ip, flags.port),
             advertised_ip,
@@ -144,10 +168,15 @@ impl TryFrom<Flags> for Config {
             client_host,
             work_dir: flags.work_dir,
             init: flags.init,
+            guard: flags.guard,
             join: flags.join,
             observe: flags.observe,
             registry_version: flags.registry_version,
             tls_only: flags.tls == Tls::Require,
+            tls_names,
+            supplied_certificate: supplied.map_err(ConfigError::Tls)?,
+            plain_address: flags.plain_address,
+            secret_resolvers: Vec::new(),
             cluster: flags.cluster,
             allocation_interval: flags.allocation_interval,
             agent_ping_timeout: flags.agent_ping_timeout,

@@ -293,7 +293,7 @@ impl<K: Eq + Hash, T> QueueMap<K, T> {
 }
 
 /// The maps stay valid after a panic: each change is one insert or remove.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -3,7 +3,7 @@
 //! Flags have Mesos's names where they exist. Their values are parsed here; checks of several flags
 //! and derived settings are in [`crate::config`].
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use meros_proto::required::Required;
 use meros_proto::v1::DomainInfo;
 use meros_proto::{json, spans};
 use meros_runtime::bytes;
+use meros_runtime::tls::certificate::parse_server_name;
 use meros_runtime::tls::token::Invitation;
 
 use crate::limits::{Percent, RateLimit};
@@ -22,6 +23,7 @@ use crate::limits::{Percent, RateLimit};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Tls {
     /// TLS and plain text.
+    #[value(alias = "allow")]
     Prefer,
     /// TLS only.
     Require,
@@ -59,6 +61,9 @@ pub struct Flags {
     )]
     pub work_dir: PathBuf,
 
+    #[command(flatten)]
+    pub guard: meros_access::GuardFlags,
+
     /// Let other hosts join this cluster: prints the commands for masters and agents.
     #[arg(long, env = "MEROS_INIT", conflicts_with = "join")]
     pub init: bool,
@@ -83,6 +88,23 @@ pub struct Flags {
     /// commands use it if SSL_CERT_FILE names it.
     #[arg(long, env = "MEROS_TLS", value_name = "prefer|require", default_value = "prefer")]
     pub tls: Tls,
+
+    /// Further host names and addresses for this master's certificate, separated by commas.
+    #[arg(long, env = "MEROS_TLS_NAMES", value_name = "NAME,...", value_delimiter = ',',
+          value_parser = parse_server_name)]
+    pub tls_names: Vec<String>,
+
+    /// A certificate with its chain in PEM, for the clients that ask for one of its names. Reloaded when it changes.
+    #[arg(long, env = "MEROS_TLS_CERTIFICATE", value_name = "FILE", requires = "tls_key")]
+    pub tls_certificate: Option<PathBuf>,
+
+    /// The private key of --tls-certificate in PEM.
+    #[arg(long, env = "MEROS_TLS_KEY", value_name = "FILE", requires = "tls_certificate")]
+    pub tls_key: Option<PathBuf>,
+
+    /// Also serve the API in plain text at this address, for clients without TLS. Use the same port on all masters.
+    #[arg(long, env = "MEROS_PLAIN_ADDRESS", value_name = "IP:PORT")]
+    pub plain_address: Option<SocketAddr>,
 
     /// The cluster's name in web pages and `/state`.
     #[arg(long, env = "MEROS_CLUSTER", value_name = "NAME")]
@@ -133,7 +155,7 @@ pub struct Flags {
           default_value_t = 0.8, value_parser = part)]
     pub allocator_agent_recovery_factor: f64,
 
-    /// Maximum time to wait for these agents.
+    /// Maximum time to wait for these agents; at most 5 s if no quota has a guarantee.
     #[arg(long, env = "MEROS_ALLOCATOR_RECOVERY_TIMEOUT", value_name = "TIME",
           default_value = "10mins", value_parser = duration)]
     pub allocator_recovery_timeout: Duration,
@@ -271,11 +293,16 @@ impl Default for Flags {
             advertise_port: None,
             hostname: None,
             work_dir: PathBuf::from("/var/lib/meros/master"),
+            guard: meros_access::GuardFlags::default(),
             init: false,
             join: None,
             observe: false,
             registry_version: VERSION,
             tls: Tls::Prefer,
+            tls_names: Vec::new(),
+            tls_certificate: None,
+            tls_key: None,
+            plain_address: None,
             cluster: None,
             allocation_interval: Duration::from_secs(1),
             agent_ping_timeout: Duration::from_secs(15),

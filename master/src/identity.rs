@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 
 use meros_proto::ids::MasterId;
 use meros_proto::time::Timestamp;
@@ -28,6 +29,7 @@ pub(crate) struct Identity {
     pub(crate) domain: Option<v1::DomainInfo>,
     pub(crate) flags: BTreeMap<String, String>,
     pub(crate) started: Timestamp,
+    pub(crate) work_dir: PathBuf,
 }
 
 impl Identity {
@@ -44,6 +46,7 @@ impl Identity {
             domain: config.domain.clone(),
             flags: config.flags.clone().into_iter().chain(of_log).collect(),
             started,
+            work_dir: config.work_dir.clone(),
         }
     }
 

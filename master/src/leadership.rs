@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::thread::JoinHandle;
 
+use meros_access::Guard;
 use meros_master_core::{Answer, Config as CoreConfig, FaultDomain, Input, Master, TrustOrder};
-use meros_plugin_api::Plugins;
 use meros_proto::ids::MasterId;
 use meros_proto::link::agent_link_server::AgentLinkServer;
+use meros_runtime::client::role::RoleClient;
 use meros_runtime::clock::Clock;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
@@ -23,13 +24,16 @@ use tracing::{info, warn};
 use crate::agents::AgentLinkService;
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::{ViewSource, Views};
-use crate::api::{self, Api, Authentication, Authorization};
+use crate::api::{self, Api};
 use crate::config::Config;
 use crate::connections::Connections;
+use crate::front::Directory;
 use crate::identity::Identity;
 use crate::limits::RateLimit;
 use crate::log::raft::{LeaderLog, Node, RaftStatus, Registry};
 use crate::metrics::Counters;
+use crate::namespaces::NamespaceFeed;
+use crate::secrets::Secrets;
 use crate::server::{AgentHandler, Handlers};
 use crate::services::{Feed, Hub, Reports};
 use crate::store::StoreHandle;
@@ -63,11 +67,10 @@ impl Leadership {
     /// The operating system refused a thread.
     pub(crate) async fn begin(
         config: &Config,
-        plugins: &Plugins,
+        guard: Guard,
         port: u16,
         node: Node<Registry>,
-        store: StoreHandle,
-        endpoints: Hub,
+        (store, endpoints, secrets): (StoreHandle, Hub, Arc<Secrets>),
         term: u64,
     ) -> io::Result<(Self, Handlers)> {
         let registry = node.read_state(|registry| registry.state().clone())?;
@@ -88,14 +91,13 @@ impl Leadership {
             performing.perform(effect);
         })?;
 
-        let authorization = Authorization::new(Arc::clone(&plugins.authorizer));
         let (views, rendering) = Views::start(ViewSource {
             masters: node.clone(),
             store_usage: store.usage(),
             inbox: runner.inbox(),
             connections: Arc::clone(&connections),
             identity: Arc::clone(&identity),
-            authorization: authorization.clone(),
+            guard: guard.clone(),
             counters: Arc::clone(&counters),
             metrics: runner.metrics(),
             state_bytes: AtomicUsize::new(0),
@@ -113,25 +115,27 @@ impl Leadership {
             identity: Arc::clone(&identity),
             inbox: runner.inbox(),
             connections: Arc::clone(&connections),
-            authentication: Authentication::new(
-                Arc::clone(&plugins.authenticator),
-                &plugins.disabled_endpoints,
-            ),
-            authorization,
+            directory: Directory::new(guard.clone(), config.listen.ip().is_loopback()),
+            guard,
             subscriptions: Subscriptions::default(),
             counters,
             views,
             pattern_limits: config.pattern_limits,
+            roles: RoleClient::new(node.identities()),
             masters: node,
             store,
             endpoints,
             readiness,
+            namespaces: NamespaceFeed::new(secrets.objects().clone(), runner.inbox()),
+            secrets,
             tasks: tasks.clone(),
         });
+        api.secrets.lead(&api);
         let links = AgentLinkServer::new(AgentLinkService::new(Arc::clone(&api)))
             .max_decoding_message_size(LINK_MESSAGE_BYTES_MAX);
         let stopping = CancellationToken::new();
         tasks.spawn(stopping.clone().run_until_cancelled_owned(feed.run(reports)));
+        tasks.spawn(stopping.clone().run_until_cancelled_owned(Arc::clone(&api.namespaces).run()));
         if let Some(path) = config.whitelist.clone() {
             let mut whitelist = Whitelist::new(path, runner.inbox());
             // Before the first agent can register. Fails only if the core has ended, which `ended`
@@ -142,6 +146,8 @@ impl Leadership {
         }
         let (inbox, stopped) = (runner.inbox(), stopping.clone());
         let changes = connections.changes.clone();
+        // The core creates the cluster, or raises its version, at its first input. Objects wait for that.
+        membership.mark_changed();
         let following_membership = async move {
             while membership.changed().await.is_ok() {
                 changes.notify();

@@ -9,7 +9,7 @@
 //! (`leadership`): `api` for schedulers, operators and tools over HTTP, `agents` for agents over
 //! gRPC. `connections` delivers the core's effects. The other masters redirect to the leader
 //! (`standby`). `store` is the state store for frameworks, which is independent of the core.
-//! `services` is the endpoint table, which all masters serve.
+//! `services` is the endpoint table, which all masters serve. `front` forwards requests to the other roles.
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 
@@ -31,9 +31,16 @@ mod server;
 mod watchers;
 mod whitelist;
 
+mod admission;
 mod agents;
 mod api;
+mod api_tokens;
+mod front;
+mod namespaces;
+mod objects;
+mod secrets;
 mod services;
+mod sso;
 mod store;
 
 mod metrics;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
+use meros_access::{Audience, Guard, GuardError};
 use meros_master_raft::RequestError;
 use meros_master_store::Limits;
 use meros_plugin_api::Plugins;
@@ -14,9 +15,11 @@ use meros_proto::ids::MasterId;
 use meros_proto::raft::Member;
 use meros_proto::raft::raft_link_server::RaftLinkServer;
 use meros_proto::trust::enrolment_server::EnrolmentServer;
+use meros_proto::trust::secret_peers_server::SecretPeersServer;
+use meros_runtime::client::role::RoleClient;
 use meros_runtime::clock::Clock;
 use meros_runtime::http::browser::BrowserPolicy;
-use meros_runtime::server::{self, Bound, ListenError};
+use meros_runtime::server::{self, Bound, ListenError, Listener};
 use meros_runtime::tls::Party;
 use meros_runtime::tls::accept::Security;
 use meros_runtime::tls::enrol::{self, JoinError};
@@ -28,17 +31,22 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
 use tracing::{info, warn};
 
-use crate::api::{Authentication, Authorization};
+use crate::admission::Admission;
+use crate::api_tokens::TokenCheck;
 use crate::config::Config;
 use crate::identity::Identity;
 use crate::leadership::{EndReason, Leadership};
 use crate::log::LogError;
 use crate::log::raft::{self, MasterAddress, MemberInfo, Node, RaftService, RaftStatus, Registry};
-use crate::server::{AgentHandler, Handlers};
+use crate::objects::Objects;
+use crate::objects::routes::ObjectRoutes;
+use crate::secrets::{self, PeerService, Secrets};
+use crate::server::{AgentHandler, Handlers, SharedHandlers};
 use crate::services::{self, Hub};
+use crate::sso::{self, SignOn};
 use crate::standby::Standby;
-use crate::store::{self, StoreError, StoreHandle};
-use crate::trust::{self, CertificateRenewer, EnrolmentService};
+use crate::store::{self, ReservedRows, StoreError, StoreHandle};
+use crate::trust::{self, CertificateRenewer, EnrolmentService, Revocations};
 
 /// The largest message of another master: one log entry, which contains up to a megabyte or one
 /// operation.
@@ -47,12 +55,17 @@ const RAFT_MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// The file with this master's certificate and key.
 const IDENTITY: &str = "identity.pem";
 
+/// The file with the keys of the secrets. Encrypted backups include its folder.
+const SECRET_KEYS: &str = "keys/secrets";
+
 /// How long the start waits for this master's first certificate.
 const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a master could not start or had to stop. Each message is one line for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
+    #[error(transparent)]
+    Guard(#[from] GuardError),
     #[error(transparent)]
     WorkDir(#[from] WorkDirError),
     #[error(transparent)]
@@ -62,15 +75,17 @@ pub enum RunError {
     /// The state store could not be opened, or failed later.
     #[error("the state store failed: {0}")]
     Store(#[from] StoreError),
+    /// The store has objects that can't be read.
+    #[error("cannot read the cluster objects: {0}")]
+    Objects(String),
+    #[error("cannot read {SECRET_KEYS} in the work directory: {0}")]
+    SecretKeys(io::Error),
     /// The other masters refused it.
     #[error("cannot join: {0}")]
     Join(String),
     /// It could not get a certificate.
     #[error("cannot join: {0}")]
     Enrol(#[from] JoinError),
-    /// The token is for agents.
-    #[error("--join has a token for agents: masters join with the other one")]
-    OtherToken,
     /// The operating system refused a thread.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
@@ -107,19 +122,17 @@ async fn run_role(
 ) -> Result<(), RunError> {
     let work_dir = WorkDir::take(&config.work_dir)?;
     let (listener, bound) = server::listen(config.listen).await?;
+    let listener = Listener::with_plain(listener, config.plain_address).await?;
     let advertised = config.advertised_port.unwrap_or(bound.address.port());
     let internal = SocketAddr::new(config.advertised_ip, advertised).to_string();
-    let names = vec![config.hostname.clone(), config.advertised_ip.to_string()];
+    let names = config.tls_names.clone();
     let identity = work_dir.file(IDENTITY);
     let renewer =
         CertificateRenewer::open(identity.clone(), names.clone()).map_err(JoinError::from)?;
     if let Some(invitation) = &config.join {
-        if invitation.token.party != Party::Master {
-            return Err(RunError::OtherToken);
-        }
-        let joining = enrol::join(&identity, invitation, &names);
+        let joining = enrol::join(&identity, Party::Master, invitation, &names);
         let Some(joined) = shutdown.run_until_cancelled(joining).await else { return Ok(()) };
-        renewer.replace(joined?.0);
+        renewer.replace(joined?);
     }
     let identities = renewer.identities();
     let joins = config.join.is_some();
@@ -133,8 +146,41 @@ async fn run_role(
     };
     let (node, thread) = raft::open(&work_dir, info.clone(), joins)?;
     let trust = node.read_state(|registry| registry.trust()).map_err(RunError::Failed)?;
+    let is_certified = config.init || identities.borrow().is_some() || trust.borrow().is_some();
+    if config.guard.is_cluster() && !is_certified {
+        return Err(GuardError::no_certificate().into());
+    }
     let renewing = AbortOnDropHandle::new(tokio::spawn(renewer.run(trust)));
     let (store, mut store_ended) = store::open(&work_dir, node.clone(), info, Limits::default())?;
+    let rows = ReservedRows::new(store.clone(), identities.clone());
+    let opened = Objects::open(rows.clone(), node.clone()).await;
+    let (objects, following) = opened.map_err(|error| RunError::Objects(error.to_string()))?;
+    let secrets = Secrets::open(secrets::Parts {
+        objects: objects.clone(),
+        rows,
+        registry: node.clone(),
+        identities: identities.clone(),
+        address: address.internal.clone(),
+        is_on_loopback: bound.address.ip().is_loopback(),
+        keys_file: work_dir.file(SECRET_KEYS),
+        resolvers: config.secret_resolvers.clone(),
+    });
+    let secrets = secrets.map_err(RunError::SecretKeys)?;
+    let following = futures_util::future::join(following, Arc::clone(&secrets).run());
+    let tokens = TokenCheck::new(objects.clone());
+    let checking = config.guard.is_cluster().then(|| {
+        futures_util::future::join(Arc::clone(&tokens).run(), sso::remove_ended(objects.clone()))
+    });
+    let sign_on = SignOn::new(Arc::clone(&secrets), Arc::clone(&tokens), identities.clone());
+    let following = AbortOnDropHandle::new(tokio::spawn(async {
+        tokio::join!(following, OptionFuture::from(checking));
+    }));
+    let member = meros_access::Member {
+        audience: Audience::Master,
+        identities: identities.clone(),
+        tokens: Some(tokens.clone()),
+    };
+    let guard = Guard::open(&plugins, &config.guard, member)?;
     let now = Clock::start().now();
     let id = MasterId::parse(&node.id().to_string()).expect("a number is a valid id");
     let identity = Arc::new(Identity::new(id, &config, bound.address.port(), now.wall));
@@ -143,34 +189,35 @@ async fn run_role(
     let standby = Standby {
         identity,
         leader: leader_address,
-        authentication: Authentication::new(
-            Arc::clone(&plugins.authenticator),
-            &plugins.disabled_endpoints,
-        ),
-        authorization: Authorization::new(Arc::clone(&plugins.authorizer)),
+        guard: guard.clone(),
+        client: RoleClient::new(identities.clone()),
         started: Instant::now(),
     };
+    let stop_serving = CancellationToken::new();
+    let objects = ObjectRoutes::filter(objects, &secrets, guard.clone(), stop_serving.clone());
     let standby = Handlers { http: standby.filter(), agents };
     let (handlers, current_handlers) = watch::channel(standby.clone());
     let port = bound.address.port();
-    let (security, accepted) = Security::new(identities.clone(), config.tls_only).with_framed();
-    let authorization = Authorization::new(Arc::clone(&plugins.authorizer));
-    let authenticator = || Arc::clone(&plugins.authenticator);
-    let state = store::service(store.clone(), authenticator(), authorization.clone());
+    let security = Security::new(identities.clone(), config.tls_only);
+    let (security, accepted) =
+        security.with_supplied(config.supplied_certificate.clone()).with_framed();
+    let revocations = Revocations(node.read_state(Registry::revoked).map_err(RunError::Failed)?);
+    let state = store::service(store.clone(), guard.clone(), secrets.objects().clone());
     let (endpoints, hub) = Hub::new();
-    let table =
-        services::service(endpoints.clone(), authenticator(), authorization, identities.clone());
+    let table = services::service(endpoints.clone(), guard.clone(), identities.clone());
     let relay = services::follow_leader(endpoints.clone(), node.status(), identities.clone());
     let serving_endpoints =
         AbortOnDropHandle::new(tokio::spawn(async { tokio::join!(hub, relay) }));
+    let admission = Admission::new(guard.clone(), tokens, &plugins.disabled_endpoints);
     let mut role = Role {
         config,
-        plugins,
+        guard,
         port,
         address,
         node,
         store: store.clone(),
         endpoints,
+        secrets,
         identities,
         leader,
         handlers,
@@ -182,26 +229,28 @@ async fn run_role(
     if role.node.read_state(|registry| registry.trust().borrow().is_some()).unwrap_or(false) {
         // Hosts may join as soon as the tokens are printed. The renewer reports a failure.
         let mut identities = role.identities.clone();
-        let _ =
-            tokio::time::timeout(CERTIFICATE_TIMEOUT, identities.wait_for(Option::is_some)).await;
+        let ready =
+            identities.wait_for(|it| it.as_ref().is_some_and(|it| trust::has_names(it, &names)));
+        let _ = tokio::time::timeout(CERTIFICATE_TIMEOUT, ready).await;
     }
 
-    let stop_serving = CancellationToken::new();
     let members = RaftService::new(role.node.clone(), store.node(), stop_serving.clone());
     let members = Arc::new(members);
     let receiving = tokio::spawn(Arc::clone(&members).receive(accepted));
     let masters = RaftLinkServer::from_arc(members);
     let masters = masters.max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX);
-    let enrolments = EnrolmentServer::new(EnrolmentService::new(role.node.clone()));
-    let always = Routes::new(masters)
+    let enrolments =
+        EnrolmentServer::new(EnrolmentService::new(role.node.clone(), stop_serving.clone()));
+    let grpc = Routes::new(masters)
         .add_service(enrolments)
+        .add_service(SecretPeersServer::new(PeerService(Arc::clone(&role.secrets))))
         .add_service(state)
         .add_service(table)
         .prepare();
     let serving = crate::server::serve(
         listener,
         current_handlers,
-        always,
+        SharedHandlers { admission, sign_on, revocations, grpc, objects },
         role.node.clone(),
         BrowserPolicy::new(bound.address.ip(), &role.config.hostname),
         security,
@@ -251,6 +300,9 @@ async fn run_role(
     drop(serving_endpoints);
     stop_serving.cancel();
     drop(renewing);
+    // It holds the store's database, which the next master in this process opens.
+    following.abort();
+    let _ = following.await;
     serving.await.expect("the server does not panic");
     receiving.await.expect("no message makes it panic");
     drop((role, store));
@@ -275,13 +327,14 @@ async fn run_role(
 /// A running master, leading or not.
 struct Role {
     config: Config,
-    plugins: Plugins,
+    guard: Guard,
     port: u16,
     /// The address of this master.
     address: MasterAddress,
     node: Node<Registry>,
     store: StoreHandle,
     endpoints: Hub,
+    secrets: Arc<Secrets>,
     /// This master's certificate.
     identities: Identities,
     /// The leader's address.
@@ -338,11 +391,10 @@ impl Role {
         }
         match status {
             RaftStatus::Leading { term } if self.leadership.is_none() => {
-                let (config, plugins, node) = (&self.config, &self.plugins, self.node.clone());
-                let (store, endpoints) = (self.store.clone(), self.endpoints.clone());
-                let begun =
-                    Leadership::begin(config, plugins, self.port, node, store, endpoints, term)
-                        .await;
+                let (config, guard, node) = (&self.config, self.guard.clone(), self.node.clone());
+                let shared =
+                    (self.store.clone(), self.endpoints.clone(), Arc::clone(&self.secrets));
+                let begun = Leadership::begin(config, guard, self.port, node, shared, term).await;
                 let (leadership, handlers) = begun.map_err(RunError::Thread)?;
                 self.leadership = Some(leadership);
                 self.handlers.send_replace(handlers);

@@ -4,18 +4,20 @@
 //! leadership: [`Handlers`].
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::TryFutureExt;
-use http::header::{CONTENT_TYPE, HeaderValue};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use http::{Method, Request};
-use http_body_util::Either;
+use http_body_util::{BodyExt, Either};
 use hyper::body::Incoming;
 use meros_proto::versions::{LEADER_HEADER, LOST_HEADER, MASTERS_HEADER};
 use meros_runtime::http::browser::BrowserPolicy;
-use meros_runtime::server::{self, Connection};
+use meros_runtime::server::{self, Connection, Listener};
+use meros_runtime::tls::Party;
 use meros_runtime::tls::accept::Security;
-use tokio::net::TcpListener;
+use meros_web::front::FORWARDS_HEADER;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -25,17 +27,22 @@ use tower::ServiceExt;
 use warp::filters::BoxedFilter;
 use warp::reply::Response;
 
+use crate::admission::Admission;
 use crate::api::canonical;
+use crate::front::session;
 use crate::log::raft::{MasterAddress, Node, Registry};
+use crate::sso::{self, SignOn};
 use crate::standby::LeaderAddress;
-use crate::succession;
+use crate::trust::Revocations;
+use crate::{objects, succession};
 
 /// gRPC services that every master provides: Raft, enrolment, the endpoint table, and the state store,
 /// whose leader may be another master than the registry's.
 const LEADER_INDEPENDENT: [&str; 4] =
-    ["/meros.raft.v1.", "/meros.trust.v1.", "/meros.services.v1.", STATE_STORE];
+    ["/meros.raft.v1.", "/meros.trust.v1.", ENDPOINTS, STATE_STORE];
 
-const STATE_STORE: &str = "/meros.state.v1.";
+pub(crate) const ENDPOINTS: &str = "/meros.services.v1.";
+pub(crate) const STATE_STORE: &str = "/meros.state.v1.";
 /// The gRPC service for agents.
 const AGENTS: &str = "/meros.agent.v1.";
 /// How long an agent waits here for a new leader: the election timeout and an election. Must be
@@ -52,6 +59,16 @@ pub(crate) struct Handlers {
     pub(crate) agents: AgentHandler,
 }
 
+/// Handles what every master answers, whichever leads.
+#[derive(Clone)]
+pub(crate) struct SharedHandlers {
+    pub(crate) admission: Admission,
+    pub(crate) sign_on: Arc<SignOn>,
+    pub(crate) revocations: Revocations,
+    pub(crate) grpc: Routes,
+    pub(crate) objects: BoxedFilter<(Response,)>,
+}
+
 #[derive(Clone)]
 pub(crate) enum AgentHandler {
     /// This master leads.
@@ -62,17 +79,18 @@ pub(crate) enum AgentHandler {
 
 /// Serves `listener` until `shutdown`. The content type tells gRPC from HTTP.
 pub(crate) async fn serve(
-    listener: TcpListener,
+    listener: Listener,
     handlers: watch::Receiver<Handlers>,
-    always: Routes,
+    always: SharedHandlers,
     node: Node<Registry>,
     browsers: BrowserPolicy,
     security: Security,
     shutdown: CancellationToken,
 ) {
-    let identities = security.identities.clone();
+    let (identities, admission) = (security.identities.clone(), always.admission.clone());
     let (membership, status, stopping) = (node.membership(), node.status(), shutdown.clone());
-    let service = tower::service_fn(move |request: Request<Incoming>| {
+    let service = tower::service_fn(move |mut request: Request<Incoming>| {
+        apply_revocations(&always.revocations, &mut request);
         let (mut handlers, always) = (handlers.clone(), always.clone());
         let has_certificates = identities.borrow().is_some();
         let is_framework = is_subscribe(&request) || request.uri().path().starts_with(STATE_STORE);
@@ -87,19 +105,33 @@ pub(crate) async fn serve(
                 let query = request.uri().query().unwrap_or_default();
                 return Ok(succession::answer(status, query, &stopping).await.map(Either::Right));
             }
+            let has_sessions = always.admission.is_cluster() && !is_grpc(&request);
+            if let Some(route) = sso::Route::of(&request).filter(|_| has_sessions) {
+                let response = Box::pin(always.sign_on.answer(route, request)).await;
+                return Ok(response.map(|body| Either::Right(body.into())));
+            }
             let grpc = match is_grpc(&request) {
+                false if has_sessions && is_sign_in(&request) => {
+                    let credential =
+                        request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes);
+                    let response = session::begin(&request, credential.unwrap_or_default());
+                    return Ok(response.map(|body| Either::Right(body.into())));
+                }
                 false => {
                     if is_subscribe(&request) {
                         wait_for_leader(&mut handlers, None, SCHEDULER_WAIT_MAX).await;
                     }
-                    let http = warp::service(handlers.borrow().http.clone());
+                    let is_object = request.uri().path().starts_with(objects::routes::PREFIX);
+                    let http =
+                        if is_object { always.objects } else { handlers.borrow().http.clone() };
+                    let http = warp::service(http);
                     return Ok::<_, Infallible>(http.oneshot(request).await?.map(Either::Right));
                 }
                 true if LEADER_INDEPENDENT
                     .iter()
                     .any(|it| request.uri().path().starts_with(it)) =>
                 {
-                    AgentHandler::Local(always)
+                    AgentHandler::Local(always.grpc)
                 }
                 true if has_certificates && is_agent_without_certificate(&request) => {
                     let answer = Status::unauthenticated(JOIN_REQUIRED).into_http();
@@ -129,7 +161,34 @@ pub(crate) async fn serve(
             answer
         })
     });
+    let service = tower::service_fn(move |request| {
+        let (service, admission) = (service.clone(), admission.clone());
+        async move {
+            let is_front = admission.is_cluster() && !is_grpc(&request);
+            let admitted = |request| {
+                let answer = admission.around(request, |request| service.oneshot(request));
+                answer.map_ok(|answer| answer.map(BodyExt::boxed_unsync))
+            };
+            if !is_front {
+                return admitted(request).await;
+            }
+            let mut answer = session::around(request, admitted).await?;
+            answer.headers_mut().insert(FORWARDS_HEADER, HeaderValue::from_static("all"));
+            Ok(answer)
+        }
+    });
     server::serve(listener, service, browsers, Some(security), shutdown).await;
+}
+
+/// Takes a revoked certificate from a request. The agents' service checks for itself, because a removed agent
+/// has to learn that it must end its tasks.
+fn apply_revocations(revocations: &Revocations, request: &mut Request<Incoming>) {
+    let [is_link, is_table] = [AGENTS, ENDPOINTS].map(|it| request.uri().path().starts_with(it));
+    match request.extensions_mut().get_mut::<Connection>().filter(|_| !is_link) {
+        Some(it) if revocations.covers(it) => (it.party, it.certificate) = (None, None),
+        Some(it) if is_table => revocations.watch(it),
+        _ => {}
+    }
 }
 
 /// Waits until there is a leader other than `lost`, at most for `within`, and returns who serves
@@ -166,7 +225,8 @@ const JOIN_REQUIRED: &str = "the agents of this cluster have certificates: start
 
 fn is_agent_without_certificate(request: &Request<Incoming>) -> bool {
     let connection = request.extensions().get::<Connection>();
-    request.uri().path().starts_with(AGENTS) && connection.is_none_or(|it| it.party.is_none())
+    request.uri().path().starts_with(AGENTS)
+        && !connection.and_then(|it| it.party).is_some_and(Party::may_act_as_agent)
 }
 
 /// The error that redirects an agent or framework to the leader.
@@ -186,11 +246,15 @@ fn is_subscribe<T>(request: &Request<T>) -> bool {
         && !request.headers().contains_key("mesos-stream-id")
 }
 
+fn is_sign_in<T>(request: &Request<T>) -> bool {
+    request.method() == Method::POST && request.uri().path() == session::PATH
+}
+
 fn is_succession<T>(request: &Request<T>) -> bool {
     request.method() == Method::GET && request.uri().path() == meros_proto::succession::PATH
 }
 
-fn is_grpc(request: &Request<Incoming>) -> bool {
+pub(crate) fn is_grpc<T>(request: &Request<T>) -> bool {
     let content_type = request.headers().get(CONTENT_TYPE);
     content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }

@@ -1,6 +1,7 @@
-//! The HTTP API of a master that doesn't lead: redirects to the leader.
+//! The HTTP API of a master that doesn't lead: redirects to the leader, or forwards to it.
 //!
-//! Clients of Mesos follow a 307 and retry after a 503. A SUBSCRIBE gets here only after waiting
+//! With `--access cluster` it forwards, because a client may reach no other master. Otherwise it does so only for
+//! the other roles. Clients of Mesos follow a 307 and retry after a 503. A SUBSCRIBE gets here only after waiting
 //! for an election ([`crate::server`]).
 
 use std::sync::Arc;
@@ -8,7 +9,10 @@ use std::time::Instant;
 
 use http::StatusCode;
 use http::header::{HeaderValue, LOCATION};
+use meros_access::{Guard, Subject, not_authorized};
+use meros_objects::Policy;
 use meros_plugin_api::authz::{Action, Object};
+use meros_runtime::client::role::RoleClient;
 use tokio::sync::watch;
 use warp::Filter;
 use warp::filters::BoxedFilter;
@@ -16,9 +20,8 @@ use warp::reply::Response;
 
 use crate::api::legacy::{self, metrics, version};
 use crate::api::request::{self, Request};
-use crate::api::{
-    Authentication, Authorization, METRICS, canonical, files, is_read, json, logging, respond,
-};
+use crate::api::{METRICS, canonical, files, is_read, json, logging, respond};
+use crate::front::{self, Target};
 use crate::identity::Identity;
 use crate::log::raft::MasterAddress;
 
@@ -29,8 +32,8 @@ pub(crate) type LeaderAddress = watch::Receiver<Option<MasterAddress>>;
 pub(crate) struct Standby {
     pub(crate) identity: Arc<Identity>,
     pub(crate) leader: LeaderAddress,
-    pub(crate) authentication: Authentication,
-    pub(crate) authorization: Authorization,
+    pub(crate) guard: Guard,
+    pub(crate) client: RoleClient,
     pub(crate) started: Instant,
 }
 
@@ -39,22 +42,23 @@ impl Standby {
         request::any().then(move |request| self.clone().answer(request)).boxed()
     }
 
-    async fn answer(self, mut request: Request) -> Response {
-        if let Err(refusal) = self.authentication.authenticate(&mut request) {
-            return *refusal;
-        }
+    async fn answer(self, request: Request) -> Response {
         let path = canonical(&request.path);
-        if let Some(answer) = files::answer(&self.authorization, path, &request).await {
+        if let Some(answer) = files::answer(&self.guard, path, &request).await {
             return answer;
         }
         match path {
             "/health" => return respond::empty(StatusCode::OK),
             "/version" => return json(&request, version::render()),
-            "/logging/toggle" => return logging::toggle(&self.authorization, &request),
+            "/logging/toggle" => return logging::toggle(&self.guard, &request),
+            _ if self.guard.is_cluster() && request.query.flag("leader", false) => {}
             path @ ("/flags" | "/metrics" | "/metrics/snapshot") if is_read(&request.method) => {
                 return self.own_endpoint(path, &request);
             }
             _ => {}
+        }
+        if self.forwards(&request) {
+            return front::to_leader(&self.client, &self.guard, &self.leader, request).await;
         }
         match &*self.leader.borrow() {
             Some(leader) => redirect(&leader.public, &request),
@@ -62,11 +66,27 @@ impl Standby {
         }
     }
 
+    fn forwards(&self, request: &Request) -> bool {
+        match canonical(&request.path) {
+            "/redirect" => false,
+            // The cluster's own frameworks reach all masters, and must not depend on a standby.
+            "/api/v1/scheduler" => {
+                Subject::of(&request.caller).is_some_and(|it| !it.holds(Policy::SystemFramework))
+            }
+            _ if self.guard.is_cluster() => true,
+            // A browser is redirected, so that all its pages have one origin.
+            _ => Target::of(&request.path).is_some_and(|it| !it.is_page),
+        }
+    }
+
     /// Answers requests for this master's own flags and metrics.
     fn own_endpoint(&self, path: &str, request: &Request) -> Response {
         let permission = if path == "/flags" { (Action::ViewFlags, Object::Any) } else { METRICS };
-        if !self.authorization.authorize(&request.caller, permission.0, permission.1) {
-            return respond::text(StatusCode::FORBIDDEN, "Not authorized to read this endpoint");
+        if !self.guard.permits(&request.caller, permission.0, permission.1) {
+            return respond::text(
+                StatusCode::FORBIDDEN,
+                not_authorized("read this endpoint", permission.0),
+            );
         }
         let numbers = || metrics::of_standby(self.started.elapsed());
         match path {

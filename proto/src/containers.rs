@@ -11,6 +11,9 @@ use crate::ids::ContainerId;
 /// Ends the message of a task that failed because of how the host is set up.
 pub const SEE_DOCTOR: &str = "(`meros doctor` checks the host)";
 
+/// The network that every agent's built-in runtime has, and that `container/bridge` means to Marathon.
+pub const DEFAULT_BRIDGE: &str = "mesos-bridge";
+
 /// Selects a runtime: `ContainerInfo.type`, and the names in the agent's `--containerizers`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RuntimeKind {

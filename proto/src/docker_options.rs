@@ -4,13 +4,16 @@
 //! launch. [`check_value`] finds values that no runtime can read; the rest is left to the runtimes.
 
 use crate::containers::RuntimeKind;
-use crate::docker_values::{self, boolean, bytes, fields, integer, key_and_value};
+use crate::docker_devices::{Device, Gpus};
+use crate::docker_mounts::{Mount, Volume};
+use crate::docker_ports::{Ports, Published};
+use crate::docker_values::{self, boolean, bytes, integer, key_and_value};
 use crate::image_name::ImageName;
 use crate::signals;
 use crate::spelling::suggestion;
 
 /// Longer names are cut in warnings.
-const SHOWN_CHARS_MAX: usize = 60;
+pub(crate) const SHOWN_CHARS_MAX: usize = 60;
 const REASON_CHARS_MAX: usize = 3 * SHOWN_CHARS_MAX;
 
 /// The runtimes that support an option.
@@ -40,8 +43,8 @@ const OPTIONS: &[(&str, Support)] = &[
     ("net network", Support::DockerOrWith(|value| matches!(value, "none" | "host"))),
     ("pull", Support::DockerOrWith(|value| matches!(value, "always" | "missing"))),
     ("platform", Support::DockerOrWith(|value| architecture_of(value).is_some())),
-    ("volume", Support::DockerOrWith(is_plain_host_path)),
-    ("mount", Support::DockerOrWith(is_plain_mount)),
+    ("volume", Support::DockerOrWith(|value| Volume::parse(value).is_ok_and(|it| it.is_plain()))),
+    ("mount", Support::DockerOrWith(|value| Mount::parse(value).is_ok_and(|it| it.is_plain()))),
     ("security-opt", Support::DockerOrWith(is_built_in_security_option)),
     ("log-driver", Support::DockerOrWith(|value| matches!(value, "json-file" | "local" | "none"))),
     ("health-cmd health-interval health-timeout health-retries", Support::Docker),
@@ -73,25 +76,6 @@ const OPTIONS: &[(&str, Support)] = &[
         }),
     ),
 ];
-
-fn is_plain_host_path(value: &str) -> bool {
-    // The built-in runtime gives containers no SELinux label, so files need none.
-    let is_plain =
-        |mode| matches!(mode, "ro" | "rw" | "z" | "Z" | "cached" | "delegated" | "consistent");
-    match value.splitn(3, ':').collect::<Vec<_>>()[..] {
-        [source, _] => source.starts_with('/'),
-        [source, _, modes] => source.starts_with('/') && modes.split(',').all(is_plain),
-        _ => false,
-    }
-}
-
-fn is_plain_mount(value: &str) -> bool {
-    const KEYS: &str =
-        "type source src target dst destination readonly ro consistency tmpfs-size tmpfs-mode";
-    let fields = fields(value).unwrap_or_default();
-    let is_known = |field: &String| KEYS.split(' ').any(|key| field.split('=').next() == Some(key));
-    fields.iter().all(is_known) && fields.iter().any(|it| it == "type=bind" || it == "type=tmpfs")
-}
 
 /// The architecture of a platform such as `linux/arm64/v8`, as images name it. `None`: it isn't Linux.
 pub fn architecture_of(platform: &str) -> Option<&str> {
@@ -148,7 +132,26 @@ pub fn check_value(name: &str, value: &str) -> Result<(), String> {
             -1000..=1000 => Ok(()),
             _ => Err("it must be a number from -1000 to 1000".to_owned()),
         },
+        "volume" => Volume::parse(value).map(drop),
+        "mount" => Mount::parse(value).map(drop),
+        "device" => Device::parse(value).map(drop),
+        "gpus" => Gpus::parse(value).map(drop),
+        "publish" => Published::parse(value).map(drop),
         "sysctl" => check_sysctl(&key_and_value(value)?.0),
+        _ => Ok(()),
+    }
+}
+
+/// What only a daemon refuses. The built-in runtime mounts at relative paths in the sandbox, and ignores `expose`.
+fn check_for_daemon(name: &str, value: &str) -> Result<(), String> {
+    let absolute = |path: &str| match path.starts_with('/') {
+        true => Ok(()),
+        false => Err(format!("'{path}' is not an absolute path")),
+    };
+    match name {
+        "volume" => absolute(Volume::parse(value)?.target),
+        "mount" => absolute(&Mount::parse(value)?.target),
+        "expose" => Ports::parse(value).map(drop),
         _ => Ok(()),
     }
 }
@@ -167,6 +170,9 @@ fn check_sysctl(name: &str) -> Result<(), String> {
 /// Why not, to follow the option's name.
 pub fn check(runtime: RuntimeKind, name: &str, value: &str) -> Result<(), String> {
     check_value(name, value)?;
+    if runtime == RuntimeKind::Docker {
+        check_for_daemon(name, value)?;
+    }
     let row = OPTIONS.iter().find(|(names, _)| names.split(' ').any(|it| it == name));
     let (_, support) = row.ok_or("it is not supported")?;
     let why = match (*support, runtime) {
@@ -216,23 +222,25 @@ pub fn warnings<'a>(options: impl IntoIterator<Item = (&'a str, &'a str)>) -> Ve
 pub(crate) fn failure(written: &str, name: &str, why: &str) -> String {
     let is_known = names().any(|it| it == name);
     let hint = if is_known { String::new() } else { suggestion(name, names()) };
-    format!("tasks fail because of '{}': {}{hint}", shown(written), printable(why))
+    let (written, why) = (printable(written, SHOWN_CHARS_MAX), printable(why, REASON_CHARS_MAX));
+    format!("tasks fail because of '{written}': {why}{hint}")
 }
 
 /// The warning for an image whose name is invalid.
 pub fn image_warning(image: &str) -> Option<String> {
-    ImageName::parse(image).err().map(|why| format!("tasks fail because {}", printable(&why)))
+    let why = ImageName::parse(image).err()?;
+    Some(format!("tasks fail because {}", printable(&why, REASON_CHARS_MAX)))
 }
 
-/// A reason that may quote a user's text, for a response header.
-fn printable(why: &str) -> String {
-    let plain = |it: char| if it == ' ' || it.is_ascii_graphic() { it } else { '?' };
-    why.chars().take(REASON_CHARS_MAX).map(plain).collect()
-}
-
-/// A user's text for a response header.
-pub(crate) fn shown(text: &str) -> String {
-    text.escape_default().take(SHOWN_CHARS_MAX).collect()
+/// Text that is or quotes a user's, for a response header.
+pub(crate) fn printable(text: &str, chars_max: usize) -> String {
+    let plain = |it: char| match it == ' ' || it.is_ascii_graphic() {
+        true => it.to_string(),
+        false => it.escape_default().to_string(),
+    };
+    let mut all: String = text.chars().take(chars_max).map(plain).collect();
+    all.truncate(chars_max);
+    all
 }
 
 #[cfg(test)]
@@ -259,7 +267,7 @@ mod tests {
             "tasks fail because of 'hostnme': it is not supported; did you mean 'hostname'?",
             "tasks fail because of 'restart': the framework restarts tasks, not the daemon",
             r"tasks fail because of '\u{e9}\n': it is not supported",
-            "tasks fail because of 'cap-add': '??' is not a capability",
+            r"tasks fail because of 'cap-add': '\u{e9}\n' is not a capability",
             "tasks fail because of 'sysctl': 'vm.swappiness' would change the whole host",
             "agents without Docker can't run its tasks because of 'link', 'volume'",
             "agents with Docker can't run its tasks because of 'hugetlb'",

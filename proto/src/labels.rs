@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::containers::RuntimeKind;
-use crate::docker_options::{self, shown};
+use crate::docker_options::{self, SHOWN_CHARS_MAX, printable};
 use crate::image_check::CheckSettings;
 use crate::spelling::suggestion;
 
@@ -62,8 +62,14 @@ labels! {
     LINKS = "MEROS_LINKS", [App];
     /// Of an app, pod or job: what is put before the variables `HOST` and `PORT*`.
     ENV_PREFIX = "MEROS_ENV_PREFIX", [App, Job];
-    /// Of an app: with `on-failure`, an instance whose task exits with 0 isn't replaced. The default is `always`.
+    /// Of an app: when a task that ends is replaced: `always`, which is the default, `on-failure` or `never`.
     RESTART = "MEROS_RESTART", [App];
+    /// Of an app: how often each instance is restarted at most.
+    RESTART_MAX_ATTEMPTS = "MEROS_RESTART_MAX_ATTEMPTS", [App];
+    /// Of an app: only restarts within this span count towards that limit.
+    RESTART_WINDOW = "MEROS_RESTART_WINDOW", [App];
+    /// Of an app: with `true`, Swarm's templates are expanded in its host name, variables and mounts.
+    TEMPLATES = "MEROS_TEMPLATES", [App];
     /// Of an app or job: its tasks have the health check of their image.
     IMAGE_HEALTHCHECK = "MEROS_IMAGE_HEALTHCHECK", [App, Job];
     /// Of an app or pod: its field `global`, for clients that drop unknown fields.
@@ -111,7 +117,7 @@ pub fn warnings(labels: &BTreeMap<String, String>, owner: Owner) -> impl Iterato
             None => suggestion(&key[PREFIX.len()..], ALL.iter().map(|it| &it.0[PREFIX.len()..]))
                 .replacen('\'', &format!("'{PREFIX}"), 1),
         };
-        Some(format!("'{}' has no effect{hint}", shown(key)))
+        Some(format!("'{}' has no effect{hint}", printable(key, SHOWN_CHARS_MAX)))
     })
 }
 

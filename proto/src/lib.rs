@@ -38,14 +38,19 @@ pub mod wire;
 
 pub mod attributes;
 pub mod containers;
+pub mod docker_devices;
+pub mod docker_mounts;
 pub mod docker_options;
+pub mod docker_ports;
 pub mod docker_values;
 pub mod image_check;
 pub mod image_name;
 pub mod labels;
 mod operation_uuid;
 pub use operation_uuid::operation_uuid;
+pub mod placeholders;
 pub mod resources;
+pub mod root_options;
 pub mod task_state;
 
 pub mod caller;

@@ -5,8 +5,10 @@ use std::ops::RangeInclusive;
 /// In the order of their numbers on Linux.
 const NAMES: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT \
     CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS";
+/// Every number that Linux has. C libraries keep 32 and 33 for themselves, so these have no names.
+pub const NUMBERS: RangeInclusive<i32> = 1..=64;
 /// As the C libraries of images number them.
-const REAL_TIME: RangeInclusive<i32> = 34..=64;
+const REAL_TIME: RangeInclusive<i32> = 34..=*NUMBERS.end();
 
 /// Reads a number, or a name with or without `SIG`, such as `TERM` or `SIGRTMIN+3`.
 ///
@@ -30,7 +32,7 @@ pub fn parse(given: &str) -> Result<i32, String> {
     let number = match (name.split_at_checked(5), given.parse()) {
         (Some(("RTMIN", offset)), _) => from(REAL_TIME.start(), offset),
         (Some(("RTMAX", offset)), _) => from(REAL_TIME.end(), offset),
-        (_, Ok(number)) => Some(number).filter(|it| (1..=*REAL_TIME.end()).contains(it)),
+        (_, Ok(number)) => Some(number).filter(|it| NUMBERS.contains(it)),
         _ => NAMES.split(' ').zip(1..).find(|it| it.0 == name).map(|it| it.1),
     };
     number.ok_or_else(|| format!("'{given}' is not a signal"))
@@ -76,7 +78,7 @@ pub fn text(signal: i32) -> Option<&'static str> {
 
 /// The signal that [`text`] describes so.
 pub fn number(description: &str) -> Option<i32> {
-    (1..32).find(|signal| text(*signal) == Some(description))
+    NUMBERS.into_iter().find(|signal| text(*signal) == Some(description))
 }
 
 #[cfg(test)]
@@ -90,6 +92,7 @@ mod tests {
             ("15", 15),
             ("SIGCLD", 17),
             ("SIGSYS", 31),
+            ("33", 33),
             ("37", 37),
             ("SIGRTMIN+3", 37),
             ("RTMIN", 34),

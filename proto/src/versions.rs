@@ -41,6 +41,8 @@ pub const FETCH_AHEAD: &str = "fetch-ahead";
 /// Begins the features in an agent's Hello that describe its container runtimes. The master passes them on to
 /// frameworks; see `Agent.runtimes` in `extension.proto`.
 pub const RUNTIME_PREFIX: &str = "runtime:";
+/// What the master adds to them while the agent's Docker daemon doesn't answer.
+pub const DOCKER_DOWN: &str = "docker-down";
 /// The master cuts what follows that prefix to this length.
 pub const RUNTIME_FEATURE_CHARS_MAX: usize = 512;
 

@@ -9,7 +9,20 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 /// Options that the cluster sets itself, by their ids.
-const SET_BY_CLUSTER: [&str; 6] = ["master", "ip", "port", "hostname", "state", "work_dir"];
+const SET_BY_CLUSTER: [&str; 12] = [
+    "master",
+    "ip",
+    "port",
+    "hostname",
+    "state",
+    "work_dir",
+    "join",
+    "tls",
+    "tls_names",
+    "tls_certificate",
+    "tls_key",
+    "plain_address",
+];
 
 /// What was given, as words of Marathon's own command line.
 #[derive(Debug, Clone, Default)]

@@ -97,8 +97,9 @@ pub(crate) fn run(flags: Flags) -> ExitCode {
 /// An app needs Docker and there is none: Marathon would try to start it forever.
 fn container_runtimes(apps: &Definitions) -> Result<Vec<Arc<dyn RuntimeFactory>>, Failure> {
     let docker = docker_flags()?;
+    // Naming a socket that doesn't exist is the only way to do without the host's daemon here.
     let runtimes = containerizers::factories(None, &docker).map_err(Failure::new)?;
-    let has_docker = runtimes.iter().any(|runtime| runtime.kind() == RuntimeKind::Docker);
+    let has_docker = runtimes.iter().any(|it| it.kind() == RuntimeKind::Docker && !it.is_standby());
     match (apps.docker_app(), meros_agent::host_probes::without_namespaces()) {
         (Some(app), Some(why)) if !has_docker => Err(Failure::new(format!(
             "{app} has an image, but this user has no Docker daemon to use, and {why}"

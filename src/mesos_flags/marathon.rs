@@ -11,7 +11,8 @@ pub(super) const TUNING: &str = "it tunes a part that is fixed or absent here";
 pub(super) const NO_ZOOKEEPER: &str =
     "the masters keep the state, and nothing is imported from ZooKeeper";
 const METRICS: &str = "metrics are only served, on /metrics and /metrics/prometheus";
-pub(super) const NO_TLS: &str = "the REST API has no TLS yet: put a proxy before it";
+pub(super) const NO_TLS: &str =
+    "TLS is served on the API's own port: see --tls and --tls-certificate";
 
 pub(super) const FLAGS: &[Flag] = &[
     flag("accepted_resource_roles_default_behavior", Value, Built),

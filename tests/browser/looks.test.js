@@ -22,7 +22,8 @@ async function checkAll(state, start) {
   for (const url of queue) {
     const { origin, pathname } = new URL(url);
     const role = Object.keys(urls).find((kind) => urls[kind] === origin);
-    const name = `${state}-${role}-${pathname.split("/")[2] ?? "home"}${start.includes(url) ? start.indexOf(url) : ""}`;
+    // The master's address has the frameworks' pages too, and comes first.
+    const name = `${state}-${pathname.split("/").slice(2).join("-") || `${role}-home`}${start.includes(url) ? start.indexOf(url) : ""}`;
     if (!role || seen.has(name)) continue;
     seen.add(name);
     assert.equal((await page.goto(url))?.status(), 200, url);
@@ -47,7 +48,8 @@ test("empty", async () => {
   for (const role of ["master", "marathon", "batch"]) await cluster.start(role);
   await page.goto(urls.master);
   await sees(page, "Open batch");
-  assert.equal(await checkAll("empty", []), 16);
+  await sees(page, "Open marathon");
+  assert.equal(await checkAll("empty", []), 21);
 });
 
 test("busy", async () => {
@@ -63,7 +65,7 @@ test("busy", async () => {
     { id: "report", description: "Mails the daily figures", task: { cmd: "sleep 600" }, after: { jobs: ["export"] } },
   ]);
   await cluster.run("job", "run", "export");
-  assert.equal(await checkAll("busy", []), 24);
+  assert.equal(await checkAll("busy", []), 29);
 });
 
 test("failing", async () => {
@@ -83,5 +85,5 @@ test("failing", async () => {
   lost.child.kill();
   await page.goto(`${urls.marathon}/ui/app?id=/accounts`);
   await sees(page, MARKUP);
-  assert.equal(await checkAll("failing", [`${urls.marathon}/ui/app?id=/search`, `${urls.batch}/ui/run?id=${waiting.id}`]), 24);
+  assert.equal(await checkAll("failing", [`${urls.marathon}/ui/app?id=/search`, `${urls.batch}/ui/run?id=${waiting.id}`]), 29);
 });

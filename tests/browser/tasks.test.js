@@ -21,7 +21,7 @@ async function open(id, fields, flag) {
 
 test("create an app, with mistakes shown while typing", async () => {
   await page.goto(urls.master);
-  await follow(page, "Open marathon");
+  await follow(page, "Apps");
   await follow(page, "New app");
   await page.getByLabel("Command").fill("sleep 600");
   await page.getByLabel("Id", { exact: true }).fill("My App");
@@ -81,7 +81,7 @@ for (const [id, definition] of Object.entries({
     await confirm(page, "Resume");
     await sees(page, "1 of 1 up");
     await confirm(page, "Delete");
-    await page.waitForURL("**/ui");
+    await page.waitForURL("**/ui/apps");
     assert.equal(await page.getByRole("link", { name: `/${id}`, exact: true }).count(), 0);
   });
 }

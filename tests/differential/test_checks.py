@@ -51,6 +51,10 @@ class BothRuntimes(unittest.TestCase):
             self.assertRegex(self.result(app)["lastFailureCause"], "could not be started: .*/bin/sh.*o such file")
             self.assertIn("/bin/sh", self.cluster.cli("app", "why", app).stdout)
 
+    def test_a_failing_check_is_quoted(self) -> None:
+        for app in self.deploy("quoted", self.plain, healthChecks=command("cat /no-such-file", shell=False)):
+            self.assertRegex(self.result(app)["lastFailureCause"], "exited with status 1: cat: .*/no-such-file")
+
     def test_a_deployment_waits_for_the_images_check_which_outlasts_the_agent_and_kills(self) -> None:
         cluster = self.cluster
         apps = self.deploy("checked", self.checked, labels={LABEL: "interval=200ms,retries=2"})
@@ -119,3 +123,7 @@ class RestrictedAgents(unittest.TestCase):
             for reason in ["the agent has --docker-forbid capabilities", "the network 'red' isn't in the agent's"]:
                 self.assertIn(reason, cluster.cli("app", "why", "red").stdout)
             self.assertNotIn("lastTaskFailure", cluster.app("red"))
+
+            rights = cluster.deploy("rights", "built-in", image, ["user=0"], user="nobody")
+            until("the reason", lambda: "only tasks of root can have the option user" in cluster.cli("app", "why", rights).stdout)
+            self.assertNotIn("lastTaskFailure", cluster.app(rights))

@@ -117,6 +117,37 @@ async fn an_image_is_run_published_and_replaced_from_the_command_line() {
     dev.stop().await;
 }
 
+#[tokio::test]
+async fn a_port_is_forwarded_to_a_server_with_one_socket_for_both_families() {
+    let Some(dev) = with_docker().await else { return };
+    let line = format!(
+        "app run --master {} --marathon {} --name web --publish 8080 --task-user nobody --stop-grace-period 0s \
+         --monitor 0secs busybox sh -c",
+        dev.master.address, dev.marathon.address
+    );
+    let script = "id -un > /tmp/index.html; exec httpd -f -p 8080 -h /tmp";
+    let ended = Process::run(&dev.home, &Vec::from_iter(line.split(' ').chain([script]))).await;
+    assert_eq!(dev.marathon.get("/v2/apps/web").await["app"]["user"], "nobody");
+    crate::app_waiting::check(
+        &ended,
+        0,
+        &["the container runs as this user only on agents without Docker"],
+    );
+    assert_eq!(served(&dev).await, "root\n", "as with Mesos");
+    let line = ["port-forward", "--master", &dev.master.address.to_string(), "web", ":8080"];
+    let mut forwarder = Process::start(&dev.home, &line);
+    let port = forwarder.says("Forwarding from 127.0.0.1:").await.replace(" -> 8080", "");
+    let answer = meros_sdk::http::HttpClient::new().get(&format!("http://127.0.0.1:{port}")).await;
+    assert_eq!(
+        answer.map(|it| it.text()).ok().as_deref(),
+        Some("root\n"),
+        "{}",
+        forwarder.stderr()
+    );
+    forwarder.terminated().await;
+    dev.stop().await;
+}
+
 /// What the only instance answers on its published port.
 async fn served(dev: &Dev) -> String {
     let task = running(&dev.marathon, "web", 1).await.remove(0);
@@ -143,6 +174,9 @@ async fn exec_passes_input_output_and_the_exit_code() {
         ("$E plain printenv MARATHON_APP_ID", 0, "/plain\n"),
         ("B=2 $E -e A=1 -e B box -- sh -c 'echo $A$B'", 0, "12\n"),
         ("$E plain missing-program", 126, ""),
+        ("$E box missing-program 2>&1 >/dev/null", 126, "missing-program"),
+        ("$E -u missing-user box true 2>&1 >/dev/null", 126, "missing-user"),
+        ("$E box echo OCI runtime", 0, "OCI runtime"),
     ] {
         let script = format!(
             "E='{} exec --master {}'; {script}",

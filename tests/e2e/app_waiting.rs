@@ -102,3 +102,14 @@ async fn mistakes_in_a_file_are_named_with_their_remedy() {
     );
     dev.stop().await;
 }
+
+#[tokio::test]
+async fn an_app_that_no_agent_can_start_fails_with_the_reason() {
+    let dev = Dev::start(&["--agents", "2"]).await;
+    dev.is_whole().await;
+    let fields = json!({"cmd": null, "args": ["/no/such/program"], "backoffSeconds": 0});
+    check(&deploy_with(&dev, fields, &[]).await, 1, &["can't be started", "No such file"]);
+    check(&dev.verb(&["why", "shop/web"]).await, 0, &["Failed to launch container", "(on "]);
+    check(&dev.verb(&["app", "remove", "/shop/web"]).await, 0, &[]);
+    dev.stop().await;
+}

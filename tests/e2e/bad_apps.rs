@@ -67,8 +67,8 @@ async fn an_invalid_app_is_refused_with_the_path_of_each_error() {
             not_valid("/portDefinitions", "Ports must be unique."),
         ),
         (
-            with("secrets", json!({"a": {"source": "b"}})),
-            not_valid("/secrets", "is not supported by this version"),
+            with("env", json!({"A": {"secret": "b"}})),
+            not_valid("/env/A/secret", "references an undefined secret"),
         ),
         (
             json!({"id": "/taken", "cmd": "sleep 1"}),

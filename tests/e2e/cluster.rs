@@ -190,6 +190,18 @@ impl Roles {
         Role::start(&self.home, "marathon", &[&line, arguments].concat()).await
     }
 
+    /// Starts a command against the cluster and this Marathon. `line` is split at spaces.
+    pub(crate) fn run(&self, marathon: &str, line: &str) -> Process {
+        let master = self.master.address();
+        // The default port of the batch framework may be another cluster's.
+        let variables = [
+            ("MEROS_MASTER", &*master),
+            ("MEROS_MARATHON", marathon),
+            ("MEROS_BATCH", "127.0.0.1:0"),
+        ];
+        Process::start_with(&self.home, &Vec::from_iter(line.split(' ')), &variables)
+    }
+
     /// Removes the agents, stops the master, and checks that nothing is left behind.
     pub(crate) async fn stop(self) {
         self.stop_allowing(&[]).await;

@@ -72,6 +72,9 @@ async fn check_life_cycle(dev: Dev) {
         listed.lines().any(|it| it.starts_with("my_db") && it.contains(" healthy")),
         "{listed}"
     );
+    let mut last = listed.lines().last().expect("a row").split_whitespace().rev();
+    assert!(last.next().is_some_and(|age| age.ends_with(['s', 'm'])), "{listed}");
+    assert_eq!(last.next(), Some("0"), "no restarts: {listed}");
 
     let group = dev.marathon.get("/v2/groups/shop").await;
     let first = ids(&running(&dev.marathon, "shop/web", 1).await);

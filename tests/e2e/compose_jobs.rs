@@ -131,6 +131,9 @@ async fn check_migration(project: Project) {
 
     project.check("restart migrate", 0, &["migrate succeeded"]).await;
     assert_eq!(project.check("exec web cat /out/runs", 0, &[]).await, "ffss");
+    assert_eq!(project.check("exec -w /out web cat runs", 0, &[]).await, "ffss");
+    assert_eq!(project.check("exec -T -e A=b web sh -c echo\t$A", 0, &[]).await, "b");
+    project.check("exec -w /nowhere web true", 126, &["/nowhere"]).await;
     assert_eq!(ids(&running(&project.dev.marathon, "shop/web", 1).await), web);
 
     project.check("down", 0, &["remove shop.migrate", "remove /shop/web"]).await;
@@ -233,5 +236,38 @@ async fn a_service_has_longer_to_stop_than_an_app() {
     project.until_shown("logs", "ready").await;
     project.check("down", 0, &[]).await;
     assert_eq!(project.read("db"), "saved");
+    project.dev.stop().await;
+}
+
+#[tokio::test]
+async fn a_service_without_a_restart_policy_stays_failed_until_the_next_up() {
+    let Some(project) = Project::without_docker().await else { return };
+    let script = "printf x >> /out/runs; test -e /out/well && exec sleep 600";
+    project.write(&[("worker", script, json!({}))]);
+    project.check("up --monitor 1h", 1, &[]).await;
+    project.until_shown("ps", "failed").await;
+    assert_eq!(project.read("runs"), "x");
+    project.dev.home.write("out/well", "");
+    project.check("up --detach", 0, &["no differences"]).await;
+    running(&project.dev.marathon, "shop/worker", 1).await;
+    project.dev.stop().await;
+}
+
+#[tokio::test]
+async fn a_service_that_fails_again_keeps_no_change_from_the_others() {
+    let Some(project) = Project::without_docker().await else { return };
+    let bad = ("bad", "test -e /out/well && exec sleep 600", json!({"restart": "on-failure:1"}));
+    let web = |script| ("web", script, json!({"restart": "always", "stop_grace_period": "0s"}));
+    project.write(&[bad.clone(), web("exec sleep 600")]);
+    project.check("up --monitor 1h", 1, &[]).await;
+    project.until_shown("ps", "failed").await;
+    project.write(&[bad, web("exec sleep 601")]);
+    project.check("up --monitor 1h", 1, &[]).await;
+    let stored = project.dev.marathon.get("/v2/apps/shop/web").await.to_string();
+    assert!(stored.contains("sleep 601"), "{stored}");
+    project.until_shown("ps", "failed").await;
+    project.dev.home.write("out/well", "");
+    project.check("up", 0, &[]).await;
+    running(&project.dev.marathon, "shop/bad", 1).await;
     project.dev.stop().await;
 }

@@ -39,9 +39,8 @@ async fn dev_deploys_the_hello_app_and_every_instance_answers() {
         let [app, task, agent, address, state] = row[..] else { panic!("five cells: {row:?}") };
         assert_eq!((app, state), ("/hello", "TASK_RUNNING"));
         assert!(agent.starts_with('S'), "{agent}");
-        // The task is running as soon as its process starts, but it listens a moment later.
-        let url = format!("{address}/");
-        let answer = until("an answer", async || dev.marathon.http.get(&url).await).await;
+        // An address is printed only once it answers.
+        let answer = dev.marathon.http.get(&format!("{address}/")).await.expect("an answer");
         assert_eq!(answer.text(), format!("hello from {task}\n"));
     }
     assert!(!shown.contains('\x1b'), "escape codes in a pipe: {shown:?}");

@@ -40,7 +40,7 @@ async fn marathon_and_tools_connect_to_masters_that_require_tls() {
     // A client without the authority's certificate doesn't trust the masters.
     let nothing = home.join("nothing.pem");
     let doubted = ask(&[("SSL_CERT_FILE", &nothing)], &["masters", "--master", &leader]).await;
-    assert!(doubted.stderr.contains("hint: set SSL_CERT_FILE"), "{doubted:?}");
+    assert!(doubted.stderr.contains("--authority`, or in SSL_CERT_FILE"), "{doubted:?}");
     let plain = leads.api.send(Method::GET, "/state", "").await;
     assert_eq!((plain.status, plain.text.contains("https://")), (400, true), "{plain:?}");
     until("an agent, as the standby says who asks the leader", async || {

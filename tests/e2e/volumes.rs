@@ -90,6 +90,14 @@ async fn a_volumes_data_survives_its_task_and_a_crash_of_the_agent() {
         launch(&offer, "writer", "echo hello > data/note"),
     ]);
     accept(&scheduler, &offer, operations).await;
+    crate::wait::until("the operation, whose end isn't acknowledged", async || {
+        let listed = roles.run("127.0.0.1:0", "framework operations").ended().await.stdout;
+        let row = listed.lines().find(|it| it.starts_with("reserve ")).unwrap_or_default();
+        let is_whole =
+            ["127.0.0.1", "RESERVE", "OPERATION_FINISHED"].iter().all(|it| row.contains(it));
+        if is_whole { Ok(()) } else { Err(listed) }
+    })
+    .await;
     let status = finished(&mut scheduler, "reserve").await;
     assert_eq!(status["converted_resources"][0]["role"], "db", "in the format it reads: {status}");
     scheduler.status_of("TASK_FINISHED").await;

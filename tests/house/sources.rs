@@ -10,6 +10,7 @@ const CORES: &[&str] = &[
     "agent/core",
     "marathon/core",
     "frameworks/batch/core",
+    "proto/secrets",
     "proto/services",
     "frameworks/placement",
     "frameworks/task",

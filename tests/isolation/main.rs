@@ -34,6 +34,7 @@ mod doctor;
 mod faults;
 mod files;
 mod hosts;
+mod namespaces;
 mod output;
 mod pulls;
 mod transfers;

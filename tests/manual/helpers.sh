@@ -36,12 +36,13 @@ print("%s:%d" % (task["host"], task["ports"][0]) if sys.argv[1] == "address" els
 # stop ROLE|all [SIGNAL]: stops the servers of a role. Without a signal, agents end their tasks.
 stop() {
     local roles=$1 role file pid
-    [ "$roles" != all ] || roles="dev batch marathon agent master"
+    [ "$roles" != all ] || roles="init dev batch marathon agent master"
     for role in $roles; do
         for file in "$STATE/$role"-*.pid; do
             [ -e "$file" ] || continue
             pid=$(<"$file")
             rm "$file"
+            [ "$role" != init ] || meros leave --force >/dev/null 2>&1
             kill "-${2:-$([ "$role" = agent ] && echo USR1 || echo TERM)}" "$pid" 2>/dev/null
             eventually has_ended "$pid" || return
         done
@@ -53,7 +54,7 @@ has_ended() { ! grep -qs '^State:.[^Z]' "/proc/$1/status"; }
 # started ROLE OUTPUT: waits until the server that was just started in the background is ready.
 started() {
     local pid=$! ready=' address='
-    [ "$1" != dev ] || ready=Ctrl-C
+    case $1 in dev | init) ready=Ctrl-C ;; esac
     echo $pid >"$STATE/$1-$pid.pid"
     ln -s "$2" "$STATE/$1-$pid.log"
     until grep -q "$ready" "$2"; do

@@ -14,7 +14,8 @@ import shown
 COMMAND_SECONDS = 120
 # Commands that keep their terminal.
 SERVER = re.compile(
-    r"(?:\w+=\S+ +)*(?:meros|cargo run --) (?P<role>dev(?= |$)|(?:master|agent|marathon|batch)(?= *(?:$|-|#|\\)))"
+    r"(?:\w+=\S+ +)*(?:meros|cargo run --) "
+    r"(?P<role>dev(?= |$)|init(?= --foreground)|(?:master|agent|marathon|batch)(?= *(?:$|-|#|\\)))"
 )
 
 

@@ -188,6 +188,7 @@ class Manual(unittest.TestCase):
         api.names["run"] = api("listRuns")["runs"][0]["id"]
         api.remaining_reads()
         api("reportResult", {"statusCode": 0}, refused=404)
+        api("killTask", refused=404)
         api.each("retryRun stopRun suspendJob resumeJob")
         api("startRun", {"token": "a"})
         api("deleteJob")
@@ -208,7 +209,7 @@ class Manual(unittest.TestCase):
         self.assertEqual(api.unused, set())
 
     def test_the_master_is_as_described(self) -> None:
-        api = Client("master")
+        api = Client("master", kinds="namespaces", name="shop")
         framework, agent = (json.loads(meros(kind, "--json"))[0]["id"] for kind in ("frameworks", "agents"))
         api("explainOffers", query=f"framework_id={framework}")
         api("labelAgent", {"agent_id": agent, "labels": {"a": "b", "c": None}})
@@ -217,11 +218,21 @@ class Manual(unittest.TestCase):
         api("setPriorityClass", {"name": "high", "priority": 10})
         api("listPriorityClasses")
         api("removePriorityClass", query="name=high")
+        api("putObject", {"version": 0, "spec": {"description": "a"}})
+        api.each("getObject listObjects removeObject")
+        api("whoami")
+        self.assertTrue(api("canI", query="right=view_apps")["allowed"])
         api("backUp", query="format=2")
         # It is the only master, and has no certificate authority.
         for name, status in (("removeMaster", 409), ("promoteMaster", 409), ("transferLeadership", 0)):
             api(name, {"master": api("listMasters")["masters"][0]["id"]}, refused=status)
         api("getTokens", {}, refused=409)
         api("renewAuthority", refused=409)
+        # Only --access cluster has sessions.
+        for name in ("beginSession", "endSession", "getSignInOptions"):
+            api(name, refused=404)
+        for name in ("beginCodeFlow", "beginDeviceFlow", "finishSignIn", "revokeSession"):
+            api(name, {}, refused=404)
+        api("setRecoveryKey", {"public_key": "CQ" + "A" * 41})
         api.remaining_reads()
         self.assertEqual(api.unused, set())

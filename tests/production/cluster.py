@@ -1,13 +1,11 @@
-"""Three servers and three agents, set up as docs/masters.md and docs/security.md describe."""
+"""Three servers and three agents, set up with one command each as docs/install.md describes, and two teams."""
 
 from __future__ import annotations
 
-import base64
 import http.client
 import json
 import os
 import re
-import shutil
 import ssl
 import subprocess
 import time
@@ -22,9 +20,12 @@ T = TypeVar("T")
 
 ROOT = Path(__file__).resolve().parents[2]
 MEROS = Path(os.environ["MEROS_BINARY"]).resolve()
-SECRETS = {"ops": "s3cret", "marathon": "m4rathon", "batch": "b4tch"}
-CREDENTIAL = f"ops:{SECRETS['ops']}"
-MASTER, MARATHON, BATCH = 5050, 8080, 4400
+PORT = 5050
+# With the ports that each may publish.
+TEAMS = {"shop": "6379,8000", "blog": "8001"}
+# The name of `meros init` or `join` on a host, and what it prints when the host works.
+SETUP, READY = "setup", "Ctrl-C stops the roles"
+IMAGES = f"--agent-flag containerizers=mesos --agent-flag docker-registry={os.environ['MEROS_TEST_IMAGES']}"
 
 
 def wait_for(what: str, check: Callable[[], T | None], patience: float = 60) -> T:
@@ -33,6 +34,27 @@ def wait_for(what: str, check: Callable[[], T | None], patience: float = 60) -> 
         assert time.monotonic() < deadline, f"waited {patience} s for {what}"
         time.sleep(0.1)
     return result
+
+
+def wait_until_ready(host: Host, times: int = 1) -> str:
+    """Returns the output of `meros init` or `join` once it has said so many times that the host works."""
+
+    def is_ready() -> bool:
+        log = host.log(SETUP)
+        assert not re.search("^error: ", log, re.MULTILINE), log
+        return log.count(READY) >= times
+
+    wait_for(f"the set-up of {host}", is_ready, patience=180)
+    return host.log(SETUP)
+
+
+def join_tokens(output: str) -> list[str]:
+    """That for agents, and that for servers."""
+    return re.findall(r"sudo meros join (\S+)", output)
+
+
+def kill(host: Host, role: str) -> None:
+    host.run(f"kill -KILL {host.children(SETUP)[role]}")
 
 
 class Cluster:
@@ -44,69 +66,40 @@ class Cluster:
         self.authority = self.folder / "authority.pem"
 
     def set_up(self) -> None:
-        credentials = [{"principal": name, "secret": secret} for name, secret in SECRETS.items()]
-        files = {f"{name}.secret": secret for name, secret in SECRETS.items()}
-        files["credentials.json"] = json.dumps({"credentials": credentials})
-        files["executors.key"] = base64.b64encode(os.urandom(32)).decode()
-        for name, text in files.items():
-            (self.folder / name).touch(0o600)
-            (self.folder / name).write_text(text)
-        meros = f"MEROS_CREDENTIALS={self.folder}/credentials.json MEROS_ACLS={ROOT}/examples/security/acls.json {MEROS}"
-        authenticate = "--authenticate-http-readonly --authenticate-http-readwrite"
-
-        def start_master(host: Host, how: str) -> None:
-            own = f"--ip {host.address} --hostname {host.address} --tls require"
-            host.enable("master", f"{meros} master {how} {own} {authenticate} --authenticate-http-frameworks")
-
         first = self.servers[0]
-        start_master(first, "--init")
-        wait_for("the authority", (first.disk / "master/authority.pem").exists)
-        shutil.copy(first.disk / "master/authority.pem", self.authority)
-        self._tls = ssl.create_default_context(cafile=self.authority)
-        tokens = dict(re.findall(r"meros (master|agent) --join (\S+)", self.meros("master", "tokens")))
+        first.enable(SETUP, f"{MEROS} init --foreground --no-agent")
+        for_agents, for_servers = join_tokens(wait_until_ready(first))
         for host in self.servers[1:]:
-            start_master(host, f"--join {tokens['master']}")
+            host.enable(SETUP, f"{MEROS} join {for_servers} --foreground --no-agent")
         for host in self.agents:
-            executors = f"--authenticate-http-executors --jwt-secret-key {self.folder}/executors.key"
-            images = f"--containerizers mesos --docker-registry {os.environ['MEROS_TEST_IMAGES']}"
-            host.enable("agent", f"{meros} agent --join {tokens['agent']} {authenticate} {executors} {images}")
-        for host in self.servers:
-            for role in ("marathon", "batch"):
-                principal = f"--mesos-authentication-principal {role}"
-                secret = f"--mesos-authentication-secret-file {self.folder}/{role}.secret"
-                line = f"{role} --master https://{first.address}:{MASTER} {principal} {secret}"
-                host.enable(role, f"SSL_CERT_FILE={self.authority} {meros} {line}")
+            host.enable(SETUP, f"{MEROS} join {for_agents} --foreground {IMAGES}")
+        for host in self.hosts:
+            wait_until_ready(host)
+        self.authority.write_text(first.run("cat /etc/meros/cluster/authority.pem"))
+        self._tls = ssl.create_default_context(cafile=self.authority)
+        self._tokens = {"admin": first.run("cat /etc/meros/cluster/admin.token").strip()}
+        for team, ports in TEAMS.items():
+            self.meros("namespace", "create", team, "--quota", "cpus:2;mem:2g", "--ports", ports)
+            self._tokens[team] = self.meros("token", "create", "ci", "--namespace", team, "--policy", "deployer").strip()
         self.wait_until_whole()
 
-    def meros(self, *arguments: str) -> str:
-        """Runs a command as an operator who has named all servers."""
-
-        def addresses(scheme: str, port: int) -> str:
-            return ",".join(f"{scheme}{host.address}:{port}" for host in self.servers)
-
+    def meros(self, *arguments: str, user: str = "admin") -> str:
+        """Runs a command as the administrator or a team, who has named all servers."""
         environment = {
             "HOME": str(self.folder),
             "SSL_CERT_FILE": str(self.authority),
-            "MEROS_CREDENTIAL": CREDENTIAL,
-            "MEROS_MASTER": addresses("https://", MASTER),
-            "MEROS_MARATHON": addresses("", MARATHON),
-            "MEROS_BATCH": addresses("", BATCH),
+            "MEROS_TOKEN": self._tokens[user],
+            "MEROS_MASTER": ",".join(host.address for host in self.servers),
         }
         line = [str(MEROS), *arguments]
         done = subprocess.run(line, env=environment, input="", capture_output=True, text=True, timeout=120, check=False)
         assert done.returncode == 0, f"meros {' '.join(arguments)}\n{done.stdout}{done.stderr}"
         return done.stdout
 
-    def ask(self, host: Host, port: int, method: str, path: str, body: Json = None) -> Json:
+    def ask(self, host: Host, method: str, path: str, body: Json = None, user: str = "admin") -> Json:
         """The JSON of a successful answer, otherwise None. Follows no redirect."""
-        if port == MASTER:
-            connection = http.client.HTTPSConnection(host.address, port, timeout=3, context=self._tls)
-        else:
-            connection = http.client.HTTPConnection(host.address, port, timeout=3)
-        headers = {
-            "Authorization": f"Basic {base64.b64encode(CREDENTIAL.encode()).decode()}",
-            "Content-Type": "application/json",
-        }
+        connection = http.client.HTTPSConnection(host.address, PORT, timeout=3, context=self._tls)
+        headers = {"Authorization": f"Bearer {self._tokens[user]}", "Content-Type": "application/json"}
         try:
             connection.request(method, path, None if body is None else json.dumps(body), headers)
             answer = connection.getresponse()
@@ -116,31 +109,31 @@ class Cluster:
         finally:
             connection.close()
 
-    def ask_any(self, port: int, method: str, path: str, body: Json = None) -> Json:
+    def ask_any(self, method: str, path: str, body: Json = None, user: str = "admin") -> Json:
         """The first successful answer of the servers that can be reached."""
-        answers = (self.ask(host, port, method, path, body) for host in self.servers if host.is_reachable)
+        answers = (self.ask(host, method, path, body, user) for host in self.servers if host.is_reachable)
         return next((answer for answer in answers if answer is not None), None)
 
-    def read(self, port: int, path: str) -> Json:
-        return wait_for(f"an answer to {path}", lambda: self.ask_any(port, "GET", path))
+    def read(self, path: str, user: str = "admin") -> Json:
+        return wait_for(f"an answer to {path}", lambda: self.ask_any("GET", path, user=user))
 
     def host(self, name: str) -> Host:
         return next(host for host in self.hosts if name.split(":")[0] in (host.name, host.address))
 
     def leader(self) -> Host:
         """The server whose master leads."""
-        return self.host(self.read(MASTER, "/state-summary")["hostname"])
+        return self.host(self.read("/state-summary")["hostname"])
 
     def marathon_leader(self) -> Host:
-        return self.host(self.read(MARATHON, "/v2/leader")["leader"])
+        return self.host(self.read("/v2/leader")["leader"])
 
     def tasks(self, app: str) -> dict[str, Host]:
-        tasks = self.read(MARATHON, f"/v2/apps{app}/tasks")["tasks"]
+        tasks = self.read(f"/v2/apps{app}/tasks")["tasks"]
         return {task["id"]: self.host(task["host"]) for task in tasks if task["state"] == "TASK_RUNNING"}
 
     def active(self, kind: str) -> int:
         """How many `slaves` or `frameworks` are connected to the leading master."""
-        summary = self.ask_any(MASTER, "GET", "/state-summary") or {}
+        summary = self.ask_any("GET", "/state-summary") or {}
         return sum(one["active"] for one in summary.get(kind, []))
 
     def wait_until_whole(self) -> None:
@@ -152,5 +145,5 @@ class Cluster:
         wait_for("three agents", lambda: self.active("slaves") == 3)
         wait_for("two frameworks", lambda: self.active("frameworks") == 2)
         for host in self.servers:
-            wait_for(f"Marathon on {host}", lambda host=host: self.ask(host, MARATHON, "GET", "/v2/info"))
-            wait_for(f"the batch API on {host}", lambda host=host: self.ask(host, BATCH, "GET", "/v1/batch/jobs"))
+            wait_for(f"Marathon on {host}", lambda host=host: self.ask(host, "GET", "/v2/info"))
+            wait_for(f"the batch API on {host}", lambda host=host: self.ask(host, "GET", "/v1/batch/jobs"))

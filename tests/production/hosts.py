@@ -1,7 +1,7 @@
 """Hosts that can be cut off, switched off and filled up. Knows nothing of Meros but its folder.
 
-Each has its own network, processes, cgroups, name and boot id, and an ext4 disk at /var/lib/meros. The test is on
-their switch, at CLIENT. `run` has put all of it into new namespaces.
+Each has its own network, processes, cgroups, name and boot id, and an ext4 disk at /var/lib/meros, which also has
+root's home and the changes to /etc. The test is on their switch, at CLIENT. `run` has put all of it into new namespaces.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ import uuid
 from pathlib import Path
 
 CLIENT = "10.0.0.100"
+OWN = "/var/lib/meros/.host"
 DISK_BYTES = 1 << 30
 # EXT4_IOC_SHUTDOWN, and its flag that drops all that wasn't synced.
 SHUT_DOWN, WITHOUT_FLUSH = 0x8004587D, 2
@@ -61,6 +62,7 @@ class Lan:
     def close(self) -> None:
         for host in self.hosts:
             host.switch_off()
+        shell("ip link delete lan; umount /etc/hosts /etc/resolv.conf")
 
 
 class Host:
@@ -92,6 +94,9 @@ class Host:
             mount -t tmpfs -o mode=755 lib /var/lib
             mkdir /var/lib/meros
             mount --bind {self.disk} /var/lib/meros
+            mkdir -p {OWN}/etc {OWN}/work {OWN}/home
+            mount -t overlay -o lowerdir=/etc,upperdir={OWN}/etc,workdir={OWN}/work etc /etc
+            for file in hosts resolv.conf; do mount --bind {self.folder.parent}/$file /etc/$file; done
             # The other hosts' disks must be free when these are switched off.
             for disk in {self.folder.parent}/*/disk; do ! mountpoint -q $disk || umount $disk; done
             hostname {self.name}
@@ -110,8 +115,8 @@ class Host:
             ip address add {self.address}/24 dev eth0
             ip route add default via {CLIENT}""")
         self.reconnect()
-        for name in self._services:
-            self._start(name)
+        for name, command in self._services.items():
+            self.start(name, command)
 
     def switch_off(self) -> None:
         """Cuts the power: no connection is closed, and what wasn't synced is lost."""
@@ -154,12 +159,28 @@ class Host:
         (self.disk / "filler").unlink()
 
     def enable(self, name: str, command: str) -> None:
-        """Starts a service now and at each boot. It is restarted a second after it ends, as by the package's units."""
+        """Starts a command now and at each boot."""
         self._services[name] = command
-        self._start(name)
+        self.start(name, command)
 
-    def kill(self, name: str) -> None:
-        self.run(f"kill -KILL $(cat /run/{name}.pid)")
+    def start(self, name: str, command: str) -> None:
+        """Starts a command in the background. Its process id is in /run/NAME.pid."""
+        with (self.folder / f"{name}.log").open("ab") as log:
+            self._spawn(self._enter(f"echo $$ >/run/{name}.pid; exec {command}"), log.fileno())
+
+    def stop(self, name: str, signal_name: str = "TERM") -> None:
+        self.run(f"""
+            pid=$(cat /run/{name}.pid)
+            kill -{signal_name} $pid
+            while grep -qs '^State:.[^Z]' /proc/$pid/status; do sleep 0.05; done""")
+
+    def children(self, name: str) -> dict[str, str]:
+        """The process ids of a command's children, by their last argument."""
+        lines = self.run(f"""
+            for pid in $(cat /proc/$(cat /run/{name}.pid)/task/*/children); do
+                echo "$(tr '\\0' '\\n' </proc/$pid/cmdline | tail -n 1) $pid"
+            done""")
+        return dict(line.rsplit(" ", 1) for line in lines.splitlines())
 
     def run(self, script: str) -> str:
         return shell(self._enter(script))
@@ -168,19 +189,15 @@ class Host:
         return (self.folder / f"{name}.log").read_text(errors="replace")
 
     def logs(self) -> dict[str, str]:
-        return {f"{self.name} {name}": self.log(name) for name in self._services}
+        return {f"{self.name} {it.stem}": self.log(it.stem) for it in sorted(self.folder.glob("*.log"))}
 
     def _enter(self, script: str) -> str:
-        return f"nsenter --target {self._init} --all bash -ec {shlex.quote(script)}"
-
-    def _start(self, name: str) -> None:
-        loop = f"while :; do {self._services[name]} & echo $! >/run/{name}.pid; wait; sleep 1; done"
-        with (self.folder / f"{name}.log").open("ab") as log:
-            self._spawn(self._enter(loop), log.fileno())
+        environment = f"env --ignore-environment PATH={shlex.quote(os.environ['PATH'])} HOME={OWN}/home"
+        return f"nsenter --target {self._init} --all {environment} bash -ec {shlex.quote(script)}"
 
     def _spawn(self, command: str, output: int) -> subprocess.Popen[bytes]:
         join = "; ".join(f"echo $$ >{group}/cgroup.procs" for group in self._cgroups)
-        environment = {"PATH": os.environ["PATH"], "HOME": "/root"}
+        environment = {"PATH": os.environ["PATH"]}
         line = ["bash", "-ec", f"{join}; exec {command}"]
         process = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, env=environment)
         self._processes.append(process)

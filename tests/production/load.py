@@ -1,4 +1,4 @@
-"""A stack, and clients that use it without a pause. They record every attempt and what was acknowledged."""
+"""One team's stack, another's changes, and clients that never pause. They record every attempt and what was acknowledged."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from cluster import BATCH, MARATHON, Cluster, wait_for
+from cluster import Cluster, wait_for
 
-WEB, REDIS = "/shop/web", "/shop/redis"
+WEB, REDIS, JOB = "/shop/web", "/shop/redis", "shop.tally"
 WEB_PORT, REDIS_PORT = 8000, 6379
 TIMEOUT = 3
 
@@ -36,14 +36,14 @@ def app(name: str, image: str, port: int, published: int) -> dict:
 def deploy(cluster: Cluster) -> None:
     web = app(WEB, "nginx", 80, WEB_PORT) | {"instances": 3, "constraints": [["hostname", "UNIQUE"]]}
     redis = app(REDIS, "redis", 6379, REDIS_PORT)
-    redis |= {"role": "shop", "args": ["redis-server", "--appendonly", "yes", "--appendfsync", "always"]}
+    redis |= {"args": ["redis-server", "--appendonly", "yes", "--appendfsync", "always"]}
     redis["container"]["volumes"] = [
         {"containerPath": "data", "mode": "RW", "persistent": {"size": 100}},
         {"containerPath": "/data", "mode": "RW", "hostPath": "data"},
     ]
     command = 'redis-cli -h redis.shop.marathon.meros.internal sadd runs "$JOB_RUN_ID" | grep -x "[01]"'
     job = {
-        "id": "tally",
+        "id": JOB,
         "task": {"cmd": command, "mem": 32, "docker": {"image": "redis"}, "timeLimitSeconds": 10},
         "retry": {"limit": 200, "delaySeconds": 2, "factor": 1},
         "unreachableSeconds": 5,
@@ -52,7 +52,7 @@ def deploy(cluster: Cluster) -> None:
     for name, verb, definition in (("web", "app deploy", web), ("redis", "app deploy", redis), ("job", "job submit", job)):
         file = cluster.folder / f"{name}.json"
         file.write_text(json.dumps(definition))
-        cluster.meros(*verb.split(), str(file))
+        cluster.meros(*verb.split(), str(file), user="shop")
 
 
 @dataclass
@@ -143,12 +143,12 @@ class Load:
         values, apps, runs = set(self._values), set(self._apps), set(self._runs)
         assert values and apps and runs
         assert not values - self._members("values"), "Redis has lost values"
-        assert not apps - {it["id"] for it in self._cluster.read(MARATHON, "/v2/apps")["apps"]}, "Marathon has lost apps"
+        assert not apps - {it["id"] for it in self._cluster.read("/v2/apps")["apps"]}, "Marathon has lost apps"
         try:
             wait_for("the effect of all runs", lambda: runs <= self._members("runs"), patience=90)
         except AssertionError as error:
             missing = min(runs - self._members("runs"))
-            raise AssertionError(f"{error}: {self._cluster.read(BATCH, f'/v1/batch/runs/{missing}')}") from None
+            raise AssertionError(f"{error}: {self._cluster.read(f'/v1/batch/runs/{missing}')}") from None
         return f"{len(values)} values, {len(apps)} apps and {len(runs)} runs"
 
     def _exchange(self, port: int, request: str) -> str:
@@ -175,12 +175,12 @@ class Load:
         self._values.add(number)
 
     def _create_app(self, number: int) -> None:
-        name = f"/notes/n{number}"
-        definition = {"id": name, "cmd": "true", "instances": 0, "portDefinitions": []}
-        assert self._cluster.ask_any(MARATHON, "PUT", f"/v2/apps{name}", definition), "no Marathon took the app"
+        name = f"/blog/n{number}"
+        definition = {"id": name, "container": {"docker": {"image": "nginx"}}, "instances": 0}
+        assert self._cluster.ask_any("PUT", f"/v2/apps{name}", definition, "blog"), "no Marathon took the app"
         self._apps.add(name)
 
     def _start_run(self, number: int) -> None:
-        run = self._cluster.ask_any(BATCH, "POST", "/v1/batch/jobs/tally/runs", {"token": str(number)})
+        run = self._cluster.ask_any("POST", f"/v1/batch/jobs/{JOB}/runs", {"token": str(number)}, "shop")
         assert run, "no batch process took the run"
         self._runs.add(run["id"])

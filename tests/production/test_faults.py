@@ -6,6 +6,7 @@ busy machine passes. MEROS_KEEP=1 keeps the folder with the logs.
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import sys
@@ -14,12 +15,28 @@ import time
 import unittest
 from pathlib import Path
 
-from cluster import MASTER, Cluster, wait_for
+from cluster import PORT, Cluster, kill, wait_for
 from hosts import Lan
 from load import REDIS, WEB, Load, deploy
 
 # Less than the timeouts of pings and heartbeats, which are 30 s and more.
 QUICKLY = 20
+PROJECT = """
+services:
+  web:
+    image: busybox
+    command: httpd -f -p 8000 -h /run/secrets
+    expose: [8000]
+    secrets: [page]
+    stop_grace_period: 0s
+  visit:
+    image: busybox
+    command: sh -c 'until timeout 5 wget -qO- http://web:8000/page; do sleep 0.2; done'
+    depends_on: [web]
+    deploy: {mode: replicated-job}
+secrets:
+  page: {external: true}
+"""
 
 
 class Faults(unittest.TestCase):
@@ -32,8 +49,11 @@ class Faults(unittest.TestCase):
         cls.addClassCleanup(lan.close)
         cls.cluster = Cluster(lan)
         try:
+            began = time.monotonic()
             cls.cluster.set_up()
+            ready = time.monotonic()
             deploy(cls.cluster)
+            print(f"set-up: {ready - began:.1f} s, the stack: {time.monotonic() - ready:.1f} s", file=sys.stderr)
             cls.load = Load(cls.cluster)
             cls.addClassCleanup(cls.load.stop)
             cls.load.wait_until_served()
@@ -45,7 +65,7 @@ class Faults(unittest.TestCase):
     def print_logs(cls):
         for host in cls.cluster.hosts:
             for name, log in host.logs().items():
-                print(f"== {name}", *log.splitlines()[-25:], sep="\n", file=sys.stderr)
+                print(f"== {name}", *log.splitlines()[-60:], sep="\n", file=sys.stderr)
 
     def run(self, result):
         failed = len(result.failures) + len(result.errors)
@@ -83,11 +103,11 @@ class Faults(unittest.TestCase):
 
     def assert_all_follow_the_successor_of(self, silent, frameworks):
         def subscribed():
-            summary = self.cluster.ask_any(MASTER, "GET", "/state-summary") or {}
+            summary = self.cluster.ask_any("GET", "/state-summary") or {}
             return {it["name"] for it in summary.get("frameworks", []) if it["active"]}
 
         def successor():
-            summary = self.cluster.ask_any(MASTER, "GET", "/state-summary")
+            summary = self.cluster.ask_any("GET", "/state-summary")
             return summary and self.cluster.host(summary["hostname"]) is not silent
 
         wait_for("an election", successor, QUICKLY)
@@ -101,19 +121,49 @@ class Faults(unittest.TestCase):
             wait_for(who, follows, QUICKLY)
             self.report(f"{who}: {time.monotonic() - elected:.1f} s after the election")
 
+    def test_each_team_sees_only_its_own(self):
+        for team, other in (("shop", "blog"), ("blog", "shop")):
+            owners = {it["id"].split("/")[1] for it in self.cluster.read("/v2/apps", team)["apps"]}
+            self.assertEqual(owners, {team})
+            with self.assertRaisesRegex(AssertionError, "_apps"):
+                self.cluster.meros("app", "run", "--name", f"/{other}/intruder", "nginx", user=team)
+        self.assertIn("Ready to accept", self.cluster.meros("logs", REDIS, user="shop"))
+        with self.assertRaises(AssertionError):
+            self.cluster.meros("logs", REDIS, user="blog")
+
+    def test_a_team_runs_compose_projects_in_its_namespace(self):
+        def meros(*arguments):
+            return self.cluster.meros(*arguments, user="blog")
+
+        file = self.cluster.folder / "compose.yaml"
+        file.write_text(PROJECT)
+        (self.cluster.folder / "page").write_text("the team's page")
+        meros("secret", "create", "page", str(self.cluster.folder / "page"))
+        for project in ("one", "two"):
+            meros("compose", "-p", project, "up", str(file))
+        self.assertEqual([it["name"] for it in json.loads(meros("compose", "ls", "--json"))], ["blog/one", "blog/two"])
+        self.assertIn("the team's page", meros("logs", "blog/one/visit"))
+        limit = "cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes; true"
+        self.assertIn(str(2 << 30), meros("compose", "-p", "two", "exec", "-T", "web", "sh", "-c", limit))
+        # The administrator's project `blog` has neither.
+        self.assertIn("no services", self.cluster.meros("compose", "-p", "blog", "down"))
+        self.cluster.meros("compose", "-p", "blog/one", "down")
+        meros("compose", "-p", "two", "down")
+        self.assertEqual(json.loads(meros("compose", "ls", "--json")), [])
+
     def test_a_killed_leader_disturbs_no_task(self):
         leader, marathon = self.cluster.leader(), self.cluster.marathon_leader()
-        leader.kill("master")
-        marathon.kill("marathon")
+        kill(leader, "master")
+        kill(marathon, "marathon")
         for host in self.cluster.servers:
-            host.kill("batch")
+            kill(host, "batch")
         self.recover()
         self.assert_stack_undisturbed()
 
     def test_killed_agents_and_launchers_disturb_no_task(self):
-        self.database_host.kill("agent")
+        kill(self.database_host, "agent")
         self.other_agent.run("read -r pid _ </var/lib/meros/agent/launcher.pid; kill -KILL $pid")
-        self.other_agent.kill("agent")
+        kill(self.other_agent, "agent")
         # The master must see them leave and return.
         time.sleep(2)
         self.recover()
@@ -123,17 +173,17 @@ class Faults(unittest.TestCase):
         # Marathon's leader stays, so that it has to follow instead of being replaced.
         silent = next(host for host in self.cluster.servers if host is not self.cluster.marathon_leader())
         if self.cluster.leader() is not silent:
-            self.cluster.meros("master", "transfer", f"{silent.address}:{MASTER}")
+            self.cluster.meros("master", "transfer", f"{silent.address}:{PORT}")
             self.cluster.wait_until_whole()
         self.began = time.monotonic()
         silent.cut_off()
         self.assert_all_follow_the_successor_of(silent, frameworks=["marathon"])
-        self.cluster.meros("app", "run", "--name", "late", "-p", "8001:80", "nginx")
+        self.cluster.meros("app", "run", "--name", "/blog/late", "-p", "8001:80", "nginx", user="blog")
         for host in self.cluster.agents:
             wait_for(f"the new port on {host}", lambda host=host: "nginx" in host.run("curl -s -m 1 $HOSTNAME:8001 || :"))
         self.report(f"a new app answers on all agents: {time.monotonic() - self.began:.1f} s after the fault")
         self.assertLess(time.monotonic() - self.began, QUICKLY + 5)
-        self.cluster.meros("app", "remove", "/late")
+        self.cluster.meros("app", "remove", "/blog/late", user="blog")
         silent.reconnect()
         self.recover()
         self.assert_stack_undisturbed()
@@ -141,7 +191,7 @@ class Faults(unittest.TestCase):
     def test_a_server_with_all_leaders_loses_power(self):
         server = self.cluster.marathon_leader()
         if self.cluster.leader() is not server:
-            self.cluster.meros("master", "transfer", f"{server.address}:{MASTER}")
+            self.cluster.meros("master", "transfer", f"{server.address}:{PORT}")
             self.cluster.wait_until_whole()
         self.began = time.monotonic()
         server.switch_off()
@@ -165,7 +215,7 @@ class Faults(unittest.TestCase):
         silent = next(host for host in self.cluster.servers if host not in leaders)
         silent.cut_off()
         while time.monotonic() - self.began < 8:
-            services = self.cluster.read(MASTER, "/services")["services"]
+            services = self.cluster.read("/services")["services"]
             self.assertEqual([it for one in services for it in one["backends"] if it.get("suspect")], [])
             time.sleep(0.5)
         silent.reconnect()

@@ -6,8 +6,9 @@
 //! | --- | --- |
 //! | runs | a running task, its deadline going on; killed again if that was asked for |
 //! | ended | that end, as if it were seen now |
-//! | is gone, and something was to be fetched for it | fetched again, if the host was not rebooted |
+//! | is gone, and was being prepared | prepared again, if the host was not rebooted |
 //! | is gone, nothing was said of the task | DROPPED or LOST: it was never started |
+//! | is gone, and was not seen running | GONE or LOST, which frameworks don't hold against the task |
 //! | is gone | FAILED, as when an executor ends under its tasks |
 //! | is gone, and the host was rebooted | GONE or LOST |
 //! | can't be asked after yet | what it was, until its runtime reports |
@@ -68,7 +69,7 @@ impl Agent {
         }
         let lost = live.iter().filter(|(_, container)| !seen.contains(container));
         for (key, _) in lost {
-            if !rebooted && self.fetch_again(key, out) {
+            if !rebooted && self.prepare_again(key, out) {
                 continue;
             }
             let status = self.status_of_lost(now, key, rebooted);
@@ -153,10 +154,24 @@ impl Agent {
     pub fn expected_containers(&self, runtime: RuntimeKind) -> Vec<ContainerId> {
         let is_expected = |task: &&Task| task.expects_container() && task.runtime() == runtime;
         let tasks = self.tasks.values().filter(is_expected).map(|task| task.container.clone());
-        let is_fetching = |executor: &Executor| executor.stage == Stage::Fetching;
+        let is_preparing = |executor: &Executor| executor.stage == Stage::Preparing;
         let executors = self.executors.iter().map(|(_, executor)| executor);
-        let executors = executors.filter(|one| one.spec.runtime == runtime && !is_fetching(one));
+        let executors = executors.filter(|one| one.spec.runtime == runtime && !is_preparing(one));
         tasks.chain(executors.map(|executor| executor.container.clone())).collect()
+    }
+
+    /// Those of them that were seen running, unless the host was rebooted since. `boot_id` names this boot.
+    pub fn running_containers(&self, runtime: RuntimeKind, boot_id: &str) -> Vec<ContainerId> {
+        let ran = self.tasks.values().filter(|task| task.has_run()).map(|task| &task.container);
+        let ran = BTreeSet::from_iter(ran);
+        let mut all = self.expected_containers(runtime);
+        all.retain(|it| self.boot_id.as_deref() == Some(boot_id) && ran.contains(it));
+        all
+    }
+
+    /// Adds a runtime that the configuration lacks, before [`Input::Start`](crate::Input::Start).
+    pub fn add_runtime(&mut self, runtime: RuntimeKind) {
+        self.runtimes.add(runtime);
     }
 
     /// A container of no task: its end was recorded in the earlier life, or this work directory has
@@ -192,6 +207,12 @@ impl Agent {
             // Its start waits for the record of TASK_STARTING.
             return Status::of_agent(dropped_or_lost(aware), Reason::AgentRestarted, now.wall)
                 .with_message("The agent restarted before it launched the task");
+        }
+        if !ran && !rebooted {
+            // Its container may have started, so it wasn't dropped.
+            let state = if aware { TaskState::TaskGone } else { TaskState::TaskLost };
+            return Status::of_agent(state, Reason::AgentRestarted, now.wall)
+                .with_message("The agent restarted while it launched the task");
         }
         let (state, message) = match (rebooted, aware) {
             (false, _) => (TaskState::TaskFailed, "The task was gone when the agent restarted"),

@@ -43,7 +43,7 @@ impl Agent {
             return self.observe_executor(now, &executor, event, out);
         }
         match (self.containers.get(container).cloned(), event) {
-            (Some(key), ContainerEvent::Fetched) => self.fetched(now, &key, out),
+            (Some(key), ContainerEvent::Prepared) => self.prepared(now, &key, out),
             (Some(key), ContainerEvent::Started { pid }) => self.started(now, &key, pid, out),
             (Some(key), ContainerEvent::Connected { addresses }) => {
                 if let Some(task) = self.tasks.get_mut(&key) {
@@ -56,12 +56,14 @@ impl Agent {
             (Some(key), ContainerEvent::Lost) => {
                 let status = self.status_of_lost(now, &key, false);
                 self.end(now, &key, status, out);
+                out.effect(Effect::Forget(container.clone()));
             }
-            // Nothing of it is anywhere but in its sandbox; and tasks don't change in size.
+            // Its task was given up meanwhile.
+            (None, ContainerEvent::Prepared) => out.effect(Effect::Forget(container.clone())),
+            // Tasks don't change in size.
             (
                 None,
-                ContainerEvent::Fetched
-                | ContainerEvent::Connected { .. }
+                ContainerEvent::Connected { .. }
                 | ContainerEvent::ImageCheck(_)
                 | ContainerEvent::Lost,
             )
@@ -108,7 +110,7 @@ impl Agent {
     fn started(&mut self, now: Now, key: &TaskKey, started: u32, out: &mut Out) {
         let Some(task) = self.tasks.get_mut(key) else { return };
         match &mut task.phase {
-            Phase::Fetching | Phase::Launching => {
+            Phase::Preparing | Phase::Launching => {
                 let since = task.updates.running_since();
                 let gone = since.map_or(Duration::ZERO, |since| passed(since, now));
                 let limit = task.spec.max_completion;
@@ -229,7 +231,7 @@ impl Agent {
                 };
                 Status { healthy: Some(false), ..killed.with_message(message) }
             }
-            (Phase::Fetching | Phase::Launching | Phase::Running { .. }, None) => {
+            (Phase::Preparing | Phase::Launching | Phase::Running { .. }, None) => {
                 by_itself(now, task, exit)
             }
         };

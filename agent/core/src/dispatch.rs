@@ -241,6 +241,11 @@ impl Core for Agent {
             Input::Capabilities { runtime, capabilities } => {
                 self.runtimes.update(runtime, capabilities);
             }
+            Input::Availability { runtime, is_available } => {
+                if self.runtimes.set_available(runtime, is_available) {
+                    self.tell_use(out);
+                }
+            }
             Input::LauncherLost { reason } => self.launcher_lost(now, reason, out),
             Input::Disk(room) => self.room_changed(room, out),
             Input::Lend(revocable) => self.lend(revocable, out),

@@ -35,11 +35,11 @@ pub enum Effect {
         /// Why, for the log.
         reason: String,
     },
-    /// Have what a command brings along fetched into its sandbox. A kill of the container ends that; the
-    /// answer is `Fetched` or `LaunchFailed`.
-    Fetch(Launch),
+    /// Prepare what a container needs beside its runtime. A kill of the container ends that; the
+    /// answer is `Prepared` or `LaunchFailed`.
+    Prepare(Launch),
     /// The same for an executor.
-    FetchForExecutor(Box<LaunchExecutor>),
+    PrepareExecutor(Box<LaunchExecutor>),
     /// Start a container.
     Launch(Launch),
     /// Start an executor's container.
@@ -69,7 +69,8 @@ pub enum Effect {
     },
     /// Look at a running task, and say what was seen by [`Input::Checked`](crate::Input::Checked).
     Check(Probe),
-    /// The end of a container is on record, or was never asked for: nothing of it need be kept.
+    /// The end of a container is on record, or was never asked for: its runtime need not keep it, and what
+    /// was prepared for it is released.
     Forget(ContainerId),
     /// Make the directory of a volume, empty whatever was there. Before the launches behind it.
     CreateVolume {
@@ -117,6 +118,8 @@ pub enum ToMaster {
         revocable: Resources,
         /// It starts nothing until there is room.
         disk_full: bool,
+        /// Its Docker daemon doesn't answer.
+        docker_down: bool,
     },
     /// It is alive.
     Pong {
@@ -161,6 +164,8 @@ pub struct Registration {
     pub operations: Vec<Arc<OperationEnd>>,
     /// It starts nothing until there is room.
     pub disk_full: bool,
+    /// Its Docker daemon doesn't answer.
+    pub docker_down: bool,
 }
 
 /// A task as it stands.

@@ -69,6 +69,13 @@ pub enum Input {
         /// All that it can do.
         capabilities: Capabilities,
     },
+    /// A runtime's daemon has stopped or begun to answer.
+    Availability {
+        /// Which runtime.
+        runtime: RuntimeKind,
+        /// Whether it answers now.
+        is_available: bool,
+    },
     /// The built-in runtime can neither start nor watch containers any more.
     LauncherLost {
         /// What is known of it.
@@ -208,9 +215,9 @@ pub enum FromMaster {
 /// What happens to a container.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ContainerEvent {
-    /// What its command brings along is in its sandbox, as [`Effect::Fetch`](crate::Effect::Fetch)
+    /// It can be started, as [`Effect::Prepare`](crate::Effect::Prepare)
     /// asked for.
-    Fetched,
+    Prepared,
     /// It has addresses of its own. Comes before `Started`.
     Connected {
         /// Its addresses.

@@ -226,7 +226,7 @@ impl Task {
     fn stop_within(&mut self, now: Now, why: Why, signals: Signals) -> Option<(Stop, Mono, Mono)> {
         let (pid, term_at) = (self.pid(), now.mono + signals.delay);
         match &mut self.phase {
-            Phase::Fetching | Phase::Launching | Phase::Running { .. } => {
+            Phase::Preparing | Phase::Launching | Phase::Running { .. } => {
                 let kill_at = term_at + signals.grace;
                 let stop = Stop {
                     why,

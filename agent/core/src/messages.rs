@@ -18,6 +18,7 @@ use meros_proto::v1;
 use meros_proto::v1::framework_info::capability::Type as Capability;
 use meros_proto::v1::task_status::Source;
 use meros_proto::wire::{self, DecodeError, Encoding};
+use meros_secrets::places;
 
 use crate::checks::{CheckStatus, Terms};
 use crate::executors::talk::Reported;
@@ -105,7 +106,8 @@ impl TaskSpec {
             kill_grace: grace.map_or(KILL_GRACE, span),
             max_completion: info.max_completion_time.as_ref().map(span),
             checks,
-            fetches: ours && info.command.as_ref().is_some_and(brings_along),
+            needs_preparation: ours
+                && (info.command.as_ref().is_some_and(brings_along) || has_own_secrets(&info)),
             executor: executor.map(Arc::new),
             needs,
             problem,
@@ -123,7 +125,7 @@ impl TaskSpec {
             has_ports: false,
             max_completion: None,
             checks: None,
-            fetches: false,
+            needs_preparation: false,
             executor: None,
             needs: Needs::default(),
             problem: None,
@@ -198,7 +200,8 @@ impl ExecutorSpec {
             kind: if is_default { Kind::Default } else { Kind::Custom },
             runtime: runtime_of(info),
             resources: Resources::from_protos(&info.resources)?,
-            fetches: !is_default && info.command.as_ref().is_some_and(brings_along),
+            needs_preparation: (!is_default && info.command.as_ref().is_some_and(brings_along))
+                || places::of_executor(info).next().is_some(),
             shutdown_grace: info.shutdown_grace_period.as_ref().map(span),
             encoded,
         })
@@ -280,6 +283,10 @@ impl Update {
 
 fn brings_along(command: &v1::CommandInfo) -> bool {
     !command.uris.is_empty()
+}
+
+fn has_own_secrets(info: &v1::TaskInfo) -> bool {
+    places::of_own_container(info).next().is_some()
 }
 
 /// What of an executor's status the core only passes on.

@@ -8,7 +8,6 @@ use meros_proto::containers::{Feature, RuntimeKind};
 use meros_proto::v1;
 use meros_proto::v1::container_info::Type as ContainerType;
 use meros_proto::v1::container_info::docker_info::Network as DockerNetwork;
-use meros_proto::v1::environment::variable::Type as VariableType;
 use meros_proto::v1::executor_info::Type as ExecutorType;
 use meros_proto::v1::volume::source::Type as SourceType;
 
@@ -41,11 +40,8 @@ impl Needs {
             // What else the task asks for is between it and its executor.
             return Ok(needs);
         }
-        let Some(command) = &task.command else {
+        if task.command.is_none() {
             return Err("The task has neither a command nor an executor".to_owned());
-        };
-        if has_secret(command) || checks_of(task).any(has_secret) {
-            return Err(unsupported("secrets in the environment"));
         }
         if checks_of(task).any(|command| !command.uris.is_empty()) {
             return Err(unsupported("URIs of check commands"));
@@ -125,9 +121,6 @@ impl Needs {
 }
 
 fn of_executor(executor: &v1::ExecutorInfo) -> Result<Needs, String> {
-    if executor.command.as_ref().is_some_and(has_secret) {
-        return Err(unsupported("secrets in the environment"));
-    }
     let mut needs = Needs::default();
     if let Some(container) = executor.container.as_deref() {
         let is_default = executor.r#type() == ExecutorType::Default;
@@ -167,10 +160,8 @@ fn feature_of(volume: &v1::Volume, runtime: RuntimeKind) -> Result<Feature, Stri
     match source.r#type() {
         SourceType::DockerVolume => Ok(Feature::VolumeDrivers),
         SourceType::HostPath => Ok(of_path(source.host_path.as_ref().map_or("", |it| it.path()))),
-        SourceType::SandboxPath => Ok(Feature::SandboxVolumes),
-        SourceType::Secret | SourceType::CsiVolume | SourceType::Unknown => {
-            Err(unsupported("volumes"))
-        }
+        SourceType::SandboxPath | SourceType::Secret => Ok(Feature::SandboxVolumes),
+        SourceType::CsiVolume | SourceType::Unknown => Err(unsupported("volumes")),
     }
 }
 
@@ -195,11 +186,6 @@ fn checks_of(task: &v1::TaskInfo) -> impl Iterator<Item = &v1::CommandInfo> {
     let health = task.health_check.as_ref().and_then(|check| check.command.as_ref());
     let check = task.check.as_ref().and_then(|check| check.command.as_ref());
     health.into_iter().chain(check.and_then(|check| check.command.as_ref()))
-}
-
-fn has_secret(command: &v1::CommandInfo) -> bool {
-    let variables = command.environment.iter().flat_map(|environment| &environment.variables);
-    variables.into_iter().any(|variable| variable.r#type() == VariableType::Secret)
 }
 
 /// The message of a TASK_ERROR.
@@ -299,10 +285,6 @@ mod tests {
         let uri =
             v1::command_info::Uri { value: "http://x/y".to_owned().into(), ..Default::default() };
         let fetching = v1::CommandInfo { uris: vec![uri], ..Default::default() };
-        let secret = Some(VariableType::Secret as i32);
-        let variable = v1::environment::Variable { r#type: secret, ..Default::default() };
-        let environment = Some(v1::Environment { variables: vec![variable] });
-        let secretive = v1::CommandInfo { environment, ..Default::default() };
         let executor = v1::ExecutorInfo {
             r#type: Some(ExecutorType::Default as i32),
             container: Some(Box::new(docker())),
@@ -311,7 +293,6 @@ mod tests {
         let in_docker = v1::TaskInfo { executor: Some(Box::new(executor)), ..Default::default() };
         for (task, what) in [
             (with_health_check(fetching), "URIs of check commands"),
-            (with_health_check(secretive), "secrets"),
             (in_docker, "task groups in Docker containers"),
             (with_volume("a/../.."), "persistent volumes outside"),
             (with_volume(""), "persistent volumes outside"),

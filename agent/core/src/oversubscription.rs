@@ -3,6 +3,7 @@
 //! How much that is, and when the host needs it, is decided by the shell. Here the master is informed, and
 //! what holds revocable resources is ended at once, as Mesos does it.
 
+use meros_proto::containers::RuntimeKind;
 use meros_proto::resources::Resources;
 use meros_proto::time::Now;
 use meros_proto::v1::TaskState;
@@ -37,7 +38,8 @@ impl Agent {
         // A registration that is under way said what held before it.
         if let Some(session) = self.link.session() {
             let (revocable, disk_full) = (self.lent.clone(), self.room == Room::Reserve);
-            let message = ToMaster::Lending { revocable, disk_full };
+            let docker_down = self.runtimes.is_down(RuntimeKind::Docker);
+            let message = ToMaster::Lending { revocable, disk_full, docker_down };
             out.effect(Effect::ToMaster { session, message });
         }
     }

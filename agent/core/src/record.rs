@@ -36,9 +36,9 @@ pub enum Record {
     /// Tasks that start all or none were accepted, each with its container.
     AcceptedGroup(Vec<(Arc<TaskSpec>, ContainerId)>),
     /// What a task brings along is there: its container is asked for.
-    Fetched(TaskKey),
+    Prepared(TaskKey),
     /// The same of an executor.
-    ExecutorFetched(ExecutorKey),
+    ExecutorPrepared(ExecutorKey),
     /// A custom executor is given a task.
     Entrusted(TaskKey),
     /// An executor is to end.

@@ -73,15 +73,15 @@ impl Agent {
             }
             Record::Executor { executor, container } => self.replay_executor(executor, container),
             Record::Entrusted(task) => self.replay_given(&task),
-            Record::Fetched(key) => {
+            Record::Prepared(key) => {
                 self.replay_given(&key);
                 if let Some(task) = self.tasks.get_mut(&key)
-                    && let Phase::Fetching = task.phase
+                    && let Phase::Preparing = task.phase
                 {
                     task.phase = Phase::Launching;
                 }
             }
-            Record::ExecutorFetched(key) => self.replay_executor_fetched(&key),
+            Record::ExecutorPrepared(key) => self.replay_executor_prepared(&key),
             Record::ExecutorEnding(key) => self.replay_ending(&key),
             Record::ExecutorEnded(key) => drop(self.executors.remove(&key)),
             Record::Update { task, update } => {
@@ -163,11 +163,11 @@ fn tell(key: &TaskKey, task: &Task, records: &mut Vec<Record>) {
         Phase::Stopping { stop, .. } => {
             records.push(Record::Stopping { task: key.clone(), stop });
         }
-        Phase::Launching | Phase::Running { .. } if task.spec.fetches => {
-            records.push(Record::Fetched(key.clone()));
+        Phase::Launching | Phase::Running { .. } if task.spec.needs_preparation => {
+            records.push(Record::Prepared(key.clone()));
         }
         Phase::Queued
-        | Phase::Fetching
+        | Phase::Preparing
         | Phase::Launching
         | Phase::Running { .. }
         | Phase::Ended => {}

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::{AgentId, FrameworkId};
 use meros_proto::time::{Mono, Now};
 
@@ -167,6 +168,7 @@ impl Agent {
             resources: self.resources(),
             operations: self.operations.values().map(Ended::end).collect(),
             disk_full: self.room == Room::Reserve,
+            docker_down: self.runtimes.is_down(RuntimeKind::Docker),
         }
     }
 }

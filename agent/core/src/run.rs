@@ -41,7 +41,7 @@ impl Agent {
         self.containers.insert(container, key.clone());
         // Before its news is on its way: the start is what everybody waits for.
         self.start_container(&key, out);
-        if !task.fetches {
+        if !task.needs_preparation {
             self.say_starting(now, &key, out);
         }
     }

@@ -13,6 +13,8 @@ pub(crate) struct Runtimes {
     capabilities: BTreeMap<RuntimeKind, Option<Capabilities>>,
     /// Why the built-in one has no images, mounts and networks.
     without_namespaces: Option<String>,
+    /// Those whose daemon doesn't answer.
+    down: BTreeSet<RuntimeKind>,
 }
 
 impl Runtimes {
@@ -22,7 +24,12 @@ impl Runtimes {
         Self {
             capabilities: kinds.iter().map(|kind| (*kind, initially(*kind))).collect(),
             without_namespaces,
+            down: BTreeSet::new(),
         }
+    }
+
+    pub(crate) fn add(&mut self, kind: RuntimeKind) {
+        self.capabilities.insert(kind, None);
     }
 
     /// Takes in what a runtime can do from now on. A runtime that the agent doesn't have is ignored.
@@ -30,6 +37,15 @@ impl Runtimes {
         if let Some(known) = self.capabilities.get_mut(&kind) {
             *known = Some(capabilities);
         }
+    }
+
+    /// Returns whether that is news.
+    pub(crate) fn set_available(&mut self, kind: RuntimeKind, is_available: bool) -> bool {
+        if is_available { self.down.remove(&kind) } else { self.down.insert(kind) }
+    }
+
+    pub(crate) fn is_down(&self, kind: RuntimeKind) -> bool {
+        self.down.contains(&kind)
     }
 
     /// Why a task with these needs can't run here, for its framework. A runtime that hasn't said what it can

@@ -10,7 +10,7 @@
 //!                           |       \        |
 //!                           +------> Ended <-+ exited     Ended is left once all was acknowledged.
 //! ```
-//! What a command brings along is fetched before: it is `Fetching` until its container can be asked for.
+//! A task with URIs or secrets is `Preparing` until its container can be asked for.
 //! A task that has an executor is `Queued` before: until the executor can take it. A custom one is then
 //! `Entrusted` with it, and says itself when it is `Ended`.
 
@@ -76,8 +76,8 @@ pub struct TaskSpec {
     pub max_completion: Option<Duration>,
     /// What is looked at while it runs, if anything is.
     pub checks: Option<Box<Terms>>,
-    /// Its command brings something along, which the agent has to fetch before it starts it.
-    pub fetches: bool,
+    /// Its container has to be prepared before it is started.
+    pub needs_preparation: bool,
     /// Who runs it; `None`: a command, which the agent starts by itself.
     pub executor: Option<Arc<ExecutorSpec>>,
     /// What it needs of a container runtime.
@@ -116,8 +116,8 @@ pub(crate) enum Phase {
         /// An end that was asked for.
         kill: Option<Stop>,
     },
-    /// What it brings along is being fetched.
-    Fetching,
+    /// Its container is being prepared.
+    Preparing,
     /// Its container was asked for.
     Launching,
     Running {
@@ -172,7 +172,7 @@ pub enum Why {
 impl Phase {
     /// How a task begins that the agent starts itself.
     pub(crate) fn first(spec: &TaskSpec) -> Self {
-        if spec.fetches { Self::Fetching } else { Self::Launching }
+        if spec.needs_preparation { Self::Preparing } else { Self::Launching }
     }
 }
 
@@ -196,7 +196,7 @@ impl Task {
 
     /// Whether its container may have been asked for, and has not ended.
     pub(crate) fn expects_container(&self) -> bool {
-        self.has_container() && !matches!(self.phase, Phase::Fetching)
+        self.has_container() && !matches!(self.phase, Phase::Preparing)
     }
 
     /// The container runtime that it selects.
@@ -220,7 +220,7 @@ impl Task {
             Phase::Stopping { pid, .. } => pid,
             Phase::Queued
             | Phase::Entrusted { .. }
-            | Phase::Fetching
+            | Phase::Preparing
             | Phase::Launching
             | Phase::Ended => None,
         }

@@ -69,7 +69,7 @@ impl TaskView {
             spec: Arc::clone(&task.spec),
             container: task.container.clone(),
             state: task.updates.state(),
-            launching: matches!(task.phase, Phase::Queued | Phase::Fetching | Phase::Launching),
+            launching: matches!(task.phase, Phase::Queued | Phase::Preparing | Phase::Launching),
             ending: matches!(task.phase, Phase::Stopping { .. }),
             pid: task.pid(),
             updates: task.updates.said().to_vec(),

@@ -17,6 +17,7 @@ mod credentials;
 mod documents;
 mod manifest;
 mod platform;
+mod proofs;
 mod registry;
 
 mod budget;

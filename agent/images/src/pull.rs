@@ -20,6 +20,7 @@ use crate::documents::Documents;
 use crate::image::Image;
 use crate::layer::{LayerFormat, Unpacker};
 use crate::manifest::{Descriptor, ImageConfig, Selection};
+use crate::proofs::Proofs;
 use crate::registry::{Found, Search};
 use crate::settings::{Settings, Source};
 use crate::store::PullRequest;
@@ -47,6 +48,8 @@ struct Plan {
     image: Image,
     diff_ids: Vec<Digest>,
     missing: Vec<(usize, OwnedMutexGuard<()>)>,
+    /// Of a confined pull, which also has to provide the layers that lack one.
+    proofs: Option<Proofs>,
 }
 
 /// One pull, which threads that unpack share.
@@ -96,8 +99,11 @@ impl Puller {
 
     async fn pull_from(self: &Arc<Self>, found: &Found<'_>, job: &Arc<Job>) -> io::Result<Pulled> {
         let mut selection = Selection::new(job.request.platform.clone());
-        let (config, layers) = found.resolve(&mut selection, &self.documents).await?;
-        let plan = self.plan(job, &config, layers.len(), &selection).await?;
+        let proofs =
+            job.request.is_confined.then(|| Proofs::new(&self.directory, &found.repository()));
+        let (config, layers) =
+            found.resolve(&mut selection, &self.documents, proofs.as_ref()).await?;
+        let plan = self.plan(job, &config, layers.len(), &selection, proofs).await?;
         let files = self.download(job, found, &plan, &layers).await?;
         let (puller, job) = (Arc::clone(self), Arc::clone(job));
         let open = move |index: usize| take_verified(&files[index], &layers[index]);
@@ -113,7 +119,7 @@ impl Puller {
             archive.resolve(&name, &mut selection).map(|found| (archive, selection, found))
         };
         let (archive, selection, (config, layers)) = spawn_blocking(find).await??;
-        let plan = self.plan(job, &config, layers.len(), &selection).await?;
+        let plan = self.plan(job, &config, layers.len(), &selection, None).await?;
         let (puller, job) = (Arc::clone(self), Arc::clone(job));
         let open = move |index: usize| archive.open(&layers[index]);
         Ok((spawn_blocking(move || puller.unpack(&job, plan, open)).await??, config))
@@ -131,6 +137,7 @@ impl Puller {
         config: &[u8],
         layer_count: usize,
         selection: &Selection,
+        proofs: Option<Proofs>,
     ) -> io::Result<Plan> {
         let parsed = ImageConfig::parse(config)?;
         selection.check(&parsed)?;
@@ -143,19 +150,22 @@ impl Puller {
         let image = Image::new(Digest::of(config), parsed, &self.directory.join(LAYERS));
         let mut missing = Vec::new();
         for (index, layer) in image.layers.iter().enumerate() {
+            // A namespace's slow registry must not hold up the pulls of others.
+            let key = proofs.as_ref().map_or_else(|| layer.clone(), |it| it.file(layer));
             let mut locks = self.layer_locks.lock().await;
             locks.retain(|_, lock| lock.strong_count() > 0);
-            let lock = locks.get(layer).and_then(Weak::upgrade).unwrap_or_default();
-            locks.insert(layer.clone(), Arc::downgrade(&lock));
+            let lock = locks.get(&key).and_then(Weak::upgrade).unwrap_or_default();
+            locks.insert(key, Arc::downgrade(&lock));
             drop(locks);
             let guard = lock.lock_owned().await;
-            missing.extend((!layer.exists()).then_some((index, guard)));
+            let is_usable = layer.exists() && proofs.as_ref().is_none_or(|it| it.has(layer));
+            missing.extend((!is_usable).then_some((index, guard)));
         }
         job.progress.update(|it| {
             (it.layers, it.layers_unpacked, it.bytes, it.bytes_downloaded) =
                 (missing.len(), 0, 0, 0);
         });
-        Ok(Plan { image, diff_ids, missing })
+        Ok(Plan { image, diff_ids, missing, proofs })
     }
 
     async fn download(
@@ -166,8 +176,10 @@ impl Puller {
         layers: &[Descriptor],
     ) -> io::Result<Vec<PathBuf>> {
         let file = |(layer, blob): (&PathBuf, &Descriptor)| {
-            let name = layer.file_name().unwrap_or_default();
-            self.directory.join(DOWNLOADS).join(name).with_extension(blob.digest.hex())
+            // A confined pull resumes only what came from its own repository.
+            let own = plan.proofs.as_ref().map_or_else(|| layer.clone(), |it| it.file(layer));
+            let name = own.file_name().unwrap_or_default().display();
+            self.directory.join(DOWNLOADS).join(format!("{name}.{}", blob.digest.hex()))
         };
         let files: Vec<PathBuf> = plan.image.layers.iter().zip(layers).map(file).collect();
         let missing: Vec<usize> = plan.missing.iter().map(|(index, _)| *index).collect();
@@ -188,20 +200,27 @@ impl Puller {
         plan: Plan,
         open: impl Fn(usize) -> io::Result<R>,
     ) -> io::Result<Image> {
-        let (Plan { image, diff_ids, missing }, budget) = (plan, &self.budget(job));
+        let (Plan { image, diff_ids, missing, proofs }, budget) = (plan, &self.budget(job));
         let unpack = |index: usize| {
             let staged = tempfile::tempdir_in(self.directory.join(STAGING))?;
             let mut tar = HashingReader::new(budget.reader(decompress::reader(open(index)?)?));
+            if image.layers[index].exists() {
+                return tar.verify(&diff_ids[index]);
+            }
             let (root, lower) = (staged.path(), &image.layers[..index]);
             Unpacker::new(root, lower, self.format, budget).unpack(&mut tar)?;
             tar.verify(&diff_ids[index])?;
             rustix::fs::syncfs(File::open(root)?)?;
-            fs::rename(root, &image.layers[index])
+            // A pull from another repository may have been faster.
+            let layer = &image.layers[index];
+            fs::rename(root, layer)
+                .or_else(|error| if layer.exists() { Ok(()) } else { Err(error) })
         };
         for (index, _lock) in missing {
             crate::owner::act(|| unpack(index)).map_err(|error| {
                 io::Error::new(error.kind(), format!("layer {}: {error}", index + 1))
             })?;
+            proofs.iter().try_for_each(|it| it.add(&image.layers[index]))?;
             job.progress.update(|it| it.layers_unpacked += 1);
         }
         Ok(image)

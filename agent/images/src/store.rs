@@ -24,6 +24,7 @@ use crate::image::Image;
 use crate::layer::LayerFormat;
 use crate::manifest::ImageConfig;
 use crate::platform::Platform;
+use crate::proofs::PROOFS;
 use crate::pull::{DOWNLOADS, LAYERS, Puller, STAGING};
 use crate::settings::Settings;
 use crate::tree;
@@ -53,6 +54,8 @@ pub struct PullRequest {
     pub credentials: Option<Credentials>,
     /// Ask the source what the name means now, even if the store knows it.
     pub force: bool,
+    /// It is for a namespace's task, which gets nothing of other repositories or of the host.
+    pub is_confined: bool,
 }
 
 impl PullRequest {
@@ -69,7 +72,7 @@ type RunningPull = WeakShared<BoxFuture<'static, Result<Arc<Image>, String>>>;
 struct Index {
     names: BTreeMap<String, Digest>,
     images: HashMap<Digest, Arc<Image>>,
-    pulls: HashMap<(String, Option<Credentials>), RunningPull>,
+    pulls: HashMap<(String, Option<Credentials>, bool), RunningPull>,
 }
 
 impl Store {
@@ -90,7 +93,7 @@ impl Store {
         };
         let directory = directory.join(format!("v1-{backend}-{owner}"));
         tree::remove(&directory.join(STAGING))?;
-        for name in [CONFIGS, MANIFESTS, LAYERS, DOWNLOADS, STAGING] {
+        for name in [CONFIGS, MANIFESTS, LAYERS, DOWNLOADS, STAGING, PROOFS] {
             // Users of the host must not reach the setuid programs of images.
             fs::DirBuilder::new().recursive(true).mode(0o700).create(directory.join(name))?;
         }
@@ -162,7 +165,7 @@ impl Store {
         }
         let failed = |error| format!("pull the image {}: {error}", request.name);
         let pull = {
-            let key = (request.key(), request.credentials.clone());
+            let key = (request.key(), request.credentials.clone(), request.is_confined);
             let pulls = &mut self.index().pulls;
             pulls.retain(|_, pull| pull.upgrade().is_some_and(|it| it.peek().is_none()));
             pulls.get(&key).and_then(WeakShared::upgrade).unwrap_or_else(|| {
@@ -241,6 +244,13 @@ impl Store {
             (images.values().flat_map(files).collect(), images.keys().cloned().collect())
         };
         used.extend(self.puller.documents.manifests_of(ids));
+        let items: HashSet<_> = used.iter().filter_map(|it| it.file_name()).collect();
+        for proof in fs::read_dir(self.puller.directory.join(PROOFS))?.flatten().map(|it| it.path())
+        {
+            if proof.file_stem().is_none_or(|it| !items.contains(it)) {
+                fs::remove_file(proof)?;
+            }
+        }
         // A crash must not leave half a layer under its name.
         let doomed = self.puller.directory.join(STAGING).join("pruned");
         tree::remove(&doomed)?;

@@ -90,7 +90,7 @@ pub(crate) fn archive_of(name: &str, config: &Value, layers: &[Layer]) -> Vec<u8
 
 pub(crate) fn request(name: &str) -> PullRequest {
     let name = ImageName::parse(name).expect("a valid name");
-    PullRequest { name, platform: None, credentials: None, force: true }
+    PullRequest { name, platform: None, credentials: None, force: true, is_confined: false }
 }
 
 pub(crate) fn is_root() -> bool {

@@ -8,10 +8,9 @@ use std::{
     ptr,
 };
 
-use super::wire::End;
+use meros_proto::signals;
 
-/// Every signal number that Linux has.
-const SIGNALS: std::ops::RangeInclusive<libc::c_int> = 1..=64;
+use super::wire::End;
 
 /// Gives every signal its default action and blocks all of them in this thread and in the threads
 /// it will start; [`signal_fd`] reports those that matter.
@@ -22,7 +21,7 @@ pub(crate) fn hold_signals() {
     // The kernel's own structure: handler, flags, restorer, mask. The C library's call would skip
     // the signals that it reserves for itself, and a parent may have left those ignored.
     let default = [0_u64; 4];
-    for signal in SIGNALS {
+    for signal in signals::NUMBERS {
         #[expect(unsafe_code, reason = "sigaction(2) has no safe wrapper among our dependencies")]
         // SAFETY: no handler of ours is installed; a fault has to end the process at once, whatever
         // handler the runtime has installed. Signals 9 and 19 are refused with an error, which is
@@ -172,7 +171,7 @@ pub fn check(result: libc::c_long) -> rustix::io::Result<libc::c_long> {
 #[expect(unsafe_code, reason = "rustix names no real-time signals")]
 pub(crate) fn signal(number: i32) -> Option<rustix::process::Signal> {
     // SAFETY: it is a signal's number, and only sent to tasks, whose C library isn't ours.
-    (1..=64)
+    signals::NUMBERS
         .contains(&number)
         .then(|| unsafe { rustix::process::Signal::from_raw_unchecked(number) })
 }

@@ -21,7 +21,7 @@ use crate::directory::{AGENTS, Directory};
 use crate::forwarding::from_containers;
 use crate::table_guard::{Table, TableGuard};
 
-const MASTERS: &str = "master.mesos.";
+pub(crate) const MASTERS: &str = "master.mesos.";
 /// Changes of the cluster's hosts within this time are applied together.
 const PAUSE: Duration = Duration::from_millis(200);
 

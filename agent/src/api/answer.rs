@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use http::header::CONTENT_ENCODING;
 use http::{HeaderName, HeaderValue, StatusCode};
+use meros_plugin_api::authz::Action;
 use meros_runtime::files::Download;
 use meros_runtime::http::{gzip, jsonp};
 use tokio::sync::mpsc;
@@ -71,6 +72,10 @@ impl Answer {
         Self { status: StatusCode::OK, headers, body: Body::Events(events) }
     }
 
+    pub(super) fn status(&self) -> StatusCode {
+        self.status
+    }
+
     /// The same with one more header.
     pub(crate) fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));
@@ -105,6 +110,11 @@ impl Answer {
         }
         response
     }
+}
+
+/// 403, with the right that the caller lacks for `what`.
+pub(super) fn lacks(action: Action, what: &str) -> Answer {
+    Answer::text(StatusCode::FORBIDDEN, meros_access::not_authorized(what, action))
 }
 
 /// 403, with what the caller may not do.

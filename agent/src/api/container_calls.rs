@@ -13,7 +13,7 @@ use meros_runtime::clock::Clock;
 use rustix::process::{Pid, Signal, kill_process};
 use tracing::info;
 
-use super::answer::{forbidden, invalid};
+use super::answer::{invalid, lacks};
 use super::operator::{answer_encoding, missing, of};
 use super::target::ContainerAccess;
 use super::{Answer, Api, Request};
@@ -131,7 +131,7 @@ impl Api {
         let spec = match id.parent() {
             Some(parent) => self.nest(request, access, [&parent, &id], &mut record).await?,
             None => {
-                self.permit(request, Action::LaunchStandaloneContainer, record.user())?;
+                self.permit(request, Action::LaunchStandaloneContainer, record.user(), None)?;
                 access.spec_of(&id, &record)?
             }
         };
@@ -151,7 +151,7 @@ impl Api {
         record: &mut Record,
     ) -> Result<LaunchSpec, Answer> {
         let parent = self.target(request, access, parent).await?;
-        self.permit(request, Action::LaunchNestedContainer, &parent.user)?;
+        self.permit(request, Action::LaunchNestedContainer, &parent.user, parent.role.as_deref())?;
         self.permit_user(
             request,
             Action::LaunchNestedContainerAsUser,
@@ -207,7 +207,7 @@ impl Api {
             let action = id
                 .parent()
                 .map_or(Action::WaitForStandaloneContainer, |_| Action::WaitForContainer);
-            self.permit(request, action, container.record.user())?;
+            self.permit(request, action, container.record.user(), None)?;
             return Ok(container.end.wait().await.clone());
         }
         // A client that was attached asks when the task is gone already.
@@ -219,7 +219,7 @@ impl Api {
         }
         let (live, target) =
             (access.containerizer.get(&id), self.target(request, access, &id).await?);
-        self.permit(request, Action::WaitForContainer, &target.user)?;
+        self.permit(request, Action::WaitForContainer, &target.user, target.role.as_deref())?;
         Ok(match live {
             Some(live) => termination(live.end.wait().await),
             None => exited(access.attach(&target).await?.wait().await),
@@ -246,7 +246,7 @@ impl Api {
             return Ok(Answer::empty(StatusCode::OK));
         }
         let target = self.target(request, access, &id).await?;
-        self.permit(request, action, &target.user)?;
+        self.permit(request, action, &target.user, target.role.as_deref())?;
         match (target.pid.and_then(Pid::from_raw), launched) {
             (Some(pid), _) => kill_process(pid, signal).map_err(invalid)?,
             (None, Some(container)) if !container.end.initialized() => container.destroy.cancel(),
@@ -269,7 +269,7 @@ impl Api {
         if let Some(container) = access.launched.get(&id) {
             let action =
                 id.parent().map_or(Action::RemoveStandaloneContainer, |_| Action::RemoveContainer);
-            self.permit(request, action, container.record.user())?;
+            self.permit(request, action, container.record.user(), None)?;
             if !container.end.initialized() {
                 return Err(failed("Container has not terminated yet"));
             }
@@ -280,7 +280,7 @@ impl Api {
 
     async fn prune(&self, request: &Request, kept: &[v1::Image]) -> Result<Answer, Answer> {
         if !self.may(request, Action::PruneImages, &Object::Any) {
-            return Err(forbidden("prune images"));
+            return Err(lacks(Action::PruneImages, "prune images"));
         }
         if let Some(access) = &self.access {
             access.containerizer.prune_images(kept).await.map_err(failed)?;

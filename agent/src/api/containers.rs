@@ -30,6 +30,7 @@ use crate::host::Host;
 use crate::link::translate::{place_of, status as full_status};
 use crate::runtimes::Runtimes;
 use crate::sandbox::paths;
+use crate::sandbox::role::role_of;
 use crate::sandbox::sizes::Sizes;
 
 /// How long a runtime may take to report what a container uses.
@@ -64,8 +65,10 @@ impl Api {
         let viewer = self.viewer(request);
         let seen = |one: &Running| {
             let framework = view.frameworks.iter().find(|known| known.id == one.framework);
-            framework.is_none_or(|framework| {
-                viewer.sees_as(Action::ViewContainer, framework, || one.user.clone())
+            framework.map_or(!viewer.is_confined(), |framework| {
+                viewer.sees_as(Action::ViewContainer, framework, role_of(&one.resources), || {
+                    one.user.clone()
+                })
             })
         };
         let running = running(&self.host, view, nested);

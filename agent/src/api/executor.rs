@@ -87,7 +87,13 @@ impl Api {
         let answer = talk::Answer::new(move |answer| {
             let _ = sender.send(answer);
         });
-        let caller = request.caller.clone();
+        let mut caller = request.caller.clone();
+        if self.may_be_tokenless(request) {
+            caller.claims = self.tokenless.claims(&from).ok_or_else(|| {
+                Answer::text(StatusCode::UNAUTHORIZED, "The executor needs its token")
+                    .with("www-authenticate", "Bearer")
+            })?;
+        }
         let said = Box::new(FromExecutor { caller, from, call, answer });
         let stopping =
             || Answer::text(StatusCode::SERVICE_UNAVAILABLE, "The agent is shutting down");

@@ -18,12 +18,12 @@ use meros_runtime::logging;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::answer::{Answer, forbidden};
+use super::answer::{Answer, lacks};
 use super::viewer::{user_of_executor, user_of_task};
 use super::{Api, Request};
 use crate::executor::id::executor_of;
-use crate::sandbox::paths;
 use crate::sandbox::place::Place;
+use crate::sandbox::{paths, role};
 use crate::work_dir::SANDBOXES;
 
 /// What the agent's log is called.
@@ -127,7 +127,7 @@ impl Api {
             Some(_)
                 if normal(path) == LOG && !self.may(request, Action::AccessLog, &Object::Any) =>
             {
-                return Err(forbidden("read the log"));
+                return Err(lacks(Action::AccessLog, "read the log"));
             }
             Some(log) if normal(path) == LOG => Files::of_file(LOG, log.clone()),
             _ => self.sandbox(request, path).await?,
@@ -151,7 +151,7 @@ impl Api {
         let view = if asks { self.view(request).await? } else { View::default() };
         let directory = place.directory(&sandboxes, view.agent.as_ref()).ok_or_else(missing)?;
         if !self.may_access(request, &view, &place, &directory) {
-            return Err(forbidden("look into this sandbox"));
+            return Err(lacks(Action::AccessSandbox, "look into this sandbox"));
         }
         Ok(Files::of(&place.name, directory))
     }
@@ -162,15 +162,19 @@ impl Api {
         if viewer.sees_everything() {
             return true;
         }
+        let role = role::of_sandbox(view, place, directory);
+        let role = role.as_deref();
         let owner = || fs::metadata(directory).map(|found| owner::user(found.uid()));
         let framework = view.frameworks.iter().find(|known| known.id.as_str() == place.framework);
         match framework.zip(user_of(view, place)) {
-            Some((framework, user)) => viewer.sees_as(Action::AccessSandbox, framework, || user),
+            Some((framework, user)) => {
+                viewer.sees_as(Action::AccessSandbox, framework, role, || user)
+            }
             // The executor is forgotten: the owner of its sandbox counts.
             None => owner().is_ok_and(|user| {
                 let object =
                     Object::Framework { id: &place.framework, user: &user, principal: None };
-                viewer.may(Action::AccessSandbox, &object)
+                viewer.may_in_role(Action::AccessSandbox, object, role)
             }),
         }
     }

@@ -6,7 +6,7 @@ use meros_proto::versions::MESOS_VERSION;
 use meros_runtime::logging;
 use serde_json::{Map, Value, json};
 
-use super::answer::{Answer, forbidden};
+use super::answer::{Answer, lacks};
 use super::{Api, Request, containers, metrics, model};
 
 /// Whether a path is one of those, so that another method than GET is refused and not unknown.
@@ -42,8 +42,10 @@ impl Api {
             ["metrics", ..] => "/metrics/snapshot".to_owned(),
             path => format!("/{}", path.join("/")),
         };
-        if !asked.is_none_or(|action| self.may(request, action, &Object::Path(&name))) {
-            return forbidden("read this endpoint");
+        if let Some(action) = asked
+            && !self.may(request, action, &Object::Path(&name))
+        {
+            return lacks(action, "read this endpoint");
         }
         if let (["metrics", "snapshot"], Err(error)) =
             (path, meros_runtime::metrics::check_timeout(&request.query))

@@ -21,19 +21,21 @@ mod serve;
 mod session_input;
 mod sessions;
 mod target;
+pub(crate) mod tokenless;
 mod transfers;
 mod viewer;
 
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
+use meros_access::Guard;
+use meros_access::audit::{self, Kind};
 use meros_agent_core::Input;
 use meros_agent_core::input::Reply;
 use meros_agent_core::view::View;
-use meros_plugin_api::Plugins;
-use meros_plugin_api::authn::{Authenticated, Realm};
+use meros_plugin_api::authn::Realm;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_runtime::http::{Query, endpoint_of, media, percent_decoded};
@@ -54,13 +56,15 @@ pub(crate) use answer::Answer;
 pub(crate) use serve::{Answers, ForExecutors, serve};
 pub(crate) use target::ContainerAccess;
 
+use tokenless::Tokenless;
 use viewer::Viewer;
 
 /// What requests are answered from.
 pub(crate) struct Api {
     host: Arc<Host>,
     inbox: Mailbox,
-    plugins: Plugins,
+    guard: Guard,
+    disabled_endpoints: Vec<String>,
     streams: Streams,
     sizes: Sizes,
     /// `None` for simulated agents.
@@ -76,6 +80,7 @@ pub(crate) struct Api {
     sessions: sessions::Sessions,
     pull_followers: pulls::Followers,
     access: Option<ContainerAccess>,
+    tokenless: Tokenless,
 }
 
 /// A request. Its body is read once its caller is authenticated.
@@ -83,6 +88,9 @@ pub(crate) struct Request {
     pub(crate) method: Method,
     pub(crate) path: String,
     pub(crate) query: Query,
+    raw_query: String,
+    /// The type of its call of the operator API, once that is known.
+    call: OnceLock<audit::Call>,
     pub(crate) headers: HeaderMap,
     unread: Option<serve::UnreadBody>,
     pub(crate) body: Bytes,
@@ -94,11 +102,17 @@ pub(crate) struct Request {
 }
 
 impl Api {
-    pub(crate) fn new(host: Arc<Host>, inbox: impl Into<Mailbox>, plugins: Plugins) -> Self {
+    pub(crate) fn new(
+        host: Arc<Host>,
+        inbox: impl Into<Mailbox>,
+        guard: Guard,
+        disabled_endpoints: Vec<String>,
+    ) -> Self {
         Self {
             host,
             inbox: inbox.into(),
-            plugins,
+            guard,
+            disabled_endpoints,
             streams: Streams::default(),
             sizes: Sizes::default(),
             cgroups: None,
@@ -110,6 +124,7 @@ impl Api {
             sessions: sessions::Sessions::default(),
             pull_followers: pulls::Followers::default(),
             access: None,
+            tokenless: Tokenless::default(),
         }
     }
 
@@ -126,6 +141,10 @@ impl Api {
     /// The same for an agent that has these runtimes beside the built-in one.
     pub(crate) fn asking(self, runtimes: Runtimes) -> Self {
         Self { runtimes, ..self }
+    }
+
+    pub(crate) fn admitting(self, tokenless: Tokenless) -> Self {
+        Self { tokenless, ..self }
     }
 
     pub(crate) fn accessing(self, access: ContainerAccess) -> Self {
@@ -145,40 +164,75 @@ impl Api {
     /// The answer to a request; never an error, since a caller must get something.
     pub(crate) async fn answer(&self, mut request: Request) -> Answer {
         let path = plain(&request.path, self.host.number);
+        let path: Vec<&str> = path.iter().map(String::as_str).collect();
+        let admitted = self.authenticate(&path, &mut request);
+        let may_change = match path[..] {
+            // The calls of executors are too many for the audit log.
+            ["api", "v1", "executor"] | ["health" | "version"] => false,
+            ["logging", "toggle"] => !request.raw_query.is_empty(),
+            _ => !request.method.is_safe(),
+        };
+        let mut entry = self.guard.audit(audit::Request {
+            kind: match may_change {
+                false => Kind::Read,
+                true if admitted.is_ok() => Kind::Change,
+                true => Kind::Refused,
+            },
+            caller: &request.caller,
+            method: &request.method,
+            path: &request.path,
+            query: &request.raw_query,
+            headers: &request.headers,
+        });
+        let answer = match admitted {
+            Ok(()) => self.read_and_route(&path, &mut request).await,
+            Err(refusal) => refusal,
+        };
+        if let Some(call) = request.call.get() {
+            entry.name_call(*call);
+        }
+        entry.finish(answer.status(), &HeaderMap::new());
+        answer
+    }
+
+    /// Applies the firewall rules, and authenticates the request's caller.
+    fn authenticate(&self, path: &[&str], request: &mut Request) -> Result<(), Answer> {
         // An operator who has closed the way to run commands has closed these too.
-        let is_session = path.first().is_some_and(|first| first == "sessions");
+        let is_session = path.first() == Some(&"sessions");
         let is_it = |closed: &String| {
             let closed = plain(closed, self.host.number);
             closed == path || is_session && closed == ["api", "v1"]
         };
-        if self.plugins.disabled_endpoints.iter().any(is_it) {
+        if self.disabled_endpoints.iter().any(is_it) {
             let refusal = format!("Endpoint '{}' is disabled", request.path);
-            return Answer::text(StatusCode::FORBIDDEN, refusal);
+            return Err(Answer::text(StatusCode::FORBIDDEN, refusal));
         }
-        let path: Vec<&str> = path.iter().map(String::as_str).collect();
-        let authenticated = match realm_of(&path) {
-            Some(realm) => {
-                let authorization = request.header("authorization");
-                self.plugins.authenticator.authenticate(realm, authorization)
-            }
-            None => Authenticated::Anonymous,
-        };
-        match authenticated {
-            Authenticated::Anonymous => {}
-            Authenticated::Principal(principal) => request.caller.principal = Some(principal),
-            Authenticated::Claims(claims) => request.caller.claims = claims,
-            Authenticated::Refused { challenge } => {
-                return Answer::text(StatusCode::UNAUTHORIZED, "Missing or wrong credentials")
-                    .with("www-authenticate", challenge);
-            }
+        let Some(realm) = realm_of(path, self.guard.is_cluster()) else { return Ok(()) };
+        if realm == Realm::AgentExecutor && self.may_be_tokenless(request) {
+            // Only its body says which executor it is from.
+            return Ok(());
         }
+        let caller =
+            self.guard.authenticate(realm, request.header("authorization"), request.caller.peer);
+        request.caller = caller.map_err(|refusal| {
+            let answer = Answer::text(refusal.status(), refusal.to_string());
+            refusal.header().into_iter().fold(answer, |answer, (name, it)| answer.with(name, it))
+        })?;
+        Ok(())
+    }
+
+    fn may_be_tokenless(&self, request: &Request) -> bool {
+        !self.tokenless.is_empty() && request.header("authorization").is_none()
+    }
+
+    async fn read_and_route(&self, path: &[&str], request: &mut Request) -> Answer {
         if let Some(unread) = request.unread.take() {
             match unread.into_inner().unwrap_or_else(PoisonError::into_inner).await {
                 Ok(body) => request.body = body,
                 Err(error) => return serve::refusal(&error),
             }
         }
-        self.route(&path, &request).await
+        self.route(path, request).await
     }
 
     async fn route(&self, path: &[&str], request: &Request) -> Answer {
@@ -222,7 +276,7 @@ impl Api {
 
     /// What the caller may see and do.
     fn viewer<'a>(&'a self, request: &'a Request) -> Viewer<'a> {
-        Viewer::new(&request.caller, &*self.plugins.authorizer)
+        Viewer::new(&request.caller, &self.guard)
     }
 
     fn may(&self, request: &Request, action: Action, object: &Object<'_>) -> bool {
@@ -238,9 +292,10 @@ impl Request {
 }
 
 /// The authentication realm of a path. `None`: it needs no authentication.
-fn realm_of(path: &[&str]) -> Option<Realm> {
+fn realm_of(path: &[&str], is_cluster: bool) -> Option<Realm> {
     Some(match path {
-        ["health" | "version"] => return None,
+        ["health"] => return None,
+        ["version"] if !is_cluster => return None,
         ["api", "v1", "executor"] => Realm::AgentExecutor,
         ["api", "v1"] | ["logging", "toggle"] | ["sessions", ..] => Realm::AgentReadWrite,
         _ => Realm::AgentReadOnly,

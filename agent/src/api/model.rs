@@ -101,8 +101,7 @@ fn framework_object(
     framework: &FrameworkSpec,
     viewer: &Viewer<'_>,
 ) -> Value {
-    let info: v1::FrameworkInfo =
-        wire::decode(Encoding::Protobuf, &framework.encoded).unwrap_or_default();
+    let info = viewer.framework_info(framework);
     // Where there is no agent's id there was no task either.
     let agent = view.agent.as_ref();
     let of = |agent| executors::Of { host, agent, framework, info: &info, viewer }.executors(view);

@@ -14,7 +14,7 @@ use meros_runtime::http::media::{self, ContentType};
 use meros_runtime::http::{CallError, MemoryPermit, decode_call};
 use meros_runtime::logging;
 
-use super::answer::{Answer, forbidden};
+use super::answer::{Answer, lacks};
 use super::reads::Reader;
 use super::{Api, Request, containers};
 
@@ -80,6 +80,7 @@ impl Api {
         if call.r#type.is_none() {
             return Err(missing("type"));
         }
+        request.call.get_or_init(|| meros_access::audit::Call(call.r#type().as_str_name()));
         if let Some(answer) = Box::pin(self.container_call(request, &mut call)).await? {
             return Ok(answer);
         }
@@ -125,7 +126,7 @@ impl Api {
             }
             call::Type::GetFlags => {
                 if !self.may(request, Action::ViewFlags, &Object::Any) {
-                    return Err(forbidden("see the flags"));
+                    return Err(lacks(Action::ViewFlags, "see the flags"));
                 }
                 let flags = self.host.flags.iter().map(|(name, value)| v1::Flag {
                     name: Some((*name).to_owned()),
@@ -175,7 +176,7 @@ impl Api {
             call::Type::GetMetrics => {
                 let endpoint = Object::Path("/metrics/snapshot");
                 if !self.may(request, Action::GetEndpoint, &endpoint) {
-                    return Err(forbidden("see the metrics"));
+                    return Err(lacks(Action::GetEndpoint, "see the metrics"));
                 }
                 let metrics = self.numbers(&view).into_iter();
                 let metrics = metrics
@@ -231,7 +232,7 @@ impl Api {
         duration: Duration,
     ) -> Result<Answer, Answer> {
         if !self.may(request, Action::SetLogLevel, &Object::Any) {
-            return Err(forbidden("set the logging level"));
+            return Err(lacks(Action::SetLogLevel, "set the logging level"));
         }
         let refused =
             |error: logging::NoSuchLevel| Answer::text(StatusCode::BAD_REQUEST, error.to_string());

@@ -16,7 +16,7 @@ use meros_runtime::http::media;
 use serde_json::{Value, json};
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use super::answer::{forbidden, invalid};
+use super::answer::{invalid, lacks};
 use super::{Answer, Api, Request};
 
 const FOLLOWERS_MAX: usize = 256;
@@ -39,13 +39,18 @@ impl Api {
             return Answer::text(StatusCode::METHOD_NOT_ALLOWED, refusal).with("allow", "GET");
         }
         if !self.may(request, Action::GetEndpoint, &Object::Path("/containers")) {
-            return forbidden("read this endpoint");
+            return lacks(Action::GetEndpoint, "read this endpoint");
         }
         let names = request.query.get("images").unwrap_or_default().split(',');
-        let images = match names.map(|it| ImageName::parse(it).map(|it| it.canonical())).collect() {
-            Ok(images) => images,
-            Err(error) => return invalid(format!("images: {error}")),
-        };
+        let mut images: HashSet<String> =
+            match names.map(|it| ImageName::parse(it).map(|it| it.canonical())).collect() {
+                Ok(images) => images,
+                Err(error) => return invalid(format!("images: {error}")),
+            };
+        // A pull doesn't tell whose it is.
+        if self.viewer(request).is_confined() {
+            images.clear();
+        }
         let Ok(place) = Arc::clone(&self.pull_followers.0).try_acquire_owned() else {
             return Answer::text(StatusCode::SERVICE_UNAVAILABLE, "Too many clients follow pulls");
         };

@@ -65,8 +65,7 @@ impl Reader<'_> {
             if !self.viewer.sees_framework(framework) {
                 continue;
             }
-            let info: v1::FrameworkInfo =
-                wire::decode(Encoding::Protobuf, &framework.encoded).unwrap_or_default();
+            let info = self.viewer.framework_info(framework);
             let shown = get_frameworks::Framework { framework_info: Some(info) };
             match self.view.has_work_of(&framework.id) {
                 true => all.frameworks.push(shown),
@@ -193,10 +192,12 @@ impl Reader<'_> {
     }
 
     /// Whether the viewer sees a framework, and `sees` something of it. What is known of none is
-    /// nobody's secret.
+    /// hidden only from the members of namespaces.
     fn is_seen(&self, framework: &FrameworkId, sees: impl Fn(&FrameworkSpec) -> bool) -> bool {
         let known = self.view.frameworks.iter().find(|one| one.id == *framework);
-        known.is_none_or(|framework| self.viewer.sees_framework(framework) && sees(framework))
+        known.map_or(!self.viewer.is_confined(), |framework| {
+            self.viewer.sees_framework(framework) && sees(framework)
+        })
     }
 
     fn task(&self, task: &TaskView) -> v1::Task {

@@ -1,6 +1,6 @@
 //! The one route that warp sees.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::{Buf, Bytes};
 use futures_util::future::BoxFuture;
@@ -10,6 +10,7 @@ use meros_proto::caller::Caller;
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::http::{BodyError, Query, accepts_gzip, read_body};
 use meros_runtime::server::{self, Connection, Listener};
+use meros_runtime::tls::accept::Security;
 use tokio_util::sync::CancellationToken;
 use warp::Filter;
 use warp::path::FullPath;
@@ -60,6 +61,7 @@ pub(crate) async fn serve(
     api: impl Answers,
     listener: impl Into<Listener>,
     browsers: BrowserPolicy,
+    security: Option<Security>,
     done: CancellationToken,
 ) {
     let (api, stopping) = (Arc::new(api), done.clone());
@@ -75,7 +77,7 @@ pub(crate) async fn serve(
             let (api, takes_gzip) = (Arc::clone(&api), accepts_gzip(&request.headers));
             async move { api.answer(request).await.into_response(takes_gzip) }
         });
-    server::serve(listener, warp::service(route), browsers, None, done).await;
+    server::serve(listener, warp::service(route), browsers, security, done).await;
 }
 
 fn request(
@@ -94,10 +96,22 @@ fn request(
         let reading = async move { read_body(&headers, body, BODY_BYTES_MAX).await };
         (Some(Mutex::new(reading.boxed())), None)
     };
-    let (path, query) = (path.as_str().to_owned(), Query::parse(&query));
+    let (path, query, raw_query) = (path.as_str().to_owned(), Query::parse(&query), query);
     let peer = Some(connection.peer).filter(|peer| !peer.ip().is_unspecified());
     let caller = Caller::anonymous(peer);
-    Request { method, path, query, headers, unread, body: Bytes::new(), records, caller, stopping }
+    Request {
+        method,
+        path,
+        query,
+        raw_query,
+        call: OnceLock::new(),
+        headers,
+        unread,
+        body: Bytes::new(),
+        records,
+        caller,
+        stopping,
+    }
 }
 
 pub(super) fn refusal(error: &BodyError) -> Answer {

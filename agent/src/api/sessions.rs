@@ -47,6 +47,8 @@ pub(super) struct OpenSession {
     closed: CancellationToken,
     /// The task's user, for ACLs.
     user: String,
+    /// Its role, for policies.
+    role: Option<String>,
     /// Locked by the connection that writes to it.
     pub(super) input: tokio::sync::Mutex<Input>,
     pub(super) exit: SetOnce<ExitStatus>,
@@ -179,7 +181,7 @@ impl Api {
             Purpose::Command { user } => (user, false),
             Purpose::Transfer => (None, true),
         };
-        self.permit(request, Action::ExecInContainer, &target.user)?;
+        self.permit(request, Action::ExecInContainer, &target.user, target.role.as_deref())?;
         self.permit_user(request, Action::ExecAsUser, &target, user)?;
         if access.containerizer.get(&id).is_some() {
             return Err(Answer::text(StatusCode::CONFLICT, "A container with this id exists"));
@@ -187,6 +189,7 @@ impl Api {
         let open = Arc::new(OpenSession {
             owner: Some(request.caller.principal.clone()),
             user: target.user.clone(),
+            role: target.role.clone(),
             is_transfer,
             ..Default::default()
         });
@@ -213,10 +216,11 @@ impl Api {
     ) -> Result<(Arc<OpenSession>, mpsc::Receiver<Bytes>), Answer> {
         let (access, id) = self.access(request, id)?;
         let target = self.target(request, access, &id).await?;
-        self.permit(request, action, &target.user)?;
+        self.permit(request, action, &target.user, target.role.as_deref())?;
         let session = access.attach(&target).await?;
         info!(container = %id, principal = ?request.caller.principal, "attach");
-        let open = Arc::new(OpenSession { user: target.user, ..Default::default() });
+        let open =
+            Arc::new(OpenSession { user: target.user, role: target.role, ..Default::default() });
         // As with a terminal, the end of one client's input doesn't close the task's.
         let records = Arc::clone(&open).serve(session, true, encoding).await;
         self.sessions.add(id, &open).map(|()| (open, records))
@@ -239,7 +243,7 @@ impl Api {
         if found.owner.as_ref().is_some_and(|owner| *owner != request.caller.principal) {
             return Err(forbidden("use this session"));
         }
-        self.permit(request, action, &found.user).map(|()| Some(found))
+        self.permit(request, action, &found.user, found.role.as_deref()).map(|()| Some(found))
     }
 }
 

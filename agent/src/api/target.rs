@@ -5,6 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use meros_agent_core::effect::{Launch, LaunchExecutor};
 use meros_agent_core::view::View;
+use meros_namespaces::may_be_confined;
 use meros_plugin_api::authz::{Action, Object};
 use meros_plugin_api::container_runtime::ContainerRuntime;
 use meros_proto::ids::ContainerId;
@@ -12,12 +13,13 @@ use meros_proto::resources::Resources;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
-use super::answer::{forbidden, invalid};
+use super::answer::{forbidden, invalid, lacks};
 use super::{Answer, Api, Request};
 use crate::api_containers::{ApiContainers, Record};
 use crate::config::{LaunchSettings, Overhead};
-use crate::containerizer::{Containerizer, LaunchSpec};
+use crate::containerizer::{Containerizer, LaunchSpec, Nesting};
 use crate::executor::{command, environment, launch, limits};
+use crate::sandbox::role::role_of;
 
 /// What a simulated agent lacks.
 pub(crate) struct ContainerAccess {
@@ -31,6 +33,8 @@ pub(super) struct Target {
     pub(super) spec: LaunchSpec,
     /// For ACLs.
     pub(super) user: String,
+    /// For policies. `None`: it belongs to no task.
+    pub(super) role: Option<String>,
     /// `None` for the built-in one.
     pub(super) runtime: Option<Arc<dyn ContainerRuntime>>,
     pub(super) pid: Option<i32>,
@@ -51,7 +55,7 @@ impl Api {
         let caller = &request.caller;
         match caller.claims.get("cid") {
             Some(own) if id.parent().is_some() && id.root().as_str() == own => Ok((access, id)),
-            _ if !caller.claims.is_empty() => Err(forbidden("use containers outside its own")),
+            _ if is_executor(request) => Err(forbidden("use containers outside its own")),
             _ if caller.principal.is_some() || access.is_anonymous_allowed => Ok((access, id)),
             _ => Err(forbidden(
                 "run commands in containers: the agent needs --authenticate_http_readwrite or --anonymous-exec",
@@ -65,10 +69,11 @@ impl Api {
         request: &Request,
         action: Action,
         user: &str,
+        role: Option<&str>,
     ) -> Result<(), Answer> {
-        let is_permitted =
-            !request.caller.claims.is_empty() || self.may(request, action, &Object::User(user));
-        is_permitted.then_some(()).ok_or_else(|| forbidden("do this in this container"))
+        let is_permitted = is_executor(request)
+            || self.viewer(request).may_in_role(action, Object::User(user), role);
+        is_permitted.then_some(()).ok_or_else(|| lacks(action, "do this in this container"))
     }
 
     /// The same for the user of a new process. An executor can't choose another than its own.
@@ -80,10 +85,18 @@ impl Api {
         user: Option<&str>,
     ) -> Result<(), Answer> {
         let user = user.unwrap_or(&parent.user);
-        if !request.caller.claims.is_empty() && user != parent.user && parent.user != "root" {
+        if is_executor(request) && user != parent.user && parent.user != "root" {
             return Err(forbidden("choose another user"));
         }
-        self.permit(request, action, user)
+        let has_image = || {
+            let live =
+                self.access.as_ref().and_then(|it| it.containerizer.get(&parent.spec.container));
+            parent.runtime.is_some() || live.is_some_and(|it| it.has_image())
+        };
+        if user != parent.user && self.viewer(request).is_confined() && !has_image() {
+            return Err(lacks(action, "choose another user of the host"));
+        }
+        self.permit(request, action, user, parent.role.as_deref())
     }
 
     pub(super) async fn target(
@@ -97,6 +110,7 @@ impl Api {
                 let spec = access.spec_of(id, &container.record)?;
                 Some(Target {
                     user: container.record.user().to_owned(),
+                    role: None,
                     spec,
                     runtime: None,
                     pid: None,
@@ -107,7 +121,13 @@ impl Api {
         let target = target.ok_or_else(|| {
             Answer::text(StatusCode::NOT_FOUND, format!("Container {id} cannot be found"))
         })?;
-        Ok(match access.containerizer.get(id) {
+        let live = access.containerizer.get(id);
+        // A pod's executor is a process of the host.
+        let has_image = target.runtime.is_some() || live.as_ref().is_none_or(|it| it.has_image());
+        if target.spec.is_confined && !has_image && self.viewer(request).is_confined() {
+            return Err(forbidden("use a container without an image"));
+        }
+        Ok(match live {
             Some(live) => Target { runtime: None, pid: live.pid(), ..target },
             None => target,
         })
@@ -157,13 +177,22 @@ impl Api {
         let of_framework =
             || wire::decode::<v1::FrameworkInfo>(Encoding::Protobuf, &framework.encoded).ok()?.user;
         let user = spec.command.user.clone().or_else(of_framework).unwrap_or_default();
+        let mut tasks = view.tasks.iter().filter(|it| it.container.root() == id.root());
+        let is_executor = matches!(spec.nesting, Nesting::Executor { .. });
+        let is_confined = spec.is_confined
+            || is_executor && tasks.clone().any(|it| may_be_confined(&it.spec.encoded));
         Some(Target {
-            spec,
+            spec: LaunchSpec { is_confined, ..spec },
             user,
+            role: tasks.find_map(|it| role_of(&it.spec.resources)).map(str::to_owned),
             runtime: self.runtimes.get(runtime).cloned(),
             pid: pid.map(u32::cast_signed),
         })
     }
+}
+
+fn is_executor(request: &Request) -> bool {
+    request.caller.principal.is_none() && !request.caller.claims.is_empty()
 }
 
 impl ContainerAccess {

@@ -2,24 +2,27 @@
 //!
 //! What runs as another user than its framework is judged by that user, as in Mesos.
 
+use meros_access::Guard;
 use meros_agent_core::executors::ExecutorSpec;
 use meros_agent_core::task::{FrameworkSpec, TaskSpec};
-use meros_plugin_api::authz::{Action, Authorizer, Decision, Object, hide_roles};
+use meros_plugin_api::authz::{Action, Object, hide_roles};
 use meros_proto::caller::Caller;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
+
+use crate::sandbox::role::role_of;
 
 /// Decides what is shown to one caller.
 pub(super) struct Viewer<'a> {
     caller: &'a Caller,
     /// `None`: there is nothing to ask.
-    rules: Option<&'a dyn Authorizer>,
+    rules: Option<&'a Guard>,
 }
 
 impl<'a> Viewer<'a> {
     /// The rights of `caller` under these rules.
-    pub(super) fn new(caller: &'a Caller, rules: &'a dyn Authorizer) -> Self {
-        Self { caller, rules: Some(rules).filter(|rules| !rules.permits_all()) }
+    pub(super) fn new(caller: &'a Caller, rules: &'a Guard) -> Self {
+        Self { caller, rules: Some(rules).filter(|rules| !rules.permits_all(caller)) }
     }
 
     /// Whether nothing at all is left out.
@@ -28,22 +31,50 @@ impl<'a> Viewer<'a> {
     }
 
     pub(super) fn may(&self, action: Action, object: &Object<'_>) -> bool {
-        let permits = |rules: &dyn Authorizer| rules.authorize(self.caller, action, object);
-        self.rules.is_none_or(|rules| permits(rules) == Decision::Permit)
+        self.may_in_role(action, *object, None)
+    }
+
+    /// For something of a task, whose resources have `role`.
+    pub(super) fn may_in_role(
+        &self,
+        action: Action,
+        object: Object<'_>,
+        role: Option<&str>,
+    ) -> bool {
+        self.rules.is_none_or(|rules| rules.permits_in_role(self.caller, action, object, role))
+    }
+
+    /// Whether the caller is only a member of namespaces.
+    pub(super) fn is_confined(&self) -> bool {
+        self.rules.is_some_and(|rules| rules.is_confined(self.caller))
+    }
+
+    /// A framework's own description, without the roles of other namespaces.
+    pub(super) fn framework_info(&self, framework: &FrameworkSpec) -> v1::FrameworkInfo {
+        let mut info: v1::FrameworkInfo =
+            wire::decode(Encoding::Protobuf, &framework.encoded).unwrap_or_default();
+        if self.is_confined() {
+            let is_known = |role: &String| role == "*" || self.sees_role(role);
+            info.roles.retain(is_known);
+            info.role = info.role.filter(is_known);
+        }
+        info
     }
 
     pub(super) fn sees_framework(&self, framework: &FrameworkSpec) -> bool {
-        self.sees_as(Action::ViewFramework, framework, || None)
+        self.sees_as(Action::ViewFramework, framework, None, || None)
     }
 
     /// Whether a task of a visible framework is visible.
     pub(super) fn sees_task(&self, framework: &FrameworkSpec, task: &TaskSpec) -> bool {
-        self.sees_as(Action::ViewTask, framework, || user_of_task(task))
+        self.sees_as(Action::ViewTask, framework, role_of(&task.resources), || user_of_task(task))
     }
 
     /// The same for its executor.
     pub(super) fn sees_executor(&self, framework: &FrameworkSpec, executor: &ExecutorSpec) -> bool {
-        self.sees_as(Action::ViewExecutor, framework, || user_of_executor(executor))
+        self.sees_as(Action::ViewExecutor, framework, role_of(&executor.resources), || {
+            user_of_executor(executor)
+        })
     }
 
     pub(super) fn sees_role(&self, role: &str) -> bool {
@@ -61,6 +92,7 @@ impl<'a> Viewer<'a> {
         &self,
         action: Action,
         framework: &FrameworkSpec,
+        role: Option<&str>,
         user: impl FnOnce() -> Option<String>,
     ) -> bool {
         if self.sees_everything() {
@@ -70,7 +102,7 @@ impl<'a> Viewer<'a> {
             wire::decode(Encoding::Protobuf, &framework.encoded).unwrap_or_default();
         let (id, own, principal) = (framework.id.as_str(), user(), info.principal.as_deref());
         let user = own.as_deref().unwrap_or(info.user());
-        self.may(action, &Object::Framework { id, user, principal })
+        self.may_in_role(action, Object::Framework { id, user, principal }, role)
     }
 }
 

@@ -111,11 +111,13 @@ impl Base {
                 .hear_until(STARTS_PATIENCE, |told| !is_starting(told))
                 .map_err(|error| StartError::Greeting(error.to_string()))?;
             told.extend(by_task(std::mem::take(&mut attached.inventory)));
+            self.provisioner.note_launcher(&attached.hello);
             let orders = self.first_orders(&attached);
             return Ok(ConnectedLauncher { attached, told, orders });
         }
         let attached = spawn::start(&self.config, &self.instance, self.cgroups.mounts())?;
         info!(pid = attached.hello.pid, "launcher started");
+        self.provisioner.note_launcher(&attached.hello);
         Ok(ConnectedLauncher { attached, told, orders: Vec::new() })
     }
 

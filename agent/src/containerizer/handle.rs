@@ -71,6 +71,11 @@ impl Containerizer {
         live
     }
 
+    /// Whether a plain command can be given other files than its sandbox's for its output.
+    pub(crate) fn can_redirect(&self) -> bool {
+        !self.provisioner.has_first_launcher.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// A container that was launched or found, and not forgotten.
     pub(crate) fn get(&self, container: &ContainerId) -> Option<Arc<LiveContainer>> {
         self.provisioner.live.get(container)
@@ -79,7 +84,7 @@ impl Containerizer {
     /// Pulls the images that a launch of `spec` would.
     pub(crate) async fn pull(&self, spec: &LaunchSpec) -> Result<(), String> {
         for image in spec.info.as_deref().map(images_of).transpose()?.unwrap_or_default() {
-            self.provisioner.images.get(&image, &spec.sandbox).await?;
+            self.provisioner.images.get(&image, spec).await?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! The agent's image store, which is opened when the first image is needed.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::{fs, io};
 
@@ -13,6 +13,7 @@ use super::config::ContainerizerConfig;
 use super::isolators::Privileges;
 use super::live::lock;
 use super::overlay;
+use super::spec::LaunchSpec;
 
 #[derive(Debug)]
 pub(super) struct Images {
@@ -56,13 +57,14 @@ impl Images {
     pub(super) async fn get(
         self: &Arc<Self>,
         request: &PullRequest,
-        sandbox: &Path,
+        spec: &LaunchSpec,
     ) -> Result<Arc<Image>, String> {
         let store = self.store().await?;
         if let Some(image) = store.cached(request) {
             return Ok(image);
         }
-        let (mut request, sandbox) = (request.clone(), sandbox.to_owned());
+        let (mut request, sandbox) = (request.clone(), spec.sandbox.clone());
+        request.is_confined = spec.is_confined;
         if request.credentials.is_none() {
             request.credentials = spawn_blocking(move || Credentials::from_sandbox(&sandbox))
                 .await

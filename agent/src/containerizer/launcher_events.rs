@@ -39,6 +39,7 @@ impl Actor {
         match notice {
             Notice::Hello(hello) => {
                 info!(pid = hello.pid, version = hello.version, "launcher upgraded");
+                self.base.provisioner.note_launcher(&hello);
             }
             Notice::NotUpgraded { reason } => warn!(reason, "launcher not upgraded"),
             Notice::Started { container, pid, identity } => self.started(container, pid, identity),

@@ -63,6 +63,7 @@ pub use event::{ContainerEvent, Found, WaitStatus};
 pub use flags::{Flags, ImageGcConfig};
 pub use handle::Containerizer;
 pub(crate) use isolators::subordinate_ids::in_user_namespace;
-pub(crate) use isolators::{Cgroups, PortProxy, Privileges};
+pub(crate) use isolators::{Cgroups, PortProxy, Privileges, fd_path};
 pub(crate) use layout::lay_out;
+pub(crate) use live::lock;
 pub use spec::{LaunchSpec, Nesting};

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use meros_images::{Image, ImageUser};
 use meros_launcher::wire::Credentials;
+use meros_proto::root_options::RootOption;
 
 use super::isolators::{Privileges, subordinate_ids};
 use super::request::Request;
@@ -70,9 +71,7 @@ impl Users {
         let mut user = self.without_added_groups(spec, request, image, id_offset, mapping)?;
         let has_groups = !request.groups.is_empty() && mapping != Mapping::SingleUser;
         let Some(image) = image.filter(|_| has_groups) else { return Ok(user) };
-        if !user.is_privileged && user.id_offset.is_none() {
-            return Err(only_for_root("group-add", spec));
-        }
+        user.check(RootOption::GroupAdd, spec)?;
         let root = Credentials { uid: 0, gid: 0, groups: vec![0] };
         let groups = &mut user.credentials.get_or_insert(root).groups;
         for name in &request.groups {
@@ -108,6 +107,10 @@ impl Users {
             );
             return Ok(ProcessUser { is_privileged: true, mapping, ..user });
         }
+        // The master knows that, but the agent may have been restarted since.
+        if spec.is_confined && image.is_some() && id_offset.is_none() {
+            return Err("a task of a namespace needs an agent with --userns-remap".to_owned());
+        }
         let of_exec = spec.exec().and_then(|exec| exec.user.as_deref());
         let is_privileged = spec.user.as_deref().is_none_or(|name| name == ROOT);
         if let Some(image) = image.filter(|_| is_privileged || id_offset.is_some()) {
@@ -115,7 +118,7 @@ impl Users {
             return Ok(ProcessUser { is_privileged, id_offset, ..of_image(image.user(name)?) });
         }
         if request.user.is_some() {
-            return Err(only_for_root("user", spec));
+            return Err(refusal(RootOption::User, spec));
         }
         let Some(name) = of_exec.or(spec.user.as_deref()).filter(|name| *name != ROOT) else {
             return Ok(ProcessUser { is_privileged, ..ProcessUser::default() });
@@ -142,6 +145,14 @@ impl Users {
 }
 
 impl ProcessUser {
+    pub(super) fn may_have(&self, option: RootOption) -> bool {
+        self.is_privileged || !option.needs_root(self.id_offset.is_some())
+    }
+
+    pub(super) fn check(&self, option: RootOption, spec: &LaunchSpec) -> Result<(), String> {
+        if self.may_have(option) { Ok(()) } else { Err(refusal(option, spec)) }
+    }
+
     /// `None` also for subordinate ids, to which the agent can't simply give files.
     pub(super) fn on_host(&self) -> Option<Credentials> {
         // Ids beyond the namespace's fail when the process takes them.
@@ -168,12 +179,8 @@ impl ProcessUser {
     }
 }
 
-fn only_for_root(option: &str, spec: &LaunchSpec) -> String {
-    format!(
-        "only tasks of root can have the option {option}, and this one's user is {}: set \"user\": \"root\" \
-         in its definition, or --userns-remap on the agent",
-        spec.user.as_deref().unwrap_or(ROOT)
-    )
+fn refusal(option: RootOption, spec: &LaunchSpec) -> String {
+    option.refusal(spec.user.as_deref().unwrap_or(ROOT))
 }
 
 fn name_in_image<'a>(

@@ -5,10 +5,12 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use meros_images::{Image, tree};
 use meros_launcher::setup::{Setup, SetupStep};
+use meros_launcher::wire::Hello;
 use meros_launcher::wire::Start;
 use meros_proto::containers::{Limits, SEE_DOCTOR};
 use meros_proto::ids::ContainerId;
@@ -39,6 +41,8 @@ const DISCARD_OUTPUT: [&str; 3] = ["/bin/sh", "-c", r#"exec "$0" "$@" >/dev/null
 pub(super) struct Provisioner {
     pub(super) images: Arc<Images>,
     pub(super) live: LiveContainers,
+    /// The launcher knows no setups: it is of 0.1.0, and could not be upgraded so far.
+    pub(super) has_first_launcher: AtomicBool,
     config: ContainerizerConfig,
     cgroups: Arc<Cgroups>,
     isolators: Vec<Box<dyn Isolator>>,
@@ -66,6 +70,7 @@ impl Provisioner {
         Ok(Self {
             images: Images::new(&config, cgroups.instance()),
             live: LiveContainers::default(),
+            has_first_launcher: AtomicBool::new(false),
             isolators: isolators::all(&config, cgroups.instance())
                 .map_err(StartError::Isolation)?,
             config,
@@ -75,11 +80,15 @@ impl Provisioner {
         })
     }
 
+    pub(super) fn note_launcher(&self, hello: &Hello) {
+        self.has_first_launcher.store(hello.version == "0.1.0", Ordering::Relaxed);
+    }
+
     pub(super) async fn pull_and_prepare(self: Arc<Self>, launch: Launch) -> Result<Start, String> {
         let pull = async {
             let mut images = Vec::new();
             for image in launch.request.images().filter(|_| launch.spec.exec().is_none()) {
-                images.push(self.images.get(image, &launch.spec.sandbox).await?);
+                images.push(self.images.get(image, &launch.spec).await?);
             }
             Ok::<_, String>((images, self.slots.acquire().await))
         };
@@ -163,7 +172,7 @@ impl Provisioner {
         });
         plan.state.stop_signal = request.stop_signal.or(of_image).filter(|it| *it != libc::SIGTERM);
         // What a user's command leaves running becomes a process of the container, and ends with that.
-        if matches!(spec.nesting, Nesting::Exec { stdio: Some(_), .. })
+        if matches!(spec.nesting, Nesting::Exec { is_session: true, .. })
             && container.parent.is_some_and(|(_, it)| it.has_image && it.has(libc::CLONE_NEWPID))
         {
             for group in plan.cgroups.take_parents() {
@@ -265,20 +274,20 @@ impl Provisioner {
     }
 }
 
-/// A check of a plain command gets no setup just for its output, so that an older launcher can run it.
+/// A plain command gets no setup just to discard its output, so that an older launcher can run it.
 fn command_of(
     container: &Container<'_>,
     setup: Option<&mut Setup>,
 ) -> Result<v1::CommandInfo, String> {
     let (spec, request) = (container.spec, container.request);
-    let Nesting::Exec { command, stdio } = &spec.nesting else {
+    let Nesting::Exec { command, stdio, .. } = &spec.nesting else {
         return container.image.map_or_else(
             || Ok(spec.command.clone()),
             |image| command::with_image(&spec.command, request, &image.process),
         );
     };
     let mut argv = command.argv.clone();
-    match (stdio, setup) {
+    match (&stdio[1], setup) {
         (Some(_), _) => {}
         (None, Some(setup)) => setup.stdio.fill(Some((c"/dev/null".into(), OFlags::RDWR.bits()))),
         (None, None) => drop(argv.splice(..0, DISCARD_OUTPUT.map(str::to_owned))),

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use meros_plugin_api::container_runtime::ExecCommand;
 use meros_proto::{containers::Limits, ids::ContainerId, resources::Ranges, v1};
 
+use crate::prepare::AddedFile;
 use crate::sandbox::volumes::VolumeLink;
 
 /// What to run.
@@ -21,6 +22,8 @@ pub struct LaunchSpec {
     pub sandbox: PathBuf,
     /// Its persistent volumes.
     pub volumes: Vec<VolumeLink>,
+    /// Files that were prepared for it.
+    pub files: Vec<AddedFile>,
     /// How it relates to other containers.
     pub nesting: Nesting,
     /// The task's labels, some of which are options of the container.
@@ -35,6 +38,8 @@ pub struct LaunchSpec {
     pub limits: Limits,
     /// The user to run as, when the agent is root. `None`: the agent's own.
     pub user: Option<String>,
+    /// It belongs to a namespace that has no right to the host.
+    pub is_confined: bool,
 }
 
 /// How a container relates to others.
@@ -57,8 +62,11 @@ pub enum Nesting {
     Exec {
         /// Replaces the parent's.
         command: Box<ExecCommand>,
-        /// Files for descriptors 0 to 2, with flags for `open`. `None` discards the output.
-        stdio: Option<[(CString, u32); 3]>,
+        /// Files for descriptors 0 to 2, with flags for `open`. They are given to the command's user.
+        /// Without any, the output is discarded.
+        stdio: [Option<(CString, u32)>; 3],
+        /// A user runs it, and not a check.
+        is_session: bool,
     },
 }
 
@@ -71,6 +79,7 @@ impl LaunchSpec {
             env: Vec::new(),
             sandbox,
             volumes: Vec::new(),
+            files: Vec::new(),
             nesting: Nesting::None,
             labels: Vec::new(),
             search_domains: Vec::new(),
@@ -78,6 +87,7 @@ impl LaunchSpec {
             info: None,
             limits: Limits::default(),
             user: None,
+            is_confined: false,
         }
     }
 

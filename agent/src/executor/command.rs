@@ -27,12 +27,15 @@ pub(crate) fn launch_spec(
     launch: &Launch,
 ) -> Result<LaunchSpec, String> {
     let text = |error: wire::DecodeError| error.to_string();
-    let task: v1::TaskInfo =
+    let mut task: v1::TaskInfo =
         wire::decode(Encoding::Protobuf, &launch.task.encoded).map_err(text)?;
     let framework: v1::FrameworkInfo =
         wire::decode(Encoding::Protobuf, &launch.framework.encoded).map_err(text)?;
     let mut command = task.command.clone().unwrap_or_default();
     names::resolve_links(&mut command, &settings.resolver);
+    let additions = settings.additions.of(&launch.container);
+    additions.complete_command(&mut command);
+    task.container.iter_mut().for_each(|info| additions.complete_container(info));
     let (key, executor) = (&launch.task.key, executor_of(&launch.task));
     let outermost = launch.container.root();
     let outer =
@@ -60,11 +63,14 @@ pub(crate) fn launch_spec(
     };
     let mut env = environment::base(host, settings, &context, &sandbox);
     env.extend(environment::of_command(&command));
+    let is_confined = meros_namespaces::is_confined(&task);
     Ok(LaunchSpec {
         container: launch.container.clone(),
-        user: settings.user_of(&command, &framework),
+        user: settings.user_of(&command, &framework, is_confined),
+        is_confined,
         env,
         volumes,
+        files: additions.files(),
         limits: limits::of_task(&launch.task.resources, &task.limits, overhead, settings.cfs_quota),
         command,
         sandbox,

@@ -11,6 +11,7 @@ use super::{command, environment, launch, names};
 use crate::config::LaunchSettings;
 use crate::containerizer::lay_out;
 use crate::host::Host;
+use crate::prepare::AddedFile;
 use crate::sandbox::volumes::VolumeLink;
 
 /// Makes a task's sandbox, and describes its container. Blocks on the disk and on the name service.
@@ -22,12 +23,21 @@ pub(crate) fn prepare(
     settings: &LaunchSettings,
     launch: &Launch,
 ) -> Result<ContainerLaunch, String> {
-    let spec = command::launch_spec(host, settings, launch)?;
+    let mut spec = command::launch_spec(host, settings, launch)?;
+    if let Some(docker) = spec.info.iter().flat_map(|it| &it.docker).find(|_| spec.is_confined) {
+        check_registry(docker.image(), &settings.registries)?;
+    }
+    let docker = spec.info.as_mut().and_then(|it| it.docker.as_mut());
+    if let Some((docker, most)) = docker.zip(meros_namespaces::processes_max(&spec.labels)) {
+        // The task's own is lower, and replaces it.
+        let limit = v1::Parameter { key: Some("pids-limit".into()), value: Some(most.to_string()) };
+        docker.parameters.insert(0, limit);
+    }
     let is_closed = settings.resolver.private_ports().close_for_launch(&spec.ports)?;
     lay_out(&spec)?;
     let info: v1::TaskInfo =
         wire::decode(Encoding::Protobuf, &launch.task.encoded).map_err(|it| it.to_string())?;
-    let volumes = spec.volumes.into_iter().map(persistent).collect();
+    let volumes = mounts(spec.volumes, spec.files);
     let env = environment::in_container(settings, launch, &spec.command);
     let key = &launch.task.key;
     Ok(ContainerLaunch {
@@ -37,7 +47,7 @@ pub(crate) fn prepare(
         task: key.task.clone(),
         command: spec.command,
         info: names::with_resolver(
-            on_loopback_unless(is_closed, *info.container.unwrap_or_default(), host, settings),
+            on_loopback_unless(is_closed, *spec.info.unwrap_or_default(), host, settings),
             &settings.resolver,
             &spec.search_domains,
         ),
@@ -65,8 +75,6 @@ pub(crate) fn prepare_executor(
     let spec = launch::launch_spec(host, settings, launch).map_err(|it| it.to_string())?;
     let is_closed = settings.resolver.private_ports().close_for_launch(&spec.ports)?;
     lay_out(&spec)?;
-    let info: v1::ExecutorInfo =
-        wire::decode(Encoding::Protobuf, &launch.executor.encoded).map_err(|it| it.to_string())?;
     let key = &launch.executor.key;
     let mut env = environment::of_executor_in_container(settings, &spec);
     env.extend(token.map(|token| (environment::TOKEN.to_owned(), token)));
@@ -78,18 +86,39 @@ pub(crate) fn prepare_executor(
         task: TaskId::parse(key.executor.as_str()).map_err(|it| it.to_string())?,
         command: spec.command,
         info: names::with_resolver(
-            on_loopback_unless(is_closed, *info.container.unwrap_or_default(), host, settings),
+            on_loopback_unless(is_closed, *spec.info.unwrap_or_default(), host, settings),
             &settings.resolver,
             &spec.search_domains,
         ),
         env,
         sandbox: spec.sandbox,
-        volumes: spec.volumes.into_iter().map(persistent).collect(),
+        volumes: mounts(spec.volumes, spec.files),
         limits: spec.limits,
         resources: launch.resources.to_protos(ReservationFormat::Refined),
         user: None,
         kill_grace: launch.executor.shutdown_grace.unwrap_or(settings.shutdown_grace),
     })
+}
+
+/// Keeps a confined task from a registry that only the host reaches. What the daemon does then, the agent can't see.
+fn check_registry(image: &str, named: &[String]) -> Result<(), String> {
+    use std::net::ToSocketAddrs;
+
+    let image = meros_images::ImageName::parse(image)?;
+    let registry = image.registry();
+    let is_named =
+        |it: &String| it.trim().trim_end_matches('/').rsplit('/').next() == Some(registry);
+    if image.is_of_default_registry() || named.iter().any(is_named) {
+        return Ok(());
+    }
+    let found = registry.to_socket_addrs().or_else(|_| format!("{registry}:443").to_socket_addrs());
+    match found.into_iter().flatten().find(|it| meros_namespaces::is_host_local(it.ip())) {
+        Some(address) => Err(format!(
+            "a task of a namespace can't pull from {}, unless the agent's --insecure-registries names the registry",
+            address.ip()
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Without nftables, an agent on loopback has Docker listen only there for private ports.
@@ -115,8 +144,17 @@ fn on_loopback_unless(
     info
 }
 
-fn persistent(
-    VolumeLink { directory, container_path, read_only, .. }: VolumeLink,
-) -> PersistentVolume {
-    PersistentVolume { directory, container_path, read_only }
+/// A runtime mounts a prepared file as it does a read-only volume.
+fn mounts(volumes: Vec<VolumeLink>, files: Vec<AddedFile>) -> Vec<PersistentVolume> {
+    let volume = |VolumeLink { directory, container_path, read_only, .. }| PersistentVolume {
+        directory,
+        container_path,
+        read_only,
+    };
+    let file = |AddedFile { source, container_path }| PersistentVolume {
+        directory: source,
+        container_path: container_path.into(),
+        read_only: true,
+    };
+    volumes.into_iter().map(volume).chain(files.into_iter().map(file)).collect()
 }

@@ -37,8 +37,11 @@ pub(crate) fn launch_spec(
     launch: &LaunchExecutor,
 ) -> Result<LaunchSpec, DecodeError> {
     let LaunchExecutor { container, agent, executor, framework, resources, tasks } = launch;
-    let info: v1::ExecutorInfo = wire::decode(Encoding::Protobuf, &executor.encoded)?;
+    let mut info: v1::ExecutorInfo = wire::decode(Encoding::Protobuf, &executor.encoded)?;
     let framework_info: v1::FrameworkInfo = wire::decode(Encoding::Protobuf, &framework.encoded)?;
+    let additions = settings.additions.of(container);
+    info.command.iter_mut().for_each(|command| additions.complete_command(command));
+    info.container.iter_mut().for_each(|info| additions.complete_container(info));
     let key = &executor.key;
     let sandbox = paths::run_dir(&host.work_dir, agent, &key.framework, &key.executor, container);
     let context = LaunchContext {
@@ -67,9 +70,11 @@ pub(crate) fn launch_spec(
     env.extend(environment::of_command(&command));
     let first_task = tasks.first().map(|task| wire::decode(Encoding::Protobuf, &task.encoded));
     let first_task = first_task.transpose()?.unwrap_or_default();
+    let is_confined = meros_namespaces::is_confined(&first_task);
     Ok(LaunchSpec {
         container: container.clone(),
-        user: settings.user_of(&command, &framework_info),
+        user: settings.user_of(&command, &framework_info, is_confined),
+        is_confined,
         env,
         limits: limits::of_executor(resources, tasks, settings.cfs_quota),
         command,
@@ -81,6 +86,7 @@ pub(crate) fn launch_spec(
         search_domains: names::search_domains(&first_task, &framework_info),
         ports: resources.ports(),
         info: info.container,
+        files: additions.files(),
         volumes: own_volumes(&host.work_dir, resources, tasks),
     })
 }

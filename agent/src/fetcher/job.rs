@@ -14,6 +14,7 @@ use tracing::warn;
 
 use super::archive::{self, Archive};
 use super::cache::{Cache, Miss, Room};
+use super::reach::Reach;
 use super::rights::{self, Rights};
 use super::settings::Settings;
 use super::source::{Content, Sources};
@@ -29,6 +30,8 @@ const HEAVY_MAX: usize = 4;
 pub(super) struct Tools {
     frameworks_home: Option<PathBuf>,
     sources: Sources,
+    confined_sources: Sources,
+    pub(super) reach: Reach,
     /// `None`: there is none, and all is fetched anew.
     pub(super) cache: Option<Cache>,
     pub(super) stages: Arc<Stages>,
@@ -41,6 +44,8 @@ struct Job<'a> {
     tools: &'a Tools,
     sandbox: &'a Path,
     rights: Rights,
+    /// It shares no stage or cache with others, and follows no link.
+    is_confined: bool,
     stop: CancellationToken,
 }
 
@@ -51,9 +56,12 @@ impl Tools {
         let cache = cache.inspect_err(|error| {
             warn!(error = error as &dyn std::error::Error, "nothing that is fetched can be kept");
         });
+        let reach = Reach::new(settings.shared_servers);
         Self {
             frameworks_home: settings.frameworks_home,
             sources: Sources::new(settings.stall_timeout),
+            confined_sources: Sources::confined(settings.stall_timeout, reach.clone()),
+            reach,
             cache: cache.ok(),
             stages: Arc::default(),
             heavy: Semaphore::new(HEAVY_MAX),
@@ -70,7 +78,9 @@ impl Tools {
         stop: CancellationToken,
     ) -> Result<(), String> {
         let (job, mut log) = self.begin(spec, stop).await?;
-        if let Some(stage) = self.stages.take(spec) {
+        if !spec.is_confined
+            && let Some(stage) = self.stages.take(spec)
+        {
             let sandbox = spec.sandbox.clone();
             // If that fails, everything is fetched again.
             if job.work(move || stage.move_into(&sandbox)).await.is_ok() {
@@ -104,7 +114,13 @@ impl Tools {
         stop: CancellationToken,
     ) -> Result<(Job<'a>, File), String> {
         let rights = make_sandbox(spec.clone()).await?;
-        let job = Job { tools: self, sandbox: &spec.sandbox, rights, stop };
+        let job = Job {
+            tools: self,
+            sandbox: &spec.sandbox,
+            rights,
+            is_confined: spec.is_confined,
+            stop,
+        };
         let path = spec.sandbox.join("stderr");
         let log = job.work(|| File::options().create(true).append(true).open(path)).await;
         Ok((job, log.map_err(|error| format!("open stderr in the sandbox: {error}"))?))
@@ -144,6 +160,15 @@ impl Job<'_> {
     /// Fetches one thing; what was done.
     async fn fetch(&self, uri: &Uri) -> Result<String, String> {
         let item = Item::of(uri, self.tools.frameworks_home.as_deref())?;
+        if self.is_confined {
+            // An earlier archive may have left one.
+            let (sandbox, name) = (self.sandbox.to_owned(), item.name.clone());
+            let has_link = move || Ok(name.ancestors().any(|it| sandbox.join(it).is_symlink()));
+            return match self.work(has_link).await? {
+                true => Err("its output file is behind a link".to_owned()),
+                false => self.fetch_directly(&item).await,
+            };
+        }
         if item.cache
             && let Some(cache) = &self.tools.cache
         {
@@ -160,7 +185,9 @@ impl Job<'_> {
     }
 
     async fn fetch_directly(&self, item: &Item) -> Result<String, String> {
-        let content = self.tools.sources.open(&item.source, &self.rights).await?;
+        let sources =
+            if self.is_confined { &self.tools.confined_sources } else { &self.tools.sources };
+        let content = sources.open(&item.source, &self.rights).await?;
         let at = self.sandbox.join(&item.name);
         let path = at.clone();
         let file = self.work(move || archive::make(&path)).await?;

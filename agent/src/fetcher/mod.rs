@@ -1,12 +1,13 @@
 //! Fetches what commands bring along (`CommandInfo.uris`) into their sandboxes, before they are started.
 //!
-//! Start at [`Fetcher`], which has a `job` for each container. A job takes one URI after another: `uri`
+//! Start at [`Fetches`], which has a `job` for each container. A job takes one URI after another: `uri`
 //! says what is asked for, `source` reads it, `cache` keeps what is asked for often, `archive` unpacks it.
 //! Whatever touches a sandbox has no more rights than the container's user: see `rights`.
 //! `stages` keeps what was fetched ahead of a launch.
 //!
 //! Knows nothing of tasks. The core says when to fetch, and has it done again when the agent died of it.
 
+mod reach;
 pub(crate) mod settings;
 
 mod fetches;
@@ -21,5 +22,5 @@ pub(crate) mod rights;
 mod source;
 mod stages;
 
-pub(crate) use fetches::{Fetcher, Fetches};
+pub(crate) use fetches::Fetches;
 pub(crate) use stages::Stage;

@@ -30,6 +30,17 @@ pub struct Flags {
     /// How long a server that something is fetched from may say nothing, as `1mins`.
     #[arg(long, env = "MEROS_FETCHER_STALL_TIMEOUT", default_value = "1mins")]
     pub fetcher_stall_timeout: String,
+
+    /// Servers on the cluster's hosts from which the tasks of all namespaces may fetch.
+    #[arg(long, env = "MEROS_SHARED_SERVERS", value_name = "HOST:PORT[,...]", value_delimiter = ',',
+          value_parser = server)]
+    pub shared_servers: Vec<String>,
+}
+
+fn server(text: &str) -> Result<String, &'static str> {
+    let has_port = text.rsplit_once(':').is_some_and(|it| it.1.parse::<u16>().is_ok());
+    let is_valid = has_port && !text.contains('/');
+    is_valid.then(|| text.to_ascii_lowercase()).ok_or("write it as HOST:PORT")
 }
 
 /// The same, checked.
@@ -43,6 +54,8 @@ pub struct Settings {
     pub cache_bytes: u64,
     /// A server may say nothing for so long.
     pub stall_timeout: Duration,
+    /// Confined tasks may fetch from these, as `host:port`.
+    pub shared_servers: Vec<String>,
 }
 
 impl Default for Settings {
@@ -52,6 +65,7 @@ impl Default for Settings {
             cache_dir: None,
             cache_bytes: 2 << 30,
             stall_timeout: Duration::from_secs(60),
+            shared_servers: Vec::new(),
         }
     }
 }
@@ -63,6 +77,7 @@ impl TryFrom<Flags> for Settings {
         Ok(Self {
             frameworks_home: flags.frameworks_home,
             cache_dir: flags.fetcher_cache_dir,
+            shared_servers: flags.shared_servers,
             cache_bytes: flags.fetcher_cache_size,
             stall_timeout: span("fetcher-stall-timeout", &flags.fetcher_stall_timeout)?,
         })

@@ -7,11 +7,12 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
-use reqwest::{Client, Response, StatusCode, redirect};
+use reqwest::{Client, Response, StatusCode, Url, redirect};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::archive;
+use super::reach::Reach;
 use super::rights::{self, Rights};
 use super::uri::Source;
 
@@ -28,6 +29,10 @@ pub(super) struct Sources {
     patience: Duration,
     /// Made when it is needed: it reads all certificates of the host.
     client: OnceLock<Client>,
+    /// It is for confined tasks: see [`Reach`].
+    reach: Option<Reach>,
+    /// For the servers that those may use wherever they are.
+    shared_client: OnceLock<Client>,
 }
 
 /// Something that is about to be read.
@@ -47,7 +52,11 @@ enum From {
 
 impl Sources {
     pub(super) fn new(patience: Duration) -> Self {
-        Self { patience, client: OnceLock::new() }
+        Self { patience, client: OnceLock::new(), reach: None, shared_client: OnceLock::new() }
+    }
+
+    pub(super) fn confined(patience: Duration, reach: Reach) -> Self {
+        Self { reach: Some(reach), ..Self::new(patience) }
     }
 
     /// Finds what is to be read, as far as `rights` permit.
@@ -56,6 +65,9 @@ impl Sources {
     /// Why there is nothing, for the framework.
     pub(super) async fn open(&self, source: &Source, rights: &Rights) -> Result<Content, String> {
         match source {
+            Source::File(_) if self.reach.is_some() => {
+                Err("a task of a namespace can't fetch files of the host".to_owned())
+            }
             Source::File(path) => {
                 let at = path.clone();
                 let opened = rights::with(rights, move || {
@@ -76,7 +88,16 @@ impl Sources {
                 Ok(Content { size: Some(data.len() as u64), from: From::Data(data.clone()) })
             }
             Source::Http(url) => {
-                let answer = self.client().get(url).send().await.map_err(|error| reason(&error))?;
+                let mut is_shared = false;
+                if let Some(reach) = &self.reach {
+                    let url = Url::parse(url).map_err(|error| error.to_string())?;
+                    is_shared = reach.is_shared(&url);
+                    if !is_shared {
+                        reach.prepare(&url).await?;
+                    }
+                }
+                let answer =
+                    self.client(is_shared).get(url).send().await.map_err(|error| reason(&error))?;
                 match answer.status() {
                     StatusCode::OK => {}
                     status => {
@@ -90,14 +111,19 @@ impl Sources {
         }
     }
 
-    fn client(&self) -> &Client {
-        self.client.get_or_init(|| {
+    fn client(&self, is_shared: bool) -> &Client {
+        let client = if is_shared { &self.shared_client } else { &self.client };
+        client.get_or_init(|| {
             let builder = Client::builder()
                 .tls_backend_preconfigured(meros_runtime::tls::public::client_config())
                 .user_agent(concat!("meros-agent/", env!("CARGO_PKG_VERSION")))
                 .redirect(redirect::Policy::limited(REDIRECTIONS_MAX))
                 .connect_timeout(self.patience)
                 .read_timeout(self.patience);
+            let builder = match &self.reach {
+                Some(reach) => reach.confine(builder, is_shared, REDIRECTIONS_MAX),
+                None => builder,
+            };
             builder.build().expect("what it is made with is constant")
         })
     }

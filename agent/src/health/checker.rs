@@ -9,7 +9,6 @@ use meros_agent_core::Input;
 use meros_agent_core::checks::{Answer, How, Probe, ProbeId};
 use meros_agent_core::exit::Exit;
 use meros_proto::ids::ContainerId;
-use meros_proto::spans;
 use meros_runtime::client::trust;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -17,6 +16,7 @@ use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use super::output::{self, Sink};
 use super::{command, exec, port::Port};
 use crate::config::LaunchSettings;
 use crate::containerizer::{ContainerEvent, Containerizer, Found, WaitStatus};
@@ -107,6 +107,8 @@ pub(crate) struct Checker {
     tls: Tls,
     /// Commands that run, each with the way to its check.
     commands: HashMap<ContainerId, oneshot::Sender<Answer>>,
+    /// Their output, also while one that took too long is being killed.
+    sinks: HashMap<ContainerId, Sink>,
     running: JoinSet<Finished>,
 }
 
@@ -141,6 +143,7 @@ impl Checker {
             requests,
             tls: Tls::default(),
             commands: HashMap::new(),
+            sinks: HashMap::new(),
             running: JoinSet::new(),
         };
         (checker, CheckerHandle(sender))
@@ -163,6 +166,8 @@ impl Checker {
                 },
             }
         }
+        // The launcher may still open them, so no other file may get their numbers.
+        std::mem::forget(self.sinks);
         for container in self.commands.into_keys() {
             self.containerizer.kill(container, Duration::ZERO);
         }
@@ -176,6 +181,7 @@ impl Checker {
                     // Fails when the check has timed out.
                     let _ = waiting.send(answer);
                 }
+                self.sinks.remove(&container);
                 self.containerizer.forget(container);
             }
             Request::TaskEnded(task) => {
@@ -201,10 +207,10 @@ impl Checker {
                 .filter(|_| live.is_none())
             {
                 None => self.start_command(&probe),
-                Some(runtime) => match command::exec_command(&probe) {
+                Some(runtime) => match command::exec_command(&self.settings, &probe) {
                     Ok(command) => {
-                        let checking = exec::run(runtime, probe.of.container, command);
-                        self.running.spawn(within(id, None, timeout, checking));
+                        let checking = exec::run(runtime, probe.of.container, command, timeout);
+                        self.running.spawn(within(id, None, None, checking));
                     }
                     Err(why) => {
                         self.report(Finished {
@@ -222,6 +228,7 @@ impl Checker {
                     self.tls.connector(),
                     scheme,
                     path.to_string(),
+                    meros_namespaces::may_be_confined(&probe.of.task.encoded),
                 );
                 self.running.spawn(within(id, None, timeout, checking));
             }
@@ -235,15 +242,21 @@ impl Checker {
 
     fn start_command(&mut self, probe: &Probe) {
         let id = probe.id.clone();
-        match command::check_spec(&self.host, &self.settings, probe) {
-            Ok(spec) => {
+        let opened = Sink::open().map_err(|error| format!("create its output: {error}"));
+        let prepared = opened.and_then(|(sink, reader)| {
+            let output = self.containerizer.can_redirect().then_some(&sink);
+            Ok((command::check_spec(&self.host, &self.settings, probe, output)?, sink, reader))
+        });
+        match prepared {
+            Ok((spec, sink, reader)) => {
                 let (ended, end) = oneshot::channel();
                 let container = spec.container.clone();
                 self.commands.insert(container.clone(), ended);
+                self.sinks.insert(container.clone(), sink);
                 self.containerizer.launch(spec);
-                let checking = async move {
+                let checking = output::explained(reader, async move {
                     end.await.unwrap_or_else(|_| Answer::Failed("it was given up".to_owned()))
-                };
+                });
                 self.running.spawn(within(id, Some(container), probe.timeout, checking));
             }
             Err(why) => {
@@ -292,11 +305,5 @@ async fn within(
     timeout: Option<Duration>,
     checking: impl Future<Output = Answer>,
 ) -> Finished {
-    let answer = match timeout {
-        None => checking.await,
-        Some(limit) => tokio::time::timeout(limit, checking).await.unwrap_or_else(|_| {
-            Answer::Failed(format!("it took longer than {}", spans::text(limit)))
-        }),
-    };
-    Finished { probe, answer, command }
+    Finished { probe, answer: exec::within(timeout, checking).await, command }
 }

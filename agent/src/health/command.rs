@@ -1,7 +1,7 @@
 //! The command of a check: it runs in the task's namespaces, with the task's environment, user and limits.
 //!
 //! It runs in a container nested in the task's, whose limits it shares and with which it ends. What it
-//! writes is thrown away: `stdout` and `stderr` in the sandbox are the task's.
+//! writes goes to a [`Sink`]: `stdout` and `stderr` in the sandbox are the task's.
 
 use meros_agent_core::checks::{How, Probe, Purpose};
 use meros_plugin_api::container_runtime::ExecCommand;
@@ -10,6 +10,7 @@ use meros_proto::ids::ContainerId;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
+use super::output::Sink;
 use crate::config::LaunchSettings;
 use crate::containerizer::{LaunchSpec, Nesting};
 use crate::executor::command::launch_spec;
@@ -26,8 +27,14 @@ pub(super) fn check_spec(
     host: &Host,
     settings: &LaunchSettings,
     probe: &Probe,
+    output: Option<&Sink>,
 ) -> Result<LaunchSpec, String> {
-    let nesting = Nesting::Exec { command: Box::new(exec_command(probe)?), stdio: None };
+    let command = Box::new(exec_command(settings, probe)?);
+    let nesting = Nesting::Exec {
+        command,
+        stdio: output.map(Sink::stdio).unwrap_or_default(),
+        is_session: false,
+    };
     Ok(LaunchSpec {
         container: name(&probe.of.container)?,
         nesting,
@@ -39,11 +46,15 @@ pub(super) fn check_spec(
 ///
 /// # Errors
 /// Why it can't be started, for people.
-pub(super) fn exec_command(probe: &Probe) -> Result<ExecCommand, String> {
+pub(super) fn exec_command(
+    settings: &LaunchSettings,
+    probe: &Probe,
+) -> Result<ExecCommand, String> {
     if let How::Exec(argv) = &probe.how {
         return Ok(ExecCommand { argv: argv.clone(), env: Vec::new(), user: None, terminal: None });
     }
     let mut command = command_of(probe)?;
+    settings.additions.of(&probe.of.container).complete_command(&mut command);
     // As with Mesos, `arguments` has no zeroth for Docker.
     if probe.of.task.needs.runtime == RuntimeKind::Docker {
         command.arguments.insert(0, String::new());

@@ -11,17 +11,22 @@ const AGENT: &str = "meros-agent";
 /// So many redirections lead nowhere.
 const REDIRECTIONS_MAX: usize = 50;
 
-/// The status of the answer from `url`, and from wherever that leads to.
+/// The status of the answer from `url`, and from wherever that leads to. With `stays`, a redirection to another
+/// server is the answer.
 ///
 /// # Errors
 /// Why there is none, for people. Waits as long as the servers do: callers set an end.
-pub(super) async fn status(tls: &TlsConnector, url: &str) -> Result<u16, String> {
+pub(super) async fn status(tls: &TlsConnector, url: &str, stays: bool) -> Result<u16, String> {
+    let server = |url: &str| url.parse::<Uri>().ok().and_then(|it| it.authority().cloned());
     let mut url = url.to_owned();
     for _ in 0..=REDIRECTIONS_MAX {
         let answer = get(tls, AGENT, &url, 0, &Informational::default()).await;
         let answer = answer.map_err(|error| format!("GET {url}: {error}"))?;
         let elsewhere = answer.location.filter(|_| answer.status.is_redirection());
         match elsewhere.map(|location| target(&url, &location)) {
+            Some(Some(next)) if stays && server(&next) != server(&url) => {
+                return Ok(answer.status.as_u16());
+            }
             Some(Some(next)) => url = next,
             Some(None) => {
                 return Err(format!("GET {url}: it is moved to no place that can be asked"));
@@ -123,7 +128,7 @@ mod tests {
             ("/round", None),
             ("/away", None),
         ] {
-            let seen = status(&trust::any(), &format!("{base}{path}")).await;
+            let seen = status(&trust::any(), &format!("{base}{path}"), false).await;
             assert_eq!(seen.as_ref().ok().copied(), expected, "{path}: {seen:?}");
         }
     }

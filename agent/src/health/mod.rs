@@ -10,6 +10,7 @@ mod checker;
 mod command;
 mod exec;
 mod http;
+mod output;
 mod port;
 
 pub(crate) use checker::{Checker, CheckerHandle, end_old_commands};

@@ -28,10 +28,16 @@ impl Port {
         Answer::Tcp(self.is_reachable() && TcpStream::connect(self.address).await.is_ok())
     }
 
-    pub(super) async fn check_http(self, tls: TlsConnector, scheme: &str, path: String) -> Answer {
+    pub(super) async fn check_http(
+        self,
+        tls: TlsConnector,
+        scheme: &str,
+        path: String,
+        is_confined: bool,
+    ) -> Answer {
         let url = |address| format!("{scheme}://{address}{path}");
         let direct = if self.is_reachable() {
-            Some(http::status(&tls, &url(self.address)).await)
+            Some(http::status(&tls, &url(self.address), is_confined).await)
         } else {
             None
         };
@@ -43,7 +49,7 @@ impl Port {
                 .and_then(|it| Ok((url(it.address()?), it)))
                 .map_err(|error| error.to_string())?;
             tokio::select! {
-                status = http::status(&tls, &url) => status,
+                status = http::status(&tls, &url, is_confined) => status,
                 () = proxy.run() => Err("the container has ended".to_owned()),
             }
         };

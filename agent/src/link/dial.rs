@@ -10,6 +10,7 @@ use meros_runtime::tls::connect::{
     MasterConnector, Sessions, open_channel, root_cause, set_options,
 };
 use meros_runtime::tls::identity::Identities;
+use meros_runtime::tls::membership::Membership;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -22,6 +23,8 @@ use tonic::transport::{Channel, Endpoint};
 pub(crate) struct Dialling {
     /// Who the agent is.
     pub(crate) identities: Option<Identities>,
+    /// Keeps the certificate, unless others share it.
+    pub(crate) membership: Option<Membership>,
     /// The address to come from. One address has some 28,000 ports for connections to one master.
     pub(crate) source: Option<IpAddr>,
     /// By what masters know it again, where others share the identity.

@@ -21,6 +21,7 @@ use meros_agent_core::Input;
 use meros_agent_core::effect::ToMaster;
 use meros_proto::link;
 use meros_proto::versions::FETCH_AHEAD;
+use meros_runtime::tls::enrol::REVOKED;
 use rand::rngs::StdRng;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -29,6 +30,7 @@ use tracing::{info, warn};
 use crate::fetch_ahead::FetchAhead;
 use crate::host::Host;
 use crate::mailbox::Mailbox;
+use crate::prepare::secrets::SecretClient;
 pub use backoff::Backoff;
 pub(crate) use dial::Dialling;
 pub use masters::Masters;
@@ -47,6 +49,8 @@ pub(crate) enum Order {
     Disconnect(u64, String),
     /// Answer a request to fetch ahead, over any stream.
     Fetched(link::Fetched),
+    /// Ask for a secret, over any stream.
+    Secret(link::SecretRequest),
 }
 
 /// The way to the link. Never blocks.
@@ -77,6 +81,7 @@ pub(crate) struct Link {
     dialling: Dialling,
     sessions: u64,
     fetch_ahead: Option<Arc<FetchAhead>>,
+    secrets: Option<Arc<SecretClient>>,
     /// Those of its Hello.
     features: Vec<String>,
 }
@@ -98,7 +103,8 @@ impl Link {
             dialling,
             sessions: 0,
             fetch_ahead: None,
-            features: Vec::new(),
+            secrets: None,
+            features: vec![meros_secrets::AGENT_FEATURE.to_owned()],
         };
         (link, handle)
     }
@@ -111,6 +117,11 @@ impl Link {
     /// The same link for an agent that fetches ahead.
     pub(crate) fn fetching(self, fetch_ahead: Arc<FetchAhead>) -> Self {
         Self { fetch_ahead: Some(fetch_ahead), ..self.announcing(vec![FETCH_AHEAD.to_owned()]) }
+    }
+
+    /// The same link for an agent that asks for secrets. A simulated one pretends to have them.
+    pub(crate) fn asking(self, secrets: Arc<SecretClient>) -> Self {
+        Self { secrets: Some(secrets), ..self }
     }
 
     /// The same link, with further features in its Hello.
@@ -135,7 +146,16 @@ impl Link {
                     self.backoff.start_over();
                     said = false;
                 }
-                Ended::Refused(why) => {
+                Ended::Refused(mut why) => {
+                    if let Some(membership) =
+                        self.dialling.membership.as_ref().filter(|_| why == REVOKED)
+                    {
+                        match done.run_until_cancelled(membership.rejoin()).await {
+                            Some(Ok(())) => continue,
+                            Some(Err(error)) => why = format!("{why} ({error})"),
+                            None => return,
+                        }
+                    }
                     if !said {
                         warn!(
                             master,
@@ -180,6 +200,7 @@ impl Link {
                 };
             }
         };
+        session.secrets.clone_from(&self.secrets);
         self.sessions += 1;
         let number = self.sessions;
         info!(master, session = number, "connected to the master");

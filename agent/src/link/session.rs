@@ -9,6 +9,8 @@ use meros_agent_core::input::FromMaster;
 use meros_proto::link::agent_link_client::AgentLinkClient;
 use meros_proto::link::{self, from_agent, from_master};
 use meros_proto::{succession, versions};
+use meros_runtime::tls::certificate::agent_name;
+use meros_runtime::tls::membership::Membership;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -19,6 +21,7 @@ use super::{Dialling, Masters, Order, translate};
 use crate::fetch_ahead::FetchAhead;
 use crate::host::Host;
 use crate::mailbox::Mailbox;
+use crate::prepare::secrets::SecretClient;
 
 /// A master that takes longer is tried again later; looking its name up counts.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
@@ -85,7 +88,10 @@ pub(super) struct Session {
     leaving: bool,
     /// Why the master won't have this agent now.
     refusal: Option<String>,
+    /// With the address of this master, which puts the agent's id into its certificate.
+    membership: Option<(Membership, String)>,
     fetch_ahead: Option<Arc<FetchAhead>>,
+    pub(super) secrets: Option<Arc<SecretClient>>,
 }
 
 impl Session {
@@ -101,7 +107,10 @@ impl Session {
         let channel = dialling.connect(master, CONNECT_WITHIN).await?;
         match timeout(HELLO_WITHIN, Self::greet(channel, number, lost, fetch_ahead, features)).await
         {
-            Ok(greeted) => greeted,
+            Ok(greeted) => {
+                let membership = dialling.membership.clone().map(|it| (it, master.to_owned()));
+                Ok(Self { membership, ..greeted? })
+            }
             Err(_) => Err(format!("no greeting within {HELLO_WITHIN:?}").into()),
         }
     }
@@ -148,7 +157,9 @@ impl Session {
                     registered: false,
                     leaving: false,
                     refusal: None,
+                    membership: None,
                     fetch_ahead,
+                    secrets: None,
                 })
             }
             Some(from_master::Message::Refused(refused)) => Err(refused.reason.into()),
@@ -183,6 +194,9 @@ impl Session {
                     Some(Order::Fetched(fetched)) if self.registered => {
                         unsent = Some(link::FromAgent { message: Some(from_agent::Message::Fetched(fetched)) });
                     }
+                    Some(Order::Secret(request)) if self.registered => {
+                        unsent = Some(link::FromAgent { message: Some(from_agent::Message::SecretRequest(request)) });
+                    }
                     // For a stream that is gone.
                     Some(_) => {}
                     None => return Ended::Asked,
@@ -203,6 +217,11 @@ impl Session {
                     Ok(Some(link::FromMaster { message: Some(from_master::Message::Fetch(request)) })) => {
                         if let Some(fetch_ahead) = &self.fetch_ahead {
                             fetch_ahead.start(request);
+                        }
+                    }
+                    Ok(Some(link::FromMaster { message: Some(from_master::Message::SecretAnswer(answer)) })) => {
+                        if let Some(secrets) = &self.secrets {
+                            secrets.take_answer(answer);
                         }
                     }
                     Ok(Some(message)) => {
@@ -234,7 +253,16 @@ impl Session {
             }
         };
         match &message {
-            FromMaster::Registered { .. } => self.registered = true,
+            FromMaster::Registered { agent, .. } => {
+                self.registered = true;
+                self.secrets.iter().for_each(|it| it.repeat_requests());
+                // Before any task starts, so that clients can verify the agent of each task.
+                if let Some(((membership, master), name)) =
+                    self.membership.clone().zip(agent_name(agent.as_str()))
+                {
+                    membership.name_agent(name, &master).await;
+                }
+            }
             // The master ends the stream at once, which says less than this.
             FromMaster::Refused { reason, .. } => self.refusal = Some(reason.clone()),
             _ => {}

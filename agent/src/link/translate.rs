@@ -38,9 +38,9 @@ pub fn to_master(host: &Host, message: ToMaster) -> link::FromAgent {
             from_agent::Message::OperationUpdate(end.to_message(Some(&agent)))
         }
         ToMaster::Update(update) => from_agent::Message::Update(status_update(host, &update)),
-        ToMaster::Lending { revocable, disk_full } => {
+        ToMaster::Lending { revocable, disk_full, docker_down } => {
             let resources = revocable.to_encoded();
-            from_agent::Message::Lending(link::Lending { resources, disk_full })
+            from_agent::Message::Lending(link::Lending { resources, disk_full, docker_down })
         }
         ToMaster::Pong { sequence } => from_agent::Message::Pong(link::Pong { sequence }),
         ToMaster::ExecutorMessage { executor, data } => {
@@ -90,7 +90,7 @@ fn heard(message: from_master::Message) -> Result<Option<FromMaster>, Box<dyn st
             FromMaster::Refused { reason: refused.reason, is_final: refused.r#final }
         }
         // The link's own affair.
-        Message::Masters(_) | Message::Fetch(_) => return Ok(None),
+        Message::Masters(_) | Message::Fetch(_) | Message::SecretAnswer(_) => return Ok(None),
         Message::DrainFramework(link::DrainFramework { framework_id, drain }) => {
             let drain = drain.unwrap_or_default();
             FromMaster::DrainFramework {
@@ -221,6 +221,7 @@ fn register(host: &Host, registration: &Registration) -> link::Register {
         },
         operations: registration.operations.iter().map(|end| end.to_message(agent)).collect(),
         disk_full: registration.disk_full,
+        docker_down: registration.docker_down,
     }
 }
 

@@ -9,6 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use meros_access::{Audience, Guard, Member, Tokens};
 use meros_agent_core::Input;
 use meros_agent_services::AgentContext;
 use meros_plugin_api::Plugins;
@@ -16,6 +17,9 @@ use meros_plugin_api::container_runtime::RuntimeHost;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
 use meros_runtime::server::Bound;
+use meros_runtime::tls::Party;
+use meros_runtime::tls::accept::{Security, TlsMode};
+use meros_runtime::tls::membership::Membership;
 use meros_runtime::work_dir::WorkDir;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -26,6 +30,7 @@ use tracing::{info, warn};
 use self::end::{End, StopSignals, until_end};
 use self::serving::Listeners;
 use self::upkeep::Upkeep;
+use crate::api::tokenless::Tokenless;
 use crate::api::{Api, ContainerAccess};
 use crate::api_containers::ApiContainers;
 use crate::config::{Config, OnShutdown, Recover};
@@ -34,12 +39,13 @@ use crate::effects::{self, Performer};
 use crate::error::RunError;
 use crate::executor::streams::Streams;
 use crate::fetch_ahead::FetchAhead;
-use crate::fetcher::Fetcher;
+use crate::fetcher::Fetches;
 use crate::health::Checker;
 use crate::link::{Dialling, Link, Masters};
 use crate::log::AgentLog;
-use crate::membership::Membership;
-use crate::runtimes::{Router, Runtimes};
+use crate::prepare::secrets::{Folder, SecretClient, Secrets};
+use crate::prepare::{Hook, Preparer};
+use crate::runtimes::{Router, Runtimes, Standby};
 use crate::{background, describe, oversubscription, random, reconfigure, simulate, work_dir};
 
 /// Runs an agent, or a herd of hollow ones, until `shutdown` is cancelled, or it was asked to leave
@@ -66,7 +72,7 @@ pub fn runs_images() -> bool {
 
 async fn run_role(
     config: Config,
-    plugins: Plugins,
+    mut plugins: Plugins,
     shutdown: CancellationToken,
     ready: oneshot::Sender<Bound>,
 ) -> Result<(), RunError> {
@@ -88,14 +94,35 @@ async fn run_role(
 
     log.assign_ports(config.resolver.private_ports(), &records);
 
-    let names = [config.hostname.clone(), host.address.ip().to_string()];
     let identity = work_dir.file(work_dir::IDENTITY);
     let join = config.join.as_ref().filter(|_| !cleans_up);
-    let joining = Membership::take(&identity, join, &names);
+    let joining = Membership::open(&identity, Party::Agent, join, Vec::new());
     let Some(membership) = shutdown.run_until_cancelled(joining).await else { return Ok(()) };
     let membership = membership?;
+    if config.tls != TlsMode::Off && membership.identity().is_none() && !cleans_up {
+        return Err(
+            crate::flag_value::bad("tls", "the agent has no certificate: it needs --join").into()
+        );
+    }
 
-    let (core, built_in_kinds) = recovery::core(&config, &plugins, &host, records)?;
+    let mut tokenless = Tokenless::default();
+    if config.guard.is_cluster() && plugins.secret_generator.is_none() {
+        let path = work_dir.file(work_dir::EXECUTORS_KEY);
+        let (noted, present) = (work_dir.file(work_dir::TOKENLESS_EXECUTORS), log.present());
+        let mut require_tokens = || {
+            if !path.exists() {
+                Tokenless::note(&noted, &present)?;
+            }
+            Tokens::require(&mut plugins, &path).and_then(|()| Tokenless::read(&noted, &present))
+        };
+        tokenless = require_tokens().map_err(|error| RunError::ExecutorsKey { path, error })?;
+    }
+    let (audience, identities) = (Audience::Agent(host.address), membership.identities());
+    let guard =
+        Guard::open(&plugins, &config.guard, Member { audience, identities, tokens: None })?;
+    let mut standby = Standby::take(&mut plugins);
+    let (mut core, mut built_in_kinds) = recovery::core(&config, &plugins, &host, records)?;
+    standby.survey(&core, &host);
 
     let file = work_dir.file(work_dir::MASTERS);
     let masters = match membership.identities().borrow().is_some() {
@@ -111,13 +138,19 @@ async fn run_role(
         masters: masters.follow(),
         lost_leader: masters.losses(),
         identities: membership.identities(),
-        authorizer: Arc::clone(&plugins.authorizer),
+        authorizer: Arc::new(guard.clone()),
         resolver: config.resolver.clone(),
     };
     let services = meros_agent_services::start(config.services.clone(), agent).await;
 
     let (containerizer, mut found, events) =
         Containerizer::start(containers(&config, &work_dir, bound.address)).await?;
+    for factory in standby.needed(&found) {
+        core.add_runtime(factory.kind());
+        built_in_kinds.retain(|it| *it != factory.kind());
+        plugins.container_runtimes.push(factory);
+    }
+    Standby::note_runtimes(&plugins, &host);
     // They are about the host, which the agents of `meros dev` share.
     static NOTICES: std::sync::Once = std::sync::Once::new();
     NOTICES.call_once(|| {
@@ -133,7 +166,12 @@ async fn run_role(
     let authority = masters.authority();
     let (link, link_handle) =
         Link::new(masters, Arc::clone(&host), StdRng::from_seed(random::seed()));
-    let dialling = Dialling { identities: Some(membership.identities()), ..Dialling::default() };
+    let dialling = Dialling {
+        identities: Some(membership.identities()),
+        membership: Some(membership.clone()),
+        ..Dialling::default()
+    };
+    let link = link.announcing(Vec::from_iter(config.tls.feature()));
     let link = link.dialling(dialling).announcing(recovery::runtime_features(
         &config,
         &plugins,
@@ -159,7 +197,18 @@ async fn run_role(
         Router::new((Arc::clone(&host), Arc::clone(&settings)), places.clone(), &core);
     let (checker, checker_handle) =
         Checker::new(Arc::clone(&host), Arc::clone(&settings), places.clone(), tell.clone());
-    let (fetcher, fetches) = Fetcher::new(config.fetcher.clone(), work_dir.path(), tell.clone());
+    let fetches = Fetches::new(config.fetcher.clone(), work_dir.path())
+        .in_cluster(config.resolver.clone(), config.services.virtual_ip_range);
+    let folder = Folder::choose(config.secrets_dir.as_deref(), containerizer.instance());
+    let client = SecretClient::new(link_handle.clone());
+    let link = link.asking(Arc::clone(&client));
+    let secrets = Secrets::new(folder, client, places.clone(), config.containers.userns_remap);
+    // Secrets first: one that is missing spares the downloads.
+    let hooks: Vec<Box<dyn Hook>> = vec![Box::new(secrets), Box::new(fetches.clone())];
+    let existing = recovery::existing(&found, &expected);
+    let (preparer, preparations) =
+        Preparer::new(hooks, settings.additions.clone(), |it| existing.contains(it), tell.clone());
+    drop(existing);
     let link_done = CancellationToken::new();
     let link = link.fetching(FetchAhead::new(
         (work_dir.path(), config.switch_user),
@@ -185,7 +234,7 @@ async fn run_role(
         secrets: plugins.secret_generator.clone(),
         router,
         link: link_handle,
-        fetches: fetches.clone(),
+        preparations,
         checker: checker_handle.clone(),
         streams: streams.clone(),
         told: tell,
@@ -227,27 +276,32 @@ async fn run_role(
     ));
     let mut upkeep = Upkeep::default();
     upkeep.spawn("health checks", |done| checker.run(done));
-    upkeep.spawn("fetcher", |done| fetcher.run(done));
+    upkeep.spawn("preparation", |done| preparer.run(done));
     upkeep.spawn("oversubscription", |done| {
         oversubscription::run(config.oversubscription.clone(), inbox.clone(), done)
     });
     let gc_metrics = upkeep.tend_sandboxes(&config, work_dir.path(), &inbox.clone().into());
     let link = tokio::spawn(link.run(inbox.clone(), link_done.clone()));
-    let api = Api::new(Arc::clone(&host), inbox.clone(), plugins)
+    let api = Api::new(Arc::clone(&host), inbox.clone(), guard, plugins.disabled_endpoints)
         .hearing_over(streams.clone())
         .measuring(containerizer.cgroups(), runner.metrics())
         .asking(runtimes.clone())
         .accessing(access)
+        .admitting(tokenless)
         .reporting(gc_metrics, recovery_began.elapsed())
         .fetching(fetches);
-    let serving = listeners.serve(api, &host.hostname);
+    let serving = listeners.serve(
+        api,
+        &host.hostname,
+        Security::for_mode(membership.identities(), config.tls),
+    );
     info!(address = %bound.address, announced = %host.address, resources = %host.resources, "agent started");
     // Fails when the caller isn't interested.
     let _ = ready.send(bound);
 
     let given = config.masters.clone();
     let masters = move || Masters::kept_in(given.clone(), file.clone()).all().cloned().collect();
-    let renewing = tokio::spawn(membership.keep(masters, authority));
+    let renewing = tokio::spawn(async move { membership.keep(masters, authority).await });
 
     let signals =
         StopSignals { keep: config.on_shutdown == OnShutdown::Keep, shutdown, leave: config.leave };

@@ -1,11 +1,15 @@
 //! Makes the core from its records, and tells it what an earlier agent left.
 
+use std::collections::HashSet;
+
 use meros_agent_core::input::Found;
 use meros_agent_core::record::Record;
 use meros_agent_core::{Agent, Input};
 use meros_plugin_api::Plugins;
 use meros_proto::containers::{RuntimeKind, SEE_DOCTOR};
 use meros_proto::docker_options::architecture_of;
+use meros_proto::ids::ContainerId;
+use meros_proto::root_options::RootOption;
 use meros_proto::versions::{RUNTIME_FEATURE_CHARS_MAX, RUNTIME_PREFIX};
 
 use super::runs_images;
@@ -56,10 +60,13 @@ pub(super) fn runtime_features(
     containerizer: &Containerizer,
 ) -> Vec<String> {
     let kinds = config.runtimes(plugins.container_runtimes.iter().map(|one| one.kind()));
+    let is_root = rustix::process::geteuid().is_root();
     let has = [
         (kinds.contains(&RuntimeKind::Mesos), "commands"),
         (runs_images(), "images"),
         (kinds.contains(&RuntimeKind::Docker), "docker"),
+        (config.switch_user || !is_root, meros_namespaces::CONFINES),
+        (config.containers.userns_remap.is_some() || !is_root, meros_namespaces::MAPS_ROOT),
     ];
     let has = has.into_iter().filter(|(has, _)| *has).map(|(_, name)| name.to_owned());
     let architecture = architecture_of(std::env::consts::ARCH).map(|it| format!("arch={it}"));
@@ -72,12 +79,31 @@ pub(super) fn runtime_features(
     let lists = [
         format!("lacks={}", Vec::from_iter(lacking).join(",")),
         format!("networks={}", Vec::from_iter(networks).join(",")),
+        format!("root-only={}", Vec::from_iter(root_options(config)).join(",")),
         format!("forbids={}", Vec::from_iter(forbidden).join(",")),
     ];
     // A list that the master has cut would rule the agent out for the wrong tasks.
     let lists = lists.into_iter().filter(|it| it.len() <= RUNTIME_FEATURE_CHARS_MAX);
     let all = has.chain(architecture).chain(obstacle).chain(lists);
     all.map(|it| format!("{RUNTIME_PREFIX}{it}")).collect()
+}
+
+/// The options that the built-in runtime is sure to refuse to tasks of other users than root.
+fn root_options(config: &Config) -> impl Iterator<Item = &'static str> {
+    let flags = &config.containers;
+    let switches = config.switch_user && rustix::process::geteuid().is_root();
+    let has_list = flags.bounding_capabilities.is_some() || flags.effective_capabilities.is_some();
+    let is_listed = move |it: &RootOption| has_list && *it == RootOption::CapAdd;
+    let all = RootOption::ALL.into_iter().filter(move |it| switches && !is_listed(it));
+    all.filter(|it| it.needs_root(flags.userns_remap.is_some())).map(RootOption::name)
+}
+
+/// The containers that an earlier agent left to any runtime.
+pub(super) fn existing(
+    found: &[containerizer::Found],
+    expected: &Expected,
+) -> HashSet<ContainerId> {
+    found.iter().map(|it| it.container()).chain(expected.values().flatten()).cloned().collect()
 }
 
 /// `found` are the containers of the built-in runtime, and `expected` those of the others.

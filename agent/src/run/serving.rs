@@ -5,7 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use meros_runtime::http::browser::BrowserPolicy;
-use meros_runtime::server::{self, Bound};
+use meros_runtime::server::{self, Bound, Connection};
+use meros_runtime::tls::accept::Security;
 use tokio::net::{TcpListener, UnixListener};
 
 use super::upkeep::Upkeep;
@@ -39,16 +40,25 @@ impl Listeners {
     }
 
     /// Serves until the result is stopped.
-    pub(super) fn serve(self, api: Api, hostname: &str) -> Upkeep {
+    pub(super) fn serve(self, api: Api, hostname: &str, security: Option<Security>) -> Upkeep {
         let (api, mut serving) = (Arc::new(api), Upkeep::default());
         if let Some(listener) = self.executors {
             let api = ForExecutors(Arc::clone(&api));
             serving.spawn("executors' socket", |done| {
-                api::serve(api, listener, BrowserPolicy::default(), done)
+                api::serve(api, listener, BrowserPolicy::default(), None, done)
             });
         }
         let browsers = BrowserPolicy::new(self.ip, hostname);
-        serving.spawn("api", |done| api::serve(api, self.port, browsers, done));
+        let security = security.map(|security| security.except(needs_no_tls));
+        serving.spawn("api", |done| api::serve(api, self.port, browsers, security, done));
         serving
     }
+}
+
+/// Executors are told an address without a scheme, and speak plain text to it. They may be on a bridge. Those
+/// that launch nested containers also use the operator API.
+fn needs_no_tls(path: &str, connection: &Connection) -> bool {
+    path == "/health"
+        || path.ends_with("/api/v1/executor")
+        || (connection.is_local && path.ends_with("/api/v1"))
 }

@@ -54,7 +54,27 @@ pub(crate) struct Driver {
 impl Driver {
     /// Recovers the containers that the core expects, of those that `expected` has for each runtime, and then
     /// carries out orders until the runtime is shut down.
-    pub(crate) async fn run(mut self, expected: Arc<Expected>) {
+    pub(crate) async fn run(self, expected: Arc<Expected>) {
+        let (runtime, inputs) = (self.runtime.kind(), self.inputs.clone());
+        let availability = self.runtime.availability();
+        let report_availability = async move {
+            if let Some(mut availability) = availability {
+                availability.mark_changed();
+                while availability.changed().await.is_ok() {
+                    let is_available = *availability.borrow_and_update();
+                    // The receiver lives as long as the agent takes inputs.
+                    let _ = inputs.send(Input::Availability { runtime, is_available });
+                }
+            }
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = self.obey(expected) => {}
+            () = report_availability => {}
+        }
+    }
+
+    async fn obey(mut self, expected: Arc<Expected>) {
         let expected = expected.get(&self.runtime.kind()).cloned().unwrap_or_default();
         let recovered = self.hurry.run_until_cancelled(self.recover(expected)).await;
         if recovered.is_none() {

@@ -3,7 +3,7 @@
 use meros_agent_core::Input;
 use meros_agent_core::exit::Exit;
 use meros_agent_core::input::{ContainerEvent, Overrun};
-use meros_plugin_api::container_runtime::{ContainerRuntime, Event};
+use meros_plugin_api::container_runtime::{ContainerRuntime, Event, NOT_FOUND};
 use meros_proto::containers::{self, ContainerExit, ExitStatus, Recovered, RuntimeKind};
 use meros_proto::ids::ContainerId;
 
@@ -46,6 +46,7 @@ pub(super) fn found(
             connected.into_iter().chain(check).chain([started]).collect()
         }
         Recovered::Exited(exit) => vec![exited(exit)],
+        Recovered::LaunchFailed { message } if message == NOT_FOUND => vec![ContainerEvent::Lost],
         Recovered::LaunchFailed { message } => vec![ContainerEvent::LaunchFailed { message }],
         Recovered::Unknown => Vec::new(),
     };

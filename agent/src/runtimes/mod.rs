@@ -11,6 +11,8 @@ mod driver;
 mod events;
 mod handle;
 mod router;
+mod standby;
 
 pub(crate) use handle::Runtimes;
 pub(crate) use router::{Expected, Router};
+pub(crate) use standby::Standby;

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
+use meros_agent_core::view::View;
 use meros_proto::spans;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW};
 use tokio::time::MissedTickBehavior;
@@ -19,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use super::look::{aside, view};
-use super::{access, paths};
+use super::{access, paths, role};
 use crate::flag_value::{ConfigError, span};
 use crate::mailbox::Mailbox;
 
@@ -137,11 +138,12 @@ pub(crate) async fn run(
             let (all, disk) = (work_dir.clone(), work_dir.clone());
             let sandboxes = aside("old sandboxes", move || runs_in(&all)).await?;
             // Asked for after the directories: what was made since isn't among them.
-            let (live, settings) = (live(&inbox).await?, settings.clone());
+            let (view, settings) = (view(&inbox).await?, settings.clone());
             let metrics = Arc::clone(&metrics);
             aside("old sandboxes", move || {
+                role::note_all(&disk, &view);
                 let stays = settings.delay_at(used(&disk));
-                sweep(&metrics, sandboxes, &live, stays, settings.sandboxes_max);
+                sweep(&metrics, sandboxes, &live(&view), stays, settings.sandboxes_max);
             })
             .await
         };
@@ -154,11 +156,10 @@ pub(crate) async fn run(
 }
 
 /// The containers that have a sandbox in use. `None`: the agent stops.
-async fn live(inbox: &Mailbox) -> Option<BTreeSet<String>> {
-    let view = view(inbox).await?;
+fn live(view: &View) -> BTreeSet<String> {
     let of_tasks = view.tasks.iter().map(|task| task.container.root());
     let of_executors = view.executors.iter().map(|executor| executor.container.clone());
-    Some(of_tasks.chain(of_executors).map(|container| container.to_string()).collect())
+    of_tasks.chain(of_executors).map(|container| container.to_string()).collect()
 }
 
 /// The part of the disk's blocks or of its inodes that is used, whichever is greater; none if it doesn't say.

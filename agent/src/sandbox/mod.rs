@@ -11,6 +11,7 @@ pub mod logs;
 pub mod paths;
 pub mod place;
 pub mod quota;
+pub(crate) mod role;
 pub(crate) mod sizes;
 pub mod volumes;
 

@@ -23,7 +23,7 @@ struct Left {
     container: ContainerId,
     encoded: Bytes,
     launched: bool,
-    fetches: bool,
+    needs_preparation: bool,
     /// When it was said to run.
     since: Option<Timestamp>,
 }
@@ -71,13 +71,13 @@ fn left(agent: &Agent) -> BTreeMap<TaskKey, Left> {
             Record::Update { task, update } => {
                 if let Some(left) = left.get_mut(&task) {
                     // A task is launched once this is on record, or all is there that it brings along.
-                    left.launched |= !left.fetches;
+                    left.launched |= !left.needs_preparation;
                     if update.status.state == TaskState::TaskRunning {
                         left.since = Some(update.status.timestamp);
                     }
                 }
             }
-            Record::Fetched(task) => {
+            Record::Prepared(task) => {
                 left.entry(task).and_modify(|left| left.launched = true);
             }
             _ => {}
@@ -88,8 +88,8 @@ fn left(agent: &Agent) -> BTreeMap<TaskKey, Left> {
 
 fn add(left: &mut BTreeMap<TaskKey, Left>, task: &TaskSpec, container: ContainerId) {
     let encoded = task.encoded.clone();
-    let fetches = task.fetches;
-    let new = Left { container, encoded, launched: false, fetches, since: None };
+    let needs_preparation = task.needs_preparation;
+    let new = Left { container, encoded, launched: false, needs_preparation, since: None };
     left.insert(task.key.clone(), new);
 }
 

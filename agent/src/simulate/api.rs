@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_access::Guard;
 use meros_agent_core::Input;
-use meros_plugin_api::Plugins;
 use meros_runtime::http::percent_decoded;
 use meros_runtime::inbox::Inbox;
 
@@ -18,7 +18,8 @@ use crate::mailbox::Mailbox;
 pub(super) struct HerdApi {
     pub(super) hosts: Vec<Arc<Host>>,
     pub(super) inbox: Inbox<(Member, Input)>,
-    pub(super) plugins: Plugins,
+    pub(super) guard: Guard,
+    pub(super) disabled_endpoints: Vec<String>,
 }
 
 impl Answers for HerdApi {
@@ -33,7 +34,9 @@ impl Answers for HerdApi {
             return Answer::text(StatusCode::NOT_FOUND, refusal);
         };
         let mailbox = Mailbox::Shared(member, self.inbox.clone());
-        Api::new(Arc::clone(host), mailbox, self.plugins.clone()).answer(request).await
+        Api::new(Arc::clone(host), mailbox, self.guard.clone(), self.disabled_endpoints.clone())
+            .answer(request)
+            .await
     }
 }
 

@@ -55,8 +55,8 @@ impl Performer {
                 link.order(Order::Disconnect(session, reason));
             }
             // There is nothing to put it into.
-            Effect::Fetch(launch) => self.ask(pretend::Order::Fetch(member, launch.container)),
-            Effect::FetchForExecutor(launch) => {
+            Effect::Prepare(launch) => self.ask(pretend::Order::Fetch(member, launch.container)),
+            Effect::PrepareExecutor(launch) => {
                 self.ask(pretend::Order::Fetch(member, launch.container));
             }
             Effect::Launch(launch) => self.ask(pretend::Order::Launch(member, launch)),

@@ -77,7 +77,7 @@ fn carry_out(
 ) -> Option<(Member, Input)> {
     match order {
         Order::Fetch(member, container) => {
-            return Some((member, Input::Container(container, ContainerEvent::Fetched)));
+            return Some((member, Input::Container(container, ContainerEvent::Prepared)));
         }
         Order::Kill(container, grace) => containers.kill(now, &container, grace),
         Order::LaunchExecutor(member, launch) => match launch.executor.kind {

@@ -11,8 +11,11 @@ use meros_runtime::inbox::{Bounds, Inbox};
 use meros_runtime::log_file;
 use meros_runtime::runner::Runner;
 use meros_runtime::server::{self, Bound};
+use meros_runtime::tls::Party;
+use meros_runtime::tls::accept::TlsMode;
 use meros_runtime::tls::connect::Sessions;
 use meros_runtime::tls::identity::Identities;
+use meros_runtime::tls::membership::Membership;
 use meros_runtime::work_dir::WorkDir;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -39,7 +42,6 @@ use crate::flag_value::bad;
 use crate::host::Host;
 use crate::link::{Dialling, Link, LinkHandle, Masters};
 use crate::mailbox::Mailbox;
-use crate::membership::Membership;
 use crate::random;
 use crate::work_dir::IDENTITY;
 
@@ -66,6 +68,16 @@ pub(crate) async fn run(
     shutdown: CancellationToken,
     ready: oneshot::Sender<Bound>,
 ) -> Result<(), RunError> {
+    if config.tls != TlsMode::Off {
+        return Err(bad("tls", "simulated agents serve only plain text").into());
+    }
+    // Simulated agents serve without a certificate, so `--access cluster` is refused.
+    let member = meros_access::Member {
+        audience: meros_access::Audience::Agent((config.ip, config.port).into()),
+        identities: tokio::sync::watch::channel(None).1,
+        tokens: None,
+    };
+    let guard = meros_access::Guard::open(&plugins, &config.guard, member)?;
     let work_dir = WorkDir::take(&config.work_dir)?;
     let (listener, bound) = server::listen(SocketAddr::new(config.ip, config.port)).await?;
     let hosts =
@@ -78,7 +90,7 @@ pub(crate) async fn run(
     }
 
     let identity = work_dir.file(IDENTITY);
-    let joining = Membership::take(&identity, config.join.as_ref(), &[]);
+    let joining = Membership::open(&identity, Party::Agent, config.join.as_ref(), Vec::new());
     let Some(membership) = shutdown.run_until_cancelled(joining).await else { return Ok(()) };
     let membership = membership?;
 
@@ -109,9 +121,14 @@ pub(crate) async fn run(
     let pretending = pretend::run(containers, simulation.terms, orders, inbox.clone(), done);
     let pretending = tokio::spawn(pretending);
     let talking = talk(links, &inbox, &links_done);
-    let api = HerdApi { hosts, inbox: inbox.clone(), plugins };
+    let api = HerdApi {
+        hosts,
+        inbox: inbox.clone(),
+        guard,
+        disabled_endpoints: plugins.disabled_endpoints,
+    };
     let browsers = BrowserPolicy::new(bound.address.ip(), &config.hostname);
-    let api = tokio::spawn(api::serve(api, listener, browsers, api_done.clone()));
+    let api = tokio::spawn(api::serve(api, listener, browsers, None, api_done.clone()));
     info!(address = %bound.address, agents = simulation.agents, "hollow agents started");
     // Fails when the caller isn't interested.
     let _ = ready.send(bound);
@@ -229,7 +246,7 @@ fn links(
         let (link, handle) = Link::new(masters, Arc::clone(host), StdRng::from_seed(fresh(rng)));
         let (identities, turns) = (Some(identities.clone()), Some(Arc::clone(&turns)));
         let sessions = Some(Sessions::default());
-        (link.dialling(Dialling { identities, source, sessions, turns }), handle)
+        (link.dialling(Dialling { membership: None, identities, source, sessions, turns }), handle)
     };
     hosts.iter().map(one).unzip()
 }

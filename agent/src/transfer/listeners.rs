@@ -15,6 +15,8 @@ pub(super) struct Listener {
     /// Loopback, if it listens on all addresses.
     pub(super) address: SocketAddr,
     pub(super) is_on_all: bool,
+    /// For a network without `::1`, if the socket may take IPv4 too, and no other one does.
+    pub(super) fallback: Option<SocketAddr>,
     inode: u64,
 }
 
@@ -24,7 +26,13 @@ pub(super) fn on_port(process: &Process, port: u16) -> Vec<Listener> {
     let listeners = tables.flat_map(|table| {
         BufReader::new(table).lines().skip(1).map_while(|line| parse(&line.ok()?))
     });
-    listeners.filter(|it| it.address.port() == port).collect()
+    let mut all = Vec::from_iter(listeners.filter(|it| it.address.port() == port));
+    if all.iter().all(|it| it.address.is_ipv6()) {
+        for listener in all.iter_mut().filter(|it| it.is_on_all) {
+            listener.fallback = Some((Ipv4Addr::LOCALHOST, port).into());
+        }
+    }
+    all
 }
 
 /// Keeps those that the process has open, or one of its descendants or of its session.
@@ -85,7 +93,7 @@ fn parse(line: &str) -> Option<Listener> {
         ip => ip,
     };
     let address = SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?);
-    Some(Listener { address, is_on_all, inode: inode.parse().ok()? })
+    Some(Listener { address, is_on_all, fallback: None, inode: inode.parse().ok()? })
 }
 
 #[cfg(test)]

@@ -74,9 +74,11 @@ pub(crate) async fn connect(
     Ok(session)
 }
 
-enum Route {
-    Host(SocketAddr),
-    Inside { process: Process, enters_user_namespace: bool, address: SocketAddr },
+struct Route {
+    /// The process whose network is entered, and whether its user namespace is too.
+    inside: Option<(Process, bool)>,
+    address: SocketAddr,
+    fallback: Option<SocketAddr>,
 }
 
 impl Route {
@@ -87,14 +89,15 @@ impl Route {
         is_assigned: bool,
     ) -> Result<Self, PortError> {
         let mut listeners = listeners::on_port(&process, port);
-        let first = |listeners: &[Listener]| listeners.first().map(|it| it.address);
+        let first = |all: &[Listener]| all.first().map(|it| (it.address, it.fallback));
         let has_own_network = process.has_own_network()?;
         if has_own_network && matches!(reach, Reach::Inside) {
             let enters_user_namespace =
                 !rustix::process::geteuid().is_root() && process.own_namespace("user")?.is_some();
             // Without a listener, the container's own rules may redirect the port.
-            let address = first(&listeners).unwrap_or((Ipv4Addr::LOCALHOST, port).into());
-            return Ok(Self::Inside { process, enters_user_namespace, address });
+            let (address, fallback) =
+                first(&listeners).unwrap_or(((Ipv4Addr::LOCALHOST, port).into(), None));
+            return Ok(Self { inside: Some((process, enters_user_namespace)), address, fallback });
         }
         if listeners.is_empty() {
             return Err(PortError::Closed(port));
@@ -103,19 +106,27 @@ impl Route {
             let is_open =
                 |ip: &&IpAddr| listeners.iter().any(|it| it.is_on_all || it.address.ip() == **ip);
             let ip = addresses.iter().find(is_open).ok_or(PortError::Hidden(port))?;
-            return Ok(Self::Host((*ip, port).into()));
+            return Ok(Self { inside: None, address: (*ip, port).into(), fallback: None });
         }
         if !is_assigned {
             listeners::keep_own(&mut listeners, &process);
         }
-        first(&listeners).map(Self::Host).ok_or(PortError::Foreign(port))
+        let (address, fallback) = first(&listeners).ok_or(PortError::Foreign(port))?;
+        Ok(Self { inside: None, address, fallback })
     }
 
     async fn connect(self) -> io::Result<TcpStream> {
-        match self {
-            Self::Host(address) => TcpStream::connect(address).await,
-            Self::Inside { process, enters_user_namespace, address } => {
-                PortProxy::connect_from(&process.pidfd, enters_user_namespace, address).await
+        match (self.connect_to(self.address).await, self.fallback) {
+            (Err(_), Some(fallback)) => self.connect_to(fallback).await,
+            (connected, _) => connected,
+        }
+    }
+
+    async fn connect_to(&self, address: SocketAddr) -> io::Result<TcpStream> {
+        match &self.inside {
+            None => TcpStream::connect(address).await,
+            Some((process, enters_user_namespace)) => {
+                PortProxy::connect_from(&process.pidfd, *enters_user_namespace, address).await
             }
         }
     }

@@ -38,6 +38,7 @@ pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config
     Config {
         masters: vec![master.to_string()],
         join: None,
+        tls: meros_runtime::tls::accept::TlsMode::Off,
         ip: [127, 0, 0, 1].into(),
         port: 0,
         advertise_ip: None,
@@ -61,6 +62,7 @@ pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config
         task_environment: std::collections::BTreeMap::new(),
         switch_user: true,
         anonymous_exec: false,
+        guard: Default::default(),
         services: without_services(),
         resolver: Default::default(),
         unpublished_ports: None,
@@ -73,6 +75,7 @@ pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config
         executor_socket: Default::default(),
         containerizers: None,
         sandbox_directory: "/mnt/mesos/sandbox".to_owned(),
+        secrets_dir: None,
         fetcher: FetcherSettings::default(),
         gc: GcSettings::default(),
         quota: Default::default(),

@@ -10,7 +10,7 @@ use meros_proto::{docker_options, labels};
 use meros_runtime::inbox::{Inbox, Refused};
 use meros_service::http::{ApiError, Reply, Request};
 use meros_service::json::{VALUES_FREE, WARNINGS_MAX};
-use meros_service::{PendingReplies, Term};
+use meros_service::{AwaitedClaims, PendingReplies, Term};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -84,8 +84,14 @@ impl Context<'_> {
         self,
         work: impl FnOnce(&mut Batch) -> Outcome<T> + Send + 'static,
     ) -> Outcome<T> {
-        let answer = self.send(Box::new(|batch| Box::new(work(batch)))).await?;
-        *answer.downcast().expect("the answer is what `work` returned")
+        let work =
+            |batch: &mut Batch| -> Answer { Box::new((work(batch), batch.take_awaited_claims())) };
+        let answer = self.send(Box::new(work)).await?;
+        let (outcome, claims): (Outcome<T>, AwaitedClaims) =
+            *answer.downcast().expect("the answer is what `work` returned");
+        // The job is stored, so it is no error if its claim comes later.
+        self.api.term.objects.until_claimed(&claims).await;
+        outcome
     }
 
     async fn send(
@@ -186,11 +192,14 @@ impl Context<'_> {
             Dialect::Metronome => "/run/docker/parameters",
         };
         let options = spec.task.docker.iter().flat_map(|docker| &docker.parameters);
+        let user = spec.task.docker.as_ref().and(spec.task.user.as_deref());
+        let user = meros_placement::user_warning(user, options.clone().map(|it| &*it.key));
         let options = docker_options::warnings(options.map(|it| (&*it.key, &*it.value)));
         let image =
             spec.task.docker.iter().filter_map(|it| docker_options::image_warning(&it.image));
         let all = (first.into_iter())
             .chain(image)
+            .chain(user.map(|text| format!("the task's user: {text}")))
             .chain(options.into_iter().map(|text| format!("{path}: {text}")))
             .chain(
                 labels::warnings(&spec.labels, labels::Owner::Job)
@@ -202,6 +211,16 @@ impl Context<'_> {
     /// The body. A definition is small, but may come with the history that a client has read.
     pub(crate) fn json(self) -> Result<Value, ApiError> {
         self.request.json_within(VALUES_FREE)
+    }
+
+    /// Gives the sizes that `task` leaves out the defaults of the namespace of the job `id`.
+    pub(crate) fn fill_sizes(self, id: &str, task: Option<&mut Value>) {
+        let rules =
+            self.api.term.objects.read(|it| it.table().rules(meros_namespaces::of_name(id)));
+        let Some((rules, task)) = rules.zip(task.and_then(Value::as_object_mut)) else { return };
+        for (name, amount) in rules.spec.default_task {
+            task.entry(name).or_insert(amount.into());
+        }
     }
 
     /// The ids in the body, to authorize a request before the rest is read.

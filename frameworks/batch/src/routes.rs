@@ -20,6 +20,7 @@ impl Handler for Api {
 }
 
 async fn route(cx: Context<'_>) -> Result<Reply, ApiError> {
+    cx.api.term.await_namespaces(cx.request).await?;
     let segments: Vec<&str> = cx.request.segments.iter().map(String::as_str).collect();
     // DC/OS's clients put this before each path.
     let path = segments.strip_prefix(&["service", "metronome"]).unwrap_or(&segments);

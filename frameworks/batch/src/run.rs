@@ -42,6 +42,8 @@ struct BatchFramework(Config);
 
 impl Framework for BatchFramework {
     const NAMES: Names = Names {
+        party: meros_runtime::tls::Party::Batch,
+        audience: meros_service::Audience::Batch,
         title: "batch framework",
         kind: "batch",
         via_header: "x-via",
@@ -87,6 +89,10 @@ impl Framework for BatchFramework {
         let (replies, responder) = PendingReplies::new();
         let (event_hub, changes) = (term.event_hub.clone(), term.changes.clone());
         let Config { service, notify, .. } = &self.0;
+        core.set_name(&service.framework_name);
+        if term.gate.is_cluster() {
+            core.require_namespaces();
+        }
         core.set_chronos_recipients(notify.chronos_hooks().map(|(to, ..)| to).collect());
         let master = Arc::new(MasterClient::new(Arc::clone(&term.master)));
         let lister = Arc::clone(&master);

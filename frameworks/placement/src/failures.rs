@@ -20,6 +20,8 @@ pub struct FailedAgents {
     by_agent: BTreeMap<AgentId, VecDeque<Mono>>,
     /// The agents of all failures, oldest first.
     order: VecDeque<AgentId>,
+    /// When a task could last not be started on an agent, unless one has run there since.
+    unable: BTreeMap<AgentId, Mono>,
 }
 
 impl FailedAgents {
@@ -34,9 +36,21 @@ impl FailedAgents {
             times.pop_front();
             if times.is_empty() {
                 self.by_agent.remove(oldest);
+                self.unable.remove(oldest);
             }
             self.order.pop_front();
         }
+    }
+
+    /// The same for a task that couldn't be started.
+    pub fn note_unable(&mut self, agent: &AgentId, now: Mono) {
+        self.note(agent, now);
+        self.unable.insert(agent.clone(), now);
+    }
+
+    /// Notes that a task has started on `agent`.
+    pub fn note_start(&mut self, agent: &AgentId) {
+        self.unable.remove(agent);
     }
 
     /// The number of failures on `agent` in the last ten minutes.
@@ -46,9 +60,11 @@ impl FailedAgents {
     }
 
     /// Whether tasks keep failing on `agent`, one of `agents`. If they fail on most agents, the
-    /// cause is the task, and no agent is to blame.
+    /// cause is the task, and no agent is to blame. One failed start is enough, however many agents
+    /// have some: a path, a device or a network may exist on only one host.
     pub fn is_to_blame(&self, agent: &AgentId, agents: usize, now: Mono) -> bool {
-        2 * self.by_agent.len() <= agents && self.count(agent, now) >= REPEATED
+        self.unable.get(agent).is_some_and(|at| counts(*at, now))
+            || (2 * self.by_agent.len() <= agents && self.count(agent, now) >= REPEATED)
     }
 
     /// Whether no failure was noted.
@@ -94,6 +110,15 @@ mod tests {
         failed.note(&agent(2), at(0));
         assert!(!failed.is_to_blame(&agent(1), 3, at(0)));
         assert!(failed.is_to_blame(&agent(1), 4, at(0)));
+    }
+
+    #[test]
+    fn an_agent_that_could_not_start_a_task_is_to_blame_for_a_while_or_until_it_has() {
+        let mut failed = FailedAgents::default();
+        (0..3).for_each(|number| failed.note_unable(&agent(number), at(0)));
+        failed.note_start(&agent(2));
+        let blamed = |now| [0, 1, 2].map(|number| failed.is_to_blame(&agent(number), 3, at(now)));
+        assert_eq!([599, 600].map(blamed), [[true, true, false], [false; 3]]);
     }
 
     #[test]

@@ -20,6 +20,7 @@ mod privileges;
 mod resources;
 mod rules;
 mod runtimes;
+mod users;
 
 pub use agent::{Agent, ranges_text};
 pub use condition::{Condition, Matcher, ValueCounts, pattern};
@@ -32,3 +33,4 @@ pub use ports::HostPort;
 pub use resources::{INSTANCE_LABEL, ResourceNeeds, Shortage, TakenResources, select};
 pub use rules::{Neighbours, Rules};
 pub use runtimes::{RuntimeNeeds, Runtimes};
+pub use users::user_warning;

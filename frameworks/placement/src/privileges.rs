@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use meros_proto::docker_mounts::{Mount, MountKind, Volume};
 use meros_proto::docker_values::boolean;
 use meros_proto::v1;
 use meros_proto::v1::container_info::DockerInfo;
@@ -17,8 +18,8 @@ pub(crate) fn of(info: &v1::ContainerInfo, docker: &DockerInfo) -> BTreeSet<&'st
         |key| all(key).last().is_some_and(|it| it == "host" || it.starts_with("container:"));
     let has_host_volume =
         info.volumes.iter().any(|it| it.host_path().starts_with('/') && it.source.is_none())
-            || all("volume").any(|it| it.starts_with('/') && it.contains(':'))
-            || all("mount").any(|it| it.split(',').any(|field| field == "type=bind"))
+            || all("volume").any(|it| Volume::parse(it).is_ok_and(|it| it.host_path().is_some()))
+            || all("mount").any(|it| Mount::parse(it).is_ok_and(|it| it.kind == MountKind::Bind))
             || all("volumes-from").next().is_some();
     let shares_namespace = has_host_network(docker)
         || ["pid", "ipc", "uts", "userns", "cgroupns"].into_iter().any(is_shared);

@@ -56,6 +56,11 @@ impl Rules {
         self.needs.refusal(agent.runtimes.as_ref()?)
     }
 
+    /// Why they can't at the moment. The agent keeps its tasks, and those that need this agent wait for it.
+    pub fn outage(&self, agent: &Agent) -> Option<&'static str> {
+        self.needs.outage(agent.runtimes.as_ref()?)
+    }
+
     /// Whether an agent is of no use whatever the constraints say: too far away, or unable to run a task.
     pub fn excludes(&self, agent: &Agent, home: Option<&str>) -> bool {
         self.is_too_remote(agent, home) || self.unsupported(agent).is_some()

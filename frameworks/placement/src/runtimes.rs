@@ -4,23 +4,31 @@
 
 use std::collections::BTreeSet;
 
-use meros_proto::containers::RuntimeKind;
+use meros_namespaces::Abilities;
+use meros_proto::containers::{DEFAULT_BRIDGE, RuntimeKind};
 use meros_proto::image_name::ImageName;
+use meros_proto::root_options::RootOption;
 use meros_proto::v1::container_info::Type;
+use meros_proto::versions::DOCKER_DOWN;
 use meros_proto::{docker_options, labels, v1};
+use meros_secrets::{WITHOUT_SECRETS, places};
 
 use crate::privileges;
 
-/// Every agent has this network.
-const DEFAULT_BRIDGE: &str = "mesos-bridge";
+const ROOT: &str = "root";
 
 /// What an agent says of its runtimes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Runtimes {
+    /// Otherwise only `lacks_secrets` is known, from the master.
+    is_described: bool,
+    lacks_secrets: bool,
+    for_namespaces: Abilities,
     has_built_in: bool,
     /// The built-in runtime has images, mounts and networks.
     has_images: bool,
     has_daemon: bool,
+    is_daemon_down: bool,
     architecture: Option<String>,
     /// Why it lacks images.
     obstacle: Option<String>,
@@ -30,12 +38,18 @@ pub struct Runtimes {
     networks: Option<Vec<String>>,
     /// What Docker containers may not have.
     forbidden: Vec<String>,
+    /// The options that the built-in runtime keeps from other users than root.
+    root_only: Vec<String>,
+    /// The user of tasks that name none, if it is known.
+    default_user: Option<String>,
 }
 
 /// What a task needs. The default is that of a plain command.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RuntimeNeeds {
     is_docker: bool,
+    has_secrets: bool,
+    is_confined: bool,
     has_namespaces: bool,
     architecture: Option<String>,
     /// Why the built-in runtime can't run it.
@@ -47,6 +61,8 @@ pub struct RuntimeNeeds {
     network: Option<String>,
     /// What it has of the things that an operator can forbid to Docker containers.
     privileges: BTreeSet<&'static str>,
+    /// Its options that may need root, each with the user that its task names.
+    root_options: BTreeSet<(RootOption, Option<String>)>,
 }
 
 impl Runtimes {
@@ -59,15 +75,31 @@ impl Runtimes {
             value(prefix).map(|all: String| all.split_terminator(',').map(str::to_owned).collect())
         };
         (!entries.is_empty()).then(|| Self {
+            is_described: entries.iter().any(|it| it != WITHOUT_SECRETS),
+            lacks_secrets: has(WITHOUT_SECRETS),
+            for_namespaces: Abilities::of(entries),
             has_built_in: has("commands"),
             has_images: has("images"),
             has_daemon: has("docker"),
+            is_daemon_down: has(DOCKER_DOWN),
             architecture: value("arch="),
             obstacle: value("obstacle="),
             lacking: list("lacks=").unwrap_or_default(),
             networks: list("networks="),
             forbidden: list("forbids=").unwrap_or_default(),
+            root_only: list("root-only=").unwrap_or_default(),
+            default_user: None,
         })
+    }
+
+    /// As images name it.
+    pub fn architecture(&self) -> Option<&str> {
+        self.architecture.as_deref()
+    }
+
+    /// Names the framework's user, as which tasks run that have none of their own.
+    pub fn set_default_user(&mut self, user: &str) {
+        self.default_user = Some(user.to_owned());
     }
 }
 
@@ -93,20 +125,55 @@ impl RuntimeNeeds {
         self
     }
 
+    /// The same for a task that names `user`. A user that was named before stays.
+    #[must_use]
+    pub fn run_as(mut self, user: Option<&str>) -> Self {
+        let named = |(option, own): (_, Option<String>)| (option, own.or(user.map(str::to_owned)));
+        self.root_options = self.root_options.into_iter().map(named).collect();
+        self
+    }
+
+    /// The same with a secret that its container doesn't show. A file has to be mounted.
+    #[must_use]
+    pub fn with_secret(self, is_file: bool) -> Self {
+        Self { has_secrets: true, has_namespaces: self.has_namespaces || is_file, ..self }
+    }
+
+    /// The same for a task that its namespace confines, or doesn't.
+    #[must_use]
+    pub fn confined(self, is_confined: bool) -> Self {
+        Self { is_confined, ..self }
+    }
+
     /// Those of two tasks of a group.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
+            has_secrets: self.has_secrets || other.has_secrets,
             has_namespaces: self.has_namespaces || other.has_namespaces,
             architecture: self.architecture.or(other.architecture),
             built_in_refusal: self.built_in_refusal.or(other.built_in_refusal),
             controllers: &self.controllers | &other.controllers,
+            root_options: &self.root_options | &other.root_options,
             ..self
         }
     }
 
     /// Why an agent with these runtimes can't run the task.
     pub fn refusal(&self, runtimes: &Runtimes) -> Option<String> {
+        if self.has_secrets && runtimes.lacks_secrets {
+            return Some(
+                "it has secrets, which need an agent of release 0.3.0 or later".to_owned(),
+            );
+        }
+        if let Some(why) =
+            runtimes.for_namespaces.refusal(self.is_docker).filter(|_| self.is_confined)
+        {
+            return Some(why.to_owned());
+        }
+        if !runtimes.is_described {
+            return None;
+        }
         if self.is_docker && runtimes.has_daemon {
             let forbidden = || privileges::refusal(&self.privileges, &runtimes.forbidden);
             return self.daemon_refusal.clone().or_else(forbidden);
@@ -128,7 +195,21 @@ impl RuntimeNeeds {
             foreign.filter(|it| it.0 != it.1 && ![("386", "amd64"), ("arm", "arm64")].contains(it));
         let foreign =
             foreign.map(|(wanted, own)| format!("it is for {wanted}, and the agent has {own}"));
-        self.built_in_refusal.clone().or(foreign).or_else(|| self.lack_in(runtimes))
+        let refusal = self.built_in_refusal.clone().or(foreign);
+        refusal.or_else(|| self.lack_in(runtimes)).or_else(|| self.missing_right(runtimes))
+    }
+
+    /// Why an agent that can run the task shouldn't get it at the moment.
+    pub fn outage(&self, runtimes: &Runtimes) -> Option<&'static str> {
+        (self.is_docker && runtimes.is_daemon_down).then_some("Docker doesn't answer there")
+    }
+
+    fn missing_right(&self, runtimes: &Runtimes) -> Option<String> {
+        self.root_options.iter().find_map(|(option, user)| {
+            let user = user.as_ref().or(runtimes.default_user.as_ref())?;
+            let is_kept = runtimes.root_only.iter().any(|it| it == option.name());
+            (is_kept && user != ROOT).then(|| option.refusal(user))
+        })
     }
 
     fn lack_in(&self, runtimes: &Runtimes) -> Option<String> {
@@ -152,12 +233,14 @@ impl RuntimeNeeds {
         let invalid_name = name.and_then(|it| ImageName::parse(it).err());
         let mut needs = Self {
             is_docker: docker.is_some(),
+            has_secrets: places::of_container(info).next().is_some(),
             built_in_refusal: invalid_name.clone(),
             daemon_refusal: invalid_name,
             network: named_network(info).map(str::to_owned),
             privileges: docker.map(|it| privileges::of(info, it)).unwrap_or_default(),
             has_namespaces: docker.is_some()
                 || image.is_some()
+                || places::of_container(info).next().is_some()
                 || info.volumes.iter().any(|it| it.host_path().starts_with('/'))
                 || info.network_infos.iter().any(|it| it.name.is_some()),
             ..Self::default()
@@ -190,6 +273,7 @@ impl RuntimeNeeds {
         if self.built_in_refusal.is_none() {
             self.built_in_refusal = refusal(RuntimeKind::Mesos, name, value);
         }
+        self.root_options.extend(RootOption::of(name, value).map(|it| (it, None)));
         match name {
             "platform" => {
                 self.architecture =
@@ -286,6 +370,23 @@ mod tests {
     }
 
     #[test]
+    fn an_earlier_agent_is_left_out_only_for_secrets() {
+        let source = v1::volume::Source { secret: Some(Default::default()), ..Default::default() };
+        let volume = v1::Volume { source: Some(source), ..Default::default() };
+        let with_file = v1::ContainerInfo { volumes: vec![volume], ..docker(&[]) };
+        let of = |container| RuntimeNeeds::of(Some(&container), &BTreeMap::new());
+        let all = [of(docker(&[])), of(with_file), RuntimeNeeds::default().with_secret(false)];
+        for (agent, expected) in
+            [("without=secrets", "y.."), ("commands images", "yyy"), ("commands", "..y")]
+        {
+            let agent = Runtimes::parse(&Vec::from_iter(agent.split(' ').map(str::to_owned)));
+            let agent = agent.expect("it has entries");
+            let fits = all.iter().map(|needs| needs.refusal(&agent).map_or('y', |_| '.'));
+            assert_eq!(String::from_iter(fits), expected, "{agent:?}");
+        }
+    }
+
+    #[test]
     fn an_agent_is_left_out_for_what_it_lacks_or_forbids() {
         use v1::container_info::docker_info::Network;
         let agents = [
@@ -327,10 +428,43 @@ mod tests {
             (bridged(("privileged", "true")), "...y.."),
             (bridged(("cap-drop", "KILLS")), "......"),
             (misnamed, "......"),
+            (bridged(("volume", "/a:/b:readonly")), "......"),
+            (bridged(("volume", "/a:relative")), "yyy..."),
+            (bridged(("mount", "type=bind,dst=/b")), "......"),
+            (bridged(("device", "fuse")), "......"),
+            (bridged(("publish", "80:http")), "......"),
+            (bridged(("gpus", "some")), "......"),
         ] {
             let needs = RuntimeNeeds::of(Some(&container), &BTreeMap::new());
             let fits = agents.iter().map(|it| needs.refusal(it).map_or('y', |_| '.'));
             assert_eq!(String::from_iter(fits), expected, "{container:?}");
+        }
+    }
+
+    #[test]
+    fn options_of_root_need_a_task_of_root_or_an_agent_that_allows_them() {
+        let agents = [
+            "commands images root-only=user,device,oom-score-adj",
+            "commands images root-only=device,oom-score-adj",
+            "commands images",
+            "commands images docker root-only=user,device,oom-score-adj",
+        ];
+        for (option, user, of_framework, expected) in [
+            (("user", "9"), None, "root", "yyyy"),
+            (("user", "9"), None, "meros", ".yyy"),
+            (("user", "9"), Some("root"), "meros", "yyyy"),
+            (("device", "/dev/fuse"), Some("nobody"), "root", "..yy"),
+            (("oom-score-adj", "-1"), None, "meros", "..yy"),
+            (("oom-score-adj", "1"), None, "meros", "yyyy"),
+        ] {
+            let needs = RuntimeNeeds::of(Some(&docker(&[option])), &BTreeMap::new()).run_as(user);
+            let fits = agents.iter().map(|agent| {
+                let features = Vec::from_iter(agent.split(' ').map(str::to_owned));
+                let mut runtimes = Runtimes::parse(&features).expect("it has said something");
+                runtimes.set_default_user(of_framework);
+                needs.refusal(&runtimes).map_or('y', |_| '.')
+            });
+            assert_eq!(String::from_iter(fits), expected, "{needs:?}");
         }
     }
 }

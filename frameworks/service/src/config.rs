@@ -9,6 +9,7 @@ use meros_sdk::driver::{Address, AddressError, Credential};
 
 use crate::flags::{ServiceFlags, StateIn};
 use crate::http::HttpFlags;
+use crate::tls::TlsFlags;
 
 /// The configuration of a framework's shell.
 #[derive(Debug, Clone)]
@@ -37,6 +38,8 @@ pub struct ServiceConfig {
     pub events_outstanding_max: usize,
     /// Access to the REST API.
     pub http: HttpFlags,
+    /// Certificates.
+    pub tls: TlsFlags,
 }
 
 /// An invalid flag.
@@ -73,17 +76,15 @@ impl ServiceConfig {
         work_dir: PathBuf,
         leader_timeout: Duration,
     ) -> Result<Self, ConfigError> {
+        if let Some(invitation) = flags.tls.join.as_ref().filter(|_| flags.master.is_empty()) {
+            flags.master = invitation.masters().map(|master| format!("https://{master}")).collect();
+        }
         if flags.master.is_empty() {
             return Err(ConfigError::Master(AddressError::NoMaster));
         }
         for master in &mut flags.master {
             *master = host_name::with_port(master, host_name::MASTER_PORT);
             Address::parse(master).map_err(ConfigError::Master)?;
-        }
-        if let Some(path) = &flags.http.audit_log {
-            crate::http::audit::open(path).map_err(|error| {
-                ConfigError::Framework(format!("--audit-log {}: {error}", path.display()))
-            })?;
         }
         let hostname = match &flags.hostname {
             Some(name) if !host_name::is_usable(name) => {
@@ -97,6 +98,7 @@ impl ServiceConfig {
             hostname,
             credential: credential(&flags)?,
             http: flags.http,
+            tls: flags.tls,
             state: flags.state,
             leader_timeout,
             work_dir,

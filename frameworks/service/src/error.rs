@@ -12,9 +12,18 @@ use crate::store::{self, SchemaError};
 /// Why a process could not start, or failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
+    /// The API can't be guarded as the flags say.
+    #[error(transparent)]
+    Guard(#[from] meros_access::GuardError),
     /// It can't listen.
     #[error(transparent)]
     Listen(#[from] ListenError),
+    /// The flags of TLS don't fit, or their files can't be used.
+    #[error("{0}")]
+    Tls(String),
+    /// It gets no certificate.
+    #[error("cannot join: {0}")]
+    Join(#[from] meros_runtime::tls::enrol::JoinError),
     /// The state can't be had.
     #[error(transparent)]
     State(#[from] StateError),

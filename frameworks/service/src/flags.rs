@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use crate::http::HttpFlags;
+use crate::tls::TlsFlags;
 
 /// Where a framework's state is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -25,7 +26,7 @@ pub struct ServiceFlags {
         env = "MEROS_MASTER",
         value_name = "HOST:PORT,...",
         value_delimiter = ',',
-        required = true
+        required_unless_present = "join"
     )]
     pub master: Vec<String>,
 
@@ -95,4 +96,8 @@ pub struct ServiceFlags {
     /// Access to the REST API.
     #[command(flatten)]
     pub http: HttpFlags,
+
+    /// Certificates.
+    #[command(flatten)]
+    pub tls: TlsFlags,
 }

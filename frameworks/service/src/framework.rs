@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use meros_access::Audience;
 use meros_proto::ids::FrameworkId;
 use meros_proto::time::Now;
 use meros_runtime::runner::Runner;
@@ -81,6 +82,10 @@ pub trait Handler: Send + Sync {
 /// What differs between frameworks in logs, files and headers.
 #[derive(Debug)]
 pub struct Names {
+    /// The role in its certificate.
+    pub party: meros_runtime::tls::Party,
+    /// What assertions for it name.
+    pub audience: Audience,
     /// Follows "this" in messages: `Marathon`.
     pub title: &'static str,
     /// Marks a state file, so that other frameworks refuse it: `marathon`.

@@ -3,17 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_sdk::http::{HttpClient, Limits};
+use meros_runtime::client::role::RoleClient;
+use meros_runtime::tls::accept::TlsMode;
 use tokio::sync::watch;
 
 use crate::framework::Handler;
 use crate::term::Term;
+use crate::tls::Certificates;
 
 /// How long a request waits for a leader while there is none.
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(2_500);
-/// How long the leader may take to let us connect, and to begin its answer.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a leader may still take for an answer after it was replaced.
 const LAST_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -34,16 +33,17 @@ pub(crate) struct LeaderState {
     /// Where this process is reached: `host:port`.
     pub(crate) own: String,
     /// Forwards requests.
-    pub(crate) client: HttpClient,
+    pub(crate) client: RoleClient,
+    /// Whether they are forwarded with TLS.
+    pub(crate) tls: TlsMode,
 }
 
 impl LeaderState {
     /// For the process at `own`, before a leader is known.
-    pub(crate) fn new(own: String) -> Self {
-        let limits =
-            Limits { connect: CONNECT_TIMEOUT, answer: ANSWER_TIMEOUT, ..Limits::default() };
-        let client = HttpClient::with_limits(limits);
-        Self { leadership: watch::Sender::new(Leadership::Electing), own, client }
+    pub(crate) fn new(own: String, certificates: &Certificates) -> Self {
+        let (client, tls) =
+            (RoleClient::new(certificates.identities()), certificates.mode_among_peers());
+        Self { leadership: watch::Sender::new(Leadership::Electing), own, client, tls }
     }
 
     /// This process leads from now on.

@@ -7,9 +7,9 @@ use meros_proto::ids::AgentId;
 use meros_proto::v1::master;
 use meros_proto::wire::{self, Encoding};
 use meros_sdk::driver::{Calls, Credential};
-use meros_sdk::http::{HttpClient, Method, Response};
+use meros_sdk::http::{HttpClient, Method, Response, Streaming};
 
-type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
+pub(crate) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// A client of the operator API of the master that the framework is subscribed to.
 pub struct OperatorClient {
@@ -57,11 +57,32 @@ impl OperatorClient {
     }
 
     async fn request(&self, method: Method, path: &str, body: &'static str) -> Outcome<Response> {
-        let url = self.calls.link().ok_or("not connected")?.master.url(path);
+        let answer = self.send(method, path, body.into()).await?;
+        if answer.status.is_success() { Ok(answer) } else { Err(answer.status.to_string().into()) }
+    }
+
+    /// Sends JSON. No status is an error.
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Vec<u8>,
+    ) -> Outcome<Response> {
+        Ok(self.http.request(method, &self.url(path)?, &self.headers(), body).await?)
+    }
+
+    pub(crate) async fn stream(&self, path: &str) -> Outcome<Streaming> {
+        Ok(self.http.stream(Method::GET, &self.url(path)?, &self.headers(), "").await?)
+    }
+
+    fn url(&self, path: &str) -> Outcome<String> {
+        Ok(self.calls.link().ok_or("not connected")?.master.url(path))
+    }
+
+    fn headers(&self) -> Vec<(&str, &str)> {
         let mut headers =
             vec![("content-type", "application/json"), ("accept", Encoding::Protobuf.media_type())];
         headers.extend(self.authorization.as_deref().map(|value| ("authorization", value)));
-        let answer = self.http.request(method, &url, &headers, body).await?;
-        if answer.status.is_success() { Ok(answer) } else { Err(answer.status.to_string().into()) }
+        headers
     }
 }

@@ -6,7 +6,8 @@ use std::time::Instant;
 use bytes::Bytes;
 use http::{Method, Response};
 use meros_plugin_api::authz::Action;
-use meros_web::{Changes, Link, Page, Site, User};
+use meros_web::front::MENU_HEADER;
+use meros_web::{Changes, Link, Menu, Page, Site, User};
 
 use crate::Term;
 use crate::http::{ApiError, Body, Reply, Request};
@@ -17,7 +18,8 @@ pub fn is_page(request: &Request) -> bool {
         && request.segments.first().is_none_or(|first| first == "ui")
 }
 
-/// Serves the assets and the stream of changes. Any other path gets `page`, within the layout.
+/// Serves the assets and the stream of changes. Any other path gets `page`, within this framework's layout, or
+/// within the cluster's if a master has forwarded the request.
 ///
 /// # Errors
 /// 403 for the stream. Errors of `page` become pages.
@@ -38,28 +40,46 @@ pub async fn answer(
         term.gate.check(&request.caller, Action::ViewSystem, Changes::PATH)?;
         return Ok(Reply::frames(Box::pin(term.changes.stream(term.stopping.clone()))));
     }
+    if let Some(url) = page_of_master(term, request) {
+        return Ok(reply(meros_web::redirect(&url)));
+    }
     let began = Instant::now();
     let page = page.await.unwrap_or_else(|error| Page::error(error.status(), error));
     let master = term.calls.link().map(|link| Link::new("Open cluster", link.master.url("/")));
-    let site = Site {
-        name: name.to_owned(),
-        sections,
-        warning: master.is_none().then_some("No connection to a master: nothing starts or stops."),
-        neighbours: Vec::from_iter(master),
-        user: request.caller.principal.clone().map_or(User::Anonymous, User::SignedIn),
+    let warning = master.is_none().then_some("No connection to a master: nothing starts or stops.");
+    let user = request.caller.principal.clone().map_or(User::Anonymous, User::SignedIn);
+    let site = match menu(request) {
+        Some(menu) => menu.site(user, format!("/service/{name}{}", Changes::PATH)),
+        None => Site {
+            neighbours: Vec::from_iter(master),
+            ..Site::new(name.to_owned(), sections, user)
+        },
     };
-    Ok(reply(site.respond(&page, began.elapsed())))
+    Ok(reply(Site { warning, ..site }.respond(&page, began.elapsed())))
 }
 
-/// A link to the master's page of a `task`, `agent` or `framework`. Without a master it leads nowhere.
+/// The framework's id, if the page is served at a master's address. Only there can it show tasks' output.
+pub fn id_at_master(term: &Term, request: &Request) -> Option<String> {
+    menu(request).and(term.calls.link()).map(|link| link.framework_id.to_string())
+}
+
+/// A link to the master's page of a `task`, `agent` or `framework`. This framework's own port redirects it.
 pub fn master_link(term: &Term, text: impl Display, kind: &str, id: &str) -> Link {
-    let url = term.calls.link().map(|link| {
-        meros_web::url(
-            &link.master.url(&format!("/ui/{kind}")),
-            &[("id", id), ("framework", link.framework_id.as_str())],
-        )
-    });
-    Link::new(text, url.unwrap_or_default())
+    let framework = term.calls.link().map(|link| link.framework_id.to_string()).unwrap_or_default();
+    Link::new(
+        text,
+        meros_web::url(&format!("/ui/{kind}"), &[("id", id), ("framework", &framework)]),
+    )
+}
+
+fn menu(request: &Request) -> Option<Menu> {
+    request.headers.get(MENU_HEADER)?.to_str().ok().map(Menu::parse)
+}
+
+fn page_of_master(term: &Term, request: &Request) -> Option<String> {
+    let is_masters = matches!(&*request.uri, "/ui/task" | "/ui/agent" | "/ui/framework");
+    let url = term.calls.link().filter(|_| is_masters)?.master.url(&request.uri);
+    Some(meros_web::url(&url, &Vec::from_iter(request.query.pairs())))
 }
 
 /// A link to the master's reasons for the agents that it doesn't offer.

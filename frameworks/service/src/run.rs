@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use meros_plugin_api::Plugins;
 use meros_runtime::clock::Clock;
-use meros_runtime::server::{self, Bound};
+use meros_runtime::server::{self, Bound, Listener};
 use meros_sdk::election::{Candidate, Election, Leadership};
 use meros_sdk::state::{Masters, StateError};
 use tokio::sync::oneshot;
@@ -27,6 +27,7 @@ use crate::metrics::Metrics;
 use crate::scheduler::SchedulerError;
 use crate::store::Rows;
 use crate::term::{Process, StopSignals, lead};
+use crate::tls::Certificates;
 
 /// The row whose lease the leader holds.
 const LEADER_ROW: &str = "leader";
@@ -47,14 +48,25 @@ pub async fn run<F: Framework>(
     ready: oneshot::Sender<Bound>,
 ) -> Result<(), RunError> {
     let (listener, Bound { address }) = server::listen(config.listen).await?;
+    let listener = Listener::with_plain(listener, config.tls.plain_address).await?;
+    let opening = shutdown.run_until_cancelled(Certificates::open(&config, F::NAMES.party));
+    let Some(certificates) = opening.await.transpose()? else { return Ok(()) };
     let store = Masters::new(&config.masters, &*config.framework_name, config.credential.as_ref())?;
+    let renewing = certificates.keep(&config.masters, store.discovered().clone());
+    let _renewing = AbortOnDropHandle::new(tokio::spawn(renewing));
+    let identities = certificates.identities();
+    let member = meros_access::Member { audience: F::NAMES.audience, identities, tokens: None };
+    let guard = crate::http::guard(&config.http, plugins, member)?;
     let clock = Clock::start();
     let process = Process {
         framework: Arc::new(framework),
         masters: store.discovered().clone(),
-        leader_state: Arc::new(LeaderState::new(host_and_port(&config.hostname, address.port()))),
+        leader_state: Arc::new(LeaderState::new(
+            host_and_port(&config.hostname, address.port()),
+            &certificates,
+        )),
         config: Arc::new(config),
-        authorizer: plugins.authorizer,
+        guard,
         metrics: Arc::new(Metrics::default()),
         clock,
         started: clock.now(),
@@ -66,12 +78,12 @@ pub async fn run<F: Framework>(
         StateIn::File => Some(recover(&process, None, FrameworkStatus::Known).await?),
     };
     let mut http_server = HttpServer::start(
-        listener,
+        (listener, certificates.security()),
         address,
         &process.config,
         Arc::clone(&process.leader_state),
         &F::NAMES,
-        plugins.authenticator,
+        process.guard.clone(),
     );
     info!(%address, "listening");
     // The receiver may be gone.

@@ -14,6 +14,7 @@ use meros_sdk::driver::{
     CallFailed, CallFailure, Calls, Event, Events, Options, SendError, launch_operation,
 };
 use meros_service_core::{Call, ExtensionEvent, MasterEvent, TaskUpdate, WANTED_FEATURES};
+use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use crate::config::ServiceConfig;
@@ -68,7 +69,11 @@ fn framework_info(
         checkpoint: Some(true),
         hostname: Some(config.hostname.clone()),
         principal: config.credential.as_ref().map(|credential| credential.principal.clone()),
-        webui_url: config.http.webui_url.clone().or_else(|| Some(format!("http://{leader}"))),
+        webui_url: config
+            .http
+            .webui_url
+            .clone()
+            .or_else(|| Some(format!("{}://{leader}", config.tls.scheme()))),
         roles: roles.into_iter().collect(),
         capabilities: capabilities.map(|kind| Capability { r#type: Some(kind.into()) }).to_vec(),
         ..v1::FrameworkInfo::default()
@@ -87,6 +92,8 @@ pub struct CallSender {
     pub(crate) framework: v1::FrameworkInfo,
     /// Where launches go that can't be sent.
     pub(crate) not_sent: NotSent,
+    /// Claims go to another API.
+    pub(crate) claims: tokio::sync::mpsc::Sender<meros_service_core::ClaimWrite>,
 }
 
 impl CallSender {
@@ -136,6 +143,7 @@ impl CallSender {
             Call::ChangeRoles { roles, suppressed } => self.change_roles(roles, suppressed),
             Call::ReportReadiness { tasks } => self.calls.report_readiness(&tasks),
             Call::Extension(call) => self.calls.send_extension(call),
+            Call::Claim(write) => self.claims.try_send(write).map_err(|_| SendError::Full),
             Call::Reconcile { tasks } => self.calls.reconcile(tasks),
         }
     }
@@ -171,8 +179,10 @@ pub(crate) async fn listen<I: From<MasterEvent>>(
     calls: Calls,
     inbox: Inbox<I>,
     metrics: &Metrics,
+    user: &str,
+    subscriptions: watch::Sender<()>,
 ) -> Result<(), SchedulerError> {
-    let listener = Listener { calls, inbox, metrics };
+    let listener = Listener { calls, inbox, metrics, user, subscriptions };
     loop {
         let taken = tokio::select! {
             event = events.next() => match event {
@@ -200,6 +210,10 @@ struct Listener<'a, I> {
     calls: Calls,
     inbox: Inbox<I>,
     metrics: &'a Metrics,
+    /// The framework's.
+    user: &'a str,
+    /// Changes with each subscription.
+    subscriptions: watch::Sender<()>,
 }
 
 impl<I: From<MasterEvent>> Listener<'_, I> {
@@ -207,6 +221,7 @@ impl<I: From<MasterEvent>> Listener<'_, I> {
         match event {
             Event::Subscribed(subscribed) => {
                 info!(framework = %subscribed.framework_id, master = subscribed.master, "subscribed");
+                self.subscriptions.send_replace(());
                 let info = subscribed.master_info.unwrap_or_default();
                 let region = region_of(&info);
                 let hostname = info.hostname;
@@ -228,7 +243,12 @@ impl<I: From<MasterEvent>> Listener<'_, I> {
             Event::CallFailed(failed) => self.call_failed(*failed).await,
             Event::Message { agent, executor, data } if extension::is_sender(&agent, &executor) => {
                 match ExtensionEvent::parse(data) {
-                    Ok(Some(event)) => self.inbox.send(MasterEvent::Extension(event).into()).await,
+                    Ok(Some(mut event)) => {
+                        if let ExtensionEvent::Agents(changes) = &mut event {
+                            changes.set_default_user(self.user);
+                        }
+                        self.inbox.send(MasterEvent::Extension(event).into()).await
+                    }
                     Ok(None) => Ok(()),
                     Err(error) => {
                         warn!(%error, "an event of the extension is invalid");

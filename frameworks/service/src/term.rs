@@ -4,18 +4,19 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use meros_plugin_api::authz::Authorizer;
+use meros_access::Guard;
 use meros_proto::time::{Now, Timestamp};
 use meros_proto::v1::framework_info::{Capability, capability};
 use meros_runtime::clock::Clock;
+use meros_runtime::tls::accept::TlsMode;
 use meros_sdk::driver::{Calls, DiscoveredMasters, Driver};
 use meros_sdk::election::Tenure;
 use meros_web::Changes;
-use tokio::sync::mpsc;
+use meros_web::front::Announcement;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::OperatorClient;
 use crate::config::ServiceConfig;
 use crate::error::RunError;
 use crate::event_hub::EventHub;
@@ -25,6 +26,7 @@ use crate::leader_state::LeaderState;
 use crate::metrics::Metrics;
 use crate::scheduler::{self, CallSender};
 use crate::store::{RecordStore, Rows};
+use crate::{Objects, OperatorClient, claims};
 
 /// Launches that could not be sent and are not yet reported to the core.
 const NOT_SENT_MAX: usize = 4_096;
@@ -33,7 +35,7 @@ const NOT_SENT_MAX: usize = 4_096;
 pub(crate) struct Process<F> {
     pub(crate) framework: Arc<F>,
     pub(crate) config: Arc<ServiceConfig>,
-    pub(crate) authorizer: Arc<dyn Authorizer>,
+    pub(crate) guard: Guard,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,
     /// When the role started.
@@ -58,6 +60,8 @@ pub struct Term {
     pub calls: Calls,
     /// The master's operator API.
     pub master: Arc<OperatorClient>,
+    /// The masters' namespaces, secrets and configs.
+    pub objects: Objects,
     /// Where it listens.
     pub address: SocketAddr,
     /// Where it is reached: `host:port`.
@@ -132,6 +136,9 @@ pub(crate) async fn lead<F: Framework>(
 
     let (id, roles) = F::subscription(&core);
     let mut options = scheduler::options(config, id, roles, &leader_state.own);
+    let has_tls = leader_state.tls != TlsMode::Off;
+    Announcement { party: F::NAMES.party, address: process.address, has_tls }
+        .add_to(&mut options.framework);
     if F::USES_GPUS {
         options
             .framework
@@ -141,15 +148,26 @@ pub(crate) async fn lead<F: Framework>(
     let framework = options.framework.clone();
     let (calls, events) = Driver::start_with(options, process.masters.clone())?;
     let (not_sent, not_sent_inbox) = mpsc::channel(NOT_SENT_MAX);
-    let sender =
-        CallSender { metrics: Arc::clone(metrics), calls: calls.clone(), framework, not_sent };
+    let (claims, claims_inbox) = mpsc::channel(claims::WAITING_MAX);
+    let sender = CallSender {
+        metrics: Arc::clone(metrics),
+        calls: calls.clone(),
+        framework,
+        not_sent,
+        claims,
+    };
+    let master = Arc::new(OperatorClient::new(calls.clone(), config.credential.as_ref()));
+    let writing = claims::write_all(Arc::clone(&master), claims_inbox);
+    tasks.spawn(stopping.clone().run_until_cancelled_owned(writing));
+    let objects = Objects::new(Arc::clone(&master));
     let term = Arc::new(Term {
         event_hub,
         changes: Changes::default(),
-        gate: Gate::new(Arc::clone(&process.authorizer)),
+        gate: Gate::new(process.guard.clone()),
         metrics: Arc::clone(metrics),
         calls: calls.clone(),
-        master: Arc::new(OperatorClient::new(calls.clone(), config.credential.as_ref())),
+        master,
+        objects: objects.clone(),
         address: process.address,
         leader: leader_state.own.clone(),
         abdicated: signals.abdicated.clone(),
@@ -164,8 +182,18 @@ pub(crate) async fn lead<F: Framework>(
     let Started { mut runner, handler } = started.map_err(RunError::Thread)?;
     leader_state.lead(term, handler);
 
-    let listening =
-        scheduler::listen(events, not_sent_inbox, calls.clone(), runner.inbox(), metrics);
+    let (subscriptions, subscribed) = watch::channel(());
+    let following = objects.follow(subscribed, runner.inbox());
+    tasks.spawn(stopping.clone().run_until_cancelled_owned(following));
+    let listening = scheduler::listen(
+        events,
+        not_sent_inbox,
+        calls.clone(),
+        runner.inbox(),
+        metrics,
+        &config.mesos_user,
+        subscriptions,
+    );
     let mut listening = std::pin::pin!(listening);
     let (mut listened, mut core_ended) = (false, false);
     let abdicated = signals.abdicated.unwrap_or_default();

@@ -14,6 +14,7 @@ mod limits;
 mod networking;
 mod priority;
 mod process;
+mod secrets;
 mod volume;
 
 pub use container::{Container, Ipc, IpcMode, Seccomp};
@@ -22,5 +23,6 @@ pub use limits::{Limit, LimitsJson, ResourceLimits};
 pub use networking::{ContainerNetwork, Networking, PublishedPort};
 pub use priority::{PRIORITY_CLASS_LABEL, check_priority_class};
 pub use process::{Oversized, check_process};
+pub use secrets::{SECRETS_MAX, Secret, SecretVersions, check_secrets};
 pub use template::{Command, Fetch, Template, environment, labels};
 pub use volume::{Volume, VolumeSource};

@@ -8,7 +8,7 @@ use meros_proto::resources::{ReservationFormat, Resources};
 use meros_proto::v1;
 use serde::{Deserialize, Serialize};
 
-use crate::{Container, PRIORITY_CLASS_LABEL, ResourceLimits};
+use crate::{Container, PRIORITY_CLASS_LABEL, ResourceLimits, Secret, SecretVersions, secrets};
 
 /// What a task runs. Each framework names all fields, so that none can forget a new one.
 #[derive(Debug, Clone)]
@@ -21,6 +21,10 @@ pub struct Template<'a> {
     pub user: Option<String>,
     /// Names and values, in order and without duplicates.
     pub env: Vec<(String, String)>,
+    /// Its secrets and configs.
+    pub secrets: &'a [Secret],
+    /// Those that aren't named here have their current version.
+    pub secret_versions: &'a SecretVersions,
     /// What is fetched into the sandbox before the start.
     pub fetch: Vec<Fetch>,
     /// `None`: it is a process of the agent's host.
@@ -96,7 +100,7 @@ impl Template<'_> {
             Command::Shell(line) => (true, Some(line), Vec::new()),
             Command::Exec(program, arguments) => (false, program, arguments),
         };
-        v1::TaskInfo {
+        let mut info = v1::TaskInfo {
             name: Some(self.name),
             task_id: Some(id.to_proto()),
             agent_id: Some(agent.to_proto()),
@@ -117,7 +121,9 @@ impl Template<'_> {
                 .map(|it| v1::KillPolicy { grace_period: Some(duration(it)) }),
             max_completion_time: self.time_limit.map(duration),
             ..Default::default()
-        }
+        };
+        secrets::add(&mut info, self.secrets, self.secret_versions);
+        info
     }
 }
 

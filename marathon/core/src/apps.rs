@@ -21,7 +21,10 @@ use crate::version::Version;
 mod budget;
 mod container;
 mod pod;
+mod restart;
 mod rollout;
+mod secrets;
+mod templates;
 
 pub use budget::Budget;
 pub use container::{
@@ -32,7 +35,10 @@ pub use meros_task::{
     ResourceLimits, Seccomp,
 };
 pub use pod::{ExecutorResources, Mount, Pod, PodContainer};
+pub(crate) use restart::RestartCondition;
+pub use restart::RestartPolicy;
 pub use rollout::{Rollback, Rollout, Share};
+pub use secrets::{SecretSource, Secrets};
 
 /// The labels that hold the text of `budget` and `placement`.
 const EVICTION_LABELS: [&str; 2] = [labels::DISRUPTION_BUDGET, labels::PLACEMENT];
@@ -67,6 +73,9 @@ pub struct RunSpec {
     /// Environment of the tasks, on top of what Marathon sets.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
+    /// Secrets and configs, and where the tasks get them.
+    #[serde(default, skip_serializing_if = "Secrets::is_empty")]
+    pub secrets: Secrets,
     /// Labels, copied to the tasks.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
@@ -165,6 +174,7 @@ impl RunSpec {
             executor: String::new(),
             user: None,
             env: BTreeMap::new(),
+            secrets: Secrets::default(),
             labels: BTreeMap::new(),
             constraints: Vec::new(),
             placement: Placement::default(),
@@ -204,6 +214,7 @@ impl RunSpec {
         alike.version = self.version;
         alike.version_info = self.version_info;
         alike.budget = self.budget;
+        alike.secrets.skipped.clone_from(&self.secrets.skipped);
         alike.placement.rebalance = self.placement.rebalance;
         for label in EVICTION_LABELS {
             alike.labels.remove(label);
@@ -246,17 +257,6 @@ impl RunSpec {
     /// Whether its instances have data on their agents.
     pub fn is_resident(&self) -> bool {
         self.persistent_volumes().next().is_some()
-    }
-
-    /// Whether an instance whose task exits with 0 is complete, instead of being launched again.
-    pub fn may_complete(&self) -> bool {
-        self.labels.get(labels::RESTART).is_some_and(|it| it == "on-failure")
-            && self.has_free_instances()
-    }
-
-    /// Whether its instances are single tasks that are bound to no agent.
-    pub fn has_free_instances(&self) -> bool {
-        !self.global && self.pod.is_none() && !self.is_resident()
     }
 
     /// Whether an instance has to end before its successor can use its volumes.

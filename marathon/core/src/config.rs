@@ -96,7 +96,7 @@ impl Default for Config {
             new_groups_enforce_role: false,
             accepted_roles: AcceptedRoles::Any,
             env_prefix: String::new(),
-            bridge_name: "mesos-bridge".into(),
+            bridge_name: meros_proto::containers::DEFAULT_BRIDGE.into(),
             framework_name: "marathon".into(),
             service_ports: 10_000..=20_000,
             max_running_deployments: 1_000,

@@ -49,6 +49,11 @@ impl Core for Marathon {
             }
             Input::Master(MasterEvent::Disconnected) => self.disconnected(now, out),
             Input::Master(MasterEvent::Extension(event)) => self.extension_event(now, event, out),
+            Input::Master(MasterEvent::Objects(event)) => {
+                let changed = self.objects.apply(&event);
+                self.secrets_changed(now, &event, &changed);
+                self.namespaces_changed(&changed);
+            }
             Input::Master(MasterEvent::Offers(mut offers)) => {
                 offers.iter_mut().for_each(|offer| self.agents.complete(&mut offer.agent));
                 self.offers.extend(offers);
@@ -74,12 +79,18 @@ impl Core for Marathon {
         self.report_readiness(out);
         self.send_kills(now, out);
         self.answer_evictions(out);
+        self.send_claims(now, out);
         self.report_demand(now, out);
         self.revive_or_suppress(now, out);
     }
 
     fn deadline(&self) -> Option<Mono> {
-        self.timers.next().into_iter().chain(self.demand.deadline()).min()
+        self.timers
+            .next()
+            .into_iter()
+            .chain(self.demand.deadline())
+            .chain(self.secrets.deadline())
+            .min()
     }
 }
 
@@ -87,6 +98,8 @@ impl Marathon {
     fn act_on(&mut self, now: Now, timer: Timer, out: &mut Out) {
         match timer {
             Timer::DelayOver(app, _) | Timer::ShareHosts(app) => self.request_offers(&app),
+            Timer::MissingSecret(app, _) => self.request_offers(&app),
+            Timer::Claim(app) => self.mark(&app),
             Timer::Survey(app, revision) => self.survey_due(now, app, revision),
             Timer::DelayForgotten(app, config) => self.expire_delay(&app, config),
             Timer::HealthCheck(instance, at) => self.health_check_due(now, &instance, at, out),
@@ -118,6 +131,7 @@ impl Marathon {
             self.stop_without_replacement(now, &app, out);
             self.review_balance(now, &app, out);
             self.review_serving(&app);
+            self.review_secrets(now, &app, out);
             if self.dirty.is_empty() {
                 self.dirty = self.reconciler.take_woken();
             }

@@ -163,8 +163,7 @@ impl Marathon {
             let due = (successor.since + time).as_nanos();
             let left = Duration::from_nanos(due.saturating_sub(now.wall.as_nanos())).min(time);
             // It may wait for something else than room.
-            let is_held =
-                !self.connection.is_up() || self.queue.delays().holds(now.mono, &successor.spec);
+            let is_held = !self.connection.is_up() || self.is_held_back(now, &successor.spec);
             match if is_held { time } else { left } {
                 Duration::ZERO => overdue.push(instance.id.clone()),
                 left => next = Some(next.map_or(left, |next| next.min(left))),

@@ -38,7 +38,7 @@ impl Marathon {
                     self.reconciler.fetches.take_answer(now.mono, answer)
                 {
                     if has_failed {
-                        self.reconciler.note_failure(&app);
+                        self.reconciler.note_failure(&app, false);
                     }
                     self.mark(&app);
                 }

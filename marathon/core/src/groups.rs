@@ -177,6 +177,22 @@ impl Root {
     }
 }
 
+/// The entries that lie within the top-level group `top`.
+pub(crate) fn within<'a, T>(
+    all: &'a BTreeMap<PathId, T>,
+    top: &'a PathId,
+) -> impl Iterator<Item = (&'a PathId, &'a T)> {
+    all.range(top.first_within()..).take_while(move |it| it.0.is_within(top))
+}
+
+/// The same with that of `top` itself.
+pub(crate) fn at_or_within<'a, T>(
+    all: &'a BTreeMap<PathId, T>,
+    top: &'a PathId,
+) -> impl Iterator<Item = (&'a PathId, &'a T)> {
+    all.get_key_value(top).into_iter().chain(within(all, top))
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;

@@ -40,12 +40,14 @@ mod connection;
 pub mod deployment;
 mod eviction_requests;
 mod extension;
+mod footprint;
 pub mod health;
 pub mod instances;
 pub mod launch_queue;
 pub mod offers;
 mod rebalancing;
 pub mod reconciler;
+mod secrets;
 mod tasks;
 pub mod volumes;
 

@@ -115,6 +115,9 @@ pub enum ChangeError {
          complete or cancel one."
     )]
     TooManyDeployments(usize),
+    /// Its secrets are being claimed: try again once these claims have changed.
+    #[error("The masters have not stored the claim on the secrets in time: see Marathon's log.")]
+    Unclaimed(meros_service_core::AwaitedClaims),
     /// The root would not be valid.
     #[error("Object is not valid")]
     Invalid(Vec<Violation>),

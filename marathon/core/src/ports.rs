@@ -161,11 +161,7 @@ pub(crate) fn assigned<'a>(
 /// The port that a task listens on when neither its app nor its agent has one for it. Always the
 /// same for one task, also in later releases: checks ask there for as long as it runs.
 fn own_port(task: &TaskId, nth: u32) -> u16 {
-    // FNV-1a
-    let bytes = task.as_str().bytes().chain(nth.to_le_bytes());
-    let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
+    let hash = meros_service_core::stable_hash(task.as_str().bytes().chain(nth.to_le_bytes()));
     let offset = hash % u64::from(OWN_PORTS.end - OWN_PORTS.start);
     OWN_PORTS.start + u16::try_from(offset).unwrap_or(0)
 }

@@ -12,6 +12,7 @@ use crate::apps::RunSpec;
 use crate::deployment::{DeploymentId, Plan};
 use crate::groups::Root;
 use crate::groups::history::Undo;
+use crate::instances::restarts::RestartsOfApp;
 use crate::instances::{Instance, InstanceId};
 use crate::path_id::PathId;
 use crate::reconciler::Revisions;
@@ -21,6 +22,7 @@ use crate::volumes::Release;
 
 pub(crate) mod instance_body;
 mod plan_body;
+mod restarts_body;
 pub(crate) mod row;
 
 pub use row::BadRow;
@@ -32,8 +34,8 @@ pub enum Record {
     Framework(FrameworkId),
     /// The root's version and its groups.
     Root(Arc<Root>),
-    /// Which version of an app is current, and its stable revision and allowance.
-    Current(PathId, Version, Revisions),
+    /// Which version of an app is current, its stable revision and allowance, and its restarts.
+    Current(PathId, Version, Revisions, Option<Box<RestartsOfApp>>),
     /// There is no such app any more; versions of it stay while instances of them do.
     CurrentGone(PathId),
     /// A version of an app.

@@ -66,7 +66,10 @@ impl Marathon {
                     root.version = version;
                     root.groups.extend(groups);
                 }
-                Stored::Current(app, version, stored) => {
+                Stored::Current(app, version, stored, restarts) => {
+                    if let Some(restarts) = restarts {
+                        marathon.restarts.put(&app, *restarts);
+                    }
                     revisions.extend(stored.map(|it| (app.clone(), it)));
                     current.push((app, version));
                 }
@@ -122,7 +125,10 @@ impl Marathon {
             incarnation: stored.incarnation,
             since: stored.since,
             task,
-            is_complete: stored.is_complete,
+            end: stored.end,
+            ended_on: stored.ended_on.map(Arc::new),
+            attempts: stored.attempts,
+            slot: stored.slot,
             reservation: stored.reservation,
             leaving: stored.leaving,
         };

@@ -7,7 +7,7 @@ use meros_proto::ids::FrameworkId;
 use meros_proto::machine::Outputs;
 use meros_proto::time::Now;
 use meros_proto::time::Timestamp;
-use meros_service_core::AgentFeed;
+use meros_service_core::{AgentFeed, Mirror};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -17,6 +17,7 @@ use crate::connection::Connection;
 use crate::deployment::running::Deployments;
 use crate::events::{Event, EventKind};
 use crate::eviction_requests::EvictionRequests;
+use crate::footprint::Footprint;
 use crate::groups::Root;
 use crate::groups::history::RootHistory;
 use crate::health::announce::Announced;
@@ -35,6 +36,7 @@ use crate::path_id::PathId;
 use crate::rebalancing::Rebalancer;
 use crate::reconciler::{Reconciler, history};
 use crate::records::Record;
+use crate::secrets::SecretUse;
 use crate::timers::Timers;
 use crate::version::{Version, Versions};
 use crate::view::{TaskFailure, VersionsOfApp, View};
@@ -54,6 +56,8 @@ pub struct Marathon {
     pub(crate) root: Arc<Root>,
     pub(crate) root_history: Arc<RootHistory>,
     pub(crate) history: Arc<BTreeMap<PathId, VersionsOfApp>>,
+    /// By the group of a namespace, from its first change on.
+    pub(crate) footprints: BTreeMap<PathId, Footprint>,
     pub(crate) failures: Arc<BTreeMap<PathId, Arc<TaskFailure>>>,
     pub(crate) restarts: Restarts,
     pub(crate) deployments: Deployments,
@@ -73,6 +77,8 @@ pub struct Marathon {
     pub(crate) offers: Vec<Offer>,
     pub(crate) connection: Connection,
     pub(crate) agents: AgentFeed,
+    pub(crate) objects: Mirror,
+    pub(crate) secrets: SecretUse,
     pub(crate) eviction_requests: EvictionRequests,
     pub(crate) rebalancer: Rebalancer,
     pub(crate) timers: Timers,
@@ -104,12 +110,14 @@ impl Marathon {
     pub(crate) fn new(config: Config, seed: u64, started: Timestamp) -> Self {
         Self {
             queue: LaunchQueue::new(config.launch_tokens),
+            secrets: SecretUse::new(&config.framework_name),
             config,
             started,
             generators: Generators::new(seed),
             versions: Versions::default(),
             root: Arc::default(),
             history: Arc::default(),
+            footprints: BTreeMap::new(),
             failures: Arc::default(),
             restarts: Restarts::default(),
             deployments: Deployments::default(),
@@ -128,6 +136,7 @@ impl Marathon {
             offers: Vec::new(),
             connection: Connection::default(),
             agents: AgentFeed::default(),
+            objects: Mirror::default(),
             eviction_requests: EvictionRequests::default(),
             rebalancer: Rebalancer::default(),
             timers: Timers::default(),
@@ -178,7 +187,7 @@ impl Marathon {
             root_history: Arc::clone(&self.root_history),
             versions: Arc::clone(&self.history),
             revisions: self.reconciler.share(),
-            fetches: self.reconciler.fetches.waits(),
+            fetches: self.waiting_updates(),
             instances: self.instances.share(),
             deployments: self.deployments.views(),
             queue: self.queue_items(now),
@@ -199,24 +208,35 @@ impl Marathon {
         if surplus == 0 {
             return;
         }
-        let revisions = self.reconciler.of(&spec.id);
+        let mut spare = self.spare_versions(&spec.id);
+        spare.truncate(surplus);
+        self.drop_versions(&spec.id, &spare, out);
+    }
+
+    /// The earlier versions of an app that nothing runs and no rollback needs, the oldest first.
+    pub(crate) fn spare_versions(&self, app: &PathId) -> Vec<Version> {
+        let Some(history) = self.history.get(app) else { return Vec::new() };
+        let Some(last) = history.values().next_back() else { return Vec::new() };
+        let revisions = self.reconciler.of(app);
         let earlier = history::list(history, revisions);
         let previous = history::rollback_target(&earlier).filter(|_| self.config.max_versions > 1);
         let needed =
-            revisions.other_stable(spec).into_iter().chain(previous.map(|it| it.spec.version));
-        let in_use: BTreeSet<Version> = self.instances.versions(&spec.id).chain(needed).collect();
-        let dropped: Vec<Version> = history
-            .keys()
-            .filter(|version| !in_use.contains(version) && **version != spec.version)
-            .take(surplus)
-            .copied()
-            .collect();
-        for version in dropped {
-            history.remove(&version);
-            out.persist(Record::AppGone(spec.id.clone(), version));
+            revisions.other_stable(last).into_iter().chain(previous.map(|it| it.spec.version));
+        let in_use: BTreeSet<Version> =
+            self.instances.versions(app).chain(needed).chain([last.version]).collect();
+        history.keys().filter(|version| !in_use.contains(version)).copied().collect()
+    }
+
+    /// Drops some of an app's [spare versions](Self::spare_versions).
+    pub(crate) fn drop_versions(&mut self, app: &PathId, versions: &[Version], out: &mut Out) {
+        let Some(history) = Arc::make_mut(&mut self.history).get_mut(app) else { return };
+        let history = Arc::make_mut(history);
+        for version in versions {
+            history.remove(version);
+            out.persist(Record::AppGone(app.clone(), *version));
         }
         let is_kept = |revision| history.values().any(|it| it.revision() == revision);
-        self.reconciler.change(&spec.id, |it| it.prune(is_kept));
+        self.reconciler.change(app, |it| it.prune(is_kept));
     }
 
     /// Forgets all about an app of which nothing is left.

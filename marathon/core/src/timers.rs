@@ -39,6 +39,10 @@ pub(crate) enum Timer {
     Rebalance(PathId),
     /// An agent is asked again to fetch what an app's update needs.
     Fetch(PathId, AgentId),
+    /// What was claimed for a change of an app is released, if that never came.
+    Claim(PathId),
+    /// A revision whose task lacked a secret is tried again.
+    MissingSecret(PathId, Version),
     /// A global app stops waiting for an agent.
     Vacancy(PathId),
     /// The instances of a revision of an app stop waiting for better agents.

@@ -63,7 +63,7 @@ pub(crate) async fn create(api: &Api, request: &Request) -> Result<Reply, ApiErr
     let id = ids::absolute(body.id.as_deref().unwrap_or_default(), "/");
     api.term.gate.check(&request.caller, Action::CreateRunSpec, &id)?;
     let done = from_snapshot(api, request, |view| {
-        let defaults = AppDefaults::of(&api.config).within(&view.root.groups, &id);
+        let defaults = AppDefaults::for_caller(api, &request.caller).within(&view.root.groups, &id);
         let spec = Arc::new(normalise::complete(&id, body.clone(), &defaults, None)?);
         if view.root.apps.contains_key(&spec.id) {
             return Err(refused(ChangeError::AppExists(spec.id.clone())));
@@ -157,7 +157,7 @@ pub(crate) fn read<T>(
     read_sized(body, 0, warnings, read)
 }
 
-fn read_sized<T>(
+pub(crate) fn read_sized<T>(
     body: &serde_json::Value,
     bytes: usize,
     warnings: &OnceLock<Vec<String>>,
@@ -285,7 +285,7 @@ pub(super) async fn from_snapshot_with(
     loop {
         let view = api.view().await?;
         let (change, force) = compute(&view)?;
-        check_links(api, request, &view, &change)?;
+        check_reach(api, request, &view, &change)?;
         drop(view);
         match api.change(&request.caller, force, change).await? {
             Ok(done) => return Ok(done),
@@ -297,8 +297,9 @@ pub(super) async fn from_snapshot_with(
     }
 }
 
-/// A link passes on the other app's environment, so only those who may view it can link to it.
-fn check_links(
+/// Checks what definitions reach beyond their ids. The role decides the namespace of the tasks. A link passes on
+/// the other app's environment, so only those who may view it can link to it.
+fn check_reach(
     api: &Api,
     request: &Request,
     view: &View,
@@ -310,6 +311,12 @@ fn check_links(
         RootChange::PutGroup(put) => put.apps.values().collect(),
         _ => return Ok(()),
     };
+    for spec in &specs {
+        let before = view.root.apps.get(&spec.id);
+        if before.is_none_or(|it| spec.instances > it.instances || spec.config_differs(it)) {
+            api.term.gate.check_role(&request.caller, spec.id.as_str(), &spec.role)?;
+        }
+    }
     let changed = specs.into_iter().filter(|spec| spec.labels.contains_key(LINKS)).filter(|spec| {
         view.root.apps.get(&spec.id).is_none_or(|before| spec.config_differs(before))
     });
@@ -330,7 +337,7 @@ fn puts(
     for wanted in wanted {
         let known = PathId::parse(&wanted.id).ok().and_then(|id| view.root.apps.get(&id));
         api.check_put(&request.caller, &wanted.id, known.is_some())?;
-        match put_of(api, view, wanted, known, mode) {
+        match put_of(api, request, view, wanted, known, mode) {
             Ok(put) => puts.push(put),
             Err(ApiError::NotValid(found)) => faults.absorb(&wanted.prefix, found),
             Err(error) => return Err(error),
@@ -345,13 +352,14 @@ fn puts(
 /// The change of one app that a request asks for.
 fn put_of(
     api: &Api,
+    request: &Request,
     view: &View,
     wanted: &RequestedApp,
     known: Option<&Arc<RunSpec>>,
     mode: Mode,
 ) -> Result<PutApp, ApiError> {
     let RequestedApp { id, body, .. } = wanted;
-    let defaults = &AppDefaults::of(&api.config).within(&view.root.groups, id);
+    let defaults = &AppDefaults::for_caller(api, &request.caller).within(&view.root.groups, id);
     let body = body.clone();
     match known {
         Some(old) if old.pod.is_some() => {

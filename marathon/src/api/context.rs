@@ -17,6 +17,7 @@ use meros_service::{PendingReplies, Term};
 use serde_json::json;
 
 use super::metrics::DeploymentCounts;
+use super::secrets;
 use crate::config::Config;
 use crate::recent_events::RecentEvents;
 
@@ -70,13 +71,23 @@ impl Api {
         force: bool,
         change: RootChange,
     ) -> Result<Result<ChangeDone, ChangeError>, ApiError> {
-        let caller = caller.clone();
         let is_real = !matches!(
             &change,
             RootChange::PutGroup(PutGroup { dry_run: true, .. }) | RootChange::PreviewApps(_)
         );
-        let asked = self.ask(|reply| Input::Change { caller, reply, force, change }).await?;
-        let Answer::Changed(result) = asked else { return Err(unexpected_answer()) };
+        secrets::catch_up(self, &change).await?;
+        let mut tries = 1..secrets::CLAIM_TRIES_MAX;
+        let result = loop {
+            let (caller, change) = (caller.clone(), change.clone());
+            let asked = self.ask(|reply| Input::Change { caller, reply, force, change }).await?;
+            match asked {
+                Answer::Changed(Err(ChangeError::Unclaimed(claims))) if tries.next().is_some() => {
+                    self.term.objects.until_claimed(&claims).await;
+                }
+                Answer::Changed(result) => break result,
+                _ => return Err(unexpected_answer()),
+            }
+        };
         match &result {
             Ok(_) => self.deployments.started.add(is_real.into()),
             Err(ChangeError::Locked(_) | ChangeError::TooManyDeployments(_)) => {
@@ -187,6 +198,7 @@ pub(crate) fn refused(error: ChangeError) -> ApiError {
             let ids: Vec<_> = deployments.iter().map(|id| json!({"id": id.as_str()})).collect();
             ApiError::Body(StatusCode::CONFLICT, json!({"message": message, "deployments": ids}))
         }
+        ChangeError::Unclaimed(_) => ApiError::Message(StatusCode::SERVICE_UNAVAILABLE, message),
         ChangeError::TooManyDeployments(_) => ApiError::Message(StatusCode::FORBIDDEN, message),
         ChangeError::Invalid(violations) => {
             let mut faults = Faults::default();

@@ -35,7 +35,7 @@ pub(super) fn check(api: &Api, request: &Request, id: &str) -> Result<(), ApiErr
 /// # Errors
 /// 403.
 pub(super) fn check_body(api: &Api, request: &Request) -> Result<(), ApiError> {
-    if api.term.gate.permits_all() {
+    if api.term.gate.permits_all(&request.caller) {
         return Ok(());
     }
     let all: Option<Vec<Named>> = request.peek().or_else(|| Some(vec![request.peek()?]));

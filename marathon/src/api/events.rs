@@ -21,9 +21,12 @@ pub(crate) async fn stream(api: &Api, request: &Request) -> Result<Reply, ApiErr
     api.term.gate.check(&request.caller, Action::ViewSystem, "/v2/events")?;
     let mut subscription = Subscription::of(request, request.query.all("event_type"));
     let (gate, caller) = (api.term.gate.clone(), request.caller.clone());
-    if !gate.permits_all() {
+    if !gate.permits_all(&caller) {
+        // Events about no app name other clients, or carry messages of any executor.
+        let needs_subject = gate.is_confined(&caller);
         subscription.filter = Some(Box::new(move |event| {
-            subjects(event).all(|id| gate.permits(&caller, Action::ViewRunSpec, id))
+            (!needs_subject || subjects(event).next().is_some())
+                && subjects(event).all(|id| gate.permits(&caller, Action::ViewRunSpec, id))
         }));
     }
     Ok(Reply::frames(Box::pin(ReceiverStream::new(api.term.event_hub.attach(subscription).await))))

@@ -90,7 +90,7 @@ fn marathon_config(api: &Api) -> Value {
         "env_vars_prefix": prefix,
         "executor": "//cmd",
         "failover_timeout": config.service.failover_timeout.as_secs(),
-        "features": [],
+        "features": ["secrets"],
         "framework_name": config.service.framework_name,
         "ha": api.term.abdicated.is_some(),
         "hostname": config.service.hostname,

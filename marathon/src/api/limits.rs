@@ -9,7 +9,7 @@ use meros_marathon_core::apps::{Networking, PodContainer, RunSpec};
 use meros_placement::{CONSTRAINTS_MAX, Constraint, PATTERN_BYTES_MAX, PatternBudget};
 use meros_service::http::ApiError;
 use meros_service::json::Faults;
-use meros_task::{Oversized, check_process};
+use meros_task::{Oversized, SECRETS_MAX, check_process};
 
 /// The apps and groups of one request.
 const DEFINITIONS_MAX: usize = 20_000;
@@ -34,6 +34,11 @@ const COUNTS: &[Count] = &[
     ("/container/portMappings", PORTS_MAX, |it| it.port_mappings().len()),
     ("/labels", LABELS_MAX, |it| it.labels.len()),
     ("/env", VARIABLES_MAX, |it| it.env.len()),
+    ("/secrets", SECRETS_MAX, |it| {
+        let tasks = it.containers().iter().map(|it| &it.task).chain([it]);
+        let uses = tasks.map(|it| it.secrets.variables.len() + it.secrets.files.len());
+        it.secrets.sources.len().max(uses.sum())
+    }),
     ("/args", ARGUMENTS_MAX, |it| it.args.len()),
     ("/constraints", CONSTRAINTS_MAX, |it| constraints(it).count()),
     ("/healthChecks", HEALTH_CHECKS_MAX, |it| it.health_checks.len()),
@@ -117,7 +122,11 @@ fn inherited_bytes(pod: &RunSpec) -> usize {
             .map(|it| ENTRY_BYTES + it.name.len() + of_map(&it.labels))
             .sum(),
     };
-    of_map(&pod.env) + of_map(&pod.labels) + of_networks + pod.user.as_ref().map_or(0, String::len)
+    of_map(&pod.env)
+        + of_map(&pod.secrets.variables)
+        + of_map(&pod.labels)
+        + of_networks
+        + pod.user.as_ref().map_or(0, String::len)
 }
 
 /// Those for its agent and for the disks of its volumes.

@@ -34,6 +34,7 @@ mod ids;
 mod limits;
 pub(crate) mod model;
 mod normalise;
+mod secrets;
 mod selector;
 mod status;
 mod validate;

@@ -8,15 +8,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_marathon_core::apps::{
-    Backoff, KillSelection, PortDefinition, ResourceLimits, RunSpec, UnreachableStrategy,
+    Backoff, KillSelection, PortDefinition, ResourceLimits, RunSpec, Secrets, UnreachableStrategy,
     UpgradeStrategy, Volume, VolumeSource,
 };
 use meros_marathon_core::groups::Group;
 use meros_marathon_core::path_id::PathId;
+use meros_namespaces::{Namespace, Privilege};
+use meros_service::Objects;
 use meros_service::http::ApiError;
 use meros_service::json::{Faults, count, seconds};
 
 use super::model::app::{AppBody, KillSelectionBody, UnreachableBody};
+use super::model::network::{NetworkBody, NetworkMode};
 use super::model::{check, constraint, extensions, fetch, health_check, port};
 use super::{ids, validate};
 use crate::config::Config;
@@ -25,7 +28,7 @@ use networking::Surroundings;
 pub(crate) mod networking;
 
 /// What an app gets that doesn't say otherwise, by this Marathon's flags.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub(crate) struct AppDefaults<'a> {
     /// The framework's role (`--mesos_role`).
     pub(crate) role: &'a str,
@@ -35,8 +38,12 @@ pub(crate) struct AppDefaults<'a> {
     pub(crate) bridge_name: &'a str,
     /// Whether the top-level group enforces its role; until [`Self::within`], whether a new one does.
     pub(crate) enforces_role: bool,
+    /// Whether the caller is a namespace's member, whose apps get its role in any case.
+    pub(crate) is_member: bool,
     /// Each instance is stored, also while it waits: a mistyped million would block Marathon for minutes.
     pub(crate) instances_max: u32,
+    /// Has the namespaces, whose apps have defaults of their own.
+    pub(crate) objects: Option<&'a Objects>,
 }
 
 impl<'a> AppDefaults<'a> {
@@ -47,20 +54,42 @@ impl<'a> AppDefaults<'a> {
             network_name: config.default_network_name.as_deref(),
             bridge_name: &config.core.bridge_name,
             enforces_role: config.core.new_groups_enforce_role,
+            is_member: false,
             instances_max: config.instances_max,
+            objects: None,
+        }
+    }
+
+    /// Those for the apps that `caller` defines.
+    pub(crate) fn for_caller(
+        api: &'a super::context::Api,
+        caller: &meros_proto::caller::Caller,
+    ) -> Self {
+        let objects = Some(&api.term.objects);
+        Self {
+            is_member: api.term.gate.is_bound_to_roles(caller),
+            objects,
+            ..Self::of(&api.config)
         }
     }
 
     /// Those for the app `id`, if its top-level group is one of `groups`.
     pub(crate) fn within(self, groups: &BTreeMap<PathId, Group>, id: &str) -> Self {
         let top = id.split('/').nth(1).and_then(|name| groups.get(&PathId::from_safe(name).ok()?));
-        Self { enforces_role: top.map_or(self.enforces_role, |group| group.enforce_role), ..self }
+        let enforces_role = top.map_or(self.enforces_role, |group| group.enforce_role);
+        Self { enforces_role: enforces_role || self.namespace_of(id).is_some(), ..self }
+    }
+
+    /// The settings of the namespace of the app `id`.
+    pub(crate) fn namespace_of(&self, id: &str) -> Option<Namespace> {
+        let (name, _) = id.strip_prefix('/')?.split_once('/')?;
+        Some(self.objects?.read(|it| it.table().rules(name))?.spec)
     }
 
     /// The roles that the app `id` may be given, the default first.
     pub(crate) fn roles(&self, id: &'a PathId) -> [&'a str; 2] {
         let group = id.segments().next().filter(|_| id.segments().count() > 1).unwrap_or(self.role);
-        [if self.enforces_role { group } else { self.role }, group]
+        [if self.enforces_role || self.is_member { group } else { self.role }, group]
     }
 }
 
@@ -75,11 +104,33 @@ pub(crate) fn complete(
     defaults: &AppDefaults<'_>,
     existing: Option<&RunSpec>,
 ) -> Result<RunSpec, ApiError> {
-    let body = without_deprecated(body, defaults)?;
+    let mut body = without_deprecated(body, defaults)?;
+    if let Some(namespace) = defaults.namespace_of(id) {
+        fill_from(&namespace, &mut body);
+    }
     let mut faults = Faults::default();
     let volumes = body.container.as_ref().map_or(&[][..], |container| &container.volumes);
     let base = blank(id, volumes, defaults, existing, &mut faults);
     finish(base, body, defaults, existing, faults)
+}
+
+/// Gives an app the sizes of its namespace, and a network of its own unless it may have the host's.
+fn fill_from(namespace: &Namespace, body: &mut AppBody) {
+    for (name, amount) in
+        [("cpus", &mut body.cpus), ("mem", &mut body.mem), ("disk", &mut body.disk)]
+    {
+        *amount = amount.or(namespace.default_task.get(name).copied());
+    }
+    // Port definitions ask for the host's network, and would be dropped.
+    let has_no_wish = body.networks.as_ref().is_none_or(Vec::is_empty)
+        && body.port_definitions.as_ref().is_none_or(Vec::is_empty);
+    if has_no_wish && body.container.is_some() && !namespace.has(Privilege::HostNetwork) {
+        body.networks = Some(vec![NetworkBody {
+            mode: NetworkMode::Bridge,
+            name: None,
+            labels: BTreeMap::new(),
+        }]);
+    }
 }
 
 /// The defaults of an app or a pod with `volumes`.
@@ -123,12 +174,16 @@ pub(crate) fn changed(
 
 /// Puts `body` over `base`, and holds the rules against the result.
 fn finish(
-    base: RunSpec,
+    mut base: RunSpec,
     mut body: AppBody,
     defaults: &AppDefaults<'_>,
     existing: Option<&RunSpec>,
     mut faults: Faults,
 ) -> Result<RunSpec, ApiError> {
+    if let Some(container) = &mut body.container {
+        base.secrets.files = std::mem::take(&mut container.secret_files);
+        base.secrets.pull = container.pull_secret.take();
+    }
     let surroundings = Surroundings::of(&base, &mut body, defaults, &mut faults);
     let mut spec = overlay(base, body, &mut faults);
     // Without its container, an app would also seem to lack a command and ports.
@@ -174,9 +229,7 @@ fn without_deprecated(mut body: AppBody, defaults: &AppDefaults<'_>) -> Result<A
 
 /// Puts the fields of `body` over those of `base`.
 pub(crate) fn overlay(base: RunSpec, body: AppBody, faults: &mut Faults) -> RunSpec {
-    for unsupported in &body.unsupported {
-        unsupported.note(faults);
-    }
+    let (env, secret_env) = body.env.map(|it| (it.plain, it.secret)).unzip();
     let constraints = body.constraints.map(|given| constraint::parse_all(&given, faults));
     let health_checks = body.health_checks.map(|given| health_check::complete_all(given, faults));
     let check = body.check.map(|given| check::complete(given, faults));
@@ -191,7 +244,12 @@ pub(crate) fn overlay(base: RunSpec, body: AppBody, faults: &mut Faults) -> RunS
         instances: body.instances.map_or(base.instances, count),
         executor: body.executor.unwrap_or(base.executor),
         user: body.user.or(base.user),
-        env: body.env.unwrap_or(base.env),
+        env: env.unwrap_or(base.env),
+        secrets: Secrets {
+            sources: body.secrets.unwrap_or(base.secrets.sources),
+            variables: secret_env.unwrap_or(base.secrets.variables),
+            ..base.secrets
+        },
         labels: body.labels.unwrap_or(base.labels),
         constraints: constraints.unwrap_or(base.constraints),
         dependencies: dependencies.unwrap_or(base.dependencies),

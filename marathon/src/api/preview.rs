@@ -24,13 +24,21 @@ pub(super) async fn answer(api: &Api, request: &Request, kind: &str) -> Result<R
     }
     render(move || {
         let changes = done.plan.affected.iter().map(|(id, it)| {
-            let [before, after] =
-                [&it.before, &it.after].map(|spec| spec.as_deref().map(definition));
+            let [before, after] = [&it.before, &it.after].map(|spec| spec.as_deref().map(compared));
             diff::change(id.as_str(), before.as_ref(), after.as_ref())
         });
         Ok(Reply::ok(&json!({"changes": Value::from_iter(changes)})))
     })
     .await
+}
+
+/// An app or pod as differences show it: with the versions of its secrets.
+pub(super) fn compared(spec: &RunSpec) -> Value {
+    let mut shown = definition(spec);
+    if !spec.secrets.versions.is_empty() {
+        shown["secretVersions"] = json!(spec.secrets.versions);
+    }
+    shown
 }
 
 /// An app or pod as users edit it: without its version.

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::changes::{deployed, force, from_snapshot_with};
 use super::context::{Api, app_id, no_app};
 use super::normalise::AppDefaults;
-use super::preview::definition;
+use super::preview::compared;
 use super::validate;
 
 /// GET `/v2/revisions/{id}`: the newest first, each with its difference from the one before.
@@ -69,7 +69,8 @@ pub(super) async fn roll_back(api: &Api, request: &Request, id: &str) -> Result<
         let spec = RunSpec { instances: current.instances, ..RunSpec::clone(&chosen.spec) };
         if spec.instances > chosen.spec.instances && spec.pod.is_none() {
             let mut faults = Faults::default();
-            let defaults = AppDefaults::of(&api.config).within(&view.root.groups, id);
+            let defaults =
+                AppDefaults::for_caller(api, &request.caller).within(&view.root.groups, id);
             validate::app(&spec, &defaults, Some(&chosen.spec), &mut faults);
             if !faults.is_empty() {
                 return Err(ApiError::NotValid(faults));
@@ -106,7 +107,7 @@ fn chosen(view: &View, current: &RunSpec, request: &Request) -> Result<Revision,
 /// A unified diff of two configurations. The number of instances is no part of them.
 fn difference(before: &RunSpec, after: &RunSpec) -> String {
     let after = RunSpec { instances: before.instances, ..after.clone() };
-    diff::unified(Some(&definition(before)), Some(&definition(&after)))
+    diff::unified(Some(&compared(before)), Some(&compared(&after)))
 }
 
 fn known<'a>(view: &'a View, id: &str) -> Result<&'a Arc<RunSpec>, ApiError> {

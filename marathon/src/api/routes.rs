@@ -31,6 +31,7 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
     let get = method == Method::GET;
     if !method.is_safe() {
         refuse_ambiguous_switches(&method, &segments, &request)?;
+        api.term.await_namespaces(&request).await?;
     }
     match segments.as_slice() {
         _ if meros_service::pages::is_page(&request) => pages::answer(api, &request).await,

@@ -12,6 +12,7 @@ use meros_proto::time::Timestamp;
 
 /// The most urgent first. A group has the first of its apps' states.
 pub(super) const STATES: &[&str] = &[
+    "failed",
     "failing",
     "unhealthy",
     "paused",
@@ -95,9 +96,10 @@ impl<'a> Statuses<'a> {
     pub(super) fn of(&self, app: &RunSpec) -> Status {
         let restarts = self.view.restarts.of(app);
         let mut status = Status { restarts: restarts.map_or(0, |it| it.count), ..Status::EMPTY };
-        let (mut is_looping, mut completed) = (false, 0);
+        let (mut is_looping, mut has_given_up, mut completed) = (false, false, 0);
         for instance in self.view.instances_of(&app.id) {
-            completed += usize::from(instance.is_complete);
+            completed += usize::from(instance.is_complete());
+            has_given_up |= instance.has_given_up();
             let Some(task) = &instance.task else { continue };
             is_looping |=
                 instance.counts() && restarts.is_some_and(|it| it.is_looping(task, self.now));
@@ -123,6 +125,7 @@ impl<'a> Statuses<'a> {
         status.serving += completed;
         let pending = self.pending.get(&app.id).copied();
         let own = match status {
+            _ if has_given_up => "failed",
             _ if is_looping && pending != Some("paused") => "failing",
             Status { unhealthy: 1.., .. } => "unhealthy",
             _ if app.instances == 0 => "suspended",

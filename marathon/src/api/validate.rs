@@ -5,14 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use meros_marathon_core::apps::{RunSpec, UnreachableStrategy};
+use meros_marathon_core::apps::{RestartPolicy, RunSpec, UnreachableStrategy};
 use meros_marathon_core::health::{CheckKind, CheckPort, HealthCheckKind};
 use meros_proto::image_check::CheckSettings;
-use meros_proto::labels::{IMAGE_HEALTHCHECK, RESTART};
+use meros_proto::labels::{IMAGE_HEALTHCHECK, TEMPLATES};
+use meros_proto::placeholders::Field;
 use meros_service::json::Faults;
 
 use super::limits;
-use super::model::{extensions, fetch};
+use super::model::{extensions, fetch, secrets};
 use super::normalise::AppDefaults;
 
 mod container;
@@ -20,6 +21,8 @@ mod services;
 
 /// The label that keeps an app to one instance, also while it is upgraded.
 pub(crate) const SINGLE_INSTANCE: &str = "MARATHON_SINGLE_INSTANCE_APP";
+/// A short definition could otherwise become a huge task.
+const EXPANSION_BYTES_MAX: usize = 256 << 10;
 /// See [`migration_labels`].
 const MIGRATION_VERSION: &str = "DCOS_MIGRATION_API_VERSION";
 const MIGRATION_PATH: &str = "DCOS_MIGRATION_API_PATH";
@@ -34,6 +37,7 @@ pub(crate) fn app(
 ) {
     limits::check(app, existing, faults);
     environment(app, faults);
+    secrets::validate(app, &app.secrets, faults);
     accepted_roles(app, faults);
     role(app, defaults, existing, faults);
     single_instance(app, faults);
@@ -45,6 +49,7 @@ pub(crate) fn app(
     services::validate(app, faults);
     resident(app, faults);
     restart(app, faults);
+    templates(app, faults);
     image_check(app, faults);
     let most = defaults.instances_max;
     if app.instances > most && existing.is_none_or(|old| old.instances != app.instances) {
@@ -66,13 +71,33 @@ fn image_check(app: &RunSpec, faults: &mut Faults) {
 }
 
 fn restart(app: &RunSpec, faults: &mut Faults) {
-    let why = match app.labels.get(RESTART).map(String::as_str) {
-        None | Some("always") => return,
-        Some("on-failure") if app.has_free_instances() => return,
-        Some("on-failure") => "pods, global apps and apps with persistent volumes always restart",
-        Some(_) => "must be always or on-failure",
+    if let Err((label, why)) = RestartPolicy::of(app) {
+        faults.add(&format!("/labels({label})"), &why);
+    }
+}
+
+fn templates(app: &RunSpec, faults: &mut Faults) {
+    let why = match app.labels.get(TEMPLATES).map(String::as_str) {
+        None | Some("false") => return,
+        Some("true") if app.pod.is_some() => "is only for apps".to_owned(),
+        Some("true") if expansion(app) <= EXPANSION_BYTES_MAX => return,
+        Some("true") => format!("the templates may add at most {EXPANSION_BYTES_MAX} bytes"),
+        Some(_) => "must be true or false".to_owned(),
     };
-    faults.add(&format!("/labels({RESTART})"), why);
+    faults.add(&format!("/labels({TEMPLATES})"), &why);
+}
+
+/// About how many bytes the templates of `app` add to each task.
+fn expansion(app: &RunSpec) -> usize {
+    let mut bytes = 0;
+    drop(app.expanded(|field| {
+        bytes += match field {
+            Field::ServiceLabel(key) => app.labels.get(key).map_or(0, String::len),
+            _ => app.id.as_str().len() + 64,
+        };
+        String::new()
+    }));
+    bytes
 }
 
 /// An instance with persistent volumes can't be replaced elsewhere, or run twice.

@@ -27,6 +27,7 @@ use crate::extension::ExtensionCall;
 use crate::model::{
     AgentSpec, ExecutorSpec, FrameworkSpec, LaunchTask, OperationStatus, StatusReport, Uuid,
 };
+use crate::namespaces::NamespaceChanges;
 use crate::output::Refusal;
 use crate::quota::QuotaOrder;
 use crate::registry::ops::PriorityClassSet;
@@ -68,14 +69,15 @@ pub enum Input {
         /// The latest state that the agent knows: a terminal one frees the task's resources.
         latest_state: TaskState,
     },
-    /// The agent's oversubscribed resources changed, or its disk became full or has free space
-    /// again.
+    /// The agent's oversubscribed resources changed, or the state of its disk or its Docker daemon.
     AgentOversubscription {
         link: LinkRef,
         /// All oversubscribed resources, in use or not. Non-revocable ones are ignored.
         revocable: Resources,
         /// The agent starts no tasks until there is free space.
         disk_full: bool,
+        /// Its Docker daemon doesn't answer.
+        docker_down: bool,
     },
     /// An agent's answer to a ping.
     AgentPong {
@@ -141,11 +143,15 @@ pub enum Input {
     ViewPriorityClasses { reply: ReplyTo },
     /// Sets or removes quotas.
     OrderQuota { caller: Caller, reply: ReplyTo, order: QuotaOrder },
+    /// Namespaces have changed. A new core knows none.
+    Namespaces(NamespaceChanges),
     /// Creates or changes the certificate authority and the join secrets of the masters.
     OrderTrust { reply: ReplyTo, order: TrustOrder },
     /// A master joined, left or was upgraded: all masters support the registry's operations up to
     /// this version.
     MastersSupport { version: u32 },
+    /// Requests one registered agent.
+    ViewAgent { reply: ReplyTo, agent: AgentId },
     /// Requests a snapshot of the master's state.
     View { reply: ReplyTo },
     /// Requests a snapshot and all later changes. The answer is
@@ -187,6 +193,8 @@ pub enum MaintenanceOrder {
 #[derive(Debug, Clone)]
 pub struct Subscribe {
     pub caller: Caller,
+    /// Whether the caller may give its principal to a framework that has none, as when a cluster gets authentication.
+    pub may_claim: bool,
     /// The event stream that the call opened.
     pub stream: StreamRef,
     /// The value of the `Mesos-Stream-Id` header, which later calls must repeat.

@@ -22,6 +22,7 @@ mod executors;
 mod extension;
 mod frameworks;
 mod maintenance;
+mod namespaces;
 mod offers;
 mod operations;
 mod tasks;
@@ -72,6 +73,7 @@ pub use model::{
     AgentSpec, Capabilities, ExecutorSpec, FaultDomain, FrameworkSpec, GeneratedStatus, LaunchTask,
     Offer, OperationStatus, Status, StatusReport, Task, TaskSpec, Uuid,
 };
+pub use namespaces::NamespaceChanges;
 pub use output::{AgentMessage, Answer, Effect, Level, Notice, Refusal, SchedulerEvent};
 pub use quota::QuotaOrder;
 pub use snapshot::{
@@ -87,6 +89,7 @@ use demand::Demands;
 use extension::{AgentFeed, Evictions};
 use frameworks::Frameworks;
 use maintenance::InverseOffers;
+use namespaces::Namespaces;
 use offers::Offers;
 use operations::Operations;
 use reclaim::ReclaimRequests;
@@ -107,6 +110,7 @@ pub struct Master {
     agents: Agents,
     agent_feed: AgentFeed,
     evictions: Evictions,
+    namespaces: Namespaces,
     offers: Offers,
     demands: Demands,
     inverse_offers: InverseOffers,
@@ -145,6 +149,7 @@ impl Master {
             agents: Agents::new(),
             agent_feed: AgentFeed::default(),
             evictions: Evictions::default(),
+            namespaces: Namespaces::default(),
             offers: Offers::new(&config.master_id),
             demands: Demands::new(now.mono),
             inverse_offers: InverseOffers::default(),
@@ -209,7 +214,8 @@ impl Core for Master {
             Input::AgentUpdate { link, framework, status, latest_state } => {
                 self.update(now, link, &framework, *status, latest_state, out);
             }
-            Input::AgentOversubscription { link, revocable, disk_full } => {
+            Input::AgentOversubscription { link, revocable, disk_full, docker_down } => {
+                self.note_docker(link, docker_down);
                 self.update_oversubscription(now, link, &revocable, disk_full, out);
             }
             Input::AgentPong { link, sequence } => self.pong(now, link, sequence, out),
@@ -261,10 +267,16 @@ impl Core for Master {
                 out.effect(Effect::Reply { to: reply, answer });
             }
             Input::OrderQuota { reply, order, .. } => self.order_quota(now, reply, order, out),
+            Input::Namespaces(changes) => self.change_namespaces(now, changes, out),
             Input::OrderTrust { reply, order } => self.order_trust(now, reply, order, out),
             Input::MastersSupport { version } => self.masters_support(now, version, out),
             Input::Watch { watcher } => self.watch(now, watcher, out),
             Input::Unwatch { watcher } => self.unwatch(watcher),
+            Input::ViewAgent { reply, agent } => {
+                let index = self.agents.by_id.get(&agent).copied();
+                let view = index.and_then(|it| self.agents.view(it, self.registry.state()));
+                out.effect(Effect::Reply { to: reply, answer: Answer::Agent(view) });
+            }
             Input::View { reply } => {
                 let answer = Answer::View(Arc::new(self.snapshot(now)));
                 out.effect(Effect::Reply { to: reply, answer });

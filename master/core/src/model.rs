@@ -110,10 +110,16 @@ pub struct AgentSpec {
     pub unlabelled: Option<Bytes>,
     /// The agent starts no tasks until its disk has free space again, so it isn't offered.
     pub disk_full: bool,
+    /// Its Docker daemon doesn't answer. It is offered, since other tasks can run there.
+    pub docker_down: bool,
     /// The agent answers requests to fetch ahead of a launch.
     pub fetches_ahead: bool,
     /// What the agent says of its container runtimes, for the feed of agents.
     pub runtimes: Vec<String>,
+    /// The holder of the certificate that the agent registered with.
+    pub holder: Option<String>,
+    /// The agent's `--tls`, if its API has TLS.
+    pub tls: Option<&'static str>,
 }
 
 /// A task in a LAUNCH operation. Created by [`LaunchTask::from_proto`].

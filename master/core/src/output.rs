@@ -19,7 +19,7 @@ use crate::input::{LinkRef, ReplyTo, StreamRef};
 use crate::maintenance::{InverseOffer, MaintenanceView};
 use crate::model::{Offer, OperationStatus, Status, Uuid};
 use crate::registry::PriorityClass;
-use crate::snapshot::Snapshot;
+use crate::snapshot::{AgentView, Snapshot};
 use crate::watch::{Change, WatcherRef};
 
 /// Actions for the shell, executed in this order. Executing one only queues it.
@@ -72,6 +72,8 @@ pub enum Answer {
     /// An error.
     Refused(Refusal),
     View(Arc<Snapshot>),
+    /// `None`: it isn't registered.
+    Agent(Option<Arc<AgentView>>),
     Maintenance(Arc<MaintenanceView>),
     Explanation(Arc<Explanation>),
     /// By name.

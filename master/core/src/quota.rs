@@ -4,16 +4,23 @@
 //! allocator enforces them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use meros_proto::resources::{Name, Quantities, Resource, Resources, Role, Scalar};
 use meros_proto::time::Now;
 
 use crate::allocator::AllocatorInput;
 use crate::input::ReplyTo;
+use crate::namespaces::NamespaceChanges;
 use crate::output::{Answer, Effect, Refusal};
 use crate::registry::ops::{QuotaRemoved, QuotasSet};
 use crate::registry::{Op, Quota, Rejected};
 use crate::{Master, Out};
+
+/// How long a new leader waits for agents if no quota has a guarantee. Living agents are back by then. A role may
+/// exceed its limit by what a later one runs, which is the lesser harm: the agent of the last leader's host may be
+/// gone for good, and with it the share that is awaited.
+const WAIT_FOR_LIMITS: Duration = Duration::from_secs(5);
 
 /// Operator calls for quotas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,6 +56,15 @@ impl Master {
         order: QuotaOrder,
         out: &mut Out,
     ) {
+        if let Some(role) = self.overruled_namespace(&order) {
+            let why = format!(
+                "The namespace {role} sets the limits of its role: use `meros namespace update`"
+            );
+            return out.effect(Effect::Reply {
+                to: reply,
+                answer: Answer::Refused(Refusal::Conflict(why)),
+            });
+        }
         let done = match order {
             QuotaOrder::Update { quotas, force } => self.update_quotas(quotas, force, out),
             QuotaOrder::Set { role, guarantee, force } => {
@@ -68,6 +84,30 @@ impl Master {
         out.effect(Effect::Reply { to: reply, answer });
     }
 
+    /// A role whose limits `order` would change although its namespace sets them. Guarantees may change.
+    fn overruled_namespace<'a>(&self, order: &'a QuotaOrder) -> Option<&'a Role> {
+        match order {
+            QuotaOrder::Update { quotas, .. } => {
+                let differs = |it: &(&Role, &Quota)| {
+                    self.namespaces.limits(it.0).is_some_and(|own| own != it.1.limits)
+                };
+                quotas.iter().find(differs).map(|it| it.0)
+            }
+            QuotaOrder::Set { role, .. } | QuotaOrder::Remove { role } => {
+                self.namespaces.limits(role).map(|_| role)
+            }
+        }
+    }
+
+    /// Gives the roles of namespaces their quotas. A lowered one ends no task.
+    pub(crate) fn change_namespaces(&mut self, now: Now, changes: NamespaceChanges, out: &mut Out) {
+        let quotas = self.namespaces.change(changes, self.registry.state().quotas());
+        if !quotas.is_empty() && self.record_quotas(quotas, out).is_ok() {
+            self.quotas_changed(now);
+            self.rescind_for_quotas(now, out);
+        }
+    }
+
     /// Passes the quotas to the allocator.
     fn quotas_changed(&mut self, now: Now) {
         let quotas = self.registry.state().quotas().clone();
@@ -82,7 +122,12 @@ impl Master {
         }
         self.quotas_changed(now);
         let agents = (self.known_at_start as f64 * self.config.recovered_agents).ceil() as usize;
-        let until = now.mono + self.config.recovery_timeout;
+        let quotas = self.registry.state().quotas();
+        let longest = match quotas.values().all(|it| it.guarantees.is_empty()) {
+            true => WAIT_FOR_LIMITS,
+            false => Duration::MAX,
+        };
+        let until = now.mono + self.config.recovery_timeout.min(longest);
         self.allocator.handle(now, AllocatorInput::Recovering { agents, until });
     }
 

@@ -302,6 +302,7 @@ impl Cluster {
         let stream_id = StreamId::parse(&format!("stream-{number}")).expect("a valid id");
         let seen = self.input(Input::Subscribe(Box::new(Subscribe {
             caller: Caller::default(),
+            may_claim: false,
             stream: StreamRef(number),
             stream_id: stream_id.clone(),
             attempt,

@@ -7,17 +7,20 @@ use meros_proto::time::Now;
 
 use crate::input::ReplyTo;
 use crate::output::{Answer, Effect, Refusal};
-use crate::registry::ops::{AuthorityRenewed, JoinSecretsChanged, TrustEstablished};
+use crate::registry::ops::{
+    AuthorityRenewed, JoinSecretsChanged, RecoveryKeySet, TrustEstablished,
+};
 use crate::registry::{JoinSecrets, Op, Secret, Trust};
 use crate::{Master, Out};
 
-/// Changes of the masters' certificate authority and join secrets.
+/// Changes of the masters' certificate authority, join secrets and recovery key.
 #[derive(Debug, Clone)]
 pub enum TrustOrder {
     /// Creates the authority. There must be none.
     Establish(Trust),
     /// Replaces the join secrets, which invalidates earlier join tokens.
     ChangeSecrets(JoinSecrets),
+    SetRecoveryKey(RecoveryKeySet),
     /// Replaces the certificate authority.
     Renew {
         /// The new certificate, in DER.
@@ -42,6 +45,7 @@ impl Master {
         let op: Op = match order {
             TrustOrder::Establish(trust) => TrustEstablished { trust }.into(),
             TrustOrder::ChangeSecrets(secrets) => JoinSecretsChanged { secrets }.into(),
+            TrustOrder::SetRecoveryKey(op) => op.into(),
             TrustOrder::Renew { certificate, key, bridge, good_for } => {
                 let (at, until) = (now.wall, now.wall + good_for);
                 AuthorityRenewed { certificate, key, bridge, at, until }.into()
@@ -56,7 +60,10 @@ impl Master {
 
     /// All masters support the registry's operations up to this version.
     pub(crate) fn masters_support(&mut self, now: Now, version: u32, out: &mut Out) {
-        self.config.masters_support = version;
+        let before = std::mem::replace(&mut self.config.masters_support, version);
         self.ensure_cluster(now, out);
+        if version > before {
+            self.bind_agents(out);
+        }
     }
 }

@@ -51,6 +51,9 @@ pub struct Group {
     pub(crate) transfer_term: u64,
     /// Ticks since the process started, up to the election timeout.
     pub(crate) age: usize,
+    /// Ticks since the last message of each member, up to the election timeout. The `raft` crate
+    /// forgets all of them at once, and a healthy member would seem silent until its next answer.
+    silences: BTreeMap<MemberId, usize>,
 }
 
 impl Group {
@@ -95,6 +98,7 @@ impl Group {
             lease: Lease::new(&settings),
             transfer_term: 0,
             age: 0,
+            silences: BTreeMap::new(),
         };
         group.draw_election_timeout();
         if group.is_alone() {
@@ -107,6 +111,10 @@ impl Group {
     pub fn tick(&mut self, now: Mono) {
         self.raw.tick();
         self.age = self.settings.election_ticks.min(self.age + 1);
+        self.silences.retain(|_, ticks| {
+            *ticks += 1;
+            *ticks < self.settings.election_ticks
+        });
         self.lease.set_now(now);
         self.restart_leadership();
         self.renew_lease();
@@ -129,6 +137,9 @@ impl Group {
         }
         if self.age < self.settings.election_ticks && is_vote_request(&theirs) {
             return Ok(());
+        }
+        if self.members.contains_key(&message.from) && !is_vote_request(&theirs) {
+            self.silences.insert(message.from, 0);
         }
         // Errors mean that the message is outdated, or from a removed member.
         let _ = self.raw.step(theirs);
@@ -341,11 +352,12 @@ impl Group {
         let leads = self.role() == Role::Leader;
         let of = |(id, address): (&MemberId, &String)| {
             let progress = tracker.get(*id)?;
+            let is_heard = progress.recent_active || self.silences.contains_key(id);
             Some(Progress {
                 member: Member { id: *id, address: address.clone() },
                 is_voter: tracker.conf().voters().contains(*id),
                 matched: if leads { progress.matched } else { 0 },
-                is_active: leads && (progress.recent_active || *id == self.id()),
+                is_active: leads && (is_heard || *id == self.id()),
             })
         };
         self.members.iter().filter_map(of).collect()

@@ -59,6 +59,8 @@ pub fn parse(
     use from_agent::Message;
     match message {
         Message::Hello(_) => Err(InvalidMessage::SecondHello),
+        // The core knows nothing of secrets.
+        Message::SecretRequest(_) => Err(InvalidMessage::Unknown),
         Message::Fetched(fetched) => {
             let framework = MessageKind("answer to a fetch").framework(&fetched.framework_id)?;
             Ok(AgentInput {
@@ -81,6 +83,7 @@ pub fn parse(
                     link,
                     revocable,
                     disk_full: lending.disk_full,
+                    docker_down: lending.docker_down,
                 },
                 urgent: false,
                 counter: Counter::Lendings,
@@ -149,7 +152,8 @@ fn registration(
     let spec =
         AgentSpec::from_proto(&info, &register.pid, &register.version, register.capabilities);
     let spec = spec.map_err(kind.invalid("agent_info"))?;
-    let spec = AgentSpec { disk_full: register.disk_full, ..spec };
+    let spec =
+        AgentSpec { disk_full: register.disk_full, docker_down: register.docker_down, ..spec };
     let resources = Resources::from_encoded(&register.resources);
     let tasks = register.tasks.into_iter().map(task_report);
     let frameworks = register.frameworks.into_iter().map(framework_report);
@@ -205,7 +209,8 @@ fn operation_update(update: link::OperationUpdate) -> Result<OperationReport, In
 
 fn executor_report(report: link::ExecutorReport) -> Result<ExecutorReport, InvalidMessage> {
     let kind = MessageKind("executor report");
-    let info: v1::ExecutorInfo = kind.decoded("executor_info", &report.executor_info)?;
+    let mut info: v1::ExecutorInfo = kind.decoded("executor_info", &report.executor_info)?;
+    crate::secrets::remove_grants(&mut info);
     Ok(ExecutorReport {
         framework: kind.framework(&report.framework_id)?,
         spec: ExecutorSpec::from_proto(&info).map_err(kind.invalid("executor_info"))?,

@@ -14,12 +14,14 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use meros_master_core::registry::Trust;
-use meros_master_core::{AgentMessage, Input, LinkRef};
+use meros_master_core::{AgentMessage, AgentRegister, Input, LinkRef};
 use meros_proto::caller::Caller;
 use meros_proto::link::agent_link_server::AgentLink;
 use meros_proto::link::{FromAgent, FromMaster, from_agent, from_master};
 use meros_proto::versions::{self, PROTOCOL_MAX, PROTOCOL_MIN};
 use meros_runtime::server::Connection;
+use meros_runtime::tls::accept::TlsMode;
+use meros_runtime::tls::enrol::REVOKED;
 use tokio::sync::watch;
 use tokio_stream::wrappers::{ReceiverStream, WatchStream};
 use tokio_util::sync::CancellationToken;
@@ -28,10 +30,10 @@ use tracing::{Instrument, debug, info, info_span, warn};
 
 use crate::agents::incoming::{AgentInput, InvalidMessage};
 use crate::api::Api;
-use crate::api::request::caller;
 use crate::connections::OutgoingQueue;
 use crate::log::raft::Membership;
 use crate::metrics::Counter;
+use crate::secrets::{Delivery, LinkGrants};
 
 /// Timeout for the agent's Hello.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(30);
@@ -66,11 +68,13 @@ impl AgentLink for AgentLinkService {
         let connection = request.extensions().get::<Connection>().cloned();
         let connection = connection.ok_or_else(|| Status::internal("unknown connection"))?;
         let (link, outgoing) = self.api.connections.open_link();
+        let grants = LinkGrants::new(Arc::clone(&self.api.secrets));
+        let (delivery, values) = Delivery::new(Arc::clone(&grants), &connection);
         let span = info_span!("link", link = link.0, peer = %connection.peer);
         let session = Session {
             api: Arc::clone(&self.api),
             link,
-            caller: caller(connection.peer),
+            caller: Caller::anonymous(Some(connection.peer)),
             connection,
             overflown: outgoing.overflown.clone(),
             ended: CancellationToken::new(),
@@ -78,8 +82,10 @@ impl AgentLink for AgentLinkService {
         let trust = self.api.masters.read_state(|registry| registry.trust());
         let trust = trust.map_err(|error| Status::unavailable(error.to_string()))?;
         let cluster_updates = cluster_updates(self.api.masters.membership(), trust);
-        let outgoing_messages = outgoing_messages(outgoing, cluster_updates, session.ended.clone());
-        self.api.tasks.spawn(session.run(request.into_inner()).instrument(span));
+        let beside_core = stream::select(cluster_updates, ReceiverStream::new(values));
+        let outgoing_messages =
+            outgoing_messages(outgoing, grants, beside_core, session.ended.clone());
+        self.api.tasks.spawn(session.run(request.into_inner(), delivery).instrument(span));
         Ok(Response::new(outgoing_messages))
     }
 }
@@ -95,18 +101,20 @@ fn cluster_updates(
     stream::select(WatchStream::new(membership).map(outgoing::masters), authority)
 }
 
-/// The stream to the agent: Hello, then its queued messages and the information about the masters,
+/// The stream to the agent: Hello, then its queued messages and those that the core doesn't know of,
 /// until `ended` or an overflow.
 fn outgoing_messages(
     outgoing: OutgoingQueue<Box<AgentMessage>>,
-    cluster_updates: impl Stream<Item = FromMaster> + Send + 'static,
+    grants: Arc<LinkGrants>,
+    beside_core: impl Stream<Item = FromMaster> + Send + 'static,
     ended: CancellationToken,
 ) -> Pin<Box<dyn Stream<Item = Result<FromMaster, Status>> + Send>> {
     let overflown = outgoing.overflown;
-    let messages = ReceiverStream::new(outgoing.queue).map(|message| outgoing::message(*message));
-    // `cluster_updates` never ends, so the stream ends with the queue.
     let messages =
-        stream::select(messages.map(Some).chain(stream::iter([None])), cluster_updates.map(Some));
+        ReceiverStream::new(outgoing.queue).map(move |it| outgoing::with_grants(*it, &grants));
+    // `beside_core` never ends, so the stream ends with the queue.
+    let messages =
+        stream::select(messages.map(Some).chain(stream::iter([None])), beside_core.map(Some));
     let messages = messages.take_while(|it| ready(it.is_some())).filter_map(ready).map(Ok);
     let last = stream::once(async move {
         // Also ends the agent's side of the stream.
@@ -145,18 +153,22 @@ enum SessionError {
     OtherProtocol { min: u32, max: u32 },
     #[error("the master's ACLs refuse agents: `register_agents` must permit the principals ANY")]
     NotAuthorized,
+    #[error("{REVOKED}")]
+    Revoked,
     #[error(transparent)]
     InvalidMessage(#[from] InvalidMessage),
     #[error("the stream broke: {0}")]
     Stream(Box<Status>),
+    #[error("its requests for secrets are too many or too long")]
+    TooManySecrets,
     #[error("the master is stopping")]
     Stopping,
 }
 
 impl Session {
-    async fn run(self, mut messages: Streaming<FromAgent>) {
+    async fn run(self, mut messages: Streaming<FromAgent>, delivery: Delivery) {
         let end = tokio::select! {
-            end = self.read_messages(&mut messages) => end,
+            end = self.read_messages(&mut messages, delivery) => end,
             () = self.ended.cancelled() => Ok(()),
             () = self.overflown.cancelled() => {
                 // If the agent doesn't read, it won't see the end of the stream either.
@@ -169,7 +181,7 @@ impl Session {
         match end {
             Ok(()) | Err(SessionError::Stopping) => debug!("link ended"),
             Err(SessionError::Stream(error)) => info!(%error, "lost an agent's link"),
-            Err(error @ SessionError::NotAuthorized) => {
+            Err(error @ (SessionError::NotAuthorized | SessionError::Revoked)) => {
                 self.reject(&error);
                 // The agent is still sending. If that failed now, it would log it instead of the reason.
                 let rest = async { while let Ok(Some(_)) = messages.message().await {} };
@@ -184,7 +196,11 @@ impl Session {
 
     fn reject(&self, error: &SessionError) {
         self.api.counters.add(Counter::LinksCutOff);
-        warn!("cut an agent off: {error}");
+        match error {
+            // An agent with a token joins again by itself.
+            SessionError::Revoked => info!("refused an agent: {error}"),
+            _ => warn!("cut an agent off: {error}"),
+        }
         // Not fatal: after an upgrade of either side the agent's messages may be valid, so it
         // should retry.
         let message = AgentMessage::Refused { reason: error.to_string(), fatal: false };
@@ -192,7 +208,11 @@ impl Session {
     }
 
     /// Reads messages until the agent ends the stream.
-    async fn read_messages(&self, messages: &mut Streaming<FromAgent>) -> Result<(), SessionError> {
+    async fn read_messages(
+        &self,
+        messages: &mut Streaming<FromAgent>,
+        mut delivery: Delivery,
+    ) -> Result<(), SessionError> {
         let first = tokio::time::timeout(HELLO_TIMEOUT, next(messages)).await;
         let features = match first.map_err(|_| SessionError::Silent)?? {
             None => return Ok(()),
@@ -203,21 +223,56 @@ impl Session {
             }
             Some(_) => return Err(SessionError::NoHello),
         };
-        if !self.api.authorization.admits_agent(&self.connection) {
+        if !crate::api::authorize::admits_agent(&self.api.guard, &self.connection) {
             return Err(SessionError::NotAuthorized);
         }
         while let Some(message) = next(messages).await? {
+            if let from_agent::Message::SecretRequest(request) = message {
+                delivery.take(request).then_some(()).ok_or(SessionError::TooManySecrets)?;
+                continue;
+            }
             let mut input = incoming::parse(message, self.link, &self.caller)?;
             if let Input::AgentRegister(registration) = &mut input.input {
+                self.check_certificate(registration, &features)?;
                 registration.spec.fetches_ahead =
                     features.iter().any(|it| it == versions::FETCH_AHEAD);
                 let runtimes =
                     features.iter().filter_map(|it| it.strip_prefix(versions::RUNTIME_PREFIX));
                 let cut = |it: &str| it.chars().take(versions::RUNTIME_FEATURE_CHARS_MAX).collect();
                 registration.spec.runtimes = runtimes.take(RUNTIME_FEATURES_MAX).map(cut).collect();
+                if !features.iter().any(|it| it == meros_secrets::AGENT_FEATURE) {
+                    registration.spec.runtimes.push(meros_secrets::WITHOUT_SECRETS.to_owned());
+                }
             }
             self.forward(input).await.map_err(|_| SessionError::Stopping)?;
         }
+        Ok(())
+    }
+
+    /// Refuses a revoked certificate, and adds what the core needs to know of a valid one.
+    fn check_certificate(
+        &self,
+        registration: &mut AgentRegister,
+        features: &[String],
+    ) -> Result<(), SessionError> {
+        let Some(holder) = self.connection.certificate.as_ref().map(|it| it.holder()) else {
+            return Ok(());
+        };
+        let found = self.api.masters.read_state(|registry| {
+            let state = registry.state();
+            // The core tells a gone agent to end its tasks.
+            let is_gone = registration.agent_id.as_ref().is_some_and(|id| state.is_gone(id));
+            let version = state.cluster().map_or(0, |cluster| cluster.version);
+            (state.holders().revoked().contains_key(holder) && !is_gone, version)
+        });
+        let (is_revoked, version) = found.map_err(|_| SessionError::Stopping)?;
+        if is_revoked {
+            return Err(SessionError::Revoked);
+        }
+        registration.spec.holder = Some(holder.to_owned());
+        // Before that version its certificate can't get its id, by which clients verify it.
+        let mode = TlsMode::among(features).filter(|_| version >= crate::trust::CLUSTER_VERSION);
+        registration.spec.tls = mode.map(TlsMode::as_str);
         Ok(())
     }
 

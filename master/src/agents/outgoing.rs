@@ -14,9 +14,18 @@ use meros_runtime::tls::token::Digest;
 
 use crate::api::convert::kept;
 use crate::log::raft::Membership;
+use crate::secrets::LinkGrants;
 
 pub fn message(message: AgentMessage) -> FromMaster {
-    FromMaster { message: Some(content(message)) }
+    FromMaster { message: Some(content(message, None)) }
+}
+
+/// The same for an agent that may get the secrets of its tasks.
+pub(crate) fn with_grants(message: AgentMessage, grants: &LinkGrants) -> FromMaster {
+    if let AgentMessage::Registered { agent, .. } = &message {
+        grants.register(agent);
+    }
+    FromMaster { message: Some(content(message, Some(grants))) }
 }
 
 /// The addresses of all masters.
@@ -32,7 +41,7 @@ pub(crate) fn authority(trust: &Trust) -> link::FromMaster {
     link::FromMaster { message: Some(from_master::Message::Masters(masters)) }
 }
 
-fn content(message: AgentMessage) -> from_master::Message {
+fn content(message: AgentMessage, grants: Option<&LinkGrants>) -> from_master::Message {
     use from_master::Message;
     match message {
         AgentMessage::Registered {
@@ -70,7 +79,7 @@ fn content(message: AgentMessage) -> from_master::Message {
             Message::RunTask(link::RunTask {
                 framework_id: framework.to_string(),
                 framework_info,
-                task: allocated(&task, &role),
+                task: allocated(&task, &role, grants),
             })
         }
         AgentMessage::RunInExecutor {
@@ -83,7 +92,7 @@ fn content(message: AgentMessage) -> from_master::Message {
         } => Message::RunInExecutor(link::RunInExecutor {
             framework_id: framework.to_string(),
             framework_info,
-            tasks: tasks.iter().map(|task| in_executor(task, &role, &framework)).collect(),
+            tasks: tasks.iter().map(|task| in_executor(task, &role, &framework, grants)).collect(),
             is_group,
             executor_lives,
         }),
@@ -153,24 +162,32 @@ fn millis(span: Duration) -> u64 {
 }
 
 /// Adds the allocation's role to the task's resources, since frameworks may omit it.
-fn allocated(raw: &Bytes, role: &Role) -> Bytes {
+fn allocated(raw: &Bytes, role: &Role, grants: Option<&LinkGrants>) -> Bytes {
     let mut task: v1::TaskInfo = kept(raw);
-    allocate(&mut task, role);
+    allocate(&mut task, role, grants);
     Bytes::from(wire::encode(Encoding::Protobuf, &task))
 }
 
 /// As `allocated`, and adds the framework's ID to the executor, since frameworks may omit that,
 /// too.
-fn in_executor(raw: &Bytes, role: &Role, framework: &FrameworkId) -> Bytes {
+fn in_executor(
+    raw: &Bytes,
+    role: &Role,
+    framework: &FrameworkId,
+    grants: Option<&LinkGrants>,
+) -> Bytes {
     let mut task: v1::TaskInfo = kept(raw);
-    allocate(&mut task, role);
+    allocate(&mut task, role, grants);
     if let Some(executor) = &mut task.executor {
         executor.framework_id = Some(framework.to_proto());
     }
     Bytes::from(wire::encode(Encoding::Protobuf, &task))
 }
 
-fn allocate(task: &mut v1::TaskInfo, role: &Role) {
+fn allocate(task: &mut v1::TaskInfo, role: &Role, grants: Option<&LinkGrants>) {
+    if let Some(grants) = grants {
+        grants.add(task, role);
+    }
     let executors = task.executor.iter_mut().flat_map(|executor| executor.resources.iter_mut());
     for resource in task.resources.iter_mut().chain(executors) {
         resource
@@ -206,7 +223,7 @@ mod tests {
         };
         let raw = Bytes::from(wire::encode(Encoding::Protobuf, &task));
         let role = Role::parse("web").expect("a valid role");
-        let filled: v1::TaskInfo = kept(&allocated(&raw, &role));
+        let filled: v1::TaskInfo = kept(&allocated(&raw, &role, None));
         let of_executor = filled.executor.map(|executor| executor.resources).unwrap_or_default();
         let roles: Vec<_> = filled
             .resources

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
+use meros_access::not_authorized;
 use meros_master_core::{AgentOrder, DrainOrder, Input};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
@@ -51,8 +52,11 @@ pub(crate) async fn send(
         AgentOrder::Label(_) => Action::LabelAgent,
         AgentOrder::MarkGone => Action::MarkAgentGone,
     };
-    if !api.authorization.authorize(caller, action, Object::Agent(&agent)) {
-        return respond::text(StatusCode::FORBIDDEN, "Not authorized to do this to the agent");
+    if !api.guard.permits(caller, action, Object::Agent(&agent)) {
+        return respond::text(
+            StatusCode::FORBIDDEN,
+            not_authorized("do this to the agent", action),
+        );
     }
     let agent = match AgentId::parse(&agent) {
         Ok(agent) => agent,

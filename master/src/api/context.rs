@@ -3,18 +3,22 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_access::Guard;
 use meros_master_core::{Answer, Input, PatternLimits, ReplyTo};
+use meros_runtime::client::role::RoleClient;
 use meros_runtime::inbox::{Inbox, Refused};
 use tokio_util::task::TaskTracker;
 
 use crate::api::respond::Rejection;
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::Views;
-use crate::api::{Authentication, Authorization};
 use crate::connections::Connections;
+use crate::front::Directory;
 use crate::identity::Identity;
 use crate::log::raft::{Node, Registry};
 use crate::metrics::{Counter, Counters};
+use crate::namespaces::NamespaceFeed;
+use crate::secrets::Secrets;
 use crate::services::{Hub, Reports};
 use crate::store::StoreHandle;
 
@@ -22,8 +26,7 @@ pub(crate) struct Api {
     pub(crate) identity: Arc<Identity>,
     pub(crate) inbox: Inbox<Input>,
     pub(crate) connections: Arc<Connections>,
-    pub(crate) authentication: Authentication,
-    pub(crate) authorization: Authorization,
+    pub(crate) guard: Guard,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) counters: Arc<Counters>,
     pub(crate) views: Views,
@@ -32,13 +35,22 @@ pub(crate) struct Api {
     /// This master's node in the registry's Raft group.
     pub(crate) masters: Node<Registry>,
     pub(crate) store: StoreHandle,
+    /// Calls agents and frameworks.
+    pub(crate) roles: RoleClient,
+    pub(crate) directory: Directory,
     pub(crate) endpoints: Hub,
     pub(crate) readiness: Reports,
+    pub(crate) secrets: Arc<Secrets>,
+    pub(crate) namespaces: Arc<NamespaceFeed>,
     /// Tasks of event streams and agent links. The role waits for them when it stops.
     pub(crate) tasks: TaskTracker,
 }
 
 impl Api {
+    pub(crate) fn objects(&self) -> &crate::objects::Objects {
+        &self.secrets.objects
+    }
+
     /// Sends an input to the core and waits for its answer.
     ///
     /// # Errors
@@ -73,8 +85,6 @@ pub(crate) mod tests {
 
     use meros_master_core::Effect;
     use meros_master_core::registry::Op;
-    use meros_plugin_api::authn::AdmitAll;
-    use meros_plugin_api::authz::PermitAll;
     use meros_proto::ids::MasterId;
     use meros_proto::machine::{Core, Outputs};
     use meros_proto::time::{Mono, Now, Timestamp};
@@ -115,13 +125,13 @@ pub(crate) mod tests {
         }
     }
 
-    pub(crate) fn api(runner: &Runner<Input>) -> Api {
+    pub(crate) async fn api(runner: &Runner<Input>) -> Api {
         let config = Config::try_from(Flags::default()).expect("the defaults are valid");
         let id = MasterId::parse("master").expect("a valid id");
         let identity = Arc::new(Identity::new(id, &config, 5050, Timestamp::default()));
         let counters = Arc::new(Counters::new());
         let connections = Arc::new(Connections::new(Arc::clone(&counters)));
-        let authorization = Authorization::new(Arc::new(PermitAll));
+        let guard = Guard::default();
         let masters = crate::log::raft::tests::single_member();
         let store = crate::store::tests::single_member();
         let (views, _) = Views::start(ViewSource {
@@ -130,7 +140,7 @@ pub(crate) mod tests {
             inbox: runner.inbox(),
             connections: Arc::clone(&connections),
             identity: Arc::clone(&identity),
-            authorization: authorization.clone(),
+            guard: guard.clone(),
             counters: Arc::clone(&counters),
             metrics: runner.metrics(),
             state_bytes: AtomicUsize::new(0),
@@ -138,16 +148,20 @@ pub(crate) mod tests {
         .expect("a thread");
         let (inbox, tasks) = (runner.inbox(), TaskTracker::new());
         let pattern_limits = PatternLimits::default();
+        let secrets = Secrets::for_tests(&store, &masters).await;
         Api {
+            namespaces: NamespaceFeed::new(secrets.objects().clone(), runner.inbox()),
+            directory: Directory::new(guard.clone(), true),
+            secrets,
             identity,
             inbox,
             connections,
-            authentication: Authentication::new(Arc::new(AdmitAll), &[]),
-            authorization,
+            guard,
             subscriptions: Subscriptions::default(),
             counters,
             views,
             pattern_limits,
+            roles: RoleClient::new(masters.identities()),
             masters,
             store,
             readiness: Reports::new(Hub::new().0).0,
@@ -162,7 +176,7 @@ pub(crate) mod tests {
         let bounds = Bounds { ordinary: 1, urgent: 1 };
         let runner =
             Runner::spawn("busy", BlockedCore(busy), bounds, NoDisk, |_| {}).expect("threads");
-        let api = api(&runner);
+        let api = api(&runner).await;
         let view = |reply| Input::View { reply };
         // The core takes one input at a time of its choosing; the next one fills the queue.
         while api.inbox.try_send(view(ReplyTo(0))).is_ok() {

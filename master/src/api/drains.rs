@@ -60,10 +60,10 @@ pub(crate) async fn list(api: &Api, request: Request) -> Result<Response, Reject
         Answer::View(snapshot) => snapshot,
         other => return Ok(scheduler::respond_with(Ok(other))),
     };
-    let (caller, authorization) = (request.caller.clone(), api.authorization.clone());
+    let (caller, guard) = (request.caller.clone(), api.guard.clone());
     let only = request.query.filled("agent_id").map(str::to_owned);
     let rendered = views::run_at_low_priority(move || {
-        let viewer = Viewer::new(&caller, &authorization);
+        let viewer = Viewer::new(&caller, &guard);
         let agents = snapshot.agents.iter();
         let agents = agents.filter(|it| only.as_ref().is_none_or(|only| it.id.as_str() == only));
         let drains: Vec<_> = agents.filter_map(|it| render(&snapshot, it, &viewer)).collect();

@@ -2,59 +2,61 @@
 //! READ_FILE. The master's log is the only file that they expose, if there is one.
 
 use http::{HeaderName, HeaderValue, StatusCode};
+use meros_access::{Guard, not_authorized};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::v1::master::call::{ListFiles, ReadFile};
 use meros_proto::v1::master::{Response as Answer, response};
-use meros_runtime::files::requests::{FileQuery, listing, piece};
-use meros_runtime::files::{Entry, Files, FilesError, normal};
+use meros_runtime::files::requests::{FileQuery, followed_piece, listing, piece};
+use meros_runtime::files::{Entry, Files, FilesError, growth, normal};
 use meros_runtime::logging;
 use serde_json::Value;
 use warp::Reply;
 use warp::reply::Response;
 
 use crate::api::request::Request;
-use crate::api::{Authorization, is_read, json, respond};
+use crate::api::{is_read, json, respond};
 
 /// The log's virtual path.
 const LOG: &str = "/master/log";
 
 /// Handles paths below `/files`. Returns `None` for unknown ones.
-pub(crate) async fn answer(
-    authorization: &Authorization,
-    path: &str,
-    request: &Request,
-) -> Option<Response> {
+pub(crate) async fn answer(guard: &Guard, path: &str, request: &Request) -> Option<Response> {
     let is_known =
         ["/files/browse", "/files/read", "/files/download", "/files/debug"].contains(&path);
     Some(match (is_known, is_read(&request.method)) {
         (false, _) => return None,
         (true, false) => respond::Rejection::method("GET", &request.method).into_response(),
-        (true, true) if path == "/files/debug" => debug(authorization, request),
-        (true, true) => show(authorization, path, request).await,
+        (true, true) if path == "/files/debug" => debug(guard, request),
+        (true, true) => show(guard, path, request).await,
     })
 }
 
-async fn show(authorization: &Authorization, path: &str, request: &Request) -> Response {
+async fn show(guard: &Guard, path: &str, request: &Request) -> Response {
     let query = match FileQuery::of(&request.query) {
         Ok(query) => query,
         Err(refusal) => return respond::text(StatusCode::BAD_REQUEST, refusal),
     };
     let (caller, file) = (&request.caller, query.path.clone());
     let answered = match path {
-        "/files/browse" => {
-            with_log(authorization, caller, &file, move |files| files.browse(&query.path))
-                .await
-                .map(|entries| json(request, listing(&entries).to_string().into()))
-        }
+        "/files/browse" => with_log(guard, caller, &file, move |files| files.browse(&query.path))
+            .await
+            .map(|entries| json(request, listing(&entries).to_string().into())),
         "/files/read" => {
+            let follows = request.query.flag("follow", false);
+            if follows
+                && let Some(offset @ 0..) = query.offset
+                && let Ok(log) = with_log(guard, caller, &file, |files| files.download(LOG)).await
+            {
+                growth::wait(&log.file, offset.unsigned_abs()).await;
+            }
+            let piece = if follows { followed_piece } else { piece };
             let read = move |files: &Files| files.read(&query.path, query.offset, query.length);
-            let read = with_log(authorization, caller, &file, read).await;
+            let read = with_log(guard, caller, &file, read).await;
             read.map(|chunk| json(request, piece(&chunk).to_string().into()))
         }
-        _ => with_log(authorization, caller, &file, move |files| files.download(&query.path))
-            .await
-            .map(|download| {
+        _ => with_log(guard, caller, &file, move |files| files.download(&query.path)).await.map(
+            |download| {
                 let headers = download.headers();
                 let response = warp::reply::stream(download.into_chunks()).into_response();
                 headers.into_iter().fold(response, |response, (name, value)| {
@@ -62,16 +64,20 @@ async fn show(authorization: &Authorization, path: &str, request: &Request) -> R
                         HeaderValue::try_from(value).expect("a log's name and size are text");
                     respond::with_header(response, HeaderName::from_static(name), value)
                 })
-            }),
+            },
+        ),
     };
     answered.unwrap_or_else(|refusal| refusal)
 }
 
 /// Handles `/files/debug`, which maps virtual paths to paths on the host.
-fn debug(authorization: &Authorization, request: &Request) -> Response {
+fn debug(guard: &Guard, request: &Request) -> Response {
     let endpoint = Object::Path("/files/debug");
-    if !authorization.authorize(&request.caller, Action::GetEndpoint, endpoint) {
-        return respond::text(StatusCode::FORBIDDEN, "Not authorized to read this endpoint");
+    if !guard.permits(&request.caller, Action::GetEndpoint, endpoint) {
+        return respond::text(
+            StatusCode::FORBIDDEN,
+            not_authorized("read this endpoint", Action::GetEndpoint),
+        );
     }
     let log = logging::shown().file.iter();
     let log = log.map(|file| (LOG.to_owned(), file.display().to_string().into()));
@@ -79,13 +85,12 @@ fn debug(authorization: &Authorization, request: &Request) -> Response {
 }
 
 pub(crate) async fn list(
-    authorization: &Authorization,
+    guard: &Guard,
     caller: &Caller,
     list: &ListFiles,
 ) -> Result<Answer, Response> {
     let path = list.path().to_owned();
-    let entries =
-        with_log(authorization, caller, list.path(), move |files| files.browse(&path)).await?;
+    let entries = with_log(guard, caller, list.path(), move |files| files.browse(&path)).await?;
     let file_infos = entries.into_iter().map(Entry::into_proto).collect();
     Ok(Answer {
         r#type: Some(response::Type::ListFiles.into()),
@@ -95,13 +100,13 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn read(
-    authorization: &Authorization,
+    guard: &Guard,
     caller: &Caller,
     read: &ReadFile,
 ) -> Result<Answer, Response> {
     let (path, offset, length) = (read.path().to_owned(), read.offset(), read.length);
     let work = move |files: &Files| files.read_file(&path, offset, length);
-    let (size, data) = with_log(authorization, caller, read.path(), work).await?;
+    let (size, data) = with_log(guard, caller, read.path(), work).await?;
     Ok(Answer {
         r#type: Some(response::Type::ReadFile.into()),
         read_file: Some(response::ReadFile { size: Some(size), data: Some(data) }),
@@ -111,15 +116,18 @@ pub(crate) async fn read(
 
 /// Runs `work` on a blocking thread if `path` is the log and the caller may read it.
 async fn with_log<T: Send + 'static>(
-    authorization: &Authorization,
+    guard: &Guard,
     caller: &Caller,
     path: &str,
     work: impl FnOnce(&Files) -> Result<T, FilesError> + Send + 'static,
 ) -> Result<T, Response> {
     let log = logging::shown().file.clone().filter(|_| normal(path) == LOG);
     let log = log.ok_or_else(|| respond::empty(StatusCode::NOT_FOUND))?;
-    if !authorization.authorize(caller, Action::AccessLog, Object::Any) {
-        return Err(respond::text(StatusCode::FORBIDDEN, "Not authorized to read the log"));
+    if !guard.permits(caller, Action::AccessLog, Object::Any) {
+        return Err(respond::text(
+            StatusCode::FORBIDDEN,
+            not_authorized("read the log", Action::AccessLog),
+        ));
     }
     let done = tokio::task::spawn_blocking(move || work(&Files::of_file(LOG, log))).await;
     let done = done.map_err(|_| respond::empty(StatusCode::INTERNAL_SERVER_ERROR))?;

@@ -2,10 +2,15 @@
 //!
 //! Compiles the patterns of offer constraints here, outside the core's thread.
 
+use std::borrow::Cow;
+
+use meros_access::{Subject, not_authorized};
 use meros_master_core::{FrameworkSpec, Refusal};
+use meros_objects::{Grant, Policy};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::ids::FrameworkId;
+use meros_proto::v1::FrameworkInfo;
 use meros_proto::v1::scheduler::call;
 
 use crate::api::Api;
@@ -22,7 +27,7 @@ pub(crate) fn subscribed(
         Err(error) => return (None, Err(format!("Invalid framework ID: {error}"))),
     };
     let info = call.framework_info.as_ref().expect("a call without it was refused");
-    let spec = FrameworkSpec::from_proto(info, &call.suppressed_roles)
+    let spec = FrameworkSpec::from_proto(&named(api, caller, info), &call.suppressed_roles)
         .map_err(|error| error.to_string())
         .and_then(|spec| permitted(api, caller, spec))
         .and_then(|spec| {
@@ -40,7 +45,8 @@ pub(crate) fn updated(
 ) -> Result<FrameworkSpec, Refusal> {
     let info = call.framework_info.as_ref().expect("a call without it was refused");
     let invalid = |why| Refusal::Invalid(format!("'UpdateFramework' call is not valid: {why}"));
-    let spec = FrameworkSpec::from_proto(info, &call.suppressed_roles).map_err(invalid)?;
+    let spec = FrameworkSpec::from_proto(&named(api, caller, info), &call.suppressed_roles)
+        .map_err(invalid)?;
     let principal = spec.principal.clone().or_else(|| caller.principal.clone());
     permitted(api, caller, FrameworkSpec { principal, ..spec })
         .map_err(Refusal::Forbidden)?
@@ -48,13 +54,29 @@ pub(crate) fn updated(
         .map_err(invalid)
 }
 
+/// DNS names end with the framework's name, so a member's gets its namespace appended.
+fn named<'a>(api: &Api, caller: &Caller, info: &'a FrameworkInfo) -> Cow<'a, FrameworkInfo> {
+    let subject = Subject::of(caller).filter(|_| api.guard.is_confined(caller));
+    let Some(subject) = subject else { return Cow::Borrowed(info) };
+    let grants = subject.grants.iter().filter_map(|it| Grant::parse(it).ok());
+    let mut own = grants.filter(|it| matches!(it.policy, Policy::Framework | Policy::Admin));
+    let Some(namespace) = own.find_map(|it| it.namespace) else { return Cow::Borrowed(info) };
+    let name = Some(meros_namespaces::framework_name(info.name(), namespace));
+    Cow::Owned(FrameworkInfo { name, ..info.clone() })
+}
+
 fn permitted(api: &Api, caller: &Caller, spec: FrameworkSpec) -> Result<FrameworkSpec, String> {
+    // Otherwise every viewer could subscribe.
+    let needs_right = spec.roles.is_empty() && Subject::of(caller).is_some();
+    if needs_right && !api.guard.permits(caller, Action::RegisterFramework, Object::Any) {
+        return Err(not_authorized("subscribe", Action::RegisterFramework));
+    }
     let refused = spec.roles.iter().find(|role| {
         let object = Object::Role(role.as_str());
-        !api.authorization.authorize(caller, Action::RegisterFramework, object)
+        !api.guard.permits(caller, Action::RegisterFramework, object)
     });
     match refused {
-        Some(role) => Err(format!("Not authorized to use role '{role}'")),
+        Some(role) => Err(not_authorized(&format!("use role '{role}'"), Action::RegisterFramework)),
         None => Ok(spec),
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, StatusCode};
+use meros_access::not_authorized;
 use meros_master_core::registry::{MachineId, Unavailability, Window};
 use meros_master_core::{Answer, Input, InverseOfferAnswer, MaintenanceOrder, MaintenanceView};
 use meros_plugin_api::authz::{Action, Object};
@@ -81,8 +82,8 @@ pub(crate) async fn view(
     caller: &Caller,
     action: Action,
 ) -> Result<Arc<MaintenanceView>, Rejection> {
-    if !api.authorization.authorize(caller, action, Object::Any) {
-        let message = "Not authorized to see the maintenance";
+    if !api.guard.permits(caller, action, Object::Any) {
+        let message = not_authorized("see the maintenance", action);
         return Err(Rejection::new(StatusCode::FORBIDDEN, message));
     }
     match api.ask(false, |reply| Input::ViewMaintenance { reply }).await? {
@@ -101,8 +102,11 @@ async fn send(
         Ok(order) => order,
         Err(error) => return respond::text(StatusCode::BAD_REQUEST, error),
     };
-    if !api.authorization.authorize(caller, action, Object::Any) {
-        return respond::text(StatusCode::FORBIDDEN, "Not authorized to maintain these machines");
+    if !api.guard.permits(caller, action, Object::Any) {
+        return respond::text(
+            StatusCode::FORBIDDEN,
+            not_authorized("maintain these machines", action),
+        );
     }
     let caller = caller.clone();
     let answer = api.ask(true, |reply| Input::Maintain { caller, reply, order }).await;

@@ -1,16 +1,21 @@
 //! Administration of the masters: `GET /masters`, and `POST` to `/masters/remove`,
-//! `/masters/promote`, `/masters/transfer`, `/masters/tokens`, `/masters/renew-ca` and
-//! `/masters/backup`.
+//! `/masters/promote`, `/masters/transfer`, `/masters/tokens`, `/masters/renew-ca`,
+//! `/masters/recovery-key` and `/masters/backup`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use http::{Method, StatusCode};
+use http::{HeaderValue, Method, StatusCode};
+use meros_access::not_authorized;
+use meros_master_core::registry::ops::RecoveryKeySet;
 use meros_master_core::registry::{Rejected, Trust};
 use meros_master_core::{Answer, Input, TrustOrder};
 use meros_master_raft::{Progress, RequestError};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::raft::Change;
 use meros_proto::raft::change::Kind;
+use meros_proto::versions::WARNING_HEADER;
+use meros_runtime::clock::Clock;
 use serde::{Deserialize, Serialize};
 use warp::reply::Response;
 
@@ -20,10 +25,16 @@ use crate::api::{Api, json, scheduler};
 use crate::log::raft::{Members, Membership};
 use crate::{backup, trust};
 
+/// The longest lifetime of an expiring join token.
+const TOKEN_TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
+
 #[derive(Serialize)]
 pub(super) struct Masters {
     pub(super) term: u64,
     pub(super) masters: Vec<Master>,
+    /// The IDs of removed masters that the state store's group still counts.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    leaving: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -49,13 +60,24 @@ struct TokenOrder {
     /// Whether to revoke the previous tokens.
     #[serde(default)]
     change: bool,
+    /// How long the tokens are valid. `None`: until they are changed.
+    ttl_seconds: Option<u64>,
 }
 
-/// Join tokens, each with the address of a master.
+#[derive(Deserialize)]
+struct RecoveryKeyOrder {
+    public_key: String,
+    #[serde(default)]
+    replace: bool,
+}
+
+/// Join tokens, each with the addresses of masters.
 #[derive(Serialize)]
 struct JoinTokens {
     master: String,
     agent: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires: Option<String>,
 }
 
 /// The response to `/masters/renew-ca`.
@@ -66,8 +88,11 @@ struct RenewedAuthority {
 }
 
 pub(crate) async fn answer(api: &Api, path: &str, mut request: Request) -> Response {
-    if !api.authorization.authorize(&request.caller, Action::GetEndpoint, Object::Path(path)) {
-        return respond::text(StatusCode::FORBIDDEN, "Not authorized to ask this of the masters");
+    if !api.guard.permits(&request.caller, Action::GetEndpoint, Object::Path(path)) {
+        return respond::text(
+            StatusCode::FORBIDDEN,
+            not_authorized("ask this of the masters", Action::GetEndpoint),
+        );
     }
     let members = match api.masters.members() {
         Ok(members) => members,
@@ -86,8 +111,16 @@ pub(crate) async fn answer(api: &Api, path: &str, mut request: Request) -> Respo
     if path == "/masters/backup" {
         // `meros backup` of the first release asks for no format, and refuses all but its own.
         let store = (request.query.get("format") == Some("2")).then_some(&api.store);
-        return match backup::of(&api.masters, store).await {
-            Ok(backup) => respond::body("application/octet-stream", backup.into()),
+        return match backup::of(&api.masters, store, &api.identity.work_dir).await {
+            Ok((backup, warning)) => {
+                let mut response = respond::body("application/octet-stream", backup.into());
+                if let Some(warning) = warning {
+                    response
+                        .headers_mut()
+                        .insert(WARNING_HEADER, HeaderValue::from_static(warning));
+                }
+                response
+            }
             Err(error) => respond::text(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         };
     }
@@ -101,6 +134,12 @@ pub(crate) async fn answer(api: &Api, path: &str, mut request: Request) -> Respo
     if path == "/masters/tokens" {
         return match serde_json::from_slice::<TokenOrder>(&body) {
             Ok(order) => tokens(api, &request, order).await,
+            Err(error) => unparsable_order(&error),
+        };
+    }
+    if path == "/masters/recovery-key" {
+        return match serde_json::from_slice(&body) {
+            Ok(order) => set_recovery_key(api, order).await,
             Err(error) => unparsable_order(&error),
         };
     }
@@ -132,6 +171,20 @@ fn unparsable_order(error: &serde_json::Error) -> Response {
 }
 
 async fn tokens(api: &Api, request: &Request, order: TokenOrder) -> Response {
+    let ttl = order.ttl_seconds.map(Duration::from_secs);
+    if ttl.is_some_and(|ttl| ttl.is_zero() || ttl > TOKEN_TTL_MAX) {
+        return respond::text(
+            StatusCode::BAD_REQUEST,
+            "A token can last from a second to 365 days",
+        );
+    }
+    if ttl.is_some() && api.masters.membership().borrow().registry_version < trust::CLUSTER_VERSION
+    {
+        return respond::text(
+            StatusCode::CONFLICT,
+            "This needs release 0.3.0 or later on all masters",
+        );
+    }
     if order.change {
         let order = TrustOrder::ChangeSecrets(trust::new_secrets());
         match api.ask(true, |reply| Input::OrderTrust { reply, order }).await {
@@ -143,10 +196,31 @@ async fn tokens(api: &Api, request: &Request, order: TokenOrder) -> Response {
         Ok(known) => known,
         Err(why) => return respond::text(StatusCode::CONFLICT, why),
     };
-    let at = api.identity.address;
-    let [master, agent] = trust::tokens(&known).map(|token| format!("{token}@{at}"));
-    let tokens_response = JoinTokens { master, agent };
+    let mut masters = vec![api.identity.address.to_string()];
+    // Scripts take the one address from a lasting token.
+    if ttl.is_some() {
+        let all = api.masters.membership().borrow().addresses.clone();
+        masters.extend(Vec::from_iter(all.into_iter().filter(|it| *it != masters[0])));
+    }
+    let expires = ttl.map(|ttl| Clock::start().now().wall + ttl);
+    let until = expires.map(|at| Duration::from_nanos(at.as_nanos()));
+    let [master, agent] =
+        trust::tokens(&known, until).map(|token| format!("{token}@{}", masters.join(",")));
+    let tokens_response = JoinTokens { master, agent, expires: expires.map(|at| at.to_string()) };
     json(request, serde_json::to_vec(&tokens_response).expect("texts are JSON"))
+}
+
+async fn set_recovery_key(api: &Api, order: RecoveryKeyOrder) -> Response {
+    let key = match order.public_key.parse::<backup::Recipient>() {
+        Ok(key) => key.as_bytes().to_vec().into(),
+        Err(why) => return respond::text(StatusCode::BAD_REQUEST, format!("public_key: {why}")),
+    };
+    let order = TrustOrder::SetRecoveryKey(RecoveryKeySet { key, replaces: order.replace });
+    match api.ask(true, |reply| Input::OrderTrust { reply, order }).await {
+        Ok(Answer::Done) => respond::empty(StatusCode::OK),
+        Ok(Answer::Refused(why)) => respond::text(StatusCode::CONFLICT, why.to_string()),
+        answer => scheduler::respond_with(answer),
+    }
 }
 
 async fn renew_authority(api: &Api, request: &Request) -> Response {
@@ -193,5 +267,7 @@ pub(super) fn view(members: Members, store_members: &Membership) -> Masters {
         active: it.is_active,
         lag: last.saturating_sub(it.matched),
     };
-    Masters { term, masters: all.into_iter().map(master).collect() }
+    let leaving = store_members.votes.keys().filter(|id| all.iter().all(|it| it.member.id != **id));
+    let leaving = leaving.map(ToString::to_string).collect();
+    Masters { term, masters: all.into_iter().map(master).collect(), leaving }
 }

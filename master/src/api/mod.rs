@@ -4,7 +4,6 @@
 //! operators, [`legacy`] the endpoints from before the v1 API, [`pages`] the web UI. Responses that
 //! show the whole cluster are rendered in [`views`], from one snapshot of the core.
 
-mod authenticate;
 mod routes;
 
 pub(crate) mod request;
@@ -20,6 +19,7 @@ mod scheduler_stream;
 pub(crate) mod subscriptions;
 
 mod agent_lifecycle;
+mod auth;
 mod drains;
 pub(crate) mod files;
 pub(crate) mod logging;
@@ -42,14 +42,13 @@ pub(crate) mod legacy;
 mod pages;
 pub(crate) mod views;
 
-mod authorize;
+pub(crate) mod authorize;
 pub(crate) mod context;
 
 #[cfg(test)]
 mod malformed_calls;
 
-pub(crate) use authenticate::Authentication;
-pub(crate) use authorize::Authorization;
 pub(crate) use context::Api;
+pub(crate) use pages::menu;
 pub use routes::has_endpoint;
 pub(crate) use routes::{METRICS, canonical, filter, is_read, json};

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
+use meros_access::not_authorized;
 use meros_master_core::AgentOrder;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
@@ -32,6 +33,13 @@ pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
         Ok(received) => received,
         Err(rejection) => return rejection.into_response(),
     };
+    let name = meros_access::audit::Call(call.r#type().as_str_name());
+    let mut response = dispatch(api, request, call, accepted).await;
+    response.extensions_mut().insert(name);
+    response
+}
+
+async fn dispatch(api: &Arc<Api>, request: Request, call: Call, accepted: Encoding) -> Response {
     if let Some(change) = resource_operations::of_call(&call) {
         return match change {
             Ok((agent, operation)) => {
@@ -72,25 +80,22 @@ pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
             Some(set) => logging::set(api, &request.caller, &set),
             None => missing_field("set_logging_level"),
         },
-        Type::GetFlags
-            if !api.authorization.authorize(&request.caller, Action::ViewFlags, Object::Any) =>
-        {
-            respond::text(StatusCode::FORBIDDEN, "Not authorized to see the flags")
+        Type::GetFlags if !api.guard.permits(&request.caller, Action::ViewFlags, Object::Any) => {
+            respond::text(StatusCode::FORBIDDEN, not_authorized("see the flags", Action::ViewFlags))
         }
         Type::GetMetrics
-            if !api.authorization.authorize(
-                &request.caller,
-                routes::METRICS.0,
-                routes::METRICS.1,
-            ) =>
+            if !api.guard.permits(&request.caller, routes::METRICS.0, routes::METRICS.1) =>
         {
-            respond::text(StatusCode::FORBIDDEN, "Not authorized to see the metrics")
+            respond::text(
+                StatusCode::FORBIDDEN,
+                not_authorized("see the metrics", Action::GetEndpoint),
+            )
         }
         Type::ListFiles => match call.list_files {
             Some(list) => encode_result(
                 &request,
                 accepted,
-                files::list(&api.authorization, &request.caller, &list).await,
+                files::list(&api.guard, &request.caller, &list).await,
             ),
             None => missing_field("list_files"),
         },
@@ -98,7 +103,7 @@ pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
             Some(read) => encode_result(
                 &request,
                 accepted,
-                files::read(&api.authorization, &request.caller, &read).await,
+                files::read(&api.guard, &request.caller, &read).await,
             ),
             None => missing_field("read_file"),
         },

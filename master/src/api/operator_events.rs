@@ -5,7 +5,7 @@ use meros_proto::v1;
 use meros_proto::v1::master::event::{self, Type};
 use meros_proto::v1::master::{Event, Response, response};
 
-use crate::api::convert::{kept, task_status};
+use crate::api::convert::task_status;
 use crate::api::legacy::Viewer;
 use crate::api::reads;
 
@@ -49,7 +49,7 @@ pub(crate) fn event(change: &Change, viewer: &Viewer<'_>) -> Event {
             Event { framework_updated, ..of(Type::FrameworkUpdated) }
         }
         Change::FrameworkRemoved(framework) => {
-            let framework_info = Some(kept(&framework.spec.raw));
+            let framework_info = Some(viewer.framework_info(&framework.spec));
             let framework_removed = Some(event::FrameworkRemoved { framework_info });
             Event { framework_removed, ..of(Type::FrameworkRemoved) }
         }

@@ -95,7 +95,7 @@ impl OperatorStream {
             let snapshot_event = {
                 let (api, viewer, encoding) = (Arc::clone(api), self.viewer.clone(), self.encoding);
                 views::run_at_low_priority(move || {
-                    let viewer = Viewer::new(&viewer, &api.authorization);
+                    let viewer = Viewer::new(&viewer, &api.guard);
                     let state = reads::answer(Read::State, &snapshot, &viewer, Vec::new);
                     record(encoding, &operator_events::subscribed(state, HEARTBEAT.as_secs_f64()))
                 })
@@ -118,7 +118,7 @@ impl OperatorStream {
     ) -> Result<(), StreamEnded> {
         let mut heartbeat = interval(HEARTBEAT);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let viewer = Viewer::new(&self.viewer, &api.authorization);
+        let viewer = Viewer::new(&self.viewer, &api.guard);
         loop {
             let next = tokio::select! {
                 // The first tick is immediate.
@@ -197,7 +197,7 @@ mod tests {
     fn stream(ahead: usize) -> (OperatorStream, mpsc::Receiver<Bytes>) {
         let (body, bytes) = mpsc::channel(ahead);
         let peer = ([127, 0, 0, 1], 1).into();
-        let connection = Connection { peer, party: None, cut: CancellationToken::new() };
+        let connection = Connection::new(peer, CancellationToken::new());
         let viewer = Caller::default();
         (OperatorStream { body, encoding: Encoding::Json, viewer, connection }, bytes)
     }
@@ -207,7 +207,7 @@ mod tests {
         let (let_go, busy) = blocking::channel();
         let runner = Runner::spawn("busy", BlockedCore(busy), Bounds::default(), NoDisk, |_| {});
         let runner = runner.expect("threads");
-        let api = api(&runner);
+        let api = api(&runner).await;
         let changes = broadcast::Sender::new(2);
         let mut behind = changes.subscribe();
         for number in 0..3 {

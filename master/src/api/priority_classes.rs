@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
+use meros_access::not_authorized;
 use meros_master_core::registry::PriorityClass;
 use meros_master_core::registry::ops::PriorityClassSet;
 use meros_master_core::{Answer, Input};
@@ -45,14 +46,10 @@ pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
         Err(message) => return respond::text(StatusCode::BAD_REQUEST, message),
     };
     let caller = request.caller;
-    if !api.authorization.authorize(
-        &caller,
-        Action::UpdatePriorityClass,
-        Object::Path(&change.name),
-    ) {
+    if !api.guard.permits(&caller, Action::UpdatePriorityClass, Object::Path(&change.name)) {
         return respond::text(
             StatusCode::FORBIDDEN,
-            "Not authorized to change this priority class",
+            not_authorized("change this priority class", Action::UpdatePriorityClass),
         );
     }
     scheduler::respond_with(
@@ -75,9 +72,8 @@ async fn list(api: &Api, request: &Request) -> Response {
         Ok(Answer::PriorityClasses(classes)) => classes,
         other => return scheduler::respond_with(other),
     };
-    let is_visible = |role: &&str| {
-        api.authorization.authorize(&request.caller, Action::ViewRole, Object::Role(role))
-    };
+    let is_visible =
+        |role: &&str| api.guard.permits(&request.caller, Action::ViewRole, Object::Role(role));
     let mut classes = Vec::from_iter(classes);
     classes.sort_by_key(|(_, class)| std::cmp::Reverse(class.priority));
     let listed =

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
+use meros_access::not_authorized;
 use meros_master_core::registry::Quota;
 use meros_master_core::{Input, QuotaOrder};
 use meros_plugin_api::authz::{Action, Object};
@@ -47,7 +48,7 @@ pub(crate) async fn send(
     };
     let may = |role: &&Role| {
         let object = Object::Role(role.as_str());
-        api.authorization.authorize(caller, Action::UpdateQuota, object)
+        api.guard.permits(caller, Action::UpdateQuota, object)
     };
     let refused = match &order {
         QuotaOrder::Update { quotas, .. } => quotas.keys().find(|role| !may(role)),
@@ -56,10 +57,12 @@ pub(crate) async fn send(
         }
     };
     if let Some(role) = refused {
-        let message = format!("Not authorized to change the quota of role '{role}'");
+        let message =
+            not_authorized(&format!("change the quota of role '{role}'"), Action::UpdateQuota);
         return respond::text(StatusCode::FORBIDDEN, message);
     }
     let caller = caller.clone();
+    api.namespaces.flush().await;
     let answer = api.ask(false, |reply| Input::OrderQuota { caller, reply, order }).await;
     scheduler::respond_with(answer)
 }

@@ -1,6 +1,5 @@
 //! HTTP requests as handlers get them.
 
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -13,19 +12,20 @@ use meros_runtime::server::Connection;
 use warp::Filter;
 use warp::path::FullPath;
 
+use crate::admission::Admitted;
 use crate::api::respond::Rejection;
 
 /// The largest accepted body. A call that launches thousands of tasks is well below it.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// The same for forms and short orders, whose parsers take many times their size.
-const SHORT_BODY_BYTES_MAX: usize = 256 << 10;
+pub(crate) const SHORT_BODY_BYTES_MAX: usize = 256 << 10;
 
 /// Timeout for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An unread body.
-type BodyPieces = Pin<Box<dyn Stream<Item = Result<Bytes, warp::Error>> + Send + Sync>>;
+pub(crate) type BodyPieces = Pin<Box<dyn Stream<Item = Result<Bytes, warp::Error>> + Send + Sync>>;
 
 pub(crate) struct Request {
     pub(crate) method: Method,
@@ -47,11 +47,15 @@ pub(crate) fn any() -> impl Filter<Extract = (Request,), Error = warp::Rejection
         .and(warp::path::full())
         .and(raw_query)
         .and(warp::header::headers_cloned())
-        .and(warp::ext::get::<Connection>())
+        .and(warp::ext::get::<Connection>().and(warp::ext::get::<Admitted>()).map(with_caller))
         .and(warp::body::stream())
         .map(|method, path: FullPath, raw_query, headers, connection, body| {
             Request::new(method, path.as_str().to_owned(), raw_query, headers, connection, body)
         })
+}
+
+fn with_caller(connection: Connection, Admitted(caller): Admitted) -> (Connection, Caller) {
+    (connection, caller.expect("refused HTTP requests reach no handler"))
 }
 
 impl Request {
@@ -60,15 +64,19 @@ impl Request {
         path: String,
         raw_query: String,
         headers: HeaderMap,
-        connection: Connection,
+        (connection, caller): (Connection, Caller),
         body: impl Stream<Item = Result<B, warp::Error>> + Send + Sync + 'static,
     ) -> Self {
         let pieces =
             body.map(|piece| piece.map(|mut piece| piece.copy_to_bytes(piece.remaining())));
-        let caller = caller(connection.peer);
         let body = Box::pin(pieces);
         let query = Query::parse(&raw_query);
         Self { method, path, query, raw_query, headers, connection, caller, body }
+    }
+
+    /// The body as it arrives.
+    pub(crate) fn take_pieces(&mut self) -> BodyPieces {
+        std::mem::replace(&mut self.body, Box::pin(futures_util::stream::empty()))
     }
 
     /// Reads the whole body.
@@ -87,7 +95,7 @@ impl Request {
         self.take_body_up_to(SHORT_BODY_BYTES_MAX).await
     }
 
-    async fn take_body_up_to(&mut self, bytes_max: usize) -> Result<Bytes, Rejection> {
+    pub(crate) async fn take_body_up_to(&mut self, bytes_max: usize) -> Result<Bytes, Rejection> {
         let reading = read_body(&self.headers, &mut self.body, bytes_max);
         match tokio::time::timeout(BODY_TIMEOUT, reading).await {
             // A byte order mark, from `curl -d @FILE`. No protobuf message begins with these bytes.
@@ -110,9 +118,4 @@ impl Request {
             )),
         }
     }
-}
-
-/// A caller that isn't authenticated: only its address is known.
-pub(crate) fn caller(peer: SocketAddr) -> Caller {
-    Caller::anonymous(Some(peer))
 }

@@ -112,8 +112,15 @@ pub(crate) async fn change(
     agent: &str,
     operation: Operation,
 ) -> Response {
-    if let Some(refused) = api.authorization.refusal(caller, &operation) {
+    if let Some(refused) = super::authorize::refusal(&api.guard, caller, &operation) {
         return respond::text(StatusCode::FORBIDDEN, refused);
+    }
+    // Only offers keep a reservation within the quota.
+    if matches!(operation, Operation::Reserve(_) | Operation::Create(_) | Operation::Grow(_))
+        && api.guard.is_confined(caller)
+    {
+        let refusal = "Not authorized: the members of a namespace reserve resources and create volumes through offers";
+        return respond::text(StatusCode::FORBIDDEN, refusal);
     }
     let Ok(agent) = AgentId::parse(agent) else {
         return respond::text(StatusCode::BAD_REQUEST, "No agent found with specified ID");

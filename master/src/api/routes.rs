@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::{HeaderValue, LOCATION};
 use http::{Method, StatusCode};
+use meros_access::not_authorized;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_runtime::http::{accepts_gzip, endpoint_of, jsonp, percent_decoded};
@@ -24,19 +25,20 @@ use crate::api::{
     priority_classes, quota, resource_operations, respond, scheduler, services, teardown, weights,
     why,
 };
+use crate::front::{self, Target};
 use crate::metrics::Counter;
 
 pub(crate) fn filter(api: Arc<Api>) -> BoxedFilter<(Response,)> {
     request::any().then(move |request| answer(Arc::clone(&api), request)).boxed()
 }
 
-async fn answer(api: Arc<Api>, mut request: Request) -> Response {
+async fn answer(api: Arc<Api>, request: Request) -> Response {
     api.counters.add(Counter::HttpRequests);
-    if let Err(refusal) = api.authentication.authenticate(&mut request) {
-        return *refusal;
+    if let Some(target) = Target::of(&request.path) {
+        return front::to_peer(&api, target, request).await;
     }
     let path = request.path.clone();
-    if let Some(answer) = files::answer(&api.authorization, canonical(&path), &request).await {
+    if let Some(answer) = files::answer(&api.guard, canonical(&path), &request).await {
         return answer;
     }
     match canonical(&path) {
@@ -55,14 +57,21 @@ async fn answer(api: Arc<Api>, mut request: Request) -> Response {
         "/agents/drains" => {
             drains::list(&api, request).await.unwrap_or_else(Rejection::into_response)
         }
+        path @ ("/auth/whoami" | "/auth/can-i") => {
+            super::auth::answer(&api, path, &request).unwrap_or_else(Rejection::into_response)
+        }
         "/services" => services::answer(&api, request).await,
         "/why" => why::answer(&api, request).await,
         "/priority-classes" => priority_classes::answer(&api, request).await,
-        path @ ("/masters" | "/masters/remove" | "/masters/promote" | "/masters/transfer"
-        | "/masters/tokens" | "/masters/renew-ca" | "/masters/backup") => {
-            masters::answer(&api, path, request).await
-        }
-        "/logging/toggle" => logging::toggle(&api.authorization, &request),
+        path @ ("/masters"
+        | "/masters/remove"
+        | "/masters/promote"
+        | "/masters/transfer"
+        | "/masters/tokens"
+        | "/masters/renew-ca"
+        | "/masters/recovery-key"
+        | "/masters/backup") => masters::answer(&api, path, request).await,
+        "/logging/toggle" => logging::toggle(&api.guard, &request),
         "/weights" if !is_read(&request.method) => weights::update(&api, request).await,
         path @ ("/maintenance/schedule"
         | "/maintenance/status"
@@ -141,9 +150,11 @@ pub fn has_endpoint(path: &str) -> bool {
         || ["/agents/labels", "/masters", "/priority-classes", "/services", "/sign-in", "/why"]
             .contains(&path)
         || ["/agents/cancel-drain", "/agents/drain", "/agents/drains"].contains(&path)
+        || ["/auth/can-i", "/auth/whoami"].contains(&path)
         || path.starts_with("/quota/")
         || path.strip_prefix("/masters/").is_some_and(|order| {
-            ["backup", "promote", "remove", "renew-ca", "tokens", "transfer"].contains(&order)
+            ["backup", "promote", "recovery-key", "remove", "renew-ca", "tokens", "transfer"]
+                .contains(&order)
         })
 }
 
@@ -198,9 +209,10 @@ async fn read_endpoint(api: &Api, request: Request, resource: Resource) -> Respo
         "/metrics" | "/metrics/snapshot" => Some(METRICS),
         _ => None,
     };
-    let may = |(action, object)| api.authorization.authorize(&request.caller, action, object);
-    if !permission.is_none_or(may) {
-        return respond::text(StatusCode::FORBIDDEN, "Not authorized to read this endpoint");
+    if let Some((action, object)) = permission
+        && !api.guard.permits(&request.caller, action, object)
+    {
+        return respond::text(StatusCode::FORBIDDEN, not_authorized("read this endpoint", action));
     }
     match resource {
         Resource::Health => respond::empty(StatusCode::OK),

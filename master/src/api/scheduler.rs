@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
-use meros_master_core::{Answer, Call, Input, Refusal, SchedulerCall, Subscribe};
+use meros_master_core::{Answer, Call, ExtensionCall, Input, Refusal, SchedulerCall, Subscribe};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::bulk::Shaped;
 use meros_proto::caller::Caller;
@@ -119,6 +119,11 @@ async fn receive(
     let report = call.request.as_ref().map(readiness::from_request).unwrap_or_default();
     let answers_with_stream =
         matches!(call.r#type(), v1::call::Type::Subscribe | v1::call::Type::ReconcileOperations);
+    api.namespaces.flush().await;
+    let refusals = match &call.accept {
+        Some(accept) => api.secrets.check_launches(accept).await,
+        None => Default::default(),
+    };
     let may_not_run_tasks = api.subscriptions.may_not_run_tasks(request.headers.get(STREAM_ID));
     let may_run = |user: Option<&str>| match user {
         Some(user) => may_run_as(api, &request.caller, user),
@@ -130,7 +135,15 @@ async fn receive(
     })?;
     if let CheckedCall::Other { call: SchedulerCall::Accept { operations, .. }, .. } = &mut checked
     {
-        api.authorization.reject_unauthorized(&request.caller, operations);
+        super::authorize::reject_unauthorized(&api.guard, &request.caller, operations);
+        crate::secrets::refuse(&refusals, operations);
+    }
+    // A request has no role, so the agent couldn't confine it.
+    if let CheckedCall::Other { call: SchedulerCall::Extension(call), .. } = &mut checked
+        && let ExtensionCall::Fetch(fetch) = &mut **call
+        && api.guard.is_confined(&request.caller)
+    {
+        fetch.refusal = Some("A namespace's framework can't fetch ahead".to_owned());
     }
     if answers_with_stream && media::accepted(&request.headers).is_none() {
         let message = "Expecting 'Accept' to allow application/json or application/x-protobuf";
@@ -181,7 +194,7 @@ pub(crate) fn encoding(headers: &HeaderMap) -> Result<Encoding, Rejection> {
 }
 
 fn may_run_as(api: &Api, caller: &Caller, user: &str) -> bool {
-    api.authorization.authorize(caller, Action::RunTask, Object::User(user))
+    api.guard.permits(caller, Action::RunTask, Object::User(user))
 }
 
 /// Check 11, then opens the stream. Errors in the framework's description are sent as an event.
@@ -200,11 +213,16 @@ fn open_stream(
     let (framework_id, spec) =
         framework_spec::subscribed(api, &request.caller, framework, &subscribe);
     let may_run = spec.as_ref().is_ok_and(|spec| may_run_as(api, &request.caller, &spec.user));
+    if let (Ok(_), Some(framework)) = (&spec, &subscribe.framework_info) {
+        api.directory.subscribed(framework, &request);
+    }
     let (stream, outgoing) = api.connections.open_stream();
     let open = api.subscriptions.open(stream_id.clone(), stream, &request.caller, may_run);
     let attempt = request.headers.get(subscription::HEADER).and_then(|it| it.to_str().ok());
     let input = Input::Subscribe(Box::new(Subscribe {
         caller: request.caller.clone(),
+        may_claim: meros_access::Subject::of(&request.caller)
+            .is_some_and(|it| it.holds(meros_objects::Policy::SystemFramework)),
         stream,
         stream_id: StreamId::parse(&stream_id).expect("a UUID breaks no rule for ids"),
         attempt: attempt.and_then(|attempt| attempt.parse().ok()),
@@ -259,6 +277,7 @@ pub(crate) fn respond_with(answer: Result<Answer, Rejection>) -> Response {
         Ok(
             Answer::Done
             | Answer::View(_)
+            | Answer::Agent(_)
             | Answer::Maintenance(_)
             | Answer::Explanation(_)
             | Answer::PriorityClasses(_),

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
+use meros_access::Guard;
 use meros_master_core::{Input, SchedulerEvent, StreamRef};
 use meros_proto::caller::Caller;
 use meros_proto::recordio;
@@ -24,7 +25,7 @@ use tracing::{Instrument, debug, info_span};
 
 use crate::api::legacy::Viewer;
 use crate::api::subscriptions::Open;
-use crate::api::{Api, Authorization, scheduler_events};
+use crate::api::{Api, scheduler_events};
 use crate::connections::OutgoingQueue;
 
 /// Timeout for a slow scheduler to read the remaining events.
@@ -40,7 +41,7 @@ pub(crate) fn start(
 ) -> EventBody {
     let span = info_span!("stream", stream = stream.0, peer = %connection.peer);
     let (api_of_task, ended) = (Arc::clone(api), CancellationToken::new());
-    let reader = (caller, api.authorization.clone());
+    let reader = (caller, api.guard.clone());
     let body =
         EventBody::new(outgoing, open, reader, encoding, api.identity.master_info(), ended.clone());
     let overflown = body.outgoing.overflown.clone();
@@ -77,7 +78,7 @@ async fn wait_for_end(
 pub(crate) struct EventBody {
     outgoing: OutgoingQueue<SchedulerEvent>,
     open: Open,
-    reader: (Caller, Authorization),
+    reader: (Caller, Guard),
     encoding: Encoding,
     master: MasterInfo,
     is_over: bool,
@@ -89,7 +90,7 @@ impl EventBody {
     fn new(
         outgoing: OutgoingQueue<SchedulerEvent>,
         open: Open,
-        reader: (Caller, Authorization),
+        reader: (Caller, Guard),
         encoding: Encoding,
         master: MasterInfo,
         ended: CancellationToken,
@@ -147,7 +148,6 @@ impl Stream for EventBody {
 mod tests {
     use super::*;
     use futures_util::StreamExt;
-    use meros_plugin_api::authz::PermitAll;
     use meros_proto::v1::scheduler::Event;
     use meros_proto::v1::scheduler::event::Type;
     use tokio::sync::mpsc;
@@ -166,12 +166,12 @@ mod tests {
             Subscriptions::default().open("a".to_owned(), StreamRef(1), &Caller::default(), true);
         let outgoing = OutgoingQueue { queue, overflown };
         let master = MasterInfo::default();
-        let reader = (Caller::default(), Authorization::new(Arc::new(PermitAll)));
+        let reader = (Caller::default(), Guard::default());
         (EventBody::new(outgoing, open, reader, Encoding::Protobuf, master, ended.clone()), ended)
     }
 
     fn connection() -> Connection {
-        Connection { peer: ([127, 0, 0, 1], 1).into(), party: None, cut: CancellationToken::new() }
+        Connection::new(([127, 0, 0, 1], 1).into(), CancellationToken::new())
     }
 
     #[tokio::test]

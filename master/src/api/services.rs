@@ -24,8 +24,7 @@ pub(crate) async fn answer(api: &Api, request: Request) -> Response {
     if !is_read(&request.method) {
         return Rejection::method("GET", &request.method).into_response();
     }
-    let viewer =
-        EndpointViewer { caller: request.caller.clone(), authorization: api.authorization.clone() };
+    let viewer = EndpointViewer { caller: request.caller.clone(), guard: api.guard.clone() };
     let entries = match request.query.get("only") {
         Some("agents") => Some(Vec::new()),
         _ => api.endpoints.list().await,

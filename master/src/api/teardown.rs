@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
+use meros_access::not_authorized;
 use meros_master_core::{Answer, Input};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
@@ -10,6 +11,7 @@ use meros_proto::ids::FrameworkId;
 use meros_runtime::http::Query;
 use warp::reply::Response;
 
+use crate::api::legacy::Viewer;
 use crate::api::request::Request;
 use crate::api::respond::Rejection;
 use crate::api::{Api, respond, scheduler};
@@ -41,7 +43,7 @@ pub(super) async fn may(
     framework: &FrameworkId,
     action: Action,
 ) -> Result<bool, Rejection> {
-    if api.authorization.permits_all() {
+    if api.guard.permits_all(caller) {
         return Ok(true);
     }
     let Answer::View(snapshot) = api.ask(false, |reply| Input::View { reply }).await? else {
@@ -51,7 +53,12 @@ pub(super) async fn may(
     Ok(found.is_none_or(|found| {
         let (id, user) = (framework.as_str(), &*found.spec.user);
         let object = Object::Framework { id, user, principal: found.spec.principal.as_deref() };
-        api.authorization.authorize(caller, action, object)
+        match action {
+            Action::ViewFramework => {
+                Viewer::new(caller, &api.guard).sees_framework(framework, &found.spec)
+            }
+            _ => api.guard.permits(caller, action, object),
+        }
     }))
 }
 
@@ -62,7 +69,7 @@ pub(crate) async fn remove(api: &Api, caller: &Caller, framework: &str) -> Respo
     match may(api, caller, &framework, Action::TeardownFramework).await {
         Ok(true) => {}
         Ok(false) => {
-            let message = "Not authorized to tear the framework down";
+            let message = not_authorized("tear the framework down", Action::TeardownFramework);
             return respond::text(StatusCode::FORBIDDEN, message);
         }
         Err(rejection) => return rejection.into_response(),

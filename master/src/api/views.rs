@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::thread::{self, JoinHandle};
 
+use meros_access::Guard;
 use meros_master_core::{Answer, Input, Snapshot};
 use meros_proto::caller::Caller;
 use meros_runtime::inbox::Inbox;
@@ -15,7 +16,6 @@ use meros_runtime::runner::RunnerMetrics;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 
-use crate::api::Authorization;
 use crate::api::legacy::{self, View};
 use crate::api::respond::Rendered;
 use crate::connections::Connections;
@@ -56,7 +56,7 @@ pub(crate) struct ViewSource {
     pub(crate) inbox: Inbox<Input>,
     pub(crate) connections: Arc<Connections>,
     pub(crate) identity: Arc<Identity>,
-    pub(crate) authorization: Authorization,
+    pub(crate) guard: Guard,
     pub(crate) counters: Arc<Counters>,
     pub(crate) metrics: Arc<RunnerMetrics>,
     /// The size of the last `/state`, to allocate the next one.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
+use meros_access::not_authorized;
 use meros_master_core::Input;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
@@ -48,8 +49,9 @@ pub(crate) async fn update(api: &Arc<Api>, mut request: Request) -> Response {
 pub(crate) async fn set(api: &Api, caller: &Caller, weights: Vec<(String, f64)>) -> Response {
     let mut parsed = BTreeMap::new();
     for (role, weight) in weights {
-        if !api.authorization.authorize(caller, Action::UpdateWeight, Object::Role(&role)) {
-            let message = format!("Not authorized to set the weight of role '{role}'");
+        if !api.guard.permits(caller, Action::UpdateWeight, Object::Role(&role)) {
+            let message =
+                not_authorized(&format!("set the weight of role '{role}'"), Action::UpdateWeight);
             return respond::text(StatusCode::FORBIDDEN, message);
         }
         match Role::parse(&role) {

@@ -12,6 +12,7 @@ use meros_proto::time::Now;
 use serde_json::{Value, json};
 use warp::reply::Response;
 
+use crate::api::legacy::Viewer;
 use crate::api::request::Request;
 use crate::api::respond::Rejection;
 use crate::api::{Api, respond, routes, scheduler, teardown, why_demand};
@@ -37,7 +38,8 @@ pub(crate) async fn answer(api: &Arc<Api>, request: Request) -> Response {
         Err(rejection) => return rejection.into_response(),
     }
     match api.ask(false, |reply| Input::Explain { reply, framework }).await {
-        Ok(Answer::Explanation(why)) => {
+        Ok(Answer::Explanation(mut why)) => {
+            Viewer::new(&request.caller, &api.guard).narrow(Arc::make_mut(&mut why));
             let role = request.query.filled("role");
             let mut json = render(&why, role);
             let visible = why_demand::visible_frameworks(api, &request.caller, &why).await;

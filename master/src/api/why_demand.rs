@@ -49,6 +49,9 @@ fn demand(it: &DemandExplanation) -> Value {
         DemandState::Delayed => ("DELAYED", "it waits for its back-off"),
         DemandState::Held => ("HELD", "resources are held or offered for all its tasks"),
         DemandState::Fits => ("FITS", "an agent has room, so it is left to ordinary offers"),
+        DemandState::Blocked if it.exceeds_quota => {
+            ("BLOCKED", "the quota of its role or namespace is used up; it waits for tasks to end")
+        }
         DemandState::Blocked if it.preempts => {
             ("BLOCKED", "no agent has room, and no further tasks can be preempted for it now")
         }

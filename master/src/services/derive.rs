@@ -213,6 +213,7 @@ impl Deriver {
             agent_id: task.agent.to_string(),
             host_addresses: vec![self.agents.get(&task.agent)?.0.to_string()],
             user: user.unwrap_or(&framework.user).to_owned(),
+            role: Some(task.role.as_str()).filter(|it| *it != "*").unwrap_or_default().to_owned(),
             ..of_framework(&key.0, framework)
         };
         let running = RunningTask {
@@ -221,7 +222,11 @@ impl Deriver {
             ports: &task.resources.ports(),
             reported_ready: self.reports.get(key).copied(),
         };
-        Some(running.endpoint(endpoint))
+        let mut endpoint = running.endpoint(endpoint);
+        if let Some(name) = meros_namespaces::exact_name(&info, &framework.name) {
+            endpoint.discovery_name = Some(name);
+        }
+        Some(endpoint)
     }
 }
 

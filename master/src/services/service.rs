@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
-use meros_plugin_api::authn::{Authenticated, Authenticator, Realm};
-use meros_proto::caller::Caller;
+use meros_access::Guard;
 use meros_proto::services::endpoints_server::{Endpoints, EndpointsServer};
 use meros_proto::services::{Filter, Update, WatchRequest};
 use meros_runtime::server::Connection;
@@ -23,8 +22,8 @@ use super::heartbeats::HeartbeatOrder;
 use super::hub::{Hub, Order};
 use super::subscribers::{Delivery, Subscriber, SubscriberId};
 use super::viewer::EndpointViewer;
-use crate::api::Authorization;
-use crate::api::request::caller;
+use crate::admission::grpc_caller;
+use crate::api::authorize::admits_agent;
 
 /// Updates that may wait for a subscriber.
 const QUEUE_MAX: usize = 1_024;
@@ -35,8 +34,7 @@ const GROUPS_MAX: usize = 64;
 
 pub(crate) struct EndpointService {
     hub: Hub,
-    authenticator: Arc<dyn Authenticator>,
-    authorization: Authorization,
+    guard: Guard,
     identities: Identities,
     last_id: AtomicU64,
 }
@@ -51,12 +49,10 @@ struct Source {
 
 pub(crate) fn service(
     hub: Hub,
-    authenticator: Arc<dyn Authenticator>,
-    authorization: Authorization,
+    guard: Guard,
     identities: Identities,
 ) -> EndpointsServer<EndpointService> {
-    let service =
-        EndpointService { hub, authenticator, authorization, identities, last_id: 0.into() };
+    let service = EndpointService { hub, guard, identities, last_id: 0.into() };
     EndpointsServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX)
 }
 
@@ -68,7 +64,7 @@ impl Endpoints for EndpointService {
         &self,
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let (metadata, extensions, mut requests) = request.into_parts();
+        let (_, extensions, mut requests) = request.into_parts();
         let connection =
             extensions.get::<Connection>().ok_or_else(|| Status::internal("unknown connection"))?;
         let first = timeout(FIRST_REQUEST_TIMEOUT, requests.message()).await.unwrap_or(Ok(None))?;
@@ -79,8 +75,7 @@ impl Endpoints for EndpointService {
         if filter.service_port_groups.len() > GROUPS_MAX {
             return Err(Status::invalid_argument(format!("a filter may have {GROUPS_MAX} groups")));
         }
-        let credential = metadata.get("authorization").and_then(|value| value.to_str().ok());
-        let viewer = self.admit(connection, credential, &filter)?;
+        let viewer = self.admit(connection, &extensions, &filter)?;
 
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         let ((queue, deliveries), exceeded) = (mpsc::channel(QUEUE_MAX), CancellationToken::new());
@@ -118,32 +113,23 @@ impl EndpointService {
     fn admit(
         &self,
         connection: &Connection,
-        credential: Option<&str>,
+        extensions: &tonic::Extensions,
         filter: &Filter,
     ) -> Result<Option<EndpointViewer>, Status> {
-        let anonymous = caller(connection.peer);
         if connection.party == Some(Party::Master) {
             return Ok(None);
         }
         if filter.agent {
             let lacks_certificate =
-                connection.party.is_none() && self.identities.borrow().is_some();
-            let may = self.authorization.admits_agent(connection);
+                connection.party != Some(Party::Agent) && self.identities.borrow().is_some();
+            let may = admits_agent(&self.guard, connection);
             return match may && !lacks_certificate && !filter.all {
                 true => Ok(None),
                 false => Err(Status::permission_denied("not permitted to subscribe as an agent")),
             };
         }
-        let principal = match self.authenticator.authenticate(Realm::MasterReadOnly, credential) {
-            Authenticated::Anonymous => None,
-            Authenticated::Principal(principal) => Some(principal),
-            Authenticated::Claims(_) => {
-                return Err(Status::permission_denied("the table is for principals"));
-            }
-            Authenticated::Refused { challenge } => return Err(Status::unauthenticated(challenge)),
-        };
-        let caller = Caller { principal, ..anonymous };
-        Ok(Some(EndpointViewer { caller, authorization: self.authorization.clone() }))
+        let caller = grpc_caller(extensions)?.clone();
+        Ok(Some(EndpointViewer { caller, guard: self.guard.clone() }))
     }
 }
 

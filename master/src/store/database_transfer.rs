@@ -84,7 +84,7 @@ impl SnapshotTransfer for DatabaseTransfer {
 
 impl SnapshotReceiver for ReceivedDatabase {
     fn take(&mut self, piece: Bytes) -> io::Result<()> {
-        self.applied = import(&self.database, piece)?;
+        self.applied = import(&self.database, piece, |_, _| false)?;
         Ok(())
     }
 
@@ -120,9 +120,21 @@ pub(super) fn export(
     out(piece.encode_to_vec().into())
 }
 
-/// Writes a chunk of [`export`]. Returns the last applied entry, or 0 if more chunks follow.
-pub(super) fn import(database: &StoreDatabase, chunk: Bytes) -> io::Result<u64> {
-    let Piece { kept, end } = Piece::decode(chunk)?;
+/// Writes a chunk of [`export`]. Returns the last applied entry, or 0 if more chunks follow. Rows count as
+/// deleted if their namespace and key `is_dropped`.
+pub(super) fn import(
+    database: &StoreDatabase,
+    chunk: Bytes,
+    mut is_dropped: impl FnMut(&str, &str) -> bool,
+) -> io::Result<u64> {
+    let Piece { mut kept, end } = Piece::decode(chunk)?;
+    for one in &mut kept {
+        if let Some(Kept::Version(row)) = &mut one.kept
+            && is_dropped(&row.namespace, &row.key)
+        {
+            row.value = None;
+        }
+    }
     let writes = kept.into_iter().map(from_message).collect::<Option<_>>();
     let writes = writes.ok_or_else(|| io::Error::other("an invalid row"))?;
     let piece::End { applied, revision } = end.unwrap_or_default();

@@ -50,6 +50,17 @@ impl StoreHandle {
         Self { inputs, memory, node, shared, limits: Arc::new(limits) }
     }
 
+    /// The names and sizes of a namespace's stores in this replica.
+    pub(super) async fn stores_of(
+        &self,
+        namespace: &str,
+    ) -> Result<Vec<(Arc<str>, u64)>, tonic::Status> {
+        let (reply, answer) = oneshot::channel();
+        // If the store has stopped, the reply is dropped.
+        let _ = self.inputs.send(WorkerInput::Sizes { group: namespace.to_owned(), reply });
+        answer.await.map_err(|_| tonic::Status::unavailable("the store has stopped"))
+    }
+
     /// Commits and applies an operation. Returns its revision.
     ///
     /// # Errors

@@ -15,12 +15,14 @@
 //! The log is truncated up to where the database is durable. So the database is the only snapshot. A
 //! master that lacks too much of the log receives it row by row ([`database_transfer`]).
 
+mod allowance;
 mod database;
 mod database_transfer;
 mod handle;
 mod members;
 mod open;
 mod replica;
+mod reserved;
 mod revision_notifier;
 mod service;
 mod state_machine;
@@ -32,5 +34,6 @@ mod worker;
 pub use database::StoreError;
 pub(crate) use handle::StoreHandle;
 pub(crate) use open::{open, restore};
+pub(crate) use reserved::ReservedRows;
 pub(crate) use service::service;
 pub(crate) use state_machine::StoreStateMachine;

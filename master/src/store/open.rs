@@ -70,7 +70,12 @@ pub(crate) fn open(
 ///
 /// # Errors
 /// The chunks are invalid or can't be written, or a master has used the store in `work_dir`.
-pub(crate) fn restore(work_dir: &WorkDir, chunks: &[&[u8]]) -> Result<(), StoreError> {
+/// `is_dropped` names keys of the [reserved rows](super::ReservedRows) that aren't restored.
+pub(crate) fn restore(
+    work_dir: &WorkDir,
+    chunks: &[&[u8]],
+    mut is_dropped: impl FnMut(&str) -> bool,
+) -> Result<(), StoreError> {
     let folder = raft::folder(work_dir, STORE);
     if raft::saved(&folder, STORE)?.is_some() {
         return Err(StoreError::io(&folder)(std::io::ErrorKind::AlreadyExists.into()));
@@ -81,7 +86,9 @@ pub(crate) fn restore(work_dir: &WorkDir, chunks: &[&[u8]]) -> Result<(), StoreE
         .map_err(StoreError::io(&path))?;
     let database = StoreDatabase::open(&path)?;
     for chunk in chunks {
-        database_transfer::import(&database, Bytes::copy_from_slice(chunk))
+        let is_dropped =
+            |namespace: &str, key: &str| namespace == super::reserved::NAMESPACE && is_dropped(key);
+        database_transfer::import(&database, Bytes::copy_from_slice(chunk), is_dropped)
             .map_err(StoreError::io(&path))?;
     }
     database.sync()?;

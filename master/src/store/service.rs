@@ -5,10 +5,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt, stream};
+use meros_access::Guard;
 use meros_master_store::{Commit, LeaseId, Op, Refused};
-use meros_plugin_api::authn::{Authenticated, Authenticator, Realm};
 use meros_plugin_api::authz::{Action, Object};
-use meros_proto::caller::Caller;
 use meros_proto::state::state_store_server::{StateStore, StateStoreServer};
 use meros_proto::state::{
     CommitRequest, CommitResponse, Conflict, EndLeaseRequest, EndLeaseResponse, GetRequest,
@@ -16,17 +15,18 @@ use meros_proto::state::{
     WatchResponse, commit_response,
 };
 use meros_runtime::server::Connection;
+use meros_runtime::tls::Party;
 use prost::Message;
 use tokio::sync::watch;
-use tonic::service::Interceptor;
-use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 use tracing::error;
 
+use super::allowance::Allowances;
 use super::handle::{StoreHandle, StoreUnavailable};
+use super::reserved;
 use super::view::{ReadError, View};
-use crate::api::Authorization;
-use crate::api::request::caller;
+use crate::admission::grpc_caller;
+use crate::objects::Objects;
 use crate::server::redirect_to_leader;
 
 /// The largest request: a transaction of the maximum size with its overhead.
@@ -34,42 +34,21 @@ const REQUEST_BYTES_MAX: usize = 5 << 20;
 
 pub(crate) fn service(
     handle: StoreHandle,
-    authenticator: Arc<dyn Authenticator>,
-    authorization: Authorization,
-) -> InterceptedService<StateStoreServer<StoreService>, AuthenticateCaller> {
-    let service = StateStoreServer::new(StoreService { handle, authorization })
-        .max_decoding_message_size(REQUEST_BYTES_MAX);
-    InterceptedService::new(service, AuthenticateCaller(authenticator))
+    guard: Guard,
+    objects: Objects,
+) -> StateStoreServer<StoreService> {
+    StateStoreServer::new(StoreService { handle, guard, allowances: Allowances::new(objects) })
+        .max_decoding_message_size(REQUEST_BYTES_MAX)
 }
 
-/// Authenticates callers before their request is read.
-#[derive(Clone)]
-pub(crate) struct AuthenticateCaller(Arc<dyn Authenticator>);
-
-impl Interceptor for AuthenticateCaller {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let connection = request.extensions().get::<Connection>();
-        let peer = connection.ok_or_else(|| Status::internal("unknown connection"))?.peer;
-        let authorization = request.metadata().get("authorization");
-        let authorization = authorization.and_then(|value| value.to_str().ok());
-        let principal = match self.0.authenticate(Realm::MasterScheduler, authorization) {
-            Authenticated::Anonymous => None,
-            Authenticated::Principal(principal) => Some(principal),
-            Authenticated::Claims(_) => {
-                return Err(Status::permission_denied("the state store is for principals"));
-            }
-            Authenticated::Refused { challenge } => {
-                return Err(Status::unauthenticated(format!("say who you are: {challenge}")));
-            }
-        };
-        request.extensions_mut().insert(Caller { principal, ..caller(peer) });
-        Ok(request)
-    }
+fn is_master<T>(request: &Request<T>) -> bool {
+    request.extensions().get::<Connection>().is_some_and(|it| it.party == Some(Party::Master))
 }
 
 pub(crate) struct StoreService {
     handle: StoreHandle,
-    authorization: Authorization,
+    guard: Guard,
+    allowances: Allowances,
 }
 
 impl StoreService {
@@ -79,21 +58,18 @@ impl StoreService {
         request: &Request<T>,
         namespace: &str,
     ) -> Result<Option<Arc<str>>, Status> {
-        let caller = request.extensions().get::<Caller>();
-        let caller = caller.ok_or_else(|| Status::internal("unknown caller"))?;
-        if !self.authorization.authorize(caller, Action::UseState, Object::Path(namespace)) {
-            return Err(Status::permission_denied(format!("not authorized to use {namespace}")));
+        match (namespace == reserved::NAMESPACE, is_master(request)) {
+            (true, true) => return Ok(Some(reserved::OWNER.into())),
+            (false, false) => {}
+            _ => return Err(Status::permission_denied("the masters' namespace is only for them")),
+        }
+        let caller = grpc_caller(request.extensions())?;
+        if !self.guard.permits(caller, Action::UseState, Object::Path(namespace)) {
+            return Err(Status::permission_denied(format!(
+                "not authorized to use {namespace}: missing right use_state"
+            )));
         }
         Ok(caller.principal.as_deref().map(Arc::from))
-    }
-
-    /// Runs a linearizable read on a blocking thread.
-    async fn read<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(redb::ReadTransaction) -> Result<T, ReadError> + Send + 'static,
-    ) -> Result<T, Status> {
-        self.handle.catch_up().await.map_err(|why| unavailable_status(&self.handle, &why))?;
-        read_from(&self.handle, read).await
     }
 }
 
@@ -101,18 +77,13 @@ impl StoreService {
 impl StateStore for StoreService {
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let principal = self.authorize(&request, &request.get_ref().namespace)?;
-        let GetRequest { namespace, key } = request.into_inner();
-        let found = self.read(move |transaction| {
-            let view = View::open(transaction, &namespace, principal.as_deref(), 0)?;
-            Ok(GetResponse { row: view.row(&key)?, revision: view.revision() })
-        });
-        found.await.map(Response::new)
+        get(&self.handle, principal, request.into_inner()).await.map(Response::new)
     }
 
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
         let principal = self.authorize(&request, &request.get_ref().namespace)?;
         let request = request.into_inner();
-        let page = self.read(move |transaction| {
+        let page = read(&self.handle, move |transaction| {
             let (namespace, revision) = (&request.namespace, request.revision);
             View::open(transaction, namespace, principal.as_deref(), revision)?.page(&request)
         });
@@ -123,25 +94,20 @@ impl StateStore for StoreService {
         &self,
         request: Request<CommitRequest>,
     ) -> Result<Response<CommitResponse>, Status> {
+        let is_reserved = request.get_ref().namespace == reserved::NAMESPACE;
+        if is_master(&request)
+            && !is_reserved
+            && self.allowances.is_clearing(request.get_ref()).await
+        {
+            return commit(&self.handle, None, request.into_inner()).await.map(Response::new);
+        }
         let principal = self.authorize(&request, &request.get_ref().namespace)?;
-        let request = request.into_inner();
-        let bytes = request.encoded_len();
-        let commit = Commit::from_wire(principal, request).map_err(status_of)?;
-        commit.check(&self.handle.limits).map_err(status_of)?;
-        let result = self
-            .handle
-            .apply(Op::Commit(commit), bytes)
-            .await
-            .map_err(|why| unavailable_status(&self.handle, &why))?;
-        let result = match result {
-            Ok(revision) => commit_response::Result::Revision(revision),
-            Err(Refused::Conflict { key, found }) => {
-                let version = found.unwrap_or(0);
-                commit_response::Result::Conflict(Conflict { key, version })
-            }
-            Err(other) => return Err(status_of(other)),
+        let _turn = match !is_reserved && self.guard.is_confined(grpc_caller(request.extensions())?)
+        {
+            true => Some(self.allowances.admit(&self.handle, request.get_ref()).await?),
+            false => None,
         };
-        Ok(Response::new(CommitResponse { result: Some(result) }))
+        commit(&self.handle, principal, request.into_inner()).await.map(Response::new)
     }
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
@@ -249,7 +215,51 @@ impl Watcher {
     }
 }
 
-async fn read_from<T: Send + 'static>(
+pub(super) async fn get(
+    handle: &StoreHandle,
+    principal: Option<Arc<str>>,
+    GetRequest { namespace, key }: GetRequest,
+) -> Result<GetResponse, Status> {
+    read(handle, move |transaction| {
+        let view = View::open(transaction, &namespace, principal.as_deref(), 0)?;
+        Ok(GetResponse { row: view.row(&key)?, revision: view.revision() })
+    })
+    .await
+}
+
+pub(super) async fn commit(
+    handle: &StoreHandle,
+    principal: Option<Arc<str>>,
+    request: CommitRequest,
+) -> Result<CommitResponse, Status> {
+    let bytes = request.encoded_len();
+    let commit = Commit::from_wire(principal, request).map_err(status_of)?;
+    commit.check(&handle.limits).map_err(status_of)?;
+    let result = handle
+        .apply(Op::Commit(commit), bytes)
+        .await
+        .map_err(|why| unavailable_status(handle, &why))?;
+    let result = match result {
+        Ok(revision) => commit_response::Result::Revision(revision),
+        Err(Refused::Conflict { key, found }) => {
+            let version = found.unwrap_or(0);
+            commit_response::Result::Conflict(Conflict { key, version })
+        }
+        Err(other) => return Err(status_of(other)),
+    };
+    Ok(CommitResponse { result: Some(result) })
+}
+
+/// Runs a linearizable read on a blocking thread.
+async fn read<T: Send + 'static>(
+    handle: &StoreHandle,
+    read: impl FnOnce(redb::ReadTransaction) -> Result<T, ReadError> + Send + 'static,
+) -> Result<T, Status> {
+    handle.catch_up().await.map_err(|why| unavailable_status(handle, &why))?;
+    read_from(handle, read).await
+}
+
+pub(super) async fn read_from<T: Send + 'static>(
     handle: &StoreHandle,
     read: impl FnOnce(redb::ReadTransaction) -> Result<T, ReadError> + Send + 'static,
 ) -> Result<T, Status> {

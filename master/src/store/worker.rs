@@ -19,6 +19,7 @@ use tracing::info;
 use super::database::{StoreDatabase, StoreError};
 use super::database_transfer::ReceivedDatabase;
 use super::replica::{AppliedEntry, Replica};
+use super::reserved;
 use super::revision_notifier::RevisionNotifier;
 use super::state_machine::StoreStateMachine;
 use crate::log::raft::entry::{self, ENTRY_BYTES};
@@ -40,6 +41,11 @@ pub(super) enum WorkerInput {
         lease: LeaseId,
         reply: Reply<Duration>,
     },
+    /// Requests the names and sizes of the stores that belong to a namespace of the cluster.
+    Sizes {
+        group: String,
+        reply: oneshot::Sender<Vec<(Arc<str>, u64)>>,
+    },
     /// Committed entries.
     Committed(Vec<Committed>),
     /// The status of this master's member has changed.
@@ -58,6 +64,8 @@ pub(super) type Reply<T> = oneshot::Sender<Result<T, Refused>>;
 pub(super) struct Shared {
     database: RwLock<Arc<StoreDatabase>>,
     pub(super) notifier: RevisionNotifier,
+    /// Changes with the rows of [`reserved`], on every master.
+    pub(super) reserved_changed: watch::Sender<()>,
     applied: watch::Sender<u64>,
     /// The last entry whose callers may have been answered, which happens before it is in the
     /// database.
@@ -73,6 +81,7 @@ impl Shared {
         Self {
             database: RwLock::new(replica.database()),
             notifier: RevisionNotifier::default(),
+            reserved_changed: watch::Sender::new(()),
             applied: watch::Sender::new(replica.applied()),
             answered: AtomicU64::new(0),
             leader_term: AtomicU64::new(0),
@@ -197,6 +206,9 @@ impl StoreWorker {
                     let _ = reply.send(ttl);
                 }
             }
+            WorkerInput::Sizes { group, reply } => {
+                drop(reply.send(self.replica.state().sizes_below(&group)));
+            }
             WorkerInput::Committed(committed) => self.apply(committed)?,
             WorkerInput::StatusChanged(status) => self.status_changed(&status),
             WorkerInput::Replaced(database) => {
@@ -206,6 +218,7 @@ impl StoreWorker {
                 *database = self.replica.database();
                 self.shared.usage.send_replace(self.replica.state().usage());
                 self.shared.applied.send_replace(self.replica.applied());
+                self.shared.reserved_changed.send_replace(());
             }
             WorkerInput::Sync(done) => {
                 self.replica.sync()?;
@@ -232,6 +245,9 @@ impl StoreWorker {
         self.shared.applied.send_replace(self.replica.applied());
         for (namespace, revision) in &changed {
             self.shared.notifier.notify(namespace, *revision);
+            if **namespace == *reserved::NAMESPACE {
+                self.shared.reserved_changed.send_replace(());
+            }
         }
         Ok(())
     }

@@ -6,15 +6,13 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use meros_master_core::TrustOrder;
-use meros_master_core::registry::{FormerAuthority, JoinSecrets, Secret, Trust};
+use meros_master_core::registry::{FormerAuthority, JoinSecrets, REVOKED_FOR, Secret, Trust};
 use meros_runtime::tls::Party;
 use meros_runtime::tls::identity::Key;
-use meros_runtime::tls::token::{Digest, JoinToken};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SignatureAlgorithm,
 };
-use ring::rand::{SecureRandom, SystemRandom};
 use time::OffsetDateTime;
 
 /// Lifetime of members' certificates: how long a member can be without a master before it has to
@@ -24,6 +22,7 @@ const MEMBER_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3_600);
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(30 * 365 * 24 * 3_600);
 /// Tolerated clock difference between hosts.
 const CLOCK_SKEW: Duration = Duration::from_secs(24 * 3_600);
+const _: () = assert!(MEMBER_LIFETIME.as_secs() + CLOCK_SKEW.as_secs() < REVOKED_FOR.as_secs());
 /// Random bytes in a join token's secret.
 const SECRET_BYTES: usize = 20;
 
@@ -83,27 +82,10 @@ pub(super) fn former(trust: &Trust) -> Option<(&FormerAuthority, Duration)> {
 /// As [`create_authority`].
 pub(crate) fn new_secrets() -> JoinSecrets {
     let secret = || {
-        let mut bytes = [0; SECRET_BYTES];
-        SystemRandom::new().fill(&mut bytes).expect("the system gives random bytes");
+        let bytes = meros_access::random::<SECRET_BYTES>();
         Secret(BASE64_URL_SAFE_NO_PAD.encode(bytes).into())
     };
     JoinSecrets { master: secret(), agent: secret() }
-}
-
-/// The join tokens for masters and agents.
-pub(crate) fn tokens(trust: &Trust) -> [JoinToken; 2] {
-    [Party::Master, Party::Agent].map(|party| JoinToken {
-        authority: Digest::of(&trust.certificate),
-        party,
-        secret: String::from_utf8_lossy(&secret_of(trust, party).0).into_owned(),
-    })
-}
-
-pub(super) fn secret_of(trust: &Trust, party: Party) -> &Secret {
-    match party {
-        Party::Master => &trust.secrets.master,
-        Party::Agent => &trust.secrets.agent,
-    }
 }
 
 /// Signs a certificate for the owner of the private key that belongs to `point`. `names` are

@@ -13,7 +13,7 @@ pub(crate) fn print_join_commands(trust: &Trust, at: &str) {
         println!("This cluster takes other hosts in. To see how, run:\n");
         println!("    meros master tokens --master {at}\n");
     } else {
-        let [master, agent] = tokens(trust);
+        let [master, agent] = tokens(trust, None);
         println!("This cluster takes other hosts in. On each of them run one of:\n");
         println!("    meros master --join {master}@{at}\n    meros agent --join {agent}@{at}\n");
     }

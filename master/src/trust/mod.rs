@@ -2,8 +2,9 @@
 //! masters share.
 //!
 //! The authority's key is in the registry ([`meros_master_core::registry::Trust`]), so that any
-//! master can sign certificates. [`authority`] signs, [`enrolment`] first checks a new host's join
-//! token, [`renewal`] renews this master's own certificate.
+//! master can sign certificates. [`authority`] signs, [`enrolment`] first checks a new host's token
+//! ([`join_tokens`]), [`renewal`] renews this master's own certificate, and [`revocation`] shuts out removed
+//! agents.
 //!
 //! The authority can be replaced without downtime. The old one also signs the new one's
 //! certificate, and that signature is sent along with certificates of the new one, so members that
@@ -13,11 +14,18 @@
 mod authority;
 mod enrolment;
 mod join_commands;
+mod join_tokens;
 mod renewal;
+mod revocation;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use authority::{create_authority, new_secrets, replacement, tokens};
-pub(crate) use enrolment::EnrolmentService;
+pub(crate) use authority::{create_authority, new_secrets, replacement};
+pub(crate) use enrolment::{EnrolmentService, NAMES_MAX};
 pub(crate) use join_commands::print_join_commands;
-pub(crate) use renewal::CertificateRenewer;
+pub(crate) use join_tokens::tokens;
+pub(crate) use renewal::{CertificateRenewer, has_names};
+pub(crate) use revocation::Revocations;
+
+/// From this version of the cluster on, all masters know expiring tokens and the certificates of agents.
+pub(crate) const CLUSTER_VERSION: u32 = 5;

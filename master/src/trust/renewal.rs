@@ -47,6 +47,7 @@ impl CertificateRenewer {
 
     /// Renews the identity as needed. `trust` comes from the registry.
     pub(crate) async fn run(self, mut trust: watch::Receiver<Option<Arc<Trust>>>) {
+        let mut has_renewed = false;
         loop {
             let known = trust.borrow_and_update().clone();
             if let (Some(trust), Some(identity)) = (&known, &*self.identity.borrow()) {
@@ -58,7 +59,10 @@ impl CertificateRenewer {
                     if *identity.authority() == identity_authority(trust) =>
                 {
                     let former = former(trust).map_or(Duration::MAX, |(_, left)| left);
-                    renewal_after(identity).min(former)
+                    match !has_renewed && !has_names(identity, &self.names) {
+                        true => Duration::ZERO,
+                        false => renewal_after(identity).min(former),
+                    }
                 }
                 // After a start the registry may be behind. Don't return to the previous authority.
                 (Some(trust), Some(identity)) if is_predecessor(identity, trust) => Duration::MAX,
@@ -71,11 +75,13 @@ impl CertificateRenewer {
                     Err(_) => return,
                 },
             };
-            if let Some(trust) = known.filter(|_| waited)
-                && let Err(why) = self.renew(&trust)
-            {
-                warn!(why, "could not renew this master's certificate");
-                sleep(RETRY_DELAY).await;
+            match known.filter(|_| waited).map(|trust| self.renew(&trust)) {
+                Some(Ok(())) => has_renewed = true,
+                Some(Err(why)) => {
+                    warn!(why, "could not renew this master's certificate");
+                    sleep(RETRY_DELAY).await;
+                }
+                None => {}
             }
         }
     }
@@ -93,6 +99,10 @@ impl CertificateRenewer {
         self.replace(identity);
         Ok(())
     }
+}
+
+pub(crate) fn has_names(identity: &Identity, names: &[String]) -> bool {
+    names.iter().all(|name| identity.certificate().has_name(name))
 }
 
 /// Whether the authority of `trust` is a predecessor of the one that signed `identity`.

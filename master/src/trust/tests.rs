@@ -10,6 +10,7 @@ use hyper::body::Incoming;
 use meros_master_core::TrustOrder;
 use meros_master_core::registry::{FormerAuthority, Trust};
 use meros_proto::time::Timestamp;
+use meros_runtime::client::role::{self, Peer, RoleClient, RoleError};
 use meros_runtime::server::{self, Connection};
 use meros_runtime::tls::Party;
 use meros_runtime::tls::accept::Security;
@@ -24,12 +25,17 @@ use tokio::sync::watch;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 
-use super::authority::{certify, create_authority, replacement, tokens};
+use super::authority::{certify, create_authority, replacement};
 use super::renewal::{CertificateRenewer, identity_authority};
+use super::tokens;
 
 fn member(trust: &Trust, party: Party) -> Identity {
+    member_named(trust, party, &[])
+}
+
+fn member_named(trust: &Trust, party: Party, names: &[String]) -> Identity {
     let key = Key::new();
-    let issued = certify(trust, party, &key.public(), &[]).expect("a valid key");
+    let issued = certify(trust, party, &key.public(), names).expect("a valid key");
     Identity::new(key, issued.certificate, identity_authority(trust), issued.until)
         .expect("they fit")
 }
@@ -81,7 +87,7 @@ async fn a_port_identifies_members_by_their_certificates() {
     let (trust, other) = (create_authority(), create_authority());
     let (at, done) = port(member(&trust, Party::Master), false).await;
     let as_member = |trust, party| MasterConnector::Member(Arc::new(member(trust, party)));
-    let authority = tokens(&trust)[0].authority;
+    let authority = tokens(&trust, None)[0].authority;
     for (connector, expected) in [
         (as_member(&trust, Party::Master), "Some(Master)"),
         (as_member(&trust, Party::Agent), "Some(Agent)"),
@@ -134,7 +140,7 @@ async fn a_tls_only_port_rejects_plain_text() {
     let (at, done) = port(member(&trust, Party::Master), true).await;
     let answer = ask(&at, &MasterConnector::Plaintext).await;
     assert_eq!(answer.as_deref(), Ok("This port speaks TLS only: ask with https://"));
-    let joining = MasterConnector::Joining(tokens(&trust)[0].authority);
+    let joining = MasterConnector::Joining(tokens(&trust, None)[0].authority);
     assert_eq!(ask(&at, &joining).await.as_deref(), Ok("None"));
     done.cancel();
 }
@@ -186,7 +192,7 @@ async fn members_of_the_former_and_the_new_authority_trust_each_other_until_the_
     let after = renewed(&before, Duration::from_secs(60));
     let long_after = Trust { former: None, ..after.clone() };
     let as_agent = |trust| MasterConnector::Member(Arc::new(member(trust, Party::Agent)));
-    let joining = |trust: &Trust| MasterConnector::Joining(tokens(trust)[1].authority);
+    let joining = |trust: &Trust| MasterConnector::Joining(tokens(trust, None)[1].authority);
     let (known, nobody) = (Some("Some(Agent)"), Some("None"));
     for (master, connector, expected) in [
         (&after, as_agent(&before), known),
@@ -272,5 +278,66 @@ async fn a_framed_connection_delivers_all_frames_and_reports_its_end() {
     assert!(received == frames, "{} pieces, not as they were said", received.len());
     drop(reader);
     tokio::time::timeout(SOON, ended.wait()).await.expect("the end is reported");
+    done.cancel();
+}
+
+/// Release 0.2.0 signed such names.
+#[tokio::test]
+async fn a_role_in_another_spelling_among_an_agents_names_counts_for_nothing() {
+    let trust = create_authority();
+    let names = ["other.holder.MEROS", "c-S1.agent.MEROS", "master.MEROS"].map(str::to_owned);
+    let agent = member_named(&trust, Party::Agent, &names);
+    assert_ne!(agent.certificate().holder(), "other");
+    assert_eq!(agent.certificate().agent_name(), None);
+    let (at, done) = port(member(&trust, Party::Master), false).await;
+    let connector = MasterConnector::Member(Arc::new(agent.clone()));
+    assert_eq!(ask(&at, &connector).await.as_deref(), Ok("Some(Agent)"));
+    let (trap, trapped) = port(agent, false).await;
+    ask(&trap, &connector).await.expect_err("it is no master");
+    done.cancel();
+    trapped.cancel();
+}
+
+#[test]
+fn a_signature_proves_the_role_of_its_signer_also_across_a_renewal_of_the_authority() {
+    let before = create_authority();
+    let (after, foreign) = (renewed(&before, Duration::from_secs(60)), create_authority());
+    let verifier = member(&before, Party::Agent);
+    let verify = |purpose, message: &[u8], blob: &[u8]| {
+        verifier.verify(Party::Master, purpose, message, blob).is_ok()
+    };
+    for (trust, party, is_valid) in [
+        (&before, Party::Master, true),
+        (&after, Party::Master, true),
+        (&before, Party::Marathon, false),
+        (&foreign, Party::Master, false),
+    ] {
+        let blob = member(trust, party).sign("test", b"message");
+        assert_eq!(verify("test", b"message", &blob), is_valid, "{party:?}");
+        assert!(!verify("other", b"message", &blob) && !verify("test", b"other", &blob));
+        assert!((0..blob.len()).all(|cut| !verify("test", b"message", &blob[..cut])));
+    }
+}
+
+#[tokio::test]
+async fn a_role_client_keeps_its_connection_and_tells_plain_text_from_a_wrong_certificate() {
+    let trust = create_authority();
+    let client = RoleClient::new(watch::channel(Some(Arc::new(member(&trust, Party::Master)))).1);
+    let ask = async |party, at: &str| {
+        let request = http::Request::new(role::whole(""));
+        let answer = client.send(&Peer::Role(party), at, request).await?;
+        Ok(http_body_util::BodyExt::collect(answer.into_body())
+            .await
+            .expect("it is whole")
+            .to_bytes())
+    };
+    let identities = watch::Sender::new(Some(Arc::new(member(&trust, Party::Batch))));
+    let (at, done) = port_with(Security::new(identities.subscribe(), true)).await;
+    assert_eq!(ask(Party::Batch, &at).await.expect("it is that role"), "Some(Master)");
+    assert!(matches!(ask(Party::Marathon, &at).await, Err(RoleError::WrongPeer(_))));
+    // New connections get no TLS from now on.
+    identities.send_replace(None);
+    assert!(matches!(ask(Party::Marathon, &at).await, Err(RoleError::NoTls(_))));
+    assert_eq!(ask(Party::Batch, &at).await.expect("its connection is open"), "Some(Master)");
     done.cancel();
 }

@@ -1,12 +1,16 @@
 //! The store's state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::lease::Lease;
 use crate::namespace::{Namespace, NewRow, NewRows, Usage};
 use crate::{Change, Commit, LeaseId, LeaseMode, Limits, Op, Refused, Write};
+
+/// About what a row takes in memory.
+const ROW_BYTES_MIN: u64 = 128;
 
 /// All namespaces and leases, without the values of rows. Only [`State::apply`] changes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -99,6 +103,18 @@ impl State {
     /// The last revision; 0: none.
     pub fn revision(&self) -> u64 {
         self.revision
+    }
+
+    /// The names and sizes of the namespaces called `group`, `group.…` or `group/…`. Small rows count for
+    /// the memory that they take.
+    pub fn sizes_below(&self, group: &str) -> Vec<(Arc<str>, u64)> {
+        // These two separators are the characters before `0`.
+        let (first, end) = (format!("{group}."), format!("{group}0"));
+        let below =
+            self.namespaces.range::<str, _>((Bound::Included(&*first), Bound::Excluded(&*end)));
+        let all = self.namespaces.get_key_value(group).into_iter().chain(below);
+        all.map(|(name, it)| (Arc::clone(name), it.bytes.max(it.rows.len() as u64 * ROW_BYTES_MIN)))
+            .collect()
     }
 
     /// The size of all namespaces together.

@@ -120,7 +120,7 @@ async fn the_backup_of_any_release_is_restored_completely() {
     for release in Samples::of_all_releases() {
         let backup = std::fs::read(release.path("backup")).expect("it is there");
         let work_dir = tempfile::tempdir().expect("a temporary directory");
-        meros_master::backup::restore(work_dir.path(), &backup).expect("it is whole");
+        meros_master::backup::restore(work_dir.path(), &backup, None).expect("it is whole");
         let master = check_registry(work_dir.path(), &release.expected).await;
         // The first release backed up only the registry.
         if release.expected["backup has the store"] == true {

@@ -63,11 +63,9 @@ impl TestMaster {
     /// is then stopped, but its orderly shutdown doesn't affect the copy.
     pub(crate) async fn kill(self, work_dir: &Path) -> tempfile::TempDir {
         let left = tempfile::tempdir().expect("a temporary directory");
-        let registry = std::path::Path::new("raft/registry");
-        std::fs::create_dir_all(left.path().join(registry)).expect("it can be made");
-        for file in ["snapshot", "log"].map(|name| registry.join(name)) {
-            std::fs::copy(work_dir.join(&file), left.path().join(&file)).expect("it is there");
-        }
+        let mut copy = std::process::Command::new("cp");
+        copy.arg("-a").arg(work_dir.join("raft")).arg(left.path());
+        assert!(copy.status().expect("it runs").success());
         self.stop().await;
         left
     }

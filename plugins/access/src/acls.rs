@@ -16,6 +16,8 @@ use meros_proto::spelling::{closest, suggestion};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use crate::rights::name_of;
+
 #[derive(Debug, Clone)]
 pub struct Acls {
     permissive: bool,
@@ -108,6 +110,8 @@ const ACTIONS: &[(&str, &str)] = &[
     ("label_agents", "agents"),
     ("update_priority_classes", "classes"),
     ("use_state", "namespaces"),
+    ("view_objects", "objects"),
+    ("update_objects", "objects"),
     // Marathon and the batch framework ask for these.
     ("create_apps", "ids"),
     ("update_apps", "ids"),
@@ -132,6 +136,7 @@ const ENDPOINTS: &[&str] = &[
     "/masters/%",
     "/masters/backup",
     "/masters/promote",
+    "/masters/recovery-key",
     "/masters/remove",
     "/masters/renew-ca",
     "/masters/tokens",
@@ -213,7 +218,13 @@ impl Authorizer for Acls {
     fn authorize(&self, caller: &Caller, action: Action, object: &Object<'_>) -> Decision {
         // No file could restrict an action without a name.
         let Some(name) = name_of(action) else { return Decision::Refuse };
+        let path;
         let object = match object {
+            Object::Stored { kind, namespace, name } => {
+                path =
+                    Vec::from_iter([*kind].into_iter().chain(*namespace).chain([*name])).join("/");
+                Some(path.as_str())
+            }
             Object::Framework { principal, .. } if action == Action::TeardownFramework => {
                 *principal
             }
@@ -345,67 +356,6 @@ fn entity(value: Value, warnings: &mut Vec<String>) -> Result<Entity, String> {
         None | Some("SOME") => Err("nobody and nothing is named; say so with NONE".to_owned()),
         Some(other) => Err(format!("'{other}' is none of SOME, ANY and NONE")),
     }
-}
-
-fn name_of(action: Action) -> Option<&'static str> {
-    Some(match action {
-        Action::RegisterFramework => "register_frameworks",
-        Action::RunTask => "run_tasks",
-        Action::TeardownFramework => "teardown_frameworks",
-        Action::RegisterAgent => "register_agents",
-        Action::ViewFramework => "view_frameworks",
-        Action::ViewTask => "view_tasks",
-        Action::ViewExecutor => "view_executors",
-        Action::ViewContainer => "view_containers",
-        Action::ViewFlags => "view_flags",
-        Action::MarkAgentGone => "mark_agents_gone",
-        Action::LabelAgent => "label_agents",
-        Action::DrainAgent => "drain_agents",
-        Action::DeactivateAgent => "deactivate_agents",
-        Action::ReactivateAgent => "reactivate_agents",
-        Action::GetMaintenanceSchedule => "get_maintenance_schedules",
-        Action::UpdateMaintenanceSchedule => "update_maintenance_schedules",
-        Action::GetMaintenanceStatus => "get_maintenance_statuses",
-        Action::StartMaintenance => "start_maintenances",
-        Action::StopMaintenance => "stop_maintenances",
-        Action::ReserveResources => "reserve_resources",
-        Action::UnreserveResources => "unreserve_resources",
-        Action::CreateVolume => "create_volumes",
-        Action::DestroyVolume => "destroy_volumes",
-        Action::ResizeVolume => "resize_volumes",
-        Action::UpdateWeight => "update_weights",
-        Action::UpdatePriorityClass => "update_priority_classes",
-        Action::ViewRole => "view_roles",
-        Action::GetQuota => "get_quotas",
-        Action::UpdateQuota => "update_quotas",
-        Action::SetLogLevel => "set_log_level",
-        Action::AccessLog => "access_mesos_logs",
-        Action::AccessSandbox => "access_sandboxes",
-        Action::ExecInContainer => "launch_nested_container_sessions_under_parent_with_user",
-        Action::ExecAsUser => "launch_nested_container_sessions_as_user",
-        Action::AttachInput => "attach_containers_input",
-        Action::WaitForContainer => "wait_nested_containers",
-        Action::AttachOutput => "attach_containers_output",
-        Action::LaunchNestedContainer => "launch_nested_containers_under_parent_with_user",
-        Action::LaunchNestedContainerAsUser => "launch_nested_containers_as_user",
-        Action::KillContainer => "kill_nested_containers",
-        Action::RemoveContainer => "remove_nested_containers",
-        Action::LaunchStandaloneContainer => "launch_standalone_containers",
-        Action::WaitForStandaloneContainer => "wait_standalone_containers",
-        Action::KillStandaloneContainer => "kill_standalone_containers",
-        Action::RemoveStandaloneContainer => "remove_standalone_containers",
-        Action::ViewStandaloneContainer => "view_standalone_containers",
-        Action::PruneImages => "prune_images",
-        Action::GetEndpoint => "get_endpoints",
-        Action::UseState => "use_state",
-        Action::CreateRunSpec => "create_apps",
-        Action::UpdateRunSpec => "update_apps",
-        Action::DeleteRunSpec => "delete_apps",
-        Action::ViewRunSpec => "view_apps",
-        Action::ViewSystem => "view_system",
-        Action::UpdateSystem => "update_system",
-        _ => return None,
-    })
 }
 
 #[cfg(test)]
@@ -582,9 +532,9 @@ mod tests {
         let declared = include_str!("../../api/src/authz.rs");
         let (_, variants) = declared.split_once("pub enum Action {").expect("the actions");
         let variants = variants.lines().take_while(|line| *line != "}").map(str::trim);
-        let (_, named) = include_str!("acls.rs").split_once("fn name_of(").expect("the names");
+        let (_, named) = include_str!("rights.rs").split_once("\nrights! {").expect("the names");
         for variant in variants.filter(|line| !line.starts_with("///") && !line.is_empty()) {
-            let arm = format!("Action::{} => \"", variant.trim_end_matches(','));
+            let arm = format!(" {} => \"", variant.trim_end_matches(','));
             let name = named.split_once(&arm).and_then(|(_, rest)| rest.split('"').next());
             assert!(ACTIONS.iter().any(|(known, _)| Some(*known) == name), "{variant}");
         }

@@ -1,19 +1,41 @@
-//! Authentication and authorization with Mesos's credential and ACL files.
+//! Authentication, authorization and the audit log of all roles. Start at [`Guard`].
 //!
-//! HTTP basic authentication ([`Basic`]), tokens for executors ([`Tokens`]), ACLs ([`Acls`]) and
+//! Mesos's files give HTTP basic authentication ([`Basic`]), tokens for executors ([`Tokens`]), ACLs ([`Acls`]) and
 //! disabled endpoints ([`disabled_endpoints`]). They implement the plugin interfaces of
-//! `meros-plugin-api`, which the roles call.
+//! `meros-plugin-api`, which the guard calls.
+//!
+//! With `--access cluster` it also takes [`api_token`]s and [`Assertions`]. Their holder is a [`Subject`], whose
+//! grants decide instead of the ACLs (`policy`).
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 
 mod acls;
+pub mod api_token;
+mod assertion;
+pub mod audit;
 mod basic;
+mod cluster;
 mod credentials;
+mod failures;
 mod firewall;
+mod flags;
+mod guard;
+mod policy;
+mod random;
+mod rights;
+mod subject;
 mod tokens;
 
 pub use acls::{AclError, Acls};
+pub use assertion::{Assertions, Audience};
 pub use basic::Basic;
+pub use cluster::Member;
 pub use credentials::{Credentials, CredentialsError};
+pub use failures::Failures;
 pub use firewall::disabled_endpoints;
+pub use flags::{Access, GuardFlags};
+pub use guard::{Guard, GuardError, Refusal};
+pub use random::random;
+pub use rights::{RIGHTS, not_authorized, right};
+pub use subject::Subject;
 pub use tokens::Tokens;

@@ -1,14 +1,20 @@
 //! Executors' tokens: JSON web tokens (RFC 7519) signed with HMAC-SHA256, as in Mesos.
 
-use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
+use std::{fmt, io};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use meros_plugin_api::Plugins;
 use meros_plugin_api::authn::{Authenticated, Authenticator, Claims, Realm, SecretGenerator};
+use meros_runtime::whole_file;
 use ring::hmac::{self, HMAC_SHA256};
+use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::{Map, Value};
+
+const KEY_BYTES: usize = 32;
 
 /// The only supported header.
 const HEADER: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
@@ -25,6 +31,33 @@ impl Tokens {
     /// `key` signs the tokens. `elsewhere` authenticates callers other than executors.
     pub fn new(key: &[u8], elsewhere: Arc<dyn Authenticator>) -> Self {
         Self { key: hmac::Key::new(HMAC_SHA256, key), elsewhere }
+    }
+
+    /// Has executors authenticate with tokens whose key is in the file `path`, which is created if it is
+    /// missing. Changes nothing if `plugins` make tokens already.
+    ///
+    /// # Errors
+    /// The file can't be read or written.
+    pub fn require(plugins: &mut Plugins, path: &Path) -> io::Result<()> {
+        if plugins.secret_generator.is_some() {
+            return Ok(());
+        }
+        let key = match std::fs::read(path) {
+            Ok(key) if key.len() >= KEY_BYTES => key,
+            Ok(_) => return Err(io::Error::other("the key is too short")),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let mut key = vec![0; KEY_BYTES];
+                SystemRandom::new()
+                    .fill(&mut key)
+                    .map_err(|_| io::Error::other("no random bytes"))?;
+                whole_file::replace(path, &key, 0o600).map(|()| key)?
+            }
+            Err(error) => return Err(error),
+        };
+        let tokens = Arc::new(Self::new(&key, Arc::clone(&plugins.authenticator)));
+        plugins.secret_generator = Some(tokens.clone());
+        plugins.authenticator = tokens;
+        Ok(())
     }
 
     /// The claims of a valid token that hasn't expired.

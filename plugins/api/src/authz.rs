@@ -136,6 +136,10 @@ pub enum Action {
     PruneImages,
     /// `update_priority_classes`: set or remove a priority class.
     UpdatePriorityClass,
+    /// `view_objects`: read a cluster object.
+    ViewObject,
+    /// `update_objects`: create, change or remove a cluster object.
+    UpdateObject,
 }
 
 /// What it is asked of.
@@ -163,6 +167,15 @@ pub enum Object<'a> {
     Agent(&'a str),
     /// A path: an endpoint, or a run spec's id.
     Path(&'a str),
+    /// A cluster object.
+    Stored {
+        /// Its kind, in the singular.
+        kind: &'a str,
+        /// `None` if the kind belongs to the whole cluster.
+        namespace: Option<&'a str>,
+        /// Its name.
+        name: &'a str,
+    },
 }
 
 /// The answer.

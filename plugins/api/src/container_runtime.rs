@@ -23,11 +23,14 @@ use meros_proto::containers::{
 use meros_proto::ids::{AgentId, ContainerId, FrameworkId, TaskId};
 use meros_proto::image_check::ImageCheck;
 use meros_proto::v1;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::daemon_access::DaemonAccess;
 
 use crate::pulls::Pulls;
+
+/// The message of a failed launch for a container that was [`Recovered::Unknown`], and turned out to be missing.
+pub const NOT_FOUND: &str = "The container was never started, or was removed";
 
 /// A future that a trait object can return.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -41,6 +44,12 @@ pub trait RuntimeFactory: fmt::Debug + Send + Sync {
     /// other agents. The runtime still has to refuse them.
     fn forbidden(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Whether nothing suggests that the host has this runtime. An agent then uses it only if the previous one has
+    /// left containers to it.
+    fn is_standby(&self) -> bool {
+        false
     }
 
     /// Makes the runtime of one agent. It must not wait for a daemon: one that is away now may come later.
@@ -106,6 +115,12 @@ pub trait ContainerRuntime: fmt::Debug + Send + Sync {
         None
     }
 
+    /// Whether its daemon answers, if it has one. While it doesn't, frameworks prefer other agents. A check for which
+    /// such a runtime runs no command, or gives no exit status, has no result instead of having failed.
+    fn availability(&self) -> Option<watch::Receiver<bool>> {
+        None
+    }
+
     /// Changes the limits of a running container. That of memory is never lowered.
     fn update(&self, container: ContainerId, limits: Limits);
 
@@ -113,6 +128,12 @@ pub trait ContainerRuntime: fmt::Debug + Send + Sync {
     ///
     /// A later call may shorten the grace, never lengthen it. Unknown and ended containers are ignored.
     fn kill(&self, container: ContainerId, grace: Duration);
+
+    /// Sends a signal to the first process of a container, if it runs. Returns false if the runtime can't send
+    /// signals, which is the default.
+    fn signal(&self, _container: ContainerId, _signal: i32) -> bool {
+        false
+    }
 
     /// The end of a container, or the failure of its launch, is on record: the runtime need not keep it.
     fn forget(&self, container: ContainerId);

@@ -9,5 +9,6 @@ pub mod container_runtime;
 pub mod daemon_access;
 mod plugins;
 pub mod pulls;
+pub mod secret_resolver;
 
 pub use plugins::Plugins;

@@ -85,9 +85,21 @@ impl Flags {
     /// # Errors
     /// A flag's value is wrong; the text is for the operator.
     pub fn factory(&self) -> Result<Arc<dyn RuntimeFactory>, String> {
+        Ok(Arc::new(Factory { settings: self.settings()?, is_standby: false }))
+    }
+
+    /// The same for a host that seems to have no daemon: see [`RuntimeFactory::is_standby`].
+    ///
+    /// # Errors
+    /// As for [`Flags::factory`].
+    pub fn standby_factory(&self) -> Result<Arc<dyn RuntimeFactory>, String> {
+        Ok(Arc::new(Factory { settings: self.settings()?, is_standby: true }))
+    }
+
+    fn settings(&self) -> Result<Settings, String> {
         let config = self.docker_config.as_deref().map(Keychain::from_flag).transpose();
         let keychain = config.map_err(|reason| format!("--docker-config: {reason}"))?;
-        Ok(Arc::new(Factory(Settings {
+        Ok(Settings {
             socket: self.socket(),
             keychain: keychain.unwrap_or_default(),
             stop_timeout: self.docker_stop_timeout,
@@ -95,7 +107,7 @@ impl Flags {
             kill_orphans: self.docker_kill_orphans,
             forbidden: self.docker_forbid.clone(),
             daemon_timeout: self.docker_daemon_timeout,
-        })))
+        })
     }
 
     /// The daemon's socket, whether or not it exists.

@@ -9,17 +9,20 @@ use crate::context::Context;
 use crate::options;
 use crate::request::{Draft, Pull};
 
-/// A task may have fetched its credentials into its `sandbox`. The error is for the user.
+/// A task may have a pull secret, or have fetched its credentials into its `sandbox`. The error is for the user.
 pub(crate) async fn pull(
     context: &Context,
     (image, platform): (&ImageName, &str),
+    info: &v1::ContainerInfo,
     sandbox: &Path,
 ) -> Result<(), String> {
-    let (own, hint) = match Credentials::from_sandbox(sandbox) {
-        Ok(own) => (own, String::new()),
-        // The image may be public.
-        Err(hint) => (None, format!(" ({hint})")),
-    };
+    let of_secret = Credentials::of_container(info)?;
+    let (own, hint) =
+        match of_secret.map_or_else(|| Credentials::from_sandbox(sandbox), |it| Ok(Some(it))) {
+            Ok(own) => (own, String::new()),
+            // The image may be public.
+            Err(hint) => (None, format!(" ({hint})")),
+        };
     let key = (image.clone(), platform.to_owned(), own);
     let pull = || context.pulls.pull(&context.daemon, &context.settings.keychain, key.clone());
     let pulled = context.daemon.until_answered(pull).await;
@@ -49,7 +52,7 @@ pub(crate) async fn pull_ahead(
                 }
             }
         }
-        pull(context, (&image, &draft.platform), sandbox).await
+        pull(context, (&image, &draft.platform), info, sandbox).await
     };
     tokio::select! {
         result = get => result,

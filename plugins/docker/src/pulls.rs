@@ -61,7 +61,7 @@ async fn pull(
     (image, platform, own): Key,
     report: pulls::Pull,
 ) -> Result<(), Failure> {
-    let login = keychain.find(own.as_ref(), image.registry()).await;
+    let login = keychain.find(own.as_ref(), image.registry(), &image.repository()).await;
     let mut layers = Layers::default();
     let note = |message| {
         layers.note(message);

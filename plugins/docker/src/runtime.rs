@@ -41,7 +41,10 @@ const REMOVAL_MAX: Duration = Duration::from_secs(30);
 
 /// Makes Docker runtimes.
 #[derive(Debug)]
-pub(crate) struct Factory(pub(crate) Settings);
+pub(crate) struct Factory {
+    pub(crate) settings: Settings,
+    pub(crate) is_standby: bool,
+}
 
 impl RuntimeFactory for Factory {
     fn kind(&self) -> RuntimeKind {
@@ -49,8 +52,12 @@ impl RuntimeFactory for Factory {
     }
 
     fn forbidden(&self) -> Vec<String> {
-        let values = self.0.forbidden.iter().filter_map(clap::ValueEnum::to_possible_value);
+        let values = self.settings.forbidden.iter().filter_map(clap::ValueEnum::to_possible_value);
         values.map(|it| it.get_name().to_owned()).collect()
+    }
+
+    fn is_standby(&self) -> bool {
+        self.is_standby
     }
 
     fn create(
@@ -59,7 +66,7 @@ impl RuntimeFactory for Factory {
         events: EventSink,
     ) -> Result<Arc<dyn ContainerRuntime>, String> {
         let handle = Handle::try_current().map_err(|error| error.to_string())?;
-        Ok(Arc::new(Runtime::start(self.0.clone(), host, events, handle)))
+        Ok(Arc::new(Runtime::start(self.settings.clone(), host, events, handle)))
     }
 }
 
@@ -228,6 +235,10 @@ impl ContainerRuntime for Runtime {
         Some(&self.context.pulls.reports)
     }
 
+    fn availability(&self) -> Option<watch::Receiver<bool>> {
+        Some(self.context.daemon.availability())
+    }
+
     fn update(&self, id: ContainerId, limits: Limits) {
         let context = Arc::clone(&self.context);
         self.handle.spawn(async move {
@@ -240,6 +251,16 @@ impl ContainerRuntime for Runtime {
         self.order(&id, |orders| {
             orders.kill_at = Some(orders.kill_at.map_or(kill_at, |earlier| earlier.min(kill_at)));
         });
+    }
+
+    fn signal(&self, id: ContainerId, signal: i32) -> bool {
+        let context = Arc::clone(&self.context);
+        self.handle.spawn(async move {
+            let (daemon, name, signal) = (&context.daemon, container_name(&id), signal.to_string());
+            // A refusal says that it doesn't run.
+            let _ = daemon.until_answered(|| daemon.kill(&name, &signal)).await;
+        });
+        true
     }
 
     fn forget(&self, id: ContainerId) {

@@ -61,7 +61,7 @@ async fn start_exec(
     tokio::spawn(async move {
         let terminal = Terminal::Exec(&id);
         let is_over = tokio::select! {
-            is_over = carry(conversation, far_end.input, far_end.output) => is_over,
+            is_over = carry(conversation, far_end.input, far_end.output, Some((&daemon, &id))) => is_over,
             never = terminal.resize_by(&daemon, far_end.resize) => match never {},
         };
         if !is_over {
@@ -81,7 +81,7 @@ pub(crate) async fn attach(daemon: Arc<Daemon>, name: String) -> Result<Session,
     tokio::spawn(async move {
         let terminal = Terminal::Container(&name);
         let is_over = tokio::select! {
-            is_over = carry(conversation, far_end.input, far_end.output) => is_over,
+            is_over = carry(conversation, far_end.input, far_end.output, None) => is_over,
             never = terminal.resize_by(&daemon, far_end.resize) => match never {},
         };
         if is_over {
@@ -93,10 +93,13 @@ pub(crate) async fn attach(daemon: Arc<Daemon>, name: String) -> Result<Session,
 }
 
 /// Carries input and output. Returns whether the process closed its output, and not the reader.
+///
+/// `exec` is the id of a further command.
 async fn carry(
     conversation: Conversation,
     input: mpsc::Receiver<Bytes>,
     output: mpsc::Sender<Output>,
+    mut exec: Option<(&Daemon, &str)>,
 ) -> bool {
     let Conversation { output: mut frames, input: mut stdin } = conversation;
     let write = async {
@@ -110,6 +113,14 @@ async fn carry(
                 () = output.closed() => return false,
             };
             let Some(Ok(frame)) = frame else { return true };
+            let frame = match (frame, exec.take()) {
+                (Output::Stdout(text), Some((daemon, id)))
+                    if is_refusal(&text, daemon, id).await =>
+                {
+                    Output::Stderr(text)
+                }
+                (frame, _) => frame,
+            };
             if output.send(frame).await.is_err() {
                 return false;
             }
@@ -119,6 +130,12 @@ async fn carry(
         is_over = read => is_over,
         never = write => never,
     }
+}
+
+/// Whether the first output of a command is the daemon's reason for not starting it.
+async fn is_refusal(text: &[u8], daemon: &Daemon, id: &str) -> bool {
+    ["OCI runtime", "unable to find "].iter().any(|it| text.starts_with(it.as_bytes()))
+        && daemon.inspect_exec(id).await.is_ok_and(|it| it.pid.unwrap_or(0) == 0)
 }
 
 /// Ends the process's input when the sender is dropped.

@@ -22,39 +22,50 @@ use tokio::sync::broadcast;
 use crate::server::{Answer, BoxError};
 
 const REVOKED: &str = "The credential is no longer valid";
+const INTERRUPTED: &str = "The credential has to be checked again";
 
 /// A request that has missed more revocations than this is ended too.
 const MISSED_MAX: usize = 256;
 
 type IsRevoked = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
-static REVOCATIONS: LazyLock<broadcast::Sender<IsRevoked>> =
+static REVOCATIONS: LazyLock<broadcast::Sender<(IsRevoked, StatusCode)>> =
     LazyLock::new(|| broadcast::Sender::new(MISSED_MAX));
 
 /// Ends the requests in progress whose `Authorization` header `is_revoked`. New requests must already be refused.
 pub fn revoke(is_revoked: impl Fn(&str) -> bool + Send + Sync + 'static) {
     // It fails if no request is in progress.
-    let _ = REVOCATIONS.send(Arc::new(is_revoked));
+    let _ = REVOCATIONS.send((Arc::new(is_revoked), StatusCode::UNAUTHORIZED));
+}
+
+/// The same with 503, for credentials that may still be valid: clients try again.
+pub fn interrupt(is_affected: impl Fn(&str) -> bool + Send + Sync + 'static) {
+    let _ = REVOCATIONS.send((Arc::new(is_affected), StatusCode::SERVICE_UNAVAILABLE));
 }
 
 /// Completes when a request's credential is revoked. `None`: it has none.
-pub(crate) struct Revocation(Option<BoxFuture<'static, ()>>);
+pub struct Revocation(Option<BoxFuture<'static, StatusCode>>);
 
 impl Revocation {
     /// Must be called before the request is authenticated, so that no revocation falls in between.
-    pub(crate) fn of(headers: &HeaderMap) -> Self {
+    pub fn of(headers: &HeaderMap) -> Self {
         Self(headers.get(AUTHORIZATION).cloned().map(|header| {
             let mut revocations = REVOCATIONS.subscribe();
             async move {
                 let header = header.to_str().unwrap_or_default();
-                while revocations.recv().await.is_ok_and(|is_revoked| !is_revoked(header)) {}
+                while let Ok((is_revoked, status)) = revocations.recv().await {
+                    if is_revoked(header) {
+                        return status;
+                    }
+                }
+                StatusCode::SERVICE_UNAVAILABLE
             }
             .boxed()
         }))
     }
 
-    /// Answers 401 if the revocation comes before the response, and breaks a streamed body off if it comes later.
-    pub(crate) async fn guard(
+    /// Answers 401 or 503 if the revocation comes before the response, and breaks a streamed body off if it comes later.
+    pub async fn guard(
         self,
         response: impl Future<Output = Result<Answer, Infallible>>,
     ) -> Result<Answer, Infallible> {
@@ -62,9 +73,10 @@ impl Revocation {
         let response = tokio::select! {
             biased;
             response = response => response?,
-            () = &mut revoked => {
-                let mut refusal = Answer::new(Full::from(REVOKED).map_err(Into::into).boxed_unsync());
-                *refusal.status_mut() = StatusCode::UNAUTHORIZED;
+            status = &mut revoked => {
+                let text = if status == StatusCode::UNAUTHORIZED { REVOKED } else { INTERRUPTED };
+                let mut refusal = Answer::new(Full::from(text).map_err(Into::into).boxed_unsync());
+                *refusal.status_mut() = status;
                 return Ok(refusal);
             }
         };
@@ -78,7 +90,7 @@ impl Revocation {
 struct GuardedBody {
     body: UnsyncBoxBody<Bytes, BoxError>,
     /// `None` once it has completed.
-    revoked: Option<BoxFuture<'static, ()>>,
+    revoked: Option<BoxFuture<'static, StatusCode>>,
 }
 
 impl Body for GuardedBody {

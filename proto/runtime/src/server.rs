@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, TryFutureExt, ok};
-use http::header::{HeaderValue, SERVER};
+use http::header::{HOST, HeaderValue, LOCATION, SERVER};
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
@@ -27,12 +27,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::util::BoxCloneService;
 use tower::{Service, ServiceExt};
-use tracing::{Instrument, debug, info_span, warn};
+use tracing::{Instrument, debug, info, info_span, warn};
 
 use crate::http::browser::{BrowserPolicy, Verdict};
 use crate::revocation::Revocation;
 use crate::tls::Party;
-use crate::tls::accept::{Security, open};
+use crate::tls::accept::{Opened, PlainException, Security, TLS_REQUIRED, open};
+use crate::tls::certificate::Certificate;
 use crate::tls::framed::{self, FramedConnection};
 
 /// Timeout for the headers of a connection's first request. After that it may be idle for ever:
@@ -65,6 +66,8 @@ pub enum ListenError {
     NotOurs(IpAddr),
     #[error("cannot listen on {address}: {error}")]
     Refused { address: SocketAddr, error: io::Error },
+    #[error("cannot listen on --plain-address {address}: {error}")]
+    Plain { address: SocketAddr, error: io::Error },
 }
 
 /// Binds `address`. Port 0 means any free one.
@@ -89,14 +92,48 @@ pub struct Connection {
     pub peer: SocketAddr,
     /// The client's kind of member, if it has a certificate of this cluster.
     pub party: Option<Party>,
-    /// Closes the connection immediately, for peers that don't read any more.
+    /// That certificate. A master may have revoked it.
+    pub certificate: Option<Arc<Certificate>>,
+    pub is_tls: bool,
+    /// Whether the client is on this host, and in the same network namespace if it uses TCP.
+    pub is_local: bool,
+    /// Closes the connection immediately, for peers that don't read any more. Cancelled at its end.
     pub cut: CancellationToken,
+}
+
+impl Connection {
+    /// In plain text, from another host.
+    pub fn new(peer: SocketAddr, cut: CancellationToken) -> Self {
+        Self { peer, party: None, certificate: None, is_tls: false, is_local: false, cut }
+    }
 }
 
 #[derive(Debug)]
 pub enum Listener {
     Port(TcpListener),
+    /// With a second port, for plain text.
+    Ports {
+        main: TcpListener,
+        plain: TcpListener,
+    },
     Socket(UnixListener),
+}
+
+enum Accepted {
+    Port(TcpStream),
+    PlainPort(TcpStream),
+    Socket(UnixStream),
+}
+
+/// How the requests of a connection are treated.
+#[derive(Clone, Copy)]
+enum Transport {
+    Plain,
+    /// Plain text on a port that requires TLS.
+    Restricted(PlainException),
+    /// The port for plain text, with this number.
+    PlainPort(u16),
+    Tls,
 }
 
 impl From<TcpListener> for Listener {
@@ -112,22 +149,38 @@ impl From<UnixListener> for Listener {
 }
 
 impl Listener {
-    async fn accept(&self) -> io::Result<(Either<TcpStream, UnixStream>, SocketAddr)> {
+    /// Adds a port for plain text at `plain` to `main`.
+    ///
+    /// # Errors
+    /// [`ListenError::Plain`].
+    pub async fn with_plain(
+        main: TcpListener,
+        plain: Option<SocketAddr>,
+    ) -> Result<Self, ListenError> {
+        let Some(address) = plain else { return Ok(Self::Port(main)) };
+        let failed = |error| ListenError::Plain { address, error };
+        let plain = TcpListener::bind(address).await.map_err(failed)?;
+        info!("plain text is served at {}", plain.local_addr().map_err(failed)?);
+        Ok(Self::Ports { main, plain })
+    }
+
+    async fn accept(&self) -> io::Result<(Accepted, SocketAddr)> {
         match self {
-            Self::Port(listener) => {
-                let (stream, peer) = listener.accept().await?;
-                Ok((Either::Left(stream), peer))
-            }
+            Self::Port(main) => main.accept().await.map(|it| (Accepted::Port(it.0), it.1)),
+            Self::Ports { main, plain } => tokio::select! {
+                accepted = main.accept() => accepted.map(|it| (Accepted::Port(it.0), it.1)),
+                accepted = plain.accept() => accepted.map(|it| (Accepted::PlainPort(it.0), it.1)),
+            },
             Self::Socket(listener) => {
                 let (stream, _) = listener.accept().await?;
-                Ok((Either::Right(stream), SocketAddr::from(([0, 0, 0, 0], 0))))
+                Ok((Accepted::Socket(stream), SocketAddr::from(([0, 0, 0, 0], 0))))
             }
         }
     }
 }
 
-pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
-pub(crate) type Answer = Response<UnsyncBoxBody<Bytes, BoxError>>;
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+pub type Answer = Response<UnsyncBoxBody<Bytes, BoxError>>;
 type Served = BoxCloneService<Request<Incoming>, Answer, Infallible>;
 
 /// Serves `listener` until `shutdown`. Then requests in progress have three seconds to finish
@@ -166,17 +219,14 @@ fn start(
 
 fn checking_browsers(service: Served, policy: BrowserPolicy) -> Served {
     let policy = Arc::new(policy);
-    let own = |status, text: &'static str| {
-        let mut answer = Response::new(Full::from(text).map_err(Into::into).boxed_unsync());
-        *answer.status_mut() = status;
-        answer
-    };
     BoxCloneService::new(tower::service_fn(move |request: Request<Incoming>| {
         let (answer, headers) = match policy.check(&request) {
             Verdict::Handle(headers) => (Either::Left(service.clone().oneshot(request)), headers),
-            Verdict::Preflight(headers) => (Either::Right(ok(own(StatusCode::OK, ""))), headers),
+            Verdict::Preflight(headers) => {
+                (Either::Right(ok(text_answer(StatusCode::OK, ""))), headers)
+            }
             Verdict::Refuse(why) => {
-                (Either::Right(ok(own(StatusCode::FORBIDDEN, why))), HeaderMap::new())
+                (Either::Right(ok(text_answer(StatusCode::FORBIDDEN, why))), HeaderMap::new())
             }
         };
         answer.map_ok(|mut answer: Answer| {
@@ -184,6 +234,12 @@ fn checking_browsers(service: Served, policy: BrowserPolicy) -> Served {
             answer
         })
     }))
+}
+
+fn text_answer(status: StatusCode, text: &'static str) -> Answer {
+    let mut answer = Response::new(Full::from(text).map_err(Into::into).boxed_unsync());
+    *answer.status_mut() = status;
+    answer
 }
 
 async fn accept(
@@ -208,17 +264,9 @@ async fn accept(
                 }
             },
         };
-        let connection = Connection { peer, party: None, cut: cut_all.child_token() };
+        let connection = Connection::new(peer, cut_all.child_token());
         let (service, shutdown) = (service.clone(), shutdown.clone());
-        let task = match stream {
-            Either::Left(stream) => {
-                Either::Left(serve_port(stream, security.clone(), connection, service, shutdown))
-            }
-            // Local clients need no certificate.
-            Either::Right(stream) => {
-                Either::Right(serve_http(stream, connection, service, shutdown))
-            }
-        };
+        let task = serve_accepted(stream, security.clone(), connection, service, shutdown);
         connections.spawn(task.instrument(info_span!("connection", %peer)));
     }
     drop(listener);
@@ -231,41 +279,63 @@ async fn accept(
 }
 
 /// Detects the protocol of a connection and serves it.
-async fn serve_port(
-    stream: TcpStream,
+async fn serve_accepted(
+    accepted: Accepted,
     security: Option<Security>,
     mut connection: Connection,
     service: Served,
     shutdown: CancellationToken,
 ) {
+    let (stream, is_plain_port) = match accepted {
+        Accepted::Port(stream) => (stream, false),
+        Accepted::PlainPort(stream) => (stream, true),
+        Accepted::Socket(stream) => {
+            connection.is_local = true;
+            return serve_http(stream, Transport::Plain, connection, service, shutdown).await;
+        }
+    };
     if let Err(error) = prepare(&stream) {
         debug!(%error, "could not set the connection's options");
     }
-    let Some(security) = security else {
-        return serve_http(stream, connection, service, shutdown).await;
-    };
-    let opening = tokio::time::timeout(HEADERS_TIMEOUT, open(stream, &security));
-    let opened = tokio::select! {
-        opened = opening => opened,
-        () = connection.cut.cancelled() => return,
-        () = shutdown.cancelled() => return,
-    };
-    match opened {
-        Ok(Ok((Either::Right(stream), party))) if framed::is_framed(&stream) => {
-            security.deliver(FramedConnection { party, stream }).await;
+    let Ok(own) = stream.local_addr() else { return };
+    let peer = connection.peer.ip().to_canonical();
+    connection.is_local = peer.is_loopback() || peer == own.ip().to_canonical();
+    let (stream, transport) = match security {
+        _ if is_plain_port => (Either::Left(stream), Transport::PlainPort(own.port())),
+        None => (Either::Left(stream), Transport::Plain),
+        Some(security) => {
+            let opening = tokio::time::timeout(HEADERS_TIMEOUT, open(stream, &security));
+            let opened = tokio::select! {
+                opened = opening => opened,
+                () = connection.cut.cancelled() => return,
+                () = shutdown.cancelled() => return,
+            };
+            match opened {
+                Ok(Ok(Opened::Plain(stream, exception))) => (
+                    Either::Left(stream),
+                    exception.map_or(Transport::Plain, Transport::Restricted),
+                ),
+                Ok(Ok(Opened::Tls(stream, certificate))) => {
+                    let party = certificate.as_ref().map(Certificate::party);
+                    if framed::is_framed(&stream) {
+                        return security.deliver(FramedConnection { party, stream }).await;
+                    }
+                    let certificate = certificate.map(Arc::new);
+                    connection = Connection { party, certificate, is_tls: true, ..connection };
+                    (Either::Right(stream), Transport::Tls)
+                }
+                Ok(Err(error)) => return debug!(%error, "could not open the connection"),
+                Err(_) => return debug!("received no request"),
+            }
         }
-        Ok(Ok((stream, party))) => {
-            connection.party = party;
-            serve_http(stream, connection, service, shutdown).await;
-        }
-        Ok(Err(error)) => debug!(%error, "could not open the connection"),
-        Err(_) => debug!("received no request"),
-    }
+    };
+    serve_http(stream, transport, connection, service, shutdown).await;
 }
 
 /// Serves HTTP on a connection until it ends.
 async fn serve_http(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    transport: Transport,
     connection: Connection,
     service: Served,
     shutdown: CancellationToken,
@@ -276,9 +346,10 @@ async fn serve_http(
         move |mut request: Request<Incoming>| {
             has_request.store(true, Ordering::Relaxed);
             request.extensions_mut().insert(connection.clone());
-            answer(service.clone(), request)
+            answer(service.clone(), request, transport)
         }
     });
+    let _ended = connection.cut.clone().drop_guard();
     let builder = protocol_options();
     let serving = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(serving);
@@ -329,11 +400,52 @@ fn protocol_options() -> auto::Builder<TokioExecutor> {
     builder
 }
 
-async fn answer(service: Served, request: Request<Incoming>) -> Result<Answer, Infallible> {
+async fn answer(
+    service: Served,
+    mut request: Request<Incoming>,
+    transport: Transport,
+) -> Result<Answer, Infallible> {
+    if let (Transport::Restricted(is_allowed), Some(connection)) =
+        (transport, request.extensions().get())
+        && !is_allowed(request.uri().path(), connection)
+    {
+        return Ok(text_answer(StatusCode::BAD_REQUEST, TLS_REQUIRED));
+    }
+    // HTTP/2 has the host in the URI.
+    if let Some(host) = request.uri().authority().and_then(|it| it.as_str().parse().ok()) {
+        request.headers_mut().entry(HOST).or_insert(host);
+    }
+    let host = request.headers().get(HOST).cloned();
     let revocation = Revocation::of(request.headers());
     let mut answer = revocation.guard(service.oneshot(request)).await?;
     answer.headers_mut().insert(SERVER, HeaderValue::from_static(SERVER_HEADER));
+    let is_redirect = answer.status().is_redirection();
+    if let Some(location) = answer.headers_mut().get_mut(LOCATION)
+        && let Some(adapted) = adapt_location(location, host.as_ref(), is_redirect, transport)
+    {
+        *location = adapted;
+    }
     Ok(answer)
+}
+
+/// Keeps a client on its transport: links to this server get `https`, and redirects from the port for plain
+/// text go to the same port of the other server.
+fn adapt_location(
+    location: &HeaderValue,
+    own_host: Option<&HeaderValue>,
+    is_redirect: bool,
+    transport: Transport,
+) -> Option<HeaderValue> {
+    let (scheme, rest) = location.to_str().ok()?.split_once("//")?;
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let adapted = match (transport, scheme) {
+        (Transport::Tls, "http:") if own_host? == authority => format!("https://{rest}"),
+        (Transport::PlainPort(port), "" | "http:") if is_redirect => {
+            format!("{scheme}//{}:{port}{path}", authority.rsplit_once(':')?.0)
+        }
+        _ => return None,
+    };
+    adapted.parse().ok()
 }
 
 #[cfg(test)]
@@ -342,6 +454,24 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
+
+    #[test]
+    fn a_location_keeps_the_client_on_its_transport() {
+        let plain = Transport::PlainPort(80);
+        for (location, is_redirect, transport, adapted) in [
+            ("http://own:1/a", false, Transport::Tls, Some("https://own:1/a")),
+            ("http://other:1/a", true, Transport::Tls, None),
+            ("//[::1]:1/a?b", true, plain, Some("//[::1]:80/a?b")),
+            ("http://other:1", true, plain, Some("http://other:80")),
+            ("/ui?next=//a:1", true, plain, None),
+            ("http://other:1/a", false, plain, None),
+            ("//other:1/a", true, Transport::Plain, None),
+        ] {
+            let [location, own] = [location, "own:1"].map(HeaderValue::from_static);
+            let found = adapt_location(&location, Some(&own), is_redirect, transport);
+            assert_eq!(found, adapted.map(HeaderValue::from_static), "{location:?}");
+        }
+    }
 
     #[tokio::test]
     async fn a_port_in_use_fails_with_one_line() {
@@ -419,8 +549,14 @@ mod tests {
     async fn a_connection_stays_open_between_requests() {
         let (mut client, stream) = tokio::io::duplex(1 << 10);
         let service = BoxCloneService::new(tower::service_fn(|_| ok(Answer::default())));
-        let connection = Connection { peer: ANY, party: None, cut: CancellationToken::new() };
-        tokio::spawn(serve_http(stream, connection, service, CancellationToken::new()));
+        let connection = Connection::new(ANY, CancellationToken::new());
+        tokio::spawn(serve_http(
+            stream,
+            Transport::Plain,
+            connection,
+            service,
+            CancellationToken::new(),
+        ));
         for _ in 0..2 {
             client.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.expect("it is open");
             let mut answer = Vec::with_capacity(1 << 10);

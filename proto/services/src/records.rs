@@ -79,6 +79,12 @@ fn is_behind_host(task: &Endpoint) -> bool {
     task.container_addresses.is_empty() || task.ports.iter().any(|port| port.host_port != 0)
 }
 
+/// A discovery name that ends with the task's top-level role and a dot. It gets no flat forms.
+fn exact_name(task: &Endpoint) -> Option<&str> {
+    let name = task.discovery_name.as_deref()?.strip_suffix('.')?;
+    (Some(name.rsplit_once('.')?.1) == task.role.split('/').next()).then_some(name)
+}
+
 fn in_mesos(name: &str) -> String {
     format!("{name}.{MESOS_ZONE}")
 }
@@ -88,10 +94,14 @@ struct Records(Vec<Record>);
 impl Records {
     fn add_task(&mut self, task: &Endpoint) {
         let framework = names::labels(&task.framework_name);
-        let label = names::label(task.discovery_name.as_ref().unwrap_or(&task.name));
+        let label = match exact_name(task) {
+            Some(name) => name.to_owned(),
+            None => names::label(task.discovery_name.as_ref().unwrap_or(&task.name)),
+        };
         let automatic =
             if is_behind_host(task) { &task.host_addresses } else { &task.container_addresses };
         let raw = task.discovery_name.as_ref().filter(|it| **it != label && names::is_valid(it));
+        let raw = raw.filter(|_| exact_name(task).is_none());
         for name in raw.into_iter().chain([&label]).filter(|name| !name.is_empty()) {
             self.add_mesos_names(task, name, &framework, automatic);
         }
@@ -173,7 +183,9 @@ impl Records {
         let hosts = task.ports.iter().flat_map(|port| &port.virtual_addresses).map(|it| &it.host);
         for host in hosts.filter(|host| host.parse::<Ipv4Addr>().is_err()) {
             let service = names::service(host, framework);
-            let of_dcos = format!("{}.{framework}.l4lb.{DCOS_ZONE}", names::labels(host));
+            let name =
+                if exact_name(task).is_some() { names::of_path(host) } else { names::labels(host) };
+            let of_dcos = format!("{name}.{framework}.l4lb.{DCOS_ZONE}");
             self.add(of_dcos, Data::Virtual(service.clone()));
             self.add(service.clone(), Data::Virtual(service));
         }

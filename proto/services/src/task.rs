@@ -1,5 +1,6 @@
 //! Derives the endpoint of a running task from its `TaskInfo` and its latest status.
 
+use meros_proto::containers::DEFAULT_BRIDGE;
 use meros_proto::resources::Ranges;
 use meros_proto::services::endpoint::Readiness;
 use meros_proto::services::{Endpoint, Port};
@@ -9,8 +10,11 @@ use meros_proto::v1::container_info::docker_info::Network;
 use crate::labels;
 
 const PORTS_MAX: usize = 1_024;
-/// The built-in runtime's bridge, which has the same subnet on every host.
-const DEFAULT_BRIDGE: &str = "mesos-bridge";
+
+/// The absolute id of the app or pod that a task of Marathon belongs to: `shop_web.instance-…` is of `/shop/web`.
+pub fn app_of(task: &str) -> Option<String> {
+    task.rsplit_once(".instance-").map(|(app, _)| format!("/{}", app.replace('_', "/")))
+}
 
 /// What is known of a task in TASK_RUNNING.
 #[derive(Debug, Clone, Copy)]
@@ -137,6 +141,7 @@ impl RunningTask<'_> {
     fn is_on_default_bridge(&self) -> bool {
         match self.containers().find_map(|it| it.docker.as_ref()) {
             Some(docker) => docker.network() == Network::Bridge,
+            // The default bridge has the same subnet on every host.
             None => self.networks().all(|it| ["", DEFAULT_BRIDGE].contains(&it.name())),
         }
     }

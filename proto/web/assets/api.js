@@ -1,6 +1,6 @@
 // What buttons and editors share: calls of the API, their errors, and inputs for JSON values.
 
-/** @typedef {{label: string, pointer: string, kind: "text" | "number"}} Field */
+/** @typedef {{label: string, pointer: string, kind: "text" | "number", implies: [string, string][]}} Field */
 /** @typedef {{path: string, errors: string[], hint?: string}} Detail */
 /** @typedef {{ok: boolean, body: any, warning?: string | null}} Answer */
 
@@ -24,11 +24,28 @@ export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(
 /** @param {number} millis */
 export const sleep = (millis) => new Promise((resolve) => setTimeout(resolve, millis));
 
-/**
- * Browsers refuse relative URLs on a page that was opened as `http://USER:PASSWORD@HOST`.
- * @param {string} path
- */
-export const absolute = (path) => location.origin + path;
+/** The key of a session's proof in the origin's storage. See master/src/front/session.rs. */
+export const PROOF = "meros-proof";
+
+/** `fetch` within the session, if there is one. @type {(path: string, options?: RequestInit) => Promise<Response>} */
+export function request(path, options = {}) {
+  const headers = new Headers(options.headers);
+  // Also an empty one keeps the browser from asking for a password itself.
+  if (document.querySelector("#sign-in, #sign-out")) headers.set(PROOF, localStorage.getItem(PROOF) ?? "");
+  // Browsers refuse relative URLs on a page that was opened as `http://USER:PASSWORD@HOST`.
+  return fetch(location.origin + path, { ...options, headers });
+}
+
+/** Yields each line of a response as it arrives. @type {(body: ReadableStream) => AsyncGenerator<string>} */
+export async function* lines(body) {
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  for (let read = await reader.read(); !read.done; read = await reader.read()) {
+    const all = (rest + read.value).split("\n");
+    rest = all.pop() ?? "";
+    yield* all;
+  }
+}
 
 /**
  * @param {string} method
@@ -40,8 +57,7 @@ export const absolute = (path) => location.origin + path;
 export async function call(method, path, body, signal) {
   const headers = { "Content-Type": "application/json", Accept: "application/json" };
   try {
-    const request = { method, headers, signal, body: body === null ? null : JSON.stringify(body) };
-    const response = await fetch(absolute(path), request);
+    const response = await request(path, { method, headers, signal, body: body === null ? null : JSON.stringify(body) });
     const text = await response.text();
     const isJson = text && response.headers.get("Content-Type")?.includes("json");
     return {
@@ -70,9 +86,9 @@ export function refusal(answer, force) {
     const why = element("p", {}, "A running deployment is changing this app.");
     return notice("warn", why, element("button", { type: "button", onclick: force }, "Replace that deployment"));
   }
-  const lines = details(answer).map(({ path, errors, hint }) =>
+  const reasons = details(answer).map(({ path, errors, hint }) =>
     element("p", {}, element("code", {}, path === "/" ? "" : `${path} `), hint ?? errors.join("; ")));
-  return notice("bad", ...(lines.length ? lines : [answer.body.message]));
+  return notice("bad", ...(reasons.length ? reasons : [answer.body.message]));
 }
 
 /** @param {string} url */
@@ -93,9 +109,15 @@ function replaced(json, [key, ...rest], value) {
   return /^\d+$/.test(key) ? entries.map(([, item]) => item) : Object.fromEntries(entries);
 }
 
+/** @param {string} pointer */
+const keysOf = (pointer) => pointer.split("/").slice(1);
+
+/** @type {(json: any, keys: string[]) => unknown} */
+const valueAt = (json, keys) => keys.reduce((value, key) => value?.[key], json);
+
 /** @param {Field} field */
-export function inputFor({ label, pointer, kind }) {
-  const keys = pointer.split("/").slice(1);
+export function inputFor({ label, pointer, kind, implies }) {
+  const keys = keysOf(pointer);
   const input = element("input", { type: kind, name: pointer, spellcheck: false, autocapitalize: "off" });
   if (kind === "number") Object.assign(input, { min: "0", step: "any" });
   return {
@@ -103,7 +125,7 @@ export function inputFor({ label, pointer, kind }) {
     label: element("label", { className: kind }, label, input),
     /** @param {any} json */
     show(json) {
-      const text = String(keys.reduce((value, key) => value?.[key], json) ?? "");
+      const text = String(valueAt(json, keys) ?? "");
       // An input drops line breaks, which would damage a script.
       Object.assign(input, { value: text, readOnly: text.includes("\n") });
     },
@@ -111,6 +133,14 @@ export function inputFor({ label, pointer, kind }) {
     applyTo(json) {
       const value = kind === "number" ? input.valueAsNumber : input.value;
       return replaced(json, keys, input.value === "" ? undefined : value) ?? {};
+    },
+    /** Adds what a value implies, or removes it if there is none. Keeps what the user wrote. @param {any} json */
+    complete(json) {
+      return implies.reduce((json, [pointer, text]) => {
+        const [at, isSet] = [keysOf(pointer), input.value !== ""];
+        const applies = JSON.stringify(valueAt(json, at)) === (isSet ? undefined : text);
+        return applies ? (replaced(json, at, isSet ? JSON.parse(text) : undefined) ?? {}) : json;
+      }, json);
     },
   };
 }

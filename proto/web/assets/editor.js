@@ -76,8 +76,11 @@ for (const field of fields) field.show(parse());
 byId("editor").oninput = ({ target }) => {
   const definition = parse();
   const typedIn = fields.find((field) => field.input === target);
-  if (definition && typedIn) json.value = JSON.stringify(typedIn.applyTo(definition), null, 2);
-  else if (definition) fields.forEach((field) => field.show(definition));
+  if (definition && typedIn) {
+    const affected = [typedIn, ...fields.filter((field) => field.input.value)];
+    const completed = affected.reduce((json, field) => field.complete(json), typedIn.applyTo(definition));
+    json.value = JSON.stringify(completed, null, 2);
+  } else if (definition) fields.forEach((field) => field.show(definition));
   clearTimeout(typing);
   typing = window.setTimeout(check, 300);
 };

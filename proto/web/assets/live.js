@@ -1,6 +1,6 @@
 // Keeps the page current: when the role reports a change, fetches it again and applies the difference.
 
-import { absolute, byId, sleep } from "./api.js";
+import { PROOF, byId, lines, request, sleep } from "./api.js";
 
 /** The pause after an update, in multiples of its time on the server: 1 % of a core. */
 const PAUSE_FACTOR = 100;
@@ -9,14 +9,18 @@ const [PAUSE_MIN, PAUSE_MAX, RETRY] = [500, 10_000, 2_000];
 const UNITS = [["day", 86_400], ["hour", 3_600], ["minute", 60], ["second", 1]];
 const relative = new Intl.RelativeTimeFormat("en", { style: "short" });
 
-/** @type {EventSource | undefined} */
-let changes;
-let [isStale, isUpdating, isReloading, latestRequest] = [false, false, false, 0];
+let listening = new AbortController();
+let [isLive, isStale, isUpdating, isReloading, latestRequest] = [false, false, false, false, 0];
 
 /** A second reload would abort the first. */
 function reload() {
   if (!isReloading) location.reload();
   isReloading = true;
+}
+
+/** Another master leads, or the session has ended. @param {Response} response */
+function reloadIfOutdated({ type, status }) {
+  if (type === "opaqueredirect" || (status === 401 && document.getElementById("sign-out"))) reload();
 }
 
 /** @param {Document} page */
@@ -66,22 +70,22 @@ function showConnection(text, tone) {
 
 /** Updates the page. Returns the milliseconds to wait before the next time. */
 export async function refresh() {
-  const request = ++latestRequest;
+  const number = ++latestRequest;
   try {
-    const response = await fetch(absolute(location.pathname + location.search), { redirect: "manual" });
-    // Another master leads.
-    if (response.type === "opaqueredirect") reload();
+    const response = await request(location.pathname + location.search, { redirect: "manual" });
+    reloadIfOutdated(response);
     const cost = response.headers.get("Server-Timing")?.match(/render;dur=([\d.]+)/);
     if (!cost || response.status >= 500) throw new Error("not a page");
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
-    if (request !== latestRequest) return PAUSE_MIN;
+    if (number !== latestRequest) return PAUSE_MIN;
     // An error page has become the real one, which needs its script.
     if (page.querySelectorAll("[type=module]").length > document.querySelectorAll("[type=module]").length) {
       reload();
     }
     showTimes(page);
     for (const part of page.querySelectorAll("#main, #sections")) patch(byId(part.id), part);
-    if (changes?.readyState === EventSource.OPEN) showConnection("Live", "good");
+    document.dispatchEvent(new Event("refreshed"));
+    if (isLive) showConnection("Live", "good");
     return Math.min(Math.max(Number(cost[1]) * PAUSE_FACTOR, PAUSE_MIN), PAUSE_MAX);
   } catch {
     showConnection("Not live", "bad");
@@ -101,20 +105,29 @@ async function update() {
   isUpdating = false;
 }
 
-/** Hidden tabs don't listen: a browser has only six connections to a server. */
-function listen() {
-  changes?.close();
-  if (document.hidden) return;
-  const source = (changes = new EventSource(absolute("/ui/changes")));
-  source.onmessage = update;
-  source.onerror = async () => {
-    source.close();
+/** Hidden tabs don't listen: a browser has only six connections to a server. `EventSource` can't send the proof. */
+async function listen() {
+  listening.abort();
+  const { signal } = (listening = new AbortController());
+  while (!document.hidden) {
+    let isRefused = false;
+    try {
+      const response = await request(document.body.dataset.changes ?? "", { signal, redirect: "manual" });
+      reloadIfOutdated(response);
+      isRefused = [401, 403].includes(response.status);
+      if (response.ok && response.body) {
+        isLive = true;
+        for await (const line of lines(response.body)) if (line.startsWith("data:")) update();
+      }
+    } catch {
+      // The stream broke off.
+    }
+    if (signal.aborted) return;
+    isLive = false;
     showConnection("Not live", "bad");
     await sleep(RETRY);
-    const probe = await fetch(source.url, { method: "HEAD", redirect: "manual" }).catch(() => null);
-    if (probe?.type === "opaqueredirect") reload();
-    else if (changes === source && ![401, 403].includes(probe?.status ?? 0)) listen();
-  };
+    if (signal.aborted || isRefused) return;
+  }
 }
 
 let typing = 0;
@@ -128,6 +141,18 @@ document.addEventListener("input", ({ target }) => {
     refresh();
   }, 200);
 });
+
+document.getElementById("sign-out")?.addEventListener("click", async () => {
+  // The session's end also ends the stream, whose reload would abort this request.
+  isReloading = true;
+  const ending = request("/session", { method: "DELETE" }).catch(() => null);
+  localStorage.removeItem(PROOF);
+  if (!(await ending)?.ok) alert("This browser is signed out, but the servers couldn't end the session.");
+  isReloading = false;
+  reload();
+});
+// Another tab has signed out.
+window.addEventListener("storage", ({ key, newValue }) => key === PROOF && !newValue && reload());
 
 showTimes(document);
 setInterval(() => showTimes(document), 5_000);

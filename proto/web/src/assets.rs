@@ -14,6 +14,7 @@ pub fn asset(name: &str) -> Option<Response<Bytes>> {
         "buttons.js" => (SCRIPT, include_str!("../assets/buttons.js")),
         "editor.js" => (SCRIPT, include_str!("../assets/editor.js")),
         "live.js" => (SCRIPT, include_str!("../assets/live.js")),
+        "session.js" => (SCRIPT, include_str!("../assets/session.js")),
         "task.js" => (SCRIPT, include_str!("../assets/task.js")),
         _ => return None,
     };

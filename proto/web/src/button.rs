@@ -62,14 +62,20 @@ pub struct Field {
     /// A JSON pointer.
     pointer: &'static str,
     kind: &'static str,
+    /// Pointers with values in JSON, which are set while this input has a value.
+    implies: &'static [(&'static str, &'static str)],
 }
 
 impl Field {
     pub const fn text(label: &'static str, pointer: &'static str) -> Self {
-        Self { label, pointer, kind: "text" }
+        Self { label, pointer, kind: "text", implies: &[] }
     }
 
     pub const fn number(label: &'static str, pointer: &'static str) -> Self {
-        Self { label, pointer, kind: "number" }
+        Self { label, pointer, kind: "number", implies: &[] }
+    }
+
+    pub const fn implying(self, implies: &'static [(&'static str, &'static str)]) -> Self {
+        Self { implies, ..self }
     }
 }

@@ -13,7 +13,6 @@ use tokio_util::sync::CancellationToken;
 /// Changes within this time are reported as one.
 const INTERVAL: Duration = Duration::from_millis(250);
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-const CHANGED: Bytes = Bytes::from_static(b"data: {}\n\n");
 
 #[derive(Clone, Default)]
 pub struct Changes {
@@ -25,6 +24,9 @@ pub struct Changes {
 impl Changes {
     /// Where every role serves the stream.
     pub const PATH: &str = "/ui/changes";
+
+    /// The event for a change.
+    pub const FRAME: Bytes = Bytes::from_static(b"data: {}\n\n");
 
     pub fn notify(&self) {
         if self.is_awaited.load(Ordering::SeqCst) && self.is_awaited.swap(false, Ordering::SeqCst) {
@@ -42,13 +44,13 @@ impl Changes {
         let later = stream::unfold(listener, |(mut changes, is_awaited)| async move {
             sleep(INTERVAL).await;
             let frame = match timeout(KEEP_ALIVE, changes.changed()).await {
-                Ok(changed) => changed.ok().map(|()| CHANGED)?,
+                Ok(changed) => changed.ok().map(|()| Self::FRAME)?,
                 Err(_) => Bytes::from_static(b":\n\n"),
             };
             is_awaited.store(true, Ordering::SeqCst);
             Some((frame, (changes, is_awaited)))
         });
-        stream::iter([CHANGED]).chain(later).take_until(stop.cancelled_owned())
+        stream::iter([Self::FRAME]).chain(later).take_until(stop.cancelled_owned())
     }
 }
 
@@ -63,7 +65,7 @@ mod tests {
         for _ in 0..2 {
             (0..100).for_each(|_| changes.notify());
             for stream in &mut streams {
-                assert_eq!(stream.next().await, Some(CHANGED));
+                assert_eq!(stream.next().await, Some(Changes::FRAME));
                 assert_eq!(stream.next().await, Some(":\n\n".into()));
             }
         }

@@ -9,6 +9,7 @@ use http::{Response, StatusCode};
 use maud::{DOCTYPE, Markup, Render, html};
 use meros_proto::versions::MEROS_VERSION;
 
+use crate::changes::Changes;
 use crate::link::Link;
 use crate::show;
 
@@ -29,6 +30,8 @@ pub struct Page {
     buttons: Vec<Markup>,
     parts: Vec<Markup>,
     script: Option<&'static str>,
+    /// Another stream of changes than its site's.
+    changes: Option<&'static str>,
 }
 
 impl Page {
@@ -75,6 +78,10 @@ impl Page {
         self
     }
 
+    pub fn follows(self, changes: &'static str) -> Self {
+        Self { changes: Some(changes), ..self }
+    }
+
     pub fn script(self, asset: &'static str) -> Self {
         Self { script: Some(asset), ..self }
     }
@@ -88,11 +95,17 @@ pub enum User {
     SignedIn(String),
 }
 
-/// The pages of one role, for one user.
+/// The pages of one role or of the whole cluster, for one user.
 pub struct Site {
     pub name: String,
     /// Names and paths.
-    pub sections: &'static [(&'static str, &'static str)],
+    pub sections: Vec<(&'static str, &'static str)>,
+    /// Those that are needed less often.
+    pub more: Vec<(&'static str, &'static str)>,
+    pub has_search: bool,
+    pub has_sessions: bool,
+    /// The path of its stream of changes.
+    pub changes: String,
     /// The sites of other roles.
     pub neighbours: Vec<Link>,
     pub user: User,
@@ -101,49 +114,51 @@ pub struct Site {
 }
 
 impl Site {
-    /// `cost` is the time that the page took. The browser updates expensive pages less often.
-    pub fn respond(&self, page: &Page, cost: Duration) -> Response<Bytes> {
-        Response::builder()
-            .status(page.status)
-            .header(header::CONTENT_TYPE, "text/html; charset=utf-8")
-            .header(header::CONTENT_SECURITY_POLICY, POLICY)
-            .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
-            .header(header::REFERRER_POLICY, "same-origin")
-            .header(header::CACHE_CONTROL, "no-store")
-            .header("server-timing", format!("render;dur={:.1}", cost.as_secs_f64() * 1e3))
-            .body(self.document(page).0.into())
-            .expect("the headers are constants and a number")
-    }
-
-    fn document(&self, page: &Page) -> Markup {
-        html! {
-            (DOCTYPE)
-            html lang="en" {
-                head {
-                    meta charset="utf-8";
-                    meta name="viewport" content="width=device-width, initial-scale=1";
-                    title { (page.title) " · " (self.name) " · Meros" }
-                    link rel="icon" href="/ui/assets/icon.svg";
-                    link rel="stylesheet" href="/ui/assets/style.css";
-                    @for script in ["live.js", "buttons.js"].into_iter().chain(page.script) {
-                        script type="module" src={ "/ui/assets/" (script) } {}
-                    }
-                }
-                body {
-                    (self.sidebar(page))
-                    main #main tabindex="-1" {
-                        (self.heading(page))
-                        div { @if let Some(text) = self.warning { p.notice.bad { (text) } } }
-                        // Empty parts keep their place, so that updates find the others.
-                        @for part in &page.parts { div { (part) } }
-                    }
-                    p #toast role="status" {}
-                }
-            }
+    pub fn new(name: String, sections: &[(&'static str, &'static str)], user: User) -> Self {
+        Self {
+            name,
+            sections: sections.to_vec(),
+            more: Vec::new(),
+            has_search: false,
+            has_sessions: false,
+            changes: Changes::PATH.to_owned(),
+            neighbours: Vec::new(),
+            user,
+            warning: None,
         }
     }
 
+    /// `cost` is the time that the page took. The browser updates expensive pages less often.
+    pub fn respond(&self, page: &Page, cost: Duration) -> Response<Bytes> {
+        let title = format!("{} · {} · Meros", page.title, self.name);
+        let scripts = Vec::from_iter(["live.js", "buttons.js"].into_iter().chain(page.script));
+        let body = html! {
+            body data-changes=(page.changes.unwrap_or(&self.changes)) {
+                (self.sidebar(page))
+                main #main tabindex="-1" {
+                    (self.heading(page))
+                    div { @if let Some(text) = self.warning { p.notice.bad { (text) } } }
+                    // Empty parts keep their place, so that updates find the others.
+                    @for part in &page.parts { div { (part) } }
+                }
+                p #toast role="status" {}
+            }
+        };
+        let mut response = document(&title, &scripts, &body);
+        *response.status_mut() = page.status;
+        let timing = format!("render;dur={:.1}", cost.as_secs_f64() * 1e3);
+        response.headers_mut().insert("server-timing", timing.try_into().expect("it is ASCII"));
+        response
+    }
+
     fn sidebar(&self, page: &Page) -> Markup {
+        let entries = |all: &[(&str, &str)]| {
+            html! {
+                @for (name, path) in all {
+                    a href=(path) aria-current=[(*name == page.section).then_some("page")] { (name) }
+                }
+            }
+        };
         html! {
             header {
                 a.skip href="#main" { "Skip to content" }
@@ -151,11 +166,14 @@ impl Site {
                     img src="/ui/assets/icon.svg" alt="" width="28" height="28";
                     span { b { "Meros" } small { (self.name) } }
                 }
-                nav #sections aria-label="Main" {
-                    @for (name, path) in self.sections {
-                        @let current = (*name == page.section).then_some("page");
-                        a href=(path) aria-current=[current] { (name) }
+                @if self.has_search {
+                    form #find action="/ui/search" role="search" aria-label="Cluster" {
+                        input type="search" name="q" aria-label="Find in the cluster" placeholder="Search";
                     }
+                }
+                nav #sections aria-label="Main" {
+                    (entries(&self.sections))
+                    div.more { (entries(&self.more)) }
                     div.neighbours { @for link in &self.neighbours { (link) } }
                 }
                 div.session {
@@ -165,6 +183,7 @@ impl Site {
                         User::SignedOut => { a href="/sign-in" { "Sign in" } }
                         User::SignedIn(name) => { span { "Signed in as " (name) } }
                     }
+                    @if self.has_sessions { button #sign-out type="button" { "Sign out" } }
                     small { "Version " (MEROS_VERSION) }
                 }
             }
@@ -172,8 +191,8 @@ impl Site {
     }
 
     fn heading(&self, page: &Page) -> Markup {
-        let section =
-            self.sections.iter().find(|(name, _)| *name == page.section && *name != page.title);
+        let mut all = self.sections.iter().chain(&self.more);
+        let section = all.find(|(name, _)| *name == page.section && *name != page.title);
         html! {
             div.heading {
                 @if let Some((name, path)) = section {
@@ -190,9 +209,66 @@ impl Site {
     }
 }
 
-pub fn redirect(path: &'static str) -> Response<Bytes> {
+/// What a navigation gets where browsers have sessions: see `assets/session.js`. It tells nothing of the cluster.
+pub fn sign_in_page() -> Response<Bytes> {
+    let body = html! {
+        body {
+            main.sign-in {
+                // Without its script it must not put the credential into a URL.
+                form #sign-in method="post" hidden {
+                    img src="/ui/assets/icon.svg" alt="" width="40" height="40";
+                    h1 { "Sign in to Meros" }
+                    div #providers {}
+                    label {
+                        "Token or password"
+                        input #secret name="secret" type="password" autocomplete="current-password" required;
+                    }
+                    label {
+                        "User, only with a password"
+                        input name="user" autocomplete="username" autocapitalize="off";
+                    }
+                    button #submit .primary { "Sign in" }
+                    p.dim { "An administrator makes tokens with " code { "meros token create" } "." }
+                }
+                div #problem role="alert" {}
+                noscript { p.empty { "These pages need JavaScript." } }
+            }
+        }
+    };
+    document("Meros", &["session.js"], &body)
+}
+
+fn document(title: &str, scripts: &[&str], body: &Markup) -> Response<Bytes> {
+    let document = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) }
+                link rel="icon" href="/ui/assets/icon.svg";
+                link rel="stylesheet" href="/ui/assets/style.css";
+                @for script in scripts { script type="module" src={ "/ui/assets/" (script) } {} }
+            }
+            (body)
+        }
+    };
+    Response::builder()
+        .header(header::CONTENT_TYPE, "text/html; charset=utf-8")
+        .header(header::CONTENT_SECURITY_POLICY, POLICY)
+        .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
+        .header(header::REFERRER_POLICY, "same-origin")
+        .header(header::CACHE_CONTROL, "no-store")
+        .body(document.0.into())
+        .expect("the headers are constants")
+}
+
+/// `path` leads nowhere unless it can be a header.
+pub fn redirect(path: &str) -> Response<Bytes> {
     let mut response = Response::default();
     *response.status_mut() = StatusCode::FOUND;
-    response.headers_mut().insert(header::LOCATION, HeaderValue::from_static(path));
+    response
+        .headers_mut()
+        .extend(HeaderValue::from_str(path).ok().map(|it| (header::LOCATION, it)));
     response
 }

@@ -28,9 +28,11 @@ pub fn state(name: &str) -> Markup {
     let tone = match name {
         "active" | "running" | "healthy" | "leader" | "succeeded" | "connected" | "done" => "good",
         "staging" | "starting" | "deploying" | "scheduled" | "in progress" => "busy",
-        "waiting" | "draining" | "killing" | "stopping" | "paused" | "reconnecting" => "warn",
+        "silent" | "waiting" | "draining" | "killing" | "stopping" | "paused" | "reconnecting" => {
+            "warn"
+        }
         "failed" | "failing" | "error" | "lost" | "dropped" | "gone" | "down" => "bad",
-        "unhealthy" | "unreachable" | "disconnected" | "disk full" => "bad",
+        "unhealthy" | "unreachable" | "disconnected" | "disk full" | "Docker down" => "bad",
         _ => "",
     };
     html! { span class={ "state " (tone) } { (name) } }
@@ -125,6 +127,39 @@ pub fn code(text: &str) -> Markup {
 
 pub fn labels<'a>(labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> Markup {
     list(labels.into_iter().map(|(key, value)| code(&format!("{key}={value}"))))
+}
+
+/// Filled by `task.js`. Standard error says why a task has failed.
+pub fn output(shows_errors: bool) -> Markup {
+    html! {
+        div #output data-keep {
+            div.toolbar {
+                h2 { "Output" }
+                div.buttons {
+                    button data-file="stdout" aria-pressed=((!shows_errors).to_string()) { "stdout" }
+                    button data-file="stderr" aria-pressed=(shows_errors.to_string()) { "stderr" }
+                }
+            }
+            p.notice.warn #log-problem hidden {}
+            pre #log role="log" aria-live="off" aria-label="Output" tabindex="0" {}
+        }
+    }
+}
+
+/// The most tasks whose output a page shows.
+pub const OUTPUTS_MAX: usize = 20;
+
+/// The same for several tasks of `framework`, each with its id and a short name.
+pub fn outputs(framework: &str, tasks: &[(String, String)], shows_errors: bool) -> Markup {
+    let source = serde_json::json!({"framework": framework, "tasks": tasks});
+    html! { div #outputs data-source=(source.to_string()) hidden[tasks.is_empty()] { (output(shows_errors)) } }
+}
+
+/// Where `task.js` puts the addresses of a running task's app.
+pub fn addresses(framework: &str, task: Option<&str>) -> Markup {
+    let source =
+        task.map(|id| crate::url("/ui/task/addresses", &[("id", id), ("framework", framework)]));
+    html! { @if let Some(source) = source { div #addresses data-source=(source) { div data-keep {} } } }
 }
 
 /// Folded at first.

@@ -1,6 +1,7 @@
 //! Reads arguments of a command line before it is parsed into a verb.
 
 use clap::ArgMatches;
+use clap::parser::ValueSource;
 
 use crate::client::api::Api;
 
@@ -12,6 +13,16 @@ pub(crate) fn argument<'a, T: Clone + Send + Sync + 'static>(
     match line.subcommand() {
         Some((_, inner)) => argument(inner, id),
         None => line.try_get_one(id).ok()?,
+    }
+}
+
+/// The same, if it wasn't given.
+pub(crate) fn default_used<'a>(line: &'a ArgMatches, id: &str) -> Option<&'a String> {
+    match line.subcommand() {
+        Some((_, inner)) => default_used(inner, id),
+        None => {
+            argument(line, id).filter(|_| line.value_source(id) == Some(ValueSource::DefaultValue))
+        }
     }
 }
 

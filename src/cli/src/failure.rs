@@ -85,8 +85,13 @@ impl Failure {
         self
     }
 
+    /// Says first what it concerns.
+    pub(crate) fn about(self, subject: &str) -> Self {
+        Self { what: format!("{subject}: {}", self.what), ..self }
+    }
+
     /// Without faults and hint.
-    pub(crate) fn what(&self) -> &str {
+    pub fn what(&self) -> &str {
         &self.what
     }
 
@@ -96,7 +101,7 @@ impl Failure {
     }
 
     /// Whether the role answered with `status`.
-    pub(crate) fn has_status(&self, status: StatusCode) -> bool {
+    pub fn has_status(&self, status: StatusCode) -> bool {
         self.status == Some(status)
     }
 
@@ -179,7 +184,7 @@ pub fn carry_out(verb: impl Future<Output = Result<(), Failure>>) -> ExitCode {
 
 /// Says in one line why the command ends, and with which code.
 pub fn fail(code: u8, error: impl fmt::Display) -> ExitCode {
-    errln!("error: {error}");
+    errln!("{}error: {error}", crate::output::raw::line_end());
     ExitCode::from(code)
 }
 

@@ -22,9 +22,11 @@ mod json_text;
 
 pub use client::addresses::Cluster;
 pub use client::api::Api;
+pub use client::credential::act_as_key_holder;
 pub use cluster::deployment::{Follower, Progress};
 pub use commands::app::Definitions;
-pub use commands::{completion, context};
+pub use commands::join_token::JoinTokens;
+pub use commands::{completion, context, login};
 pub use failure::{EXIT_FAILED, Failure, carry_out, fail};
 pub use output::print::{print, print_error};
 pub use output::table::Table;

@@ -5,10 +5,12 @@ use std::process::ExitCode;
 use clap::{ArgMatches, FromArgMatches, Subcommand};
 
 use crate::arguments::{api_in, argument};
+use crate::commands::container;
+use crate::commands::join_token;
 use crate::commands::{
-    agent, app, compose, cp, debug, events, exec, frameworks, job, logs, maintenance, marathon,
-    masters, port_forward, priorities, quota, roles, services, status, task, top, version, weights,
-    why,
+    agent, app, auth, compose, cp, debug, events, exec, frameworks, job, logs, maintenance,
+    marathon, masters, namespace, port_forward, priorities, quota, roles, secret, services, status,
+    task, token, top, version, weights, why,
 };
 use crate::failure::{Failure, carry_out};
 use crate::output::watch;
@@ -35,6 +37,9 @@ pub(crate) enum Verb {
     /// List, show or kill tasks
     #[command(subcommand)]
     Task(task::Verb),
+    /// List the containers of agents; launch, kill or remove those that belong to no task
+    #[command(subcommand)]
+    Container(container::Verb),
     /// List virtual addresses, published ports and service ports
     #[command(subcommand)]
     Service(services::Order),
@@ -45,6 +50,8 @@ pub(crate) enum Verb {
     Master(masters::Order),
     #[command(subcommand)]
     Marathon(marathon::Verb),
+    /// Print the commands with which hosts join the cluster
+    JoinToken(join_token::Flags),
     /// Schedule maintenance of machines, take them down and bring them back up
     #[command(subcommand)]
     Maintenance(maintenance::Order),
@@ -65,6 +72,21 @@ pub(crate) enum Verb {
     /// List, set or remove the priority classes of apps, pods and jobs
     #[command(subcommand)]
     Priority(priorities::Order),
+    /// List, create or remove namespaces
+    #[command(subcommand)]
+    Namespace(namespace::Order),
+    /// List, create or revoke API tokens
+    #[command(subcommand)]
+    Token(token::Order),
+    /// Show who you are and what you may do; set the policies of groups of users
+    #[command(subcommand)]
+    Auth(auth::Order),
+    /// List, create, update or remove secrets, which only tasks can read
+    #[command(subcommand)]
+    Secret(secret::SecretOrder),
+    /// List, create, update or remove configs, which tasks get as they do secrets
+    #[command(subcommand)]
+    Config(secret::ConfigOrder),
     /// Show a summary of the cluster, and what needs attention
     Status(status::Flags),
     /// Print the release of this program and of the cluster's servers
@@ -116,17 +138,24 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Deployment(order) => app::deployments::run(order).await,
         Verb::Job(flags) => job::run(flags).await,
         Verb::Task(verb) => task::run(verb).await,
+        Verb::Container(verb) => container::run(verb).await,
         Verb::Service(order) => services::run(order).await,
         Verb::Agent(verb) => agent::run(verb).await,
         Verb::Master(order) => masters::run(order).await,
         Verb::Marathon(verb) => marathon::run(verb).await,
+        Verb::JoinToken(flags) => join_token::run(flags).await,
         Verb::Maintenance(order) => maintenance::run(order).await,
         Verb::Why(flags) => why::run(flags).await,
         Verb::Role(order) => roles::run(order).await,
         Verb::Quota(order) => quota::run(order).await,
         Verb::Weight(order) => weights::run(order).await,
         Verb::Priority(order) => priorities::run(order).await,
+        Verb::Secret(order) => secret::run_secret(order).await,
+        Verb::Config(order) => secret::run_config(order).await,
+        Verb::Namespace(order) => namespace::run(order).await,
         Verb::Framework(order) => frameworks::run(order).await,
+        Verb::Token(order) => token::run(order).await,
+        Verb::Auth(order) => auth::run(order).await,
         Verb::Version(flags) => version::run(flags).await,
         Verb::Status(flags) => status::run(flags).await,
         Verb::Logs(flags) => logs::run(flags).await,

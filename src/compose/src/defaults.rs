@@ -3,7 +3,7 @@
 //! Both tools read the same format, so a stack file is recognised by keys that only Swarm follows. A running
 //! service keeps its defaults, which are in a label: adding such a key to one service restarts no other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use meros_draft::json::text;
@@ -37,6 +37,10 @@ pub struct Deployed {
     apps: BTreeMap<String, Defaults>,
     /// Whether the cluster has a batch framework.
     pub runs_jobs: bool,
+    /// Whether it can store configs for the project.
+    pub stores_configs: bool,
+    /// The services whose definitions contain configs, and refer to none.
+    embedding: BTreeSet<String>,
     /// Marathon's framework name, which is part of its apps' DNS names.
     pub marathon: String,
 }
@@ -51,18 +55,42 @@ pub(crate) enum Usual {
 
 impl Default for Deployed {
     fn default() -> Self {
-        Self { apps: BTreeMap::new(), runs_jobs: true, marathon: "marathon".to_owned() }
+        Self {
+            apps: BTreeMap::new(),
+            runs_jobs: true,
+            stores_configs: true,
+            embedding: BTreeSet::new(),
+            marathon: "marathon".to_owned(),
+        }
     }
 }
 
 impl Deployed {
-    /// `apps` are those of the project's group, as Marathon shows them.
-    pub fn of<'a>(apps: impl Iterator<Item = &'a Value>) -> Self {
+    /// `members` are the project's apps and jobs, as their frameworks show them.
+    pub fn of<'a>(members: impl Iterator<Item = &'a Value> + Clone) -> Self {
+        let embeds = |member: &&Value| {
+            let task = member.get("task").unwrap_or(member);
+            meros_draft::configs::is_in(&task["fetch"]) && task["secrets"].is_null()
+        };
+        let embedding = members
+            .clone()
+            .filter(embeds)
+            .map(|it| text(&it["labels"][COMPOSE_SERVICE]).to_owned());
+        let apps = members.filter(|it| it.get("task").is_none());
         let entry = |app: &Value| {
             let defaults = Defaults::named(text(&app["labels"][COMPOSE_DEFAULTS]));
             Some((app["labels"][COMPOSE_SERVICE].as_str()?.to_owned(), defaults))
         };
-        Self { apps: apps.filter_map(entry).collect(), ..Self::default() }
+        Self {
+            apps: apps.filter_map(entry).collect(),
+            embedding: embedding.collect(),
+            ..Self::default()
+        }
+    }
+
+    /// A service keeps its way, so that an unchanged file restarts nothing.
+    pub(crate) fn embeds_configs(&self, service: &str) -> bool {
+        !self.stores_configs || self.embedding.contains(service)
     }
 
     pub(crate) fn has_app(&self, service: &str) -> bool {

@@ -11,7 +11,7 @@ use crate::yaml::Budget;
 const INFIX: &str = "-pre-start-";
 const KEYS: &str = "command image user privileged working_dir environment";
 /// What a step has of its service.
-const INHERITED: &str = "image working_dir environment env_file volumes volumes_from configs networks \
+const INHERITED: &str = "image working_dir environment env_file volumes volumes_from configs secrets networks \
     network_mode extra_hosts dns dns_opt dns_search profiles depends_on";
 /// The same, unless it has an image of its own.
 const WITH_IMAGE: &str = "user platform pull_policy";

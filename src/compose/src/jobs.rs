@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use meros_draft::json::{items, text};
+use meros_draft::restarts::Condition;
 use meros_proto::labels::{COMPOSE_DEFAULTS, LINKS};
 use meros_services::labels::{ALIASES, SEARCH};
 use meros_services::names::search_domains;
@@ -16,7 +17,7 @@ use crate::names::{COMPLETED, referred_to};
 use crate::node::Node;
 use crate::project::Project;
 use crate::report::Checked;
-use crate::restart::{self, Condition, Policy};
+use crate::restart::{self, Policy};
 use crate::service::Service;
 use crate::storage;
 
@@ -49,7 +50,7 @@ pub struct Job {
 
 /// What the ids of a project's jobs begin with. `group` is the project's id.
 pub fn job_prefix(group: &str) -> String {
-    format!("{}.", group.trim_start_matches('/'))
+    format!("{}.", group.trim_start_matches('/').replace('/', "."))
 }
 
 /// Decides by all services of the files, so that a profile doesn't change the kind of another service.
@@ -159,11 +160,12 @@ fn task(service: &mut Service<'_>, app: &Value) -> Checked<Value> {
     }
     let grace = &app["taskKillGracePeriodSeconds"];
     let mut task = json!({"docker": docker, "constraints": constraints, "killGraceSeconds": grace});
-    for field in ["args", "env", "fetch", "cpus", "mem", "resourceLimits"] {
+    for field in ["args", "env", "fetch", "cpus", "mem", "resourceLimits", "user"] {
         if !app[field].is_null() {
             task[field] = app[field].clone();
         }
     }
+    meros_draft::secrets::move_to_task(app, &mut task);
     Ok(task)
 }
 

@@ -38,13 +38,21 @@ pub(crate) fn of_folder(folder: &str) -> String {
     name.trim_start_matches(['_', '-']).to_owned()
 }
 
-pub fn group_id(project: &str) -> Checked<String> {
-    match segment(project).filter(|_| project.chars().all(is_name_character)) {
-        Some(segment) => Ok(format!("/{segment}")),
-        None => Err(format!(
+/// The group of the project `NAME` or `NAMESPACE/NAME`. `namespace` is that of a project that names none.
+pub fn group_id(project: &str, namespace: Option<&str>) -> Checked<String> {
+    let (namespace, name) = match project.split_once('/') {
+        Some((namespace, name)) => (Some(namespace), name),
+        None => (namespace, project),
+    };
+    let part = |name: &str| {
+        let segment = segment(name).filter(|_| name.chars().all(is_name_character))?;
+        Some(format!("/{segment}"))
+    };
+    namespace.into_iter().chain([name]).map(part).collect::<Option<String>>().ok_or_else(|| {
+        format!(
             "{project:?} can't name a project: give --project-name with letters, digits, - and _"
-        )),
-    }
+        )
+    })
 }
 
 fn segment(name: &str) -> Option<String> {

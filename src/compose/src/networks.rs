@@ -47,7 +47,10 @@ fn group(project: &Project, key: &str, at: &Node, report: &mut Report) -> Checke
     let (name, at) = (docker_name(project, key, network)?, network.unwrap_or(at));
     let label = name.to_ascii_lowercase().replace('.', "-");
     match is_valid(&label) {
-        true => Ok(format!("/{label}")),
+        // A namespace owns only the names below its own.
+        true => {
+            Ok(project.namespace().into_iter().chain([&*label]).flat_map(|it| ["/", it]).collect())
+        }
         false => Err(at.message(format_args!(
             "the network {name:?} needs a 'name' of at most 63 letters, digits, -, _ or ."
         ))),

@@ -1,5 +1,7 @@
 //! Keys of a service that are options of `docker run`. The agent checks their values.
 
+use meros_proto::placeholders;
+
 use crate::defaults::Defaults;
 use crate::node::{Node, switch};
 use crate::report::Checked;
@@ -14,6 +16,9 @@ enum Kind {
     /// The same for each `NAME=VALUE`.
     Pairs,
 }
+
+/// The user that owns the task. `user` is that in the container.
+const TASK_USER: &str = "x-meros-task-user";
 
 /// The key, the option, and the form of the value.
 const OPTIONS: [(&str, &str, Kind); 43] = [
@@ -83,6 +88,9 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
             service.parameter(option, &text);
         }
     }
+    if let Some(user) = node.get(TASK_USER) {
+        service.set("user", user.text()?, user);
+    }
     // Resolvers apply their search domains first only to names with fewer dots than this.
     let has_own = node
         .items_at("dns_opt")?
@@ -117,12 +125,17 @@ fn single(service: &mut Service<'_>, key: &str, node: &Node) -> Checked<Vec<Stri
         ("pid" | "ipc", text) if text.starts_with("service:") || text.starts_with("container:") => {
             Err(node.message("apps can't share a namespace; the containers of a pod can"))
         }
-        ("hostname", text) if text.contains("{{") => {
-            service.report.warn(node, "is ignored: Swarm's templates aren't expanded");
+        ("hostname", text) if text.contains("{{") && !is_expanded(service, text) => {
+            service.report.warn(node, "is ignored: its templates can't be expanded");
             Ok(Vec::new())
         }
         (_, text) => Ok(vec![text.to_owned()]),
     }
+}
+
+fn is_expanded(service: &Service<'_>, text: &str) -> bool {
+    service.without_templates().is_none()
+        && !placeholders::expand(text, |_| String::new()).contains("{{")
 }
 
 /// Only a device has a long form.
@@ -148,7 +161,7 @@ mod tests {
     #[test]
     fn docker_supports_every_option_that_a_key_becomes() {
         for (key, option, _) in super::OPTIONS {
-            let values = ["", "1", "KILL", "nofile=1", "a:::1", "net.a=1"];
+            let values = ["", "1", "KILL", "nofile=1", "a:::1", "net.a=1", "/a"];
             assert!(
                 values.iter().any(|it| check(RuntimeKind::Docker, option, it).is_ok()),
                 "{key}"

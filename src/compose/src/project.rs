@@ -23,9 +23,12 @@ const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "configs", "secr
 /// Options that select and complete the files.
 #[derive(Debug, Default, clap::Args)]
 pub struct ProjectFlags {
-    /// The name of the group [default: COMPOSE_PROJECT_NAME, `name` in the file, or the file's folder]
+    /// The project, as NAME or NAMESPACE/NAME [default: COMPOSE_PROJECT_NAME, `name` in the file, or the file's folder]
     #[arg(short, long, global = true, value_name = "NAME")]
     pub project_name: Option<String>,
+    /// The namespace of a project whose name has none.
+    #[arg(skip)]
+    pub namespace: Option<&'static str>,
     /// Where relative paths begin [default: the first file's folder]
     #[arg(long, global = true, value_name = "FOLDER")]
     pub(crate) project_directory: Option<PathBuf>,
@@ -47,6 +50,12 @@ pub struct Project {
     pub(crate) root: Node,
     pub(crate) variables: Variables,
     pub(crate) profiles: Vec<String>,
+}
+
+impl Project {
+    pub(crate) fn namespace(&self) -> Option<&str> {
+        Some(self.id.strip_prefix('/')?.split_once('/')?.0)
+    }
 }
 
 /// The files as they were written. This is enough to know the project's name.
@@ -103,7 +112,8 @@ impl Sources {
         let name = name.unwrap_or_else(|| {
             names::of_folder(&directory.file_name().unwrap_or_default().to_string_lossy())
         });
-        let id = names::group_id(&name)?;
+        let id = names::group_id(&name, flags.namespace)?;
+        let name = name.rsplit('/').next().unwrap_or_default().to_owned();
         loader.variables.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
         Ok(Self { id, name, documents, profiles, loader })
     }

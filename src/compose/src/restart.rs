@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use meros_draft::restarts::{self, Condition};
 use meros_draft::units::duration;
-use meros_draft::{has_persistent_volume, restarts};
-use meros_proto::labels::RESTART;
 
 use crate::defaults::{Defaults, KEPT};
+use crate::jobs::Kind;
 use crate::node::{Node, count};
 use crate::report::Checked;
 use crate::service::Service;
@@ -16,19 +16,13 @@ pub(crate) const SWARM_DELAY: Duration = Duration::from_secs(5);
 /// Docker doubles the pause up to this.
 const DOCKER_DELAY_MAX_SECONDS: u32 = 60;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Condition {
-    Always,
-    OnFailure,
-    Never,
-}
-
 /// `restart`, and `deploy.restart_policy`, which precedes it.
 pub(crate) struct Policy<'a> {
     pub(crate) condition: Option<(Condition, &'a Node)>,
-    /// Restarts after failures.
     pub(crate) attempts: Option<(u32, &'a Node)>,
     pub(crate) delay: Option<Duration>,
+    /// Only the restarts within it count.
+    pub(crate) window: Option<Duration>,
 }
 
 impl<'a> Policy<'a> {
@@ -55,14 +49,20 @@ impl<'a> Policy<'a> {
             attempts = node.parse(count).ok().map(|number| (number, node));
         }
         let delay = service.parse_at("deploy.restart_policy.delay", duration)?;
+        let window = service.parse_at("deploy.restart_policy.window", duration)?;
         // 0 means no limit.
-        Ok(Self { condition, attempts: attempts.filter(|(number, _)| *number > 0), delay })
+        let attempts = attempts.filter(|(number, _)| *number > 0);
+        Ok(Self { condition, attempts, delay, window })
     }
 
     /// The same, with the keys checked.
     pub(crate) fn checked(service: &mut Service<'a>) -> Checked<Self> {
         if let Some(policy) = service.node.get("deploy.restart_policy") {
-            service.report.keys(policy, "condition delay max_attempts", "window")?;
+            let (keys, ignored) = match service.kind {
+                Kind::App => ("condition delay max_attempts window", ""),
+                Kind::Job | Kind::LikelyJob => ("condition delay max_attempts", "window"),
+            };
+            service.report.keys(policy, keys, ignored)?;
         }
         Self::of(service.node)
     }
@@ -77,7 +77,7 @@ pub(crate) fn is_server(service: &Node) -> bool {
     has_check || !all("ports").is_empty() || !all("expose").is_empty()
 }
 
-/// An app replaces failed and lost tasks under every policy. The policy decides about those that exit with 0.
+/// Without a policy, Docker Compose restarts nothing, and Swarm everything.
 pub(crate) fn map(service: &mut Service<'_>) -> Checked {
     let (node, policy) = (service.node, Policy::checked(service)?);
     let from = node.get("deploy.restart_policy").unwrap_or(node);
@@ -89,30 +89,22 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
         }
         None => {}
     }
-    if let Some((_, at)) = policy.attempts {
-        service.report.warn(at, "the number is ignored: a failed task is always replaced");
-    }
-    let obstacle = if service.defaults == Defaults::Marathon {
-        Some(KEPT)
-    } else if service.draft.is_global() {
-        Some("the service is global")
-    } else {
-        let has_volume = has_persistent_volume(service.draft.get("container"));
-        has_volume.then_some("the service has a persistent volume")
-    };
-    match (policy.condition, obstacle) {
-        (Some((Condition::Always, _)), _) | (None, Some(_)) => {}
-        (Some((_, at)), Some(why)) => {
-            let text = format!("is ignored, and the task is restarted whenever it ends: {why}");
+    if service.defaults == Defaults::Marathon {
+        let condition = policy.condition.filter(|it| it.0 != Condition::Always).map(|it| it.1);
+        if let Some(at) = condition.or(policy.attempts.map(|it| it.1)) {
+            let text = format!("is ignored, and the task is restarted whenever it ends: {KEPT}");
             service.report.warn(at, text);
         }
-        (None, None) if service.defaults == Defaults::Swarm || is_server(node) => {}
-        (condition, None) => {
-            if let Some((Condition::Never, at)) = condition {
-                service.report.warn(at, "means on-failure here, because the service isn't a job");
-            }
-            service.label(RESTART, "on-failure");
-        }
+        return Ok(());
+    }
+    let has_policy =
+        service.defaults == Defaults::Swarm || node.get("deploy.restart_policy").is_some();
+    let usual = if has_policy { Condition::Always } else { Condition::Never };
+    let (draft, place) = (&mut service.draft, from.place());
+    restarts::set_condition(draft, policy.condition.map_or(usual, |it| it.0), &place);
+    if let Some((most, at)) = policy.attempts {
+        restarts::set_max_attempts(draft, most, &at.place());
+        restarts::set_window(draft, policy.window.unwrap_or_default(), &place);
     }
     Ok(())
 }

@@ -1,26 +1,26 @@
 //! Maps one service to an app or a job: its image, command, variables and labels.
 //!
-//! The other steps are in [`options`], [`deploy`], [`ports`], [`storage`], [`health`] and [`restart`].
+//! The other steps are in [`options`], [`deploy`], [`ports`], [`storage`], [`secrets`], [`health`] and [`restart`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meros_draft::units::{duration, seconds};
-use meros_draft::words::{NO_TEMPLATES, has_template, split};
-use meros_draft::{Draft, push};
+use meros_draft::words::split;
+use meros_draft::{Draft, push, templates};
 use meros_proto::labels::COMPOSE_SERVICE as SERVICE_LABEL;
 use meros_proto::labels::{COMPOSE_DEFAULTS, ENV_PREFIX, LINKS};
 use meros_services::labels;
 use serde_json::{Value, json};
 
-use crate::defaults::Defaults;
+use crate::defaults::{Defaults, KEPT};
 use crate::jobs::Kind;
 use crate::names::ServiceNames;
 use crate::node::{Content, Node};
 use crate::project::{Project, read_text, shown};
 use crate::report::{Checked, Report};
 use crate::variables::{self, Variables};
-use crate::{deploy, health, options, ports, restart, storage};
+use crate::{deploy, health, options, ports, restart, secrets, storage};
 
 /// Beside those of [`options`].
 const KEYS: &str = "image build pull_policy privileged tty command entrypoint environment env_file \
@@ -45,6 +45,10 @@ pub(crate) struct Service<'a> {
     pub(crate) draft: Draft,
     /// The ports that the project publishes.
     pub(crate) published: &'a mut BTreeSet<u16>,
+    /// Whether its configs are part of its definition.
+    pub(crate) embeds_configs: bool,
+    /// The secrets and configs that the project stores.
+    pub(crate) values: &'a mut secrets::Values,
     pub(crate) report: &'a mut Report,
 }
 
@@ -59,7 +63,7 @@ impl Service<'_> {
             labels,
             options::map,
             storage::volumes,
-            storage::configs,
+            secrets::map,
             deploy::replicas,
             deploy::resources,
             deploy::placement,
@@ -68,7 +72,7 @@ impl Service<'_> {
             Kind::App => &[health::map, ports::map, restart::map, deploy::updates],
             Kind::Job | Kind::LikelyJob => &[ports::check_mode],
         };
-        for step in common.iter().chain(own) {
+        for step in common.iter().chain(own).chain(&[expand_templates as Step]) {
             let result = step(self);
             self.report.check(result);
         }
@@ -91,11 +95,24 @@ impl Service<'_> {
         self.draft.edit("labels", &self.node.place())[name] = value.into();
     }
 
-    pub(crate) fn warn_of_template(&mut self, node: &Node, text: &str) {
-        if has_template(text) {
-            self.report.warn(node, NO_TEMPLATES);
+    /// Why Swarm's templates have no effect in it.
+    pub(crate) fn without_templates(&self) -> Option<&'static str> {
+        match self.kind {
+            Kind::App => (self.defaults == Defaults::Marathon).then_some(KEPT),
+            Kind::Job | Kind::LikelyJob => Some("the service is a job"),
         }
     }
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "it is a step")]
+fn expand_templates(service: &mut Service<'_>) -> Checked {
+    let (node, values) = (service.node, templates::values(&service.draft));
+    let warnings = match service.without_templates().filter(|_| !values.is_empty()) {
+        Some(why) => vec![format!("Swarm's templates aren't expanded: {why}")],
+        None => templates::turn_on(&mut service.draft, &values, &node.place()),
+    };
+    warnings.into_iter().for_each(|warning| service.report.warn(node, warning));
+    Ok(())
 }
 
 fn identity(service: &mut Service<'_>) -> Checked {
@@ -205,7 +222,6 @@ fn environment(service: &mut Service<'_>) -> Checked {
             true => outer.get(name).map(String::as_str),
             false => Some(value.text()?),
         };
-        service.warn_of_template(value, text.unwrap_or_default());
         match text {
             Some(text) => all.insert(name.clone(), text.to_owned()),
             None => all.remove(name),

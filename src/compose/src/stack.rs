@@ -16,6 +16,7 @@ use crate::node::Node;
 use crate::order::{self, Step};
 use crate::project::Project;
 use crate::report::{Checked, Report};
+use crate::secrets::Values;
 use crate::service::Service;
 use crate::yaml::Budget;
 use crate::{networks, ports};
@@ -40,6 +41,8 @@ pub struct Stack {
     /// Likewise.
     pub jobs: Vec<Job>,
     pub steps: Vec<Step>,
+    /// What has to be stored before them.
+    pub values: Values,
     /// The names of the files' other services.
     pub others: BTreeSet<String>,
 }
@@ -78,6 +81,7 @@ impl Stack {
         // The others are mapped too, because they take ports of ranges.
         for &Member { name, node, kind, defaults } in &members {
             let (is_selected, mut unheard) = (selected.contains(name), Report::default());
+            let mut unused = Values::new();
             let mut service = Service {
                 name,
                 node,
@@ -87,6 +91,8 @@ impl Stack {
                 defaults,
                 draft: Draft::default(),
                 published: &mut published,
+                embeds_configs: defaults == Defaults::Marathon || deployed.embeds_configs(name),
+                values: if is_selected { &mut self.values } else { &mut unused },
                 report: if is_selected { report } else { &mut unheard },
             };
             service.map();

@@ -1,14 +1,14 @@
-//! A service's volumes, configs and secrets.
+//! A service's volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_draft::units::mebibytes;
-use meros_draft::{configs, mounts, push};
+use meros_draft::{mounts, push};
 use serde_json::json;
 
 use crate::defaults::{Defaults, KEPT};
 use crate::node::{Node, switch};
-use crate::project::{Project, read_bytes};
+use crate::project::Project;
 use crate::report::Checked;
 use crate::service::Service;
 
@@ -58,7 +58,6 @@ pub(crate) fn volumes(service: &mut Service<'_>) -> Checked {
                 mount.target
             )));
         }
-        service.warn_of_template(item, mount.source);
         mounts.insert(mount.target, mount);
     }
     for (target, mount) in &mounts {
@@ -263,7 +262,11 @@ fn named(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
     if let Some(size) = volume.parse_at(SIZE, mebibytes)? {
         return persistent(service, mount, volume, size);
     }
-    let name = docker_name(project, key, Some(volume))?;
+    let mut name = docker_name(project, key, Some(volume))?;
+    // Two teams may have projects of one name, and a daemon has one set of volumes.
+    if let Some(namespace) = project.namespace().filter(|_| !is_external(volume).unwrap_or(false)) {
+        name = format!("{namespace}.{name}");
+    }
     let driver = volume.text_at("driver")?.unwrap_or("local");
     let options = volume.entries_at("driver_opts")?;
     if driver == "local" && options.is_empty() {
@@ -313,61 +316,11 @@ fn persistent(service: &mut Service<'_>, mount: &Mount<'_>, volume: &Node, size:
     push(&mut service.container()["volumes"], definition);
     add_directory(service, &folder, mount);
     // Reservations need a role, and the name of the top-level group is always allowed.
-    service.set("role", project.id.trim_start_matches('/'), volume);
+    service.set("role", project.namespace().unwrap_or(project.id.trim_start_matches('/')), volume);
     Ok(())
 }
 
-pub(crate) fn configs(service: &mut Service<'_>) -> Checked {
-    let (node, mut by_target) = (service.node, BTreeMap::new());
-    for item in node.items_at("configs")? {
-        let name = if item.is_map() { item.required("source")? } else { item }.text()?;
-        let target = item.text_at("target")?.unwrap_or(name).trim_start_matches('/');
-        by_target.insert(format!("/{target}"), (name, item));
-    }
-    for (target, (name, item)) in by_target {
-        if item.is_map() {
-            service.report.keys(item, "source target mode", "uid gid")?;
-        }
-        let mode = item.parse_at("mode", octal)?.unwrap_or(configs::MODE);
-        let content = config_content(service, name, item)?;
-        if let Some(warning) =
-            configs::add(&mut service.draft, &target, &content, mode, &item.place())
-        {
-            service.report.warn(item, warning);
-        }
-    }
-    match node.items_at("secrets")?.first() {
-        Some(secret) => Err(secret.message(
-            "Meros has no secrets yet: mount a file of the agents, or use 'configs' if everyone who can see the app may read it",
-        )),
-        None => Ok(()),
-    }
-}
-
-fn config_content(service: &mut Service<'_>, name: &str, at: &Node) -> Checked<Vec<u8>> {
-    let config = definition(service, "configs", name, at)?;
-    service.report.keys(
-        config,
-        "file content environment external name",
-        "labels template_driver",
-    )?;
-    match ["file", "content", "environment"].map(|key| config.get(key)) {
-        _ if is_external(config)? => {
-            Err(config.message("the cluster stores no configs: give 'file' or 'content'"))
-        }
-        [Some(file), None, None] => file.parse(|path| read_bytes(&file.resolve(path))),
-        [None, Some(content), None] => Ok(content.text()?.into()),
-        [None, None, Some(variable)] => variable.parse(|name| {
-            let value = service.project.variables.get(name);
-            value
-                .map(|it| it.clone().into())
-                .ok_or_else(|| format!("the variable {name} is not set"))
-        }),
-        _ => Err(config.message("needs one of 'file', 'content' and 'environment'")),
-    }
-}
-
-fn definition<'a>(
+pub(crate) fn definition<'a>(
     service: &Service<'a>,
     section: &str,
     name: &str,
@@ -379,7 +332,7 @@ fn definition<'a>(
     })
 }
 
-/// Docker's name for a volume or network of the project.
+/// Docker's name for a volume, network, secret or config of the project.
 pub(crate) fn docker_name(
     project: &Project,
     key: &str,
@@ -397,13 +350,13 @@ pub(crate) fn docker_name(
 }
 
 /// `external: true`, or the older `external: {name: NAME}`.
-fn is_external(node: &Node) -> Checked<bool> {
+pub(crate) fn is_external(node: &Node) -> Checked<bool> {
     node.get("external")
         .map_or(Ok(false), |it| if it.is_map() { Ok(true) } else { it.parse(switch) })
 }
 
 /// Permissions as YAML 1.1 reads numbers: octal only after a 0.
-fn octal(text: &str) -> Result<u32, String> {
+pub(crate) fn octal(text: &str) -> Result<u32, String> {
     let mode = match text.strip_prefix("0o").or(text.starts_with('0').then_some(text)) {
         Some(digits) => u32::from_str_radix(digits, 8),
         None => text.parse(),

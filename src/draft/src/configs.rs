@@ -1,4 +1,4 @@
-//! Configs: small files that travel in an app's definition, and are mounted into its containers.
+//! Embedded configs: small files that travel in an app's definition, and are mounted into its containers.
 //!
 //! Each is fetched into the sandbox from a `data:` URI, and mounted from there.
 
@@ -48,6 +48,11 @@ pub fn remove(draft: &mut Draft, target: &str, option: &str) -> bool {
         all.retain(|one| one["destPath"] != file);
     }
     mounts::remove(draft, target, option)
+}
+
+/// Whether the `fetch` of an app or a job has one.
+pub fn is_in(fetch: &Value) -> bool {
+    items(fetch).any(|it| text(&it["destPath"]).starts_with(FOLDER))
 }
 
 fn file_at(draft: &Draft, target: &str) -> Option<String> {

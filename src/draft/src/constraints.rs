@@ -48,7 +48,7 @@ pub fn swarm(text: &str) -> Result<Constraint, String> {
             return Ok(Constraint { text, value: Value::Null, warning: None });
         }
         ("node.platform.os", _) => return Err("all agents run Linux".to_owned()),
-        // An agent without the label is a worker.
+        // An agent that `meros join` didn't set up has no such attribute, and is a worker.
         ("node.role", "manager" | "worker") => {
             (is_equal, value) = (is_equal == (lower == "manager"), "manager");
             key
@@ -59,7 +59,7 @@ pub fn swarm(text: &str) -> Result<Constraint, String> {
             "unknown key: use node.hostname, node.role, node.labels.NAME or engine.labels.NAME",
         )?,
     };
-    let warning = (field == key).then(|| {
+    let warning = (field == key && key != "node.role").then(|| {
         let how = format!("set it with `meros agent label HOST {key}={value}`");
         format!("agents have {key} only as a label: {how}")
     });

@@ -16,6 +16,8 @@ pub mod mounts;
 pub mod ports;
 pub mod resources;
 pub mod restarts;
+pub mod secrets;
+pub mod templates;
 pub mod units;
 pub mod updates;
 pub mod words;

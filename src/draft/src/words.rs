@@ -1,4 +1,4 @@
-//! Command lines in one text, names of images, and Swarm's templates in values.
+//! Command lines in one text, and names of images.
 
 use meros_proto::image_name::ImageName;
 
@@ -18,18 +18,6 @@ pub fn split(text: &str) -> Result<Vec<String>, String> {
     // NUL can't be in an argument, so it stands in while the text is split.
     let words = shlex::split(&text.replace('#', "\0")).ok_or("a quote is not closed")?;
     Ok(words.iter().map(|word| word.replace('\0', "#")).collect())
-}
-
-/// What to say of a text for which [`has_template`] holds.
-pub const NO_TEMPLATES: &str =
-    "Swarm's templates aren't expanded; tasks have $HOST and $MESOS_TASK_ID";
-
-/// Whether Swarm would expand something in it, such as `{{.Node.Hostname}}`.
-pub fn has_template(text: &str) -> bool {
-    let is_template = |part: &str| {
-        [".Node.", ".Service.", ".Task."].iter().any(|it| part.trim_start().starts_with(it))
-    };
-    text.split("{{").skip(1).any(is_template)
 }
 
 #[cfg(test)]

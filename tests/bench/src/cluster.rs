@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use meros_sdk::http::HttpClient;
+use meros_sdk::http::{HttpClient, Method};
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -79,7 +79,7 @@ impl Place {
         Ok(cluster)
     }
 
-    async fn master_with(&self, flags: &[&str]) -> anyhow::Result<Cluster> {
+    pub(crate) async fn master_with(&self, flags: &[&str]) -> anyhow::Result<Cluster> {
         let dir = self.folder()?;
         let masters = Masters::start(&self.binary, dir.path(), flags)?;
         let address = masters.first();
@@ -120,7 +120,7 @@ impl Cluster {
         self.until_agents(count).await
     }
 
-    fn start_agents(&self, flags: &[&str]) -> anyhow::Result<Role> {
+    pub(crate) fn start_agents(&self, flags: &[&str]) -> anyhow::Result<Role> {
         let work_dir = self.dir.path().join("agent").display().to_string();
         let way_in = self.masters.for_agents();
         let usual = ["agent", "--ip", "127.0.0.1", "--port", "0", "--work-dir", &work_dir];
@@ -141,7 +141,7 @@ impl Cluster {
         self.agents.as_mut().context("the cluster has agents")
     }
 
-    async fn until_agents(&self, count: u32) -> anyhow::Result<()> {
+    pub(crate) async fn until_agents(&self, count: u32) -> anyhow::Result<()> {
         self.until("all agents are registered", async |cluster| {
             let connected = cluster.metric("master/slaves_connected").await;
             connected.is_ok_and(|connected| connected >= f64::from(count))
@@ -172,7 +172,8 @@ impl Cluster {
 
     /// Sends the master a GET request.
     pub(crate) async fn get(&self, path: &str) -> anyhow::Result<bytes::Bytes> {
-        let answer = self.http.get(&format!("http://{}{path}", self.address)).await?;
+        let url = format!("http://{}{path}", self.address);
+        let answer = self.http.request(Method::GET, &url, &self.masters.headers(), "").await?;
         if !answer.status.is_success() {
             bail!("GET {path}: {}", answer.status);
         }

@@ -66,7 +66,14 @@ pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> an
 async fn once(flags: &Flags, place: &Place) -> anyhow::Result<Vec<Duration>> {
     let cluster = place.with_agent(&["--resources", "cpus:64;mem:65536"]).await?;
     let mut scheduler = Scheduler::subscribe(cluster.address, "latency", 1).await?;
-    let shape = Shape { cpus: 0.1, mem: 32.0, program: "/bin/true", arguments: &[], labels: 0 };
+    let shape = Shape {
+        cpus: 0.1,
+        mem: 32.0,
+        program: "/bin/true",
+        arguments: &[],
+        labels: 0,
+        has_secret: false,
+    };
     let workload = Workload {
         tasks: (flags.warm_up + flags.tasks) as usize,
         shape,

@@ -7,7 +7,7 @@ use anyhow::Context;
 use meros_proto::v1::TaskState;
 use tokio::task::JoinSet;
 
-use crate::client::{Outcome, Scheduler, Shape, Workload};
+use crate::client::{Endpoint, Outcome, Scheduler, Shape, Workload};
 use crate::cluster::{Cluster, Place};
 use crate::limits::exchanges;
 use crate::machine;
@@ -15,6 +15,8 @@ use crate::report::{Figure, Must, Report};
 
 /// The least share of the rate of bare exchanges that launches must reach.
 const LIMIT_SHARE: f64 = 0.2;
+/// The least share of their rate that they must reach with a secret for each task.
+const SECRET_SHARE: f64 = 0.8;
 
 /// The extent of the measurements.
 #[derive(Debug, clap::Args)]
@@ -31,6 +33,9 @@ pub(crate) struct Flags {
     /// Tasks that a framework launches on one offer
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     per_accept: u32,
+    /// Give each task a secret, and compare with the rate without
+    #[arg(long)]
+    secret: bool,
     /// Runs, each with a fresh cluster
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     runs: u32,
@@ -47,37 +52,56 @@ struct CpuTimes {
 pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Result<()> {
     let (mut rates, mut limit, mut of_master) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..flags.runs {
-        limit.push(exchanges::rate(flags.frameworks as usize, flags.tasks as usize).await?);
-        let cluster =
-            place.with_hollow(flags.agents, &agent_resources(flags.agents, flags.tasks)).await?;
-        let before = CpuTimes::so_far(&cluster)?;
-        let frameworks = Frameworks::subscribe(&cluster, flags.frameworks).await?;
-        let shape = shape(0);
-        let (seconds, frameworks) =
-            frameworks.launch(flags.tasks, flags.per_accept as usize, &shape).await?;
-        let spent = CpuTimes::so_far(&cluster)?.since(before);
-        rates.push(f64::from(flags.tasks) / seconds);
-        let per_task = |time: Duration| time.as_secs_f64() * 1e6 / f64::from(flags.tasks);
-        of_master.push(per_task(spent.master));
-        report.note(format!(
-            "CPU a task: master {:.0} us, hollow agents {:.0} us, frameworks {:.0} us",
-            per_task(spent.master),
-            per_task(spent.agents),
-            per_task(spent.frameworks),
-        ));
-        // The frameworks last: the master ends the tasks of frameworks that disconnect.
-        drop(cluster);
-        drop(frameworks);
+        limit.push(match flags.secret {
+            true => once(flags, &shape(0), place, report).await?.0,
+            false => exchanges::rate(flags.frameworks as usize, flags.tasks as usize).await?,
+        });
+        let shape = Shape { has_secret: flags.secret, ..shape(0) };
+        let (rate, master) = once(flags, &shape, place, report).await?;
+        rates.push(rate);
+        of_master.push(master);
     }
-    let must = Must::RatioAtLeast(LIMIT_SHARE);
+    let must = Must::RatioAtLeast(if flags.secret { SECRET_SHARE } else { LIMIT_SHARE });
     report.add(Figure { name: "tasks_per_s", unit: "1/s", runs: rates, limit, must });
-    report.note("limit: an HTTP call and a gRPC message there and back for each task, with nothing behind them");
+    report.note(match flags.secret {
+        true => "limit: the same without a secret, before each run",
+        false => "limit: an HTTP call and a gRPC message there and back for each task, with nothing behind them",
+    });
     report.add(Figure::alone("master_us_per_task", "us", of_master));
     report.note(format!(
         "{} hollow agents, {} frameworks, {} tasks, {} an ACCEPT",
         flags.agents, flags.frameworks, flags.tasks, flags.per_accept
     ));
     Ok(())
+}
+
+/// The tasks a second in a new cluster, and the master's microseconds of CPU for each.
+async fn once(
+    flags: &Flags,
+    shape: &Shape,
+    place: &Place,
+    report: &mut Report,
+) -> anyhow::Result<(f64, f64)> {
+    let cluster =
+        place.with_hollow(flags.agents, &agent_resources(flags.agents, flags.tasks)).await?;
+    shape.store_secret(cluster.address).await?;
+    let before = CpuTimes::so_far(&cluster)?;
+    let frameworks = Frameworks::subscribe(&cluster, flags.frameworks).await?;
+    let (seconds, frameworks) =
+        frameworks.launch(flags.tasks, flags.per_accept as usize, shape).await?;
+    let spent = CpuTimes::so_far(&cluster)?.since(before);
+    let per_task = |time: Duration| time.as_secs_f64() * 1e6 / f64::from(flags.tasks);
+    report.note(format!(
+        "CPU a task{}: master {:.0} us, hollow agents {:.0} us, frameworks {:.0} us",
+        if shape.has_secret { " with a secret" } else { "" },
+        per_task(spent.master),
+        per_task(spent.agents),
+        per_task(spent.frameworks),
+    ));
+    // The frameworks last: the master ends the tasks of frameworks that disconnect.
+    drop(cluster);
+    drop(frameworks);
+    Ok((f64::from(flags.tasks) / seconds, per_task(spent.master)))
 }
 
 /// The resources of each simulated agent, so that all tasks fit with some room to spare.
@@ -89,7 +113,14 @@ pub(crate) fn agent_resources(agents: u32, tasks: u32) -> String {
 
 /// A task that runs until it is killed.
 pub(crate) fn shape(labels: usize) -> Shape {
-    Shape { cpus: 0.1, mem: 32.0, program: "/bin/sleep", arguments: &["sleep", "1000"], labels }
+    Shape {
+        cpus: 0.1,
+        mem: 32.0,
+        program: "/bin/sleep",
+        arguments: &["sleep", "1000"],
+        labels,
+        has_secret: false,
+    }
 }
 
 /// Subscribed frameworks.
@@ -100,8 +131,10 @@ impl Frameworks {
     /// Subscribes this number of frameworks.
     pub(crate) async fn subscribe(cluster: &Cluster, count: u32) -> anyhow::Result<Self> {
         let mut all = Vec::new();
+        let master =
+            Endpoint { address: cluster.address, authorization: cluster.masters.admin.clone() };
         for number in 0..count {
-            all.push(Scheduler::subscribe(cluster.address, &format!("f{number}"), 1).await?);
+            all.push(Scheduler::subscribe(master.clone(), &format!("f{number}"), 1).await?);
         }
         Ok(Self(all))
     }

@@ -12,9 +12,11 @@ mod deploy;
 mod docker;
 mod event_streams;
 mod failover;
+mod front;
 mod latency;
 mod launch;
 mod memory;
+mod objects;
 mod placement;
 mod preempt;
 mod registry;
@@ -29,7 +31,9 @@ mod binary;
 mod cluster;
 mod machine;
 mod masters;
+mod requests;
 mod role;
+mod secured;
 
 mod client;
 mod limits;
@@ -81,6 +85,10 @@ enum Bench {
     Launch(launch::Flags),
     /// Time from ACCEPT to TASK_RUNNING on an idle cluster
     Latency(latency::Flags),
+    /// What authentication, TLS and forwarding add to a request
+    Front(front::Flags),
+    /// Requests in a cluster with many secrets and namespaces, compared with one without them
+    Objects(objects::Flags),
     /// An app with priority on a full cluster: time until its victims are signalled
     Preempt(preempt::Flags),
     /// GET /state of a large cluster, and its effect on schedulers' calls
@@ -108,6 +116,8 @@ impl Bench {
             Self::Spawn(_) => "spawn",
             Self::Launch(_) => "launch",
             Self::Latency(_) => "latency",
+            Self::Front(_) => "front",
+            Self::Objects(_) => "objects",
             Self::Preempt(_) => "preempt",
             Self::State(_) => "state",
             Self::Memory(_) => "memory",
@@ -148,6 +158,8 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Bench::Spawn(flags) => spawn::run(&flags, &place, &mut report).await?,
         Bench::Launch(flags) => launch::run(&flags, &place, &mut report).await?,
         Bench::Latency(flags) => latency::run(&flags, &place, &mut report).await?,
+        Bench::Front(flags) => front::run(&flags, &place, &mut report).await?,
+        Bench::Objects(flags) => objects::run(&flags, &place, &mut report).await?,
         Bench::Preempt(flags) => preempt::run(&flags, &place, &mut report).await?,
         Bench::State(flags) => state::run(&flags, &place, &mut report).await?,
         Bench::Memory(flags) => memory::run(&flags, &place, &mut report).await?,

@@ -23,6 +23,8 @@ pub(crate) struct Masters {
     all: Vec<Master>,
     /// The token with which agents join; `None`: agents need none.
     for_agents: Option<String>,
+    /// The header `Authorization` of the cluster's admin, with `--access cluster`.
+    pub(crate) admin: Option<String>,
 }
 
 #[derive(Debug)]
@@ -36,7 +38,7 @@ impl Masters {
     /// Starts one master with these additional flags. Its files are below `dir`.
     pub(crate) fn start(binary: &Path, dir: &Path, flags: &[&str]) -> anyhow::Result<Self> {
         let (binary, dir) = (binary.to_owned(), dir.to_owned());
-        let mut masters = Self { binary, dir, all: Vec::new(), for_agents: None };
+        let mut masters = Self { binary, dir, all: Vec::new(), for_agents: None, admin: None };
         masters.add(flags)?;
         Ok(masters)
     }
@@ -55,15 +57,32 @@ impl Masters {
 
     /// Lets two more masters join, and waits until all have a vote.
     pub(crate) async fn invite_two(&mut self, http: &HttpClient) -> anyhow::Result<()> {
+        let invitation = self.invite(http).await?;
+        let access: &[&str] = if self.admin.is_some() { &["--access", "cluster"] } else { &[] };
+        for _ in 0..2 {
+            self.add(&[&["--join", &invitation], access].concat())?;
+        }
+        self.until_whole(http).await
+    }
+
+    /// Gets the tokens with which hosts join. Returns that of servers.
+    pub(crate) async fn invite(&mut self, http: &HttpClient) -> anyhow::Result<String> {
         let url = format!("http://{}/masters/tokens", self.first());
-        let answer = http.request(Method::POST, &url, &[], "{}").await?;
+        let answer = http.request(Method::POST, &url, &self.headers(), "{}").await?;
         let tokens: Value = serde_json::from_slice(&answer.body).context("read the tokens")?;
         let token = |party: &str| tokens[party].as_str().map(str::to_owned).context("a token");
         self.for_agents = Some(token("agent")?);
-        for _ in 0..2 {
-            self.add(&["--join", &token("master")?])?;
-        }
-        self.until_whole(http).await
+        token("master")
+    }
+
+    /// What a request of the cluster's admin needs.
+    pub(crate) fn headers(&self) -> Vec<(&str, &str)> {
+        self.admin.iter().map(|it| ("Authorization", it.as_str())).collect()
+    }
+
+    /// A file in the first one's work directory.
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
+        self.dir.join("master-0").join(name)
     }
 
     /// The address of the first one.
@@ -105,6 +124,8 @@ impl Masters {
         let lost = self.all.iter_mut().find(|master| master.address == address);
         let lost = lost.context("it is one of them")?;
         let arguments: Vec<&str> = lost.arguments.iter().map(String::as_str).collect();
+        // Its port and work directory are locked until then.
+        lost.role.until_ended();
         lost.role = Role::start(&self.binary, &arguments)?;
         self.until_whole(http).await
     }
@@ -114,7 +135,7 @@ impl Masters {
         let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
             for master in &self.all {
-                let Ok(known) = known(http, master.address).await else { continue };
+                let Ok(known) = self.known(http, master.address).await else { continue };
                 let leads = |it: &&Value| it["role"] == "leader";
                 let all = known["masters"].as_array().map(Vec::as_slice).unwrap_or_default();
                 if let (Some(leader), Some(term)) = (all.iter().find(leads), known["term"].as_u64())
@@ -132,7 +153,7 @@ impl Masters {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let (leader, _) = self.leader(http).await?;
-            let known = known(http, leader).await.unwrap_or_default();
+            let known = self.known(http, leader).await.unwrap_or_default();
             let all = known["masters"].as_array().map(Vec::as_slice).unwrap_or_default();
             let is_there = |it: &&Value| {
                 it["role"] != "observer" && it["active"] == true && it["lag"].as_u64() < Some(10)
@@ -144,11 +165,12 @@ impl Masters {
             sleep(AGAIN).await;
         }
     }
-}
 
-/// A master's list of all masters, if it leads.
-async fn known(http: &HttpClient, master: SocketAddr) -> anyhow::Result<Value> {
-    let answer = http.get(&format!("http://{master}/masters")).await?;
-    ensure!(answer.status.is_success(), "it doesn't lead");
-    Ok(serde_json::from_slice(&answer.body)?)
+    /// A master's list of all masters, if it leads.
+    async fn known(&self, http: &HttpClient, master: SocketAddr) -> anyhow::Result<Value> {
+        let url = format!("http://{master}/masters");
+        let answer = http.request(Method::GET, &url, &self.headers(), "").await?;
+        ensure!(answer.status.is_success(), "it doesn't lead");
+        Ok(serde_json::from_slice(&answer.body)?)
+    }
 }

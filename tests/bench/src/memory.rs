@@ -127,6 +127,7 @@ async fn agent(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Res
     let mut scheduler = Scheduler::subscribe(cluster.address, "memory", 1).await?;
     let tasks = flags.processes as usize;
     let shape = Shape {
+        has_secret: false,
         cpus: 0.1,
         mem: 32.0,
         program: "/bin/sleep",

@@ -67,6 +67,11 @@ impl Role {
         Self::signal(self.pid(), if in_order { Signal::TERM } else { Signal::KILL });
     }
 
+    /// Waits for the end that [`Role::end`] has asked for.
+    pub(crate) fn until_ended(&mut self) {
+        self.ends_within(STOP_WITHIN);
+    }
+
     fn signal(pid: u32, signal: Signal) {
         if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
             // A role that has ended needs no signal.

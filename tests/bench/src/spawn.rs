@@ -34,6 +34,9 @@ pub(crate) struct Flags {
     /// Tasks with an image, namespaces and cgroups; needs root, cc, runc and a static /bin/busybox
     #[arg(long)]
     images: bool,
+    /// Give each task a secret
+    #[arg(long, conflicts_with = "images")]
+    secret: bool,
 }
 
 pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Result<()> {
@@ -60,10 +63,18 @@ pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> an
 
 /// The number of tasks a second, from the first ACCEPT to the last acknowledgement.
 async fn once(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Result<f64> {
-    let shape = Shape { cpus: 0.01, mem: 1.0, program: PROGRAM, arguments: &[], labels: 0 };
+    let shape = Shape {
+        cpus: 0.01,
+        mem: 1.0,
+        program: PROGRAM,
+        arguments: &[],
+        labels: 0,
+        has_secret: flags.secret,
+    };
     let (at_once, connections) = (flags.at_once as usize, flags.connections as usize);
     let resources = format!("cpus:{};mem:{at_once}", f64::from(flags.at_once) * shape.cpus);
     let mut cluster = place.with_agent(&["--no-cgroups", "--resources", &resources]).await?;
+    shape.store_secret(cluster.address).await?;
     let mut scheduler = Scheduler::subscribe(cluster.address, "spawn", connections).await?;
     let workload = Workload {
         tasks: flags.tasks as usize,

@@ -93,7 +93,14 @@ async fn start(
 }
 
 fn workload(tasks: u32, arguments: &'static [&'static str], until: TaskState) -> Workload {
-    let shape = Shape { cpus: 0.01, mem: 1.0, program: "/bin/busybox", arguments, labels: 0 };
+    let shape = Shape {
+        cpus: 0.01,
+        mem: 1.0,
+        program: "/bin/busybox",
+        arguments,
+        labels: 0,
+        has_secret: false,
+    };
     Workload {
         tasks: tasks as usize,
         shape,

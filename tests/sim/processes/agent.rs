@@ -291,7 +291,7 @@ impl AgentProcess {
             Timer::Fetched(container) if self.fetches.remove(container) => {
                 let event = match kernel.injects_faults && kernel.chance.random_bool(0.1) {
                     true => ContainerEvent::LaunchFailed { message: "not found".to_owned() },
-                    false => ContainerEvent::Fetched,
+                    false => ContainerEvent::Prepared,
                 };
                 self.handle_launcher_event(kernel, (container.clone(), event));
             }
@@ -376,8 +376,8 @@ impl AgentProcess {
                     self.retry(kernel);
                 }
             }
-            Effect::Fetch(launch) => self.fetch(kernel, launch.container),
-            Effect::FetchForExecutor(launch) => self.fetch(kernel, launch.container),
+            Effect::Prepare(launch) => self.fetch(kernel, launch.container),
+            Effect::PrepareExecutor(launch) => self.fetch(kernel, launch.container),
             Effect::Launch(launch) => self.launch(kernel, &launch),
             Effect::LaunchExecutor(launch) => self.launch_executor(kernel, &launch),
             Effect::UpdateExecutor(_) => {}

@@ -200,6 +200,7 @@ impl Leadership {
         };
         kernel.send(conn, self.node, answer);
         Ok(Input::Subscribe(Box::new(Subscribe {
+            may_claim: false,
             caller: Caller::default(),
             stream,
             stream_id: StreamId::parse(&stream_id).expect("letters, digits and dashes are an id"),
@@ -429,6 +430,7 @@ impl Leadership {
             Answer::Accepted => (202, String::new()),
             Answer::Done
             | Answer::View(_)
+            | Answer::Agent(_)
             | Answer::Maintenance(_)
             | Answer::Explanation(_)
             | Answer::PriorityClasses(_) => (200, String::new()),

@@ -64,7 +64,7 @@ pub(crate) fn call(wanted: Wanted) -> Option<Call> {
         },
         Wanted::Extension(call) => meros_proto::extension::wrap_call(call),
         Wanted::Reconcile { tasks } => reconcile(tasks),
-        Wanted::ChangeRoles { .. } => return None,
+        Wanted::ChangeRoles { .. } | Wanted::Claim(_) => return None,
     })
 }
 

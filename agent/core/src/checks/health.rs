@@ -68,9 +68,13 @@ fn failure(answer: &Answer) -> Option<String> {
     match answer {
         Answer::Exited(0) | Answer::Http(200..400) | Answer::Tcp(true) => None,
         Answer::Exited(code) => Some(format!("the command exited with status {code}")),
+        Answer::Complained(code, output) => {
+            Some(format!("the command exited with status {code}: {output}"))
+        }
         Answer::Http(status) => Some(format!("the answer has HTTP status {status}")),
         Answer::Tcp(false) => Some("no TCP connection could be made".to_owned()),
         Answer::Failed(why) => Some(why.clone()),
+        Answer::Unknown => Some("the check has no result".to_owned()),
     }
 }
 

@@ -31,10 +31,10 @@ impl CheckStatus {
     /// What an answer says.
     pub(super) fn of(how: &How, answer: &Answer) -> Self {
         match answer {
-            Answer::Exited(code) => Self::Command(Some(*code)),
+            Answer::Exited(code) | Answer::Complained(code, _) => Self::Command(Some(*code)),
             Answer::Http(status) => Self::Http(Some(*status)),
             Answer::Tcp(connected) => Self::Tcp(Some(*connected)),
-            Answer::Failed(_) => Self::unknown(how),
+            Answer::Failed(_) | Answer::Unknown => Self::unknown(how),
         }
     }
 

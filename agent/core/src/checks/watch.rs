@@ -75,12 +75,16 @@ impl fmt::Display for Purpose {
 pub enum Answer {
     /// The command's exit status.
     Exited(i32),
+    /// An exit status other than 0, and the end of what the command wrote.
+    Complained(i32, String),
     /// The status of the HTTP answer, redirections followed.
     Http(u16),
     /// Whether a connection was made.
     Tcp(bool),
     /// It could not be done, or not in time.
     Failed(String),
+    /// The task's runtime couldn't be asked, which says nothing about the task.
+    Unknown,
 }
 
 /// The checks of one running task.
@@ -174,6 +178,9 @@ impl Agent {
             terms.start_interval.filter(|_| waits)
         });
         self.next_look(now, &key, purpose, early.unwrap_or(pace.interval));
+        if answer == Answer::Unknown {
+            return;
+        }
         if let Some(terms) = of_health {
             self.heard_of_health(now, &key, terms, &answer, out);
         }

@@ -93,7 +93,7 @@ impl Agent {
                 out.effect(Effect::Kill { container, grace: Duration::ZERO });
             }
             // The timer belongs to a stage that is over.
-            Stage::Fetching | Stage::Awaited { .. } | Stage::Ready | Stage::Ending { .. } => {}
+            Stage::Preparing | Stage::Awaited { .. } | Stage::Ready | Stage::Ending { .. } => {}
         }
     }
 
@@ -118,7 +118,7 @@ impl Agent {
     ) {
         let Some(executor) = self.executors.get_mut(key) else { return };
         match event {
-            ContainerEvent::Fetched => self.executor_fetched(now, key, out),
+            ContainerEvent::Prepared => self.executor_prepared(now, key, out),
             // Executors are reached by no address: they call the agent.
             ContainerEvent::Connected { .. } | ContainerEvent::ImageCheck(_) => {}
             ContainerEvent::Started { pid } => self.executor_started(now, key, pid, out),

@@ -60,7 +60,7 @@ impl Agent {
     ) {
         for key in lost {
             let stage = self.executors.get(&key).map(|executor| &executor.stage);
-            if !rebooted && stage == Some(&Stage::Fetching) {
+            if !rebooted && stage == Some(&Stage::Preparing) {
                 self.launch_executor(&key, out);
                 continue;
             }

@@ -96,7 +96,7 @@ impl Agent {
             }
             // Mesos's default executor doesn't hear of a second kill.
             Phase::Stopping { .. } => executor.kind == Kind::Default,
-            Phase::Fetching | Phase::Launching | Phase::Running { .. } | Phase::Ended => false,
+            Phase::Preparing | Phase::Launching | Phase::Running { .. } | Phase::Ended => false,
         }
     }
 

@@ -33,7 +33,7 @@ impl Agent {
         let members = self.group_of(key);
         let phase = |key: &TaskKey| self.tasks.get(key).map(|task| task.phase);
         let is_to_start =
-            |phase| matches!(phase, Phase::Queued | Phase::Fetching | Phase::Launching);
+            |phase| matches!(phase, Phase::Queued | Phase::Preparing | Phase::Launching);
         if members.iter().filter_map(phase).any(is_to_start) {
             return;
         }

@@ -1,4 +1,4 @@
-//! An executor's container: what it brings along is fetched, then it is started.
+//! An executor's container: it is prepared, then started.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::task::{TaskKey, TaskSpec};
 use crate::timers::Timer;
 
 impl Agent {
-    /// Asks for an executor's container, or first for what it brings along.
+    /// Asks for an executor's container, or first for its preparation.
     pub(super) fn launch_executor(&mut self, key: &ExecutorKey, out: &mut Out) {
         let (resources, tasks) = (self.size_of(key), self.hosted_by(key));
         let (Some(executor), Some(framework), Some(agent)) =
@@ -32,18 +32,18 @@ impl Agent {
             resources,
         });
         out.effect(match executor.stage {
-            Stage::Fetching => Effect::FetchForExecutor(launch),
+            Stage::Preparing => Effect::PrepareExecutor(launch),
             _ => Effect::LaunchExecutor(launch),
         });
     }
 
-    /// All that an executor brings along is in its sandbox.
-    pub(super) fn executor_fetched(&mut self, now: Now, key: &ExecutorKey, out: &mut Out) {
+    /// An executor's container can be started.
+    pub(super) fn executor_prepared(&mut self, now: Now, key: &ExecutorKey, out: &mut Out) {
         let Some(executor) = self.executors.get_mut(key) else { return };
         match executor.stage {
-            Stage::Fetching => {
+            Stage::Preparing => {
                 executor.stage = Stage::Awaited { by: None };
-                out.persist(Record::ExecutorFetched(key.clone()));
+                out.persist(Record::ExecutorPrepared(key.clone()));
                 self.launch_executor(key, out);
             }
             // The kill came too late to interrupt it, and no container's exit will follow.
@@ -72,11 +72,11 @@ impl Agent {
                 let container = executor.container.clone();
                 out.effect(Effect::Kill { container, grace: self.config.shutdown_grace });
             }
-            (Stage::Fetching | Stage::Awaited { .. }, Kind::Default) => {
+            (Stage::Preparing | Stage::Awaited { .. }, Kind::Default) => {
                 executor.stage = Stage::Ready;
                 self.deliver(now, key, out);
             }
-            (Stage::Fetching | Stage::Awaited { .. }, Kind::Custom) => {
+            (Stage::Preparing | Stage::Awaited { .. }, Kind::Custom) => {
                 self.expect_subscription(now.mono + self.config.executor_registration, key);
             }
             // It was quicker than the word of its start.

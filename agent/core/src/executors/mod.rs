@@ -4,7 +4,7 @@
 //! (nothing) ──first task──▶ Awaited ──subscribes, starts──▶ Ready ──told to end──▶ Ending ──ends──▶ (nothing)
 //!                              └──────────not in time, told to end───────────────────▲
 //! ```
-//! One that brings something along is `Fetching` before.
+//! One that brings something along is `Preparing` before.
 //!
 //! A *custom* executor is a program of the framework's: it is handed its tasks over a stream, and says
 //! itself what becomes of them. The *default* one is the agent itself: its container is held open by a
@@ -75,8 +75,8 @@ pub(crate) struct Executor {
 /// How far an executor is.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Stage {
-    /// What it brings along is being fetched.
-    Fetching,
+    /// Its container is being prepared.
+    Preparing,
     /// It is on its way, or was left by an earlier life of the agent.
     Awaited {
         /// A custom one is given up unless it subscribes by then; `None` until it has started.
@@ -105,7 +105,8 @@ pub(crate) struct Executors {
 
 impl Executor {
     fn new(spec: Arc<ExecutorSpec>, container: ContainerId) -> Self {
-        let stage = if spec.fetches { Stage::Fetching } else { Stage::Awaited { by: None } };
+        let stage =
+            if spec.needs_preparation { Stage::Preparing } else { Stage::Awaited { by: None } };
         Self {
             spec,
             container,

@@ -19,10 +19,10 @@ impl Agent {
             records.push(Record::Executor { executor: Arc::clone(&executor.spec), container });
             match executor.stage {
                 Stage::Ending { .. } => records.push(Record::ExecutorEnding(key.clone())),
-                Stage::Awaited { .. } | Stage::Ready if executor.spec.fetches => {
-                    records.push(Record::ExecutorFetched(key.clone()));
+                Stage::Awaited { .. } | Stage::Ready if executor.spec.needs_preparation => {
+                    records.push(Record::ExecutorPrepared(key.clone()));
                 }
-                Stage::Fetching | Stage::Awaited { .. } | Stage::Ready => {}
+                Stage::Preparing | Stage::Awaited { .. } | Stage::Ready => {}
             }
         }
         records
@@ -48,7 +48,7 @@ impl Agent {
         self.executors.insert(Executor::new(spec, container));
     }
 
-    pub(crate) fn replay_executor_fetched(&mut self, key: &ExecutorKey) {
+    pub(crate) fn replay_executor_prepared(&mut self, key: &ExecutorKey) {
         if let Some(executor) = self.executors.get_mut(key).filter(|one| !one.is_ending()) {
             executor.stage = Stage::Awaited { by: None };
         }

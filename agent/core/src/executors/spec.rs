@@ -56,8 +56,8 @@ pub struct ExecutorSpec {
     pub runtime: RuntimeKind,
     /// What it occupies beside its tasks.
     pub resources: Resources,
-    /// Its command brings something along, which the agent has to fetch before it starts it.
-    pub fetches: bool,
+    /// Its container has to be prepared before it is started.
+    pub needs_preparation: bool,
     /// How long it has to shut down; `None`: the agent's setting.
     pub shutdown_grace: Option<Duration>,
     /// The ExecutorInfo, encoded.

@@ -35,8 +35,8 @@ const ACCEPTED_GROUP: u16 = 31;
 const ENTRUSTED: u16 = 32;
 const EXECUTOR_ENDING: u16 = 33;
 const EXECUTOR_ENDED: u16 = 34;
-const FETCHED: u16 = 240;
-const EXECUTOR_FETCHED: u16 = 241;
+const PREPARED: u16 = 240;
+const EXECUTOR_PREPARED: u16 = 241;
 const VOLUME_MADE: u16 = 242;
 
 /// The only version of each so far, but of this one.
@@ -64,8 +64,8 @@ impl OnDisk for Record {
             Self::Entrusted(_) => ENTRUSTED,
             Self::ExecutorEnding(_) => EXECUTOR_ENDING,
             Self::ExecutorEnded(_) => EXECUTOR_ENDED,
-            Self::Fetched(_) => FETCHED,
-            Self::ExecutorFetched(_) => EXECUTOR_FETCHED,
+            Self::Prepared(_) => PREPARED,
+            Self::ExecutorPrepared(_) => EXECUTOR_PREPARED,
             Self::VolumeMade { .. } => VOLUME_MADE,
         };
         match self {
@@ -100,8 +100,8 @@ impl OnDisk for Record {
                     out.extend_from_slice(&task.encoded);
                 }
             }
-            Self::Entrusted(key) | Self::Fetched(key) => put_key(out, key),
-            Self::ExecutorEnding(key) | Self::ExecutorEnded(key) | Self::ExecutorFetched(key) => {
+            Self::Entrusted(key) | Self::Prepared(key) => put_key(out, key),
+            Self::ExecutorEnding(key) | Self::ExecutorEnded(key) | Self::ExecutorPrepared(key) => {
                 put_executor(out, key);
             }
             Self::Update { task, update } => {
@@ -147,8 +147,8 @@ impl OnDisk for Record {
                 | OPERATION
                 | OPERATION_HEARD
                 | EXECUTOR..=EXECUTOR_ENDED
-                | FETCHED
-                | EXECUTOR_FETCHED
+                | PREPARED
+                | EXECUTOR_PREPARED
                 | VOLUME_MADE
         );
         let is_version_known = kind.version == VERSION || kind == OPERATION_AS_ASKED;
@@ -240,8 +240,8 @@ fn read(number: u16, mut body: Body<'_>) -> Result<Record, BadMessage> {
             let volume = volume.ok_or(BadMessage::Other("a volume is missing"))?;
             Record::VolumeMade { volume, mark: body.bytes()? }
         }
-        FETCHED => Record::Fetched(body.key()?),
-        EXECUTOR_FETCHED => Record::ExecutorFetched(body.executor()?),
+        PREPARED => Record::Prepared(body.key()?),
+        EXECUTOR_PREPARED => Record::ExecutorPrepared(body.executor()?),
         _ => Record::Left,
     })
 }

@@ -110,13 +110,14 @@ fn a_start_that_was_not_recorded_any_more_is_told_before_what_came_of_it() {
 }
 
 #[test]
-fn a_task_that_is_gone_has_failed_or_was_never_started() {
+fn a_launch_that_the_restart_broke_off_has_not_failed() {
     for (aware, never_started) in [(true, TaskDropped), (false, TaskLost)] {
         let capabilities: &[Capability] = if aware { &[Capability::PartitionAware] } else { &[] };
         let mut bench = Bench::registered();
         bench.run_for(framework(capabilities), task("t"));
         let started = said_of_gone(Bench::replayed(bench.log.clone()));
-        assert_eq!(started.last(), Some(&(TaskFailed, Some(Reason::ExecutorTerminated))));
+        let gone = if aware { TaskGone } else { TaskLost };
+        assert_eq!(started.last(), Some(&(gone, Some(Reason::AgentRestarted))));
         // The crash came between the records of the acceptance and of TASK_STARTING.
         bench.log.pop();
         let accepted = said_of_gone(bench);

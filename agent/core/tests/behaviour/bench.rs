@@ -133,14 +133,14 @@ impl Bench {
 
     /// What a container brings along is there.
     pub(crate) fn fetched(&mut self, container: &ContainerId) {
-        self.tell(Input::Container(container.clone(), ContainerEvent::Fetched));
+        self.tell(Input::Container(container.clone(), ContainerEvent::Prepared));
     }
 
     /// The containers that something is to be fetched for.
     pub(crate) fn fetches(&mut self) -> Vec<ContainerId> {
         self.pick(|effect| match effect {
-            Effect::Fetch(launch) => Ok(launch.container),
-            Effect::FetchForExecutor(launch) => Ok(launch.container),
+            Effect::Prepare(launch) => Ok(launch.container),
+            Effect::PrepareExecutor(launch) => Ok(launch.container),
             other => Err(Box::new(other)),
         })
     }

@@ -41,7 +41,7 @@ fn what_can_not_be_fetched_fails_the_task() {
 #[test]
 fn a_kill_ends_the_fetching_also_when_that_is_done_at_the_same_moment() {
     let interrupted = ContainerEvent::LaunchFailed { message: "stopped".to_owned() };
-    for event in [interrupted, ContainerEvent::Fetched] {
+    for event in [interrupted, ContainerEvent::Prepared] {
         let mut bench = Bench::registered();
         let key = bench.run(bringing(task("t")));
         let container = bench.fetches().remove(0);
@@ -71,7 +71,7 @@ fn an_agent_that_died_fetches_again_what_was_not_started() {
         let mut later = Bench::restarted(Bench::replayed(next.log).agent.records());
         assert!(later.fetches().is_empty());
         later.register(1);
-        assert_eq!(states_and_reasons(&mut later).last().map(|end| end.0), Some(TaskFailed));
+        assert_eq!(states_and_reasons(&mut later).last().map(|end| end.0), Some(TaskGone));
     }
     let mut rebooted = Bench::replayed(bench.log);
     rebooted.begin("boot-2", Vec::new());

@@ -37,8 +37,8 @@ impl Launcher {
     /// Does what an agent asks.
     pub(crate) fn perform(&mut self, effect: &Effect) {
         match effect {
-            Effect::Fetch(launch) => self.fetch(launch.container.clone()),
-            Effect::FetchForExecutor(launch) => self.fetch(launch.container.clone()),
+            Effect::Prepare(launch) => self.fetch(launch.container.clone()),
+            Effect::PrepareExecutor(launch) => self.fetch(launch.container.clone()),
             Effect::Launch(launch) => {
                 let container = launch.container.clone();
                 assert!(self.launched.insert(container.clone()), "{container} is launched twice");
@@ -76,7 +76,7 @@ impl Launcher {
             Held::Fetching => {
                 self.held.remove(&container);
                 let event = match rng.random_bool(0.75) {
-                    true => ContainerEvent::Fetched,
+                    true => ContainerEvent::Prepared,
                     false => ContainerEvent::LaunchFailed { message: "not found".to_owned() },
                 };
                 return Some((container, event));

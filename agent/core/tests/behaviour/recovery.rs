@@ -60,7 +60,7 @@ fn what_was_live_has_failed_and_what_was_not_heard_is_said_again() {
     let expected = [
         ("runs", TaskFailed, Some(Reason::ExecutorTerminated)),
         ("starts", TaskStarting, None),
-        ("starts", TaskFailed, Some(Reason::ExecutorTerminated)),
+        ("starts", TaskGone, Some(Reason::AgentRestarted)),
         ("unheard", TaskStarting, None),
         ("unheard", TaskRunning, None),
         ("unheard", TaskFailed, None),
@@ -77,7 +77,10 @@ fn the_end_of_an_earlier_life_is_reported_once_over_many_restarts() {
         log = bench.log;
         let ended = log.iter().filter(|record| match record {
             Record::Update { update, .. } => {
-                update.status.reason == Some(Reason::ExecutorTerminated)
+                matches!(
+                    update.status.reason,
+                    Some(Reason::ExecutorTerminated | Reason::AgentRestarted)
+                )
             }
             _ => false,
         });

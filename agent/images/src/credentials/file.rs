@@ -2,11 +2,13 @@
 //!
 //! A task may bring its own: `.docker/config.json` or `.dockercfg` in its sandbox, where Mesos finds them too.
 
+use std::cmp::Reverse;
 use std::fmt;
 use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use meros_proto::v1;
 use serde_json::{Map, Value, json};
 
 use crate::small_file;
@@ -36,6 +38,25 @@ pub struct RegistryAuth {
 }
 
 impl Credentials {
+    /// Reads an inline secret with the contents of a `config.json`.
+    ///
+    /// # Errors
+    /// For the user.
+    pub fn of_secret(secret: &v1::Secret) -> Result<Self, String> {
+        let value = secret.value.as_ref().ok_or("a pull secret must be of type VALUE here")?;
+        Self::parse(&String::from_utf8_lossy(value.data()))
+            .map_err(|why| format!("the pull secret: {why}"))
+    }
+
+    /// The pull secret of a container. `DockerInfo` has no field for one, so both types have it in `mesos.image`.
+    ///
+    /// # Errors
+    /// For the user.
+    pub fn of_container(info: &v1::ContainerInfo) -> Result<Option<Self>, String> {
+        let image = info.mesos.as_ref().and_then(|it| it.image.as_ref()?.docker.as_ref());
+        image.and_then(|it| it.config.as_ref()).map(Self::of_secret).transpose()
+    }
+
     /// Reads what a task has in its sandbox, if anything. Links aren't followed, since the agent may read more than
     /// the task.
     ///
@@ -83,10 +104,16 @@ impl Credentials {
         Ok(Self { auths, helpers, store })
     }
 
-    /// The first entry for `registry` that isn't empty: `docker login` writes empty ones if it uses a helper.
-    pub(super) fn entry_for(&self, registry: &str) -> Result<Option<RegistryAuth>, String> {
-        let entries = self.auths.iter().filter(|(key, _)| is_for(key, registry));
-        let mut entries = entries.map(|(_, entry)| RegistryAuth::new(registry, entry));
+    /// The best entry for `registry` that isn't empty: `docker login` writes empty ones if it uses a helper.
+    pub(super) fn entry_for(
+        &self,
+        registry: &str,
+        repository: &str,
+    ) -> Result<Option<RegistryAuth>, String> {
+        let mut entries =
+            Vec::from_iter(self.auths.iter().filter(|(key, _)| is_for(key, registry)));
+        entries.sort_by_key(|(key, _)| Reverse(fit(key, repository)));
+        let mut entries = entries.into_iter().map(|(_, entry)| RegistryAuth::new(registry, entry));
         entries.find_map(|auth| auth.map(RegistryAuth::unless_empty).transpose()).transpose()
     }
 
@@ -150,8 +177,24 @@ fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
 
 /// Whether a key of the file, such as `https://r.io/v1/`, means a registry.
 fn is_for(key: &str, registry: &str) -> bool {
-    let host = key.split_once("://").map_or(key, |(_, rest)| rest);
-    same_registry(host.split('/').next().unwrap_or_default(), registry)
+    same_registry(host_and_path(key).0, registry)
+}
+
+/// The length of a key's path, if `repository` is below it. Keys with other paths come last, and aren't
+/// left out, because Docker reads only the host.
+fn fit(key: &str, repository: &str) -> Option<usize> {
+    let (_, path) = host_and_path(key);
+    // Those are the versions of the API.
+    let path = ["v1", "v2"]
+        .iter()
+        .find_map(|it| Path::new(path).strip_prefix(it).ok())
+        .unwrap_or(Path::new(path));
+    Path::new(repository).starts_with(path).then(|| path.components().count())
+}
+
+fn host_and_path(key: &str) -> (&str, &str) {
+    let rest = key.split_once("://").map_or(key, |(_, rest)| rest);
+    rest.split_once('/').unwrap_or((rest, ""))
 }
 
 fn is_file(path: &Path) -> bool {
@@ -176,7 +219,7 @@ mod tests {
 
     fn decoded(config: &str, image: &str) -> Result<Option<Value>, String> {
         let image = ImageName::parse(image).expect("a valid name");
-        let auth = Credentials::parse(config)?.entry_for(image.registry())?;
+        let auth = Credentials::parse(config)?.entry_for(image.registry(), &image.repository())?;
         Ok(auth.map(|auth| {
             let json = URL_SAFE.decode(auth.as_header()).expect("base64 for URLs");
             serde_json::from_slice(&json).expect("JSON")
@@ -211,6 +254,23 @@ mod tests {
                     (&json!("ann"), &json!("pa~>ss"))
                 );
             }
+        }
+    }
+
+    #[test]
+    fn the_key_with_the_longest_path_above_the_image_is_chosen() {
+        let keys = ["r.io/a", "r.io/a/b", "https://r.io/v2/c/", "r.io", "only.io/a"];
+        let auths = Map::from_iter(keys.map(|it| (it.to_owned(), json!({"username": it}))));
+        let config = json!({"auths": auths}).to_string();
+        for (image, key) in [
+            ("r.io/a/x", keys[0]),
+            ("r.io/a/b", keys[1]),
+            ("r.io/c/x", keys[2]),
+            ("r.io/ab", keys[3]),
+            ("only.io/b", keys[4]),
+        ] {
+            let auth = decoded(&config, image).expect("a valid configuration").expect("an entry");
+            assert_eq!(auth["username"], key, "{image}");
         }
     }
 

@@ -43,11 +43,11 @@ impl Keychain {
         Ok(Self { file, last: Arc::new(Mutex::new(first)), helper_path: None })
     }
 
-    /// The credentials for `registry` at this moment: the task's `own`, else a helper's, else the file's.
-    pub async fn find(&self, own: Option<&Credentials>, registry: &str) -> Login {
+    /// The credentials for `repository` of `registry` at this moment: the task's `own`, else a helper's, else the file's.
+    pub async fn find(&self, own: Option<&Credentials>, registry: &str, repository: &str) -> Login {
         let mut login = Login::default();
         if let Some(own) = own {
-            if login.take(own.entry_for(registry)) {
+            if login.take(own.entry_for(registry, repository)) {
                 return login;
             }
             login.problems.extend(own.helper_for(registry).map(|name| {
@@ -60,7 +60,7 @@ impl Keychain {
         {
             return login;
         }
-        login.take(operators.entry_for(registry));
+        login.take(operators.entry_for(registry, repository));
         login
     }
 

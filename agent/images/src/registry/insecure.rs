@@ -29,13 +29,17 @@ impl InsecureRegistries {
         all
     }
 
+    /// Whether an entry is the host and port of `url`.
+    pub(super) fn name(&self, url: &Url) -> bool {
+        let port = url.port_or_known_default().unwrap_or(0);
+        let with_port = format!("{}:{port}", url.host_str().unwrap_or_default());
+        self.hosts.iter().any(|it| it == url.authority() || *it == with_port)
+    }
+
     /// A name is in a network if one of its addresses is.
     pub(super) async fn contain(&self, url: &Url) -> bool {
         let (host, port) = (host_of(url), url.port_or_known_default().unwrap_or(0));
-        let with_port = format!("{}:{port}", url.host_str().unwrap_or_default());
-        if self.hosts.iter().any(|it| it == url.authority() || *it == with_port)
-            || (is_loopback(url) && !self.excludes_loopback)
-        {
+        if self.name(url) || (is_loopback(url) && !self.excludes_loopback) {
             return true;
         }
         let is_listed = |address: IpAddr| self.networks.iter().any(|it| it.contains(&address));

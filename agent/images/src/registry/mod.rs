@@ -10,6 +10,7 @@ mod challenge;
 mod endpoint;
 mod insecure;
 mod proxy;
+mod reach;
 mod repository;
 mod retry;
 mod session;

@@ -16,6 +16,7 @@ use super::session::{Request, Session};
 use crate::digest::Digest;
 use crate::documents::Documents;
 use crate::manifest::{DEPTH_MAX, Descriptor, Manifest, Selection};
+use crate::proofs::Proofs;
 use crate::settings::Settings;
 use crate::store::PullRequest;
 use meros_proto::image_name::ImageName;
@@ -61,7 +62,7 @@ impl<'a> Search<'a> {
     ) -> io::Result<Self> {
         let due = Instant::now();
         let candidate = |endpoint| Candidate {
-            session: Session::new(endpoint, Arc::clone(settings), request.credentials.clone()),
+            session: Session::new(endpoint, Arc::clone(settings), request),
             errors: Vec::new(),
             backoff: Backoff::new(settings.retry_time),
             due,
@@ -147,11 +148,19 @@ async fn head(
 }
 
 impl Found<'_> {
+    /// Its URL.
+    pub(crate) fn repository(&self) -> String {
+        let (endpoint, (prefix, name)) = (&self.session.endpoint, self.place);
+        let mirrored = endpoint.mirrored.as_deref().unwrap_or_default();
+        format!("{}{prefix}/v2/{name}?ns={mirrored}", endpoint.host())
+    }
+
     /// Returns the image's configuration and layers.
     pub(crate) async fn resolve(
         &self,
         selection: &mut Selection,
         known: &Documents,
+        proofs: Option<&Proofs>,
     ) -> io::Result<(Vec<u8>, Vec<Descriptor>)> {
         let (mut reference, mut is_permitted) =
             (self.head.reference.clone(), self.head.is_permitted);
@@ -175,13 +184,15 @@ impl Found<'_> {
             match manifest {
                 Manifest::Index(index) => reference = selection.choose(&index)?.to_string(),
                 Manifest::Image { config: Descriptor { digest, .. }, layers } => {
-                    return match known.config(&digest).await {
-                        Some(config) => Ok((config, layers)),
-                        None => Ok((
-                            self.document(&format!("blobs/{digest}"), Some(&digest)).await?,
-                            layers,
-                        )),
-                    };
+                    let item = std::path::PathBuf::from(digest.hex());
+                    if proofs.is_none_or(|it| it.has(&item))
+                        && let Some(config) = known.config(&digest).await
+                    {
+                        return Ok((config, layers));
+                    }
+                    let config = self.document(&format!("blobs/{digest}"), Some(&digest)).await?;
+                    proofs.map_or(Ok(()), |it| it.add(&item))?;
+                    return Ok((config, layers));
                 }
             }
         }

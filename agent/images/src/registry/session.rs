@@ -10,11 +10,13 @@ use tokio::sync::OnceCell;
 
 use super::challenge::{self, Challenge, TokenRequest};
 use super::endpoint::Endpoint;
+use super::reach;
 use super::retry::{Failure, Retry};
 use super::transport::{self, host_and_port};
 use crate::credentials::Credentials;
 use crate::manifest::{self, DOCUMENT_BYTES_MAX, MEDIA_TYPES};
 use crate::settings::Settings;
+use crate::store::PullRequest;
 
 const REDIRECTS_MAX: usize = 10;
 
@@ -23,6 +25,8 @@ pub(super) struct Session {
     pub(super) settings: Arc<Settings>,
     /// The task's.
     credentials: Option<Credentials>,
+    /// See [`reach`].
+    is_confined: bool,
     /// Set once the endpoint has answered, with the URL that it has answered at.
     connection: OnceCell<(Client, Url)>,
     state: Mutex<State>,
@@ -47,15 +51,12 @@ pub(super) struct Request<'a> {
 }
 
 impl Session {
-    pub(super) fn new(
-        endpoint: Endpoint,
-        settings: Arc<Settings>,
-        credentials: Option<Credentials>,
-    ) -> Self {
+    pub(super) fn new(endpoint: Endpoint, settings: Arc<Settings>, request: &PullRequest) -> Self {
         Self {
+            is_confined: request.is_confined && !reach::is_configured(&settings, &endpoint),
             endpoint,
             settings,
-            credentials,
+            credentials: request.credentials.clone(),
             connection: OnceCell::new(),
             state: Mutex::default(),
         }
@@ -96,8 +97,10 @@ impl Session {
         let Endpoint { url, plain, .. } = &self.endpoint;
         let is_insecure = self.settings.insecure_registries.contain(url).await;
         let (settings, host) = (Arc::clone(&self.settings), self.endpoint.host().to_owned());
-        let built =
-            tokio::task::spawn_blocking(move || transport::client(&settings, &host, is_insecure));
+        let is_confined = self.is_confined;
+        let built = tokio::task::spawn_blocking(move || {
+            transport::client(&settings, &host, is_insecure, is_confined)
+        });
         let (client, problems) = built.await.map_err(io::Error::from)?;
         self.state().problems.extend(problems);
         let Some(plain) = plain.as_ref().filter(|_| is_insecure) else {
@@ -139,6 +142,9 @@ impl Session {
     }
 
     async fn execute(&self, request: RequestBuilder, url: Url) -> Result<Response, Failure> {
+        if self.is_confined {
+            reach::check_url(&url).await.map_err(|why| Failure::new(Retry::Never, why))?;
+        }
         request.send().await.map_err(|error| {
             let (is_invalid, is_unreached) = (error.is_builder(), error.is_connect());
             let mut failure = transport::failure(error, &url, &self.settings.proxies);
@@ -164,8 +170,11 @@ impl Session {
             || self.settings.insecure_registries.contain(url).await;
         let mut auth = None;
         if url.scheme() == "https" || is_insecure {
-            let login =
-                self.settings.keychain.find(self.credentials.as_ref(), host_and_port(url)).await;
+            let login = self
+                .settings
+                .keychain
+                .find(self.credentials.as_ref(), host_and_port(url), repository)
+                .await;
             self.state().problems.extend(login.problems);
             auth = login.auth;
         }

@@ -27,7 +27,12 @@ pub(super) const PLAIN_TEXT: &str = " (plain HTTP needs the agent's --insecure-r
 /// Returns a client that follows no redirects, and what is wrong with the files of `host`. Blocks.
 ///
 /// The files are read for each pull, since certificates are renewed.
-pub(super) fn client(settings: &Settings, host: &str, is_insecure: bool) -> (Client, Vec<String>) {
+pub(super) fn client(
+    settings: &Settings,
+    host: &str,
+    is_insecure: bool,
+    is_confined: bool,
+) -> (Client, Vec<String>) {
     let (proxies, mut problems) = (settings.proxies.clone(), Vec::new());
     let tls = tls(&settings.certificates.join(host), is_insecure, &mut problems);
     let client = Client::builder()
@@ -36,8 +41,12 @@ pub(super) fn client(settings: &Settings, host: &str, is_insecure: bool) -> (Cli
         .redirect(redirect::Policy::none())
         .user_agent(concat!("meros-agent/", env!("CARGO_PKG_VERSION")))
         .connect_timeout(settings.stall_timeout.min(CONNECT_TIME_MAX))
-        .read_timeout(settings.stall_timeout)
-        .build();
+        .read_timeout(settings.stall_timeout);
+    // A proxy may be on loopback.
+    let is_direct = settings.proxies.http.is_empty() && settings.proxies.https.is_empty();
+    let client =
+        if is_confined && is_direct { client.dns_resolver(super::reach::Checked) } else { client };
+    let client = client.build();
     (client.expect("the configuration of TLS is of the library's version"), problems)
 }
 

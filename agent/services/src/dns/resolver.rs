@@ -79,6 +79,16 @@ impl Resolver {
         self.directory().as_ref()?.virtual_address(name)
     }
 
+    /// The addresses of all agents and masters. `None`: no master has named them.
+    pub async fn cluster_hosts(&self) -> Option<BTreeSet<std::net::IpAddr>> {
+        let directory = self.directory().clone()?;
+        let (agents, masters) = tokio::join!(
+            directory.look_up(crate::directory::AGENTS),
+            directory.look_up(crate::private_ports::MASTERS)
+        );
+        Some(&agents?.addresses | &masters?.addresses)
+    }
+
     /// Those of all agents that share it.
     pub fn private_ports(&self) -> &PrivatePorts {
         &self.0.private_ports

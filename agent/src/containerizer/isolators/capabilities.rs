@@ -1,6 +1,7 @@
 //! Capabilities, and whether a task can gain privileges through setuid programs.
 
 use meros_launcher::setup::CapabilitySets;
+use meros_proto::root_options::RootOption;
 use meros_proto::v1::CapabilityInfo;
 use meros_proto::v1::capability_info::Capability;
 
@@ -62,7 +63,7 @@ fn choose(container: &Container<'_>, is_confined: bool) -> Result<Option<Capabil
     let asked = bits(&linux.effective_capabilities).or(bits(&linux.capability_info));
     let asked_bounding = bits(&linux.bounding_capabilities);
     let limit = bits(&flags.bounding_capabilities).or(bits(&flags.effective_capabilities));
-    let may_ask = container.user.is_privileged || container.user.id_offset.is_some();
+    let may_ask = container.user.may_have(RootOption::CapAdd);
     check(asked.unwrap_or(0) | request.added_capabilities, limit.or((!may_ask).then_some(0)))?;
     check(asked_bounding.unwrap_or(0), limit)?;
     check(asked.unwrap_or(0), asked_bounding)?;

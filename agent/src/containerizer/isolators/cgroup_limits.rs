@@ -30,8 +30,10 @@ impl Isolator for CgroupLimits {
             usable.into_iter().try_for_each(|controller| limit(controller, Vec::new()))?;
         }
         let default = container.image.and(cgroups.version("pids")).map(|_| PIDS_OF_IMAGES);
+        let confined = cgroups.version("pids").and(meros_namespaces::processes_max(&spec.labels));
         if let Some(pids) = request
             .pids_limit
+            .or(confined)
             .into_iter()
             .chain(container.config.flags.container_pids_limit)
             .min()

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use meros_launcher::setup::{DevicePrograms, MountSource, SetupStep};
+use meros_proto::root_options::RootOption;
 
 use super::isolator::{Container, Isolator, Plan, c_text};
 
@@ -45,9 +46,7 @@ impl Isolator for Devices {
             access: "rwm",
         }));
         for (host, inside, access) in &container.request.devices {
-            if !container.user.is_privileged {
-                return Err("only tasks of root can have devices of the host".to_owned());
-            }
+            container.user.check(RootOption::Device, container.spec)?;
             rules.push(Rule::of(host, access)?);
             plan.mount(MountSource::Host(c_text(host)?), &c_text(inside)?);
         }

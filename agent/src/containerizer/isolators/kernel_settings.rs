@@ -2,6 +2,7 @@
 
 use meros_launcher::setup::SetupStep;
 use meros_proto::docker_values::is_ipc_sysctl;
+use meros_proto::root_options::RootOption;
 
 use super::isolator::{Container, Isolator, Plan, c_text};
 use crate::containerizer::request::Network;
@@ -20,8 +21,8 @@ impl Isolator for KernelSettings {
             plan.setup.steps.push(SetupStep::Configure { path, value: value.clone() });
         }
         if let Some(score) = request.oom_score {
-            if score < 0 && !container.user.is_privileged {
-                return Err("only tasks of root can have an oom-score-adj below 0".to_owned());
+            if score < 0 {
+                container.user.check(RootOption::OomScore, container.spec)?;
             }
             let path = c"/proc/self/oom_score_adj".into();
             plan.setup.steps.push(SetupStep::Configure { path, value: score.to_string() });

@@ -33,7 +33,8 @@ mod stdio;
 
 pub(crate) use cgroups::{Cgroups, Outcome, Remains, Sharing};
 pub(super) use init::INIT_PATH;
-pub(super) use isolator::{Container, Isolator, Plan, c_text, fd_path};
+pub(crate) use isolator::fd_path;
+pub(super) use isolator::{Container, Isolator, Plan, c_text};
 pub(super) use list::all;
 pub(super) use name_files::hostname_of;
 pub(crate) use network::PortProxy;

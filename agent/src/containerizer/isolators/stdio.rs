@@ -34,8 +34,8 @@ impl Isolator for Stdio {
 
     fn prepare(&self, container: &Container<'_>, plan: &mut Plan) -> Result<(), String> {
         let both_ways = OFlags::RDWR.bits();
-        if let Nesting::Exec { command, stdio } = &container.spec.nesting {
-            plan.setup.stdio = stdio.clone().map(|files| files.map(Some)).unwrap_or_default();
+        if let Nesting::Exec { command, stdio, .. } = &container.spec.nesting {
+            plan.setup.stdio.clone_from(stdio);
             plan.restrictions.extend(command.terminal.map(|_| SetupStep::TakeTerminal));
         } else if let Some(size) = container.request.terminal {
             let terminal = start_relay(container, plan, size)

@@ -41,6 +41,7 @@ impl Isolator for Volumes {
                 VolumeSource::Host(path) | VolumeSource::ExistingHost(path) => {
                     MountSource::Host(c_text(path)?)
                 }
+                VolumeSource::Prepared(path) => MountSource::Own(c_text(path)?),
                 VolumeSource::Beneath { base, path } => MountSource::Beneath {
                     base: c_text(base)?,
                     path: c_text(Path::new(".").join(path))?,

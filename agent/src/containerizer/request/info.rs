@@ -2,6 +2,7 @@
 
 use meros_images::{Credentials, ImageName, PullRequest};
 use meros_plugin_api::container_runtime::TerminalSize;
+use meros_proto::containers::DEFAULT_BRIDGE;
 use meros_proto::v1;
 use meros_proto::v1::container_info::docker_info::Network as DockerNetwork;
 use meros_proto::v1::container_info::{DockerInfo, Type};
@@ -21,6 +22,10 @@ impl Request {
         let mut request = Self { volumes: volumes::persistent(spec)?, ..Self::default() };
         if let Some(info) = &spec.info {
             request.read(info, spec)?;
+        }
+        for file in &spec.files {
+            let source = VolumeSource::Prepared(file.source.clone());
+            request.volumes.push(volumes::at(source, &file.container_path, true)?);
         }
         options::apply_labels(&mut request, &spec.labels)?;
         if request.volumes.len() > VOLUMES_MAX {
@@ -70,15 +75,15 @@ impl Request {
                 volume.mode() == v1::volume::Mode::Ro,
             )?);
         }
-        docker.map_or(Ok(()), |docker| self.read_docker(docker))
+        docker.map_or(Ok(()), |docker| self.read_docker(docker, info))
     }
 
-    fn read_docker(&mut self, docker: &DockerInfo) -> Result<(), String> {
+    fn read_docker(&mut self, docker: &DockerInfo, info: &v1::ContainerInfo) -> Result<(), String> {
         if docker.privileged() || docker.volume_driver.is_some() {
             return Err("privileged containers and volume drivers need a Docker daemon".to_owned());
         }
         self.is_docker = true;
-        self.image = Some(docker_image(docker)?);
+        self.image = Some(docker_image(docker, info)?);
         docker.parameters.iter().try_for_each(|it| {
             options::apply(self, it.key(), it.value())
                 .map_err(|why| format!("parameter {:?}: {why}", it.key()))
@@ -92,17 +97,18 @@ impl Request {
 /// For the user.
 pub(crate) fn images_of(info: &v1::ContainerInfo) -> Result<Vec<PullRequest>, String> {
     let own = match info.docker.as_ref().filter(|_| info.r#type() == Type::Docker) {
-        Some(docker) => Some(docker_image(docker)),
+        Some(docker) => Some(docker_image(docker, info)),
         None => info.mesos.as_ref().and_then(|it| it.image.as_ref()).map(image),
     };
     let of_volumes = info.volumes.iter().filter_map(|volume| volume.image.as_ref()).map(image);
     own.into_iter().chain(of_volumes).collect()
 }
 
-fn docker_image(docker: &DockerInfo) -> Result<PullRequest, String> {
+fn docker_image(docker: &DockerInfo, info: &v1::ContainerInfo) -> Result<PullRequest, String> {
     let name = ImageName::parse(docker.image())?;
     let force = docker.force_pull_image();
-    let mut image = PullRequest { name, platform: None, credentials: None, force };
+    let credentials = Credentials::of_container(info)?;
+    let mut image = PullRequest { name, platform: None, credentials, force, is_confined: false };
     for parameter in &docker.parameters {
         options::choose_image(&mut image, parameter.key(), parameter.value())
             .map_err(|why| format!("parameter {:?}: {why}", parameter.key()))?;
@@ -115,17 +121,19 @@ fn image(image: &v1::Image) -> Result<PullRequest, String> {
     let docker = docker.ok_or("only images of type DOCKER are supported")?;
     let name = ImageName::parse(docker.name())?;
     let credentials = match &docker.config {
-        Some(secret) => {
-            let value = secret.value.as_ref().ok_or("a pull secret must be of type VALUE")?;
-            let parsed = Credentials::parse(&String::from_utf8_lossy(value.data()));
-            Some(parsed.map_err(|why| format!("the pull secret: {why}"))?)
-        }
+        Some(secret) => Some(Credentials::of_secret(secret)?),
         None => docker
             .credential
             .as_ref()
             .map(|it| Credentials::of_user(&name, it.principal(), it.secret())),
     };
-    Ok(PullRequest { name, platform: None, credentials, force: !image.cached() })
+    Ok(PullRequest {
+        name,
+        platform: None,
+        credentials,
+        force: !image.cached(),
+        is_confined: false,
+    })
 }
 
 fn network(
@@ -165,7 +173,7 @@ fn network(
     let address =
         first.iter().flat_map(|it| &it.ip_addresses).find_map(|it| it.ip_address.as_ref());
     Ok(Network::Bridge {
-        name: name.unwrap_or(Network::DEFAULT_BRIDGE).to_owned(),
+        name: name.unwrap_or(DEFAULT_BRIDGE).to_owned(),
         address: address
             .map(|it| it.parse().map_err(|_| format!("{it:?} is not an IPv4 address")))
             .transpose()?,

@@ -4,8 +4,10 @@
 
 use meros_images::PullRequest;
 use meros_proto::containers::RuntimeKind;
+use meros_proto::docker_devices::Device;
+use meros_proto::docker_mounts::{self, Mount, MountKind};
 use meros_proto::docker_values::{
-    boolean, bytes, capability, extra_host, fields, integer, key_and_value, key_value, ulimit,
+    boolean, bytes, capability, extra_host, integer, key_and_value, ulimit,
 };
 use meros_proto::v1::linux_info::IpcMode;
 use meros_proto::v1::r_limit_info::RLimit;
@@ -83,14 +85,10 @@ pub(super) fn apply(request: &mut Request, key: &str, value: &str) -> Result<(),
         }
         ("volume", _) => request.volumes.push(host_volume(value)?),
         ("mount", _) => request.volumes.push(mount(value)?),
-        ("device", _) => request.devices.push(match value.split(':').collect::<Vec<_>>()[..] {
-            [host, inside, access] => (host.into(), inside.into(), access.to_owned()),
-            [host, inside] if inside.starts_with('/') => {
-                (host.into(), inside.into(), "rwm".to_owned())
-            }
-            [host, access] => (host.into(), host.into(), access.to_owned()),
-            _ => (value.into(), value.into(), "rwm".to_owned()),
-        }),
+        ("device", _) => {
+            let Device { source, target, access } = Device::parse(value)?;
+            request.devices.push((source.into(), target.into(), access.to_owned()));
+        }
 
         ("hostname", _) => request.hostname = Some(value.to_owned()),
         ("add-host", _) => {
@@ -154,33 +152,24 @@ fn pair<'a>(text: &'a str, separator: char, example: &str) -> Result<(&'a str, &
 }
 
 fn host_volume(text: &str) -> Result<Volume, String> {
-    let (host, rest) = pair(text, ':', "/srv:/data:ro")?;
-    let (path, mode) = rest.split_once(':').unwrap_or((rest, "rw"));
-    volumes::at(VolumeSource::Host(host.into()), path, mode.split(',').any(|it| it == "ro"))
+    let volume = docker_mounts::Volume::parse(text)?;
+    let source = VolumeSource::Host(volume.host_path().ok_or(UNREAD)?.into());
+    volumes::at(source, volume.target, volume.is_read_only())
 }
 
 /// `type=bind` or `type=tmpfs`, with the fields that the table of options allows.
 fn mount(text: &str) -> Result<Volume, String> {
-    let (mut is_tmpfs, mut read_only, mut options) = (false, false, vec!["noexec".to_owned()]);
-    let (mut source, mut target) = (String::new(), String::new());
-    for field in fields(text)? {
-        let (key, value) = key_value(&field)?;
-        match &*key {
-            "type" => is_tmpfs = value == "tmpfs",
-            "source" | "src" => source = value,
-            "target" | "dst" | "destination" => target = value,
-            "readonly" | "ro" => read_only = boolean(&value)?,
-            "tmpfs-size" => options.push(format!("size={}", size(&value)?)),
-            "tmpfs-mode" => options.push(format!("mode={value}")),
-            _ => {}
+    let mount = Mount::parse(text)?;
+    let source = match (mount.kind, mount.source) {
+        (MountKind::Bind, Some(path)) => VolumeSource::ExistingHost(path.into()),
+        (MountKind::Tmpfs, _) => {
+            let size = mount.tmpfs_size.map(|it| format!(",size={it}")).unwrap_or_default();
+            let mode = mount.tmpfs_mode.map(|it| format!(",mode={it:o}")).unwrap_or_default();
+            VolumeSource::Tmpfs(format!("noexec{size}{mode}"))
         }
-    }
-    let source = match is_tmpfs {
-        true => VolumeSource::Tmpfs(options.join(",")),
-        false if source.starts_with('/') => VolumeSource::ExistingHost(source.into()),
-        false => return Err("its source must be an absolute path".to_owned()),
+        _ => return Err(UNREAD.to_owned()),
     };
-    volumes::at(source, &target, read_only)
+    volumes::at(source, &mount.target, mount.read_only == Some(true))
 }
 
 #[cfg(test)]
@@ -189,7 +178,7 @@ mod tests {
 
     #[test]
     fn every_option_that_the_table_promises_is_read() {
-        let values = "host private none always no false /a:/b type=tmpfs local no-new-privileges seccomp=unconfined 1 KILL nofile=1 a:::1 net.a=1";
+        let values = "host private none always no false /a:/b type=tmpfs,dst=/a local no-new-privileges seccomp=unconfined 1 KILL nofile=1 a:::1 net.a=1";
         let values = || values.split(' ');
         for (name, value) in
             docker_options::names().flat_map(|name| values().map(move |it| (name, it)))

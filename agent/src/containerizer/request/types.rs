@@ -91,6 +91,8 @@ pub(crate) enum VolumeSource {
     Host(PathBuf),
     /// The same, but never created.
     ExistingHost(PathBuf),
+    /// A file of the agent's, which the container's user need not be able to reach.
+    Prepared(PathBuf),
     /// A path below a sandbox or persistent volume, created if it is missing.
     Beneath {
         base: PathBuf,
@@ -107,11 +109,6 @@ pub(crate) enum IoLimit {
     WriteBytes,
     Reads,
     Writes,
-}
-
-impl Network {
-    /// What Marathon calls the network of `container/bridge`.
-    pub(crate) const DEFAULT_BRIDGE: &str = "mesos-bridge";
 }
 
 impl Request {

@@ -41,8 +41,11 @@ impl Containerizer {
             .container
             .child(&format!("exec-{}", uuid::Uuid::new_v4()))
             .map_err(|error| error.to_string())?;
-        let nesting =
-            Nesting::Exec { command: Box::new(command), stdio: Some(descriptors.paths()) };
+        let nesting = Nesting::Exec {
+            command: Box::new(command),
+            stdio: descriptors.paths().map(Some),
+            is_session: true,
+        };
         let live = self.launch_private(LaunchSpec { container: id.clone(), nesting, ..spec });
         let (session, end) = Session::open();
         tokio::spawn(self.clone().serve(id, [parent, Arc::clone(&live)], descriptors, end));

@@ -13,6 +13,7 @@ use rand::RngExt;
 
 use crate::machine::{Batch, Effect, Timer};
 use crate::run::{Attempt, AttemptState, Place, RunId, RunResult, RunState};
+use crate::secrets::lacked_secret;
 use crate::task_info::task_info;
 use crate::{Millis, millis};
 
@@ -22,6 +23,8 @@ const ASK_AGAIN: Millis = 30_000;
 const DOUBT: Millis = 2_000;
 /// Keeps an agent that drops every task from causing a busy loop.
 const REPLACE_DELAY: Millis = 1_000;
+/// The pause after a task has lacked what the mirror doesn't show: a field, or a secret in Vault.
+const SECRET_DELAY: Millis = 5_000;
 const RECONCILE_EVERY: Millis = 600_000;
 /// A run keeps so many successful attempts, and as many others.
 const ENDED_MAX: usize = 1_000;
@@ -32,6 +35,9 @@ impl Batch {
     /// Launches what fits into `offer`.
     pub(crate) fn launch_on(&mut self, offer: &Offer, clock: Now) -> Vec<Arc<TaskInfo>> {
         let (now, mut launches) = (self.now(), Vec::new());
+        if self.awaits_namespaces() {
+            return launches;
+        }
         self.avoidance.note_offer(&offer.agent.id);
         let has_pinned = |id| self.runs[&id].ready_on(&offer.agent.id).is_some();
         let mut matching = self.queue.begin(offer, clock.wall, has_pinned);
@@ -58,12 +64,8 @@ impl Batch {
                 (attempt.place, attempt.launched_at) = (Some(place), Some(now));
             });
             let run = &self.runs[&id];
-            launches.push(Arc::new(task_info(
-                &run.info,
-                &run.live[&index],
-                &offer.agent,
-                &resources,
-            )));
+            let task = task_info(&run.info, &run.live[&index], &offer.agent, &resources);
+            launches.push(Arc::new(self.with_own_network(&run.info.spec, task)));
             self.watch_attempt(id, index);
             self.update_queue(id);
             if launches.len() == LAUNCHES_PER_OFFER {
@@ -220,7 +222,9 @@ impl Batch {
             update.reason,
             Some(Reason::MaxCompletionTimeReached | Reason::ContainerLimitationMemory)
         );
+        let lacks_secret = lacked_secret(&spec, &run.live[&index]).is_some();
         let state = match update.state {
+            TaskState::TaskFailed | TaskState::TaskError if lacks_secret => AttemptState::Lost,
             TaskState::TaskFinished => AttemptState::Succeeded,
             TaskState::TaskFailed if is_good_code && !is_at_limit => AttemptState::Succeeded,
             TaskState::TaskFailed | TaskState::TaskError => AttemptState::Failed,
@@ -267,8 +271,9 @@ impl Batch {
     fn retry(&mut self, id: RunId, ended: &Attempt, state: TaskState) -> bool {
         let (now, info) = (self.now(), &self.runs[&id].info);
         let policy = &info.spec.retry;
+        let lacks_secret = lacked_secret(&info.spec, ended).is_some();
         let never_ran = ended.started_at.is_none()
-            && matches!(state, TaskState::TaskDropped | TaskState::TaskUnknown);
+            && (lacks_secret || matches!(state, TaskState::TaskDropped | TaskState::TaskUnknown));
         let counts = ended.state == AttemptState::Failed
             || (policy.count_lost && !never_ran && !ended.preempted);
         let is_final = state == TaskState::TaskError
@@ -284,6 +289,8 @@ impl Batch {
         let capped = grown.min(policy.max_delay_seconds.max(policy.delay_seconds));
         let delay = if counts {
             millis(capped * (1.0 - policy.jitter * self.rng.random::<f64>()))
+        } else if lacks_secret {
+            SECRET_DELAY
         } else {
             REPLACE_DELAY
         };
@@ -308,6 +315,8 @@ impl Batch {
     pub(crate) fn close_attempt(&mut self, id: RunId, index: u32, state: AttemptState) -> Attempt {
         let (now, (task, _)) = (self.now(), self.task_of(id, index));
         self.forget_task(id, index, &task);
+        // In a full namespace it takes the place of an earlier one.
+        let most = if self.space.is_full(&self.runs[&id].info.spec.id) { 1 } else { ENDED_MAX };
         let run = self.run_mut(id);
         let attempt = Attempt {
             state,
@@ -318,7 +327,7 @@ impl Batch {
         run.ready.remove(&attempt.ready_key());
         let ended = &mut run.ended[usize::from(state == AttemptState::Succeeded)];
         ended.push_back(attempt.clone());
-        if ended.len() > ENDED_MAX
+        if ended.len() > most
             && let Some(oldest) = ended.pop_front()
         {
             self.changes.remove_attempt(id, &oldest);

@@ -16,6 +16,10 @@ impl Definitions {
         self.0.get(&id).map(|(spec, _)| spec)
     }
 
+    pub(crate) fn runs(&self, id: RunId) -> usize {
+        self.0.get(&id).map_or(0, |(_, runs)| *runs)
+    }
+
     /// Adds a stored definition, whose runs follow.
     pub(crate) fn restore(&mut self, id: RunId, spec: Arc<JobSpec>) {
         self.0.insert(id, (spec, 0));

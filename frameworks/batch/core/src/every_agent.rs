@@ -11,7 +11,7 @@ use meros_placement::Agent;
 use crate::Millis;
 use crate::machine::{Batch, Effect, Timer};
 use crate::run::{Attempt, AttemptState, RunId, RunResult};
-use crate::task_info::runtime_needs;
+use crate::space::{NEW_ROW, RUN_RESERVE};
 
 const LIST_AGAIN: Millis = 15_000;
 
@@ -57,12 +57,18 @@ impl Batch {
         agents.iter_mut().for_each(|agent| self.agent_feed.complete(agent));
         let eligible = self.queue.eligible(&self.runs[&id].info, &agents);
         if eligible.is_empty() {
-            let refusals = self.agent_feed.refusals(&runtime_needs(&self.runs[&id].info.spec));
+            let refusals =
+                self.agent_feed.refusals(&self.queue.runtime_needs(&self.runs[&id].info.spec));
             let why = match refusals.into_keys().next() {
                 Some(why) => format!("no agent meets its constraints and can run it ({why})"),
                 None => "no agent meets its constraints".to_owned(),
             };
             return self.end_early(id, RunResult::Failed, &why);
+        }
+        let job = self.runs[&id].info.spec.id.clone();
+        let more = (eligible.len() as u64 * NEW_ROW).saturating_sub(RUN_RESERVE);
+        if let Err(refusal) = self.admit(&job, more) {
+            return self.end_early(id, RunResult::Failed, &refusal.to_string());
         }
         for (agent, index) in eligible.into_iter().zip(0..) {
             let attempt = Attempt {

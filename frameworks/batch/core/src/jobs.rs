@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::{Batch, Timer};
 use crate::rounds::Arrivals;
-use crate::rows::Key;
+use crate::rows::{Key, job_size};
 use crate::run::{RunId, RunResult};
+use crate::space::{Item, NEW_ROW};
 use crate::spec::{JobEvent, JobSpec};
 use crate::timetable::Timetable;
 use crate::{Millis, Refusal, millis, validate};
@@ -72,9 +73,11 @@ impl Batch {
         edges.take_while(|edge| edge.0 == id).map(|edge| edge.1.clone()).collect()
     }
 
-    /// Whether [`Batch::put_job`] would take `spec`.
+    /// Whether [`Batch::put_job`] would take `spec`, if its namespace has room for it.
     pub fn check_job(&self, spec: &JobSpec) -> Result<(), Refusal> {
         validate::job(spec, self.jobs.get(&spec.id).map(|old| &*old.spec), self.now())?;
+        self.check_secrets(spec)?;
+        self.judge_job(spec)?;
         if let Some(old) = self.jobs.get(&spec.id).filter(|old| old.spec.api != spec.api) {
             return Err(Refusal::Conflict(format!(
                 "job '{}' belongs to the {:?} API",
@@ -104,6 +107,11 @@ impl Batch {
         self.check_job(&spec)?;
         validate::check_size(&document, "/")?;
         let (now, id) = (self.now(), spec.id.clone());
+        if self.space.counts(&id) {
+            let state = if self.jobs.contains_key(&id) { 0 } else { NEW_ROW };
+            let old = self.space.size(&id, &Item::Job(id.clone()));
+            self.admit(&id, (job_size(&spec, &document) + state).saturating_sub(old))?;
+        }
         // A time that is due belongs to the schedule that is replaced.
         if self.jobs.get(&id).is_some_and(|job| {
             job.spec.schedules != spec.schedules && job.next_run().is_some_and(|next| next <= now)
@@ -121,6 +129,7 @@ impl Batch {
         (job.spec, job.document) = (Arc::new(spec), document);
         self.changes.mark(Key::JobState(id.clone()));
         self.definition_changed(&id);
+        self.claim_secrets(&id);
         Ok(())
     }
 
@@ -153,6 +162,7 @@ impl Batch {
         }
         let job = self.jobs.remove(id).unwrap_or_default();
         self.avoidance.forget_job(id);
+        self.set_claim(id);
         self.notify(&job.spec, JobEvent::Deleted, None, "");
         job.active.iter().chain(&job.history).for_each(|run| self.forget_run(*run));
         for parent in &job.spec.after.jobs {

@@ -8,7 +8,9 @@ use meros_placement::{Agent, Offer};
 use meros_proto::ids::{FrameworkId, TaskId};
 use meros_proto::machine::{Core, Outputs};
 use meros_proto::time::{Mono, Now};
-use meros_service_core::{AgentFeed, Call, MasterEvent, ReplyTo, Timers};
+use meros_service_core::{
+    AgentFeed, AwaitedClaims, Call, Claims, MasterEvent, Mirror, ReplyTo, Timers,
+};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -23,6 +25,7 @@ use crate::queue::LaunchQueue;
 use crate::rounds::OpenRounds;
 use crate::rows::{Changes, Key, Row};
 use crate::run::{Run, RunId, RunInfo, RunResult};
+use crate::space::Space;
 
 /// Timers use the wall clock. A jump of it is noticed after this time at the latest.
 const SLEEP_MAX: Millis = 30_000;
@@ -79,6 +82,8 @@ pub(crate) enum Timer {
     Revive,
     ListAgents,
     Notice(NoticeId),
+    /// A namespace has passed its limit of stored bytes.
+    Space(String),
 }
 
 /// The batch framework's state.
@@ -87,6 +92,10 @@ pub struct Batch {
     pub(crate) framework: Option<FrameworkId>,
     pub(crate) is_connected: bool,
     pub(crate) agent_feed: AgentFeed,
+    pub(crate) objects: Mirror,
+    pub(crate) claims: Claims<String>,
+    pub(crate) awaited_claims: AwaitedClaims,
+    pub(crate) requires_namespaces: bool,
     pub(crate) jobs: BTreeMap<String, Job>,
     /// Parent and child.
     pub(crate) edges: BTreeSet<(String, String)>,
@@ -98,6 +107,7 @@ pub struct Batch {
     pub(crate) definitions: Definitions,
     pub(crate) needing_agents: BTreeSet<RunId>,
     pub(crate) outbox: Outbox,
+    pub(crate) space: Space,
     /// Run and index of each unfinished task.
     pub(crate) tasks: BTreeMap<TaskId, (RunId, u32)>,
     /// When the master first said that it doesn't know a task.
@@ -118,6 +128,10 @@ impl Batch {
             framework: None,
             is_connected: false,
             agent_feed: AgentFeed::default(),
+            objects: Mirror::default(),
+            claims: Claims::new("", "job"),
+            awaited_claims: AwaitedClaims::new(),
+            requires_namespaces: false,
             jobs: BTreeMap::new(),
             edges: BTreeSet::new(),
             open_rounds: OpenRounds::default(),
@@ -127,6 +141,7 @@ impl Batch {
             definitions: Definitions::default(),
             needing_agents: BTreeSet::new(),
             outbox: Outbox::default(),
+            space: Space::default(),
             tasks: BTreeMap::new(),
             doubted: BTreeMap::new(),
             queue: LaunchQueue::new(role),
@@ -153,7 +168,7 @@ impl Batch {
     }
 
     pub fn role(&self) -> &str {
-        self.queue.role()
+        self.queue.roles.own()
     }
 
     /// Without a connection the call is dropped; reconciliation and timers make up for it.
@@ -193,6 +208,12 @@ impl Batch {
             MasterEvent::Rescinded(id) => self.offers.retain(|offer| offer.id != id),
             MasterEvent::Status(update) => self.status(update),
             MasterEvent::Extension(event) => self.extension_event(event),
+            MasterEvent::Objects(event) => {
+                let was_waiting = self.awaits_namespaces();
+                let changed = self.objects.apply(&event);
+                self.namespaces_changed(&changed, was_waiting);
+                self.secrets_changed(&event, &changed);
+            }
         }
     }
 
@@ -211,6 +232,7 @@ impl Batch {
             Timer::Revive => {}
             Timer::ListAgents => self.list_agents(),
             Timer::Notice(id) => self.send_notice(id),
+            Timer::Space(namespace) => self.settle_account(&namespace),
         }
     }
 }
@@ -249,6 +271,10 @@ impl Core for Batch {
         if !declined.is_empty() {
             self.call(Call::Decline { offers: declined, refuse: None });
         }
+        self.send_claims();
+        if let Some(call) = self.queue.roles.adjust() {
+            self.call(call);
+        }
         self.report_demand();
         match self.queue.demand(now.mono) {
             Ok(Some(call)) => self.call(call),
@@ -256,12 +282,13 @@ impl Core for Batch {
             Err(wait) => self.timers.set(Timer::Revive, self.now() + wait),
         }
         out.records.extend(self.take_rows());
+        self.review_accounts();
         out.effects.append(&mut self.effects);
     }
 
     fn deadline(&self) -> Option<Mono> {
         let wait = self.timers.next().map(|at| (at - self.now()).clamp(0, SLEEP_MAX));
         let timer = wait.map(|wait| self.clock.mono + Duration::from_millis(wait.unsigned_abs()));
-        timer.into_iter().chain(self.queue.reporter.deadline()).min()
+        timer.into_iter().chain(self.queue.reporter.deadline()).chain(self.claims.deadline()).min()
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use meros_namespaces::of_name;
 use serde::{Deserialize, Serialize};
 
 use crate::Millis;
@@ -14,6 +15,10 @@ use crate::spec::{Dialect, JobEvent, JobSpec};
 /// A receiver that is down must neither fill the store nor crowd out those of other jobs.
 const PENDING_MAX: usize = 10_000;
 const PENDING_PER_JOB_MAX: usize = 200;
+/// One namespace leaves half to the others.
+const PENDING_PER_NAMESPACE_MAX: usize = PENDING_MAX / 2;
+/// There a notification counts once more for each so many bytes of its recipient and message.
+const WEIGHT_BYTES: usize = 1 << 10;
 const GIVE_UP_AFTER: Millis = 3_600_000;
 
 pub type NoticeId = u64;
@@ -28,6 +33,16 @@ pub struct Notice {
     pub run: Option<RunId>,
     pub message: String,
     pub at: Millis,
+}
+
+impl Notice {
+    fn weight(&self) -> usize {
+        let address = match &self.to {
+            Recipient::Webhook(it) | Recipient::Mail(it) => it.len(),
+            _ => 0,
+        };
+        1 + (address + self.message.len()) / WEIGHT_BYTES
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -55,6 +70,8 @@ pub enum Undelivered {
 pub(crate) struct Outbox {
     pending: BTreeMap<NoticeId, Notice>,
     per_job: BTreeMap<String, usize>,
+    /// The weights by the namespace that a job would be in, if that exists.
+    per_namespace: BTreeMap<String, usize>,
     last: NoticeId,
     chronos_recipients: Vec<Recipient>,
 }
@@ -64,22 +81,29 @@ impl Outbox {
         self.pending.get(&id)
     }
 
-    fn has_room(&self, job: &str) -> bool {
+    fn has_room(&self, job: &str, is_in_namespace: bool) -> bool {
+        let has_share = |weight: &usize| !is_in_namespace || *weight < PENDING_PER_NAMESPACE_MAX;
         self.pending.len() < PENDING_MAX
+            && self.per_namespace.get(of_name(job)).is_none_or(has_share)
             && self.per_job.get(job).is_none_or(|count| *count < PENDING_PER_JOB_MAX)
     }
 
     fn insert(&mut self, notice: Notice) {
         *self.per_job.entry(notice.job.clone()).or_default() += 1;
+        *self.per_namespace.entry(of_name(&notice.job).into()).or_default() += notice.weight();
         self.last = self.last.max(notice.id);
         self.pending.insert(notice.id, notice);
     }
 
     fn remove(&mut self, id: NoticeId) {
-        if let Some(Notice { job, .. }) = self.pending.remove(&id)
-            && let Some(count @ 2..) = self.per_job.remove(&job)
-        {
-            self.per_job.insert(job, count - 1);
+        let Some(notice) = self.pending.remove(&id) else { return };
+        for (counts, key, less) in [
+            (&mut self.per_job, &*notice.job, 1),
+            (&mut self.per_namespace, of_name(&notice.job), notice.weight()),
+        ] {
+            if let Some((key, count)) = counts.remove_entry(key).filter(|it| it.1 > less) {
+                counts.insert(key, count - less);
+            }
         }
     }
 }
@@ -106,7 +130,7 @@ impl Batch {
             recipients.extend_from_slice(&self.outbox.chronos_recipients);
         }
         for to in recipients {
-            if !self.outbox.has_room(&spec.id) {
+            if !self.outbox.has_room(&spec.id, self.space.counts(&spec.id)) {
                 return self
                     .note_undelivered(&spec.id, "too many notifications are waiting".into());
             }

@@ -21,7 +21,9 @@ use meros_service_core::{AgentFeed, Call, DemandReporter, Qualifying, Waiting};
 use rand::rngs::StdRng;
 
 use crate::Millis;
+use crate::roles::Roles;
 use crate::run::{RunId, RunInfo};
+use crate::spec::JobSpec;
 use crate::task_info::runtime_needs;
 
 /// A revive makes the master offer every agent again.
@@ -33,6 +35,7 @@ type Rank = (Reverse<i32>, RunId);
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Needs {
+    role: String,
     resources: ResourceNeeds,
     constraints: Vec<[String; 3]>,
     runtime: RuntimeNeeds,
@@ -85,14 +88,13 @@ enum Rejection {
 
 #[derive(Debug, Default)]
 pub(crate) struct LaunchQueue {
-    role: String,
+    pub(crate) roles: Roles,
     /// The master's.
     region: Option<String>,
     classes: BTreeMap<Arc<Needs>, Class>,
     members: BTreeMap<RunId, (Arc<Needs>, Rank)>,
     needs_revive: bool,
     revived_at: Option<Mono>,
-    is_suppressed: bool,
     pub(crate) reporter: DemandReporter<ClassKey>,
     last_class: u64,
 }
@@ -107,15 +109,17 @@ pub(crate) struct Matching<'a> {
 
 impl LaunchQueue {
     pub(crate) fn new(role: &str) -> Self {
-        Self { role: role.into(), ..Self::default() }
+        Self { roles: Roles::new(role), ..Self::default() }
     }
 
-    pub(crate) fn role(&self) -> &str {
-        &self.role
+    /// What a job's tasks need of an agent's runtimes.
+    pub(crate) fn runtime_needs(&self, spec: &JobSpec) -> RuntimeNeeds {
+        runtime_needs(spec).confined(self.roles.confines(&spec.id))
     }
 
     pub(crate) fn subscribed(&mut self, region: Option<String>) {
-        (self.region, self.is_suppressed, self.needs_revive) = (region, false, true);
+        (self.region, self.needs_revive) = (region, true);
+        self.roles.resubscribed();
     }
 
     pub(crate) fn want_revive(&mut self) {
@@ -134,15 +138,15 @@ impl LaunchQueue {
             .map(|(name, amount)| (name, Scalar::from_f64(amount).unwrap_or(Scalar::MAX)))
             .filter(|(_, amount)| !amount.is_zero())
             .collect();
-        let resources = ResourceNeeds {
-            scalars,
-            ports: Vec::new(),
-            roles: ["*".into(), self.role.clone()].into(),
-        };
+        let (role, runtime) =
+            (self.roles.of_job(&run.spec.id).to_owned(), self.runtime_needs(&run.spec));
+        let resources =
+            ResourceNeeds { scalars, ports: Vec::new(), roles: ["*".into(), role.clone()].into() };
         let class = self.classes.entry(Arc::new(Needs {
+            role,
             resources,
             constraints: task.constraints.clone(),
-            runtime: runtime_needs(&run.spec),
+            runtime,
             pinned_run: run.spec.every_agent.then_some(run.id),
             avoided: avoided(),
             priority_class: run.spec.priority_class().map(str::to_owned),
@@ -151,6 +155,7 @@ impl LaunchQueue {
         self.members.insert(run.id, (Arc::clone(class.key()), rank));
         let class = class.or_insert_with_key(|needs| {
             self.needs_revive = true;
+            self.roles.want(&needs.role);
             self.last_class += 1;
             let job = run.spec.id.as_str().into();
             Class {
@@ -175,12 +180,13 @@ impl LaunchQueue {
         self.reporter.touch(&class.key);
         if class.runs.is_empty() {
             self.classes.remove(&needs);
+            self.roles.release(&needs.role);
         }
     }
 
     /// Those of `agents` that can run the tasks of `run`, and that its constraints allow.
     pub(crate) fn eligible<'a>(&self, run: &RunInfo, agents: &'a [Agent]) -> Vec<&'a AgentId> {
-        let rules = rules(&run.spec.task.constraints).needing(runtime_needs(&run.spec));
+        let rules = rules(&run.spec.task.constraints).needing(self.runtime_needs(&run.spec));
         agents
             .iter()
             .filter(|agent| exclusion(&rules, agent, self.region.as_deref()).is_none())
@@ -202,12 +208,19 @@ impl LaunchQueue {
         let mut candidates = BTreeMap::new();
         let held_for = offer.held_for.as_deref().and_then(|id| self.reporter.held_for(id));
         for (needs, class) in &mut self.classes {
-            if needs.pinned_run.is_some_and(|run| !has_pinned(run))
+            if !self.roles.fits(&needs.role, &offer.role)
+                || needs.pinned_run.is_some_and(|run| !has_pinned(run))
                 || held_for.as_ref().is_some_and(|key| *key != class.key)
             {
                 continue;
             }
             let rejection = exclusion(&class.rules, &offer.agent, self.region.as_deref())
+                .or_else(|| {
+                    class
+                        .rules
+                        .outage(&offer.agent)
+                        .map(|why| Rejection::Unsupported(why.to_owned()))
+                })
                 .or(is_in_maintenance.then_some(Rejection::Maintenance))
                 .or(needs.avoided.contains(&offer.agent.id).then_some(Rejection::Avoided));
             match rejection {
@@ -280,15 +293,17 @@ impl LaunchQueue {
             && needs.avoided.is_empty()
             && region.is_none()
             && feed.refusals(&needs.runtime).is_empty()
+            && feed.outages(&needs.runtime).is_empty()
         {
             true => Qualifying::default(),
             false => Qualifying::those(feed, |agent| {
                 exclusion(&class.rules, agent, region).is_none()
+                    && class.rules.outage(agent).is_none()
                     && !needs.avoided.contains(&agent.id)
             }),
         };
         Some(Waiting {
-            role: self.role.clone(),
+            role: needs.role.clone(),
             count,
             needs: needs.resources.clone(),
             priority_class: needs.priority_class.clone(),
@@ -298,17 +313,12 @@ impl LaunchQueue {
         })
     }
 
-    /// The call that turns offers on or off, if one is needed.
+    /// The call that turns offers on, if one is needed.
     ///
     /// # Errors
     /// A revive has to wait this long.
     pub(crate) fn demand(&mut self, now: Mono) -> Result<Option<Call>, Millis> {
-        let roles = || vec![self.role.clone()];
-        if self.classes.is_empty() {
-            return Ok((!std::mem::replace(&mut self.is_suppressed, true))
-                .then(|| Call::Suppress { roles: roles() }));
-        }
-        if !self.needs_revive {
+        if self.classes.is_empty() || !self.needs_revive {
             return Ok(None);
         }
         let wait =
@@ -316,15 +326,16 @@ impl LaunchQueue {
         if wait > 0 {
             return Err(wait);
         }
-        (self.needs_revive, self.is_suppressed, self.revived_at) = (false, false, Some(now));
-        Ok(Some(Call::Revive { roles: roles() }))
+        (self.needs_revive, self.revived_at) = (false, Some(now));
+        Ok(Some(self.roles.revive()))
     }
 
     /// Why a queued run has no offer.
     pub(crate) fn explain(&self, run: RunId) -> String {
         let class = self.members.get(&run).and_then(|(needs, _)| self.classes.get_key_value(needs));
         let Some((needs, class)) = class.filter(|(_, class)| !class.rejections.is_empty()) else {
-            return format!("no offers for the role '{}'", self.role);
+            let role = class.map_or(self.roles.own(), |(needs, _)| &needs.role);
+            return format!("no offers for the role '{role}'");
         };
         let mut counts = BTreeMap::<_, usize>::new();
         class.rejections.values().for_each(|(_, why)| *counts.entry(why).or_default() += 1);

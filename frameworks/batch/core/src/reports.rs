@@ -14,6 +14,19 @@ impl Batch {
         Ok(&self.runs[&self.find_task(task)?.0].info)
     }
 
+    /// Kills one task. Its attempt counts as lost, so its index gets another by the job's policy.
+    pub fn kill_task(&mut self, task: &str) -> Result<(), Refusal> {
+        let (id, index) = self.find_task(task)?;
+        if self.runs[&id].live[&index].state == AttemptState::AwaitingReport {
+            return Err(Refusal::Conflict(format!("task '{task}' has ended, and awaits a report")));
+        }
+        if !self.is_connected {
+            return Err(Refusal::Conflict("there is no connection to a master".into()));
+        }
+        self.kill(id, index);
+        Ok(())
+    }
+
     pub fn report_progress(&mut self, task: &str, more: u64) -> Result<(), Refusal> {
         let (id, index) = self.find_task(task)?;
         self.change_attempt(id, index, |attempt| {

@@ -27,6 +27,8 @@ use crate::machine::{Batch, Timer};
 use crate::notices::NoticeId;
 use crate::rounds::Arrivals;
 use crate::run::{Attempt, AttemptState, Run, RunId, RunInfo, RunState, Trigger};
+use crate::space::{Item, RUN_RESERVE};
+use crate::spec::JobSpec;
 
 /// In format 1 each run's row contained its definition. Format 3 adds rounds and served times.
 const FORMAT: u32 = 3;
@@ -86,26 +88,97 @@ fn row(key: impl Into<String>, body: Option<impl Serialize>) -> Row {
     (key.into(), body.map(encode))
 }
 
+fn attempt_row((run, index, number): (RunId, u32, u32), attempt: Option<&Attempt>) -> Row {
+    row(format!("task:{run}:{index}:{number}"), attempt)
+}
+
+fn job_row(id: &str, body: Option<(&JobSpec, &str)>) -> Row {
+    row(format!("job:{id}"), body)
+}
+
+fn size((key, value): &Row) -> Option<u64> {
+    value.as_ref().map(|value| (key.len() + value.len()) as u64)
+}
+
+/// The size of the row that a job would have.
+pub(crate) fn job_size(spec: &JobSpec, document: &str) -> u64 {
+    size(&job_row(&spec.id, Some((spec, document)))).unwrap_or(0)
+}
+
+/// What a value adds to a row.
+pub(crate) fn size_in_row(value: &impl Serialize) -> u64 {
+    size(&row("", Some(value))).unwrap_or(0)
+}
+
 impl Batch {
     pub(crate) fn take_rows(&mut self) -> Vec<Row> {
         let Changes { keys, attempts } = std::mem::take(&mut self.changes);
-        let rows = keys.into_iter().map(|key| match key {
+        let mut rows = Vec::with_capacity(keys.len() + attempts.len());
+        rows.extend(keys.iter().map(|key| self.counted_row(key)));
+        for (at, attempt) in attempts {
+            let row = attempt_row(at, attempt.as_ref());
+            if let Some(run) = self.runs.get(&at.0) {
+                self.space.set(&run.info.spec.id, Item::Run(at.0, Some((at.1, at.2))), size(&row));
+            }
+            rows.push(row);
+        }
+        rows
+    }
+
+    /// Counts all rows of a job for its namespace.
+    pub(crate) fn count_rows_of(&mut self, id: &str) {
+        let job = &self.jobs[id];
+        let mut keys = BTreeSet::from([Key::Job(id.into()), Key::JobState(id.into())]);
+        for run in job.history.iter().chain(&job.active).map(|run| &self.runs[run]) {
+            keys.extend([Key::Run(run.info.id), Key::Definition(run.info.definition)]);
+            for it in run.attempts() {
+                let row = attempt_row((run.info.id, it.index, it.number), Some(it));
+                self.space.set(id, Item::Run(run.info.id, Some((it.index, it.number))), size(&row));
+            }
+        }
+        for key in &keys {
+            self.counted_row(key);
+        }
+    }
+
+    /// Encodes a row, and counts it for its namespace. The rows of a removed run are subtracted at its removal.
+    fn counted_row(&mut self, key: &Key) -> Row {
+        let row = self.encode(key);
+        let size = size(&row);
+        match key {
+            Key::Job(id) if self.space.counts(id) => {
+                self.space.set(id, Item::Job(id.clone()), size);
+            }
+            Key::JobState(id) if self.space.counts(id) => {
+                self.space.set(id, Item::JobState(id.clone()), size);
+            }
+            Key::Definition(id) => {
+                if let Some(spec) = self.definitions.get(*id) {
+                    self.space.set(&spec.id, Item::Definition(*id), size);
+                }
+            }
+            Key::Run(id) if size.is_some() => {
+                let info = &self.runs[id].info;
+                let reserve = if info.state == RunState::Ended { 0 } else { RUN_RESERVE };
+                self.space.set(&info.spec.id, Item::Run(*id, None), size.map(|it| it + reserve));
+            }
+            _ => {}
+        }
+        row
+    }
+
+    fn encode(&self, key: &Key) -> Row {
+        match key {
             Key::Framework => row(FRAMEWORK_ROW, self.framework.as_ref().map(|id| id.as_str())),
-            Key::Job(id) => {
-                row(format!("job:{id}"), self.jobs.get(&id).map(|job| (&job.spec, &job.document)))
-            }
-            Key::Definition(id) => row(format!("definition:{id}"), self.definitions.get(id)),
-            Key::Notice(id) => row(format!("notice:{id}"), self.outbox.get(id)),
+            Key::Job(id) => job_row(id, self.jobs.get(id).map(|job| (&*job.spec, &*job.document))),
+            Key::Definition(id) => row(format!("definition:{id}"), self.definitions.get(*id)),
+            Key::Notice(id) => row(format!("notice:{id}"), self.outbox.get(*id)),
             Key::LastRun => row("last-run", Some(self.last_run)),
-            Key::Run(id) => row(format!("run:{id}"), self.runs.get(&id).map(|run| &run.info)),
+            Key::Run(id) => row(format!("run:{id}"), self.runs.get(id).map(|run| &run.info)),
             Key::JobState(id) => {
-                row(format!("state:{id}"), self.jobs.get(&id).map(|job| &job.state))
+                row(format!("state:{id}"), self.jobs.get(id).map(|job| &job.state))
             }
-        });
-        let attempts = attempts.into_iter().map(|((run, index, number), attempt)| {
-            row(format!("task:{run}:{index}:{number}"), attempt)
-        });
-        rows.chain(attempts).collect()
+        }
     }
 
     /// Builds the state from all rows, in the order of their keys.

@@ -7,6 +7,7 @@ use crate::machine::{Batch, Effect, Timer};
 use crate::rounds::Outcome;
 use crate::rows::Key;
 use crate::run::{AttemptState, Run, RunId, RunInfo, RunResult, RunState, Trigger};
+use crate::space::Item;
 use crate::spec::{Dialect, JobEvent};
 
 /// The attempts that an explanation names.
@@ -34,6 +35,7 @@ impl Batch {
     /// Why a run, or a part of it, isn't running.
     pub fn why_waiting(&self, run: &Run) -> Vec<String> {
         let job = &self.jobs[&run.info.spec.id];
+        let secret = self.why_no_secret(run);
         let whole = match run.info.state {
             RunState::Queued => {
                 job.active.first().map(|first| format!("run {first} has to end first"))
@@ -44,6 +46,10 @@ impl Batch {
             _ if !run.wants_offer() => None,
             _ if job.spec.suspended => Some("the job is suspended".into()),
             _ if !self.is_connected => Some("there is no connection to the master".into()),
+            _ if secret.is_some() => None,
+            _ if self.space.holds(run) => {
+                Some("its namespace is at the limit store-bytes: one index at a time".into())
+            }
             _ => Some(self.queue.explain(run.info.id)),
         };
         let delayed = run
@@ -62,7 +68,7 @@ impl Batch {
                     }
                 })
             });
-        whole.into_iter().chain(delayed.take(EXPLAINED_MAX)).collect()
+        whole.into_iter().chain(secret).chain(delayed.take(EXPLAINED_MAX)).collect()
     }
 
     pub(crate) fn add_run(&mut self, info: RunInfo) {
@@ -96,7 +102,9 @@ impl Batch {
         let run = self
             .runs
             .get(&id)
-            .filter(|run| run.wants_offer() && !self.jobs[&run.info.spec.id].spec.suspended);
+            .filter(|run| run.wants_offer() && !self.jobs[&run.info.spec.id].spec.suspended)
+            .filter(|run| self.absent_secret(&run.info.spec).is_none())
+            .filter(|run| !self.space.hold(run));
         match run {
             Some(run) => self.queue.add(&run.info, || self.avoidance.avoided(id)),
             None => self.queue.remove(id),
@@ -145,6 +153,7 @@ impl Batch {
         self.timers.cancel(&Timer::StartDeadline(id));
         self.open_rounds.release(&round);
         self.move_to_history(&spec.id, id);
+        self.release_secrets(&spec);
         let (event, outcome) = match result {
             RunResult::Succeeded => (JobEvent::Succeeded, Outcome::Succeeded),
             RunResult::Failed => (JobEvent::Failed, Outcome::Failed),
@@ -165,6 +174,11 @@ impl Batch {
     fn move_to_history(&mut self, job_id: &str, id: RunId) {
         let Some(job) = self.jobs.get_mut(job_id) else { return };
         job.active.remove(&id);
+        if self.space.counts(job_id)
+            && let Some(last) = job.history.back()
+        {
+            self.space.add_spare(&self.runs[last].info);
+        }
         job.history.push_back(id);
         let excess = job.history.len().saturating_sub(job.spec.history_limit as usize);
         let expired: Vec<RunId> = job.history.drain(..excess).collect();
@@ -186,7 +200,9 @@ impl Batch {
         for attempt in run.live.values() {
             self.forget_task(id, attempt.index, &run.info.task_id(attempt));
         }
+        self.space.forget_run(&run.info);
         if self.definitions.release(&run.info) {
+            self.space.set(&run.info.spec.id, Item::Definition(run.info.definition), None);
             self.changes.mark(Key::Definition(run.info.definition));
         }
         for attempt in run.attempts() {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use meros_task::{LimitsJson, Parameter};
+pub use meros_task::{LimitsJson, Parameter, SECRETS_MAX, Secret};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -113,6 +113,8 @@ pub struct Template {
     pub resource_limits: Option<LimitsJson>,
     pub user: Option<String>,
     pub env: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<Secret>,
     pub fetch: Vec<Fetch>,
     /// Field, operator, value.
     pub constraints: Vec<[String; 3]>,
@@ -137,6 +139,7 @@ impl Default for Template {
             resource_limits: None,
             user: None,
             env: BTreeMap::new(),
+            secrets: Vec::new(),
             fetch: Vec::new(),
             constraints: Vec::new(),
             docker: None,

@@ -34,6 +34,8 @@ pub(crate) fn task_info(
         command: command(spec, &run.parameters.args),
         user: task.user.clone(),
         env: environment(run, attempt, &id, agent),
+        secrets: &task.secrets,
+        secret_versions: &BTreeMap::new(),
         fetch: task.fetch.iter().cloned().map(fetch).collect(),
         container: task.docker.as_ref().map(container),
         labels: &spec.labels,
@@ -53,7 +55,12 @@ pub(crate) fn task_info(
 pub(crate) fn runtime_needs(spec: &JobSpec) -> RuntimeNeeds {
     let info = spec.task.docker.as_ref().map(|it| container(it).into());
     // An executor doesn't get the task's labels.
-    RuntimeNeeds::of(info.as_ref(), spec.labels.iter().filter(|_| spec.task.executor.is_none()))
+    let needs = RuntimeNeeds::of(
+        info.as_ref(),
+        spec.labels.iter().filter(|_| spec.task.executor.is_none()),
+    )
+    .run_as(spec.task.user.as_deref());
+    spec.task.secrets.iter().fold(needs, |needs, it| needs.with_secret(it.file.is_some()))
 }
 
 /// Gives the task's environment to a custom executor, and its command line as the task's data. The
@@ -162,7 +169,7 @@ fn container(docker: &Docker) -> Container<'_> {
         engine,
         volumes: docker.volumes.iter().map(volume).collect(),
         networking,
-        bridge_name: "mesos-bridge",
+        bridge_name: meros_proto::containers::DEFAULT_BRIDGE,
         ports: Vec::new(),
         ipc: None,
         seccomp: None,

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use crate::machine::Batch;
 use crate::rounds::Round;
+use crate::rows::size_in_row;
 use crate::run::{Parameters, RunId, RunInfo, RunResult, RunState, Trigger};
-use crate::spec::{Dialect, JobEvent, Overlap};
+use crate::space::{NEW_ROW, RUN_RESERVE};
+use crate::spec::{Dialect, JobEvent, JobSpec, Overlap};
 use crate::timetable::{LATE, Skipped};
 use crate::{Millis, Refusal, validate};
 
@@ -112,15 +114,21 @@ impl Batch {
                     "run {run} is active, and overlap is forbidden"
                 )));
             }
-            (Overlap::Replace, _) => {
-                for run in job.active.clone().into_iter().rev() {
-                    self.end_early(run, RunResult::Stopped, "a newer run replaced it");
-                }
-            }
+            (Overlap::Replace, _) => {}
             _ if job.active.len() >= ACTIVE_MAX => {
                 return Err(Refusal::Conflict(format!("the job has {ACTIVE_MAX} active runs")));
             }
             _ => {}
+        }
+        if self.space.counts(id) {
+            let definition =
+                self.shared_definition(&spec).map_or_else(|| size_in_row(&spec), |_| 0);
+            self.admit(id, NEW_ROW + RUN_RESERVE + size_in_row(&parameters) + definition)?;
+        }
+        if overlap == Overlap::Replace {
+            for run in self.jobs[id].active.clone().into_iter().rev() {
+                self.end_early(run, RunResult::Stopped, "a newer run replaced it");
+            }
         }
         let may_start = overlap == Overlap::Allow || self.jobs[id].active.is_empty();
         self.last_run += 1;
@@ -129,12 +137,9 @@ impl Batch {
             _ => self.latest_round(id),
         };
         self.supersede_outcomes(id, trigger, &round);
-        let job = &self.jobs[id];
-        let last = job.active.last().or(job.history.back()).map(|run| &self.runs[run].info);
-        let same = last.filter(|last| Arc::ptr_eq(&last.spec, &spec));
         self.add_run(RunInfo {
             id: self.last_run,
-            definition: same.map_or(self.last_run, |last| last.definition),
+            definition: self.shared_definition(&spec).unwrap_or(self.last_run),
             spec,
             trigger,
             round,
@@ -152,5 +157,12 @@ impl Batch {
             failed: 0,
         });
         Ok(self.last_run)
+    }
+
+    /// The row of an earlier run that stores `spec`.
+    fn shared_definition(&self, spec: &Arc<JobSpec>) -> Option<RunId> {
+        let job = &self.jobs[&spec.id];
+        let last = &self.runs[job.active.last().or(job.history.back())?].info;
+        Arc::ptr_eq(&last.spec, spec).then_some(last.definition)
     }
 }

@@ -126,7 +126,8 @@ fn template(task: &Template) -> Result<(), Refusal> {
         "/task/env",
         "a name must not be empty or contain =",
     )?;
-    Ok(())
+    meros_task::check_secrets(&task.secrets, task.docker.is_some())
+        .map_err(|why| Refusal::invalid("/task/secrets", &why))
 }
 
 fn constraints(spec: &JobSpec) -> Result<(), Refusal> {

@@ -254,6 +254,7 @@ impl ChronosJob {
             }
         };
         Ok(Template {
+            secrets: Vec::new(),
             cmd,
             shell: self.shell != Some(false) && self.executor.is_empty(),
             args: self.arguments.clone(),

@@ -86,8 +86,11 @@ pub(crate) fn error(failure: Failure) -> ApiError {
 }
 
 async fn put(cx: Context<'_>, version: Version, is_dependent: bool) -> Outcome<()> {
-    cx.names().name.iter().try_for_each(|name| cx.authorize_put(name))?;
-    let job = ChronosJob::read(cx.json()?, version, &cx.api.config.chronos)?;
+    let name = cx.names().name;
+    name.iter().try_for_each(|name| cx.authorize_put(name))?;
+    let mut body = cx.json()?;
+    cx.fill_sizes(name.as_deref().unwrap_or_default(), Some(&mut body));
+    let job = ChronosJob::read(body, version, &cx.api.config.chronos)?;
     let spec = job.to_spec(is_dependent, &cx.api.config.chronos)?;
     cx.authorize_put(&spec.id)?;
     // Chronos took any text as the owner.

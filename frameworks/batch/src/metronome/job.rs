@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 
 use meros_batch_core::spec::{
     Dependencies, Dialect, Docker, Fetch, JobSpec, Missed, Overlap, Parameter, Retry, Schedule,
-    Template, Volume,
+    Template,
 };
 use meros_batch_core::{Refusal, check_size};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::secrets::{self, MetronomeVolume, Source};
 use crate::document::{self, filled, refuse_unsupported, tidy};
 
 /// Keys of answers, which clients send back.
@@ -46,13 +47,13 @@ struct RunSpec {
     args: Option<Vec<String>>,
     user: Option<String>,
     env: BTreeMap<String, Value>,
-    secrets: BTreeMap<String, Value>,
+    secrets: BTreeMap<String, Source>,
     placement: Placement,
     artifacts: Vec<Fetch>,
     max_launch_delay: u32,
     docker: Option<DockerSpec>,
     ucr: Option<UcrSpec>,
-    volumes: Vec<Volume>,
+    volumes: Vec<MetronomeVolume>,
     restart: Restart,
     task_kill_grace_period_seconds: Option<f64>,
     networks: Vec<Network>,
@@ -138,7 +139,6 @@ impl MetronomeJob {
         if let Some(fields) = body.as_object_mut() {
             fields.retain(|key, _| !EMBEDDED.contains(&&**key));
         }
-        refuse_secrets(&body["run"])?;
         let mut job: Self = document::read(body)?;
         check_id(&job.id, "/id")?;
         Refusal::unless(
@@ -186,6 +186,7 @@ impl RunSpec {
         if let Some(ucr) = self.ucr.as_mut().filter(|it| it.image.kind.is_empty()) {
             ucr.image.kind = "docker".into();
         }
+        self.volumes.iter_mut().for_each(MetronomeVolume::normalise);
         if self.max_launch_delay == 0 {
             self.max_launch_delay = 3_600;
         }
@@ -204,8 +205,9 @@ impl RunSpec {
                 self.ucr.iter().any(|it| !it.image.kind.eq_ignore_ascii_case("docker")),
             ),
             ("/run/ucr/privileged", self.ucr.iter().any(|it| it.privileged)),
-            ("/run/secrets", !self.secrets.is_empty()),
         ])?;
+        let secrets = secrets::take(&self.secrets, &mut self.env, &mut self.volumes)?;
+        let volumes = Vec::from_iter(self.volumes.into_iter().map(MetronomeVolume::into_plain));
         let built_in = self.ucr.is_some();
         if let Some(UcrSpec { image, .. }) = self.ucr {
             Refusal::unless(self.docker.is_none(), "/run", "can't have both docker and ucr")?;
@@ -216,7 +218,7 @@ impl RunSpec {
             });
         }
         Refusal::unless(
-            self.volumes.is_empty() || self.docker.is_some(),
+            volumes.is_empty() || self.docker.is_some(),
             "/run/volumes",
             "need a Docker image in this version",
         )?;
@@ -242,7 +244,7 @@ impl RunSpec {
             .into_iter()
             .filter_map(|it| Some([it.attribute, it.operator, it.value?]));
         Refusal::unless(
-            self.volumes.iter().all(|volume| volume.host_path.is_some()),
+            volumes.iter().all(|volume| volume.host_path.is_some()),
             "/run/volumes",
             "each needs a hostPath",
         )?;
@@ -254,6 +256,7 @@ impl RunSpec {
             disk: self.disk,
             user: self.user,
             env: self.env.into_iter().map(variable).collect::<Result<_, _>>()?,
+            secrets,
             fetch: self.artifacts,
             constraints: constraints.collect(),
             docker: self.docker.map(
@@ -264,7 +267,7 @@ impl RunSpec {
                     privileged,
                     network,
                     parameters,
-                    volumes: self.volumes,
+                    volumes,
                 },
             ),
             kill_grace_seconds: self
@@ -308,16 +311,6 @@ impl MetronomeSchedule {
         });
         Ok(())
     }
-}
-
-/// Volumes and variables can name a secret in Metronome.
-fn refuse_secrets(run: &Value) -> Result<(), Refusal> {
-    let names_one = |item: &Value| item["secret"].as_str().is_some_and(|name| !name.is_empty());
-    let volume = run["volumes"].as_array().and_then(|all| all.iter().position(names_one));
-    let variable = run["env"].as_object().and_then(|all| all.iter().find(|it| names_one(it.1)));
-    let path = volume.map(|index| format!("/run/volumes({index})/secret"));
-    let path = path.or(variable.map(|(name, _)| format!("/run/env/{name}")));
-    path.map_or(Ok(()), |path| refuse_unsupported(&[(&path, true)]))
 }
 
 fn check_id(id: &str, path: &str) -> Result<(), Refusal> {

@@ -1,6 +1,7 @@
 //! Metronome's API: `/v1/jobs`, `/v1/queue` and `/v0/scheduled-jobs`.
 
 mod job;
+mod secrets;
 mod views;
 
 use http::StatusCode;
@@ -133,7 +134,9 @@ async fn show(cx: Context<'_>, id: &str, embed: Embed) -> Outcome<Value> {
 
 async fn create(cx: Context<'_>) -> Outcome<Value> {
     cx.names().id.iter().try_for_each(|id| cx.authorize(CreateRunSpec, id))?;
-    let (spec, document) = MetronomeJob::read(cx.json()?)?;
+    let mut body = cx.json()?;
+    cx.fill_sizes(&cx.names().id.unwrap_or_default(), body.get_mut("run"));
+    let (spec, document) = MetronomeJob::read(body)?;
     cx.authorize(CreateRunSpec, &spec.id)?;
     cx.warn_of(&spec, None);
     let info = cx.ask(move |batch| match batch.job(&spec.id) {
@@ -145,7 +148,9 @@ async fn create(cx: Context<'_>) -> Outcome<Value> {
 
 async fn update(cx: Context<'_>, id: &str, with_schedules: bool) -> Outcome<Value> {
     cx.authorize(UpdateRunSpec, id)?;
-    let (mut spec, document) = MetronomeJob::read(body_with_id(cx, id)?)?;
+    let mut body = body_with_id(cx, id)?;
+    cx.fill_sizes(id, body.get_mut("run"));
+    let (mut spec, document) = MetronomeJob::read(body)?;
     cx.warn_of(&spec, None);
     let info = cx.with_job(Metronome, UpdateRunSpec, id, move |batch, id| {
         let old = &batch.job(id)?.spec;

@@ -56,6 +56,10 @@ pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outco
         ("PUT", ["tasks", task, "result"]) => {
             cx.report_result(Native, task).await.map(|()| Reply::empty(StatusCode::NO_CONTENT))
         }
+        ("POST", ["tasks", task, "kill"]) => {
+            cx.with_task(Native, task, |batch, task| Ok(batch.kill_task(task)?)).await?;
+            Ok(Reply::empty(StatusCode::ACCEPTED))
+        }
         ("GET", ["events"]) => {
             cx.authorize(ViewSystem, "/v1/batch/events")?;
             let mut subscription = Subscription::of(cx.request, ["run"]);
@@ -121,8 +125,9 @@ async fn show(cx: Context<'_>, id: &str) -> Outcome {
 }
 
 /// The job in the request's body, and whether that says if it is suspended.
-fn definition(cx: Context<'_>) -> Outcome<(JobSpec, bool)> {
+fn definition(cx: Context<'_>, id: &str) -> Outcome<(JobSpec, bool)> {
     let mut body = cx.json()?;
+    cx.fill_sizes(id, body.get_mut("task"));
     // What GET has returned may be sent back.
     if let Some(fields) = body.as_object_mut() {
         fields.remove("status");
@@ -137,8 +142,9 @@ fn definition(cx: Context<'_>) -> Outcome<(JobSpec, bool)> {
 
 /// Checks a job, and shows what PUT would change. `planned` names parents that will exist by then.
 async fn preview(cx: Context<'_>) -> Outcome {
-    cx.names().id.iter().try_for_each(|id| cx.authorize_put(id))?;
-    let (mut spec, sets_suspended) = definition(cx)?;
+    let id = cx.names().id;
+    id.iter().try_for_each(|id| cx.authorize_put(id))?;
+    let (mut spec, sets_suspended) = definition(cx, id.as_deref().unwrap_or_default())?;
     cx.authorize_put(&spec.id).and(cx.authorize(ViewRunSpec, &spec.id))?;
     let (id, mut new) = (spec.id.clone(), spec.clone());
     spec.after
@@ -159,7 +165,7 @@ async fn preview(cx: Context<'_>) -> Outcome {
 
 async fn put(cx: Context<'_>, id: &str) -> Outcome {
     cx.authorize_put(id)?;
-    let (mut spec, sets_suspended) = definition(cx)?;
+    let (mut spec, sets_suspended) = definition(cx, id)?;
     Refusal::unless(spec.id.is_empty() || spec.id == id, "/id", "differs from the id in the path")?;
     let id = id.to_owned();
     let (is_new, view) = cx

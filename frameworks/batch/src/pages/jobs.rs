@@ -64,7 +64,7 @@ pub(super) async fn list(cx: Context<'_>) -> Outcome<Page> {
         ]
     });
     Ok(Page::section("Jobs")
-        .button(cx.authorize_put("/").is_ok(), Link::new("New job", "/ui/new").as_button())
+        .button(cx.authorize_put("/").is_ok(), Link::new("New job", "/ui/jobs/new").as_button())
         .with(table))
 }
 
@@ -109,11 +109,11 @@ fn with_buttons(cx: Context<'_>, spec: &JobSpec, page: Page) -> Page {
     let post = |label, verb| Button::new(label, "POST", format!("{url}/{verb}"));
     let delete = Button::new("Delete", "DELETE", format!("{url}?force=true"))
         .warn(format!("Delete {id} with its history, and stop its runs?"))
-        .then("/ui");
+        .then("/ui/jobs");
     page.button(may_update && !spec.suspended, post("Run now", "runs").then("/ui/run?id={id}"))
         .button(
             spec.api == Native && cx.authorize_put(id).is_ok(),
-            Link::to("Edit", "/ui/edit", id).as_button(),
+            Link::to("Edit", "/ui/jobs/edit", id).as_button(),
         )
         .button(
             may_update,

@@ -26,10 +26,10 @@ pub(crate) async fn answer(cx: Context<'_>) -> Result<Reply, ApiError> {
 async fn page(cx: Context<'_>) -> Outcome<Page> {
     let id = cx.request.query.get("id").unwrap_or_default();
     match (cx.request.uri.trim_end_matches('/'), id.parse()) {
-        ("/ui", _) => jobs::list(cx).await,
+        ("/ui" | "/ui/jobs", _) => jobs::list(cx).await,
         ("/ui/job", _) => jobs::show(cx, id).await,
-        ("/ui/new", _) => Ok(editor::create()),
-        ("/ui/edit", _) => editor::edit(cx, id).await,
+        ("/ui/new" | "/ui/jobs/new", _) => Ok(editor::create()),
+        ("/ui/edit" | "/ui/jobs/edit", _) => editor::edit(cx, id).await,
         ("/ui/runs", _) => runs::list(cx).await,
         ("/ui/run", Ok(id)) => runs::show(cx, id).await,
         _ => Ok(Page::missing("page")),

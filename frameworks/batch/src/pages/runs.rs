@@ -5,7 +5,7 @@ use meros_batch_core::run::{Attempt, AttemptState, Run, RunId, RunInfo};
 use meros_batch_core::{Batch, Millis};
 use meros_plugin_api::authz::Action::{UpdateRunSpec, ViewRunSpec};
 use meros_proto::time::Timestamp;
-use meros_service::pages::{master_link, missing_offers_link};
+use meros_service::pages::{id_at_master, master_link, missing_offers_link};
 use meros_web::{Button, Link, Page, Search, Table, cells, facts, show};
 use serde_json::json;
 
@@ -94,6 +94,12 @@ pub(super) async fn show(cx: Context<'_>, id: RunId) -> Outcome<Page> {
         .rows(rejected, |agent| {
             cells![master_link(term, &agent.host, "agent", agent.id.as_str()), agent.reason]
         });
+    let started =
+        attempts.iter().rev().filter(|it| it.started_at.is_some()).take(show::OUTPUTS_MAX);
+    let named = |it: &Attempt| (run.task_id(it).to_string(), format!("{}.{}", it.index, it.number));
+    let tasks = Vec::from_iter(started.map(named));
+    let output =
+        id_at_master(term, cx.request).map(|it| show::outputs(&it, &tasks, run.failed > 0));
     let attempts = Table::new(
         query,
         "Attempts",
@@ -126,7 +132,9 @@ pub(super) async fn show(cx: Context<'_>, id: RunId) -> Outcome<Page> {
             }
         })
         .with(rejected)
-        .with(attempts))
+        .with(attempts)
+        .with(show::list(output))
+        .script("task.js"))
 }
 
 fn attempt(cx: Context<'_>, run: &RunInfo, attempt: &Attempt) -> Vec<Markup> {

@@ -25,9 +25,9 @@ fn metronomes_refusals_name_the_place_in_the_body() {
         (
             "volumes",
             json!([{"containerPath": "/s", "secret": "s"}]),
-            "volumes(0)/secret: is not sup",
+            "volumes(0)/secret: references an undefined",
         ),
-        ("env", json!({"A": {"secret": "s"}}), "env/A: is not supported"),
+        ("env", json!({"A": {"secret": "s"}}), "env/A/secret: references an undefined"),
         ("placement", json!({"constraints": [pattern]}), "placement/constraints(0):"),
         ("artifacts", json!([{"uri": ""}]), "artifacts:"),
         ("taskKillGracePeriodSeconds", json!(-1), "taskKillGracePeriodSeconds:"),

@@ -64,6 +64,7 @@ impl Limits {
 pub struct HttpClient {
     plain: Client<HttpConnector, Full<Bytes>>,
     secure: Arc<OnceLock<TlsClient>>,
+    server_name: Option<Arc<str>>,
     limits: Limits,
 }
 
@@ -85,7 +86,14 @@ impl HttpClient {
     /// A client with other limits.
     pub fn with_limits(limits: Limits) -> Self {
         let plain = limits.client().build(limits.connector());
-        Self { plain, secure: Arc::default(), limits }
+        Self { plain, secure: Arc::default(), server_name: None, limits }
+    }
+
+    /// Requires `name` in the certificates of all servers, instead of the hosts of their URLs. An agent's
+    /// certificate has the name `ID.agent.meros`.
+    #[must_use]
+    pub fn expecting_name(self, name: &str) -> Self {
+        Self { secure: Arc::default(), server_name: Some(name.into()), ..self }
     }
 
     /// Sends a GET and reads the whole response.
@@ -142,7 +150,11 @@ impl HttpClient {
         Ok(match request.uri().scheme_str() {
             Some("https") => {
                 let secure = self.secure.get_or_init(|| {
-                    let connector = tls::with_tls(self.limits.connector(), InnerProtocol::Http1)?;
+                    let connector = tls::with_tls(
+                        self.limits.connector(),
+                        InnerProtocol::Http1,
+                        self.server_name.as_deref(),
+                    )?;
                     Ok(self.limits.client().build(connector))
                 });
                 let unbelievable = |why: &String| HttpError::Connect {

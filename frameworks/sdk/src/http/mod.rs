@@ -12,3 +12,4 @@ pub use client::{HttpClient, Limits};
 pub use error::HttpError;
 pub use http::{HeaderMap, Method, StatusCode};
 pub use response::{Response, Streaming};
+pub use tls::trust_authorities;

@@ -125,6 +125,18 @@ impl AgentFeed {
         refusals
     }
 
+    /// The same for the agents that can, but not at the moment.
+    pub fn outages(&self, needs: &RuntimeNeeds) -> BTreeMap<&'static str, usize> {
+        let mut outages = BTreeMap::new();
+        for (runtimes, count) in &self.runtimes {
+            let able = runtimes.as_ref().filter(|it| needs.refusal(it).is_none());
+            if let Some(why) = able.and_then(|it| needs.outage(it)) {
+                *outages.entry(why).or_default() += count;
+            }
+        }
+        outages
+    }
+
     /// The number of agents that are neither unreachable nor gone.
     pub fn present(&self) -> usize {
         self.runtimes.values().sum()
@@ -156,6 +168,14 @@ impl AgentFeed {
 }
 
 impl AgentChanges {
+    /// Names the framework's user, on whose rights it depends what an agent can run.
+    pub fn set_default_user(&mut self, user: &str) {
+        let agents = self.agents.iter_mut().filter_map(|(_, known)| known.as_mut()?.agent.as_mut());
+        for runtimes in agents.filter_map(|it| it.runtimes.as_mut()) {
+            Arc::make_mut(runtimes).set_default_user(user);
+        }
+    }
+
     pub(crate) fn parse(wire: &extension::Agents) -> Result<Self, IdError> {
         let one = |entry: &extension::Agent| {
             let id = AgentId::parse(&entry.id)?;

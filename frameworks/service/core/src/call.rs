@@ -77,6 +77,8 @@ pub enum Call {
     },
     /// A call of Meros's extension. Masters that lack it ignore the call.
     Extension(extension::call::Message),
+    /// Writes or removes a claim on secrets.
+    Claim(crate::ClaimWrite),
     /// Asks for the latest status of tasks; of all that the master knows when none is named.
     Reconcile {
         /// Tasks and where they are thought to be.

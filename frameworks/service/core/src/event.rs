@@ -3,7 +3,7 @@
 use meros_placement::Offer;
 use meros_proto::ids::{FrameworkId, OfferId};
 
-use crate::{ExtensionEvent, TaskUpdate};
+use crate::{ExtensionEvent, ObjectEvent, TaskUpdate};
 
 /// Identifies a request. Chosen by the shell, and returned with the answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -31,4 +31,6 @@ pub enum MasterEvent {
     Status(TaskUpdate),
     /// An event of Meros's extension, read by [`ExtensionEvent::parse`].
     Extension(ExtensionEvent),
+    /// News for the [`Mirror`](crate::Mirror).
+    Objects(ObjectEvent),
 }

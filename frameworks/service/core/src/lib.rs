@@ -4,18 +4,24 @@
 
 mod agent_feed;
 mod call;
+mod claims;
 mod demand;
 mod event;
 mod extension;
+mod mirror;
+mod stable_hash;
 mod timers;
 mod update;
 
 pub use agent_feed::{AgentChanges, AgentFeed, AgentState, KnownAgent};
 pub use call::{Call, tasks_of};
+pub use claims::{AwaitedClaims, ClaimWrite, Claims, Needed, missing_secret};
 pub use demand::{DemandReporter, DemandSource, Qualifying, Waiting};
 pub use event::{MasterEvent, ReplyTo};
 pub use extension::{
     BadEvent, Eviction, EvictionReason, ExtensionEvent, WANTED_FEATURES, eviction_answers,
 };
+pub use mirror::{Mirror, ObjectEvent};
+pub use stable_hash::stable_hash;
 pub use timers::Timers;
 pub use update::{CheckResult, IpAddress, TaskUpdate};

@@ -1,13 +1,16 @@
 //! Decides whether a request is handled at all: by its credential, and by the current load.
 
-use std::path::PathBuf;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, StatusCode};
+use meros_access::{Guard, GuardError, GuardFlags, Member, Refusal};
+use meros_plugin_api::Plugins;
 use meros_plugin_api::authn::{Authenticated, Authenticator, Realm};
+use meros_proto::caller::Caller;
 use meros_sdk::driver::Credential;
 use subtle::ConstantTimeEq;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -24,9 +27,9 @@ pub struct HttpFlags {
     #[arg(long, env = "MEROS_HTTP_CREDENTIALS", value_name = "USER:PASSWORD", hide_env_values = true, value_parser = credential)]
     pub http_credentials: Option<Credential>,
 
-    /// Append a line of JSON to this file for each change and each denied request.
-    #[arg(long, env = "MEROS_AUDIT_LOG", value_name = "FILE")]
-    pub audit_log: Option<PathBuf>,
+    /// Who is admitted, and the audit log.
+    #[command(flatten)]
+    pub guard: GuardFlags,
 
     /// Origins whose web pages may use the API, separated by commas; * allows all.
     #[arg(
@@ -54,66 +57,83 @@ fn credential(text: &str) -> Result<Credential, &'static str> {
     Ok(Credential { principal: user.to_owned(), secret: password.to_owned() })
 }
 
+/// The guard of a framework's API.
+pub(crate) fn guard(
+    flags: &HttpFlags,
+    mut plugins: Plugins,
+    member: Member,
+) -> Result<Guard, GuardError> {
+    if let Some(credential) = flags.http_credentials.clone() {
+        plugins.authenticator = Arc::new(OnePassword { credential, others: plugins.authenticator });
+    }
+    Guard::open(&plugins, &flags.guard, member)
+}
+
+/// Admits `--http-credentials`, and the principals of another authenticator.
+struct OnePassword {
+    credential: Credential,
+    others: Arc<dyn Authenticator>,
+}
+
+impl Authenticator for OnePassword {
+    fn authenticate(&self, realm: Realm, authorization: Option<&str>) -> Authenticated {
+        let Credential { principal, secret } = &self.credential;
+        let given = authorization.and_then(basic).unwrap_or_default();
+        if given.ct_eq(format!("{principal}:{secret}").as_bytes()).into() {
+            return Authenticated::Principal(principal.clone());
+        }
+        match self.others.authenticate(realm, authorization) {
+            Authenticated::Anonymous => Authenticated::Refused { challenge: String::new() },
+            other => other,
+        }
+    }
+}
+
 pub(super) struct Admission {
-    credential: Option<Credential>,
-    authenticator: Arc<dyn Authenticator>,
+    pub(super) guard: Guard,
     in_progress: Semaphore,
 }
 
 impl Admission {
-    pub(super) fn new(flags: &HttpFlags, authenticator: Arc<dyn Authenticator>) -> Self {
+    pub(super) fn new(flags: &HttpFlags, guard: Guard) -> Self {
         let most =
             flags.http_max_concurrent_requests.map_or(Semaphore::MAX_PERMITS, |n| n as usize);
-        Self {
-            credential: flags.http_credentials.clone(),
-            authenticator,
-            in_progress: Semaphore::new(most),
-        }
+        Self { guard, in_progress: Semaphore::new(most) }
     }
 
     /// Whether requests need no credentials.
     pub(super) fn is_open(&self) -> bool {
-        self.principal(&HeaderMap::new()).is_ok()
+        self.guard.authenticate(Realm::MasterReadWrite, None, None).is_ok()
     }
 
-    /// Returns the caller's principal, and a permit to keep until the request is answered.
+    /// Returns the caller, and a permit to keep until the request is answered.
     ///
     /// # Errors
-    /// 401 or 503.
+    /// The guard's refusal, or 503.
     pub(super) fn admit(
         &self,
         path: &str,
         headers: &HeaderMap,
-    ) -> Result<(Option<String>, SemaphorePermit<'_>), ApiError> {
-        let principal = if path == PUBLIC_PATH { None } else { self.principal(headers)? };
-        Ok((principal, self.in_progress.try_acquire().map_err(|_| ApiError::overloaded())?))
-    }
-
-    fn principal(&self, headers: &HeaderMap) -> Result<Option<String>, ApiError> {
-        if let Some(Credential { principal, secret }) = &self.credential
-            && bool::from(
-                basic(headers)
-                    .unwrap_or_default()
-                    .ct_eq(format!("{principal}:{secret}").as_bytes()),
-            )
-        {
-            return Ok(Some(principal.clone()));
-        }
+        peer: Option<SocketAddr>,
+    ) -> Result<(Caller, SemaphorePermit<'_>), ApiError> {
         let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        match self.authenticator.authenticate(Realm::MasterReadWrite, given) {
-            Authenticated::Principal(principal) => Ok(Some(principal)),
-            Authenticated::Anonymous if self.credential.is_none() => Ok(None),
-            _ => Err(ApiError::Message(
-                StatusCode::UNAUTHORIZED,
-                "Missing or wrong credentials".to_owned(),
-            )),
-        }
+        let caller = match path {
+            PUBLIC_PATH => Ok(Caller::anonymous(peer)),
+            _ => self.guard.authenticate(Realm::MasterReadWrite, given, peer),
+        };
+        let caller = caller.map_err(|refusal| match refusal {
+            Refusal::NoPrincipal => {
+                ApiError::Message(StatusCode::UNAUTHORIZED, "Missing or wrong credentials".into())
+            }
+            refusal => ApiError::Message(refusal.status(), refusal.to_string()),
+        })?;
+        Ok((caller, self.in_progress.try_acquire().map_err(|_| ApiError::overloaded())?))
     }
 }
 
-/// The `USER:PASSWORD` of a request.
-fn basic(headers: &HeaderMap) -> Option<Vec<u8>> {
-    let (scheme, encoded) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+/// The `USER:PASSWORD` of a header.
+fn basic(authorization: &str) -> Option<Vec<u8>> {
+    let (scheme, encoded) = authorization.split_once(' ')?;
     STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))
 }
 
@@ -123,24 +143,24 @@ mod tests {
 
     #[test]
     fn requests_need_the_credential_and_a_free_place() {
-        let admission = Admission::new(
-            &HttpFlags {
-                http_credentials: credential("a:b:c").ok(),
-                http_max_concurrent_requests: Some(1),
-                ..HttpFlags::default()
-            },
-            Arc::new(meros_plugin_api::authn::AdmitAll),
-        );
+        let flags = HttpFlags {
+            http_credentials: credential("a:b:c").ok(),
+            http_max_concurrent_requests: Some(1),
+            ..HttpFlags::default()
+        };
+        let identities = tokio::sync::watch::channel(None).1;
+        let member = Member { audience: meros_access::Audience::Batch, identities, tokens: None };
+        let admission = Admission::new(&flags, guard(&flags, Plugins::default(), member).unwrap());
         let admit = |path, pair: &str| {
             let value = format!("Basic {}", STANDARD.encode(pair)).parse().unwrap();
             admission
-                .admit(path, &HeaderMap::from_iter([(AUTHORIZATION, value)]))
+                .admit(path, &HeaderMap::from_iter([(AUTHORIZATION, value)]), None)
                 .map_err(|error| error.status().as_u16())
         };
         assert_eq!(admit("/v2/apps", "a:b").err(), Some(401));
         assert_eq!(admit("/ping", "").err(), None);
-        let (principal, _permit) = admit("/v2/apps", "a:b:c").unwrap();
-        assert_eq!(principal.as_deref(), Some("a"));
+        let (caller, _permit) = admit("/v2/apps", "a:b:c").unwrap();
+        assert_eq!(caller.principal.as_deref(), Some("a"));
         assert_eq!(admit("/v2/apps", "a:b:c").err(), Some(503));
     }
 }

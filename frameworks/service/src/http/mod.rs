@@ -4,7 +4,6 @@
 //! handler and completes the [`Reply`] (`response`).
 
 mod admission;
-pub(crate) mod audit;
 mod authorize;
 mod errors;
 mod message;
@@ -13,6 +12,7 @@ mod response;
 mod server;
 
 pub use admission::HttpFlags;
+pub(crate) use admission::guard;
 pub use authorize::Gate;
 pub use errors::ApiError;
 pub use message::{Body, Frames, Reply, Request, render};

@@ -3,16 +3,19 @@
 //! A header lists the processes that forwarded a request, so that two that take each other for the
 //! leader notice. Event streams are redirected to the leader's address instead.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use futures_util::stream;
 use http::header::{
     CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, HOST, LOCATION, ORIGIN, TE, TRANSFER_ENCODING,
     UPGRADE,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use meros_runtime::client::role::{self, Answer, Peer, RoleError};
 use meros_runtime::http::browser::SEC_FETCH_SITE;
 use meros_runtime::server::Connection;
-use meros_sdk::http::{HttpError, Streaming};
+use meros_runtime::tls::accept::TlsMode;
+use tokio::time::timeout;
 use tracing::debug;
 use warp::reply::{Reply as _, Response};
 
@@ -20,7 +23,9 @@ use super::errors::ApiError;
 use crate::framework::Names;
 use crate::leader_state::LeaderState;
 
-pub(super) const FORWARDED_FOR: &str = "x-forwarded-for";
+const FORWARDED_FOR: &str = "x-forwarded-for";
+/// How long the leader may take to begin its answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Headers that aren't forwarded, since they concern one connection.
 const HOP_BY_HOP: [HeaderName; 7] = [
     CONNECTION,
@@ -67,50 +72,61 @@ pub(super) async fn forward(
     if passed_on.flat_map(|via| via.split(',')).any(|via| via.trim() == own) {
         return Err(bad_gateway("Detected proxying loop."));
     }
-    let url = format!("http://{leader}{uri}");
     if method == Method::GET && uri.split('?').next() == Some(names.events_path) {
-        return Ok(redirect(&url));
+        let scheme = if connection.is_tls { "https" } else { "http" };
+        return Ok(redirect(&format!("{scheme}://{leader}{uri}")));
     }
-    let peer = connection.peer.ip().to_string();
-    let mut sent: Vec<(&str, &str)> = headers
-        .iter()
-        .filter(|(name, _)| !HOP_BY_HOP.contains(name))
-        .filter(|(name, _)| !HANDLED_HERE.contains(name))
-        .filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)))
-        .collect();
-    sent.extend([(names.via_header, &*own), (FORWARDED_FOR, &*peer)]);
-    let is_safe = method.is_safe();
+    let mut sent = http::Request::builder().method(&method).uri(uri);
+    for (name, value) in headers {
+        if !HOP_BY_HOP.contains(name) && !HANDLED_HERE.contains(name) {
+            sent = sent.header(name, value);
+        }
+    }
+    let sent =
+        sent.header(names.via_header, &own).header(FORWARDED_FOR, connection.peer.ip().to_string());
+    let sent = sent.body(body).map_err(|error| bad_gateway(&error.to_string()))?;
     let answer = tokio::select! {
-        answer = leader_state.client.stream(method, &url, &sent, body) => answer,
+        answer = timeout(ANSWER_TIMEOUT, send(leader_state, names, leader, sent)) => answer,
         // Clients repeat a request that found no leader, so only reads may get that answer.
         () = leader_state.replaced(leader) => {
-            return Err(if is_safe { no_leader() } else { timed_out() });
+            return Err(if method.is_safe() { no_leader() } else { timed_out() });
         }
     };
-    let answer = answer.map_err(|error| {
+    let answer = answer.map_err(|_| timed_out())?.map_err(|error| {
         debug!(%error, "the leader did not answer");
         match error {
-            HttpError::TimedOut { .. } => timed_out(),
-            HttpError::Connect { .. } => bad_gateway("Connection to leader refused."),
-            _ => bad_gateway("Failed to successfully establish a connection to the leader."),
+            RoleError::Connect(_) => bad_gateway("Connection to leader refused."),
+            RoleError::Broken(_) => {
+                bad_gateway("Failed to successfully establish a connection to the leader.")
+            }
+            error => bad_gateway(&format!("The leader at {leader} can't be verified: {error}")),
         }
     })?;
     Ok(response_of_leader(answer, names, &own))
 }
 
-fn response_of_leader(answer: Streaming, names: &Names, own: &str) -> Response {
-    let (status, headers) = (answer.status, answer.headers.clone());
-    let pieces = stream::unfold(Some(answer), async |answer| {
-        let mut answer = answer?;
-        match answer.chunk().await {
-            Ok(Some(piece)) => Some((Ok(piece), Some(answer))),
-            Ok(None) => None,
-            Err(error) => Some((Err(error), None)),
+async fn send(
+    LeaderState { client, tls, .. }: &LeaderState,
+    names: &Names,
+    leader: &str,
+    request: http::Request<Bytes>,
+) -> Result<Answer, RoleError> {
+    if *tls != TlsMode::Off {
+        match client.send(&Peer::Role(names.party), leader, request.clone().map(role::whole)).await
+        {
+            // The processes get their certificates one after another.
+            Err(RoleError::NoTls(_)) if *tls == TlsMode::Prefer => {}
+            answer => return answer,
         }
-    });
-    let mut response = warp::reply::stream(pieces).into_response();
-    *response.status_mut() = status;
-    for (name, value) in headers.iter().filter(|(name, _)| !HOP_BY_HOP.contains(name)) {
+    }
+    client.send(&Peer::Unverified, leader, request.map(role::whole)).await
+}
+
+fn response_of_leader(answer: Answer, names: &Names, own: &str) -> Response {
+    let (head, body) = answer.into_parts();
+    let mut response = warp::reply::stream(role::pieces(body)).into_response();
+    *response.status_mut() = head.status;
+    for (name, value) in head.headers.iter().filter(|(name, _)| !HOP_BY_HOP.contains(name)) {
         response.headers_mut().append(name, value.clone());
     }
     if let Ok(own) = HeaderValue::from_str(own) {

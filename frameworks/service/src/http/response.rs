@@ -23,7 +23,7 @@ pub(crate) struct ResponseBuilder {
 }
 
 impl ResponseBuilder {
-    /// The headers of a process that is reached at `leader`, as `host:port`.
+    /// The headers of a process that is reached at the URL `leader`.
     pub(crate) fn new(leader_header: &'static str, leader: &str) -> Self {
         let mut headers = HeaderMap::new();
         let fixed = [
@@ -36,7 +36,7 @@ impl ResponseBuilder {
         for (name, value) in fixed {
             headers.insert(name, HeaderValue::from_static(value));
         }
-        if let Ok(url) = HeaderValue::from_str(&format!("http://{leader}")) {
+        if let Ok(url) = HeaderValue::from_str(leader) {
             headers.insert(HeaderName::from_static(leader_header), url);
         }
         Self { headers }

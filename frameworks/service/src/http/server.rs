@@ -8,11 +8,12 @@ use std::time::Instant;
 use bytes::{Buf, Bytes};
 use futures_util::Stream;
 use http::{HeaderMap, Method, StatusCode};
-use meros_plugin_api::authn::Authenticator;
+use meros_access::Guard;
+use meros_access::audit::{self, Kind};
 use meros_proto::caller::Caller;
 use meros_runtime::http::browser::BrowserPolicy;
-use meros_runtime::server::{self, Connection};
-use tokio::net::TcpListener;
+use meros_runtime::server::{self, Connection, Listener};
+use meros_runtime::tls::accept::Security;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -20,7 +21,6 @@ use warp::Filter;
 use warp::reply::{Reply as _, Response};
 
 use super::admission::{Admission, PUBLIC_PATH};
-use super::audit::{AuditLog, Kind, Source};
 use super::errors::ApiError;
 use super::message::{Body, Reply, Request, read_body};
 use super::proxy::{self, Forwarded};
@@ -36,21 +36,23 @@ pub(crate) struct HttpServer {
 
 impl HttpServer {
     pub(crate) fn start(
-        listener: TcpListener,
+        (listener, security): (Listener, Option<Security>),
         address: SocketAddr,
         config: &ServiceConfig,
         leader_state: Arc<LeaderState>,
         names: &'static Names,
-        authenticator: Arc<dyn Authenticator>,
+        guard: Guard,
     ) -> Self {
-        let admission = Admission::new(&config.http, authenticator);
+        let admission = Admission::new(&config.http, guard);
         if admission.is_open() && !address.ip().is_loopback() {
             warn!(%address, "everybody who reaches this address can run commands on the agents: set --credentials");
         }
         let dispatcher = Arc::new(Dispatcher {
             admission,
-            audit_log: config.http.audit_log.clone().map(AuditLog::new),
-            response: ResponseBuilder::new(names.leader_header, &leader_state.own),
+            response: ResponseBuilder::new(
+                names.leader_header,
+                &format!("{}://{}", config.tls.scheme(), leader_state.own),
+            ),
             leader_state,
             names,
         });
@@ -69,8 +71,13 @@ impl HttpServer {
         let browsers = BrowserPolicy::new(address.ip(), &config.hostname)
             .allowing(&config.http.access_control_allow_origin);
         let stop = CancellationToken::new();
-        let serving =
-            server::serve(listener, warp::service(filter.boxed()), browsers, None, stop.clone());
+        let serving = server::serve(
+            listener,
+            warp::service(filter.boxed()),
+            browsers,
+            security,
+            stop.clone(),
+        );
         Self { stop, server: Some(tokio::spawn(serving)) }
     }
 
@@ -104,7 +111,6 @@ impl RequestHead {
 
 struct Dispatcher {
     admission: Admission,
-    audit_log: Option<Arc<AuditLog>>,
     response: ResponseBuilder,
     leader_state: Arc<LeaderState>,
     names: &'static Names,
@@ -120,39 +126,31 @@ impl Dispatcher {
         head: RequestHead,
         body: impl Stream<Item = Result<B, E>>,
     ) -> Response {
-        let admitted = self.admission.admit(head.path.as_str(), &head.headers);
-        let mut entry = self.audit_log.as_ref().map(|log| {
-            let path = head.path.as_str();
-            let kind = match &admitted {
+        let (path, peer) = (head.path.as_str(), Some(head.connection.peer));
+        let admitted = self.admission.admit(path, &head.headers, peer);
+        let entry = self.admission.guard.audit(audit::Request {
+            kind: match &admitted {
                 _ if self.is_read(&head.method, path) => Kind::Read,
                 Ok(_) if path != PUBLIC_PATH => Kind::Change,
                 _ => Kind::Refused,
-            };
-            let principal = admitted.as_ref().ok().and_then(|(principal, _)| principal.clone());
-            let source = Source { principal, address: Some(head.connection.peer.ip()) };
-            log.begin(kind, source, &head.method, head.uri(), &head.headers)
+            },
+            caller: admitted.as_ref().map_or(&Caller::anonymous(peer), |(caller, _)| caller),
+            method: &head.method,
+            path,
+            query: &head.query,
+            headers: &head.headers,
         });
         let response = match admitted {
-            Ok((principal, _permit)) => {
-                self.dispatch(principal, head, body).await.unwrap_or_else(refuse)
-            }
+            Ok((caller, _permit)) => self.dispatch(caller, head, body).await.unwrap_or_else(refuse),
             Err(error) => refuse(error),
         };
-        if let Some(entry) = &mut entry {
-            let location = response
-                .headers()
-                .get(http::header::LOCATION)
-                .filter(|_| response.status() == StatusCode::CREATED);
-            entry.line.created = location
-                .and_then(|it| Some(http::Uri::try_from(it.as_bytes()).ok()?.path().to_owned()));
-            entry.line.status = Some(response.status().as_u16());
-        }
+        entry.finish(response.status(), response.headers());
         response
     }
 
     async fn dispatch<B: Buf, E: Display>(
         &self,
-        principal: Option<String>,
+        caller: Caller,
         head: RequestHead,
         body: impl Stream<Item = Result<B, E>>,
     ) -> Result<Response, ApiError> {
@@ -165,8 +163,7 @@ impl Dispatcher {
             Leadership::Leading(term, handler) => {
                 let _active = term.metrics.requests_active.raise();
                 let started = Instant::now();
-                let RequestHead { method, path, query, headers, connection } = head;
-                let caller = Caller { principal, ..Caller::anonymous(Some(connection.peer)) };
+                let RequestHead { method, path, query, headers, .. } = head;
                 let reply = match read_body(&headers, body).await {
                     Ok(body) => {
                         let request = Request::new(

@@ -26,9 +26,12 @@ use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::version::Version;
 
+mod namespaces;
 mod rebalance;
 mod revisions;
+mod secrets;
 mod service_ports;
+mod space;
 mod validate;
 
 /// A changed root that isn't accepted yet.
@@ -94,6 +97,7 @@ impl Draft {
             }
             RootChange::PreviewApps(apps) => {
                 self.dry_run = true;
+                self.sent.extend(apps.iter().map(|put| put.spec.id.clone()));
                 apps.iter().for_each(|put| self.put_app(Arc::clone(&put.spec)));
             }
             RootChange::DeleteApp(id) => {
@@ -245,7 +249,9 @@ impl Marathon {
                 Ok(())
             });
         }
+        result = result.and_then(|()| self.judge_namespaces(&mut draft, &group_of(change)));
         if draft.dry_run {
+            result?;
             return self.adopt(now, draft, &group_of(change), force, out);
         }
         self.carry_out(now, result.map(|()| draft), group_of(change), force, out)
@@ -276,7 +282,9 @@ impl Marathon {
         out: &mut Out,
     ) -> Result<ChangeDone, ChangeError> {
         let result = draft.and_then(|draft| self.adopt(now, draft, &group, force, out));
-        if let Err(error) = &result {
+        if let Some(error) =
+            result.as_ref().err().filter(|it| !matches!(it, ChangeError::Unclaimed(_)))
+        {
             let (version, reason) = (self.root.version, error.to_string());
             self.publish(now, EventKind::GroupChangeFailed { group, version, reason }, out);
         }
@@ -297,6 +305,7 @@ impl Marathon {
         }
         draft.assign_service_ports(&self.root, self.config.service_ports.clone())?;
         let version = self.versions.next(now.wall);
+        self.choose_versions(&mut draft)?;
         self.find_returns(&mut draft);
         draft.stamp(&self.root, version);
         self.number_revisions(&mut draft);
@@ -316,7 +325,7 @@ impl Marathon {
             return Ok(ChangeDone::of(self.root.version, Arc::new(plan)));
         }
         let mut replaced = self.deployments.conflicting(&plan);
-        if !force && !replaced.is_empty() {
+        if !force && !replaced.iter().all(|id| self.only_renews_values(id)) {
             return Err(ChangeError::Locked(replaced));
         }
         let undone = draft.undoes.as_ref().map(|(id, _)| id);
@@ -324,6 +333,8 @@ impl Marathon {
         replaced.extend(undone.cloned());
         let resent = self.find_resent(&draft);
         self.take_over(&mut plan, &draft.root, &resent, &replaced);
+        self.judge_space(space::Change { draft: &draft, plan: &plan, replaced: &replaced })?;
+        self.require_claims(now, &draft)?;
 
         let cancelled = replaced.into_iter().map(|id| (id, CANCELLED.into()));
         for (deployment, why) in draft.undoes.take().into_iter().chain(cancelled) {
@@ -349,7 +360,8 @@ impl Marathon {
         self.announce_roles(out);
         let event = EventKind::GroupChangeSuccess { group: group.clone(), version };
         self.publish(now, event, out);
-        self.start_deployment(now, plan, &old, out);
+        self.start_deployment(now, Arc::clone(&plan), &old, out);
+        self.free_space(&plan, out);
         Ok(done)
     }
 

@@ -221,8 +221,7 @@ impl Marathon {
         self.review_moved_apps();
         for (app, is_woken) in std::mem::take(&mut self.connection.demand.touched) {
             self.demand.touch(&app);
-            let ready =
-                self.waiting_specs(&app).filter(|spec| !self.queue.delays().holds(now.mono, spec));
+            let ready = self.waiting_specs(&app).filter(|spec| !self.is_held_back(now, spec));
             let specs: Vec<_> = ready.map(|spec| (spec.version, spec.role.clone())).collect();
             if self.connection.demand.note(&app, &specs, is_woken) {
                 // Offers may be refused for longer than the app should wait to see them again.

@@ -216,6 +216,7 @@ impl Marathon {
         let view = self.deployments.remove(id)?;
         out.persist(Record::DeploymentGone(id.clone()));
         self.dirty.extend(view.plan.affected.keys().cloned());
+        self.resume_new_values();
         Some(view)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::order::Order;
 use super::{Action, ActionKind, Control, DeploymentId, Plan};
-use crate::groups::Root;
+use crate::groups::{Root, within};
 use crate::path_id::PathId;
 use crate::view::DeploymentView;
 
@@ -139,6 +139,17 @@ impl Deployments {
     /// The deployment that changes an app.
     pub(crate) fn lock_of(&self, app: &PathId) -> Option<&DeploymentId> {
         self.locks.get(app)
+    }
+
+    /// How many deployments hold something within `group`.
+    pub(crate) fn count_within(&self, group: &PathId) -> usize {
+        self.within(group).len()
+    }
+
+    /// The deployments that hold something within the top-level `group`.
+    pub(crate) fn within(&self, group: &PathId) -> Vec<&Arc<Plan>> {
+        let ids = BTreeSet::from_iter(within(&self.locks, group).map(|it| it.1));
+        ids.into_iter().filter_map(|id| self.plan(id)).collect()
     }
 
     /// How many apps are locked.

@@ -16,9 +16,11 @@ use crate::version::Version;
 pub struct Undo {
     pub(crate) version: Version,
     previous: Version,
-    apps: BTreeMap<PathId, Option<Arc<RunSpec>>>,
-    groups: BTreeMap<PathId, Option<Group>>,
+    apps: Replaced<Arc<RunSpec>>,
+    groups: Replaced<Group>,
 }
+
+type Replaced<T> = BTreeMap<PathId, Option<T>>;
 
 /// The latest changes, the oldest first.
 #[derive(Debug, Clone, Default)]
@@ -38,6 +40,11 @@ impl Undo {
     pub(crate) fn apps(&self) -> impl Iterator<Item = &PathId> {
         self.apps.keys()
     }
+
+    /// The apps and groups as they were.
+    pub(crate) fn contents(&self) -> (&Replaced<Arc<RunSpec>>, &Replaced<Group>) {
+        (&self.apps, &self.groups)
+    }
 }
 
 impl RootHistory {
@@ -45,6 +52,16 @@ impl RootHistory {
     pub(crate) fn push(&mut self, undo: Arc<Undo>, most: usize) -> Vec<Version> {
         self.0.push_back(undo);
         self.0.drain(..self.0.len().saturating_sub(most)).map(|undo| undo.version).collect()
+    }
+
+    /// Drops the change to `last` and all before it. Returns their versions.
+    pub(crate) fn drop_through(&mut self, last: Version) -> Vec<Version> {
+        let count = self.0.iter().take_while(|undo| undo.version <= last).count();
+        self.0.drain(..count).map(|undo| undo.version).collect()
+    }
+
+    pub(crate) fn changes(&self) -> impl Iterator<Item = &Arc<Undo>> {
+        self.0.iter()
     }
 
     /// The versions in which a group changed, the newest first.

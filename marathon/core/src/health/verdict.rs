@@ -17,7 +17,7 @@ pub enum Verdict {
 /// The health of an instance. Without health checks, running ones are healthy. So are complete ones.
 pub fn verdict(instance: &Instance) -> Verdict {
     match (instance.condition(), instance.health_checks() == 0) {
-        _ if instance.is_complete => Verdict::Healthy,
+        _ if instance.is_complete() => Verdict::Healthy,
         (Condition::Running, true) => Verdict::Healthy,
         (Condition::Running, false) => match instance.healthy() {
             Some(true) => Verdict::Healthy,
@@ -38,7 +38,7 @@ pub(crate) fn is_ready(instance: &Instance) -> bool {
     let checks = instance.spec.readiness_checks.len();
     let results = instance.task.as_ref().map(|task| &*task.readiness).unwrap_or_default();
     checks == 0
-        || instance.is_complete
+        || instance.is_complete()
         || (results.len() == checks && results.iter().all(|result| result.ready))
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meros_proto::time::Now;
 use rand::Rng;
 
-use super::{Goal, Instance, InstanceId};
+use super::{Attempts, Goal, Instance, InstanceId, slots};
 use crate::apps::RunSpec;
 use crate::events::EventKind;
 use crate::instances::Condition;
@@ -29,13 +29,14 @@ impl Marathon {
             return;
         }
         self.queue_begins(now, &spec.id);
+        let mut slots = slots::vacant(spec, wanted, self.instances.of(&spec.id));
         let count = if spec.is_resident() {
-            self.reuse_volumes(now, spec, count, wanted, out)
+            self.reuse_volumes(now, spec, (count, wanted), &mut slots, out)
         } else {
             count
         };
         for _ in 0..count {
-            let instance = self.new_instance(now, spec);
+            let instance = Instance { slot: slots.next(), ..self.new_instance(now, spec) };
             self.store(now, &Arc::new(instance), out);
         }
     }
@@ -50,7 +51,10 @@ impl Marathon {
             incarnation: 0,
             since: now.wall,
             task: None,
-            is_complete: false,
+            end: None,
+            ended_on: None,
+            attempts: Attempts::default(),
+            slot: None,
             reservation: None,
             leaving: None,
         }
@@ -62,8 +66,8 @@ impl Marathon {
         &mut self,
         now: Now,
         spec: &Arc<RunSpec>,
-        count: usize,
-        wanted: usize,
+        (count, wanted): (usize, usize),
+        slots: &mut impl Iterator<Item = u32>,
         out: &mut Out,
     ) -> usize {
         let tally = self.instances.tally(&spec.id, ..);
@@ -81,6 +85,7 @@ impl Marathon {
                     spec: Arc::clone(spec),
                     goal: Goal::Running,
                     since: now.wall,
+                    slot: old.slot.or_else(|| slots.next()),
                     ..Instance::clone(old)
                 }),
                 out,
@@ -111,6 +116,8 @@ impl Marathon {
             self.save(
                 Arc::new(Instance {
                     goal: Goal::Stopped,
+                    end: None,
+                    attempts: Attempts::default(),
                     since: now.wall,
                     ..Instance::clone(instance)
                 }),
@@ -192,6 +199,9 @@ impl Marathon {
     pub(crate) fn expunge(&mut self, now: Now, id: &InstanceId, out: &mut Out) {
         self.mark(id.app());
         let Some(instance) = self.instances.remove(id) else { return };
+        if let Some(agent) = &instance.ended_on {
+            self.vacate(now, &instance, agent);
+        }
         if let Some(task) = &instance.task {
             self.kill_answered(&task.id);
             // The end of a terminal task was published before, and that of a reachable one will be.

@@ -8,6 +8,7 @@ use meros_proto::ids::TaskId;
 use meros_proto::time::{Mono, Timestamp};
 use meros_service_core::IpAddress;
 
+use super::attempts::{Attempts, End};
 use super::condition::Condition;
 use super::instance_id::InstanceId;
 use crate::apps::RunSpec;
@@ -27,10 +28,16 @@ pub struct Instance {
     pub incarnation: u32,
     /// Since when it is in its condition.
     pub since: Timestamp,
-    /// Its task. `None`: it is scheduled, parked or complete.
+    /// Its task. `None`: it is scheduled, parked or has ended.
     pub task: Option<Task>,
-    /// Its task has exited with 0, and its definition wants no other. It counts as up until it is replaced.
-    pub is_complete: bool,
+    /// Set if its last task has ended, and its restart policy wants no other.
+    pub end: Option<End>,
+    /// For a global app: the agent on which it has ended, and which gets no other instance.
+    pub ended_on: Option<Arc<Agent>>,
+    /// Its restarts so far.
+    pub attempts: Attempts,
+    /// Its number among the instances of an app with templates.
+    pub slot: Option<u32>,
     /// Where its persistent volumes are.
     pub reservation: Option<Reservation>,
     /// Set while its task is to be replaced for a drain, rebalancing or preemption.
@@ -160,9 +167,10 @@ impl RunTime {
 }
 
 impl Instance {
-    /// The agent of its task or of its volumes.
+    /// The agent of its task or of its volumes, or the one that it covers without a task.
     pub fn agent(&self) -> Option<&Agent> {
-        self.task.as_ref().map(|task| &task.agent).or(self.reservation.as_ref().map(|it| &it.agent))
+        let bound = self.reservation.as_ref().map(|it| &it.agent).or(self.ended_on.as_deref());
+        self.task.as_ref().map(|task| &task.agent).or(bound)
     }
 
     /// Whether it may have data on an agent.
@@ -175,9 +183,23 @@ impl Instance {
         self.goal == Goal::Stopped && self.task.is_none()
     }
 
+    /// Whether its last task has exited with 0, and it gets no other.
+    pub fn is_complete(&self) -> bool {
+        self.end == Some(End::Complete)
+    }
+
+    /// Whether its last task has failed, and it gets no other.
+    pub fn has_given_up(&self) -> bool {
+        self.end == Some(End::GivenUp)
+    }
+
     /// What its task is doing.
     pub fn condition(&self) -> Condition {
-        let without = if self.is_complete { Condition::Finished } else { Condition::Scheduled };
+        let without = match self.end {
+            Some(End::Complete) => Condition::Finished,
+            Some(End::GivenUp) => Condition::Failed,
+            None => Condition::Scheduled,
+        };
         self.task.as_ref().map_or(without, |task| task.condition)
     }
 
@@ -194,7 +216,7 @@ impl Instance {
 
     /// Whether it waits for an offer.
     pub fn is_scheduled(&self) -> bool {
-        self.goal == Goal::Running && self.task.is_none() && !self.is_complete
+        self.goal == Goal::Running && self.task.is_none() && self.end.is_none()
     }
 
     /// When its running task started, or was launched.

@@ -3,7 +3,7 @@
 //! ```text
 //! unknown instance ── live → killed        ended → told
 //! another task of it ─ live → killed       ended → nothing
-//! its task ── news → kept and told         ended → scheduled again, complete or gone
+//! its task ── news → kept and told         ended → scheduled again, at its end or gone
 //!             no news → nothing
 //! ```
 //! Every status that wants it is acknowledged, in the same batch as the record of what it said.
@@ -16,7 +16,8 @@ use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
 
 use super::TaskUpdate;
-use super::{Condition, Goal, Instance, InstanceId, RunTime, Task};
+use super::attempts::Exit;
+use super::{Condition, End, Goal, Instance, InstanceId, RunTime, Task};
 use crate::events::EventKind;
 use crate::output::{Call, Effect};
 use crate::records::Record;
@@ -110,15 +111,15 @@ impl Marathon {
         if task.containers.is_empty() {
             self.publish_status(now, &moved, &task, update, out);
         }
-        // A task of Docker also ends as finished if it exits with 0 because it is being killed.
-        moved.is_complete = condition == Condition::Finished
-            && instance.goal == Goal::Running
-            && instance.spec.may_complete()
-            && instance.condition() != Condition::Killing
-            && !self.kills.is_pending(&task.id);
-        match moved.is_complete {
-            true => self.demand.note_progress(instance.id.app()),
-            false => self.note_condition(now, instance, condition, update),
+        let lacks_secret = self.note_missing_secret(now, instance, &task, update);
+        if let Some(exit) = self.own_result(instance, &task, update).filter(|_| !lacks_secret) {
+            let policy = instance.spec.restart_policy();
+            moved.end = moved.attempts.note_end(policy, exit, now.wall);
+        }
+        match moved.end {
+            _ if lacks_secret => {}
+            Some(End::Complete) => self.demand.note_progress(instance.id.app()),
+            end => self.note_condition(now, instance, (condition, end), update),
         }
         match condition {
             ended if ended.is_terminal() => self.task_ended(now, moved, task, update, out),
@@ -148,6 +149,28 @@ impl Marathon {
                     }
                 }
             }
+        }
+    }
+
+    /// How `task` has ended, if it has by itself or as unhealthy. Other ends don't
+    /// concern the restart policy: kills by users and operators, and lost agents.
+    fn own_result(&self, instance: &Instance, task: &Task, update: &TaskUpdate) -> Option<Exit> {
+        let is_unhealthy = update.healthy == Some(false) || instance.healthy() == Some(false);
+        // A task of Docker also ends as finished if it exits with 0 because it is being killed.
+        let was_killed = task.condition == Condition::Killed
+            || instance.condition() == Condition::Killing
+            || self.kills.is_pending(&task.id);
+        let is_forced =
+            matches!(update.reason, Some(Reason::InvalidOffers | Reason::AgentDraining));
+        match task.condition {
+            _ if instance.goal != Goal::Running || is_forced => None,
+            Condition::Finished | Condition::Failed | Condition::Killed if was_killed => {
+                is_unhealthy.then_some(Exit::Failure)
+            }
+            Condition::Finished => Some(Exit::Success),
+            Condition::Failed if is_unstartable(update) => Some(Exit::Unstartable),
+            Condition::Failed | Condition::Error => Some(Exit::Failure),
+            _ => None,
         }
     }
 
@@ -192,7 +215,7 @@ impl Marathon {
         }
     }
 
-    /// A task has ended: its instance is launched again, is complete, or goes.
+    /// A task has ended: its instance is launched again, stays without a task, or goes.
     fn task_ended(
         &mut self,
         now: Now,
@@ -214,8 +237,12 @@ impl Marathon {
         // Another has taken its place already.
         let was_replaced = instance.condition() == Condition::UnreachableInactive
             || self.successor_of(&instance).is_some();
-        if instance.spec.global {
-            self.vacate(now, &instance.spec, &task.agent);
+        match (instance.spec.global, instance.end) {
+            (true, Some(_)) if !was_replaced => {
+                instance.ended_on = Some(Arc::new(task.agent.clone()));
+            }
+            (true, _) => self.vacate(now, &instance, &task.agent),
+            (false, _) => {}
         }
         // The operator says that the agent won't return, so another instance starts without the data.
         let has_lost_data = instance
@@ -240,7 +267,7 @@ impl Marathon {
             || (instance.goal == Goal::Stopped && !instance.has_data())
             || was_replaced
             || has_lost_data
-            || instance.spec.global
+            || (instance.spec.global && instance.ended_on.is_none())
         {
             let id = instance.id.clone();
             self.instances.put(Arc::new(instance));
@@ -252,7 +279,7 @@ impl Marathon {
         if health.is_some() {
             self.publish_health(now, &instance, out);
         }
-        if instance.is_parked() || instance.is_complete {
+        if instance.is_parked() || instance.end.is_some() {
             return self.save(Arc::new(instance), out);
         }
         self.queue_begins(now, instance.id.app());
@@ -264,7 +291,7 @@ impl Marathon {
         &mut self,
         now: Now,
         instance: &Instance,
-        condition: Condition,
+        (condition, end): (Condition, Option<End>),
         update: &TaskUpdate,
     ) {
         let drained = update.reason == Some(Reason::AgentDraining)
@@ -272,15 +299,19 @@ impl Marathon {
         let was_unhealthy = condition == Condition::Killed
             && (update.healthy == Some(false) || instance.healthy() == Some(false));
         let is_own_fault = was_unhealthy
+            || end.is_some()
             || matches!(condition, Condition::Failed | Condition::Error | Condition::Finished);
         if is_own_fault && instance.goal == Goal::Running {
-            self.placer.note_failure(now, instance);
+            self.placer.note_failure(now, instance, is_unstartable(update));
             let target = self.root.apps.get(instance.id.app());
-            if let Some((target, task)) = target.zip(instance.task.as_ref()) {
+            if let Some((target, task)) = target.zip(instance.task.as_ref())
+                && end.is_none()
+            {
                 self.restarts.note(target, task, now.wall);
+                self.reconciler.touch(&target.id);
             }
             if target.is_some_and(|target| instance.spec.version >= target.revision()) {
-                self.reconciler.note_failure(instance.id.app());
+                self.reconciler.note_failure(instance.id.app(), end.is_some());
             }
         }
         // Holds rescind offers, and a launch that crosses with that is no fault of the app.
@@ -296,6 +327,7 @@ impl Marathon {
         let first = |task: &Task| task.started_at.is_none();
         if condition == Condition::Running && instance.task.as_ref().is_some_and(first) {
             self.give_token_back(now);
+            self.placer.note_start(instance);
             self.demand.note_progress(instance.id.app());
         }
     }
@@ -355,4 +387,8 @@ impl Marathon {
         };
         self.publish(now, event, out);
     }
+}
+
+fn is_unstartable(update: &TaskUpdate) -> bool {
+    update.reason == Some(Reason::ContainerLaunchFailed)
 }

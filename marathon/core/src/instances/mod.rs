@@ -11,6 +11,7 @@
 //! A status is acknowledged once its record is durable. Repeated, late and reordered ones change
 //! nothing and are acknowledged too.
 
+mod attempts;
 pub mod condition;
 mod goal;
 mod instance;
@@ -20,10 +21,12 @@ mod lifecycle;
 mod pods;
 pub(crate) mod registry;
 pub mod restarts;
+pub(crate) mod slots;
 pub(crate) mod tally;
 mod unreachable;
 pub(crate) mod victims;
 
+pub use attempts::{Attempts, End};
 pub use condition::Condition;
 pub use instance::{ContainerTask, Goal, Instance, Reservation, RunTime, Task};
 pub use instance_id::InstanceId;
@@ -56,7 +59,10 @@ pub(crate) mod tests {
             task: None,
             reservation: None,
             leaving: None,
-            is_complete: false,
+            end: None,
+            ended_on: None,
+            attempts: Attempts::default(),
+            slot: None,
         })
     }
 

@@ -1,6 +1,6 @@
 //! Counts the tasks of each app that ended although they were to run.
 //!
-//! Only for showing. Not on record: a new leader counts from zero.
+//! Only for showing. They are stored beside the app's current version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,9 +24,9 @@ const PROOF_MARGIN: Duration = Duration::from_secs(10);
 pub struct Restarts(Arc<BTreeMap<PathId, RestartsOfApp>>);
 
 /// The restarts of an app since its configuration was changed.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestartsOfApp {
-    revision: Version,
+    pub(crate) revision: Version,
     /// How many tasks have failed, exited or were killed as unhealthy.
     pub count: u64,
     /// The last of them.
@@ -34,9 +34,9 @@ pub struct RestartsOfApp {
     /// When that ended.
     pub at: Timestamp,
     /// For how long it ran.
-    lasted: Duration,
+    pub(crate) lasted: Duration,
     /// How many in a row were short-lived, and ended soon after each other.
-    short_lives: u32,
+    pub(crate) short_lives: u32,
 }
 
 impl Restarts {
@@ -63,7 +63,11 @@ impl Restarts {
             lasted,
             short_lives,
         };
-        Arc::make_mut(&mut self.0).insert(app.id.clone(), restarts);
+        self.put(&app.id, restarts);
+    }
+
+    pub(crate) fn put(&mut self, app: &PathId, restarts: RestartsOfApp) {
+        Arc::make_mut(&mut self.0).insert(app.clone(), restarts);
     }
 
     pub(crate) fn forget(&mut self, app: &PathId) {

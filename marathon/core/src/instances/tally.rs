@@ -20,6 +20,8 @@ pub(crate) struct Tally {
     pub(crate) up: usize,
     /// Those that are to run but don't work: not running, or unhealthy.
     pub(crate) broken: usize,
+    /// Those of them that get no further task.
+    pub(crate) given_up: usize,
     /// Those whose task takes resources, as far as is known.
     pub(crate) active: usize,
     /// Those that are to end, unless they keep their volumes on an agent that nobody can reach.
@@ -46,6 +48,7 @@ impl Tally {
             healthy: usize::from(healthy),
             up: usize::from(healthy && health::is_ready(instance)),
             broken: usize::from(wanted && verdict == Verdict::Unhealthy),
+            given_up: usize::from(wanted && instance.has_given_up()),
             active: usize::from(instance.condition().is_active()),
             ending: usize::from(ends && !(is_cut_off && instance.goal == Goal::Stopped)),
             stopping: usize::from(ends && !is_cut_off),
@@ -71,6 +74,7 @@ impl AddAssign for Tally {
         self.healthy += other.healthy;
         self.up += other.up;
         self.broken += other.broken;
+        self.given_up += other.given_up;
         self.active += other.active;
         self.ending += other.ending;
         self.stopping += other.stopping;
@@ -87,6 +91,7 @@ impl SubAssign for Tally {
         self.healthy -= other.healthy;
         self.up -= other.up;
         self.broken -= other.broken;
+        self.given_up -= other.given_up;
         self.active -= other.active;
         self.ending -= other.ending;
         self.stopping -= other.stopping;

@@ -1,6 +1,6 @@
 //! What the launch queue remembers: delays, launch tokens, and what became of offers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +25,8 @@ pub(crate) struct LaunchQueue {
     stats: BTreeMap<PathId, (Timestamp, Arc<OfferStats>)>,
     rules: BTreeMap<PathId, (Version, Arc<Rules>)>,
     avoids_old_until: BTreeMap<PathId, Mono>,
+    /// The roles of the namespaces that confine their tasks.
+    confined_roles: BTreeSet<String>,
     tokens: LaunchTokens,
 }
 
@@ -35,6 +37,7 @@ impl LaunchQueue {
             stats: BTreeMap::new(),
             rules: BTreeMap::new(),
             avoids_old_until: BTreeMap::new(),
+            confined_roles: BTreeSet::new(),
             tokens: LaunchTokens::new(tokens),
         }
     }
@@ -59,7 +62,25 @@ impl LaunchQueue {
     pub(crate) fn known_rules_of(&self, spec: &RunSpec) -> Arc<Rules> {
         match self.rules.get(&spec.id) {
             Some((version, rules)) if *version == spec.version => Arc::clone(rules),
-            _ => Arc::new(Rules::of(&spec.constraints).needing(crate::tasks::runtime_needs(spec))),
+            _ => {
+                let needs =
+                    crate::tasks::runtime_needs(spec).confined(self.is_confined(&spec.role));
+                Arc::new(Rules::of(&spec.constraints).needing(needs))
+            }
+        }
+    }
+
+    pub(crate) fn is_confined(&self, role: &str) -> bool {
+        self.confined_roles.contains(role)
+    }
+
+    pub(crate) fn set_confined(&mut self, role: &str, is_confined: bool) {
+        let has_changed = match is_confined {
+            true => self.confined_roles.insert(role.to_owned()),
+            false => self.confined_roles.remove(role),
+        };
+        if has_changed {
+            self.rules.retain(|id, _| id.segments().next() != Some(role));
         }
     }
 

@@ -103,7 +103,7 @@ impl Locations {
 /// attracts.
 pub(super) fn location<'a>(instance: &'a Instance, rule: &Affinity) -> Option<&'a Agent> {
     let counts = instance.goal == Goal::Running || (rule.is_anti && instance.task.is_some());
-    instance.agent().filter(|_| counts)
+    instance.agent().filter(|_| counts && instance.end.is_none())
 }
 
 pub(super) fn own_relations(spec: &RunSpec) -> impl Iterator<Item = Relation> {

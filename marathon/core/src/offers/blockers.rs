@@ -38,6 +38,8 @@ pub enum Blocker {
     Backoff(Agent, Timestamp),
     /// The app must run near this one, which has no instance on any agent.
     Absent(PathId),
+    /// A secret or config is missing, as this says.
+    Secret(String),
     /// The runtimes of some agents can't run its tasks.
     Unsupported {
         /// For people.
@@ -83,6 +85,7 @@ impl fmt::Display for Blocker {
             Self::Backoff(agent, _) => {
                 write!(f, "after failures on {}, the next try there is delayed", named(agent))
             }
+            Self::Secret(why) => write!(f, "it waits for a secret: {why}"),
             Self::Absent(app) => write!(f, "it must run near {app}, which runs nowhere"),
             Self::Unsupported { why, agents: 1, .. } => write!(f, "1 agent can't run it: {why}"),
             Self::Unsupported { why, agents, .. } => {
@@ -129,13 +132,23 @@ impl Marathon {
                 && self.instances.of(app).all(|instance| location(instance, rule).is_none())
         });
         let absent = absent.map(|(app, _)| Blocker::Absent(app));
-        let refusals = self.agents.refusals(self.queue.known_rules_of(spec).needs());
+        let rules = self.queue.known_rules_of(spec);
+        let refusals = self.agents.refusals(rules.needs());
         let is_final = refusals.values().sum::<usize>() == self.agents.present();
-        let unsupported = refusals.into_iter().map(|(why, agents)| Blocker::Unsupported {
-            why,
-            agents,
-            is_final,
-        });
-        unsupported.chain(absent).chain(volumes).chain(vacancies).take(BLOCKERS_MAX).collect()
+        let outages =
+            self.agents.outages(rules.needs()).into_iter().map(|it| (it.0.to_owned(), it.1));
+        let unsupported = refusals
+            .into_iter()
+            .chain(outages)
+            .map(|(why, agents)| Blocker::Unsupported { why, agents, is_final });
+        let secret = self.waiting_specs(&spec.id).find_map(|it| self.missing_secret(it));
+        let secret = secret.map(Blocker::Secret).into_iter();
+        secret
+            .chain(unsupported)
+            .chain(absent)
+            .chain(volumes)
+            .chain(vacancies)
+            .take(BLOCKERS_MAX)
+            .collect()
     }
 }

@@ -152,7 +152,7 @@ impl Marathon {
                 Some(spec) if spec.global => {
                     offers.iter_mut().for_each(|open| self.cover_agent(now, open, &spec.id, out));
                 }
-                Some(spec) if !self.queue.delays().holds(now.mono, &spec) => {
+                Some(spec) if !self.is_held_back(now, &spec) => {
                     offers = self.launch_on_held(now, spec, offers, out);
                 }
                 _ => {}
@@ -203,7 +203,7 @@ impl Marathon {
     fn demanded_spec(&self, now: Now, app: &PathId) -> Option<Arc<RunSpec>> {
         let specs = self.waiting_specs(app);
         let specs = specs.filter(|spec| spec.global || self.unplaced(spec).next().is_some());
-        specs.min_by_key(|spec| self.queue.delays().holds(now.mono, spec)).cloned()
+        specs.min_by_key(|spec| self.is_held_back(now, spec)).cloned()
     }
 
     /// The waiting instances of the revision of `spec` that may go to any agent.
@@ -229,6 +229,7 @@ impl Marathon {
             && self.connection.region().is_none()
             && self.demand.gpu_agents.is_empty()
             && self.agents.refusals(self.queue.rules_of(spec).needs()).is_empty()
+            && self.agents.outages(self.queue.rules_of(spec).needs()).is_empty()
         {
             return Qualifying::default();
         }
@@ -237,6 +238,7 @@ impl Marathon {
         Qualifying::those(&self.agents, |agent: &Agent| {
             let total = self.agents.get(&agent.id).map(|known| &known.total);
             !it.rules.excludes(agent, self.connection.region())
+                && it.rules.outage(agent).is_none()
                 && it.rules.broken(agent, &it.neighbours).is_none()
                 && !total.is_some_and(|total| self.is_kept_for_gpus(total, spec))
                 && round.locations.allow(&self.instances, &it.relations, agent)
@@ -274,7 +276,7 @@ impl DemandSource<Key> for Source<'_> {
             };
             let count = count.min(Waiting::COUNT_MAX);
             // During a survey it has room, and waits for a better agent.
-            let is_delayed = marathon.queue.delays().holds(now.mono, &spec)
+            let is_delayed = marathon.is_held_back(now, &spec)
                 || marathon.placer.surveys.contains_key(&(spec.id.clone(), spec.revision()));
             (count, marathon.qualifying(&spec), is_delayed)
         };

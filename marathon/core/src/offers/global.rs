@@ -1,6 +1,7 @@
 //! Global apps: one instance on each agent that meets the constraints.
 //!
-//! An instance is made when it is launched and goes with its task. Agents that lack one are
+//! An instance is made when it is launched and goes with its task, unless its restart policy wants no
+//! other: then it keeps its agent covered. Agents that lack one are
 //! [`Vacancies`](super::vacancies::Vacancies). If the master doesn't list its agents, they are known
 //! only as long as they keep being offered, so a full one isn't known at all.
 
@@ -73,8 +74,9 @@ impl Marathon {
         self.mark(&spec.id);
     }
 
-    /// A task has ended.
-    pub(crate) fn vacate(&mut self, now: Now, spec: &RunSpec, agent: &Agent) {
+    /// An instance has left its agent.
+    pub(crate) fn vacate(&mut self, now: Now, instance: &Instance, agent: &Agent) {
+        let spec = &instance.spec;
         let Some(next) = self.global_spec(&spec.id).cloned() else { return };
         let rules = self.queue.rules_of(&next);
         let described = self.agents.get(&agent.id).and_then(|known| known.agent.as_ref());
@@ -86,6 +88,7 @@ impl Marathon {
         let Some(coverage) = self.vacancies.0.get_mut(&spec.id) else { return };
         let from = coverage.delays.end(&agent.id, spec).map_or(now.mono, |end| end.max(now.mono));
         coverage.note(agent, Cause::Awaited, Some(from + OFFER_OVERDUE));
+        coverage.keep_attempts(&agent.id, instance);
         coverage.vacancies.get_mut(&agent.id).into_iter().for_each(|it| it.had_instance = true);
         self.request_offers(&spec.id);
     }
@@ -133,6 +136,10 @@ impl Marathon {
             let is_listed = self.vacancies.0.get(&app).is_some_and(|it| it.unseen.is_some());
             if self.vacancies.is_surveying(&app) && is_listed != self.agents.is_complete() {
                 self.survey_agents(now, &spec);
+                // Agents may have left while no Marathon led.
+                for instance in self.instances.of(&app).cloned().collect::<Vec<_>>() {
+                    self.forget_if_stranded(now, &instance, out);
+                }
             }
             changed.iter().for_each(|id| self.review_agent(now, &spec, id, out));
             self.mark(&app);
@@ -191,13 +198,17 @@ impl Marathon {
         }
         let coverage = self.vacancies.0.get(&spec.id);
         let delayed_until = coverage.and_then(|it| it.delays.end(&open.offer.agent.id, spec));
-        if delayed_until > Some(now.mono) || !self.may_use(open) {
+        if delayed_until > Some(now.mono) || !self.may_use(open) || self.waits_for_secret(now, spec)
+        {
             return Some(Cause::Awaited);
         }
         let roles = self.config.accepted_roles;
         match resources::take(&open.free, spec, roles, &mut self.generators.ports) {
             Ok(taken) => {
-                let instance = self.new_instance(now, spec);
+                let mut instance = self.new_instance(now, spec);
+                if let Some(coverage) = self.vacancies.0.get_mut(&spec.id) {
+                    instance.attempts = coverage.take_attempts(&open.offer.agent.id, spec);
+                }
                 self.launch(now, instance, open, taken, out);
                 None
             }
@@ -242,6 +253,8 @@ impl Marathon {
         let is_expected = qualifies != Some(false) && self.may_be_offered(id);
         if let Some(there) = there.as_ref().filter(|_| is_active && !is_expected) {
             self.dismiss(now, there, out);
+        } else if let Some(there) = &there {
+            self.forget_if_stranded(now, there, out);
         }
         let Some(coverage) = self.vacancies.0.get_mut(&spec.id) else { return };
         let was_vacated = coverage.vacancies.get(id).is_some_and(|it| it.had_instance);
@@ -257,8 +270,18 @@ impl Marathon {
             None => drop(coverage.vacancies.remove(id)),
         }
         if !is_expected {
-            coverage.see(id);
-            coverage.delays.forget(id);
+            coverage.forget(id);
+        }
+    }
+
+    /// Forgets an instance that has ended on an agent that is lost. No task's status will report that.
+    fn forget_if_stranded(&mut self, now: Now, instance: &Instance, out: &mut Out) {
+        let Some(agent) = instance.ended_on.as_ref().filter(|_| self.agents.is_complete()) else {
+            return;
+        };
+        if let None | Some(AgentState::Unreachable | AgentState::Gone) = self.agent_state(&agent.id)
+        {
+            self.expunge(now, &instance.id, out);
         }
     }
 
@@ -294,9 +317,14 @@ impl Marathon {
 
     /// What an instance of `target` needs beyond the resources of `old`. `None`: nothing.
     fn growth(&self, old: &Instance, target: &RunSpec) -> Option<ResourceNeeds> {
-        let task = old.task.as_ref().filter(|_| old.spec.version != target.version)?;
-        resources::needs(target, self.config.accepted_roles)
-            .beyond(&old.spec.scalars(), &task.ports)
+        let needs = || resources::needs(target, self.config.accepted_roles);
+        match &old.task {
+            Some(task) if old.spec.version != target.version => {
+                needs().beyond(&old.spec.scalars(), &task.ports)
+            }
+            None if old.spec.revision() != target.revision() => needs().beyond(&[], &[]),
+            _ => None,
+        }
     }
 
     fn instance_on(&self, agent: &AgentId, app: &PathId) -> Option<Arc<Instance>> {

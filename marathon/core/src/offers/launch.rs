@@ -83,6 +83,7 @@ impl Marathon {
         neighbours: &Neighbours,
     ) -> Vec<NoMatch> {
         let is_excluded = rules.excludes(&offer.agent, self.connection.region())
+            || rules.outage(&offer.agent).is_some()
             || rules.broken(&offer.agent, neighbours).is_some();
         let is_scarce = self.is_kept_for_gpus(&offer.resources, spec);
         let all = [
@@ -153,8 +154,9 @@ impl Marathon {
             healthy: None,
             message: String::new(),
         }));
+        let expanded = tasks::templates::expanded(&instance, &task);
         let launch = tasks::Launch {
-            spec,
+            spec: &expanded,
             task: &task,
             resources: &taken.resources,
             env_prefix: spec.labels.get(ENV_PREFIX).unwrap_or(&self.config.env_prefix),
@@ -162,6 +164,7 @@ impl Marathon {
             enforces_role: self.root.enforces_role(id.app()),
             reports_readiness: spec.reports_readiness(),
             priority_class: spec.priority_class(),
+            secrets: &spec.secrets,
             link_variables: &tasks::services::link_variables(
                 spec,
                 &self.root,
@@ -172,12 +175,13 @@ impl Marathon {
             Some(_) => {
                 open.operations.push(tasks::pod::launch_group(
                     &launch,
-                    &instance,
+                    (id, *incarnation),
                     self.framework(),
                 ));
             }
             None => open.launches.push(tasks::task_info(&launch)),
         }
+        drop(expanded);
         open.free -= &taken.resources;
         instance.task = Some(task);
         let instance = Arc::new(instance);

@@ -44,7 +44,7 @@ impl Marathon {
         let changed = self.connection.demand.changed_since(compared.unwrap_or_default());
         let (global, others): (Vec<_>, Vec<_>) = changed
             .flat_map(|(change, app)| self.waiting_specs(app).map(move |spec| (spec, change)))
-            .filter(|(spec, _)| !self.queue.delays().holds(now.mono, spec))
+            .filter(|(spec, _)| !self.is_held_back(now, spec))
             .map(|(spec, change)| (Arc::clone(spec), change))
             .partition(|(spec, _)| spec.global);
         for open in &mut offers {

@@ -44,16 +44,28 @@ impl Placer {
         self.moves.roles()
     }
 
-    /// Notes that an instance's task failed by itself.
-    pub(crate) fn note_failure(&mut self, now: Now, instance: &Instance) {
+    /// Notes that an instance's task failed by itself, or that it `is_unstartable` on its agent.
+    pub(crate) fn note_failure(&mut self, now: Now, instance: &Instance, is_unstartable: bool) {
         let Some(agent) = instance.agent() else { return };
         let config = instance.spec.version_info.last_config_change;
         let (known, failed) = self.failed.entry(instance.id.app().clone()).or_default();
         if *known < config {
             (*known, *failed) = (config, FailedAgents::default());
         }
-        if *known == config {
-            failed.note(&agent.id, now.mono);
+        match (*known == config, is_unstartable) {
+            (true, true) => failed.note_unable(&agent.id, now.mono),
+            (true, false) => failed.note(&agent.id, now.mono),
+            (false, _) => {}
+        }
+    }
+
+    /// Notes that an instance's task has started.
+    pub(crate) fn note_start(&mut self, instance: &Instance) {
+        if let Some(((config, failed), agent)) =
+            self.failed.get_mut(instance.id.app()).zip(instance.agent())
+            && *config == instance.spec.revision()
+        {
+            failed.note_start(&agent.id);
         }
     }
 

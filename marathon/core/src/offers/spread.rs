@@ -85,7 +85,7 @@ impl Marathon {
     pub(crate) fn survey_due(&mut self, now: Now, app: PathId, revision: Version) {
         if let Some((key, survey)) = self.placer.surveys.remove_entry(&(app, revision)) {
             // Offers don't count for an app that is in back-off or lacks launch tokens.
-            let is_delayed = |spec: &_| self.queue.delays().holds(now.mono, spec);
+            let is_delayed = |spec: &_| self.is_held_back(now, spec);
             let is_delayed = self.waiting_specs(&key.0).any(|spec| is_delayed(spec));
             if self.queue.has_token() && self.connection.is_up() && !is_delayed {
                 self.advance_survey(now, key, survey);

@@ -6,8 +6,11 @@ use meros_placement::Agent;
 use meros_proto::ids::AgentId;
 use meros_proto::time::Mono;
 
+use crate::apps::RunSpec;
+use crate::instances::{Attempts, Instance};
 use crate::launch_queue::backoff::AgentDelays;
 use crate::path_id::PathId;
+use crate::version::Version;
 
 #[derive(Debug, Default)]
 pub(crate) struct Vacancies(pub(super) BTreeMap<PathId, Coverage>);
@@ -23,6 +26,8 @@ pub(super) struct Coverage {
     pub(super) unseen: Option<BTreeSet<AgentId>>,
     pub(super) vacancies: BTreeMap<AgentId, Vacancy>,
     pub(super) delays: AgentDelays,
+    /// The restarts on each agent, from the end of one instance until the next one has them on record.
+    attempts: BTreeMap<AgentId, (Version, Attempts)>,
 }
 
 #[derive(Debug)]
@@ -83,6 +88,26 @@ impl Coverage {
         let vacancy = Vacancy { agent: agent.clone(), cause, until, had_instance };
         self.vacancies.insert(agent.id.clone(), vacancy);
         before.is_none_or(|before| before.cause != cause)
+    }
+
+    /// Keeps the restarts of an instance for the next one on its agent.
+    pub(super) fn keep_attempts(&mut self, agent: &AgentId, last: &Instance) {
+        if last.attempts != Attempts::default() && last.end.is_none() {
+            self.attempts.insert(agent.clone(), (last.spec.revision(), last.attempts.clone()));
+        }
+    }
+
+    /// Those with which an instance of `spec` begins.
+    pub(super) fn take_attempts(&mut self, agent: &AgentId, spec: &RunSpec) -> Attempts {
+        let kept = self.attempts.remove(agent).filter(|(revision, _)| *revision == spec.revision());
+        kept.map(|(_, attempts)| attempts).unwrap_or_default()
+    }
+
+    /// An agent is to have no instance.
+    pub(super) fn forget(&mut self, agent: &AgentId) {
+        self.see(agent);
+        self.delays.forget(agent);
+        self.attempts.remove(agent);
     }
 
     /// An agent was offered, or won't be. Returns whether the survey waited only for it.

@@ -3,12 +3,14 @@
 //! The successor of an evicted instance is left out until that instance stops. So updates and
 //! scaling see one instance where two run.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::allowance::Allowance;
 use crate::apps::RunSpec;
 use crate::health::{self, Verdict};
+use crate::instances::slots;
 use crate::instances::tally::Tally;
 use crate::instances::{Goal, Instance, InstanceId, victims};
 use crate::state::Marathon;
@@ -79,6 +81,7 @@ impl Marathon {
         let may_go = |it: &Instance| Among::Old.has(target, it) && may_go(it);
         let old = self.instances.tally(app, ..target.revision());
         let are_alike = old.healthy == old.wanted
+            && !target.has_slots()
             && self.instances.leaving_of(app).next().is_none()
             && (Arc::ptr_eq(stable, target)
                 || self.instances.tally(app, stable.revision()..=stable.version).wanted
@@ -92,7 +95,7 @@ impl Marathon {
 
     /// Chooses up to `count` instances to stop among those that `may_go`, and at most `spare` that
     /// are healthy. Those that serve least go first, then evicted ones, then those of abandoned
-    /// revisions. The others stay spread.
+    /// revisions, then those whose slot another has too, then the highest slots. The others stay spread.
     pub(super) fn choose(
         &self,
         target: &Arc<RunSpec>,
@@ -106,6 +109,7 @@ impl Marathon {
         let successors: BTreeSet<_> =
             leaving.filter_map(|it| self.successor_of(it)).map(|it| &it.id).collect();
         let stable = self.stable_of(target);
+        let shared = slots::shared(self.instances.of(&target.id).filter(|it| it.counts()));
         let rank = |it: &Instance| {
             let health = match health::verdict(it) {
                 _ if !it.counts() => 0,
@@ -115,7 +119,8 @@ impl Marathon {
             };
             let is_new = it.spec.version >= target.revision();
             let is_current = is_new || it.spec.revision() == stable.revision();
-            (health, it.leaving.is_none(), is_current, !is_new || health::is_ready(it))
+            let slot = (it.slot.is_none_or(|slot| !shared.contains(&slot)), Reverse(it.slot));
+            (health, it.leaving.is_none(), is_current, !is_new || health::is_ready(it), slot)
         };
         let present = self.instances.of(&target.id).filter(|it| it.goal == Goal::Running);
         let (candidates, mut staying): (Vec<_>, Vec<_>) =

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::apps::RunSpec;
 use crate::health::{self, Verdict};
+use crate::instances::slots;
 use crate::instances::tally::Tally;
 use crate::instances::{Goal, Instance, InstanceId};
 use crate::path_id::PathId;
@@ -335,7 +336,9 @@ impl Marathon {
         let successors = census.successors.iter().filter_map(|id| self.instances.get(id));
         let serving = successors.fold(serving, |sum, it| sum + Tally::of(it));
         let available = if asks_readiness { serving.up } else { serving.healthy };
-        Availability { available, required: target.min_available(wanted), asks_readiness }
+        // Nothing brings back the instances that have given up, so no eviction waits for them.
+        let required = target.min_available(wanted.saturating_sub(serving.given_up));
+        Availability { available, required, asks_readiness }
     }
 
     /// The agents that instances of other than global apps have yet to leave.
@@ -358,7 +361,9 @@ impl Marathon {
         let is_new = is_final && instance.spec.version >= target.revision();
         let spec = Arc::clone(if is_new { target } else { self.stable_of(target) });
         self.queue_begins(now, &target.id);
-        let successor = Arc::new(self.new_instance(now, &spec));
+        let vacant = || slots::vacant(&spec, spec.instances as usize, self.instances.of(&spec.id));
+        let slot = instance.slot.filter(|_| spec.has_slots()).or_else(|| vacant().next());
+        let successor = Arc::new(Instance { slot, ..self.new_instance(now, &spec) });
         self.store(now, &successor, out);
         let successor = Some(successor.id.clone());
         self.set_leaving(

@@ -59,11 +59,13 @@ struct OnAgent {
     failures: u32,
 }
 
-/// An update that waits for its images or URIs.
+/// An update that waits for its images, URIs or secrets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchWait {
     /// The last failure, until that agent has succeeded.
     pub problem: Option<Arc<FetchProblem>>,
+    /// Why it lacks a secret, if it does.
+    pub secret: Option<String>,
 }
 
 /// The last failure to fetch an update's images or URIs.
@@ -77,6 +79,9 @@ pub struct FetchProblem {
 
 impl fmt::Display for FetchWait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(why) = &self.secret {
+            return write!(f, "old instances stay until its secrets exist: {why}");
+        }
         f.write_str("old instances stay until their agents have the new image and files")?;
         self.problem.iter().try_for_each(|it| write!(f, "; on {}: {}", it.agent, it.message))
     }
@@ -174,7 +179,7 @@ impl Fetches {
 
     /// For a snapshot.
     pub(crate) fn waits(&self) -> BTreeMap<PathId, FetchWait> {
-        let wait = |it: &OfApp| FetchWait { problem: it.problem.clone() };
+        let wait = |it: &OfApp| FetchWait { problem: it.problem.clone(), secret: None };
         let waiting = self.apps.iter().filter(|(_, it)| it.waiting > 0);
         waiting.map(|(app, it)| (app.clone(), wait(it))).collect()
     }
@@ -206,6 +211,8 @@ impl OfApp {
 /// `None`: the task has neither an image nor URIs.
 fn request(request_id: String, task: &RunSpec) -> Option<Fetch> {
     let engine = task.container.as_ref().map(|it| &it.engine).filter(|it| **it != Engine::Mesos);
+    // An agent gets the credentials only with a task.
+    let engine = engine.filter(|_| task.secrets.pull.is_none());
     if engine.is_none() && task.fetch.is_empty() {
         return None;
     }

@@ -58,6 +58,7 @@ impl Marathon {
             && (census.old.wanted == 0 || !self.instances.of(app).any(|it| can_go(self, it)));
         let reachable = if is_exhausted { census.new.counted } else { usize::MAX };
         let stage = self.stage(now, target, (wanted, reachable))?;
+        self.retire_given_up(now, target, out);
         if !self.vacancies.is_surveying(app) {
             let surplus = census.old.wanted.saturating_sub(wanted.saturating_sub(stage.paced));
             for id in self.choose_old(target, surplus, stage.allowance, |it| can_go(self, it)) {

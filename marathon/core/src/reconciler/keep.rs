@@ -11,7 +11,7 @@ use crate::apps::RunSpec;
 use crate::state::{Marathon, Out};
 
 impl Marathon {
-    /// Done when all instances are up, and no others are left.
+    /// Done when all instances are up or have given up, and no others are left.
     pub(super) fn keep(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) -> Outcome {
         let app = &target.id;
         self.reconciler.suspend_deadline(app);
@@ -41,7 +41,7 @@ impl Marathon {
         {
             self.finish_update(target);
         }
-        if all.up == all.counted { Outcome::Done } else { Outcome::Underway }
+        if all.up + all.given_up == all.counted { Outcome::Done } else { Outcome::Underway }
     }
 
     /// Stops the instances that there are too many of.

@@ -25,6 +25,7 @@ mod room;
 mod state;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meros_proto::time::Now;
@@ -92,12 +93,13 @@ impl Marathon {
         }
     }
 
-    /// Stores the current version and the revisions of the apps for which they have changed.
+    /// Stores the current version, the revisions and the restarts of the apps for which they have changed.
     pub(crate) fn save_revisions(&mut self, out: &mut Out) {
         for app in self.reconciler.take_unsaved() {
             if let Some(spec) = self.root.apps.get(&app) {
                 let revisions = self.reconciler.of(&app).clone();
-                out.persist(Record::Current(app, spec.version, revisions));
+                let restarts = self.restarts.of(spec).cloned().map(Box::new);
+                out.persist(Record::Current(app, spec.version, revisions, restarts));
             }
         }
     }
@@ -106,6 +108,17 @@ impl Marathon {
     pub(crate) fn stable_of<'a>(&'a self, target: &'a Arc<RunSpec>) -> &'a Arc<RunSpec> {
         let version = self.reconciler.of(&target.id).other_stable(target);
         version.and_then(|it| self.history.get(&target.id)?.get(&it)).unwrap_or(target)
+    }
+
+    /// The updates that stop no instance until they have their images, URIs or secrets.
+    pub(crate) fn waiting_updates(&self) -> BTreeMap<PathId, FetchWait> {
+        let mut all = self.reconciler.fetches.waits();
+        for target in self.reconciler.share().keys().filter_map(|app| self.root.apps.get(app)) {
+            if let Some(why) = self.absent_secret(target).filter(|_| self.has_outdated(target)) {
+                all.insert(target.id.clone(), FetchWait { problem: None, secret: Some(why) });
+            }
+        }
+        all
     }
 
     /// Whether an app has instances of an earlier revision that are to run.

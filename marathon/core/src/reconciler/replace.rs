@@ -104,6 +104,7 @@ impl Marathon {
     fn exchange(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) -> Result<bool, String> {
         let wanted = target.instances as usize;
         let mut stage = self.stage(now, target, (wanted, wanted))?;
+        self.retire_given_up(now, target, out);
         let old_min_at = |it: Stage| it.allowance.old_min.max(it.allowance.total - it.paced);
         // The old instances that would go are still chosen, because their agents try to fetch again.
         let old_min = old_min_at(stage);
@@ -159,6 +160,16 @@ impl Marathon {
             && stage.proven >= wanted)
     }
 
+    /// Removes the new instances that gave up before this attempt at the update, which a user has resumed or
+    /// rolls back.
+    pub(super) fn retire_given_up(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) {
+        let given_up = self.census(target).new.given_up;
+        let has_given_up = |it: &Instance| Among::New.has(target, it) && it.has_given_up();
+        for id in self.choose(target, (given_up, 0), has_given_up) {
+            self.retire(now, &id, out);
+        }
+    }
+
     /// Stops old instances that serve nobody, which costs no health. Of the `old_min` that stay,
     /// those of an abandoned revision go, so that stable ones take their places.
     fn retire_broken(&mut self, now: Now, target: &Arc<RunSpec>, old_min: usize, out: &mut Out) {
@@ -188,6 +199,9 @@ impl Marathon {
         successor: &Arc<RunSpec>,
         out: &mut Out,
     ) {
+        if self.absent_secret(successor).is_some() {
+            return;
+        }
         let running = self.instances.get(id).filter(|it| it.condition() == Condition::Running);
         let Some(agent) = running.and_then(|it| it.agent()).map(|it| it.id.clone()) else {
             if !self.is_unfetchable(successor) {
@@ -195,6 +209,10 @@ impl Marathon {
             }
             return;
         };
+        // An agent fetches ahead without confinement.
+        if self.may_be_confined(successor) {
+            return self.retire(now, id, out);
+        }
         let can_move = !successor.global && !successor.is_resident();
         let runs_elsewhere =
             can_move && self.instances.tally(&successor.id, successor.revision()..).up > 0;

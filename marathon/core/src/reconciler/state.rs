@@ -54,7 +54,7 @@ impl Reconciler {
         }
     }
 
-    /// The current version of an app has changed, which is stored in the same row.
+    /// The current version or the restarts of an app have changed, which are stored in the same row.
     pub(crate) fn touch(&mut self, app: &PathId) {
         self.unsaved.insert(app.clone());
     }
@@ -79,8 +79,8 @@ impl Reconciler {
     }
 
     /// A task of the target revision has failed.
-    pub(crate) fn note_failure(&mut self, app: &PathId) {
-        self.watches.get_mut(app).into_iter().for_each(Watch::note_failure);
+    pub(crate) fn note_failure(&mut self, app: &PathId, has_given_up: bool) {
+        self.watches.get_mut(app).into_iter().for_each(|it| it.note_failure(has_given_up));
     }
 
     /// Approves the step that an app has reached, and forgives its failures so far.

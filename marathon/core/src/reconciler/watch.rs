@@ -20,6 +20,8 @@ pub(super) struct Watch {
     best: Option<(usize, Mono)>,
     /// Tasks, not instances: one instance may be all that an update tries.
     failed: usize,
+    /// An instance has used up its restarts.
+    has_given_up: bool,
 }
 
 impl Watch {
@@ -28,8 +30,9 @@ impl Watch {
         Self { proven, ..Self::default() }
     }
 
-    pub(super) fn note_failure(&mut self) {
+    pub(super) fn note_failure(&mut self, has_given_up: bool) {
         self.failed += 1;
+        self.has_given_up |= has_given_up;
     }
 
     /// Returns how many of the `up` instances have been so for the rollout's delay.
@@ -47,11 +50,14 @@ impl Watch {
     }
 
     pub(super) fn forgive(&mut self) {
-        (self.best, self.failed) = (None, 0);
+        (self.best, self.failed, self.has_given_up) = (None, 0, false);
     }
 
     /// Why the update has failed, if it has.
     pub(super) fn failure(&self, now: Mono, wanted: usize, policy: &Rollout) -> Option<String> {
+        if self.has_given_up {
+            return Some("a new instance has failed, and its restart policy gives up".to_owned());
+        }
         let failed = self.failed.min(wanted);
         if policy.max_failure_ratio.is_some_and(|most| failed as f64 > most * wanted as f64) {
             return Some(format!("{failed} of {wanted} new instances failed"));

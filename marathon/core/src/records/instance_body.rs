@@ -7,7 +7,8 @@ use meros_proto::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::instances::{
-    Agent, Condition, ContainerTask, Goal, Instance, InstanceId, IpAddress, Reservation, Task,
+    Agent, Attempts, Condition, ContainerTask, End, Goal, Instance, InstanceId, IpAddress,
+    Reservation, Task,
 };
 use crate::reconciler::{Leaving, Reason};
 use crate::version::Version;
@@ -21,7 +22,10 @@ pub(crate) struct StoredInstance {
     pub(crate) incarnation: u32,
     pub(crate) since: Timestamp,
     pub(crate) task: Option<Task>,
-    pub(crate) is_complete: bool,
+    pub(crate) end: Option<End>,
+    pub(crate) ended_on: Option<Agent>,
+    pub(crate) attempts: Attempts,
+    pub(crate) slot: Option<u32>,
     pub(crate) reservation: Option<Reservation>,
     pub(crate) leaving: Option<Leaving>,
 }
@@ -36,6 +40,21 @@ pub(super) struct InstanceBody {
     /// Earlier releases pass over it, and launch the instance again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     complete: bool,
+    /// The same.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    given_up: bool,
+    /// Earlier releases refuse the definitions of such instances.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ended_on: Option<AgentBody>,
+    /// The restarts that count, and their times. Earlier releases pass over it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attempts: Option<(u32, Vec<u64>)>,
+    /// The same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failed_starts: Option<u32>,
+    /// Earlier releases pass over it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    slot: Option<u32>,
     /// The agent, and whether a task has used it.
     #[serde(skip_serializing_if = "Option::is_none")]
     reservation: Option<(AgentBody, bool, bool)>,
@@ -88,7 +107,14 @@ impl InstanceBody {
             incarnation: instance.incarnation,
             since: instance.since.as_nanos(),
             task: instance.task.as_ref().map(TaskBody::of),
-            complete: instance.is_complete,
+            complete: instance.is_complete(),
+            given_up: instance.has_given_up(),
+            ended_on: instance.ended_on.as_deref().map(AgentBody::of),
+            attempts: Some(&instance.attempts)
+                .filter(|it| it.count > 0)
+                .map(|it| (it.count, it.times.iter().map(|at| at.as_nanos()).collect())),
+            failed_starts: Some(instance.attempts.failed_starts).filter(|it| *it > 0),
+            slot: instance.slot,
             reservation: instance
                 .reservation
                 .as_ref()
@@ -110,6 +136,8 @@ impl InstanceBody {
                 agent.read().map(|agent| Reservation { agent, is_used, was_used, is_unconfirmed })
             })
             .transpose()?;
+        let (count, times) = self.attempts.unwrap_or_default();
+        let times = times.into_iter().map(Timestamp::from_nanos).collect();
         Ok(StoredInstance {
             id,
             version: self.version,
@@ -117,7 +145,10 @@ impl InstanceBody {
             incarnation: self.incarnation,
             since: Timestamp::from_nanos(self.since),
             task,
-            is_complete: self.complete,
+            end: self.complete.then_some(End::Complete).or(self.given_up.then_some(End::GivenUp)),
+            attempts: Attempts { count, times, failed_starts: self.failed_starts.unwrap_or(0) },
+            ended_on: self.ended_on.map(AgentBody::read).transpose()?,
+            slot: self.slot,
             reservation,
             leaving: self.leaving.map(|(reason, successor)| Leaving {
                 reason,

@@ -24,12 +24,14 @@ use serde::{Deserialize, Serialize};
 
 use super::instance_body::{InstanceBody, StoredInstance};
 use super::plan_body::PlanBody;
+use super::restarts_body::RestartsBody;
 use super::{Record, Row};
 use crate::apps::RunSpec;
 use crate::deployment::{DeploymentId, Plan};
 use crate::groups::Group;
 use crate::groups::history::Undo;
 use crate::health::HealthCheckKind;
+use crate::instances::restarts::RestartsOfApp;
 use crate::instances::{Instance, InstanceId};
 use crate::path_id::{PathId, PathIdError};
 use crate::reconciler::Revisions;
@@ -75,8 +77,8 @@ pub enum BadRow {
 pub(crate) enum Stored {
     Framework(FrameworkId),
     Root(Version, BTreeMap<PathId, Group>),
-    /// Releases before 0.3.0 store no revisions.
-    Current(PathId, Version, Option<Revisions>),
+    /// Releases before 0.3.0 store no revisions and no restarts.
+    Current(PathId, Version, Option<Revisions>, Option<Box<RestartsOfApp>>),
     App(Arc<RunSpec>),
     Instance(Box<StoredInstance>),
     Deployment(Arc<Plan>),
@@ -104,8 +106,10 @@ pub(super) fn encode(record: &Record) -> Row {
         Record::UndoGone(version) => delete(format!("root:{version}")),
         Record::Release(id, Some(release)) => put(format!("release:{id}"), release),
         Record::Release(id, None) => delete(format!("release:{id}")),
-        Record::Current(app, version, revisions) => {
-            let row = Written { format: FIRST, body: version, revisions: Some(revisions) };
+        Record::Current(app, version, revisions, restarts) => {
+            let restarts = restarts.as_deref().map(RestartsBody::of);
+            let row =
+                Written { format: FIRST, body: version, revisions: Some(revisions), restarts };
             write(format!("current:{app}"), &row)
         }
         Record::CurrentGone(app) => delete(format!("current:{app}")),
@@ -154,7 +158,9 @@ fn needs_format_4(spec: &RunSpec) -> bool {
     [
         spec.budget.is_some(),
         spec.health_checks.iter().any(|it| matches!(it.kind, HealthCheckKind::Program { .. })),
+        spec.global && spec.may_end(),
         !spec.placement.is_default(),
+        !spec.secrets.is_empty(),
     ]
     .contains(&true)
 }
@@ -175,9 +181,11 @@ pub(crate) fn decode(key: &str, value: &[u8]) -> Result<Stored, BadRow> {
         "current" => {
             let app = PathId::parse(name).map_err(|error| malformed(error.to_string()))?;
             let version = body(key, value)?;
-            let Beside { revisions } =
+            let Beside { revisions, restarts } =
                 serde_json::from_slice(value).map_err(|error| malformed(error.to_string()))?;
-            Stored::Current(app, version, revisions)
+            let restarts = restarts.map(|it| it.read().map(Box::new)).transpose();
+            let restarts = restarts.map_err(|error| malformed(error.to_string()))?;
+            Stored::Current(app, version, revisions, restarts)
         }
         "app" => Stored::App(body(key, value)?),
         "release" => Stored::Release(
@@ -211,11 +219,14 @@ struct Written<'a, B> {
     /// Beside the body, where earlier releases pass over it. They find the rest in the deployment.
     #[serde(skip_serializing_if = "Option::is_none")]
     revisions: Option<&'a Revisions>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restarts: Option<RestartsBody>,
 }
 
 #[derive(Deserialize)]
 struct Beside {
     revisions: Option<Revisions>,
+    restarts: Option<RestartsBody>,
 }
 
 #[derive(Deserialize)]
@@ -233,7 +244,7 @@ fn put(key: String, body: &impl Serialize) -> Row {
 }
 
 fn put_as(format: u32, key: String, body: &impl Serialize) -> Row {
-    write(key, &Written { format, body, revisions: None })
+    write(key, &Written { format, body, revisions: None, restarts: None })
 }
 
 fn write(key: String, row: &impl Serialize) -> Row {
@@ -408,7 +419,7 @@ mod tests {
     #[test]
     fn the_written_form_of_a_row_stays_as_it_is() {
         let app = PathId::parse("/a").unwrap();
-        let row = Record::Current(app, Version::from_millis(0), Revisions::default()).row();
+        let row = Record::Current(app, Version::from_millis(0), Revisions::default(), None).row();
         assert_eq!(row.key, "current:/a");
         let text = String::from_utf8(row.value.unwrap()).unwrap();
         assert_eq!(text, r#"{"format":1,"body":"1970-01-01T00:00:00.000Z","revisions":{}}"#);

@@ -20,10 +20,13 @@ pub(crate) fn runtime_needs(spec: &RunSpec) -> RuntimeNeeds {
     let of = |spec: &RunSpec, is_command: bool| {
         let info = of_spec(spec, "", &[]).map(v1::ContainerInfo::from);
         RuntimeNeeds::of(info.as_ref(), spec.labels.iter().filter(|_| is_command))
+            .run_as(spec.user.as_deref())
     };
     let own = of(spec, spec.pod.is_none() && spec.custom_executor().is_none());
     let own = if spec.gpus > 0 { own.with_gpus() } else { own };
-    spec.containers().iter().map(|it| of(&it.task, true)).fold(own, RuntimeNeeds::and)
+    let all = spec.containers().iter().map(|it| of(&it.task, true)).fold(own, RuntimeNeeds::and);
+    let all = spec.used_secrets().iter().fold(all, |all, it| all.with_secret(it.file.is_some()));
+    all.run_as(spec.user.as_deref())
 }
 
 fn of_spec<'a>(

@@ -173,6 +173,7 @@ mod tests {
             reports_readiness: false,
             priority_class: None,
             link_variables: &[],
+            secrets: &spec.secrets,
         };
         let variables = of(&launch, &assigned(spec, &task.id, &task.ports));
         assert_eq!(variables[0], ("MESOS_TASK_ID".into(), task.id.to_string()));

@@ -6,7 +6,7 @@ use meros_proto::v1::discovery_info::Visibility;
 use meros_services::labels::{NETWORK_SCOPE, REPORTS_READINESS};
 use meros_task::{Command, Template, labels};
 
-use crate::apps::{Networking, RunSpec, sum_amounts};
+use crate::apps::{Networking, RunSpec, Secrets, sum_amounts};
 use crate::instances::Task;
 use crate::ports::{self, AssignedPort};
 
@@ -14,7 +14,9 @@ mod checks;
 mod container;
 mod env;
 pub(crate) mod pod;
+pub(crate) mod preview;
 pub mod services;
+pub(crate) mod templates;
 
 pub(crate) use container::runtime_needs;
 
@@ -38,6 +40,8 @@ pub(crate) struct Launch<'a> {
     pub(crate) priority_class: Option<&'a str>,
     /// The variables for the apps that it links to.
     pub(crate) link_variables: &'a [(String, String)],
+    /// Those of the app or of the whole pod.
+    pub(crate) secrets: &'a Secrets,
 }
 
 /// Builds the `TaskInfo` of a new task.
@@ -50,6 +54,8 @@ pub(crate) fn task_info(launch: &Launch<'_>) -> v1::TaskInfo {
         command: command(spec),
         user: spec.user.clone(),
         env: env::of(launch, &ports),
+        secrets: &spec.secrets.resolved(launch.secrets),
+        secret_versions: &launch.secrets.versions,
         fetch: spec.fetch.clone(),
         container: container::of(launch, &ports),
         labels: &spec.labels,
@@ -207,6 +213,7 @@ pub(crate) mod tests {
             reports_readiness: false,
             priority_class: None,
             link_variables: &[],
+            secrets: &spec.secrets,
         })
     }
 

@@ -8,18 +8,17 @@ use meros_task::{Volume, VolumeSource, environment, labels};
 
 use super::{Launch, checks, container, env, share_of, task_info};
 use crate::apps::Mount;
-use crate::instances::{Instance, Task};
+use crate::instances::{InstanceId, Task};
 use crate::ports::assigned;
 
 /// The executor gets what the containers leave, which includes the persistent volumes.
 pub(crate) fn launch_group(
     pod: &Launch<'_>,
-    instance: &Instance,
+    (instance, incarnation): (&InstanceId, u32),
     framework: Option<&FrameworkId>,
 ) -> Operation {
     // With the incarnation, because the last launch's executor may not have ended yet.
-    let executor =
-        format!("instance-{}.{}.{}", pod.spec.id.safe(), instance.id.uuid(), instance.incarnation);
+    let executor = format!("instance-{}.{}.{incarnation}", pod.spec.id.safe(), instance.uuid());
     let (mut rest, mut ports, mut tasks) =
         (pod.resources.clone(), pod.task.ports.iter().copied(), Vec::new());
     for (container, state) in pod.spec.containers().iter().zip(&pod.task.containers) {
@@ -39,12 +38,18 @@ pub(crate) fn launch_group(
             ..*pod
         };
         let mut info = v1::TaskInfo { name: Some(container.name.clone()), ..task_info(&own) };
-        info.command.get_or_insert_default().environment =
-            Some(environment(env::of_container(pod, &own, &container.name, &executor)));
+        let secrets = &container.task.secrets;
+        let mut plain = env::of_container(pod, &own, &container.name, &executor);
+        plain.retain(|(name, _)| !secrets.variables.contains_key(name));
+        let command = info.command.get_or_insert_default();
+        let variables = &mut command.environment.get_or_insert_default().variables;
+        variables.retain(|it| it.secret.is_some());
+        variables.extend(environment(plain).variables);
         info.health_check.iter_mut().flat_map(|it| &mut it.command).for_each(checks::unquote);
         let isolation = info.container.get_or_insert_default();
         isolation.set_type(v1::container_info::Type::Mesos);
-        isolation.volumes = container.mounts.iter().map(volume).collect();
+        let is_directory = |mount: &&Mount| secrets.files.iter().all(|it| it.0 != mount.path);
+        isolation.volumes.splice(..0, container.mounts.iter().filter(is_directory).map(volume));
         // The executor has the network.
         isolation.network_infos.clear();
         if pod.spec.pod.as_ref().is_some_and(|it| it.limits_containers) {

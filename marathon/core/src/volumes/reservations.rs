@@ -92,7 +92,7 @@ impl Marathon {
         let Some(instance) = self.instances.get(id) else { return };
         let doubtful = instance.reservation.as_ref().filter(|it| !it.is_used || it.is_unconfirmed);
         let Some(reservation) = doubtful.filter(|_| instance.task.is_none()) else { return };
-        if !self.connection.is_up() || self.queue.delays().holds(now.mono, &instance.spec) {
+        if !self.connection.is_up() || self.is_held_back(now, &instance.spec) {
             self.watch_reservation(now, id);
         } else if reservation.is_used {
             self.overdue.add(&reservation.agent.id, id);
@@ -141,7 +141,7 @@ impl Marathon {
             let waiting = self.instances.get(&id).filter(|it| {
                 it.is_scheduled()
                     && it.spec.role == open.offer.role
-                    && !self.queue.delays().holds(now.mono, &it.spec)
+                    && !self.is_held_back(now, &it.spec)
             });
             if let Some(instance) = waiting.filter(|_| self.may_use(open)).cloned()
                 && let Err(reason) = self.launch_reserved(now, &instance, &own, open, out)

@@ -149,3 +149,27 @@ fn a_deployment_of_many_apps_is_done_when_the_last_of_them_is() {
     let running = view.instances.values().flat_map(|of_app| of_app.values());
     assert_eq!(running.filter(|instance| instance.counts()).count(), 80);
 }
+
+#[test]
+fn a_namespace_leaves_half_of_the_deployments_to_others() {
+    use meros_objects::kinds::namespace::Namespace;
+    use meros_objects::{Key, Object};
+
+    let mut world = World::with(1, 3, |config| {
+        (config.max_running_deployments, config.role) = (2, "shop".into());
+    });
+    let (key, spec) =
+        (Key::of::<Namespace>("", "shop"), serde_json::json!({"privileges": ["host"]}));
+    world.master.role = "shop";
+    world.objects.put(Object { key, spec, ..Object::default() });
+    world.run_for(Duration::from_secs(1));
+    let of_shop = |name| {
+        let mut spec = huge(name);
+        spec.role = "shop".into();
+        spec
+    };
+    world.put(of_shop("/shop/a")).unwrap();
+    let refused = format!("{:?}", world.put(of_shop("/shop/b")));
+    assert!(refused.contains("shop has 1 running deployments"), "{refused}");
+    world.put(of_shop("/b")).unwrap();
+}

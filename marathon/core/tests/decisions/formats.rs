@@ -6,6 +6,7 @@ use std::time::Duration;
 use meros_marathon_core::Marathon;
 use meros_marathon_core::apps::{Budget, Share};
 use meros_marathon_core::deployment::Pause;
+use meros_marathon_core::instances::{Attempts, End};
 use meros_marathon_core::reconciler::history::RevisionState::{Abandoned, Stable, Updating};
 use meros_marathon_core::reconciler::{Reason, Wait};
 use serde_json::Value;
@@ -35,4 +36,41 @@ fn stored_revisions_allowances_budgets_and_evictions_are_found_again() {
     let web = view.instances_of(&id("/web")).find(|it| it.leaving.is_some()).unwrap();
     assert_eq!(web.leaving.as_ref().unwrap().reason, Reason::Drain);
     assert_eq!(world.marathon.wait_of(&web.id), Some(Wait::Room));
+}
+
+#[test]
+fn stored_slots_counts_of_restarts_and_ends_are_found_again() {
+    let sample = include_str!("../../../../tests/formats/0.3.0/marathon-instances.json");
+    let rows: BTreeMap<String, Value> = serde_json::from_str(sample).unwrap();
+    let rows = rows.into_iter().map(|(key, value)| (key, serde_json::to_vec(&value).unwrap()));
+    let mut world = World::new(1, 0);
+    world.run_for(Duration::from_secs(600));
+    world.marathon = Marathon::recover(world.config.clone(), 1, world.now, rows).unwrap();
+    world.batch(Vec::new());
+    let view = world.view();
+    let found = view
+        .instances_of(&id("/seed"))
+        .map(|it| (it.slot, it.end, it.attempts != Attempts::default()));
+    let mut found = Vec::from_iter(found);
+    found.sort_by_key(|it| it.0);
+    let expected = [
+        (Some(1), Some(End::GivenUp), true),
+        (Some(2), Some(End::Complete), false),
+        (Some(3), None, true),
+    ];
+    assert_eq!(found, expected);
+    assert_eq!(view.restarts.of(&view.root.apps[&id("/seed")]).map(|it| it.count), Some(2));
+}
+
+#[test]
+fn a_stored_app_stays_with_the_value_that_a_rollback_has_returned_to() {
+    let sample = include_str!("../../../../tests/formats/0.3.0/marathon-secrets.json");
+    let rows: BTreeMap<String, Value> = serde_json::from_str(sample).unwrap();
+    let mut world = World::new(1, 1);
+    world.store.extend(rows.into_iter().map(|(key, value)| (key, value.to_string().into_bytes())));
+    (0..2).for_each(|_| world.objects.store("db"));
+    world.restart();
+    world.run_for(Duration::from_secs(60));
+    assert_eq!((world.running("/db").len(), world.objects.claimed()), (2, vec!["db@1".into()]));
+    assert_eq!(world.view().root.apps[&id("/db")].used_secrets().len(), 2);
 }

@@ -56,7 +56,8 @@ fn beyond_the_bounds(before: &View, after: &View, target: &RunSpec) -> Option<St
     let most = (n * (1.0 + target.upgrade.maximum_over_capacity)).floor() as usize;
     let most = if least == most { most + 1 } else { most };
     let was = |instance: &Instance| before.instances.get(app)?.get(&instance.id).cloned();
-    let is_old = |instance: &Instance| instance.spec.version < target.version;
+    // Scaling makes a version, but no instance old.
+    let is_old = |instance: &Instance| instance.spec.version < target.revision();
     let healthy = |instance: &Instance| health::verdict(instance) == Verdict::Healthy;
     let sentenced = |instance: &Instance| {
         instance.goal == Goal::Decommissioned

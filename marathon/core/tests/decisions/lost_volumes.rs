@@ -10,6 +10,7 @@ use meros_marathon_core::offers::blockers::Blocker;
 use meros_marathon_core::output::Call;
 use meros_placement::Agent;
 use meros_proto::ids::OfferId;
+use meros_proto::labels::RESTART;
 use meros_proto::resources::{Resources, Role};
 use meros_proto::v1::TaskState;
 use meros_service_core::AgentState::{self, Active, Draining, Gone, Unreachable};
@@ -18,7 +19,7 @@ use crate::agent_feed::snapshot;
 use crate::master::TOTAL;
 use crate::removals::with_volume;
 use crate::wire::{update, wire_offer};
-use crate::world::{World, app, id, task_of};
+use crate::world::{World, app, changed, id, task_of};
 
 fn database() -> RunSpec {
     with_volume(RunSpec { role: "db".into(), ..app("/db", 1) })
@@ -150,5 +151,30 @@ fn a_volume_that_its_agent_lacks_is_created_again_unless_a_task_has_run_on_it() 
         offer(&mut world, &agent, &again);
         let new = first_instance(&mut world);
         assert!(new.id == old.id && new.task.is_some());
+    }
+}
+
+#[test]
+fn an_instance_that_is_not_restarted_keeps_its_volume_for_the_next_revision() {
+    for state in [TaskState::TaskFailed, TaskState::TaskFinished] {
+        let (mut world, mut spec) = (World::with_feed(1, 2), database());
+        world.master.connected = false;
+        spec.labels.insert(RESTART.into(), "never".into());
+        (spec.upgrade.minimum_health_capacity, spec.upgrade.maximum_over_capacity) = (0.5, 0.0);
+        world.put(spec.clone()).unwrap();
+        let agent = world.master.described().remove(0);
+        let reserved = offer(&mut world, &agent, &Resources::parse(TOTAL, &Role::star()).unwrap());
+        for nth in 1..=2 {
+            offer(&mut world, &agent, &reserved);
+            let instance = first_instance(&mut world);
+            assert_eq!((instance.incarnation, instance.end), (nth, None));
+            report(&mut world, &instance, TaskState::TaskRunning);
+            report(&mut world, &instance, state);
+            offer(&mut world, &agent, &reserved);
+            let ended = first_instance(&mut world);
+            assert!(ended.task.is_none() && ended.end.is_some() && ended.has_data(), "{ended:?}");
+            world.put(changed(spec.clone(), nth as usize)).unwrap();
+            assert_eq!(world.view().instances_of(&id("/db")).count(), 1);
+        }
     }
 }

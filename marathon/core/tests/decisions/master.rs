@@ -114,7 +114,7 @@ pub(crate) struct Master {
     pub(crate) inbox: Vec<Input>,
     pub(crate) connected: bool,
     pub(crate) revives: usize,
-    /// The only one that may be revived.
+    /// The only one that gets offers and may be revived.
     pub(crate) role: &'static str,
 }
 
@@ -214,7 +214,7 @@ impl Master {
             }
             Call::Suppress { .. } => self.suppressed = true,
             Call::ChangeRoles { .. } => {}
-            Call::Extension(_) => {}
+            Call::Extension(_) | Call::Claim(_) => {}
             Call::ReportReadiness { tasks } => self.readiness.extend(tasks.iter().cloned()),
             Call::Operate { .. } => panic!("tests/sim has pods and volumes, with the real master"),
             Call::Reconcile { tasks } => self.reconcile(tasks),
@@ -529,7 +529,9 @@ impl Master {
             self.offers.insert(offer, (id.clone(), free));
         }
         if !offers.is_empty() {
-            let parsed = offers.iter().map(|offer| Offer::parse(offer).unwrap());
+            let parsed = offers
+                .iter()
+                .map(|offer| Offer { role: self.role.into(), ..Offer::parse(offer).unwrap() });
             self.inbox.push(Input::Master(MasterEvent::Offers(parsed.collect())));
         }
     }

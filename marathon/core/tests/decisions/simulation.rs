@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::health::HealthCheck;
 use meros_marathon_core::input::{Input, KillMode, KillTargets, RootChange};
 use meros_marathon_core::instances::{Condition, Instance};
@@ -19,10 +20,12 @@ use crate::health::{command, http};
 use crate::invariants;
 use crate::master::Behaviour;
 use crate::readiness::ready_check;
+use crate::secrets::{send, with_secret};
 use crate::services::Manners;
 use crate::world::{Crash, World, app, changed, id, put};
 
 const APPS: [&str; 4] = ["/a", "/b", "/g/c", "/g/d"];
+const SECRETS: [&str; 2] = ["x", "y"];
 const AGENTS: usize = 4;
 const STEPS: usize = 250;
 
@@ -60,10 +63,16 @@ fn rough_times(seed: u64) -> World {
         Behaviour { failing: 0.2, lost_kills: 0.2, sick: 0.1, sluggish: Duration::from_secs(2) };
     world.services.manners =
         Manners { failing: 0.1, unready: 0.3, silent: 0.1, sluggish: Duration::from_secs(4) };
+    SECRETS.iter().for_each(|name| world.objects.store(name));
+    world.run_for(Duration::from_millis(1));
     for step in 0..STEPS {
         let before = world.view();
         let orderly = match rng.random_range(0..100) {
             0..30 => user(&mut world, &mut rng),
+            45..50 => {
+                change_secrets(&mut world, &mut rng);
+                false
+            }
             30..45 => {
                 fault(&mut world, &mut rng);
                 false
@@ -75,6 +84,7 @@ fn rough_times(seed: u64) -> World {
             }
         };
         invariants::check(&mut world, step);
+        check_claims(&mut world, step);
         if orderly {
             invariants::check_upgrades(&mut world, step, &before);
         }
@@ -106,7 +116,10 @@ fn user(world: &mut World, rng: &mut StdRng) -> bool {
             if name == "/b" {
                 spec.dependencies.insert(id("/a"));
             }
-            let result = world.change(put(spec), force);
+            if rng.random_bool(0.4) {
+                spec = with_secret(spec, SECRETS[rng.random_range(0..SECRETS.len())]);
+            }
+            let result = send(world, &put(spec), force);
             if let Ok(done) = result {
                 // What was answered as stored is found again, whatever happens then.
                 let view = world.view();
@@ -141,6 +154,68 @@ fn user(world: &mut World, rng: &mut StdRng) -> bool {
         }
     }
     what != 7
+}
+
+/// A new value, an attempt to remove a secret, or masters that lose claims.
+fn change_secrets(world: &mut World, rng: &mut StdRng) {
+    let name = SECRETS[rng.random_range(0..SECRETS.len())];
+    world.objects.drops_claims = rng.random_bool(0.2);
+    if rng.random_bool(0.3) {
+        world.objects.remove(name);
+    }
+    world.objects.store(name);
+    world.run_for(Duration::from_millis(1));
+}
+
+/// The masters have each version that a target, a stable revision or an instance uses.
+fn check_claims(world: &mut World, step: usize) {
+    let view = world.view();
+    let of_instances = view.instances.values().flat_map(|all| all.values()).map(|it| &it.spec);
+    let changes = view.deployments.iter().flat_map(|it| it.plan.affected.values());
+    for spec in view
+        .root
+        .apps
+        .values()
+        .chain(of_instances)
+        .chain(changes.filter_map(|it| it.before.as_ref()))
+    {
+        for (key, version) in spec.needed_secrets("default") {
+            assert!(
+                world.objects.has(&key, version),
+                "seed {}, step {step}: {} has lost {key} {version:?}",
+                world.seed,
+                spec.id
+            );
+        }
+    }
+}
+
+/// Each app claims its target's versions and no others. One whose update a user has stopped or suspended may also claim those of
+/// earlier definitions, to which it can return, and takes no new values meanwhile.
+fn check_claims_at_rest(world: &mut World) {
+    let (view, seed) = (world.view(), world.seed);
+    let references = |spec: &RunSpec| {
+        spec.needed_secrets("default").into_iter().map(|(key, version)| match version {
+            Some(version) => format!("{}@{version}", key.name),
+            None => key.name,
+        })
+    };
+    let mut claims = world.objects.claims();
+    for (app, target) in &view.root.apps {
+        let claimed = claims.remove(&format!("app {app}")).unwrap_or_default();
+        if view.revisions_of(app).is_unfinished() {
+            let kept = Vec::from_iter(view.versions[app].values().flat_map(|it| references(it)));
+            assert!(
+                references(target).all(|it| claimed.contains(&it))
+                    && claimed.iter().all(|it| kept.contains(it)),
+                "seed {seed}: {app} claims {claimed:?}, and its definitions use {kept:?}"
+            );
+        } else {
+            let used = target.secrets.versions.iter().map(|it| format!("{}@{}", it.0, it.1));
+            assert_eq!(claimed, Vec::from_iter(used), "seed {seed}: the claim of {app}");
+        }
+    }
+    assert!(claims.is_empty(), "seed {seed}: claims of no app: {claims:?}");
 }
 
 /// Health checks of all kinds, often none.
@@ -200,6 +275,9 @@ fn settle(world: &mut World) {
     let seed = world.seed;
     world.master.behaviour = Behaviour::GOOD;
     world.services.manners = Manners::GOOD;
+    world.objects.drops_claims = false;
+    // The longest pause between two writes of a claim.
+    world.run_for(Duration::from_secs(70));
     (0..AGENTS).for_each(|agent| world.master.set_reachable(agent, true));
     let deadline = world.now.mono + Duration::from_secs(30 * 60);
     let mut step = 0;
@@ -225,6 +303,7 @@ fn settle(world: &mut World) {
     let launched = world.master.launched.len();
     world.run_for(Duration::from_secs(60));
     assert!(is_at_rest(world), "seed {seed}: the rest was not one");
+    check_claims_at_rest(world);
     let unheard = world.master.unacknowledged();
     assert_eq!(unheard, [""; 0], "seed {seed}: news that were never acknowledged");
     assert_eq!(world.master.launched.len(), launched, "seed {seed}: something is launched at rest");

@@ -22,6 +22,7 @@ use meros_proto::time::{Mono, Now, Timestamp};
 use std::sync::Arc;
 
 use crate::master::Master;
+use crate::objects::Objects;
 use crate::services::Services;
 
 /// What a crash loses.
@@ -36,6 +37,7 @@ pub(crate) enum Crash {
 pub(crate) struct World {
     pub(crate) marathon: Marathon,
     pub(crate) master: Master,
+    pub(crate) objects: Objects,
     pub(crate) services: Services,
     pub(crate) now: Now,
     pub(crate) config: Config,
@@ -67,6 +69,7 @@ impl World {
         let mut world = Self {
             marathon,
             master: Master::new(seed ^ 0x5eed, agents),
+            objects: Objects::default(),
             services: Services::new(seed ^ 0xbea7),
             now,
             config,
@@ -86,6 +89,7 @@ impl World {
 
     pub(crate) fn connect(&mut self) {
         self.master.connect();
+        self.objects.connect();
         let framework = FrameworkId::parse("marathon-0001").unwrap();
         assert!(self.marathon.framework().is_none_or(|known| *known == framework));
         let master = "master.local".into();
@@ -149,6 +153,7 @@ impl World {
         for effect in out.effects {
             self.trace.push(format!("{} {effect:?}", self.now.wall));
             match effect {
+                Effect::Call(Call::Claim(write)) => self.objects.write(&write),
                 Effect::Call(call) => {
                     let store = &self.store;
                     self.master.call(self.now, &call, |task| is_on_record(store, task));
@@ -168,7 +173,8 @@ impl World {
     /// happened before.
     pub(crate) fn step(&mut self, until: Mono) -> bool {
         let next = [self.master.next_at(), self.services.next_at(), self.marathon.deadline()];
-        let next = next.into_iter().flatten().min();
+        let news = (self.master.connected && self.objects.has_news()).then_some(self.now.mono);
+        let next = next.into_iter().flatten().chain(news).min();
         let next = next.map(|at| at.max(self.now.mono)).filter(|at| *at < until);
         self.now = at(next.unwrap_or(until).since(Mono::default()));
         let heard = self.hear();
@@ -179,6 +185,9 @@ impl World {
     /// All that Marathon hears by now.
     pub(crate) fn hear(&mut self) -> Vec<Input> {
         let mut heard = self.master.hear(self.now);
+        if self.master.connected {
+            heard.extend(self.objects.hear());
+        }
         heard.append(&mut self.services.hear(self.now));
         heard
     }

@@ -31,7 +31,7 @@ pub(crate) async fn create(api: &Api, request: &Request, base: &str) -> Result<R
         if view.root.apps.contains_key(&id) {
             return conflict(format!("An app with the path {id} already exists."));
         }
-        update::wanted(view, &id, &body, AppDefaults::of(&api.config))
+        update::wanted(view, &id, &body, AppDefaults::for_caller(api, &request.caller))
     });
     Ok(deployed(StatusCode::CREATED, &done.await?).with_location(request, id.as_str()))
 }
@@ -55,7 +55,7 @@ pub(crate) async fn replace(
 ) -> Result<ChangeDone, ApiError> {
     let (id, body) = named(api, request, base)?;
     let wanted = |view: &View| {
-        let put = update::wanted(view, &id, &body, AppDefaults::of(&api.config))?;
+        let put = update::wanted(view, &id, &body, AppDefaults::for_caller(api, &request.caller))?;
         refuse_ambiguous_removal(view, base, &body, &put)?;
         Ok(PutGroup { dry_run, ..put })
     };
@@ -98,7 +98,7 @@ pub(crate) async fn patch(api: &Api, request: &Request, id: &str) -> Result<Repl
     let id = Some(checked(id)?).filter(|id| id.segments().count() == 1);
     let id = id.ok_or_else(|| ApiError::invalid("/", "Path needs to be top-level"))?;
     change(api, request, &id, |view| {
-        update::wanted(view, &id, &body, AppDefaults::of(&api.config))
+        update::wanted(view, &id, &body, AppDefaults::for_caller(api, &request.caller))
     })
     .await?;
     Ok(Reply::empty(StatusCode::OK))

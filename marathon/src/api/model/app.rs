@@ -6,10 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use meros_marathon_core::apps::{ExecutorResources, Fetch, Limit, PortDefinition, ResourceLimits};
+use meros_marathon_core::apps::{
+    ExecutorResources, Fetch, Limit, PortDefinition, ResourceLimits, SecretSource,
+};
 use meros_marathon_core::health::ReadinessCheck;
 use meros_service::json::{
-    At, Fields, MAX_INT, boolean, costing, integer, list, nonempty_text, number, text,
+    At, MAX_INT, boolean, costing, integer, list, nonempty_text, number, text,
 };
 use serde_json::Value;
 
@@ -23,7 +25,7 @@ use super::literal::one_of;
 use super::network::{IpAddressBody, NetworkBody, ip_address, network};
 use super::port::{self, port_definition};
 use super::readiness_check::readiness_check;
-use super::unsupported::{self, Unsupported};
+use super::secrets::{self, Variables};
 use crate::api::ids;
 
 /// Keys that Marathon shows or once had, and that clients send back.
@@ -36,6 +38,7 @@ pub(crate) const HARMLESS_KEYS: &[&str] = &[
     "storeUrls",
     "tasks",
     "tasksCompleted",
+    "tasksGivenUp",
     "tasksHealthy",
     "tasksRunning",
     "tasksStaged",
@@ -70,8 +73,9 @@ pub(crate) struct AppBody {
     pub(crate) extensions: Extensions,
     /// The user that the task runs as.
     pub(crate) user: Option<String>,
-    /// Plain variables; those from secrets are in `unsupported`.
-    pub(crate) env: Option<BTreeMap<String, String>>,
+    pub(crate) env: Option<Variables>,
+    /// What variables, volumes and the image may name.
+    pub(crate) secrets: Option<BTreeMap<String, SecretSource>>,
     /// Free text for tools.
     pub(crate) labels: Option<BTreeMap<String, String>>,
     /// Field, operator, value.
@@ -126,8 +130,6 @@ pub(crate) struct AppBody {
     pub(crate) version: Option<String>,
     /// Whether any other field than `id` and `version` was sent.
     pub(crate) has_more_than_version: bool,
-    /// What was asked for that this version can't do.
-    pub(crate) unsupported: Vec<Unsupported>,
 }
 
 /// `upgradeStrategy`: shares of the wanted instances, 0 to 1. Older Marathons took it with one of
@@ -175,10 +177,7 @@ pub(crate) fn named_app(at: At<'_>) -> Option<AppBody> {
 pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
     let fields = at.fields()?;
     at.costs(size_of::<AppBody>());
-    let (env, secret_env) = env(&fields);
-    let mut unsupported = unsupported::asked_for(&fields);
-    unsupported.extend(secret_env);
-    Some(AppBody {
+    let body = AppBody {
         id: fields.optional("id", ids::in_json),
         cmd: fields.optional("cmd", nonempty_text),
         args: fields.optional("args", list(text)),
@@ -191,7 +190,8 @@ pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
         gpus: fields.optional("gpus", integer(0, MAX_INT)),
         extensions: extensions::read(&fields),
         user: fields.optional("user", text),
-        env,
+        env: fields.optional("env", secrets::variables),
+        secrets: fields.optional("secrets", secrets::sources),
         labels: fields.optional("labels", labels),
         constraints: fields.optional("constraints", list(constraint)),
         dependencies: fields.optional("dependencies", list(ids::in_json)),
@@ -222,8 +222,14 @@ pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
         has_more_than_version: fields
             .names()
             .any(|name| name != "id" && name != "version" && KNOWN.contains(&name)),
-        unsupported,
-    })
+    };
+    if let Some(docker) = body.container.as_ref().and_then(|it| it.docker.as_ref()) {
+        let options = docker.parameters.iter().map(|it| &*it.key);
+        if let Some(warning) = meros_placement::user_warning(body.user.as_deref(), options) {
+            at.warn("/user", warning);
+        }
+    }
+    Some(body)
 }
 
 /// Every field that may be sent: what isn't here is ignored as if it weren't there.
@@ -272,25 +278,6 @@ const KNOWN: &[&str] = &[
     "uris",
     "user",
 ];
-
-/// Plain variables apart, and those that name a secret.
-fn env(fields: &Fields<'_>) -> (Option<BTreeMap<String, String>>, Vec<Unsupported>) {
-    let mut plain = BTreeMap::new();
-    let mut secret = Vec::new();
-    let Some(variables) = fields.optional("env", |at| at.fields()) else {
-        return (None, secret);
-    };
-    for (name, at) in variables.entries() {
-        if at.value().is_object() {
-            let reference = at.fields();
-            let named = reference.and_then(|reference| reference.required("secret", text));
-            secret.extend(named.map(|_| Unsupported::new(format!("/env/{name}"))));
-        } else if let Some(value) = text(at) {
-            plain.insert(name.to_owned(), value);
-        }
-    }
-    (Some(plain), secret)
-}
 
 /// `//cmd`, a path, or nothing.
 fn executor(at: At<'_>) -> Option<String> {

@@ -23,9 +23,12 @@ pub(crate) struct AppInfoView<'a> {
     app: AppView<'a>,
     #[serde(flatten)]
     counts: Option<CountsView>,
-    /// Only for an app whose instances may complete. They aren't among `tasks`.
+    /// Only for an app whose instances may end. Those aren't among `tasks`.
     #[serde(skip_serializing_if = "Option::is_none")]
     tasks_completed: Option<usize>,
+    /// The same for those that have failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tasks_given_up: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     deployments: Option<Vec<Identified<'a>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -45,11 +48,12 @@ impl<'a> AppInfoView<'a> {
     pub(crate) fn new(view: &'a View, spec: &'a RunSpec, embed: Embed, now: Timestamp) -> Self {
         let instances = || view.instances_of(&spec.id).map(AsRef::as_ref);
         let failure = embed.last_task_failure.then(|| view.failures.get(&spec.id)).flatten();
+        let may_end = (embed.counts || embed.tasks) && spec.may_end();
         Self {
             app: AppView::new(spec),
             counts: embed.counts.then(|| CountsView::new(Counts::of(instances()))),
-            tasks_completed: ((embed.counts || embed.tasks) && spec.may_complete())
-                .then(|| instances().filter(|it| it.is_complete).count()),
+            tasks_completed: may_end.then(|| instances().filter(|it| it.is_complete()).count()),
+            tasks_given_up: may_end.then(|| instances().filter(|it| it.has_given_up()).count()),
             deployments: embed.deployments.then(|| {
                 view.deployments_of(&spec.id)
                     .map(|deployment| Identified::new(&deployment.plan.id))
@@ -75,6 +79,7 @@ impl<'a> AppInfoView<'a> {
             app: AppView::without_version_info(spec),
             counts: Some(CountsView::new(Counts::default())),
             tasks_completed: None,
+            tasks_given_up: None,
             deployments: Some(vec![deployment]),
             readiness_check_results: None,
             tasks: Some(Vec::new()),

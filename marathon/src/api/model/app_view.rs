@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_marathon_core::apps::{
-    ExecutorResources, KillSelection, RunSpec, UnreachableStrategy, UpgradeStrategy, VersionInfo,
+    ExecutorResources, KillSelection, RunSpec, SecretSource, UnreachableStrategy, UpgradeStrategy,
+    VersionInfo,
 };
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
@@ -22,6 +23,7 @@ use super::health_check::HealthCheckView;
 use super::network::NetworkView;
 use super::port::PortDefinitionView;
 use super::readiness_check::ReadinessCheckView;
+use super::secrets::{VariableView, shown_variables};
 
 /// An app's definition.
 #[derive(Serialize)]
@@ -50,7 +52,7 @@ pub(crate) struct AppView<'a> {
     #[serde(serialize_with = "natural")]
     disk: f64,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    env: &'a BTreeMap<String, String>,
+    env: BTreeMap<&'a str, VariableView<'a>>,
     executor: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     executor_resources: Option<ExecutorResourcesView>,
@@ -77,6 +79,8 @@ pub(crate) struct AppView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     resource_limits: Option<LimitsJson>,
     role: &'a str,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    secrets: &'a BTreeMap<String, SecretSource>,
     #[serde(skip_serializing_if = "Option::is_none")]
     task_kill_grace_period_seconds: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -114,7 +118,7 @@ impl<'a> AppView<'a> {
             cpus: spec.cpus,
             dependencies: &spec.dependencies,
             disk: spec.disk,
-            env: &spec.env,
+            env: shown_variables(spec),
             executor: &spec.executor,
             executor_resources: spec.executor_resources.map(ExecutorResourcesView::new),
             fetch: spec.fetch.iter().map(FetchView::new).collect(),
@@ -135,6 +139,7 @@ impl<'a> AppView<'a> {
             residency: spec.is_resident().then(residency),
             resource_limits: LimitsJson::new(spec.limits),
             role: &spec.role,
+            secrets: &spec.secrets.sources,
             task_kill_grace_period_seconds: spec.kill_grace.map(|grace| grace.as_secs()),
             tty: spec.tty,
             unreachable_strategy: UnreachableView::new(spec.unreachable),

@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::literal::one_of;
 use super::network::{DockerNetwork, docker_network};
 use super::port::{PortMappingView, port_mapping};
+use super::secrets::{self, Named};
 use super::unsupported::{NOT_SUPPORTED, Unsupported, unless_empty};
 use super::volume::{VolumeBody, VolumeView, volume};
 
@@ -20,6 +21,10 @@ pub(crate) struct ContainerBody {
     pub(crate) docker: Option<Docker>,
     /// Directories from outside.
     pub(crate) volumes: Vec<Volume>,
+    /// Paths, each with the name of a secret.
+    pub(crate) secret_files: Vec<(String, String)>,
+    /// The name of the secret for the image's registry.
+    pub(crate) pull_secret: Option<String>,
     /// The image of a container of type MESOS.
     pub(crate) image: Option<Image>,
     pub(crate) linux: LinuxInfo,
@@ -50,16 +55,10 @@ impl LinuxInfo {
 }
 
 /// Unsupported fields of containers of type DOCKER, with the message for clients.
-const UNSUPPORTED_IN_DOCKER: &[(&str, &str)] = &[
-    ("/docker/credential", "must be empty"),
-    ("/docker/pullConfig", "pullConfig is not supported with Docker containerizer"),
-];
+const UNSUPPORTED_IN_DOCKER: &[(&str, &str)] = &[("/docker/credential", "must be empty")];
 /// Unsupported fields of containers of type MESOS, with the message for clients.
-const UNSUPPORTED_IN_MESOS: &[(&str, &str)] = &[
-    ("/docker/credential", NOT_SUPPORTED),
-    ("/docker/pullConfig", NOT_SUPPORTED),
-    ("/appc", NOT_SUPPORTED),
-];
+const UNSUPPORTED_IN_MESOS: &[(&str, &str)] =
+    &[("/docker/credential", NOT_SUPPORTED), ("/appc", NOT_SUPPORTED)];
 
 /// Reads a container.
 pub(crate) fn container(at: At<'_>) -> Option<ContainerBody> {
@@ -78,7 +77,7 @@ pub(crate) fn container(at: At<'_>) -> Option<ContainerBody> {
         .filter(|(path, _)| asks(path))
         .map(|(path, message)| Unsupported::because(*path, message))
         .collect();
-    let mut volumes = Vec::new();
+    let (mut volumes, mut secret_files) = (Vec::new(), Vec::new());
     for (index, body) in fields.optional("volumes", list(volume)).into_iter().flatten().enumerate()
     {
         match body {
@@ -89,6 +88,7 @@ pub(crate) fn container(at: At<'_>) -> Option<ContainerBody> {
                 unsupported.push(Unsupported::because(format!("/volumes({index})"), message));
             }
             VolumeBody::Volume(volume) => volumes.push(volume),
+            VolumeBody::Secret(path, name) => secret_files.push((path, name)),
             VolumeBody::Unsupported(part) => {
                 unsupported.push(part.within(&format!("/volumes({index})")));
             }
@@ -109,6 +109,11 @@ pub(crate) fn container(at: At<'_>) -> Option<ContainerBody> {
         image,
         linux: of_mesos("linuxInfo").and_then(linux_info).unwrap_or_default(),
         volumes,
+        secret_files,
+        pull_secret: older
+            .and_then(|docker| docker.at("pullConfig"))
+            .filter(|at| unless_empty(at.value()))
+            .and_then(secrets::named),
         port_mappings: fields.optional("portMappings", list(port_mapping)),
         docker_port_mappings: older
             .and_then(|docker| docker.optional("portMappings", list(port_mapping))),
@@ -192,6 +197,8 @@ struct DockerView<'a> {
     force_pull_image: bool,
     privileged: bool,
     parameters: Vec<ParameterView<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pull_config: Option<Named<'a>>,
 }
 
 #[derive(Serialize)]
@@ -203,7 +210,10 @@ struct ParameterView<'a> {
 impl<'a> ContainerView<'a> {
     /// Shows the container of `app`.
     pub(crate) fn new(app: &'a RunSpec, container: &'a Container) -> Self {
+        let pull_config = || app.secrets.pull.as_deref().map(|secret| Named { secret });
+        let files = app.secrets.files.iter().map(VolumeView::of_secret);
         let docker = container.docker().map(|docker| DockerView {
+            pull_config: pull_config(),
             image: &docker.image,
             force_pull_image: docker.force_pull,
             privileged: docker.privileged,
@@ -222,10 +232,11 @@ impl<'a> ContainerView<'a> {
                     force_pull_image: it.force_pull,
                     privileged: false,
                     parameters: Vec::new(),
+                    pull_config: pull_config(),
                 }),
                 _ => docker,
             },
-            volumes: container.volumes.iter().map(VolumeView::new).collect(),
+            volumes: container.volumes.iter().map(VolumeView::new).chain(files).collect(),
             linux_info: LinuxInfo::of(container),
             port_mappings: (!app.networking.is_host()).then(mappings),
         }

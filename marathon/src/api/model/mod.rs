@@ -17,6 +17,7 @@ pub(crate) mod persistent_volume;
 mod placement;
 pub(crate) mod port;
 pub(crate) mod readiness_check;
+pub(crate) mod secrets;
 pub(crate) mod unsupported;
 pub(crate) mod volume;
 

@@ -69,6 +69,7 @@ fn blocker(blocker: &Blocker) -> Value {
         Blocker::Unsupported { is_final, .. } => {
             return json!({"reason": "unsupported", "everywhere": is_final, "message": blocker.to_string()});
         }
+        Blocker::Secret(_) => return json!({"reason": "secret", "message": blocker.to_string()}),
         Blocker::Absent(app) => {
             return json!({"reason": "affinity", "appId": app, "message": blocker.to_string()});
         }

@@ -3,7 +3,7 @@
 //! A field that asks for nothing, such as an empty list, is let through, since clients send back
 //! what they read.
 
-use meros_service::json::{Faults, Fields};
+use meros_service::json::Faults;
 use serde_json::Value;
 
 pub(crate) const NOT_SUPPORTED: &str = "is not supported by this version";
@@ -35,12 +35,6 @@ impl Unsupported {
     pub(crate) fn note(&self, faults: &mut Faults) {
         faults.add(&self.path, self.message);
     }
-}
-
-/// What the `fields` of an app ask for that isn't supported.
-pub(crate) fn asked_for(fields: &Fields<'_>) -> Vec<Unsupported> {
-    let asked = fields.at("secrets").filter(|at| unless_empty(at.value()));
-    asked.map(|_| Unsupported::new("/secrets")).into_iter().collect()
 }
 
 /// Whether `value` asks for something: not if it is nothing, or empty.

@@ -16,6 +16,8 @@ const DRIVER: &str = "dvdi/driver";
 pub(crate) enum VolumeBody {
     /// One that this version has.
     Volume(Volume),
+    /// A file's path, and the name of its secret.
+    Secret(String, String),
     /// One that it hasn't.
     Unsupported(Unsupported),
 }
@@ -24,8 +26,10 @@ pub(crate) enum VolumeBody {
 pub(crate) fn volume(at: At<'_>) -> Option<VolumeBody> {
     let fields = at.fields()?;
     let container_path = fields.required("containerPath", nonempty_text);
-    if fields.at("secret").is_some() {
-        return Some(VolumeBody::Unsupported(Unsupported::new("/secret")));
+    if let Some(secret) = fields.at("secret") {
+        // It is always read-only.
+        fields.at("mode");
+        return Some(VolumeBody::Secret(container_path?, nonempty_text(secret)?));
     }
     let read_only = fields.required("mode", one_of(&[("RO", true), ("RW", false)]));
     let source = match (fields.at("persistent"), fields.at("external")) {
@@ -69,7 +73,8 @@ fn external(at: At<'_>) -> Option<Result<ExternalVolume, Unsupported>> {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct VolumeView<'a> {
     container_path: &'a str,
-    mode: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mode: Option<&'static str>,
     #[serde(flatten)]
     source: SourceView<'a>,
 }
@@ -80,6 +85,7 @@ enum SourceView<'a> {
     HostPath(&'a str),
     Persistent(PersistentView<'a>),
     External(ExternalView<'a>),
+    Secret(&'a str),
 }
 
 #[derive(Serialize)]
@@ -97,11 +103,16 @@ struct DriverView<'a> {
 }
 
 impl<'a> VolumeView<'a> {
-    /// Shows one.
+    /// Shows the file of a secret.
+    pub(crate) fn of_secret((path, name): &'a (String, String)) -> Self {
+        Self { container_path: path, mode: None, source: SourceView::Secret(name) }
+    }
+
+    /// Shows any other.
     pub(crate) fn new(volume: &'a Volume) -> Self {
         Self {
             container_path: &volume.container_path,
-            mode: if volume.read_only { "RO" } else { "RW" },
+            mode: Some(if volume.read_only { "RO" } else { "RW" }),
             source: match &volume.source {
                 VolumeSource::Host(path) => SourceView::HostPath(path),
                 VolumeSource::Persistent(volume) => {

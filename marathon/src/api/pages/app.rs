@@ -4,14 +4,15 @@ use maud::{Markup, html};
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::instances::{Condition, Instance};
 use meros_plugin_api::authz::Action;
+use meros_service::pages::id_at_master;
 use meros_web::{Button, Field, Link, Page, cells, facts, show};
 use serde_json::json;
 
-use super::context::{Context, app_link, groups_above, kind};
+use super::context::{Context, app_link, groups_above, kind, task_name};
 use super::status::bar;
 use super::{deployments, waiting};
 use crate::api::preview::definition;
-use crate::api::status;
+use crate::api::status::{self, Status};
 
 pub(super) fn show(cx: &Context) -> Option<Page> {
     let app = cx.app()?;
@@ -21,9 +22,10 @@ pub(super) fn show(cx: &Context) -> Option<Page> {
         if cx.view.root.apps.contains_key(id) {
             app_link(id)
         } else {
-            Link::to(id, "/ui", id.as_str())
+            Link::to(id, "/ui/apps", id.as_str())
         }
     });
+    let at_master = id_at_master(&cx.api.term, &cx.request);
     let page = Page::within("Apps", &app.id)
         .below(groups_above(&app.id))
         .state(status.state)
@@ -43,7 +45,10 @@ pub(super) fn show(cx: &Context) -> Option<Page> {
             @for it in cx.view.deployments_of(&app.id) { (deployments::panel(cx, it)) }
         })
         .with(waiting::by_agent(cx, &app.id))
+        .with(show::list(at_master.as_ref().map(|framework| addresses(cx, app, framework))))
         .with(instances(cx, app))
+        .with(show::list(at_master.as_ref().map(|framework| output(cx, app, framework, &status))))
+        .script("task.js")
         .with(show::definition(&definition(app)));
     Some(with_buttons(cx, app, page))
 }
@@ -84,13 +89,32 @@ fn with_buttons(cx: &Context, app: &RunSpec, page: Page) -> Page {
         .warn(format!("Stop all instances of {id}? Its definition and volumes stay."));
     let delete = Button::new("Delete", "DELETE", &url)
         .warn(format!("Delete {id} with its versions and persistent volumes?"))
-        .then("/ui");
+        .then("/ui/apps");
     page.button(may_update && !(app.global && is_up), scale)
-        .button(may_update, Link::to("Edit", "/ui/edit", id.as_str()).as_button())
+        .button(may_update, Link::to("Edit", "/ui/apps/edit", id.as_str()).as_button())
         .button(true, Link::to("Versions", "/ui/versions", id.as_str()).as_button())
         .button(may_update && is_up, restart)
         .button(may_update && is_up, suspend)
         .button(cx.may(Action::DeleteRunSpec, id), delete)
+}
+
+/// Those of the latest running instance.
+fn addresses(cx: &Context, app: &RunSpec, framework: &str) -> Markup {
+    let running = cx.view.instances_of(&app.id).filter(|it| it.condition() == Condition::Running);
+    let task =
+        running.max_by_key(|it| it.spec.version).and_then(|it| it.task.as_ref()?.live_ids().next());
+    show::addresses(framework, task.map(|id| id.as_str()))
+}
+
+/// Of the running instances, and of the one that failed last.
+fn output(cx: &Context, app: &RunSpec, framework: &str, status: &Status) -> Markup {
+    let is_failing = matches!(status.state, "failed" | "failing");
+    let failed = cx.view.failures.get(&app.id).filter(|_| is_failing).map(|it| &it.task);
+    let running = cx.view.instances_of(&app.id).filter(|it| it.condition() == Condition::Running);
+    let running = running.filter_map(|it| it.task.as_ref()).flat_map(|it| it.live_ids());
+    let tasks = failed.into_iter().chain(running).take(show::OUTPUTS_MAX);
+    let tasks = Vec::from_iter(tasks.map(|id| (id.to_string(), task_name(id))));
+    show::outputs(framework, &tasks, is_failing)
 }
 
 fn instances(cx: &Context, app: &RunSpec) -> Markup {

@@ -44,7 +44,7 @@ pub(super) fn list(cx: &Context) -> Option<Page> {
         .without_heading()
         .searchable(STATES)
         .or(none);
-    let new = Link::to("New app", "/ui/new", group.as_str()).as_button();
+    let new = Link::to("New app", "/ui/apps/new", group.as_str()).as_button();
     Some(
         page.button(cx.may(Action::CreateRunSpec, &group), new)
             .with(table.rows(rows, |(id, status)| row(cx, &id, &status))),
@@ -59,7 +59,7 @@ fn group_page(cx: &Context, group: &PathId) -> Page {
         .field(Field::number("Factor", "/scaleBy"));
     let delete = Button::new("Delete", "DELETE", url)
         .warn(format!("Delete {group} with all its apps and their persistent volumes?"))
-        .then("/ui");
+        .then("/ui/apps");
     Page::within("Apps", group)
         .below(groups_above(group))
         .button(cx.may(Action::UpdateRunSpec, group), scale)
@@ -94,7 +94,7 @@ fn row(cx: &Context, id: &PathId, status: &Status) -> Vec<Markup> {
     let (name, version) = match root.apps.get(id) {
         Some(app) => (show::described(app_link(id), &program(app)), Some(app.version)),
         None => (
-            show::described(Link::to(format!("{id}/"), "/ui", id.as_str()), "Group"),
+            show::described(Link::to(format!("{id}/"), "/ui/apps", id.as_str()), "Group"),
             root.groups.get(id).map(|it| it.version),
         ),
     };

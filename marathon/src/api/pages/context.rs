@@ -48,21 +48,20 @@ impl Context {
         Table::new(&self.request.query, title, columns)
     }
 
-    /// Named by the start of its instance's id, and by its container in a pod.
     pub(super) fn task_link(&self, task: &TaskId) -> Link {
-        let own = task.as_str().rsplit(".instance-").next().unwrap_or_default();
-        let container = own.split('.').nth(1).filter(|name| *name != "_app").unwrap_or_default();
-        master_link(
-            &self.api.term,
-            format!("{own:.8} {container}").trim_end(),
-            "task",
-            task.as_str(),
-        )
+        master_link(&self.api.term, task_name(task), "task", task.as_str())
     }
 
     pub(super) fn agent_link(&self, agent: &Agent) -> Link {
         master_link(&self.api.term, &agent.hostname, "agent", agent.id.as_str())
     }
+}
+
+/// The start of its instance's id, and its container in a pod.
+pub(super) fn task_name(task: &TaskId) -> String {
+    let own = task.as_str().rsplit(".instance-").next().unwrap_or_default();
+    let container = own.split('.').nth(1).filter(|name| *name != "_app").unwrap_or_default();
+    format!("{own:.8} {container}").trim_end().to_owned()
 }
 
 pub(super) fn app_link(id: &PathId) -> Link {
@@ -75,7 +74,9 @@ pub(super) fn groups_above(id: &PathId) -> Vec<Link> {
     groups.sort();
     groups
         .iter()
-        .filter_map(|group| Some(Link::to(group.segments().next_back()?, "/ui", group.as_str())))
+        .filter_map(|group| {
+            Some(Link::to(group.segments().next_back()?, "/ui/apps", group.as_str()))
+        })
         .collect()
 }
 

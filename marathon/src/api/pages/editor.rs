@@ -6,14 +6,33 @@ use serde_json::json;
 use super::context::{Context, app_link, kind, replacing_url};
 use crate::api::preview::definition;
 
-/// The id comes first, because it can't be changed later.
-static APP_FIELDS: [Field; 6] = [
+const COMMAND: Field = Field::text("Command", "/cmd");
+const IMAGE: Field = Field::text("Docker image (optional)", "/container/docker/image");
+const INSTANCES: Field = Field::number("Instances", "/instances");
+const CPUS: Field = Field::number("CPUs", "/cpus");
+const MEMORY: Field = Field::number("Memory (MiB)", "/mem");
+
+static APP_FIELDS: [Field; 5] = [COMMAND, IMAGE, INSTANCES, CPUS, MEMORY];
+/// An image and its port get the defaults of `meros app run`.
+static NEW_FIELDS: [Field; 8] = [
     Field::text("Id", "/id"),
-    Field::text("Command", "/cmd"),
-    Field::text("Docker image (optional)", "/container/docker/image"),
-    Field::number("Instances", "/instances"),
-    Field::number("CPUs", "/cpus"),
-    Field::number("Memory (MiB)", "/mem"),
+    IMAGE.implying(&[
+        ("/container/type", r#""DOCKER""#),
+        ("/container/portMappings", "[]"),
+        ("/networks/0/mode", r#""container/bridge""#),
+        ("/labels/MEROS_ENV_PREFIX", r#""MARATHON_""#),
+        ("/labels/MEROS_IMAGE_HEALTHCHECK", r#""true""#),
+    ]),
+    COMMAND,
+    Field::number("Port of the image", "/container/portMappings/0/containerPort")
+        .implying(&[("/container/portMappings/0/hostPort", "0")]),
+    Field::text(
+        "Publish it on every agent as (optional)",
+        "/container/portMappings/0/labels/MEROS_PUBLISH",
+    ),
+    INSTANCES,
+    CPUS,
+    MEMORY,
 ];
 const NEXT: &str = "/ui/app?id={id}";
 
@@ -22,7 +41,7 @@ pub(super) fn create(cx: &Context) -> Page {
     let editor = Editor {
         definition: json!({"id": group.unwrap_or_default(), "instances": 1, "cpus": 0.1, "mem": 128}),
         existing: None,
-        fields: &APP_FIELDS,
+        fields: &NEW_FIELDS,
         preview: "/v2/preview/apps".into(),
         method: "POST",
         url: "/v2/apps".into(),
@@ -36,7 +55,7 @@ pub(super) fn edit(cx: &Context) -> Option<Page> {
     let editor = Editor {
         definition: definition(app),
         existing: Some(app.id.to_string()),
-        fields: if app.pod.is_some() { &[] } else { &APP_FIELDS[1..] },
+        fields: if app.pod.is_some() { &[] } else { &APP_FIELDS },
         preview: format!("/v2/preview/{}", kind(app)),
         method: "PUT",
         url: replacing_url(app),

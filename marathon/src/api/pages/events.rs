@@ -14,7 +14,7 @@ pub(super) fn list(cx: &Context) -> Page {
         .without_heading()
         .searchable(&[])
         .or("Nothing has happened since this Marathon was elected.");
-    Page::section("Events").with(table.rows(&events, |it| {
+    Page::section("App events").with(table.rows(&events, |it| {
         cells![
             app_link(&it.app),
             show::list(it.task.iter().map(|id| cx.task_link(id))),

@@ -1,4 +1,6 @@
 //! Marathon's web pages, below `/ui`. Each is a function of one snapshot and its viewer.
+//!
+//! Links use the paths that a master forwards here, which are free in the cluster's pages.
 
 mod context;
 mod status;
@@ -21,16 +23,16 @@ use super::context::Api;
 use context::Context;
 
 const SECTIONS: &[(&str, &str)] =
-    &[("Apps", "/ui"), ("Deployments", "/ui/deployments"), ("Events", "/ui/events")];
+    &[("Apps", "/ui"), ("Deployments", "/ui/deployments"), ("App events", "/ui/events")];
 
 pub(super) async fn answer(api: &Arc<Api>, request: &Request) -> Result<Reply, ApiError> {
     let page: fn(&Context) -> Option<Page> = match request.uri.trim_end_matches('/') {
-        "/ui" => apps::list,
+        "/ui" | "/ui/apps" => apps::list,
         "/ui/app" => app::show,
         "/ui/deployments" => |cx| Some(deployments::list(cx)),
-        "/ui/events" => |cx| Some(events::list(cx)),
-        "/ui/new" => |cx| Some(editor::create(cx)),
-        "/ui/edit" => editor::edit,
+        "/ui/events" | "/ui/apps/events" => |cx| Some(events::list(cx)),
+        "/ui/new" | "/ui/apps/new" => |cx| Some(editor::create(cx)),
+        "/ui/edit" | "/ui/apps/edit" => editor::edit,
         "/ui/versions" => versions::list,
         _ => |_| Some(Page::missing("page")),
     };

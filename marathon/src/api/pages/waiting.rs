@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::launch_queue::QueueItem;
+use meros_marathon_core::offers::blockers::Blocker;
 use meros_marathon_core::offers::explain::NoMatch;
 use meros_marathon_core::path_id::PathId;
 use meros_plugin_api::authz::Action;
@@ -37,7 +38,7 @@ pub(super) fn summary(cx: &Context, app: &PathId) -> Markup {
             @if let Some(delay) = item.delay.filter(|it| it.until > cx.api.term.now()) {
                 "Next try after the back-off: " (show::time(delay.until)) " "
                 @if cx.may(Action::UpdateRunSpec, app) { (retry) }
-            } @else {
+            } @else if !matches!(item.blockers.first(), Some(Blocker::Secret(_))) {
                 @if item.stats.last_unused.is_empty() { "No agent has been offered. " }
                 @else { "No offer fits. " }
                 (show::list(missing_offers_link(&cx.api.term)))

@@ -1,10 +1,11 @@
 //! A container of a pod: read into the task that runs it, and into the JSON that shows it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meros_marathon_core::apps::{
     Container, Engine, Image, Mount, PodContainer, PortDefinition, PortMapping, Protocol, RunSpec,
+    Secrets,
 };
 use meros_marathon_core::health::{
     CheckCommand, CheckKind, CheckPort, HealthCheck, HealthCheckKind, StatusCheck,
@@ -25,6 +26,7 @@ use crate::api::model::labels::labels;
 use crate::api::model::literal::one_of;
 use crate::api::model::network::NetworkMode;
 use crate::api::model::port;
+use crate::api::model::secrets::{self, Variables, shown_variables};
 use crate::api::model::unsupported::{NOT_SUPPORTED, unless_empty};
 
 /// The memory for an object of a pod, which is kept both parsed and as a JSON tree.
@@ -38,7 +40,8 @@ pub(super) fn container(at: At<'_>, mode: NetworkMode) -> Option<(PodContainer, 
     let endpoints = fields
         .optional("endpoints", list(costing(PART_COST, |at| endpoint(at, mode))))
         .unwrap_or_default();
-    let mut image = fields.optional("image", image);
+    let (mut image, pull) = fields.optional("image", image).unzip();
+    let env = fields.optional("environment", environment).unwrap_or_default();
     if let Some(image) = &mut image {
         image.override_entrypoint = at.value()["exec"]["overrideEntrypoint"] == true;
     }
@@ -66,7 +69,8 @@ pub(super) fn container(at: At<'_>, mode: NetworkMode) -> Option<(PodContainer, 
         tty: fields.optional("tty", boolean),
         limits: fields.optional("resourceLimits", resource_limits).unwrap_or_default(),
         require_ports: true,
-        env: fields.optional("environment", environment).unwrap_or_default(),
+        env: env.plain,
+        secrets: Secrets { variables: env.secret, pull: pull.flatten(), ..Secrets::default() },
         labels: fields.optional("labels", labels).unwrap_or_default(),
         user: fields.optional("user", nonempty_text),
         fetch: fields.optional("artifacts", list(costing(PART_COST, fetch))).unwrap_or_default(),
@@ -108,15 +112,19 @@ pub(super) fn container(at: At<'_>, mode: NetworkMode) -> Option<(PodContainer, 
     }
     let mount =
         |it: &Mount| json!({"name": it.volume, "mountPath": it.path, "readOnly": it.read_only});
+    let pull = task.secrets.pull.as_ref().map(|name| json!({"secret": name}));
+    let image = image.map(|it| {
+        pruned(json!({"kind": "DOCKER", "id": it.name, "forcePull": it.force_pull, "pullConfig": pull}))
+    });
     let shown = pruned(json!({
         "name": name,
         "exec": exec, "tty": task.tty,
-        "image": image.map(|it| json!({"kind": "DOCKER", "id": it.name, "forcePull": it.force_pull})),
+        "image": image,
         "linuxInfo": task.container.as_ref().and_then(LinuxInfo::of),
         "resourceLimits": at.value().get("resourceLimits"),
         "resources": resources([task.cpus, task.mem, task.disk]),
         "endpoints": Vec::from_iter(endpoints.iter().enumerate().map(endpoint)),
-        "environment": task.env,
+        "environment": shown_variables(&task),
         "user": task.user,
         "labels": task.labels,
         "healthCheck": health_shown,
@@ -158,8 +166,7 @@ pub(super) fn span(at: At<'_>) -> Option<Duration> {
     number(0.0, MAX_INT as f64)(at).map(Duration::from_secs_f64)
 }
 
-pub(super) fn environment(at: At<'_>) -> Option<BTreeMap<String, String>> {
-    let mut plain = BTreeMap::new();
+pub(super) fn environment(at: At<'_>) -> Option<Variables> {
     for (name, at) in at.fields()?.entries() {
         let is_word = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         if !is_word
@@ -168,12 +175,8 @@ pub(super) fn environment(at: At<'_>) -> Option<BTreeMap<String, String>> {
         {
             at.breaks("must fully match regular expression '^[a-zA-Z_][a-zA-Z0-9_]{0,253}$'");
         }
-        match at.value().is_object() {
-            true => at.breaks(NOT_SUPPORTED),
-            false => plain.extend(text(at).map(|value| (name.to_owned(), value))),
-        }
     }
-    Some(plain)
+    secrets::variables(at)
 }
 
 fn exec(at: At<'_>) -> Option<CheckCommand> {
@@ -190,16 +193,16 @@ fn exec_shown(command: &CheckCommand) -> Value {
     }
 }
 
-fn image(at: At<'_>) -> Option<Image> {
+/// Reads an image, and the name of the secret for its registry.
+fn image(at: At<'_>) -> Option<(Image, Option<String>)> {
     let fields = at.fields()?;
-    refuse(&fields, &["pullConfig", "labels"]);
+    refuse(&fields, &["labels"]);
     fields.required("kind", one_of(&[("DOCKER", ())]));
     let force_pull = fields.optional("forcePull", boolean).unwrap_or(false);
-    Some(Image {
-        name: fields.required("id", nonempty_text)?,
-        force_pull,
-        override_entrypoint: false,
-    })
+    let pull =
+        fields.at("pullConfig").filter(|at| unless_empty(at.value())).and_then(secrets::named);
+    let name = fields.required("id", nonempty_text)?;
+    Some((Image { name, force_pull, override_entrypoint: false }, pull))
 }
 
 fn endpoint(at: At<'_>, mode: NetworkMode) -> Option<PortMapping> {

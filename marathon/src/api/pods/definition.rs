@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_marathon_core::apps::{
-    Backoff, Container, Ipc, PersistentVolume, Pod, PodContainer, RunSpec, Volume, VolumeSource,
+    Backoff, Container, Ipc, Mount, PersistentVolume, Pod, PodContainer, RunSpec, Volume,
+    VolumeSource,
 };
 use meros_service::http::ApiError;
 use meros_service::json::{
@@ -22,7 +23,7 @@ use crate::api::model::labels::labels;
 use crate::api::model::literal::one_of;
 use crate::api::model::network::{NetworkBody, NetworkMode, NetworkView, network};
 use crate::api::model::persistent_volume::{self, PersistentView, persistent};
-use crate::api::model::{self, extensions, fetch};
+use crate::api::model::{self, extensions, fetch, secrets};
 use crate::api::normalise::{self, AppDefaults};
 use crate::api::{ids, limits, validate};
 
@@ -45,6 +46,8 @@ const PLACES: &[(&str, &str)] = &[
 const CONTAINER_PLACES: &[(&str, &str)] = &[
     ("/container/portMappings", "/endpoints"),
     ("/portDefinitions", "/endpoints"),
+    ("/container/docker", "/image"),
+    ("/container/volumes", "/volumeMounts"),
     ("/fetch", "/artifacts"),
     ("/env", "/environment"),
     ("/cmd", "/exec/command/shell"),
@@ -66,16 +69,16 @@ pub(crate) struct PodBody {
     ipc: Option<Ipc>,
 }
 
-/// Without `persistent` and `host` it ends with its instance.
+/// Without `persistent`, `host` and `secret` it ends with its instance.
 struct PodVolume {
     name: String,
     persistent: Option<PersistentVolume>,
     host: Option<String>,
+    secret: Option<String>,
 }
 
 pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
     let fields = at.fields()?;
-    refuse(&fields, &["secrets"]);
     fields.optional("version", text);
     let networks = fields.optional("networks", list(network)).unwrap_or_default();
     let mode = networks.first().map_or(NetworkMode::Host, |it| it.mode);
@@ -86,6 +89,7 @@ pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
     let mut common = AppBody {
         labels: fields.optional("labels", labels),
         env: fields.optional("environment", environment),
+        secrets: fields.optional("secrets", secrets::sources),
         user: fields.optional("user", nonempty_text),
         role: fields.optional("role", nonempty_text),
         instances: fields.optional("scaling", scaling),
@@ -160,13 +164,17 @@ fn constraint(at: At<'_>) -> Option<Vec<String>> {
 
 fn volume(at: At<'_>) -> Option<PodVolume> {
     let fields = at.fields()?;
-    refuse(&fields, &["secret", "external"]);
+    refuse(&fields, &["external"]);
     let (persistent, host) =
         (fields.optional("persistent", persistent), fields.optional("host", nonempty_text));
     if host.as_ref().is_some_and(|path| persistent.is_some() || !path.starts_with('/')) {
         fields.at("host")?.breaks("must be an absolute path, in a volume that isn't persistent");
     }
-    Some(PodVolume { name: fields.required("name", name)?, persistent, host })
+    let secret = fields.optional("secret", nonempty_text);
+    if secret.is_some() && (persistent.is_some() || host.is_some()) {
+        fields.at("secret")?.breaks("can't be combined with host or persistent");
+    }
+    Some(PodVolume { name: fields.required("name", name)?, persistent, host, secret })
 }
 
 impl PodBody {
@@ -202,6 +210,12 @@ impl PodBody {
         for mount in containers.iter_mut().flat_map(|container| &mut container.mounts) {
             mount.host = hosts.get(&mount.volume).map(|path| (*path).to_owned());
         }
+        let of_secrets: BTreeMap<_, _> =
+            self.volumes.iter().filter_map(|it| Some((&it.name, it.secret.as_ref()?))).collect();
+        for PodContainer { task, mounts, .. } in &mut containers {
+            let file = |it: &Mount| Some((it.path.clone(), (*of_secrets.get(&it.volume)?).clone()));
+            task.secrets.files = mounts.iter().filter_map(file).collect();
+        }
         let tasks = || containers.iter().map(|container| &container.task);
         (spec.cpus, spec.mem, spec.require_ports, spec.backoff) = (0.0, 0.0, true, self.backoff);
         spec.ports = tasks().flat_map(|task| task.ports.clone()).collect();
@@ -215,7 +229,7 @@ impl PodBody {
         spec.kill_grace = tasks().filter_map(|task| task.kill_grace).max();
         let volumes = self.volumes.iter().map(|it| {
             let persistent = it.persistent.as_ref().map(PersistentView::new);
-            pruned(json!({"name": it.name, "host": it.host, "persistent": persistent}))
+            pruned(json!({"name": it.name, "host": it.host, "secret": it.secret, "persistent": persistent}))
         });
         let document = json!({"containers": shown, "volumes": Vec::from_iter(volumes), "legacySharedCgroups": self.shares_cgroups});
         spec.pod = Some(Pod {
@@ -296,6 +310,7 @@ impl PodBody {
             let old = existing.and_then(|pod| pod.containers().iter().find(|it| it.name == *name));
             limits::check(task, old.map(|it| &it.task), &mut found);
             fetch::validate(&task.fetch, &mut found);
+            secrets::validate(task, &spec.secrets, &mut found);
             validate::resource_limits(task, &mut found);
 
             for (index, _) in
@@ -328,7 +343,12 @@ fn inherit(task: &mut RunSpec, pod: &RunSpec) {
     task.id = pod.id.clone();
     task.networking = pod.networking.clone();
     task.user = task.user.take().or(pod.user.clone());
-    task.env = pod.env.clone().into_iter().chain(task.env.clone()).collect();
+    let (mut plain, mut secret) = (pod.env.clone(), pod.secrets.variables.clone());
+    plain.retain(|name, _| !task.secrets.variables.contains_key(name));
+    secret.retain(|name, _| !task.env.contains_key(name));
+    plain.append(&mut task.env);
+    secret.append(&mut task.secrets.variables);
+    (task.env, task.secrets.variables) = (plain, secret);
     task.labels = pod.labels.clone().into_iter().chain(task.labels.clone()).collect();
 }
 
@@ -347,7 +367,8 @@ pub(crate) fn shown(spec: &RunSpec) -> Value {
         "id": spec.id,
         "version": spec.version,
         "labels": spec.labels,
-        "environment": spec.env,
+        "environment": secrets::shown_variables(spec),
+        "secrets": spec.secrets.sources,
         "user": spec.user,
         "role": spec.role,
         "containers": document("containers"),

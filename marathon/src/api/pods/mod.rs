@@ -23,7 +23,7 @@ use meros_service::json::{list, text};
 use serde_json::{Value, json};
 
 use super::apps::sees;
-use super::changes::{DEPLOYMENT_ID, from_snapshot, read_body};
+use super::changes::{DEPLOYMENT_ID, from_snapshot, read_body, read_sized};
 use super::context::Api;
 use super::model::deployment_view::StepView;
 use super::normalise::AppDefaults;
@@ -117,7 +117,7 @@ async fn one(
 /// Creates the pod of the body, or replaces the one that the path names.
 async fn put(api: &Api, request: &Request, in_path: Option<&str>) -> Result<Reply, ApiError> {
     early_access::check_body(api, request)?;
-    let body = read_body(request, definition::pod)?;
+    let body = read_pod(api, request)?;
     let id = &*body.id;
     if let Some(other) = in_path.filter(|other| *other != id) {
         return Err(ApiError::bad_request(format!(
@@ -157,11 +157,34 @@ async fn put(api: &Api, request: &Request, in_path: Option<&str>) -> Result<Repl
 /// Plans to create or replace a pod.
 pub(super) async fn preview(api: &Api, request: &Request) -> Result<ChangeDone, ApiError> {
     early_access::check_body(api, request)?;
-    let body = read_body(request, definition::pod)?;
+    let body = read_pod(api, request)?;
     from_snapshot(api, request, |view| {
         Ok(RootChange::PreviewApps(vec![requested(api, request, view, &body)?]))
     })
     .await
+}
+
+/// The pod of the body, with the sizes of its namespace, and a network of its own unless it may have the host's.
+fn read_pod(api: &Api, request: &Request) -> Result<definition::PodBody, ApiError> {
+    let mut body: serde_json::Value = request.json()?;
+    let id = super::ids::absolute(body["id"].as_str().unwrap_or_default(), "/");
+    if let Some(namespace) = AppDefaults::for_caller(api, &request.caller).namespace_of(&id) {
+        let networks = &mut body["networks"];
+        let has_no_wish = networks.is_null() || *networks == json!([]);
+        if has_no_wish && !namespace.has(meros_namespaces::Privilege::HostNetwork) {
+            *networks = json!([{"mode": "container/bridge"}]);
+        }
+        let containers = body["containers"].as_array_mut().into_iter().flatten();
+        for container in containers.filter_map(|it| it.as_object_mut()) {
+            for (name, amount) in &namespace.default_task {
+                let sizes = container.entry("resources").or_insert_with(|| json!({}));
+                if let Some(sizes) = sizes.as_object_mut() {
+                    sizes.entry(name).or_insert(json!(amount));
+                }
+            }
+        }
+    }
+    read_sized(&body, request.body.len(), &request.warnings, definition::pod)
 }
 
 fn requested(
@@ -172,7 +195,8 @@ fn requested(
 ) -> Result<PutApp, ApiError> {
     let old = PathId::parse(&body.id).ok().and_then(|id| view.root.apps.get(&id));
     api.check_put(&request.caller, &body.id, old.is_some())?;
-    let defaults = AppDefaults::of(&api.config).within(&view.root.groups, &body.id);
+    let defaults =
+        AppDefaults::for_caller(api, &request.caller).within(&view.root.groups, &body.id);
     let spec = Arc::new(body.complete(&defaults, old.map(AsRef::as_ref))?);
     Ok(PutApp { spec, expect: old.map_or(Expect::Absent, |old| Expect::Version(old.version)) })
 }

@@ -15,7 +15,9 @@ pub(super) const DEFAULTS: AppDefaults<'_> = AppDefaults {
     network_name: None,
     bridge_name: "mesos-bridge",
     enforces_role: false,
+    is_member: false,
     instances_max: 100_000,
+    objects: None,
 };
 
 /// What POST makes of a body.
@@ -242,18 +244,36 @@ fn a_single_instance_app_keeps_to_one() {
 }
 
 #[test]
-fn what_is_not_built_is_refused_with_its_path_unless_it_asks_for_nothing() {
-    for (field, asks, path, nothing) in [
-        ("secrets", json!({"s": {"source": "x"}}), "/secrets", json!({})),
-        ("env", json!({"A": {"secret": "s"}}), "/env/A", json!({})),
+fn a_reference_needs_its_secret() {
+    let volumes = json!({"type": "MESOS", "volumes": [{"containerPath": "a", "secret": "s"}]});
+    let pull = json!({"type": "MESOS", "docker": {"image": "x", "pullConfig": {"secret": "s"}}});
+    for (field, value, path, message) in [
+        ("env", json!({"A": {"secret": "s"}}), "/env/A/secret", "references an undefined secret"),
+        (
+            "container",
+            volumes,
+            "/container/volumes",
+            "volume.secret must refer to an existing secret",
+        ),
+        (
+            "container",
+            pull,
+            "/container/docker/pullConfig",
+            "pullConfig.secret must refer to an existing secret",
+        ),
     ] {
-        check(
-            &with(field, asks),
-            "Object is not valid",
-            &[(path, "is not supported by this version")],
-        );
-        assert!(created(&with(field, nothing)).is_ok(), "{field}");
+        let mut body = with(field, value);
+        check(&body, "Object is not valid", &[(path, message)]);
+        body["secrets"] = json!({"s": {"source": "/db/password"}});
+        let spec = created(&body).expect("it is defined");
+        assert_eq!(spec.used_secrets().len(), 1);
+        let shown = json!(crate::api::model::app_view::AppView::new(&spec));
+        assert_eq!(created(&shown).expect("it was shown"), spec);
     }
+}
+
+#[test]
+fn what_is_not_built_is_refused_with_its_path() {
     check(
         &with("gpus", json!(1)),
         "Object is not valid",

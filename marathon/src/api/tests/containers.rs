@@ -312,8 +312,8 @@ fn what_containers_can_not_do_yet_is_refused_and_nothing_else_is_said() {
     let unsupported = "is not supported by this version";
     for (fields, path, message) in [
         (
-            json!({"volumes": [{"containerPath": "/key", "secret": "key"}]}),
-            "/container/volumes(0)/secret",
+            json!({"volumes": [{"containerPath": "/a", "mode": "RW", "external": {"provider": "csi"}}]}),
+            "/container/volumes(0)/external/provider",
             unsupported,
         ),
         (

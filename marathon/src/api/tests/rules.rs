@@ -95,7 +95,7 @@ fn an_endpoint_may_name_any_protocol_and_all_but_udp_use_tcp() {
 fn a_pod_is_refused_with_the_path_of_its_fault() {
     let rows = r#"
         /containers | [] | error.minLength
-        /secrets | {"a": {"source": "b"}} | not supported
+        /environment/A | {"secret": "a"} | undefined secret | /environment/A/secret
         /environment/1A | "x" | must fully match
         /scaling | {"instances": 100001} | at most | /scaling/instances
         /scheduling/unreachableStrategy | {} | must be disabled
@@ -103,7 +103,7 @@ fn a_pod_is_refused_with_the_path_of_its_fault() {
         /volumes | [{"name": "data"}, {"name": "data"}] | unique
         /volumes(0)/name | "other" | must be referenced | /volumes(0)
         /volumes(0)/host | "srv" | absolute path
-        /containers(1)/image | {"kind": "DOCKER", "id": "x", "pullConfig": {"secret": "a"}} | not supported | /containers(1)/image/pullConfig
+        /containers(1)/image | {"kind": "DOCKER", "id": "x", "pullConfig": {"secret": "a"}} | existing secret | /containers(1)/image/pullConfig
         /containers(1)/name | "_app" | error.pattern
         /containers(1)/name | "a" | unique | /containers
         /containers(1)/resources | null | error.path.missing
@@ -152,10 +152,12 @@ fn rollouts_and_global_apps_are_refused_with_the_path_of_their_fault() {
         /instances | 2 | must be 1
         /constraints | [["hostname", "UNIQUE"]] | only select
         /labels/MEROS_ROLLOUT | "soon" | must be JSON
-        /labels/MEROS_RESTART | "on-failure" | always restart | /labels(MEROS_RESTART)
         /labels/MEROS_IMAGE_HEALTHCHECK | "pace=1s" | no setting 'pace' | /labels(MEROS_IMAGE_HEALTHCHECK)
         /healthChecks | [{"protocol": "COMMAND", "command": {"value": "a 'b", "shell": false}}] | quotes closed | /healthChecks(0)/command/value
-        /labels/MEROS_RESTART | "never" | always or on-failure | /labels(MEROS_RESTART)
+        /labels/MEROS_RESTART | "no" | always, on-failure or never | /labels(MEROS_RESTART)
+        /labels/MEROS_RESTART_MAX_ATTEMPTS | "-1" | whole number | /labels(MEROS_RESTART_MAX_ATTEMPTS)
+        /labels/MEROS_RESTART_WINDOW | "60" | such as 2mins | /labels(MEROS_RESTART_WINDOW)
+        /labels/MEROS_TEMPLATES | "yes" | true or false | /labels(MEROS_TEMPLATES)
         /rollout | {"delay": 1e300} | error.pattern | /rollout/delay
         /rollout | {"steps": ["0%"]} | error.pattern | /rollout/steps(0)
         /rollout | {"maxFailureRatio": 2} | error.max | /rollout/maxFailureRatio

@@ -9,6 +9,7 @@ mod labels;
 mod operators;
 mod oversubscription;
 
+mod certificates;
 mod checkpoints;
 mod domains;
 mod register;

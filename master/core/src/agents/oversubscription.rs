@@ -41,6 +41,17 @@ impl Master {
         }
     }
 
+    /// Tells frameworks whether an agent's Docker daemon is down.
+    pub(crate) fn note_docker(&mut self, link: LinkRef, is_down: bool) {
+        let changed = self.agents.on_link(link).filter(|(_, it)| it.spec.docker_down != is_down);
+        if let Some(index) = changed.map(|(index, _)| index)
+            && let Some(agent) = self.agents.get_mut(index)
+        {
+            Arc::make_mut(&mut agent.spec).docker_down = is_down;
+            self.agent_feed.mark(&agent.id);
+        }
+    }
+
     /// Replaces the revocable resources, and rescinds offers that contain any, as Mesos does.
     fn set_revocable(&mut self, now: Now, index: AgentIx, revocable: &Resources, out: &mut Out) {
         let Some(agent) = self.agents.get(index) else { return };

@@ -58,6 +58,7 @@ impl Master {
             Some(id) => self.reregister(now, id, spec, link, out),
             None => self.new_agent(now, spec, link, out),
         };
+        self.bind_agent(&registration.id, out);
         self.timers.set(Timer::Ping(registration.index), now.mono + self.config.ping_interval);
 
         let removed_frameworks = self.removed_among(&tasks, &frameworks, &operations);
@@ -95,6 +96,13 @@ impl Master {
                 must_shut_down: true,
             });
         }
+        if let Some(id) = id.filter(|id| self.is_foreign_id(id, spec)) {
+            let reason = format!(
+                "agent {id} has registered with another certificate: if that is lost, \
+                 `meros agent remove {id}` lets the host start as a new agent"
+            );
+            return Some(Rejection { reason, must_shut_down: false });
+        }
         if let Some(reason) = self.domain_error(spec) {
             return Some(Rejection { reason: reason.to_owned(), must_shut_down: false });
         }
@@ -131,7 +139,11 @@ impl Master {
         if let Some(index) = self.agents.disconnected_at(&spec) {
             self.remove_agent(now, index, "a new agent registered at its address", out);
         }
-        let id = self.registry.new_agent_id(out);
+        let mut id = self.registry.new_agent_id(out);
+        // An agent may have registered with an id that nobody gave it.
+        while self.registry.state().holders().of(&id).is_some() {
+            id = self.registry.new_agent_id(out);
+        }
         self.record(AgentAdmitted { agent: id.clone(), info: spec.raw.clone() }, out);
         self.add_agent(now, id, spec, link, out)
     }

@@ -25,6 +25,8 @@ pub struct DemandExplanation {
     pub preempts: bool,
     /// It names a class that doesn't exist or isn't for its role.
     pub lacks_class: bool,
+    /// One more task would exceed a limit of its role's quota.
+    pub exceeds_quota: bool,
     pub waited: Duration,
     pub state: DemandState,
 }
@@ -74,6 +76,8 @@ impl Demands {
         framework: FrameworkIx,
     ) -> Vec<DemandExplanation> {
         let own = self.queue.iter().filter(|(_, entry)| entry.framework == framework);
+        let own = Vec::from_iter(own.take(EXPLAINED_MAX));
+        let quotas = self.quota_use(cluster, &Vec::from_iter(own.iter().map(|it| it.0)));
         let explain = |(id, entry): (DemandId, &Entry)| {
             let (demand, classes) = (&entry.demand, cluster.registry.priority_classes());
             let is_usable =
@@ -84,11 +88,12 @@ impl Demands {
                 priority: entry.priority().value,
                 preempts: entry.priority().preempts,
                 lacks_class: demand.priority_class.as_deref().is_some_and(|it| !is_usable(it)),
+                exceeds_quota: !quotas.has_room(&demand.role, &demand.shape.scalars),
                 waited: cluster.now.mono.since(entry.since),
                 state: self.state_of(cluster, id, entry),
             }
         };
-        own.take(EXPLAINED_MAX).map(explain).collect()
+        own.into_iter().map(explain).collect()
     }
 
     fn state_of(&self, cluster: &Cluster<'_>, id: DemandId, entry: &Entry) -> DemandState {

@@ -142,7 +142,7 @@ impl Demands {
         let patient_until = entry.since + PATIENCE;
         let is_patient = !entry.is_blocked && now < patient_until;
         let visits = cluster.agents.by_id.len().max(1);
-        let mut quotas = self.quota_use(cluster);
+        let mut quotas = self.quota_use(cluster, &[demand]);
         let has_room = |agent: &AgentIx| {
             self.may_be_idle(cluster, demand, *agent)
                 && self.plan_on(cluster, &quotas, demand, *agent, None).is_some()
@@ -193,7 +193,7 @@ impl Demands {
         if candidates.is_empty() {
             return;
         }
-        let (mut quotas, mut chances) = (self.quota_use(cluster), BTreeMap::new());
+        let (mut quotas, mut chances) = (self.quota_use(cluster, &candidates), BTreeMap::new());
         let now = cluster.now.mono;
         for demand in candidates {
             while self.missing(demand) > 0 {

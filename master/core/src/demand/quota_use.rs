@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use meros_proto::resources::{Quantities, Resources, Role};
 
+use crate::demand::queue::DemandId;
 use crate::demand::{Cluster, Demands};
 use crate::registry::Quota;
 
@@ -13,9 +14,14 @@ use crate::registry::Quota;
 pub(super) struct QuotaUse(BTreeMap<Role, (Quota, Quantities)>);
 
 impl Demands {
-    /// Costs nothing without quotas.
-    pub(super) fn quota_use(&self, cluster: &Cluster<'_>) -> QuotaUse {
-        let roles = cluster.registry.quotas().iter();
+    /// Has the quotas that matter for `demands`: those of their own roles, and those with guarantees. Each
+    /// namespace may have one, so the others are left out.
+    pub(super) fn quota_use(&self, cluster: &Cluster<'_>, demands: &[DemandId]) -> QuotaUse {
+        let quotas = cluster.registry.quotas();
+        let entries = demands.iter().filter_map(|it| self.queue.get(*it));
+        let own = entries.filter_map(|it| quotas.get_key_value(&it.demand.role.top_level()));
+        let guaranteed = quotas.iter().filter(|(_, quota)| !quota.guarantees.is_empty());
+        let roles = BTreeMap::from_iter(own.chain(guaranteed)).into_iter();
         let consumed = |(role, quota): (&Role, &Quota)| {
             let names = quota.limits.keys().chain(quota.guarantees.iter().map(|(name, _)| name));
             let amounts: BTreeMap<_, _> =
@@ -43,9 +49,17 @@ impl Demands {
 impl QuotaUse {
     /// Whether `role` stays within its limits if it gets `wanted` and gives up `freed`.
     pub(super) fn allows(&self, role: &Role, wanted: &Resources, freed: &Resources) -> bool {
-        let Some((quota, consumed)) = self.of(role) else { return true };
+        if self.of(role).is_none() {
+            return true;
+        }
         let mut more = counted(wanted);
         more -= &counted(freed);
+        self.has_room(role, &more)
+    }
+
+    /// Whether `role` stays within its limits with `more`.
+    pub(super) fn has_room(&self, role: &Role, more: &Quantities) -> bool {
+        let Some((quota, consumed)) = self.of(role) else { return true };
         more.iter().all(|(name, amount)| {
             quota.limits.get(name).is_none_or(|limit| consumed.get(name) + amount <= *limit)
         })

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use meros_proto::extension::agent::State as AgentState;
 use meros_proto::extension::{self, event};
 use meros_proto::ids::AgentId;
+use meros_proto::versions::DOCKER_DOWN;
 
 use crate::Out;
 use crate::agents::{Agents, labelled_info};
@@ -111,6 +112,7 @@ fn entry(id: &AgentId, agents: &Agents, registry: &State) -> extension::Agent {
         None if registry.unreachable_since(id).is_some() => (AgentState::Unreachable, Bytes::new()),
         None => (AgentState::Removed, Bytes::new()),
     };
-    let runtimes = agent.map(|agent| agent.spec.runtimes.clone()).unwrap_or_default();
+    let mut runtimes = agent.map(|agent| agent.spec.runtimes.clone()).unwrap_or_default();
+    runtimes.extend(agent.filter(|it| it.spec.docker_down).map(|_| DOCKER_DOWN.to_owned()));
     extension::Agent { id: id.to_string(), state: state.into(), agent_info, runtimes }
 }

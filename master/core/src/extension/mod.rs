@@ -85,7 +85,10 @@ impl Master {
                     fetches::forward((index, framework), &self.agents, request, out);
                 }
             }
-            ExtensionCall::ReportDemand(report) => self.report_demand(now, index, report, out),
+            ExtensionCall::ReportDemand(mut report) => {
+                self.namespaces.limit_priorities(&mut report);
+                self.report_demand(now, index, report, out);
+            }
         }
     }
 }

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use meros_namespaces::Limit;
 use meros_proto::ids::{FrameworkId, StreamId};
 use meros_proto::subscription::Attempt;
 use meros_proto::time::Now;
@@ -22,19 +23,29 @@ use crate::{Master, Out};
 impl Master {
     pub(crate) fn subscribe(&mut self, now: Now, call: Subscribe, out: &mut Out) {
         self.counters.calls.subscribe += 1;
-        let Subscribe { caller, stream, stream_id, attempt, framework_id, framework } = call;
+        let Subscribe { caller, may_claim, stream, stream_id, attempt, framework_id, framework } =
+            call;
         let known = framework_id.as_ref().and_then(|id| self.frameworks.find(id));
         let newest = known.and_then(|(_, framework)| framework.subscribed_by);
         if attempt.zip(newest).is_some_and(|(attempt, newest)| attempt.is_before(newest)) {
             // The scheduler has given up this attempt.
             return out.effect(Effect::CloseStream { stream });
         }
+        // Only the masters' own users have claims, and those that may not claim frameworks are members.
+        let is_new_member = known.is_none() && !may_claim && !caller.claims.is_empty();
         let spec = framework.map(|spec| FrameworkSpec {
             principal: spec.principal.clone().or(caller.principal),
             ..spec
         });
-        let spec = match spec.and_then(|spec| self.check_subscription(framework_id.as_ref(), spec))
-        {
+        let spec = match spec
+            .and_then(|spec| self.check_subscription(framework_id.as_ref(), spec, may_claim))
+            .and_then(|spec| {
+                if is_new_member {
+                    self.check_member(framework_id.as_ref(), spec)
+                } else {
+                    Ok(spec)
+                }
+            }) {
             Ok(spec) => spec,
             Err(message) => {
                 out.effect(Effect::Notice(Notice::SubscribeRefused {
@@ -44,7 +55,15 @@ impl Master {
                 return end_stream(stream, message, out);
             }
         };
-        let id = framework_id.unwrap_or_else(|| self.registry.new_framework_id(out));
+        let id = framework_id.unwrap_or_else(|| {
+            let id = self.registry.new_framework_id(out);
+            let Some(rules) = self.namespaces.of_framework(&spec.name).filter(|_| is_new_member)
+            else {
+                return id;
+            };
+            FrameworkId::parse(&format!("{id}.{}", rules.name))
+                .expect("an id with a label is an id")
+        });
         let is_new = !self.frameworks.by_id.contains_key(&id);
         let (index, again) = self.add_or_update(now, &id, spec, attempt, out);
         self.connect(now, index, stream, stream_id, again, out);
@@ -56,6 +75,7 @@ impl Master {
         &self,
         id: Option<&FrameworkId>,
         spec: FrameworkSpec,
+        may_claim: bool,
     ) -> Result<FrameworkSpec, String> {
         self.check_user(&spec)?;
         let Some(id) = id else { return Ok(spec) };
@@ -63,11 +83,28 @@ impl Master {
             return Err("Framework has been removed".to_owned());
         }
         match self.frameworks.find(id) {
+            Some((_, known)) if may_claim && known.spec.principal.is_none() => Ok(spec),
             Some((_, known)) if known.spec.principal != spec.principal => {
                 Err("Changing framework's principal is not allowed.".to_owned())
             }
             Some(_) | None => Ok(spec),
         }
+    }
+
+    /// Checks a member's framework that this master doesn't know. A new leader doesn't know whose an id is, so those
+    /// of members end with their namespace.
+    fn check_member(
+        &self,
+        id: Option<&FrameworkId>,
+        spec: FrameworkSpec,
+    ) -> Result<FrameworkSpec, String> {
+        let Some(rules) = self.namespaces.of_framework(&spec.name) else { return Ok(spec) };
+        let is_own = |text: &str| text.rsplit('.').next() == Some(&*rules.name);
+        if id.is_some_and(|it| !is_own(it.as_str())) {
+            return Err(format!("The framework's ID is not one of the namespace {}", rules.name));
+        }
+        let count = self.frameworks.by_id.keys().filter(|it| is_own(it.as_str())).count() as u64;
+        rules.judge_count(Limit::Frameworks, count, count + 1).map(|()| spec)
     }
 
     /// Adds or updates the framework. Also returns whether it had subscribed before.

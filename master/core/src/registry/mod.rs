@@ -33,6 +33,7 @@ mod rejected;
 mod state;
 
 mod agent;
+mod holders;
 mod maintenance;
 mod priority_class;
 mod quota;
@@ -48,6 +49,7 @@ mod tests;
 mod timestamped_map;
 
 pub use agent::{Activity, AdmittedAgent, DrainConfig};
+pub use holders::{Holders, REVOKED_FOR, Revoked};
 pub use maintenance::{MachineId, MachineMode, Maintenance, Unavailability, Window};
 pub use op::Op;
 pub use priority_class::{CLASS_ROLES_MAX, PRIORITY_CLASSES_MAX, PriorityClass};

@@ -8,12 +8,12 @@ use meros_proto::record::{BadRecord, Record, RecordKind};
 
 use crate::registry::field::{Field, Fields};
 use crate::registry::ops::{
-    AgentAdmitted, AgentDeactivated, AgentGone, AgentIdsTaken, AgentLabelled, AgentReachable,
-    AgentReactivated, AgentRemoved, AgentUnreachable, AuthorityRenewed, ClusterCreated,
-    ClusterVersionRaised, DrainFinished, DrainStarted, DrainStartedUntil, DrainStopped,
-    FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed, JoinSecretsChanged, MachinesDown, MachinesUp,
-    MaintenanceScheduled, PriorityClassSet, QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed,
-    TrustEstablished, UnreachableTrimmed, WeightsSet,
+    AgentAdmitted, AgentBound, AgentDeactivated, AgentGone, AgentIdsTaken, AgentLabelled,
+    AgentReachable, AgentReactivated, AgentRemoved, AgentUnreachable, AuthorityRenewed,
+    ClusterCreated, ClusterVersionRaised, DrainFinished, DrainStarted, DrainStartedUntil,
+    DrainStopped, FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed, JoinSecretsChanged,
+    MachinesDown, MachinesUp, MaintenanceScheduled, PriorityClassSet, QuotaRemoved, QuotasSet,
+    RecoveryKeySet, RemovedFrameworksTrimmed, TrustEstablished, UnreachableTrimmed, WeightsSet,
 };
 use crate::registry::{Rejected, State};
 
@@ -145,6 +145,8 @@ operations! {
     28 AgentLabelled,
     29 PriorityClassSet,
     30 DrainStartedUntil,
+    31 AgentBound,
+    32 RecoveryKeySet,
 }
 
 impl Op {

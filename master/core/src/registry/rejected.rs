@@ -40,6 +40,10 @@ pub enum Rejected {
         "the authority was renewed before: hosts may have certificates of the one before it until {0}"
     )]
     RenewedLately(Timestamp),
+    #[error("agent {0} belongs to a certificate already")]
+    AgentBound(AgentId),
+    #[error("the cluster has a recovery key already")]
+    HasRecoveryKey,
 
     /// The agent is neither admitted nor unreachable.
     #[error("agent {0} is unknown")]

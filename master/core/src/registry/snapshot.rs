@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meros_proto::record::{BadRecord, RecordKind};
 
 use crate::registry::field::{Field, Fields, field_struct};
-use crate::registry::{Activity, FormerAuthority, Rejected, State};
+use crate::registry::{Activity, FormerAuthority, Holders, Rejected, State};
 
 /// The record number of snapshots in a log, which no operation has.
 const NUMBER: u16 = 1_000;
@@ -16,6 +16,8 @@ const WITH_LABELS: u16 = 3;
 /// As [`WITH_LABELS`], with what version 5 of the registry adds: deadlines of drains, and priority
 /// classes after the labels.
 const LAYOUT_4: u16 = 4;
+/// As [`LAYOUT_4`], with the holders of certificates and the recovery key after the priority classes.
+const LAYOUT_5: u16 = 5;
 
 field_struct!(State {
     cluster,
@@ -29,7 +31,7 @@ field_struct!(State {
     quotas,
     maintenance,
     trust,
-} without labels, priority_classes);
+} without labels, priority_classes, holders, recovery_key);
 
 impl<T: Field> Field for Arc<T> {
     fn put(&self, out: &mut Vec<u8>) {
@@ -48,6 +50,7 @@ impl State {
     /// The record type of this state's snapshot in a log.
     pub fn snapshot_kind(&self) -> RecordKind {
         let version = match self.labels.is_empty() {
+            _ if self.holders != Holders::default() || self.recovery_key.is_some() => LAYOUT_5,
             _ if self.needs_layout_4() => LAYOUT_4,
             false => WITH_LABELS,
             true => FORMAT,
@@ -66,12 +69,16 @@ impl State {
     /// Later additions are at the end, and only written if they are set: older masters can read the
     /// snapshots until the cluster's version allows the addition.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        if self.snapshot_kind().version >= WITH_LABELS {
+        let (mut bytes, version) = (Vec::new(), self.snapshot_kind().version);
+        if version >= WITH_LABELS {
             self.labels.put(&mut bytes);
         }
-        if self.needs_layout_4() {
+        if version >= LAYOUT_4 {
             self.priority_classes.put(&mut bytes);
+        }
+        if version >= LAYOUT_5 {
+            self.holders.put(&mut bytes);
+            self.recovery_key.put(&mut bytes);
         }
         self.put(&mut bytes);
         if let Some(former) = self.trust.as_ref().and_then(|trust| trust.former.as_ref()) {
@@ -89,15 +96,19 @@ impl State {
         let without_trust = [bytes, &[0]].concat();
         let bytes = match (kind.number, kind.version) {
             (NUMBER, 1) => &without_trust,
-            (NUMBER, FORMAT | WITH_LABELS | LAYOUT_4) => bytes,
+            (NUMBER, FORMAT | WITH_LABELS | LAYOUT_4 | LAYOUT_5) => bytes,
             _ => return Err(BadRecord::Unknown(kind)),
         };
         let mut fields = Fields::new(kind, bytes);
         let labels = (kind.version >= WITH_LABELS).then(|| Field::take(&mut fields)).transpose()?;
         let classes = (kind.version >= LAYOUT_4).then(|| Field::take(&mut fields)).transpose()?;
+        let added = (kind.version >= LAYOUT_5).then(|| Field::take(&mut fields)).transpose()?;
+        let (holders, recovery_key) = added.unwrap_or_default();
         let mut state = Self {
             labels: labels.unwrap_or_default(),
             priority_classes: classes.unwrap_or_default(),
+            holders,
+            recovery_key,
             ..Self::take(&mut fields)?
         };
         if let Some(trust) = state.trust.as_mut().filter(|_| !fields.is_at_end()) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use meros_proto::ids::{AgentId, ClusterId, FrameworkId};
 use meros_proto::resources::Role;
 use meros_proto::time::Timestamp;
@@ -10,7 +11,7 @@ use meros_proto::time::Timestamp;
 use crate::registry::field::field_struct;
 use crate::registry::timestamped_map::TimestampedMap;
 use crate::registry::{
-    Activity, AdmittedAgent, Maintenance, Op, PriorityClass, Quota, Rejected, Trust,
+    Activity, AdmittedAgent, Holders, Maintenance, Op, PriorityClass, Quota, Rejected, Trust,
 };
 
 /// The cluster version of this release: it increases when operations are added or change their
@@ -37,6 +38,8 @@ pub struct State {
     pub(super) trust: Option<Arc<Trust>>,
     pub(super) labels: BTreeMap<AgentId, BTreeMap<String, String>>,
     pub(super) priority_classes: BTreeMap<String, PriorityClass>,
+    pub(super) holders: Holders,
+    pub(super) recovery_key: Option<Bytes>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -146,6 +149,16 @@ impl State {
     /// The certificate authority; `None`: cluster members don't use certificates.
     pub fn trust(&self) -> Option<&Arc<Trust>> {
         self.trust.as_ref()
+    }
+
+    /// The certificates of agents.
+    pub fn holders(&self) -> &Holders {
+        &self.holders
+    }
+
+    /// The public key to which backups are encrypted.
+    pub fn recovery_key(&self) -> Option<&Bytes> {
+        self.recovery_key.as_ref()
     }
 
     /// The number of entries, as a measure of a snapshot's size.

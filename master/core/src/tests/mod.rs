@@ -15,6 +15,7 @@ mod failover;
 mod fetches;
 mod kills_and_updates;
 mod maintenance;
+mod namespaces;
 mod offers;
 mod operations;
 mod operators;

@@ -33,6 +33,7 @@ fn send(cluster: &mut Cluster, agent: &TestAgent, lends: &str, disk_full: bool) 
         link: agent.link,
         revocable: lent(lends),
         disk_full,
+        docker_down: false,
     })
 }
 

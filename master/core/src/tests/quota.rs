@@ -1,6 +1,7 @@
 //! Quotas: validation, storage, display and their effect on offers.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use meros_proto::caller::Caller;
 use meros_proto::resources::{Name, Quantities, Scalar};
@@ -142,4 +143,20 @@ fn a_master_with_quotas_makes_no_offers_until_its_agents_have_reregistered() {
     assert_eq!(seen.offers().len(), 0);
     let (_, seen) = cluster.register(Some(&agent.id), agent_spec("cpus:4;mem:100"), vec![], vec![]);
     assert_eq!(seen.offer().resources.unallocated(), resources("cpus:3;mem:100"));
+}
+
+#[test]
+fn a_lost_agent_holds_up_offers_only_for_seconds_if_nothing_is_guaranteed() {
+    for (guarantee, offers) in [("", 1), ("cpus:1", 0)] {
+        let mut cluster = Cluster::new();
+        let [(agent, _), _lost] = [(); 2].map(|()| cluster.agent("cpus:4;mem:100"));
+        let (scheduler, _) = cluster.subscribe(spec_in("eng"));
+        let limited = update(&[("web", quota(guarantee, "cpus:1"))], false);
+        order(&mut cluster, limited).expect("it can be kept");
+        cluster.restart();
+        cluster.resubscribe(&scheduler.id, spec_in("eng"));
+        let spec = agent_spec("cpus:4;mem:100");
+        assert_eq!(cluster.register(Some(&agent.id), spec, vec![], vec![]).1.offers().len(), 0);
+        assert_eq!(cluster.wait(Duration::from_secs(6)).offers().len(), offers, "{guarantee}");
+    }
 }

@@ -292,7 +292,12 @@ impl History {
         let revocable = lent.map(|one| one.with_revocable(true)).collect();
         let link = self.model.agents[at].0.link;
         let disk_full = self.rng.random_bool(0.2);
-        self.cluster.input(Input::AgentOversubscription { link, revocable, disk_full })
+        self.cluster.input(Input::AgentOversubscription {
+            link,
+            revocable,
+            disk_full,
+            docker_down: !disk_full,
+        })
     }
 
     fn pong(&mut self) -> Effects {

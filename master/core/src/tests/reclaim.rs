@@ -54,6 +54,7 @@ fn lend(cluster: &mut Cluster, agent: &TestAgent) {
         link: agent.link,
         revocable: lent,
         disk_full: false,
+        docker_down: false,
     });
 }
 

@@ -123,6 +123,7 @@ fn a_framework_without_a_principal_gets_that_of_its_connection() {
     let mut cluster = Cluster::new();
     let stream = StreamRef(cluster.number());
     cluster.input(Input::Subscribe(Box::new(Subscribe {
+        may_claim: false,
         caller: Caller { principal: Some("ann".to_owned()), ..Caller::default() },
         stream,
         stream_id: StreamId::parse("s").expect("a valid id"),
@@ -131,6 +132,33 @@ fn a_framework_without_a_principal_gets_that_of_its_connection() {
         framework: Ok(aware()),
     })));
     assert_eq!(cluster.view().frameworks[0].spec.principal.as_deref(), Some("ann"));
+}
+
+#[test]
+fn only_a_framework_without_a_principal_can_be_claimed() {
+    for (before, may_claim, after) in
+        [(None, true, Some("ann")), (None, false, None), (Some("bob"), true, Some("bob"))]
+    {
+        let mut cluster = Cluster::new();
+        let info =
+            v1::FrameworkInfo { principal: before.map(str::to_owned), ..framework_info(&[]) };
+        let (scheduler, _) = cluster.subscribe(spec_of(&info));
+        let stream = StreamRef(cluster.number());
+        cluster.input(Input::Subscribe(Box::new(Subscribe {
+            caller: Caller { principal: Some("ann".to_owned()), ..Caller::default() },
+            may_claim,
+            stream,
+            stream_id: StreamId::parse("s").expect("a valid id"),
+            attempt: None,
+            framework_id: Some(scheduler.id.clone()),
+            framework: Ok(spec_of(&framework_info(&[]))),
+        })));
+        assert_eq!(
+            cluster.view().frameworks[0].spec.principal.as_deref(),
+            after,
+            "{before:?} {may_claim}"
+        );
+    }
 }
 
 #[test]

@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use meros_proto::ids::AgentId;
+use meros_proto::time::Timestamp;
 
-use crate::registry::{JoinSecrets, Secret, Trust, VERSION};
-use crate::testing::{Cluster, config};
-use crate::{Answer, Config, Input, ReplyTo, TrustOrder};
+use crate::registry::ops::{AgentAdmitted, AgentBound, AgentGone, AgentUnreachable};
+use crate::registry::{JoinSecrets, Op, Secret, State, Trust, VERSION};
+use crate::testing::{Cluster, agent_spec, config};
+use crate::{AgentSpec, Answer, Config, Input, ReplyTo, TrustOrder};
 
 fn order(cluster: &mut Cluster, order: TrustOrder) -> Result<(), String> {
     let reply = ReplyTo(cluster.number());
@@ -56,4 +59,33 @@ fn operations_unknown_to_older_masters_are_not_proposed() {
     let former = known.former.as_ref().expect("it survives the master, too");
     assert_eq!(former.certificate, "first");
     assert_eq!(former.until, cluster.now.wall + Duration::from_secs(7));
+}
+
+#[test]
+fn agents_are_bound_to_their_certificates_once_all_masters_know_of_that() {
+    let mut cluster = Cluster::with(Config { masters_support: 4, ..config() }, Vec::new());
+    let spec = AgentSpec { holder: Some("h".to_owned()), ..agent_spec("cpus:1") };
+    let (agent, _) = cluster.register(None, spec, Vec::new(), Vec::new());
+    let state = |cluster: &Cluster| State::fold(&cluster.log).expect("the log of a master");
+    assert_eq!(state(&cluster).holders().of(&agent.id), None);
+    cluster.input(Input::MastersSupport { version: VERSION });
+    assert_eq!(state(&cluster).holders().of(&agent.id), Some("h"));
+}
+
+#[test]
+fn a_certificate_is_revoked_unless_its_host_goes_on_as_another_agent() {
+    let (id, at) = (|text| AgentId::parse(text).expect("a valid id"), Timestamp::default());
+    for (unreachable, gone, is_revoked) in
+        [("old", "new", true), ("new", "old", false), ("new", "new", false)]
+    {
+        let mut ops: Vec<Op> = Vec::new();
+        for agent in ["old", "new"] {
+            ops.push(AgentAdmitted { agent: id(agent), info: Bytes::new() }.into());
+            ops.push(AgentBound { agent: id(agent), holder: "h".to_owned() }.into());
+        }
+        ops.push(AgentUnreachable { agent: id(unreachable), since: at }.into());
+        ops.push(AgentGone { agent: id(gone), at }.into());
+        let state = State::fold(&ops).expect("they are valid");
+        assert_eq!(state.holders().revoked().contains_key("h"), is_revoked, "{unreachable} {gone}");
+    }
 }

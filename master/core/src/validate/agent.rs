@@ -56,8 +56,11 @@ impl AgentSpec {
             raw: Bytes::from(wire::encode(Encoding::Protobuf, &described)),
             unlabelled: None,
             disk_full: false,
+            docker_down: false,
             fetches_ahead: false,
             runtimes: Vec::new(),
+            holder: None,
+            tls: None,
         })
     }
 

@@ -261,6 +261,8 @@ impl World {
         let asked = process.group.last();
         for _ in 0..2 * SETTINGS.election_ticks {
             self.step();
+            let members = self.members[&leader].process.as_ref().expect("it leads").group.members();
+            assert!(members.iter().all(|it| it.is_active), "one seems silent: {members:?}");
         }
         let applied =
             |id: MemberId| self.members[&id].process.as_ref().expect("all live").applied();

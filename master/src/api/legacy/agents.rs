@@ -55,6 +55,10 @@ struct Fields<'a> {
     estimated_drain_start_time_seconds: Option<u64>,
     version: &'a str,
     capabilities: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tls: Option<&'a str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    docker_down: bool,
     #[serde(flatten)]
     full: Option<Full>,
 }
@@ -114,6 +118,8 @@ impl Serialize for AgentObject<'_> {
                 .map(|time| time.as_nanos() / 1_000_000_000),
             version: &spec.version,
             capabilities: &spec.capabilities,
+            tls: spec.tls,
+            docker_down: spec.docker_down,
             full,
         }
         .serialize(serializer)

@@ -59,7 +59,7 @@ struct Fields<'a, L, U, C, O> {
     executors: Vec<ExecutorObject>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     labels: Vec<v1::Label>,
-    offer_constraints: &'a v1::scheduler::OfferConstraints,
+    offer_constraints: v1::scheduler::OfferConstraints,
 }
 
 impl<'a> FrameworkSummary<'a> {
@@ -101,14 +101,26 @@ impl Serialize for FrameworkObject<'_> {
             reregistered_time: framework.reregistered.map(|time| time.as_secs_f64()),
             principal: spec.principal.as_deref(),
             role: spec.roles.first().filter(|_| !multi_role).map(|role| role.as_str()),
-            roles: multi_role.then(|| spec.roles.iter().map(|role| role.as_str()).collect()),
+            roles: multi_role.then(|| {
+                spec.roles
+                    .iter()
+                    .map(|role| role.as_str())
+                    .filter(|it| self.viewer.knows_role(it))
+                    .collect()
+            }),
             tasks: self.list(framework.tasks.iter()),
             unreachable_tasks: self.list(framework.unreachable_tasks.values()),
             completed_tasks: self.list(framework.completed_tasks.iter()),
-            offers: Sequence(framework.offers.iter().map(|offer| OfferObject::new(offer))),
+            offers: Sequence(
+                framework
+                    .offers
+                    .iter()
+                    .filter(|it| self.viewer.knows_role(it.role.as_str()))
+                    .map(|offer| OfferObject::new(offer)),
+            ),
             executors: tasks::executors(framework, self.viewer),
             labels,
-            offer_constraints: spec.constraints.message(),
+            offer_constraints: self.viewer.constraints(spec),
         }
         .serialize(serializer)
     }

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use meros_access::Guard;
 use meros_master_core::registry::State;
 use meros_master_core::{
     AgentMessage, AgentRegister, AgentSpec, Answer, Call, Config, Effect, Filters, FrameworkSpec,
     Input, LaunchTask, LinkRef, Master, Offer, Operation, ReplyTo, SchedulerCall, SchedulerEvent,
     Snapshot, StatusReport, StreamRef, Subscribe,
 };
-use meros_plugin_api::authz::PermitAll;
 use meros_proto::caller::Caller;
 use meros_proto::ids::{AgentId, FrameworkId, MasterId, StreamId};
 use meros_proto::machine::{Core, Outputs};
@@ -26,7 +26,6 @@ use serde::Serialize;
 use serde::ser::Serializer;
 
 use crate::Flags;
-use crate::api::Authorization;
 use crate::api::legacy::state;
 use crate::api::legacy::view::json_into;
 use crate::api::legacy::viewer::Viewer;
@@ -103,6 +102,7 @@ impl Cluster {
                 ..Default::default()
             };
             let effects = self.input(Input::Subscribe(Box::new(Subscribe {
+                may_claim: false,
                 caller: Caller::default(),
                 stream: StreamRef(number),
                 stream_id: StreamId::parse("stream").expect("a valid id"),
@@ -295,14 +295,14 @@ fn a_large_state_renders_near_the_speed_of_its_bare_encoding() {
     let config = crate::Config::try_from(Flags::default()).expect("the defaults are valid");
     let id = MasterId::parse("master").expect("a valid id");
     let identity = Identity::new(id, &config, 5050, Timestamp::default());
-    let authorization = Authorization::new(Arc::new(PermitAll));
+    let guard = Guard::default();
     let caller = Caller::default();
     let mut bytes = 0;
     for _ in 0..5 {
         let began = on_cpu();
         let snapshot = cluster.snapshot();
         let taken = on_cpu() - began;
-        let viewer = Viewer::new(&caller, &authorization);
+        let viewer = Viewer::new(&caller, &guard);
         let began = on_cpu();
         let buffer = Vec::with_capacity(bytes);
         let text = json_into(buffer, &state::State::new(&identity, &snapshot, &viewer));

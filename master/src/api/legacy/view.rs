@@ -50,7 +50,7 @@ impl View {
 
 /// Renders a view. May take long, so it must not run on a thread of the async runtime.
 pub(crate) fn render(source: &ViewSource, snapshot: &Snapshot, wanted: &ViewRequest) -> Rendered {
-    let viewer = &Viewer::new(&wanted.viewer, &source.authorization);
+    let viewer = &Viewer::new(&wanted.viewer, &source.guard);
     let identity = &*source.identity;
     let numbers = || metrics::numbers(snapshot, source);
     let text = match &wanted.view {

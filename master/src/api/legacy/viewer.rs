@@ -2,18 +2,18 @@
 
 use std::borrow::Cow;
 
-use meros_master_core::{FrameworkSpec, Task};
+use meros_access::Guard;
+use meros_master_core::{Explanation, FrameworkSpec, Task};
 use meros_plugin_api::authz::{Action, Object, hide_roles};
 use meros_proto::caller::Caller;
 use meros_proto::ids::FrameworkId;
 use meros_proto::resources::{Resource, Resources};
 use meros_proto::v1;
 
-use crate::api::Authorization;
 use crate::api::legacy::tasks;
 
 /// `None`: everything is permitted, so nothing has to be checked.
-pub(crate) struct Viewer<'a>(Option<(&'a Caller, &'a Authorization)>);
+pub(crate) struct Viewer<'a>(Option<(&'a Caller, &'a Guard)>);
 
 impl Viewer<'static> {
     /// For what is rendered once for many viewers.
@@ -21,16 +21,54 @@ impl Viewer<'static> {
 }
 
 impl<'a> Viewer<'a> {
-    pub(crate) fn new(caller: &'a Caller, authorization: &'a Authorization) -> Self {
-        Self((!authorization.permits_all()).then_some((caller, authorization)))
+    pub(crate) fn new(caller: &'a Caller, guard: &'a Guard) -> Self {
+        Self((!guard.permits_all(caller)).then_some((caller, guard)))
     }
 
     pub(crate) fn sees_everything(&self) -> bool {
         self.0.is_none()
     }
 
+    /// Whether the viewer is only a member of namespaces.
+    pub(crate) fn is_confined(&self) -> bool {
+        self.0.is_some_and(|(caller, guard)| guard.is_confined(caller))
+    }
+
+    /// Whether a framework that the viewer sees may be shown with this role, and with its offers and demand.
+    pub(crate) fn knows_role(&self, role: &str) -> bool {
+        !self.is_confined() || self.sees_role(role)
+    }
+
+    /// A framework's own description, without the roles of other namespaces.
+    pub(crate) fn framework_info(&self, framework: &FrameworkSpec) -> v1::FrameworkInfo {
+        let mut info: v1::FrameworkInfo = crate::api::convert::kept(&framework.raw);
+        info.roles.retain(|role| self.knows_role(role));
+        info
+    }
+
+    /// The offer constraints of a framework, without those of other namespaces.
+    pub(crate) fn constraints(&self, framework: &FrameworkSpec) -> v1::scheduler::OfferConstraints {
+        let mut constraints = framework.constraints.message().clone();
+        constraints.role_constraints.retain(|role, _| self.knows_role(role));
+        constraints
+    }
+
+    /// Removes what concerns other namespaces. Preemptions always do, or may.
+    pub(crate) fn narrow(&self, why: &mut Explanation) {
+        if self.is_confined() {
+            why.roles.retain(|it| self.sees_role(it.role.as_str()));
+            why.demands.retain(|it| self.sees_role(it.demand.role.as_str()));
+            let is_own = |id: &str| why.demands.iter().any(|it| *it.id == *id);
+            why.holds.retain(|it| it.demand.as_deref().is_some_and(is_own));
+            why.preemptions.clear();
+        }
+    }
+
     pub(crate) fn sees_framework(&self, id: &FrameworkId, spec: &FrameworkSpec) -> bool {
-        self.sees_everything() || self.sees(Action::ViewFramework, id, spec, None)
+        let has_own_role = || spec.roles.iter().any(|role| self.sees_role(role.as_str()));
+        self.sees_everything()
+            || self.sees(Action::ViewFramework, id, spec, None, None)
+                && (!self.is_confined() || has_own_role())
     }
 
     /// Whether the viewer sees a task of a framework that it sees.
@@ -45,13 +83,13 @@ impl<'a> Viewer<'a> {
         task: &Task,
     ) -> bool {
         self.sees_everything()
-            || self.sees(action, &task.framework, framework, tasks::user_of(task))
+            || self.sees(action, &task.framework, framework, tasks::user_of(task), Some(task))
     }
 
     /// Whether the viewer sees the executor that a task specifies.
     pub(crate) fn sees_executor(&self, framework: &FrameworkSpec, task: &Task) -> bool {
         let user = tasks::executor_user_of(task);
-        self.sees(Action::ViewExecutor, &task.framework, framework, user)
+        self.sees(Action::ViewExecutor, &task.framework, framework, user, Some(task))
     }
 
     pub(crate) fn sees_flags(&self) -> bool {
@@ -113,12 +151,17 @@ impl<'a> Viewer<'a> {
         id: &FrameworkId,
         framework: &FrameworkSpec,
         user: Option<&str>,
+        task: Option<&Task>,
     ) -> bool {
         let (user, principal) = (user.unwrap_or(&framework.user), framework.principal.as_deref());
-        self.may(action, Object::Framework { id: id.as_str(), user, principal })
+        let (object, role) = (
+            Object::Framework { id: id.as_str(), user, principal },
+            task.map(|it| it.role.as_str()),
+        );
+        self.0.is_none_or(|(caller, guard)| guard.permits_in_role(caller, action, object, role))
     }
 
     fn may(&self, action: Action, object: Object<'_>) -> bool {
-        self.0.is_none_or(|(caller, rules)| rules.authorize(caller, action, object))
+        self.0.is_none_or(|(caller, rules)| rules.permits(caller, action, object))
     }
 }

@@ -19,15 +19,23 @@ const STATES: &[&str] = &[
     "drained",
     "deactivated",
     "disk full",
+    "Docker down",
     "disconnected",
     "reconnecting",
     "unreachable",
 ];
 
 pub(super) struct KnownAgent<'a> {
-    id: &'a AgentId,
+    pub(super) id: &'a AgentId,
     pub(super) state: &'static str,
     registered: Option<&'a AgentView>,
+}
+
+impl KnownAgent<'_> {
+    /// Empty unless it is registered.
+    pub(super) fn hostname(&self) -> &str {
+        self.registered.map_or("", |it| &it.spec.hostname)
+    }
 }
 
 pub(super) fn all(cx: &Context) -> impl Iterator<Item = KnownAgent<'_>> {
@@ -46,6 +54,7 @@ fn state(agent: &AgentView) -> &'static str {
     match agent.activity {
         _ if !agent.connected => "disconnected",
         Activity::Active if agent.spec.disk_full => "disk full",
+        Activity::Active if agent.spec.docker_down => "Docker down",
         Activity::Active => "active",
         Activity::Deactivated => "deactivated",
         Activity::Draining(_) => "draining",
@@ -104,7 +113,7 @@ pub(super) fn show(cx: &Context) -> Page {
     Page::within("Agents", name)
         .state(state)
         .button(
-            state == "active" && may(Action::DeactivateAgent),
+            matches!(state, "active" | "Docker down") && may(Action::DeactivateAgent),
             call("Deactivate", "deactivate_agent"),
         )
         .button(
@@ -112,7 +121,8 @@ pub(super) fn show(cx: &Context) -> Page {
             call("Reactivate", "reactivate_agent"),
         )
         .button(
-            matches!(state, "active" | "deactivated" | "disk full") && may(Action::DrainAgent),
+            matches!(state, "active" | "deactivated" | "disk full" | "Docker down")
+                && may(Action::DrainAgent),
             call("Drain", "drain_agent").warn(drain),
         )
         .button(

@@ -3,20 +3,25 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use http::header::AUTHORIZATION;
 use meros_master_core::{AgentView, Answer, FrameworkView, Input, ReplyTo, Snapshot, Task};
+use meros_plugin_api::authn::Realm;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::ids::{AgentId, TaskId};
 use meros_proto::resources::Resources;
+use meros_services::Entry;
 use meros_services::liveness::Report;
 use meros_web::{Button, Link, Search, Table, show};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
+use super::remote::Remote;
 use crate::api::context::Api;
 use crate::api::legacy::Viewer;
 use crate::api::request::Request;
 use crate::api::respond::Rejection;
+use crate::front::{BATCH, MARATHON};
 
 pub(super) struct Context {
     pub(super) api: Arc<Api>,
@@ -25,6 +30,8 @@ pub(super) struct Context {
     pub(super) search: Search,
     /// The user as the operator API would see them; `None` if it would refuse them.
     pub(super) operator: Option<Caller>,
+    /// Only for the pages that list apps and jobs.
+    pub(super) remote: Remote,
     runtime: Handle,
 }
 
@@ -35,9 +42,16 @@ impl Context {
         let Answer::View(snapshot) = api.ask(false, |reply| Input::View { reply }).await? else {
             return Err(busy());
         };
-        let (search, operator) =
-            (Search::of(&request.query), api.authentication.operator(&request));
-        Ok(Self { api, request, snapshot, search, operator, runtime: Handle::current() })
+        let (search, operator) = (Search::of(&request.query), operator(&api, &request));
+        Ok(Self {
+            api,
+            request,
+            snapshot,
+            search,
+            operator,
+            remote: Remote::default(),
+            runtime: Handle::current(),
+        })
     }
 
     /// Asks the core for what the snapshot lacks. Blocks the page's thread.
@@ -50,6 +64,17 @@ impl Context {
         self.runtime.block_on(self.api.endpoints.reports())
     }
 
+    /// The endpoint table. Blocks the page's thread.
+    pub(super) fn endpoints(&self) -> Vec<Arc<Entry>> {
+        self.runtime.block_on(self.api.endpoints.list()).unwrap_or_default()
+    }
+
+    /// Whether the pages of `framework` are among the cluster's.
+    pub(super) fn forwards_pages_of(&self, framework: &FrameworkView) -> bool {
+        let name = &*framework.spec.name;
+        [MARATHON, BATCH].contains(&name) && self.api.directory.has(name)
+    }
+
     /// The id of the object that the page is about.
     pub(super) fn id(&self) -> &str {
         self.request.query.get("id").unwrap_or_default()
@@ -60,14 +85,12 @@ impl Context {
     }
 
     pub(super) fn viewer(&self) -> Viewer<'_> {
-        Viewer::new(&self.request.caller, &self.api.authorization)
+        Viewer::new(&self.request.caller, &self.api.guard)
     }
 
     /// Whether the operator API would permit this.
     pub(super) fn may(&self, action: Action, object: Object<'_>) -> bool {
-        self.operator
-            .as_ref()
-            .is_some_and(|it| self.api.authorization.authorize(it, action, object))
+        self.operator.as_ref().is_some_and(|it| self.api.guard.permits(it, action, object))
     }
 
     /// Current frameworks, then removed ones.
@@ -112,7 +135,11 @@ impl Context {
 
     /// The task that `id` and the optional `framework` name.
     pub(super) fn task(&self) -> Option<FrameworkTask<'_>> {
-        let (id, owner) = (TaskId::parse(self.id()).ok()?, self.request.query.filled("framework"));
+        self.task_with_id(self.id())
+    }
+
+    pub(super) fn task_with_id(&self, id: &str) -> Option<FrameworkTask<'_>> {
+        let (id, owner) = (TaskId::parse(id).ok()?, self.request.query.filled("framework"));
         self.frameworks().filter(|it| owner.is_none_or(|owner| it.id.as_str() == owner)).find_map(
             |framework| {
                 let live = framework.tasks.get(&id).or(framework.unreachable_tasks.get(&id));
@@ -132,6 +159,12 @@ impl Context {
         let name = self.agent(id).map_or(short_id(id), |agent| &agent.spec.hostname);
         Link::to(name, "/ui/agent", id.as_str())
     }
+}
+
+/// The caller that the request's credential would be for a change; `None` if it would be refused.
+fn operator(api: &Api, request: &Request) -> Option<Caller> {
+    let header = request.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+    api.guard.authenticate(Realm::MasterReadWrite, header, request.caller.peer).ok()
 }
 
 /// `S7`, without the cluster's id.

@@ -12,6 +12,7 @@ use super::context::{Context, framework_link, operator_call, size};
 use super::tasks;
 use crate::api::convert::kept;
 use crate::api::why;
+use crate::front::MARATHON;
 
 pub(super) fn list(cx: &Context) -> Page {
     let found = cx
@@ -34,10 +35,10 @@ pub(super) fn rows(cx: &Context, table: Table<'_>, frameworks: Vec<&FrameworkVie
         cells![
             framework_link(it),
             show::state(state(cx, it)),
-            roles(it),
+            roles(cx, it),
             show::count(cx.active_tasks_of(it)),
             size(&it.used),
-            show::list(own_pages(it))
+            show::list(own_pages(cx, it))
         ]
     })
 }
@@ -50,12 +51,28 @@ pub(super) fn state(cx: &Context, framework: &FrameworkView) -> &'static str {
     }
 }
 
-/// Its `webui_url`, which is never fetched.
-pub(super) fn own_pages(framework: &FrameworkView) -> Option<Link> {
-    Link::foreign(
-        format!("Open {}", framework.spec.name),
-        kept::<v1::FrameworkInfo>(&framework.spec.raw).webui_url(),
-    )
+pub(super) fn own_pages(cx: &Context, framework: &FrameworkView) -> Option<Link> {
+    let text = format!("Open {}", framework.spec.name);
+    match cx.forwards_pages_of(framework) {
+        true if *framework.spec.name == *MARATHON => Some(Link::new(text, "/ui/apps")),
+        true => Some(Link::new(text, "/ui/jobs")),
+        false => page_of(cx, framework, &text, ""),
+    }
+}
+
+/// A page of `framework`: here, or else below its `webui_url`, which is never fetched.
+pub(super) fn page_of(
+    cx: &Context,
+    framework: &FrameworkView,
+    text: &str,
+    path: &str,
+) -> Option<Link> {
+    if cx.forwards_pages_of(framework) {
+        return Some(Link::new(text, path));
+    }
+    let site = kept::<v1::FrameworkInfo>(&framework.spec.raw).webui_url?;
+    let site = if path.is_empty() { &site } else { site.trim_end_matches('/') };
+    Link::foreign(text, &format!("{site}{path}"))
 }
 
 pub(super) fn show(cx: &Context) -> Page {
@@ -66,17 +83,18 @@ pub(super) fn show(cx: &Context) -> Page {
     let object = Object::Framework { id, user: &spec.user, principal: spec.principal.as_deref() };
     let teardown = operator_call("Tear down", "teardown", &json!({"framework_id": {"value": id}}))
         .warn(format!("Remove {} and kill all its tasks? This can't be undone.", spec.name));
-    let offers = cx
-        .table("Offers", &["Agent", "Role", "Resources", "Offered"])
-        .rows(&framework.offers, |it| {
-            cells![cx.agent_link(&it.agent), it.role, size(&it.resources), show::time(it.made)]
-        });
+    let offers = cx.table("Offers", &["Agent", "Role", "Resources", "Offered"]).rows(
+        Vec::from_iter(
+            framework.offers.iter().filter(|it| cx.viewer().knows_role(it.role.as_str())),
+        ),
+        |it| cells![cx.agent_link(&it.agent), it.role, size(&it.resources), show::time(it.made)],
+    );
     Page::within("Frameworks", &spec.name)
         .state(state)
-        .button(true, show::list(own_pages(framework).map(|link| link.as_button())))
+        .button(true, show::list(own_pages(cx, framework).map(|link| link.as_button())))
         .button(state != "removed" && cx.may(Action::TeardownFramework, object), teardown)
         .with(facts![
-            ("Roles", roles(framework)),
+            ("Roles", roles(cx, framework)),
             ("Allocated", size(&framework.used)),
             ("User", spec.user),
             ("Principal", show::list(&spec.principal)),
@@ -95,7 +113,9 @@ pub(super) fn show(cx: &Context) -> Page {
 fn obstacles(cx: &Context, framework: &FrameworkView) -> Markup {
     let asked = cx.ask(|reply| Input::Explain { reply, framework: framework.id.clone() });
     let Some(Answer::Explanation(explanation)) = asked else { return Markup::default() };
-    let waiting = explanation.roles.iter().filter(|role| role.state == SubscriptionState::Wants);
+    let waiting = explanation.roles.iter().filter(|role| {
+        role.state == SubscriptionState::Wants && cx.viewer().knows_role(role.role.as_str())
+    });
     let obstacles = waiting.flat_map(|role| role.obstacles.iter().map(move |it| (role, it)));
     cx.table("Why agents aren't offered", &["Reason", "Role", "Agents", "Such as"]).rows(
         obstacles,
@@ -111,6 +131,13 @@ fn obstacles(cx: &Context, framework: &FrameworkView) -> Markup {
     )
 }
 
-fn roles(framework: &FrameworkView) -> Markup {
-    show::list(framework.spec.roles.iter().map(|role| role.as_str()))
+fn roles(cx: &Context, framework: &FrameworkView) -> Markup {
+    show::list(
+        framework
+            .spec
+            .roles
+            .iter()
+            .map(|role| role.as_str())
+            .filter(|it| cx.viewer().knows_role(it)),
+    )
 }

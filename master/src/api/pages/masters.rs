@@ -9,14 +9,10 @@ use super::context::Context;
 use crate::api::masters::{Masters, view};
 
 pub(super) fn list(cx: &Context) -> Page {
-    if !cx.api.authorization.authorize(
-        &cx.request.caller,
-        Action::GetEndpoint,
-        Object::Path("/masters"),
-    ) {
+    if !cx.api.guard.permits(&cx.request.caller, Action::GetEndpoint, Object::Path("/masters")) {
         return Page::error(StatusCode::FORBIDDEN, "You may not see the masters.");
     }
-    let Masters { term, masters } = match cx.api.masters.members() {
+    let Masters { term, masters, .. } = match cx.api.masters.members() {
         Ok(members) => view(members, &cx.api.store.node().membership().borrow()),
         Err(error) => return Page::error(StatusCode::SERVICE_UNAVAILABLE, error),
     };

@@ -1,47 +1,45 @@
 //! The master's web pages, below `/ui`. Each is a function of one snapshot and its viewer.
+//!
+//! Those of apps and jobs are forwarded to their frameworks ([`crate::front`]), which render the same [`menu`].
 
 mod context;
+mod live;
+mod remote;
 
 mod agents;
+mod attention;
 mod events;
 mod frameworks;
 mod maintenance;
 mod masters;
+mod objects;
 mod overview;
 mod ports;
 mod roles;
 mod sandbox;
+mod search;
+mod services;
 mod tasks;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Instant;
 
-use futures_util::StreamExt;
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, StatusCode};
+use meros_access::Subject;
+use meros_objects::{DEFAULT_NAMESPACE, Grant, Policy};
 use meros_plugin_api::authz::{Action, Object};
-use meros_web::{Changes, Page, Site, User};
+use meros_web::{Changes, Menu, Page, Site, User};
 use tokio::sync::Semaphore;
-use warp::reply::{Reply, Response};
+use warp::reply::Response;
 
 use super::context::Api;
 use super::request::Request;
 use super::respond::{self, Rejection};
 use super::views;
+use crate::front::{BATCH, MARATHON};
 use context::{Context, busy};
+use remote::Remote;
 
-const SECTIONS: &[(&str, &str)] = &[
-    ("Overview", "/"),
-    ("Tasks", "/ui/tasks"),
-    ("Agents", "/ui/agents"),
-    ("Frameworks", "/ui/frameworks"),
-    ("Roles", "/ui/roles"),
-    ("Masters", "/ui/masters"),
-    ("Maintenance", "/ui/maintenance"),
-    ("Events", "/ui/events"),
-];
-/// Frameworks whose own pages are in the navigation.
+/// Frameworks whose own pages are in the navigation, unless they are forwarded.
 const NEIGHBOURS_MAX: usize = 5;
 
 /// Pages that are rendered at once, each on its own thread.
@@ -61,10 +59,21 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
     let page: fn(&Context) -> Page = match request.path.trim_end_matches('/') {
         // Authentication has made the browser ask for the credential, which it sends from now on.
         "/sign-in" => return Ok(meros_web::redirect("/").map(Into::into)),
-        Changes::PATH => return changes(&api, &request),
+        Changes::PATH => return live::changes(&api, &request),
         "/ui/task/output" => return sandbox::output(Context::read(api, request).await?).await,
         "/ui/task/usage" => return sandbox::usage(Context::read(api, request).await?).await,
+        "/ui/tasks/output" => return Ok(sandbox::outputs(&Context::read(api, request).await?)),
+        "/ui/task/addresses" => {
+            let cx = Context::read(api, request).await?;
+            let part = views::run_at_low_priority(move || services::of_task(&cx)).await;
+            return Ok(respond::body("text/html; charset=utf-8", part.ok_or_else(busy)?.0.into()));
+        }
         "" | "/ui" => overview::show,
+        "/ui/search" => search::list,
+        "/ui/services" => services::list,
+        "/ui/namespaces" => |cx| objects::list(cx, "Namespaces"),
+        "/ui/secrets" => |cx| objects::list(cx, "Secrets and configs"),
+        "/ui/tokens" => |cx| objects::list(cx, "Tokens"),
         "/ui/agents" => agents::list,
         "/ui/agent" => agents::show,
         "/ui/events" => events::list,
@@ -79,8 +88,13 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
     };
     // Waiting counts as cost, so that many open pages slow their updates down.
     let began = Instant::now();
+    let remote = match request.path.trim_end_matches('/') {
+        "" | "/ui" | "/ui/search" => Remote::fetch(&api, &request).await,
+        _ => Remote::default(),
+    };
     let permit = RENDERING.acquire().await;
-    let cx = Context::read(api, request).await?;
+    let mut cx = Context::read(api, request).await?;
+    cx.remote = remote;
     let rendered = views::run_at_low_priority(move || {
         let _permit = permit;
         site(&cx).respond(&page(&cx), began.elapsed())
@@ -88,32 +102,42 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
     Ok(rendered.await.ok_or_else(busy)?.map(Into::into))
 }
 
-fn changes(api: &Api, request: &Request) -> Result<Response, Rejection> {
-    if !api.authorization.authorize(
-        &request.caller,
-        Action::ViewSystem,
-        Object::Path(Changes::PATH),
-    ) {
-        return Err(Rejection::new(StatusCode::FORBIDDEN, "Not authorized to follow changes"));
+/// The menu for the caller of `request`: without what is absent or forbidden.
+pub(crate) fn menu(api: &Api, request: &Request) -> Menu {
+    let may = |action, object| api.guard.permits(&request.caller, action, object);
+    let is_admin = |grant: &String| Grant::parse(grant).is_ok_and(|it| it.policy == Policy::Admin);
+    let token = Object::Stored { kind: "token", namespace: Some(DEFAULT_NAMESPACE), name: "" };
+    let sees_tokens = may(Action::ViewObject, token)
+        || Subject::of(&request.caller).is_some_and(|it| it.grants.iter().any(is_admin));
+    let entries: [(bool, &[&str]); 5] = [
+        (api.directory.has(MARATHON), &["Apps", "Deployments", "App events"]),
+        (api.directory.has(BATCH), &["Jobs", "Runs"]),
+        (api.guard.is_cluster() && sees_tokens, &["Tokens"]),
+        (may(Action::GetEndpoint, Object::Path("/masters")), &["Masters"]),
+        (may(Action::GetMaintenanceSchedule, Object::Any), &["Maintenance"]),
+    ];
+    let hidden = entries.into_iter().filter(|(is_shown, _)| !is_shown).flat_map(|it| it.1);
+    Menu {
+        cluster: api.identity.cluster.clone().unwrap_or_else(|| "Cluster".to_owned()),
+        hidden: hidden.map(|name| (*name).to_owned()).collect(),
+        has_sessions: api.guard.is_cluster(),
     }
-    let events = api.connections.changes.stream(api.connections.closed.clone());
-    let response = warp::reply::stream(events.map(Ok::<_, Infallible>)).into_response();
-    Ok(respond::with_header(response, CONTENT_TYPE, HeaderValue::from_static("text/event-stream")))
 }
 
 fn site(cx: &Context) -> Site {
-    let connected = cx.frameworks().filter(|framework| framework.connected);
+    let others = cx.frameworks().filter(|it| it.connected && !cx.forwards_pages_of(it));
+    let user = cx.operator.as_ref().map_or(User::SignedOut, |operator| {
+        operator
+            .principal
+            .clone()
+            .or(cx.request.caller.principal.clone())
+            .map_or(User::Anonymous, User::SignedIn)
+    });
     Site {
-        name: cx.api.identity.cluster.clone().unwrap_or_else(|| "Cluster".to_owned()),
-        sections: SECTIONS,
-        neighbours: connected.filter_map(frameworks::own_pages).take(NEIGHBOURS_MAX).collect(),
-        user: cx.operator.as_ref().map_or(User::SignedOut, |operator| {
-            operator
-                .principal
-                .clone()
-                .or(cx.request.caller.principal.clone())
-                .map_or(User::Anonymous, User::SignedIn)
-        }),
-        warning: None,
+        neighbours: others
+            .filter_map(|it| frameworks::own_pages(cx, it))
+            .take(NEIGHBOURS_MAX)
+            .collect(),
+        ..menu(&cx.api, &cx.request).site(user, Changes::PATH.to_owned())
     }
 }

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use meros_proto::resources::{Resources, Scalar};
 use meros_proto::v1::TaskState;
-use meros_web::{Link, Page, cells, show, url};
+use meros_web::{Link, Page, cells, show};
 
 use super::context::Context;
-use super::{agents, frameworks, ports, tasks};
+use super::{agents, attention, frameworks, live, ports, tasks};
 
 const FAILURES_SHOWN: usize = 5;
 
@@ -30,17 +30,9 @@ pub(super) fn show(cx: &Context) -> Page {
     ];
     let current = cx.frameworks().filter(|it| frameworks::state(cx, it) != "removed");
     Page::section("Overview")
-        .with(html! {
-            @if states.is_empty() { p.notice.warn { (agents::how_to_add(cx)) } }
-            @for (state, count) in states.iter().filter(|(state, _)| **state != "active") {
-                p.notice.warn {
-                    a href=(url("/ui/agents", &[("state", state)])) {
-                        (show::counted(*count, "agent"))
-                    }
-                    " " (show::state(state))
-                }
-            }
-        })
+        .follows(live::OF_ALL)
+        .with(html! { @if states.is_empty() { p.notice.warn { (agents::how_to_add(cx)) } } })
+        .with(attention::list(cx))
         .with(ports::of_cluster(cx))
         .with(html! { div.cards { @for card in cards { (card) } } })
         .with(frameworks::rows(cx, frameworks::table(cx), current.collect()))

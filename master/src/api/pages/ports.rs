@@ -33,12 +33,18 @@ pub(super) fn of_agent(cx: &Context, agent: &AgentId) -> Markup {
 }
 
 pub(super) fn of_task(cx: &Context, task: &Task, info: &v1::TaskInfo, framework: &str) -> Markup {
-    let (status, ports) = (&v1::TaskStatus::default(), &task.resources.ports());
-    let named = Endpoint { framework_name: framework.to_owned(), ..Endpoint::default() };
-    let endpoint = RunningTask { info, status, ports, reported_ready: None }.endpoint(named);
+    let endpoint = endpoint(task, info, framework);
     let own = routes::of(&endpoint, &["*".to_owned()]).into_iter().map(|it| it.0.to_string());
     let own = BTreeSet::from_iter(own);
     notices(cx, &cx.reports(), |frontend| own.contains(frontend))
+}
+
+/// A task's names and ports, without its addresses.
+pub(super) fn endpoint(task: &Task, info: &v1::TaskInfo, framework: &str) -> Endpoint {
+    let (status, ports) = (&v1::TaskStatus::default(), &task.resources.ports());
+    let (name, framework_name) = (task.name.to_string(), framework.to_owned());
+    let named = Endpoint { name, framework_name, ..Endpoint::default() };
+    RunningTask { info, status, ports, reported_ready: None }.endpoint(named)
 }
 
 /// A virtual address names its app, while any host can see which ports are published.

@@ -9,23 +9,29 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt, stream};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
+use http_body_util::{BodyExt as _, Limited};
 use maud::html;
+use meros_access::{Audience, not_authorized};
 use meros_plugin_api::authz::Action;
 use meros_proto::ids::ContainerId;
 use meros_proto::task_state;
-use meros_runtime::client::get::get_from_role;
+use meros_runtime::client::role::{self, Peer, RoleClient};
 use meros_runtime::files::growth;
 use meros_web::{show, url};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use warp::reply::{Reply, Response};
 
-use super::context::Context;
+use super::context::{Context, FrameworkTask};
 use crate::api::convert::task_status;
 use crate::api::respond::{self, Rejection};
+use crate::front;
 
 /// How much of the end of a file is shown at first. A reader that falls further behind skips ahead.
 const TAIL_BYTES: u64 = 256 << 10;
+/// The same for each of several tasks.
+const SHORT_TAIL_BYTES: u64 = 32 << 10;
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
 const PIECE_PAUSE: Duration = Duration::from_millis(200);
 const RESPONSE_MAX: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
@@ -41,9 +47,10 @@ pub(super) async fn output(cx: Context) -> Result<Response, Rejection> {
     let file = if query.get("file") == Some("stderr") { "stderr" } else { "stdout" };
     let wanted: u64 = query.get("offset").and_then(|it| it.parse().ok()).unwrap_or(0);
     let closed = cx.api.connections.closed.clone();
-    let sandbox = Sandbox::of(cx, Action::AccessSandbox)?;
+    let sandbox = Sandbox::of(&cx, cx.task(), Action::AccessSandbox)?;
+    drop(cx);
     let first = sandbox.piece(file, wanted).await?;
-    let (client, mut pieces) = mpsc::channel(1);
+    let (client, pieces) = mpsc::channel(1);
     tokio::spawn(async move {
         tokio::select! {
             _ = sandbox.follow(file, first, &client) => {}
@@ -51,18 +58,51 @@ pub(super) async fn output(cx: Context) -> Result<Response, Rejection> {
             () = closed.cancelled() => {}
         }
     });
+    Ok(as_lines(pieces))
+}
+
+/// GET `/ui/tasks/output`: the same for each `task=OFFSET:ID`, in one response, which ends after [`RESPONSE_MAX`].
+pub(super) fn outputs(cx: &Context) -> Response {
+    let file = if cx.request.query.get("file") == Some("stderr") { "stderr" } else { "stdout" };
+    let wanted = cx.request.query.all("task").filter_map(|it| it.split_once(':'));
+    let (client, pieces) = mpsc::channel(show::OUTPUTS_MAX);
+    let followers = Vec::from_iter(wanted.take(show::OUTPUTS_MAX).map(|(offset, id)| {
+        let (id, offset, client) = (id.to_owned(), offset.parse().unwrap_or(0), client.clone());
+        let found = cx.task_with_id(&id);
+        let message = found.map(|_| "You may not see this output, or an agent is absent.");
+        let sandbox = Sandbox::of(cx, found, Action::AccessSandbox).ok();
+        let sandbox = sandbox.map(|it| Sandbox { tail_bytes: SHORT_TAIL_BYTES, ..it });
+        async move {
+            match sandbox {
+                Some(sandbox) => sandbox.follow_as(&id, file, offset, &client).await,
+                None => {
+                    let last = json!({"task": id, "ended": true, "message": message});
+                    client.send(format!("{last}\n")).await.unwrap_or_default();
+                }
+            }
+        }
+    }));
+    let closed = cx.api.connections.closed.clone();
+    tokio::spawn(async move {
+        tokio::select! {
+            _ = tokio::time::timeout(RESPONSE_MAX, futures_util::future::join_all(followers)) => {}
+            () = client.closed() => {}
+            () = closed.cancelled() => {}
+        }
+    });
+    as_lines(pieces)
+}
+
+fn as_lines(mut pieces: mpsc::Receiver<String>) -> Response {
     let lines = stream::poll_fn(move |task| pieces.poll_recv(task)).map(Ok::<_, Infallible>);
     let response = warp::reply::stream(lines).into_response();
-    Ok(respond::with_header(
-        response,
-        CONTENT_TYPE,
-        HeaderValue::from_static("application/x-ndjson"),
-    ))
+    respond::with_header(response, CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"))
 }
 
 /// GET `/ui/task/usage`: a part of the task's page.
 pub(super) async fn usage(cx: Context) -> Result<Response, Rejection> {
-    let sandbox = Sandbox::of(cx, Action::ViewContainer)?;
+    let sandbox = Sandbox::of(&cx, cx.task(), Action::ViewContainer)?;
+    drop(cx);
     let before = sandbox.statistics().await?;
     tokio::time::sleep(CPU_SAMPLE).await;
     let after = sandbox.statistics().await?;
@@ -98,22 +138,29 @@ pub(super) async fn usage(cx: Context) -> Result<Response, Rejection> {
 }
 
 struct Sandbox {
+    client: RoleClient,
     agent: SocketAddr,
+    peer: Peer,
     authorization: Option<HeaderValue>,
     framework: String,
     executor: String,
     directory: String,
     has_ended: bool,
+    tail_bytes: u64,
 }
 
 impl Sandbox {
-    /// Takes `cx`, so that its snapshot isn't held while the agent is asked.
-    fn of(cx: Context, action: Action) -> Result<Self, Rejection> {
+    /// It doesn't borrow `cx`, whose snapshot shouldn't be held while the agent is asked.
+    fn of(
+        cx: &Context,
+        task: Option<FrameworkTask<'_>>,
+        action: Action,
+    ) -> Result<Self, Rejection> {
         let missing = |text| Rejection::new(StatusCode::NOT_FOUND, text);
         let (framework, task) =
-            cx.task().ok_or_else(|| missing("The master doesn't know this task."))?;
+            task.ok_or_else(|| missing("The master doesn't know this task."))?;
         if !cx.viewer().may_on_task(action, &framework.spec, task) {
-            return Err(Rejection::new(StatusCode::FORBIDDEN, "You may not see this."));
+            return Err(Rejection::new(StatusCode::FORBIDDEN, not_authorized("see this", action)));
         }
         let agent =
             cx.agent(&task.agent).and_then(|it| it.spec.pid.rsplit('@').next()?.parse().ok());
@@ -124,13 +171,20 @@ impl Sandbox {
         let nested = ContainerId::from_proto(container.as_ref())
             .map(|id| id.nested_path())
             .unwrap_or_default();
+        let has_tls = cx.agent(&task.agent).is_some_and(|it| it.spec.tls.is_some());
+        let agent = agent.ok_or_else(|| missing("The task's agent isn't registered."))?;
+        let authorization =
+            front::authorization(&cx.api.guard, &cx.request, Audience::Agent(agent));
         Ok(Self {
-            agent: agent.ok_or_else(|| missing("The task's agent isn't registered."))?,
-            authorization: cx.request.headers.get(AUTHORIZATION).cloned(),
+            client: cx.api.roles.clone(),
+            peer: if has_tls { Peer::Agent(task.agent.clone()) } else { Peer::Unverified },
+            agent,
+            authorization,
             directory: format!("/framework/{}/executor/{executor}/latest{nested}", framework.id),
             framework: framework.id.to_string(),
             executor,
             has_ended: task_state::is_terminal(task.state),
+            tail_bytes: TAIL_BYTES,
         })
     }
 
@@ -151,12 +205,38 @@ impl Sandbox {
         }
     }
 
+    /// Sends the pieces from `offset` on, each with `task`, until the task has ended.
+    async fn follow_as(
+        &self,
+        task: &str,
+        file: &str,
+        mut offset: u64,
+        client: &mpsc::Sender<String>,
+    ) {
+        loop {
+            let (mut piece, pause) = match self.piece(file, offset).await {
+                Ok(piece) => (piece, PIECE_PAUSE),
+                Err(_) if self.has_ended => (json!({"ended": true}), Duration::ZERO),
+                Err(_) => {
+                    (json!({"message": "An agent doesn't show its task's output."}), RETRY_PAUSE)
+                }
+            };
+            piece["task"] = task.into();
+            offset = piece["offset"].as_u64().unwrap_or(offset);
+            if client.send(format!("{piece}\n")).await.is_err() || piece["ended"] == true {
+                return;
+            }
+            tokio::time::sleep(pause).await;
+        }
+    }
+
     /// Waits for more output if `wanted` is the end of the file.
     async fn piece(&self, file: &str, wanted: u64) -> Result<Value, Rejection> {
         let read = url("/files/read", &[("path", &format!("{}/{file}", self.directory))]);
         let size = self.get(&read).await?["offset"].as_u64().unwrap_or(0);
         // The file may have been truncated.
-        let offset = if wanted > size { 0 } else { wanted }.max(size.saturating_sub(TAIL_BYTES));
+        let offset =
+            if wanted > size { 0 } else { wanted }.max(size.saturating_sub(self.tail_bytes));
         if self.has_ended && offset == size {
             return Ok(json!({"ended": true}));
         }
@@ -185,6 +265,20 @@ impl Sandbox {
         Ok(own.map(|it| it["statistics"].clone()).unwrap_or_default())
     }
 
+    async fn send(
+        &self,
+        path: &str,
+        authorization: Option<HeaderValue>,
+    ) -> Result<(StatusCode, bytes::Bytes), String> {
+        let request = http::Request::get(path).body(role::whole(""));
+        let mut request = request.map_err(|error| error.to_string())?;
+        request.headers_mut().extend(authorization.map(|value| (AUTHORIZATION, value)));
+        let answer = self.client.send(&self.peer, &self.agent.to_string(), request).await;
+        let (head, body) = answer.map_err(|error| error.to_string())?.into_parts();
+        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
+        Ok((head.status, body.map_err(|error| error.to_string())?.to_bytes()))
+    }
+
     /// Passes the user's credential on only if the agent asks for one.
     async fn get(&self, path: &str) -> Result<Value, Rejection> {
         let failed = |why: &dyn std::fmt::Display| {
@@ -193,19 +287,18 @@ impl Sandbox {
                 format!("The agent at {} can't show this: {why}", self.agent),
             )
         };
-        let send = |authorization| get_from_role(self.agent, path, authorization, ANSWER_BYTES_MAX);
         let exchange = tokio::time::timeout(TIMEOUT, async {
-            match send(None).await? {
-                first if first.status == StatusCode::UNAUTHORIZED => {
-                    send(self.authorization.clone()).await
+            match self.send(path, None).await? {
+                first if first.0 == StatusCode::UNAUTHORIZED => {
+                    self.send(path, self.authorization.clone()).await
                 }
                 first => Ok(first),
             }
         });
-        let answer =
+        let (status, body) =
             exchange.await.map_err(|_| failed(&"no answer"))?.map_err(|error| failed(&error))?;
-        match answer.status {
-            StatusCode::OK => serde_json::from_slice(&answer.body).map_err(|_| failed(&"not JSON")),
+        match status {
+            StatusCode::OK => serde_json::from_slice(&body).map_err(|_| failed(&"not JSON")),
             StatusCode::NOT_FOUND => {
                 Err(failed(&"the task hasn't started, or its files are deleted"))
             }

@@ -3,14 +3,17 @@
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
-use meros_master_core::{Status, Task};
+use meros_master_core::{FrameworkView, Status, Task};
 use meros_plugin_api::authz::Action;
 use meros_proto::task_state;
 use meros_proto::time::Timestamp;
 use meros_proto::v1::{self, TaskState};
+use meros_runtime::tls::Party;
+use meros_web::front::Announcement;
 use meros_web::{Link, Page, Table, cells, facts, show, url};
 
 use super::context::{Context, FrameworkTask, framework_link, size};
+use super::frameworks::page_of;
 use crate::api::convert::{kept, task_status};
 
 const STATES: &[&str] = &[
@@ -97,6 +100,7 @@ pub(super) fn show(cx: &Context) -> Page {
             is_running.then(|| super::ports::of_task(cx, task, &info, &framework.spec.name)),
         ))
         .with(facts![
+            ("Belongs to", show::list(owner(cx, framework, task))),
             ("Framework", framework_link(framework)),
             ("Agent", cx.agent_link(&task.agent)),
             ("Role", task.role),
@@ -120,31 +124,33 @@ pub(super) fn show(cx: &Context) -> Page {
             }
         })
         .with(history)
-        .with(html! { @if may(Action::AccessSandbox) { (output(task.state == TaskState::TaskFailed)) } })
+        .with(html! { @if may(Action::AccessSandbox) { (show::output(task.state == TaskState::TaskFailed)) } })
 }
 
-/// Filled by `task.js`. Standard error says why a task has failed.
-fn output(shows_errors: bool) -> Markup {
-    html! {
-        div #output data-keep {
-            div.toolbar {
-                h2 { "Output" }
-                div.buttons {
-                    button data-file="stdout" aria-pressed=((!shows_errors).to_string()) { "stdout" }
-                    button data-file="stderr" aria-pressed=(shows_errors.to_string()) { "stderr" }
-                }
-            }
-            p.notice.warn #log-problem hidden {}
-            pre #log role="log" aria-live="off" aria-label="Output" tabindex="0" {}
+/// The app, run or job that a task of one of our frameworks belongs to.
+fn owner(cx: &Context, framework: &FrameworkView, task: &Task) -> Option<Link> {
+    let link = |text: &str, path, id: &str| page_of(cx, framework, text, &url(path, &[("id", id)]));
+    let id = task.id.as_str();
+    if Announcement::of(&kept(&framework.spec.raw))?.party == Party::Marathon {
+        let app = meros_services::task::app_of(id)?;
+        return link(&app, "/ui/app", &app);
+    }
+    // The ids of Chronos's jobs, of native ones, and of Metronome's.
+    let parts = Vec::from_iter(id.rsplitn(5, if id.starts_with("ct:") { ':' } else { '.' }));
+    match parts[..] {
+        [run, job, _, _, "ct"] => link(&format!("{job} #{run}"), "/ui/run", run),
+        [_, _, run, due, job] if due.parse::<u64>().is_ok() && run.parse::<u64>().is_ok() => {
+            link(&format!("{job} #{run}"), "/ui/run", run)
         }
+        _ => id.rsplit_once('_').and_then(|(job, _)| link(job, "/ui/job", job)),
     }
 }
 
 /// Marathon names a task of the app `/shop/web` `web.shop`, and begins its id with `shop_web`.
 fn name(task: &Task) -> String {
-    let app = task.id.as_str().split_once(".instance-").map(|(app, _)| app);
-    match app.filter(|app| Vec::from_iter(app.rsplit('_')).join(".") == *task.name) {
-        Some(app) => format!("/{}", app.replace('_', "/")),
+    let app = meros_services::task::app_of(task.id.as_str());
+    match app.filter(|app| Vec::from_iter(app[1..].rsplit('/')).join(".") == *task.name) {
+        Some(app) => app,
         None if task.name.trim().is_empty() => task.id.to_string(),
         None => task.name.to_string(),
     }

@@ -4,7 +4,7 @@ use meros_master_core::{FrameworkView, Snapshot};
 use meros_proto::resources::{ReservationFormat, Resources};
 use meros_proto::v1::master::response::{GetFrameworks, get_frameworks};
 
-use crate::api::convert::{inverse_offer, kept, offer, time_info};
+use crate::api::convert::{inverse_offer, offer, time_info};
 use crate::api::legacy::Viewer;
 
 /// The frameworks that the viewer may see. `recovered_frameworks` is always empty, as in Mesos
@@ -38,9 +38,9 @@ pub(crate) fn framework(
         viewer.hide_roles(&mut offer.resources);
         offer
     });
-    let constraints = framework.spec.constraints.message();
+    let constraints = viewer.constraints(&framework.spec);
     get_frameworks::Framework {
-        framework_info: Some(kept(&framework.spec.raw)),
+        framework_info: Some(viewer.framework_info(&framework.spec)),
         active: Some(framework.active),
         connected: Some(framework.connected),
         recovered: Some(framework.recovered),
@@ -50,7 +50,7 @@ pub(crate) fn framework(
         offers: offers.collect(),
         allocated_resources: messages(&framework.used),
         offered_resources: messages(&framework.offered),
-        offer_constraints: (!constraints.role_constraints.is_empty()).then(|| constraints.clone()),
+        offer_constraints: (!constraints.role_constraints.is_empty()).then_some(constraints),
         inverse_offers: Vec::new(),
     }
 }

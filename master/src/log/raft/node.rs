@@ -96,6 +96,7 @@ pub(crate) struct MemberInfo {
 /// A handle on a running member of a group. Cheap to clone.
 pub(crate) struct Node<M: StateMachine> {
     id: MemberId,
+    identities: Identities,
     shared: Arc<Shared<M>>,
     status: watch::Receiver<RaftStatus>,
     membership: watch::Receiver<Membership>,
@@ -111,8 +112,8 @@ impl<M: StateMachine> Clone for Node<M> {
         let (status, membership) = (self.status.clone(), self.membership.clone());
         let (sole_member_term, lease) =
             (Arc::clone(&self.sole_member_term), Arc::clone(&self.lease));
-        let (id, clock) = (self.id, self.clock);
-        Self { id, shared, status, membership, sole_member_term, lease, clock }
+        let (id, clock, identities) = (self.id, self.clock, self.identities());
+        Self { id, identities, shared, status, membership, sole_member_term, lease, clock }
     }
 }
 
@@ -156,6 +157,7 @@ impl<M: StateMachine> Node<M> {
             is_observer: info.is_observer,
         };
         let runtime = tokio::runtime::Handle::current();
+        let identities = info.identities.clone();
         let peers = Peers::new(group, id, info, runtime, inbox.clone());
         let (membership_sender, membership) = watch::channel(Membership::default());
         let senders =
@@ -181,7 +183,8 @@ impl<M: StateMachine> Node<M> {
             .name(format!("raft-{group}"))
             .spawn(move || running.run_and_report())
             .map_err(io)?;
-        let node = Self { id, shared, status, membership, sole_member_term, lease, clock };
+        let node =
+            Self { id, identities, shared, status, membership, sole_member_term, lease, clock };
         Ok((node, thread))
     }
 
@@ -294,6 +297,11 @@ impl<M: StateMachine> Node<M> {
     /// The group's thread panicked.
     pub(crate) fn read_state<T>(&self, read: impl FnOnce(&M) -> T) -> io::Result<T> {
         Ok(read(&self.shared.lock()?.state_machine))
+    }
+
+    /// This master's certificate.
+    pub(crate) fn identities(&self) -> Identities {
+        self.identities.clone()
     }
 
     /// The members and their progress.

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use meros_master_core::registry::{Op, State, Trust};
+use meros_master_core::registry::{Op, Revoked, State, Trust};
 use meros_master_raft::Committed;
 use meros_proto::raft::Snapshot;
 use meros_runtime::durable::Durable;
@@ -28,6 +28,8 @@ pub(crate) struct Registry {
     size: OnceLock<usize>,
     /// The part of the state that authenticates connections.
     trust: watch::Sender<Option<Arc<Trust>>>,
+    revoked: watch::Sender<Revoked>,
+    version: watch::Sender<Option<u32>>,
 }
 
 impl Registry {
@@ -42,6 +44,8 @@ impl Registry {
             state: State::default(),
             size: OnceLock::new(),
             trust: watch::Sender::default(),
+            revoked: watch::Sender::default(),
+            version: watch::Sender::default(),
         };
         // A member that waits to join has no state yet.
         if snapshot.index > 0 {
@@ -64,7 +68,23 @@ impl Registry {
         self.trust.subscribe()
     }
 
-    fn publish_trust(&self) {
+    /// The holders of revoked certificates, now and later.
+    pub(crate) fn revoked(&self) -> watch::Receiver<Revoked> {
+        self.revoked.subscribe()
+    }
+
+    /// The cluster's version, as soon as its first leader has founded it.
+    pub(crate) fn version(&self) -> watch::Receiver<Option<u32>> {
+        self.version.subscribe()
+    }
+
+    fn publish(&self) {
+        let version = self.state.cluster().map(|cluster| cluster.version);
+        self.version.send_if_modified(|it| std::mem::replace(it, version) != version);
+        let revoked = self.state.holders().revoked();
+        self.revoked.send_if_modified(|it| {
+            !Arc::ptr_eq(&std::mem::replace(it, Arc::clone(revoked)), revoked)
+        });
         self.trust.send_if_modified(|published| {
             let now = self.state.trust();
             let has_changed = published.as_ref() != now;
@@ -123,7 +143,7 @@ impl StateMachine for Registry {
             self.check_version()?;
         }
         self.size.take();
-        self.publish_trust();
+        self.publish();
         Ok(())
     }
 
@@ -139,7 +159,7 @@ impl StateMachine for Registry {
     fn restore(&mut self, snapshot: &Snapshot) -> Result<(), String> {
         self.state = Self::decode(&snapshot.data)?;
         self.size.take();
-        self.publish_trust();
+        self.publish();
         self.check_version()
     }
 }
@@ -160,7 +180,9 @@ impl Durable for LeaderLog {
     type Record = Op;
 
     fn commit(&mut self, ops: Vec<Op>) -> io::Result<()> {
-        self.node.commit(self.term, entry::of(&ops))
+        // An earlier release stops at the entry that raises the version, and says why, unless it can't read it.
+        let parts = ops.split_inclusive(|op| matches!(op, Op::ClusterVersionRaised(_)));
+        self.node.commit(self.term, parts.flat_map(entry::of).collect())
     }
 
     fn confirm_leadership(&mut self) -> io::Result<()> {

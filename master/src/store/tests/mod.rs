@@ -145,7 +145,7 @@ async fn a_restored_store_has_the_rows_but_no_leases_and_repeats_no_revision() {
     for attempt in ["first", "second"] {
         let work_dir =
             meros_runtime::work_dir::WorkDir::take(&dir.path().join(attempt)).expect("new");
-        super::restore(&work_dir, &chunks.iter().map(|it| &it[..]).collect::<Vec<_>>())
+        super::restore(&work_dir, &chunks.iter().map(|it| &it[..]).collect::<Vec<_>>(), |_| false)
             .expect("valid");
         let restored = open(&work_dir.file("raft/store"), &limits);
         assert_eq!(rows(&restored.0), [("kept".to_owned(), Bytes::from(vec![1]))]);

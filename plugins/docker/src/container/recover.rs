@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use meros_plugin_api::container_runtime::NOT_FOUND;
 use meros_proto::containers::{ContainerEvent, Recovered};
 use tokio::sync::oneshot;
 
@@ -75,8 +76,7 @@ impl Container {
                 ContainerEvent::LaunchFailed { container, message }
             }
             Some(Recovered::Unknown) | None => {
-                let message = "The container was never started, or was removed".to_owned();
-                ContainerEvent::LaunchFailed { container, message }
+                ContainerEvent::LaunchFailed { container, message: NOT_FOUND.to_owned() }
             }
         });
     }

@@ -59,8 +59,13 @@ impl Container {
         loop {
             if pull == Pull::Always {
                 drop(permit);
-                images::pull(&self.context, (&request.image, &request.platform), &launch.sandbox)
-                    .await?;
+                images::pull(
+                    &self.context,
+                    (&request.image, &request.platform),
+                    &launch.info,
+                    &launch.sandbox,
+                )
+                .await?;
                 permit = self.permit().await;
                 pull = Pull::Never;
             }

@@ -14,7 +14,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bollard::Docker;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 pub(crate) use failure::{Failure, Refusal, is_out_of_service};
@@ -34,6 +34,10 @@ pub(crate) struct Daemon {
     /// What the daemon has; `None` while it is away.
     info: watch::Sender<Option<DaemonInfo>>,
     last_answer: Mutex<Instant>,
+    /// False from a failed attempt to reach it until the next answer.
+    is_available: watch::Sender<bool>,
+    /// A request got no answer. The stream of events doesn't break if the daemon only hangs.
+    doubt: Notify,
 }
 
 impl Daemon {
@@ -45,11 +49,17 @@ impl Daemon {
             client: OnceLock::new(),
             info,
             last_answer: Mutex::new(Instant::now()),
+            is_available: watch::Sender::new(true),
+            doubt: Notify::new(),
         }
     }
 
     pub(crate) fn socket(&self) -> &Path {
         &self.socket
+    }
+
+    pub(crate) fn availability(&self) -> watch::Receiver<bool> {
+        self.is_available.subscribe()
     }
 
     /// The client can only be made once the socket exists.
@@ -81,8 +91,9 @@ impl Daemon {
         let answer = answer
             .unwrap_or(Err(bollard::errors::Error::RequestTimeoutError))
             .map_err(Failure::from);
-        if !matches!(answer, Err(Failure::NoAnswer(_))) {
-            self.note_answer();
+        match answer {
+            Err(Failure::NoAnswer(_)) => self.doubt.notify_waiters(),
+            _ => self.note_answer(),
         }
         answer
     }

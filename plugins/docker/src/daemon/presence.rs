@@ -26,30 +26,46 @@ impl Daemon {
     /// It holds a stream of events that breaks with the daemon, and brings a message when its configuration changes.
     pub(crate) async fn watch(&self, on_change: impl Fn(&DaemonInfo)) {
         let mut pause = BACK_OFF_MIN;
-        let mut was_away = false;
         loop {
             match self.info().await {
                 Ok(info) => {
                     info!(socket = %self.socket.display(), version = ?info.facts.api, "the Docker daemon answers");
                     on_change(&info);
                     self.info.send_replace(Some(info));
-                    was_away = false;
+                    self.set_available(true);
                     let since = Instant::now();
-                    self.follow_events(&on_change).await;
+                    tokio::select! {
+                        () = self.follow_events(&on_change) => {}
+                        () = self.hangs() => {}
+                    }
                     self.info.send_replace(None);
                     if since.elapsed() > BACK_OFF_MAX {
                         pause = BACK_OFF_MIN;
                     }
                 }
                 Err(failure) => {
-                    if !was_away {
+                    if self.set_available(false) {
                         warn!(socket = %self.socket.display(), %failure, "no Docker daemon");
                     }
-                    was_away = true;
                 }
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(BACK_OFF_MAX);
+        }
+    }
+
+    /// Returns whether that is news.
+    fn set_available(&self, is_available: bool) -> bool {
+        self.is_available.send_if_modified(|it| std::mem::replace(it, is_available) != is_available)
+    }
+
+    /// Returns when a request got no answer, and a ping gets none either.
+    async fn hangs(&self) {
+        loop {
+            self.doubt.notified().await;
+            if matches!(self.ping().await, Err(Failure::NoAnswer(_))) {
+                return;
+            }
         }
     }
 

@@ -6,7 +6,8 @@ use bollard::models::{
     DeviceMapping, DeviceRequest, HostConfigCgroupnsModeEnum as CgroupNamespace,
 };
 use meros_images::small_file;
-use meros_proto::docker_values::{boolean, fields, key_and_value};
+use meros_proto::docker_devices::{Device, Gpus};
+use meros_proto::docker_values::{boolean, key_and_value};
 
 use super::{Applied, push};
 use crate::request::Draft;
@@ -25,12 +26,12 @@ pub(super) fn apply(draft: &mut Draft, key: &str, value: &str) -> Applied {
             Ok(())
         }
         "security-opt" => return Some(security_option(draft, value)),
-        "device" => device(value).map(|it| push(&mut host.devices, it)),
+        "device" => Device::parse(value).map(|it| push(&mut host.devices, device(it))),
         "device-cgroup-rule" => {
             push(&mut host.device_cgroup_rules, value.to_owned());
             Ok(())
         }
-        "gpus" => gpus(value).map(|it| push(&mut host.device_requests, it)),
+        "gpus" => Gpus::parse(value).map(|it| push(&mut host.device_requests, gpus(it))),
         "ipc" => {
             host.ipc_mode = text();
             Ok(())
@@ -89,58 +90,23 @@ fn security_option(draft: &mut Draft, value: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// `/dev/x[:/dev/y][:rwm]`
-fn device(value: &str) -> Result<DeviceMapping, String> {
-    let invalid = || format!("'{value}' is not a device, as in /dev/x:/dev/y:rw");
-    let is_mode = |text: &str| !text.is_empty() && text.bytes().all(|it| b"rwm".contains(&it));
-    let parts: Vec<&str> = value.split(':').collect();
-    let (source, target, mode) = match *parts {
-        [source] => (source, source, "rwm"),
-        [source, mode] if is_mode(mode) => (source, source, mode),
-        [source, target] => (source, target, "rwm"),
-        [source, target, mode] if is_mode(mode) => (source, target, mode),
-        _ => return Err(invalid()),
-    };
-    if !source.starts_with('/') || !target.starts_with('/') || source.contains('*') {
-        return Err(invalid());
-    }
-    Ok(DeviceMapping {
+fn device(Device { source, target, access }: Device<'_>) -> DeviceMapping {
+    DeviceMapping {
         path_on_host: Some(source.to_owned()),
         path_in_container: Some(target.to_owned()),
-        cgroup_permissions: Some(mode.to_owned()),
-    })
+        cgroup_permissions: Some(access.to_owned()),
+    }
 }
 
-/// `all`, a number, or `device=0,driver=nvidia,capabilities=utility`.
-fn gpus(value: &str) -> Result<DeviceRequest, String> {
-    let mut request = DeviceRequest::default();
-    let mut capabilities = vec!["gpu".to_owned()];
-    for field in fields(value)? {
-        match field.split_once('=') {
-            None => request.count = Some(gpu_count(&field)?),
-            Some(("count", count)) => request.count = Some(gpu_count(count)?),
-            Some(("device", ids)) => {
-                request.device_ids = Some(ids.split(',').map(str::to_owned).collect());
-            }
-            Some(("driver", driver)) => request.driver = Some(driver.to_owned()),
-            Some(("capabilities", more)) => {
-                capabilities.extend(more.split(',').filter(|it| *it != "gpu").map(str::to_owned));
-            }
-            Some((key, _)) => return Err(format!("there is no field '{key}'")),
-        }
+fn gpus(gpus: Gpus) -> DeviceRequest {
+    let capabilities = std::iter::once("gpu".to_owned()).chain(gpus.capabilities).collect();
+    DeviceRequest {
+        count: gpus.count,
+        device_ids: gpus.devices,
+        driver: gpus.driver,
+        capabilities: Some(vec![capabilities]),
+        ..DeviceRequest::default()
     }
-    request.capabilities = Some(vec![capabilities]);
-    Ok(request)
-}
-
-fn gpu_count(text: &str) -> Result<i64, String> {
-    if text == "all" {
-        return Ok(-1);
-    }
-    text.parse()
-        .ok()
-        .filter(|it| *it > 0)
-        .ok_or_else(|| format!("'{text}' is not a number of GPUs"))
 }
 
 fn cgroup_namespace(value: &str) -> Result<CgroupNamespace, String> {

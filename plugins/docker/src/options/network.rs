@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bollard::models::EndpointSettings;
+use meros_proto::docker_ports::{Ports, Published};
 use meros_proto::docker_values::{boolean, extra_host, fields, key_and_value};
 
 use super::{Applied, push};
@@ -43,9 +44,11 @@ pub(super) fn apply(draft: &mut Draft, key: &str, value: &str) -> Applied {
             push(&mut host.dns_search, value.to_owned());
             Ok(())
         }
-        "publish" => publish(draft, value),
+        "publish" => Published::parse(value).map(|it| publish(draft, it)),
         "publish-all" => boolean(value).map(|on| host.publish_all_ports = Some(on)),
-        "expose" => expose(draft, value),
+        "expose" => Ports::parse(value).map(|Ports { numbers, protocol }| {
+            numbers.for_each(|port| draft.expose(format!("{port}/{protocol}")));
+        }),
         _ => return None,
     })
 }
@@ -97,74 +100,11 @@ fn address<T: std::str::FromStr>(value: &str) -> Result<String, String> {
     }
 }
 
-/// `[[address:]host port[s]:]port[s][/protocol]`, or `published=...,target=...`.
-fn publish(draft: &mut Draft, value: &str) -> Result<(), String> {
-    if value.contains('=') {
-        return publish_fields(draft, value);
+fn publish(draft: &mut Draft, Published { address, first_of_host, ports }: Published) {
+    let first = *ports.numbers.start();
+    for port in ports.numbers {
+        let host_port = first_of_host.map_or(0, |it| it + (port - first));
+        let address = address.map(|it| it.to_string());
+        draft.publish(format!("{port}/{}", ports.protocol), address, host_port);
     }
-    let invalid = || format!("'{value}' is not a port mapping, as in 8080:80/tcp");
-    let (ports, protocol) = split_protocol(value)?;
-    let (rest, container) = ports.rsplit_once(':').unwrap_or(("", ports));
-    let (address, host) = match rest.rsplit_once(':') {
-        Some((address, host)) => (Some(address), host),
-        None => (None, rest),
-    };
-    let address = match address.filter(|it| !it.is_empty()) {
-        Some(text) => {
-            let text = text.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(text);
-            Some(text.parse::<IpAddr>().map_err(|_| invalid())?.to_string())
-        }
-        None => None,
-    };
-    let (first, last) = range(container).ok_or_else(invalid)?;
-    let host = if host.is_empty() { None } else { Some(range(host).ok_or_else(invalid)?) };
-    if host.is_some_and(|(from, to)| to - from != last - first) {
-        return Err(format!("'{value}' has ranges of different lengths"));
-    }
-    for (at, port) in (first..=last).enumerate() {
-        let host_port = host.map_or(0, |(from, _)| from + at as u16);
-        draft.publish(format!("{port}/{protocol}"), address.clone(), host_port);
-    }
-    Ok(())
-}
-
-fn publish_fields(draft: &mut Draft, value: &str) -> Result<(), String> {
-    let (mut published, mut target, mut protocol) =
-        (String::new(), String::new(), "tcp".to_owned());
-    for field in fields(value)? {
-        let (key, value) = key_and_value(&field)?;
-        match &*key {
-            "published" => published = value,
-            "target" => target = value,
-            "protocol" => protocol = value,
-            // Ports of a swarm's services can be published by all of its nodes.
-            "mode" if value == "host" => {}
-            _ => return Err(format!("there is no field '{key}'")),
-        }
-    }
-    publish(draft, &format!("{published}:{target}/{protocol}"))
-}
-
-fn expose(draft: &mut Draft, value: &str) -> Result<(), String> {
-    let (ports, protocol) = split_protocol(value)?;
-    let (first, last) = range(ports).ok_or_else(|| format!("'{value}' is not a port"))?;
-    (first..=last).for_each(|port| draft.expose(format!("{port}/{protocol}")));
-    Ok(())
-}
-
-fn split_protocol(value: &str) -> Result<(&str, String), String> {
-    let (ports, protocol) = value.split_once('/').unwrap_or((value, "tcp"));
-    let protocol = protocol.to_ascii_lowercase();
-    if matches!(&*protocol, "tcp" | "udp" | "sctp") {
-        Ok((ports, protocol))
-    } else {
-        Err(format!("there is no protocol '{protocol}'"))
-    }
-}
-
-/// `80` or `80-90`.
-fn range(text: &str) -> Option<(u16, u16)> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let (first, last) = (first.parse().ok()?, last.parse().ok()?);
-    (1 <= first && first <= last).then_some((first, last))
 }

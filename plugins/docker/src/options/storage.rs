@@ -1,10 +1,13 @@
 //! Options for volumes and other mounts.
 
+use std::collections::{BTreeMap, HashMap};
+
 use bollard::models::{
-    Mount, MountBindOptions, MountBindOptionsPropagationEnum as Propagation, MountTmpfsOptions,
-    MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
+    Mount, MountBindOptions, MountImageOptions, MountTmpfsOptions, MountType, MountVolumeOptions,
+    MountVolumeOptionsDriverConfig,
 };
-use meros_proto::docker_values::{boolean, bytes, fields, key_and_value, key_value};
+use meros_proto::docker_mounts::{self, BindOptions, MountKind, Volume, VolumeOptions};
+use meros_proto::docker_values::{boolean, key_and_value};
 
 use super::{Applied, push};
 use crate::request::Draft;
@@ -12,12 +15,10 @@ use crate::request::Draft;
 pub(super) fn apply(draft: &mut Draft, key: &str, value: &str) -> Applied {
     let (body, host) = (&mut draft.body, &mut draft.host);
     Some(match key {
-        // Without a source it is a volume that ends with the container.
-        "volume" if !value.contains(':') && value.starts_with('/') => {
-            push(&mut body.volumes, value.to_owned());
-            Ok(())
-        }
-        "volume" => bind(value).map(|it| push(&mut host.binds, it)),
+        "volume" => Volume::parse(value).map(|it| match it.source {
+            Some(_) => push(&mut host.binds, value.to_owned()),
+            None => push(&mut body.volumes, value.to_owned()),
+        }),
         "volume-driver" => {
             host.volume_driver = Some(value.to_owned());
             Ok(())
@@ -26,7 +27,7 @@ pub(super) fn apply(draft: &mut Draft, key: &str, value: &str) -> Applied {
             push(&mut host.volumes_from, value.to_owned());
             Ok(())
         }
-        "mount" => mount(value).map(|it| push(&mut host.mounts, it)),
+        "mount" => docker_mounts::Mount::parse(value).map(|it| push(&mut host.mounts, mount(it))),
         "tmpfs" => {
             let (path, options) = value.split_once(':').unwrap_or((value, ""));
             host.tmpfs.get_or_insert_default().insert(path.to_owned(), options.to_owned());
@@ -40,102 +41,49 @@ pub(super) fn apply(draft: &mut Draft, key: &str, value: &str) -> Applied {
     })
 }
 
-/// `source:/path[:options]`, where the source is a directory of the host or a volume's name.
-fn bind(value: &str) -> Result<String, String> {
-    let mut parts = value.split(':');
-    let is_valid = parts.next().is_some_and(|source| !source.is_empty())
-        && parts.next().is_some_and(|target| target.starts_with('/'))
-        && parts.count() <= 1;
-    if is_valid {
-        Ok(value.to_owned())
-    } else {
-        Err(format!("'{value}' is not a volume, as in /data:/data:ro"))
+fn mount(mount: docker_mounts::Mount) -> Mount {
+    let (size_bytes, mode) = (mount.tmpfs_size, mount.tmpfs_mode.map(i64::from));
+    Mount {
+        typ: Some(match mount.kind {
+            MountKind::Bind => MountType::BIND,
+            MountKind::Volume => MountType::VOLUME,
+            MountKind::Tmpfs => MountType::TMPFS,
+            MountKind::Image => MountType::IMAGE,
+        }),
+        source: mount.source,
+        target: Some(mount.target),
+        read_only: mount.read_only,
+        consistency: mount.consistency,
+        bind_options: unless_default(bind_options(&mount.bind)),
+        volume_options: unless_default(volume_options(mount.volume)),
+        tmpfs_options: unless_default(MountTmpfsOptions { size_bytes, mode, options: None }),
+        image_options: unless_default(MountImageOptions { subpath: mount.image_subpath }),
     }
 }
 
-/// `type=bind,source=...,target=...` with the fields of Docker's `--mount`.
-fn mount(value: &str) -> Result<Mount, String> {
-    let mut mount = Mount { typ: Some(MountType::VOLUME), ..Mount::default() };
-    let (mut bind, mut volume) = (MountBindOptions::default(), MountVolumeOptions::default());
-    let (mut driver, mut tmpfs) =
-        (MountVolumeOptionsDriverConfig::default(), MountTmpfsOptions::default());
-    for field in fields(value)? {
-        let (key, value) = key_value(&field)?;
-        match &*key.to_ascii_lowercase() {
-            "type" => mount.typ = Some(mount_type(&value)?),
-            "source" | "src" => mount.source = Some(value),
-            "target" | "dst" | "destination" => mount.target = Some(value),
-            "readonly" | "ro" => mount.read_only = Some(boolean(&value)?),
-            "consistency" => mount.consistency = Some(value),
-            "bind-propagation" => bind.propagation = Some(propagation(&value)?),
-            "bind-nonrecursive" => bind.non_recursive = Some(boolean(&value)?),
-            "bind-create-src" => bind.create_mountpoint = Some(boolean(&value)?),
-            "volume-nocopy" => volume.no_copy = Some(boolean(&value)?),
-            "volume-subpath" => volume.subpath = Some(value),
-            "volume-label" => {
-                let (key, value) = key_value(&value)?;
-                volume.labels.get_or_insert_default().insert(key, value);
-            }
-            "volume-driver" => driver.name = Some(value),
-            "volume-opt" => {
-                let (key, value) = key_and_value(&value)?;
-                driver.options.get_or_insert_default().insert(key, value);
-            }
-            "tmpfs-size" => tmpfs.size_bytes = Some(bytes(&value)?),
-            "tmpfs-mode" => {
-                let mode = i64::from_str_radix(&value, 8);
-                tmpfs.mode = Some(mode.map_err(|_| format!("'{value}' is not a mode"))?);
-            }
-            _ => return Err(format!("there is no field '{key}'")),
-        }
-    }
-    if mount.target.as_ref().is_none_or(String::is_empty) {
-        return Err("it has no target".to_owned());
-    }
-    if driver != MountVolumeOptionsDriverConfig::default() {
-        volume.driver_config = Some(driver);
-    }
-    let (has_bind, has_volume, has_tmpfs) = (
-        bind != MountBindOptions::default(),
-        volume != MountVolumeOptions::default(),
-        tmpfs != MountTmpfsOptions::default(),
-    );
-    for (has, kind, name) in [
-        (has_bind, MountType::BIND, "bind"),
-        (has_volume, MountType::VOLUME, "volume"),
-        (has_tmpfs, MountType::TMPFS, "tmpfs"),
-    ] {
-        if has && mount.typ != Some(kind) {
-            return Err(format!("it has options of the type {name}, and another type"));
-        }
-    }
-    if mount.typ == Some(MountType::BIND) && mount.source.as_ref().is_none_or(String::is_empty) {
-        return Err("it has no source".to_owned());
-    }
-    mount.bind_options = has_bind.then_some(bind);
-    mount.volume_options = has_volume.then_some(volume);
-    mount.tmpfs_options = has_tmpfs.then_some(tmpfs);
-    Ok(mount)
-}
-
-fn mount_type(value: &str) -> Result<MountType, String> {
-    match value {
-        "bind" => Ok(MountType::BIND),
-        "volume" => Ok(MountType::VOLUME),
-        "tmpfs" => Ok(MountType::TMPFS),
-        "image" => Ok(MountType::IMAGE),
-        _ => Err(format!("there is no type '{value}'")),
+fn bind_options(bind: &BindOptions) -> MountBindOptions {
+    MountBindOptions {
+        propagation: bind.propagation.and_then(|it| it.parse().ok()),
+        non_recursive: bind.non_recursive,
+        create_mountpoint: bind.create_source,
+        read_only_non_recursive: bind.read_only_non_recursive,
+        read_only_force_recursive: bind.read_only_force_recursive,
     }
 }
 
-fn propagation(value: &str) -> Result<Propagation, String> {
-    match value {
-        "private" => Ok(Propagation::PRIVATE),
-        "rprivate" => Ok(Propagation::RPRIVATE),
-        "shared" => Ok(Propagation::SHARED),
-        "rshared" => Ok(Propagation::RSHARED),
-        "slave" => Ok(Propagation::SLAVE),
-        "rslave" => Ok(Propagation::RSLAVE),
-        _ => Err(format!("there is no propagation '{value}'")),
+fn volume_options(volume: VolumeOptions) -> MountVolumeOptions {
+    let map = |all: BTreeMap<String, String>| unless_default(HashMap::from_iter(all));
+    let driver =
+        MountVolumeOptionsDriverConfig { name: volume.driver, options: map(volume.driver_options) };
+    MountVolumeOptions {
+        no_copy: volume.no_copy,
+        labels: map(volume.labels),
+        driver_config: unless_default(driver),
+        subpath: volume.subpath,
     }
+}
+
+/// The daemon refuses the options of another type, also empty ones.
+fn unless_default<T: Default + PartialEq>(options: T) -> Option<T> {
+    (options != T::default()).then_some(options)
 }

@@ -243,7 +243,8 @@ fn a_variable_without_a_value_comes_from_the_agents_environment_but_for_its_sett
 #[test]
 fn every_option_that_the_table_promises_is_read() {
     let is_promised = |name| {
-        let values = ["", "false", "0", "KILL", "nofile=1", "a:::1", "net.a=1"];
+        let values =
+            ["", "false", "0", "KILL", "nofile=1", "a:::1", "net.a=1", "1", "/a", "dst=/a"];
         values.iter().any(|it| docker_options::check(RuntimeKind::Docker, name, it).is_ok())
     };
     for name in docker_options::names() {

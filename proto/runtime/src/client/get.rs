@@ -2,7 +2,6 @@
 //!
 //! A reused connection might still answer although the task no longer accepts new ones.
 
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 
@@ -65,29 +64,6 @@ pub fn get<'a>(
 ) -> BoxFuture<'a, Result<Answer, GetError>> {
     // Boxed, so that hyper's client is compiled once for all callers.
     Box::pin(connect_and_get(tls, user_agent, url, body_bytes_max, informational))
-}
-
-/// Sends GET to another role at `address`, without TLS. Follows no redirect.
-///
-/// # Errors
-/// See [`GetError`].
-pub fn get_from_role(
-    address: SocketAddr,
-    path: &str,
-    authorization: Option<HeaderValue>,
-    body_bytes_max: usize,
-) -> BoxFuture<'static, Result<Answer, GetError>> {
-    let url = format!("http://{address}{path}");
-    Box::pin(async move {
-        let request =
-            url.parse().ok().and_then(|uri| request(&uri, "Meros", &Informational::default()));
-        let mut request = request.ok_or(GetError::Url(url))?;
-        request
-            .headers_mut()
-            .extend(authorization.map(|value| (http::header::AUTHORIZATION, value)));
-        let stream = TcpStream::connect(address).await.map_err(GetError::Connect)?;
-        exchange(Either::Left(stream), request, body_bytes_max).await
-    })
 }
 
 async fn connect_and_get(

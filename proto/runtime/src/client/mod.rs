@@ -1,7 +1,8 @@
-//! The HTTP client for checks of tasks, and for the master's pages about them.
+//! HTTP clients.
 //!
-//! [`get`](mod@get) sends a request, [`trust`] is the TLS configuration for it. Callers interpret
-//! the response.
+//! [`get`](mod@get) sends a request for a check of a task, and [`trust`] is the TLS configuration for it.
+//! [`role`] calls other roles of the cluster. Callers interpret the responses.
 
 pub mod get;
+pub mod role;
 pub mod trust;

@@ -1,4 +1,4 @@
-//! Connects hosts to masters, as members of the cluster or to join it.
+//! Connects hosts to masters, as members of the cluster or to join it, and members to other roles.
 
 use std::error::Error;
 use std::io;
@@ -23,6 +23,7 @@ use tokio_util::either::Either;
 use tonic::transport::{Channel, Endpoint};
 use tower::util::BoxService;
 
+use super::certificate::check_server;
 use super::identity::{Identity, crypto};
 use super::token::Digest;
 use super::{Party, framed};
@@ -79,8 +80,7 @@ impl MasterConnector {
         let Some(config) = self.config()? else {
             return Ok(TokioIo::new(Either::Left(stream)));
         };
-        let connecting = TlsConnector::from(config).connect(Party::Master.server_name(), stream);
-        Ok(TokioIo::new(Either::Right(Box::new(connecting.await?))))
+        Ok(TokioIo::new(Either::Right(Box::new(connect_to_master(config, stream).await?))))
     }
 
     /// Opens a framed connection to the master at `address`, `host:port`. It breaks if sent data
@@ -101,8 +101,7 @@ impl MasterConnector {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
             set_unacknowledged_max(&stream, within)?;
-            let connector = TlsConnector::from(Arc::new(config));
-            connector.connect(Party::Master.server_name(), stream).await
+            connect_to_master(Arc::new(config), stream).await
         };
         match timeout(within, open).await {
             Ok(opened) => opened.map_err(|error| root_cause(&error)),
@@ -162,7 +161,29 @@ impl MasterConnector {
     }
 }
 
-/// Sets the options of a connection to a master.
+async fn connect_to_master(
+    config: Arc<ClientConfig>,
+    stream: TcpStream,
+) -> io::Result<TlsStream<TcpStream>> {
+    let stream = TlsConnector::from(config).connect(Party::Master.server_name(), stream).await?;
+    check_server(stream.get_ref().1, Party::Master, None).map(|()| stream)
+}
+
+/// Does the handshake with the member that has `name`: that of a role, or of one agent.
+pub(crate) async fn connect_to_role(
+    identity: &Identity,
+    name: &str,
+    stream: TcpStream,
+) -> io::Result<TlsStream<TcpStream>> {
+    let role = Party::ALL.into_iter().find(|party| party.subject() == name);
+    let server = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
+    let stream =
+        TlsConnector::from(Arc::clone(&identity.role_client)).connect(server, stream).await?;
+    let agent = role.is_none().then_some(name);
+    check_server(stream.get_ref().1, role.unwrap_or(Party::Agent), agent).map(|()| stream)
+}
+
+/// Sets the options of a connection to another member.
 ///
 /// A host that has restarted resets its old connections only when a packet arrives, so the kernel
 /// sends one every few seconds. It gives a silent host up later than the streams' own timeouts do.

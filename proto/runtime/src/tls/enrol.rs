@@ -8,51 +8,88 @@ use meros_proto::trust::enrolment_client::EnrolmentClient;
 use meros_proto::trust::{EnrolRequest, Enrolled, PublicKey, RenewRequest};
 use meros_proto::versions;
 use tokio::time::{sleep, timeout};
+use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 use tracing::warn;
 
+use super::Party;
 use super::connect::MasterConnector;
 use super::identity::{Authority, Identity, IdentityError, Key};
 use super::token::Invitation;
 
+/// With this metadata a request for renewal waits until the authority with that digest is replaced.
+pub const AFTER_AUTHORITY: &str = "meros-after-authority";
+/// What masters answer to the certificate of an agent that was removed.
+pub const REVOKED: &str = "its certificate was revoked when the agent was removed: start it with --join and a \
+    token, as `meros master tokens` prints it";
+
+/// How long a request with [`AFTER_AUTHORITY`] waits at one master, which may be cut off from the others.
+const AUTHORITY_WAIT_MAX: Duration = Duration::from_secs(600);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Certificates are renewed this long before they expire. If no master is reachable for longer,
 /// hosts have to join again.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(30 * 24 * 3_600);
 
-/// Loads the identity in `path`, or gets one with an invitation and saves it there.
+/// Loads the identity of a `party` in `path`, if there is one.
 ///
-/// Tries the masters in turn while they are unreachable. `names` are the host names under which tools reach this
-/// host. Also returns the addresses of the masters if they were contacted.
+/// # Errors
+/// The file is damaged, or that of another role.
+pub fn load(path: &Path, party: Party) -> Result<Option<Identity>, JoinError> {
+    match Identity::load(path)? {
+        Some(other) if other.certificate().party() != party => {
+            Err(JoinError::OtherRole(folder_of(path), other.certificate().party().as_str()))
+        }
+        identity => Ok(identity),
+    }
+}
+
+/// Loads the identity in `path`, or gets one as [`enrol`] does and saves it there.
 ///
 /// # Errors
 /// The masters reject the token, or the file belongs to another cluster.
 pub async fn join(
     path: &Path,
+    party: Party,
     invitation: &Invitation,
     names: &[String],
-) -> Result<(Identity, Vec<String>), JoinError> {
-    if let Some(identity) = Identity::load(path)? {
-        if !identity.authorities().any(|one| one == invitation.token.authority) {
-            return Err(JoinError::OtherCluster(
-                path.parent().unwrap_or(path).display().to_string(),
-            ));
-        }
-        return Ok((identity, Vec::new()));
+) -> Result<Identity, JoinError> {
+    if invitation.token.party != party.token() {
+        return Err(JoinError::OtherToken(party));
     }
+    if let Some(identity) = load(path, party)? {
+        if !identity.authorities().any(|one| one == invitation.token.authority) {
+            return Err(JoinError::OtherCluster(folder_of(path)));
+        }
+        return Ok(identity);
+    }
+    let identity = enrol(party, invitation, names).await?;
+    identity.save(path)?;
+    Ok(identity)
+}
+
+/// Gets a certificate with an invitation. Tries the masters in turn while they are unreachable. `names` are
+/// the host names under which tools reach a server.
+///
+/// # Errors
+/// The masters reject the token.
+pub async fn enrol(
+    party: Party,
+    invitation: &Invitation,
+    names: &[String],
+) -> Result<Identity, JoinError> {
     let (token, mut masters) = (&invitation.token, invitation.masters().cycle());
     let (key, connector) = (Key::new(), MasterConnector::Joining(token.authority));
     let request = EnrolRequest {
         hello: Some(versions::hello()),
-        party: token.party.as_str().to_owned(),
+        party: party.as_str().to_owned(),
         secret: token.secret.clone(),
         key: Some(PublicKey { point: key.public().into(), names: names.to_vec() }),
     };
     let mut was_logged = false;
     let enrolled = loop {
         let master = masters.next().unwrap_or_default();
-        let why = match request_certificate(&connector, master, async |client| {
+        let why = match request_certificate(&connector, master, ANSWER_TIMEOUT, async |client| {
             client.enrol(request.clone()).await
         })
         .await
@@ -69,37 +106,58 @@ pub async fn join(
         }
         sleep(RETRY_DELAY).await;
     };
-    let masters = enrolled.masters.clone();
     // The token may name a previous authority.
-    let identity = identity_of(key, enrolled)?.after([token.authority]);
-    identity.save(path)?;
-    Ok((identity, masters))
+    Ok(identity_of(key, enrolled)?.after([token.authority]))
 }
 
-/// Gets a new certificate from the first of `masters` that issues one.
+/// Gets a new certificate with `names` from the first of `masters` that issues one.
 ///
 /// # Errors
 /// None does: one line for the log.
-pub async fn renew(identity: &Identity, masters: &[String]) -> Result<Identity, String> {
-    let connector = MasterConnector::Member(identity.clone().into());
+pub async fn renew(
+    identity: &Identity,
+    names: &[String],
+    masters: &[String],
+) -> Result<Identity, String> {
     let mut why = "no master is known".to_owned();
     for master in masters {
-        let key = Key::new();
-        let point = key.public().into();
-        let request = RenewRequest { key: Some(PublicKey { point, names: Vec::new() }) };
-        match request_certificate(&connector, master, async |client| client.renew(request).await)
-            .await
-        {
-            Ok(enrolled) => {
-                let renewed = identity_of(key, enrolled).map_err(|error| error.to_string())?;
-                return Ok(renewed.after(identity.authorities()));
-            }
-            Err(EnrolError::Permanent(error) | EnrolError::Temporary(error)) => {
-                why = format!("{master}: {error}");
-            }
+        match renew_at(identity, names, master, MetadataMap::new(), ANSWER_TIMEOUT).await {
+            Ok(renewed) => return Ok(renewed),
+            Err(error) => why = format!("{master}: {error}"),
         }
     }
     Err(why)
+}
+
+/// As [`renew`], but `master` answers only once the authority of `identity` has been replaced.
+pub(super) async fn renew_with_next_authority(
+    identity: &Identity,
+    names: &[String],
+    master: &str,
+) -> Result<Identity, String> {
+    let mut metadata = MetadataMap::new();
+    let digest = identity.digest().to_string().parse().expect("it is Base64");
+    metadata.insert(AFTER_AUTHORITY, digest);
+    renew_at(identity, names, master, metadata, AUTHORITY_WAIT_MAX).await
+}
+
+async fn renew_at(
+    identity: &Identity,
+    names: &[String],
+    master: &str,
+    metadata: MetadataMap,
+    within: Duration,
+) -> Result<Identity, String> {
+    let (key, connector) = (Key::new(), MasterConnector::Member(identity.clone().into()));
+    let public = PublicKey { point: key.public().into(), names: names.to_vec() };
+    let mut request = tonic::Request::new(RenewRequest { key: Some(public) });
+    *request.metadata_mut() = metadata;
+    let renewing =
+        request_certificate(&connector, master, within, async |client| client.renew(request).await);
+    let enrolled =
+        renewing.await.map_err(|(EnrolError::Permanent(why) | EnrolError::Temporary(why))| why)?;
+    let renewed = identity_of(key, enrolled).map_err(|error| error.to_string())?;
+    Ok(renewed.after(identity.authorities()))
 }
 
 /// How long to wait before renewing a certificate.
@@ -117,6 +175,14 @@ pub enum JoinError {
         "{0} belongs to a host of another cluster: choose another with --work-dir, or remove it"
     )]
     OtherCluster(String),
+    #[error("{0} has the certificate of another role, {1}: choose another with --work-dir")]
+    OtherRole(String, &'static str),
+    #[error("{}", match .0 {
+        Party::Agent => "--join has a token for masters: agents join with the other one",
+        Party::Master => "--join has a token for agents: masters join with the other one",
+        _ => "--join has a token for agents: frameworks join with the one for masters",
+    })]
+    OtherToken(Party),
     #[error(transparent)]
     Identity(#[from] IdentityError),
 }
@@ -129,13 +195,14 @@ enum EnrolError {
 async fn request_certificate(
     connector: &MasterConnector,
     master: &str,
+    within: Duration,
     call: impl AsyncFnOnce(
         &mut EnrolmentClient<tonic::transport::Channel>,
     ) -> Result<tonic::Response<Enrolled>, Status>,
 ) -> Result<Enrolled, EnrolError> {
     let channel = connector.connect(master, ANSWER_TIMEOUT).await.map_err(EnrolError::Temporary)?;
     let mut client = EnrolmentClient::new(channel);
-    match timeout(ANSWER_TIMEOUT, call(&mut client)).await {
+    match timeout(within, call(&mut client)).await {
         Ok(Ok(enrolled)) => Ok(enrolled.into_inner()),
         Ok(Err(status)) => Err(match status.code() {
             Code::PermissionDenied | Code::InvalidArgument | Code::FailedPrecondition => {
@@ -143,8 +210,12 @@ async fn request_certificate(
             }
             _ => EnrolError::Temporary(status.message().to_owned()),
         }),
-        Err(_) => Err(EnrolError::Temporary(format!("no answer within {ANSWER_TIMEOUT:?}"))),
+        Err(_) => Err(EnrolError::Temporary(format!("no answer within {within:?}"))),
     }
+}
+
+fn folder_of(path: &Path) -> String {
+    path.parent().unwrap_or(path).display().to_string()
 }
 
 fn identity_of(key: Key, enrolled: Enrolled) -> Result<Identity, IdentityError> {

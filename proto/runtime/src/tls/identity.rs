@@ -18,9 +18,10 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{CipherSuite, ClientConfig, RootCertStore, ServerConfig};
 use tokio::sync::watch;
 
-use super::framed;
+use super::certificate::Certificate;
 use super::tickets::Tickets;
 use super::token::Digest;
+use super::{Party, framed};
 use crate::whole_file;
 
 const PREFERRED: CipherSuite = CipherSuite::TLS13_AES_128_GCM_SHA256;
@@ -50,9 +51,16 @@ impl Key {
 
     /// The public key as an uncompressed point.
     pub fn public(&self) -> Vec<u8> {
+        self.pair().public_key().as_ref().to_vec()
+    }
+
+    pub(super) fn pair(&self) -> EcdsaKeyPair {
+        self.parse().expect("it was made for this curve")
+    }
+
+    fn parse(&self) -> Option<EcdsaKeyPair> {
         let random = SystemRandom::new();
-        let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &self.0, &random);
-        key.expect("it was made for this curve").public_key().as_ref().to_vec()
+        EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &self.0, &random).ok()
     }
 }
 
@@ -75,13 +83,18 @@ pub struct Authority {
 /// A certificate with its key and authority.
 #[derive(Clone)]
 pub struct Identity {
-    key: Arc<Key>,
-    certificate: CertificateDer<'static>,
+    pub(super) key: Arc<Key>,
+    pub(super) der: CertificateDer<'static>,
+    certificate: Certificate,
     authority: Authority,
+    pub(super) roots: Arc<RootCertStore>,
     /// Previous authorities of this host's certificates.
     before: Vec<Digest>,
     until: Duration,
+    /// For gRPC to masters.
     pub(super) client: Arc<ClientConfig>,
+    /// For HTTP/1 to other roles.
+    pub(super) role_client: Arc<ClientConfig>,
     /// For clients with TLS 1.3, and for others. The others get no session tickets, because in TLS
     /// 1.2 these would contain the key to the whole session.
     pub(super) servers: [Arc<ServerConfig>; 2],
@@ -116,7 +129,9 @@ impl Identity {
         until: Duration,
     ) -> Result<Self, IdentityError> {
         let unusable = |error: &dyn fmt::Display| IdentityError::Unusable(error.to_string());
-        let certificate = CertificateDer::from(certificate);
+        let der = CertificateDer::from(certificate);
+        let certificate = Certificate::of(&der).filter(|_| key.parse().is_some());
+        let certificate = certificate.ok_or_else(|| unusable(&"it isn't that of a member"))?;
         let mut roots = RootCertStore::empty();
         for root in authority.roots() {
             roots.add(root.clone().into()).map_err(|error| unusable(&error))?;
@@ -124,7 +139,7 @@ impl Identity {
         let roots = Arc::new(roots);
         // The chain includes the authorities, because new hosts know only a digest.
         let chain = authority.all().map(|one| one.clone().into());
-        let chain: Vec<_> = [certificate.clone()].into_iter().chain(chain).collect();
+        let chain: Vec<_> = [der.clone()].into_iter().chain(chain).collect();
         let private = || PrivatePkcs8KeyDer::from(key.0.clone()).into();
         let mut client = ClientConfig::builder_with_provider(crypto())
             .with_safe_default_protocol_versions()
@@ -133,9 +148,19 @@ impl Identity {
                 builder.with_client_auth_cert(chain.clone(), private())
             })
             .map_err(|error| unusable(&error))?;
+        // Only masters show their certificate there: the other roles know just one authority, so they
+        // would refuse each other while it is replaced.
+        let role_client = match certificate.party() {
+            Party::Master => client.clone(),
+            _ => ClientConfig::builder_with_provider(crypto())
+                .with_safe_default_protocol_versions()
+                .map_err(|error| unusable(&error))?
+                .with_root_certificates(Arc::clone(&roots))
+                .with_no_client_auth(),
+        };
         client.alpn_protocols = vec![b"h2".to_vec()];
         // Browsers and tools have no certificate. They are authenticated in HTTP.
-        let members = WebPkiClientVerifier::builder_with_provider(roots, crypto())
+        let members = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), crypto())
             .allow_unauthenticated()
             .build()
             .map_err(|error| unusable(&error))?;
@@ -152,7 +177,20 @@ impl Identity {
         with_tickets.ticketer = tickets.clone();
         let servers = [with_tickets, server].map(Arc::new);
         let (key, client, before) = (Arc::new(key), Arc::new(client), Vec::new());
-        Ok(Self { key, certificate, authority, before, until, client, servers, tickets })
+        let role_client = Arc::new(role_client);
+        Ok(Self {
+            key,
+            der,
+            certificate,
+            authority,
+            roots,
+            before,
+            until,
+            client,
+            role_client,
+            servers,
+            tickets,
+        })
     }
 
     /// Loads the identity in the file `path`, or returns `None` if it doesn't exist.
@@ -198,13 +236,11 @@ impl Identity {
             text += &format!("{BEFORE}{}\n", before.join(" "));
         }
         text += &pem("PRIVATE KEY", self.key.as_pkcs8());
-        text += &pem("CERTIFICATE", &self.certificate);
+        text += &pem("CERTIFICATE", &self.der);
         text.extend(self.authority.all().map(|one| pem("CERTIFICATE", one)));
-        let ca_certificates =
-            self.authority.roots().map(|one| pem("CERTIFICATE", one)).collect::<String>();
         let files = [
             (path.to_owned(), text, 0o600),
-            (path.with_file_name(AUTHORITY), ca_certificates, 0o644),
+            (path.with_file_name(AUTHORITY), self.authority.to_pem(), 0o644),
         ];
         files.into_iter().try_for_each(|(path, text, mode)| {
             whole_file::replace(&path, text.as_bytes(), mode)
@@ -228,6 +264,10 @@ impl Identity {
         self.tickets.set_secret(secret);
     }
 
+    pub fn certificate(&self) -> &Certificate {
+        &self.certificate
+    }
+
     pub fn authority(&self) -> &Authority {
         &self.authority
     }
@@ -249,6 +289,11 @@ impl Identity {
 }
 
 impl Authority {
+    /// The CA certificates for clients.
+    pub fn to_pem(&self) -> String {
+        self.roots().map(|one| pem("CERTIFICATE", one)).collect()
+    }
+
     /// The authorities whose members are trusted.
     fn roots(&self) -> impl Iterator<Item = &Vec<u8>> {
         [&self.certificate].into_iter().chain(&self.former)

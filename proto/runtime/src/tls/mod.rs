@@ -1,16 +1,20 @@
 //! Authenticates the hosts of a cluster with certificates of its own authority (mutual TLS).
 //!
-//! A host joins with a [`token`] and gets its [`identity`] from any master ([`enrol`]). [`connect`]
-//! connects to masters, [`accept`] accepts TLS and plain text on a port, and [`framed`] has
-//! connections for threads. Members don't check host names: certificates state the [`Party`] of
-//! their owner instead.
+//! A host joins with a [`token`] and gets its [`identity`] from any master ([`enrol`]), which its
+//! [`membership`] renews. [`connect`] connects to other members, [`accept`] accepts TLS and plain text on
+//! a port, also with a [`supplied`] certificate, and [`framed`] has connections for threads. Members don't
+//! check host names: a [`certificate`] states the [`Party`] of its owner instead.
 
 pub mod accept;
+pub mod certificate;
 pub mod connect;
 pub mod enrol;
 pub mod framed;
 pub mod identity;
+pub mod membership;
 pub mod public;
+pub mod signed;
+pub mod supplied;
 pub mod token;
 
 mod party;

@@ -1,5 +1,4 @@
-use rustls::pki_types::{CertificateDer, ServerName};
-use webpki::EndEntityCert;
+use rustls::pki_types::ServerName;
 
 /// The kind of a cluster's member, according to its certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -8,39 +7,52 @@ pub enum Party {
     Master,
     /// May register as an agent.
     Agent,
+    /// May answer as Marathon. It has no rights at other roles.
+    Marathon,
+    /// The same for the batch framework.
+    Batch,
 }
 
 impl Party {
+    pub(super) const ALL: [Self; 4] = [Self::Master, Self::Agent, Self::Marathon, Self::Batch];
+
     /// The name in tokens and messages.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Master => "master",
             Self::Agent => "agent",
+            Self::Marathon => "marathon",
+            Self::Batch => "batch",
         }
     }
 
     pub fn parse(name: &str) -> Option<Self> {
-        [Self::Master, Self::Agent].into_iter().find(|party| party.as_str() == name)
+        Self::ALL.into_iter().find(|party| party.as_str() == name)
     }
 
-    /// The host name in its certificate. It isn't resolvable.
+    /// The first host name in its certificate. It isn't resolvable.
     pub fn subject(self) -> &'static str {
         match self {
             Self::Master => "master.meros",
             Self::Agent => "agent.meros",
+            Self::Marathon => "marathon.meros",
+            Self::Batch => "batch.meros",
         }
+    }
+
+    /// The kind of token with which it joins: all roles of a server use that of masters.
+    pub fn token(self) -> Self {
+        match self {
+            Self::Agent => Self::Agent,
+            Self::Master | Self::Marathon | Self::Batch => Self::Master,
+        }
+    }
+
+    pub fn may_act_as_agent(self) -> bool {
+        matches!(self, Self::Master | Self::Agent)
     }
 
     pub(super) fn server_name(self) -> ServerName<'static> {
         ServerName::try_from(self.subject()).expect("it is the name of a host")
-    }
-
-    /// The kind of member that a certificate was issued to. The certificate must have been
-    /// verified.
-    pub(super) fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
-        let certificate = EndEntityCert::try_from(certificate).ok()?;
-        [Self::Master, Self::Agent].into_iter().find(|party| {
-            certificate.verify_is_valid_for_subject_name(&party.server_name()).is_ok()
-        })
     }
 }

@@ -81,7 +81,8 @@ impl FromStr for JoinToken {
     fn from_str(text: &str) -> Result<Self, InvalidToken> {
         let parts: Vec<&str> = text.split('.').collect();
         let [FORMAT, authority, party, secret] = parts[..] else { return Err(InvalidToken) };
-        let (authority, party) = (authority.parse()?, Party::parse(party).ok_or(InvalidToken)?);
+        let party = Party::parse(party).filter(|party| party.token() == *party);
+        let (authority, party) = (authority.parse()?, party.ok_or(InvalidToken)?);
         match secret.is_empty() {
             true => Err(InvalidToken),
             false => Ok(Self { authority, party, secret: secret.to_owned() }),
@@ -111,7 +112,7 @@ impl fmt::Display for Invitation {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidInvitation {
-    #[error("it has the form TOKEN@HOST:PORT, as `meros master --init` prints it")]
+    #[error("it has the form TOKEN@HOST:PORT, as `meros master tokens` prints it")]
     Form,
     #[error(transparent)]
     Token(#[from] InvalidToken),
@@ -121,7 +122,7 @@ impl FromStr for Invitation {
     type Err = InvalidInvitation;
 
     fn from_str(text: &str) -> Result<Self, InvalidInvitation> {
-        let (token, master) = text.split_once('@').ok_or(InvalidInvitation::Form)?;
+        let (token, master) = text.trim().split_once('@').ok_or(InvalidInvitation::Form)?;
         let token = token.parse()?;
         let is_address = |master: &str| {
             master.rsplit_once(':').is_some_and(|(host, port)| {

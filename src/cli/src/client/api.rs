@@ -1,19 +1,21 @@
 //! Requests to a role's HTTP API.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
-use std::sync::OnceLock;
+use std::path::Path;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use futures_util::{StreamExt, stream};
+use meros_access::Audience;
 use meros_proto::versions::WARNING_HEADER;
 use meros_sdk::http::{HeaderMap, HttpError, Method, Response, StatusCode, Streaming};
+use meros_web::front::{FORWARDS_HEADER, PEER_HEADER, UNREACHABLE_HEADER};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::servers::{Request, SendError, Servers};
+use super::credential::{Credential, PASSWORD_VARIABLE as CREDENTIAL, TOKEN_VARIABLE};
+use super::front::Implied;
+use super::servers::{Request, SendError, Servers, is_loopback};
 use crate::failure::Failure;
 use crate::output::terminal::escape;
 
@@ -23,21 +25,36 @@ pub struct Api {
     role: Role,
     /// Warnings in responses that weren't taken yet.
     warnings: RefCell<Vec<String>>,
-    /// The `Authorization` header.
-    authorization: Option<String>,
+    credential: Option<&'static Credential>,
+    audience: Cell<Option<Audience>>,
+    /// Set if the masters may stand in for the default address.
+    implied: Option<&'static Implied>,
+    /// Whether the server has said that it forwards to all roles.
+    forwards: Cell<bool>,
 }
 
-/// The credential for roles that authenticate, as `principal:secret`. A variable and not a flag, since all users of
-/// a host can read command lines.
-pub(crate) const CREDENTIAL: &str = "MEROS_CREDENTIAL";
-/// Replaces the variable. Set at most once, before the verb runs.
-pub(crate) static CONTEXT_CREDENTIAL: OnceLock<String> = OnceLock::new();
+pub(crate) const TASK_RIGHTS: &str = "ACLs show a task by the user that it runs as, which is the key \"user\" of its definition, \
+     --task-user of `meros app run`, or x-meros-task-user in a Compose file";
 
-pub(crate) const TASK_RIGHTS: &str =
-    "ACLs show a task by the user that it runs as, which is the key \"user\" of its definition";
+const MASTER_HINT: &str =
+    "start a cluster with `meros dev`, or give the address of the master: --master HOST:PORT";
+
+const MARATHON_PORT: u16 = 8080;
+/// Exists after `meros init` or `join`.
+const CLUSTER_SETTINGS: &str = "/etc/meros/cluster";
 
 /// For a body, after its headers. A backup may have gigabytes.
 const BODY_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// How an agent's API is reached.
+#[derive(Debug, Clone)]
+pub(crate) struct AgentAddress {
+    pub(crate) address: String,
+    /// The id that its certificate must have. `None`: plain text.
+    pub(crate) tls_as: Option<String>,
+    /// Its URLs at the masters, separated by commas, if it is reached through them.
+    pub(crate) via: Option<String>,
+}
 
 #[derive(Debug, Clone, Copy)]
 enum Role {
@@ -61,8 +78,13 @@ impl Api {
         Self::at(Role::Master, address)
     }
 
-    pub(crate) fn agent(address: &str) -> Self {
-        Self::at(Role::Agent, address)
+    pub(crate) fn agent(AgentAddress { address, tls_as, via }: &AgentAddress) -> Self {
+        if let Some(via) = via {
+            return Self { audience: Some(Audience::Master).into(), ..Self::at(Role::Agent, via) };
+        }
+        let Some(id) = tls_as else { return Self::at(Role::Agent, address) };
+        let api = Self::at(Role::Agent, &format!("https://{address}"));
+        Self { servers: api.servers.named(meros_runtime::tls::certificate::agent_name(id)), ..api }
     }
 
     pub fn marathon(address: &str) -> Self {
@@ -76,7 +98,11 @@ impl Api {
     /// Another cluster's Marathon, which must not get this cluster's credential.
     pub(crate) fn foreign_marathon(address: &str, credential: Option<&str>) -> Self {
         Self {
-            authorization: credential.map(|pair| format!("Basic {}", STANDARD.encode(pair))),
+            // A command has one such server.
+            credential: credential
+                .map(|pair| &*Box::leak(Box::new(Credential::Password(pair.into())))),
+            implied: None,
+            servers: Servers::new(address, MARATHON_PORT, Role::Marathon.probe_path(), false),
             ..Self::marathon(address)
         }
     }
@@ -99,29 +125,67 @@ impl Api {
     }
 
     fn at(role: Role, address: &str) -> Self {
-        let credential = CONTEXT_CREDENTIAL
-            .get()
-            .cloned()
-            .or_else(|| std::env::var(CREDENTIAL).ok())
-            .filter(|pair| !pair.is_empty());
-        let authorization = credential.map(|pair| format!("Basic {}", STANDARD.encode(pair)));
+        let audience = match role {
+            Role::Master => Some(Audience::Master),
+            _ if address.contains("/service/") => Some(Audience::Master),
+            Role::Marathon => Some(Audience::Marathon),
+            Role::Batch => Some(Audience::Batch),
+            Role::Agent => {
+                address.rsplit('/').next().and_then(|it| it.parse().ok()).map(Audience::Agent)
+            }
+        };
         let port = match role {
             Role::Master => meros_runtime::host_name::MASTER_PORT,
             Role::Agent => 5051,
-            Role::Marathon => 8080,
+            Role::Marathon => MARATHON_PORT,
             Role::Batch => meros_runtime::host_name::BATCH_PORT,
         };
+        let gets_token = Credential::token().is_some() && !matches!(role, Role::Agent);
         Self {
-            servers: Servers::new(address, port, role.probe_path()),
+            servers: Servers::new(address, port, role.probe_path(), gets_token),
             role,
             warnings: RefCell::default(),
-            authorization,
+            credential: Credential::chosen(),
+            audience: audience.into(),
+            implied: match role {
+                Role::Marathon => Implied::at("marathon", address),
+                Role::Batch => Implied::at("batch", address),
+                Role::Master | Role::Agent => None,
+            },
+            forwards: Cell::default(),
         }
+    }
+
+    /// The URLs at which these masters forward to an agent. `None`: it is to be asked itself.
+    pub(crate) fn way_to_agent(&self, id: &str, has_tls: bool) -> Option<String> {
+        // An agent takes no token, and the master says what it lacks.
+        let needs_master = has_tls || matches!(self.credential, Some(Credential::Token(_)));
+        (self.forwards.get() && needs_master)
+            .then(|| self.servers.bases_below(&format!("/agent/{id}")).join(","))
+    }
+
+    /// The header `Authorization`, anew for each request, because assertions expire. Its audience is known once
+    /// the way to the role is.
+    async fn authorization(&self) -> Option<String> {
+        let is_direct = || self.audience.get() != Some(Audience::Master);
+        if let Some(implied) = self.implied.filter(|_| is_direct())
+            && let Some(bases) = Box::pin(implied.bases()).await
+        {
+            self.servers.replace(bases);
+            self.audience.set(Some(Audience::Master));
+        }
+        self.credential?.header(self.audience.get())
     }
 
     /// Whether ACLs are likely to hide something from this caller.
     pub(crate) fn is_authenticated(&self) -> bool {
-        self.authorization.is_some()
+        matches!(self.credential, Some(Credential::Password(_)))
+    }
+
+    /// Says that a list of `things` is empty. The server leaves out what the caller may not view.
+    pub(crate) fn none_of(&self, things: &str) -> String {
+        let limit = if self.credential.is_some() { " that you may view" } else { "" };
+        format!("no {things}{limit}")
     }
 
     /// For the failure to find a task.
@@ -136,7 +200,14 @@ impl Api {
 
     /// The address of the server that answered last: `HOST:PORT`, with `https://` for TLS.
     pub(crate) fn address(&self) -> String {
-        self.servers.current().trim_start_matches("http://").to_owned()
+        let current = self.servers.current();
+        let short = current.trim_start_matches("http://");
+        // With a token, the short form would mean TLS.
+        if Credential::token().is_some() && !is_loopback(short) {
+            current
+        } else {
+            short.to_owned()
+        }
     }
 
     /// Prints the warnings of all responses so far. `name` names their fields for the user.
@@ -152,7 +223,13 @@ impl Api {
     /// The server's release of Meros. The versions in the APIs are those of Mesos and Marathon.
     pub(crate) async fn release(&self) -> Option<String> {
         let answer = self.send(Method::GET, self.role.probe_path(), None).await.ok()?;
-        Some(answer.header("Server")?.strip_prefix("Meros/")?.to_owned())
+        Some(
+            answer
+                .header(PEER_HEADER)
+                .or(answer.header("Server"))?
+                .strip_prefix("Meros/")?
+                .to_owned(),
+        )
     }
 
     /// Sends GET, and parses the answer.
@@ -162,7 +239,7 @@ impl Api {
     }
 
     /// Sends a request with a JSON body, and parses the answer; null if that has no body.
-    pub(crate) async fn call(
+    pub async fn call(
         &self,
         method: Method,
         path: &str,
@@ -188,7 +265,8 @@ impl Api {
 
     /// Opens a stream of server-sent events, if that is possible now.
     pub(crate) async fn events(&self, path: &str) -> Option<Streaming> {
-        let headers = &self.headers(&[("Accept", "text/event-stream")]);
+        let authorization = self.authorization().await;
+        let headers = &headers(&[("Accept", "text/event-stream")], authorization.as_deref());
         self.servers
             .send_once(&Request { method: Method::GET, path, headers, body: String::new() })
             .await
@@ -216,8 +294,11 @@ impl Api {
         body: Option<&Value>,
     ) -> Result<Response, Failure> {
         let json = [("Content-Type", "application/json"), ("Accept", "application/json")];
-        let (headers, body) =
-            (&self.headers(&json), body.map(Value::to_string).unwrap_or_default());
+        let authorization = self.authorization().await;
+        let (headers, body) = (
+            &headers(&json, authorization.as_deref()),
+            body.map(Value::to_string).unwrap_or_default(),
+        );
         let exchange = async {
             let answer = self.open(&Request { method, path, headers, body }).await?;
             tokio::time::timeout(BODY_TIMEOUT, answer.whole(usize::MAX))
@@ -244,13 +325,16 @@ impl Api {
         headers: &[(&str, &str)],
         body: String,
     ) -> Result<Streaming, Failure> {
-        self.open(&Request { method, path, headers: &self.headers(headers), body }).await
+        let authorization = self.authorization().await;
+        let headers = &self::headers(headers, authorization.as_deref());
+        self.open(&Request { method, path, headers, body }).await
     }
 
     async fn open(&self, request: &Request<'_>) -> Result<Streaming, Failure> {
         let answer = match self.servers.send(request).await {
             Ok(answer) => {
                 self.keep_warnings(&answer.headers);
+                self.forwards.set(answer.headers.contains_key(FORWARDS_HEADER));
                 return Ok(answer);
             }
             Err(SendError::Refused(answer)) => *answer,
@@ -265,7 +349,20 @@ impl Api {
         };
         self.keep_warnings(&answer.headers);
         match answer.status {
-            StatusCode::UNAUTHORIZED if self.authorization.is_some() => Err(Failure::from_answer(
+            _ if answer.header(UNREACHABLE_HEADER).is_some() => {
+                Err(Failure::new(format!("{} can't be reached: {}", self.role, answer.text())).unanswered())
+            }
+            StatusCode::UNAUTHORIZED if matches!(self.credential, Some(Credential::Token(_))) => {
+                Err(self.rejected(&answer).hint(match self.audience.get() {
+                    _ if answer.header(PEER_HEADER).is_some() => "start it with --access cluster",
+                    Some(Audience::Master) => "the token is wrong, expired or removed, or the master lacks --access cluster; `meros login` begins a new session",
+                    _ => "only masters take tokens: leave out --marathon and --batch",
+                }))
+            }
+            StatusCode::UNAUTHORIZED if matches!(self.credential, Some(Credential::Key(_))) => Err(self
+                .rejected(&answer)
+                .hint("--identity needs the file of one of this cluster's masters, and --access cluster")),
+            StatusCode::UNAUTHORIZED if self.credential.is_some() => Err(Failure::from_answer(
                 answer.status,
                 format!("{} rejected the principal or the secret", self.role),
                 &Value::Null,
@@ -276,7 +373,7 @@ impl Api {
                 format!("{} requires authentication", self.role),
                 &Value::Null,
             )
-            .hint(format!("set {CREDENTIAL}=PRINCIPAL:SECRET in the environment"))),
+            .hint(format!("set {CREDENTIAL}=PRINCIPAL:SECRET in the environment, or {TOKEN_VARIABLE}"))),
             // No credential helps with an agent that authenticates nobody.
             StatusCode::FORBIDDEN if String::from_utf8_lossy(&answer.body).contains("--anonymous-exec") => {
                 Err(self.rejected(&answer).hint(
@@ -284,9 +381,16 @@ impl Api {
                      /etc/meros/agent.env, which is safe only while the agent listens on loopback",
                 ))
             }
-            StatusCode::FORBIDDEN if self.authorization.is_none() => Err(self
+            StatusCode::FORBIDDEN if self.credential.is_none() => Err(self
                 .rejected(&answer)
                 .hint(format!("authenticate by {CREDENTIAL}=PRINCIPAL:SECRET in the environment"))),
+            StatusCode::FORBIDDEN if !self.is_authenticated() => {
+                let names = Credential::namespace().map(|it| {
+                    format!("your namespace has the apps {it}/NAME and the jobs {it}.NAME; ")
+                });
+                let hint = names.unwrap_or_default() + "`meros auth whoami` shows your policies";
+                Err(self.rejected(&answer).or_hint(hint))
+            }
             StatusCode::FORBIDDEN => {
                 let (method, path) = (&request.method, request.path.split('?').next().unwrap_or_default());
                 let hint = format!("the ACLs of {} don't allow {method} {path} with this credential", self.role);
@@ -308,21 +412,21 @@ impl Api {
         Failure::from_answer(answer.status, what, &body)
     }
 
-    fn headers<'a>(&'a self, own: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
-        let authorization = self.authorization.as_deref().map(|value| ("Authorization", value));
-        own.iter().copied().chain(authorization).collect()
-    }
-
     fn unreachable(&self, error: HttpError) -> Failure {
         let what = error.to_string();
         let hint = match self.role {
             _ if what.contains("certificate") => {
-                "set SSL_CERT_FILE in the environment to the cluster's certificate authority: each master and \
-                 agent has it in its work directory, as authority.pem"
+                "give the cluster's certificate authority to `meros context set --authority`, or in SSL_CERT_FILE: \
+                 it is authority.pem in /etc/meros/cluster of a server, and in each work directory"
             }
-            Role::Master => {
-                "start a cluster with `meros dev`, or give the address of the master: --master HOST:PORT"
+            _ if self.servers.lacks_port() => {
+                "https:// without a port means 443; masters listen on 5050"
             }
+            _ if self.credential.is_none() && Path::new(CLUSTER_SETTINGS).exists() => {
+                "this host is in a cluster, but you have no context for it: `sudo meros init` on a server stores one"
+            }
+            _ if self.audience.get() == Some(Audience::Master) => MASTER_HINT,
+            Role::Master => MASTER_HINT,
             Role::Marathon => {
                 "start a cluster with `meros dev`, or give the address of Marathon: --marathon HOST:PORT"
             }
@@ -330,7 +434,7 @@ impl Api {
                 "start a cluster with `meros dev`, or give the address of `meros batch`: --batch HOST:PORT"
             }
             Role::Agent => {
-                "the agent must be reachable from here: its sandboxes are read from itself"
+                "the agent must be reachable from here: this command talks to it directly"
             }
         };
         Failure::new(what).hint(hint).unanswered()
@@ -344,6 +448,13 @@ impl Api {
         );
         Failure::new(what).hint("is another program listening there?")
     }
+}
+
+fn headers<'a>(
+    own: &[(&'a str, &'a str)],
+    authorization: Option<&'a str>,
+) -> Vec<(&'a str, &'a str)> {
+    own.iter().copied().chain(authorization.map(|value| ("Authorization", value))).collect()
 }
 
 impl fmt::Display for Role {

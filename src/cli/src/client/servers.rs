@@ -5,6 +5,7 @@
 //! So where there is a choice, a server first has to answer a probe.
 
 use std::cell::RefCell;
+use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -39,6 +40,8 @@ static SILENT: Mutex<Vec<String>> = Mutex::new(Vec::new());
 /// The servers of one role.
 pub(crate) struct Servers {
     http: HttpClient,
+    /// The name that their certificates must have, if it isn't that of their host.
+    name: Option<String>,
     /// `SCHEME://HOST:PORT` of each; the one that answered last comes first.
     bases: RefCell<Vec<String>>,
     /// A path that the role answers without work or a credential.
@@ -72,15 +75,26 @@ pub(crate) enum SendError {
 }
 
 impl Servers {
-    /// `addresses` are separated by commas; `port` is for those without one.
-    pub(crate) fn new(addresses: &str, port: u16, probe_path: &'static str) -> Self {
+    /// `addresses` are separated by commas; `port` is for those without one. A token leaves this host in plain text
+    /// only for an address with `http://`.
+    pub(crate) fn new(
+        addresses: &str,
+        port: u16,
+        probe_path: &'static str,
+        gets_token: bool,
+    ) -> Self {
         let base = |address: &str| {
             let address = host_name::with_port(address.trim().trim_end_matches('/'), port);
-            if address.contains("://") { address } else { format!("http://{address}") }
+            match address.contains("://") {
+                true => address,
+                false if gets_token && !is_loopback(&address) => format!("https://{address}"),
+                false => format!("http://{address}"),
+            }
         };
         let bases = addresses.trim_matches([',', ' ']).split(',').map(base).collect();
         Self {
             http: HttpClient::new(),
+            name: None,
             bases: RefCell::new(bases),
             probe_path,
             heard: RefCell::default(),
@@ -90,12 +104,33 @@ impl Servers {
     /// Waits for answers for as long as the connection lasts.
     pub(crate) fn without_timeout(self) -> Self {
         let limits = Limits { answer: Duration::MAX, ..Limits::default() };
-        Self { http: HttpClient::with_limits(limits), ..self }
+        let name = self.name.clone();
+        Self { http: HttpClient::with_limits(limits), ..self }.named(name)
+    }
+
+    pub(crate) fn named(self, name: Option<String>) -> Self {
+        let http = name.iter().fold(self.http, |http, name| http.expecting_name(name));
+        Self { http, name, ..self }
+    }
+
+    /// The URL of each server, followed by `path`.
+    pub(crate) fn bases_below(&self, path: &str) -> Vec<String> {
+        self.bases.borrow().iter().map(|base| format!("{base}{path}")).collect()
+    }
+
+    /// Uses the servers with these URLs instead.
+    pub(crate) fn replace(&self, bases: Vec<String>) {
+        self.bases.replace(bases);
     }
 
     /// The URL of the server that answered last.
     pub(crate) fn current(&self) -> String {
         self.bases.borrow()[0].clone()
+    }
+
+    /// Whether the server that is tried first has `https://` and no port.
+    pub(crate) fn lacks_port(&self) -> bool {
+        self.current().strip_prefix("https://").is_some_and(|rest| !rest.contains(':'))
     }
 
     /// Sends a request until a server handles it. One that may have had an effect isn't repeated.
@@ -249,6 +284,11 @@ impl SendError {
     }
 }
 
+pub(super) fn is_loopback(address: &str) -> bool {
+    address.starts_with("localhost:")
+        || address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
+}
+
 fn with_silent(act: impl FnOnce(&mut Vec<String>)) {
     act(&mut SILENT.lock().unwrap_or_else(PoisonError::into_inner));
 }
@@ -265,4 +305,20 @@ fn leader_in(answer: &Streaming, base: &str, path: &str) -> Option<String> {
     let (_, location) = answer.header("Location").filter(|_| is_redirect)?.split_once("//")?;
     let (scheme, _) = base.split_once("//")?;
     Some(format!("{scheme}//{}", location.strip_suffix(path)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_gets_tls_unless_it_stays_on_the_host_or_plain_text_is_asked_for() {
+        let given = "a, 10.0.0.1:1,http://b:2,127.0.0.2,localhost,[::1]:3,localhost.example.com";
+        let schemes = |gets_token| {
+            let bases = Servers::new(given, 5050, "", gets_token).bases_below("");
+            Vec::from_iter(bases.iter().map(|it| it.starts_with("https://")))
+        };
+        assert_eq!(schemes(true), [true, true, false, false, false, false, true]);
+        assert_eq!(schemes(false), [false; 7]);
+    }
 }

@@ -83,7 +83,10 @@ impl Records {
                     .map(Some)
                     .map_err(|error| broken(&error));
             }
-            match self.stream.chunk().await.map_err(|error| broken(&error))? {
+            let chunk = self.stream.chunk().await.map_err(|error| {
+                broken(&error).hint("the server has stopped, or no longer accepts the credential")
+            });
+            match chunk? {
                 Some(chunk) => self.decoder.push(&chunk),
                 None => return Ok(None),
             }

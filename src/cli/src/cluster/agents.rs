@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::amounts::Amounts;
 use super::services::Services;
-use crate::client::api::Api;
+use crate::client::api::{AgentAddress, Api};
 use crate::failure::Failure;
 
 /// The master's answer to `/slaves`.
@@ -29,6 +29,8 @@ pub(crate) struct Agent {
     pub(crate) hostname: String,
     /// `slave(1)@ip:port`
     pid: String,
+    /// `prefer` or `require`, if it is to be reached with TLS.
+    tls: Option<String>,
     active: bool,
     pub(crate) registered_time: f64,
     pub(crate) domain: Value,
@@ -36,6 +38,7 @@ pub(crate) struct Agent {
     /// Missing in the answers of Mesos.
     connected: Option<bool>,
     deactivated: bool,
+    docker_down: bool,
     drain_info: Option<DrainInfo>,
     pub(crate) resources: Amounts,
     pub(crate) used_resources: Amounts,
@@ -44,6 +47,9 @@ pub(crate) struct Agent {
     /// A state that its own fields don't show.
     #[serde(skip)]
     known_state: Option<State>,
+    /// See [`AgentAddress::via`].
+    #[serde(skip)]
+    via: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -62,6 +68,8 @@ pub(crate) enum State {
     Deactivated,
     /// It is connected, but starts no tasks since its disk is full.
     Full,
+    /// It is active, but its Docker daemon doesn't answer.
+    DockerDown,
     /// Its tasks are being moved or ended.
     Draining,
     /// Its tasks have ended.
@@ -76,7 +84,21 @@ pub(crate) enum State {
 
 impl Agents {
     pub(crate) async fn of(master: &Api) -> Result<Self, Failure> {
-        master.get("/slaves").await
+        Self::at(master, "/slaves").await
+    }
+
+    /// Agents that allow both get plain text only if the master does: the user may lack the authority then.
+    pub(crate) async fn at(master: &Api, path: &str) -> Result<Self, Failure> {
+        let mut agents: Self = master.get(path).await?;
+        for agent in &mut agents.slaves {
+            agent.via = master.way_to_agent(&agent.id, agent.tls.is_some());
+        }
+        if !master.address().starts_with("https://") {
+            for agent in &mut agents.slaves {
+                agent.tls.take_if(|mode| mode != "require");
+            }
+        }
+        Ok(agents)
     }
 
     /// All agents, also those that aren't registered.
@@ -91,9 +113,9 @@ impl Agents {
     pub(crate) async fn all(master: &Api) -> Result<Vec<Agent>, Failure> {
         let mut all = Self::of(master).await?.into_all();
         let silent = BTreeSet::from_iter(Services::silent_agents(master).await);
-        for agent in
-            all.iter_mut().filter(|it| it.state() == State::Active && silent.contains(&it.id))
-        {
+        for agent in all.iter_mut().filter(|it| {
+            matches!(it.state(), State::Active | State::DockerDown) && silent.contains(&it.id)
+        }) {
             agent.known_state = Some(State::Silent);
         }
         Ok(all)
@@ -130,21 +152,7 @@ impl Agent {
 
     /// What follows from its state, and the way out. `None` if it is active.
     pub(crate) fn trouble(&self) -> Option<String> {
-        let id = &self.id;
-        let remove = format!("if it is lost for good: `meros agent remove {id}`");
-        Some(match self.state() {
-            State::Active => return None,
-            State::Deactivated | State::Drained => {
-                format!("it gets no tasks until `meros agent reactivate {id}`")
-            }
-            State::Draining => format!("`meros agent show {id}` says what its tasks wait for"),
-            State::Full => "it starts no tasks until its work directory has room".to_owned(),
-            State::Silent => "its heartbeats have stopped".to_owned(),
-            State::Disconnected | State::Reconnecting => {
-                format!("the master waits for it; {remove}")
-            }
-            State::Unreachable => format!("its tasks may still run; {remove}"),
-        })
+        meros_web::attention::agent_trouble(&self.id, &self.state().to_string())
     }
 
     pub(crate) fn state(&self) -> State {
@@ -156,9 +164,19 @@ impl Agent {
             Some(_) => State::Draining,
             None if self.deactivated => State::Deactivated,
             None if self.connected == Some(true) && !self.active => State::Full,
+            None if self.connected == Some(true) && self.docker_down => State::DockerDown,
             None if self.connected.unwrap_or(self.active) => State::Active,
             None => State::Disconnected,
         }
+    }
+
+    pub(crate) fn api_address(&self) -> AgentAddress {
+        let tls_as = self.tls.as_ref().map(|_| self.id.clone());
+        AgentAddress { address: self.address().to_owned(), tls_as, via: self.via.clone() }
+    }
+
+    pub(crate) fn api(&self) -> Api {
+        Api::agent(&self.api_address())
     }
 
     /// `ip:port` of its HTTP API.
@@ -178,6 +196,7 @@ impl fmt::Display for State {
             Self::Disconnected => "disconnected",
             Self::Deactivated => "deactivated",
             Self::Full => "disk full",
+            Self::DockerDown => "Docker down",
             Self::Draining => "draining",
             Self::Drained => "drained",
             Self::Silent => "silent",

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_draft::json::{items, text};
-use meros_proto::labels::GLOBAL;
+use meros_proto::labels::{GLOBAL, RESTART, RESTART_MAX_ATTEMPTS, RESTART_WINDOW};
 use serde_json::{Value, json};
 
+use super::failed_starts::NOT_LAUNCHED;
 use super::statuses::Status;
 use super::waiting;
 use crate::client::api::Api;
+use crate::client::outage::is_outage;
 use crate::failure::Failure;
 
 /// An app with its tasks and its item in the launch queue.
@@ -39,7 +41,10 @@ impl AppState {
         let mut states: Vec<_> = items(&apps["apps"]).filter(is_wanted).map(state).collect();
         if states.len() < ids.len() {
             // Older releases have no pods.
-            let pods: Value = marathon.get("/v2/pods/::status").await.unwrap_or_default();
+            let pods: Value = match marathon.get("/v2/pods/::status").await {
+                Err(failure) if is_outage(&failure) => return Err(failure),
+                pods => pods.unwrap_or_default(),
+            };
             for pod in items(&pods).filter(is_wanted) {
                 states.push(state(&pod_as_app(marathon, pod).await?));
             }
@@ -81,7 +86,8 @@ impl AppState {
         if self.app["labels"][GLOBAL] != "true" || instances == 0 {
             return instances;
         }
-        let with_task = items(&self.app["tasks"]).count() as u64;
+        let with_task =
+            items(&self.app["tasks"]).count() as u64 + completed(&self.app) + given_up(&self.app);
         let outdated = items(&self.queued["blockers"]).filter(|it| it["reason"] == "outdated");
         let waiting = self.queued["count"].as_u64().unwrap_or_default();
         with_task + waiting.saturating_sub(outdated.count() as u64)
@@ -91,6 +97,7 @@ impl AppState {
     pub(crate) fn is_as_requested(&self) -> bool {
         if self.app["labels"][GLOBAL] == "true" {
             return self.queued.is_null()
+                && given_up(&self.app) == 0
                 && self.serving().count() == items(&self.app["tasks"]).len();
         }
         Some(self.serving().count() as u64 + completed(&self.app)) >= self.app["instances"].as_u64()
@@ -133,10 +140,22 @@ impl AppState {
         }));
         let failure = &self.app["lastTaskFailure"];
         if !self.is_as_requested() && self.is_current(failure) {
-            let (message, id) = (text(&failure["message"]), self.id());
-            reasons.push(format!("last failure: {message} (see `meros logs {id}`)"));
+            reasons.push(self.last_failure());
         }
         reasons
+    }
+
+    pub(crate) fn last_failure(&self) -> String {
+        match text(&self.app["lastTaskFailure"]["message"]) {
+            // Such a task has no output.
+            message if message.starts_with(NOT_LAUNCHED) => {
+                format!(
+                    "last failure: {message} (on {})",
+                    text(&self.app["lastTaskFailure"]["host"])
+                )
+            }
+            message => format!("last failure: {message} (see `meros logs {}`)", self.id()),
+        }
     }
 
     /// Versions are times in one format, so they sort as text.
@@ -182,6 +201,31 @@ impl AppState {
 /// How many of an app's instances have exited with 0, and stay ended.
 pub(crate) fn completed(app: &Value) -> u64 {
     app["tasksCompleted"].as_u64().unwrap_or(0)
+}
+
+/// How many have failed, and stay ended.
+pub(crate) fn given_up(app: &Value) -> u64 {
+    app["tasksGivenUp"].as_u64().unwrap_or(0)
+}
+
+/// Says that instances of an app stay ended after failures, and how they run again.
+pub(crate) fn giving_up(app: &Value) -> Option<[String; 2]> {
+    let (id, labels) = (text(&app["id"]), &app["labels"]);
+    let policy = match (labels[RESTART_MAX_ATTEMPTS].as_str(), labels[RESTART_WINDOW].as_str()) {
+        _ if labels[RESTART] == "never" => "its restart condition is none".to_owned(),
+        (Some(most), Some(window)) => format!("its limit of restarts is {most} in {window}"),
+        (most, _) => format!("its limit of restarts is {}", most.unwrap_or("reached")),
+    };
+    let instances = match given_up(app) {
+        0 => return None,
+        1 => "1 instance".to_owned(),
+        count => format!("{count} instances"),
+    };
+    let again = match items(&app["deployments"]).next() {
+        Some(_) => format!("`meros deployment resume {id}` tries again"),
+        None => format!("`meros app restart {id}` starts it again"),
+    };
+    Some([format!("{id} has given up on {instances}: {policy}"), again])
 }
 
 /// The status of a pod as an app that has a task for each instance.

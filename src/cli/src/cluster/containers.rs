@@ -1,5 +1,6 @@
 //! Finds a running container by a name, for the commands that reach into one.
 
+use std::collections::HashMap;
 use std::rc::Rc;
 
 use meros_proto::ids::ContainerId;
@@ -56,7 +57,7 @@ impl Running {
         if is_vague {
             return Err(ambiguous(name, &live).hint("name one of them"));
         }
-        let found = Self::among(master, &tasks, target, name).await?;
+        let found = Self::among(master, &tasks, target, name, &[]).await?;
         let may_match_by_chance =
             name.len() < WHOLE_ID_MIN && name.bytes().all(|byte| byte.is_ascii_hexdigit());
         if let (Target::Part(_) | Target::Group(_), Some(app)) =
@@ -68,13 +69,18 @@ impl Running {
         Ok(found)
     }
 
-    /// The same again, after the container has ended or its agent has failed.
-    pub(crate) async fn find_again(&self, master: &Api, name: &str) -> Result<Self, Failure> {
+    /// The same again, after the container has ended or its agent has failed. The tasks `tried` come last.
+    pub(crate) async fn find_again(
+        &self,
+        master: &Api,
+        name: &str,
+        tried: &[String],
+    ) -> Result<Self, Failure> {
         let target = match &self.target {
             Target::Part(_) => Target::Task(self.container.task.clone()),
             target => target.clone(),
         };
-        Self::among(master, &Tasks::of(master).await?.tasks, target, name).await
+        Self::among(master, &Tasks::of(master).await?.tasks, target, name, tried).await
     }
 
     async fn among(
@@ -82,19 +88,27 @@ impl Running {
         tasks: &[Task],
         target: Target,
         name: &str,
+        tried: &[String],
     ) -> Result<Self, Failure> {
-        let agents = Agents::of(master).await?;
+        let agents = Agents::all(master).await?;
+        let agents = agents.iter().filter(|it| !it.address().is_empty());
+        let agents = HashMap::<_, _>::from_iter(agents.map(|it| (&it.id, it)));
         let running = tasks.iter().filter(|it| it.state == "TASK_RUNNING" && target.contains(it));
         let found = running
-            .filter_map(|task| Some((task, agents.find(&task.slave_id)?, container_of(task)?)));
+            .filter_map(|task| Some((task, *agents.get(&task.slave_id)?, container_of(task)?)));
         let mut found = Vec::from_iter(found);
-        found.sort_by_key(|(_, agent, _)| agent.state() == State::Disconnected);
+        found.sort_by_key(|(task, agent, _)| match agent.state() {
+            _ if tried.contains(&task.id) => 3,
+            State::Disconnected | State::Silent => 2,
+            State::DockerDown => 1,
+            _ => 0,
+        });
         let (is_one_of_several, root) =
             (found.len() > 1, found.first().map(|(_, _, id)| id.root()));
         let instance = found.into_iter().filter(|(_, _, id)| Some(id.root()) == root);
         let mut containers = instance.map(|(task, agent, id)| Container {
             task: task.id.clone(),
-            agent: Api::agent(agent.address()).without_timeout().into(),
+            agent: agent.api().without_timeout().into(),
             id,
         });
         let container =

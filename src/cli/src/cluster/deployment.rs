@@ -8,12 +8,15 @@ use std::time::Duration;
 
 use meros_draft::json::{items, text};
 use meros_proto::containers::SEE_DOCTOR;
+use meros_proto::labels::{GLOBAL, RESTART, RESTART_MAX_ATTEMPTS};
 use serde_json::Value;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::apps::AppState;
+use super::apps::{AppState, given_up, giving_up};
+use super::failed_starts::{FailedStarts, NOT_LAUNCHED};
 use super::pulls::Pulls;
 use crate::client::api::Api;
+use crate::client::outage::outlast;
 use crate::client::streams::Events;
 use crate::failure::Failure;
 use crate::output::table::{colours, painted};
@@ -49,6 +52,9 @@ pub struct Follower {
     began: Instant,
     /// Why a task of each app failed last.
     failures: BTreeMap<String, String>,
+    failed_starts: FailedStarts,
+    /// Whether the restart policy of one of the apps gives up at some point.
+    may_give_up: bool,
 }
 
 impl Follower {
@@ -64,6 +70,8 @@ impl Follower {
             progress,
             began: Instant::now(),
             failures: BTreeMap::new(),
+            failed_starts: FailedStarts::default(),
+            may_give_up: false,
         }
     }
 
@@ -73,7 +81,7 @@ impl Follower {
         let (mut step, mut next_look) = (0, Instant::now() + LOOK_INTERVAL);
         loop {
             let Some(event) = self.next_event(marathon, next_look).await? else {
-                let running: Value = marathon.get(RUNNING).await?;
+                let running: Value = outlast(async || marathon.get(RUNNING).await).await?;
                 let Some(deployment) = items(&running).find(|deployment| deployment["id"] == id)
                 else {
                     break;
@@ -87,6 +95,12 @@ impl Follower {
                     self.say(&format!("    {line}"));
                 }
                 for state in self.look(marathon).await? {
+                    // An update that fails by its own settings says so itself.
+                    if state.app["rollout"]["maxFailureRatio"].as_f64().is_none_or(|it| it >= 1.0)
+                        || state.count_earlier_up() == 0
+                    {
+                        self.check_starts(&state)?;
+                    }
                     // Before an old instance stops, its agent pulls the new image.
                     let waits = |it: &Value| it["app"] == state.id() && it["waitsFor"].is_string();
                     if items(&deployment["progress"]).any(waits) {
@@ -125,7 +139,11 @@ impl Follower {
         );
         if items(&deployment["paused"]).any(|pause| pause["failure"].is_string()) {
             let hint = format!("{hint}, `meros why {app}` shows the failure");
-            return Err(Failure::new(format!("the deployment is {}", state(deployment))).hint(hint));
+            let last =
+                self.failures.get(&*app).map(|it| format!("\n  last failure: {}", escape(it)));
+            let what =
+                format!("the deployment is {}{}", state(deployment), last.unwrap_or_default());
+            return Err(Failure::new(what).hint(hint));
         }
         self.say(&format!("the deployment is {}\nhint: {hint}", escape(&state(deployment))));
         Ok(true)
@@ -168,6 +186,9 @@ impl Follower {
         if text(&state.app["version"]) > version {
             return Err(Failure::new(format!("another request has changed {id}")));
         }
+        if let Some([what, again]) = giving_up(&state.app) {
+            return Err(self.with_reasons(&escape(&what)).hint(again));
+        }
         if state.is_outdated()
             && items(&state.queued["blockers"]).any(|it| it["reason"] == "outdated")
         {
@@ -178,6 +199,7 @@ impl Follower {
                 format!("sending its definition again, or `meros app restart {id}`, replaces them");
             return Err(Failure::new(format!("tasks of {id} run an earlier version")).hint(hint));
         }
+        self.check_starts(state)?;
         match self.failed.get(id).is_some_and(|count| *count >= FAILURES_MAX * instances.max(1)) {
             true => {
                 Err(self.giving_up(&format!("tasks of {id} keep ending: {}", self.failures[id])))
@@ -186,16 +208,31 @@ impl Follower {
         }
     }
 
+    /// Fails if an instance can be started on no agent.
+    fn check_starts(&self, state: &AppState) -> Result<(), Failure> {
+        let (id, is_global) = (state.id(), state.app["labels"][GLOBAL] == "true");
+        if state.is_as_requested() || !self.failed_starts.is_hopeless(id, is_global) {
+            return Ok(());
+        }
+        let why = escape(&self.failures[id]);
+        Err(Failure::new(format!("tasks of {id} can't be started: {why}")).hint(self.way_out()))
+    }
+
     /// A failure with what the apps waited for last.
     pub(crate) fn giving_up(&self, what: &str) -> Failure {
+        self.with_reasons(what).hint(self.way_out())
+    }
+
+    fn with_reasons(&self, what: &str) -> Failure {
         let reasons: String = self.reasons.iter().flat_map(|reason| ["\n  ", reason]).collect();
-        Failure::new(format!("{what}{reasons}")).hint(self.way_out())
+        Failure::new(format!("{what}{reasons}"))
     }
 
     fn way_out(&self) -> String {
         let id = self.apps.first().filter(|_| self.apps.len() == 1).map_or("ID", String::as_str);
+        let limit = if self.may_give_up { " as far as the restart policy allows" } else { "" };
         format!(
-            "Marathon keeps trying; `meros app why {id}` explains, and \
+            "Marathon keeps trying{limit}; `meros app why {id}` explains, and \
              `meros app rollback {id}` undoes an update"
         )
     }
@@ -206,8 +243,12 @@ impl Follower {
 
     /// Reads the apps, and prints new reasons why they wait.
     async fn look(&mut self, marathon: &Api) -> Result<Vec<AppState>, Failure> {
-        let states = AppState::read(marathon, &self.apps).await?;
+        let states = outlast(async || AppState::read(marathon, &self.apps).await).await?;
         self.reasons.clear();
+        self.may_give_up = states
+            .iter()
+            .map(|it| &it.app["labels"])
+            .any(|labels| labels[RESTART] == "never" || labels[RESTART_MAX_ATTEMPTS].is_string());
         for state in &states {
             let starting = ["TASK_STAGING", "TASK_STARTING", "STAGING"];
             self.follow_pulls(state, |task| starting.contains(&text(&task["state"])));
@@ -221,6 +262,7 @@ impl Follower {
             return Err(self.giving_up(&format!("no agent can run {}", state.id())));
         }
         if self.failed.values().any(|count| *count > FAILURES_MAX)
+            && states.iter().all(|it| given_up(&it.app) == 0)
             && self.printed.insert(self.way_out())
         {
             self.say(&format!("    hint: {}", self.way_out()));
@@ -286,11 +328,19 @@ impl Follower {
             "unhealthy_instance_kill_event" => ("unhealthy", text(&event["reason"])),
             _ => return,
         };
+        if matches!(state, "TASK_GONE" | "TASK_DROPPED") {
+            self.pulls.forget(text(&event["slaveId"]));
+        }
         let app = text(&event["appId"]);
         let ports = event["ports"].as_array().into_iter().flatten();
         let ports: Vec<String> = ports.map(|port| format!(":{port}")).collect();
         if matches!(state, "TASK_FAILED" | "TASK_ERROR" | "TASK_FINISHED" | "unhealthy") {
-            *self.failed.entry(app.to_owned()).or_default() += 1;
+            match message.starts_with(NOT_LAUNCHED) {
+                true => {
+                    self.failed_starts.note(app, text(&event["taskId"]), text(&event["slaveId"]));
+                }
+                false => *self.failed.entry(app.to_owned()).or_default() += 1,
+            }
             let last = self.failures.insert(app.to_owned(), message.to_owned());
             if last.is_some_and(|last| last == message) {
                 message = "for the same reason";

@@ -8,6 +8,10 @@ use super::amounts::Amounts;
 use crate::client::api::Api;
 use crate::failure::Failure;
 
+/// The default names of the built-in frameworks.
+pub(crate) const MARATHON: &str = "marathon";
+pub(crate) const BATCH: &str = "batch";
+
 /// The master's answer to `/frameworks`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -81,4 +85,9 @@ pub(crate) async fn id_of(master: &Api, wanted: &str) -> Result<String, Failure>
             .hint("`meros task list --all` lists what it ran"));
     }
     id.map(str::to_owned)
+}
+
+/// Whether the master's answer lists a framework of this name, connected or not.
+pub(crate) fn runs(all: &Value, name: &str) -> bool {
+    meros_draft::json::items(&all["frameworks"]).any(|it| it["name"] == name)
 }

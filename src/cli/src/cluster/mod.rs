@@ -6,6 +6,7 @@ pub(crate) mod apps;
 pub(crate) mod containers;
 pub(crate) mod demand;
 pub(crate) mod deployment;
+mod failed_starts;
 pub(crate) mod frameworks;
 pub(crate) mod names;
 pub(crate) mod pulls;

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use futures_util::stream::{self, LocalBoxStream, SelectAll, StreamExt};
 use meros_draft::json::{items, text};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -64,6 +65,11 @@ impl Pulls {
         self.events.push(opened.flat_map(read).boxed_local());
     }
 
+    /// The agent may have restarted, which has ended its events.
+    pub(crate) fn forget(&mut self, agent: &str) {
+        self.followed.retain(|(followed, _)| followed != agent);
+    }
+
     /// Prints lines until `work` is done.
     pub(crate) async fn during<T>(
         &mut self,
@@ -80,6 +86,32 @@ impl Pulls {
                 items(&event["pulls"]).filter_map(|it| self.line(&host, it, Instant::now()));
             lines.for_each(|line| print(&escape(&line)));
         }
+    }
+
+    /// A line for each pull of `images` that these agents have under way.
+    pub(crate) async fn current(
+        master: &str,
+        agents: BTreeSet<&str>,
+        images: &BTreeSet<&str>,
+    ) -> Vec<String> {
+        let images = &Vec::from_iter(images.iter().copied()).join(",");
+        let first_event = async |agent: &str| {
+            let (host, mut events) =
+                open(master.to_owned(), agent.to_owned(), images.clone(), Duration::ZERO).await?;
+            Some((host, events.next().await.ok()??))
+        };
+        let asked = agents.into_iter().take(if images.is_empty() { 0 } else { AGENTS_MAX });
+        let answers =
+            join_all(asked.map(|it| tokio::time::timeout(QUIET_MAX, first_event(it)))).await;
+        let mut lines = Vec::new();
+        for (host, event) in answers.into_iter().flatten().flatten() {
+            lines.extend(items(&event["pulls"]).map(|pull| {
+                let progress =
+                    describe(pull).map_or("waiting for the registry".to_owned(), |it| it.0);
+                format!("pulling {} on {host}: {progress}", text(&pull["image"]))
+            }));
+        }
+        lines
     }
 
     fn line(&mut self, host: &str, pull: &Value, now: Instant) -> Option<String> {
@@ -105,11 +137,14 @@ async fn open(
 ) -> Option<(String, Events)> {
     tokio::time::sleep(after).await;
     let (master, encoded) = (Api::master(&master), |it| utf8_percent_encode(it, NON_ALPHANUMERIC));
-    let agents: Agents = master.get(&format!("/slaves?slave_id={}", encoded(&agent))).await.ok()?;
+    let agents =
+        Agents::at(&master, &format!("/slaves?slave_id={}", encoded(&agent))).await.ok()?;
     let agent = agents.find(&agent)?;
     // The credential is not sent in plain text unless the master gets it that way.
-    let scheme = if master.address().starts_with("https://") { "https://" } else { "" };
-    let api = Api::agent(&format!("{scheme}{}", agent.address()));
+    if master.address().starts_with("https://") && agent.api_address().tls_as.is_none() {
+        return None;
+    }
+    let api = agent.api();
     let stream = api.events(&format!("/pulls?images={}", encoded(&images))).await?;
     Some((agent.hostname.clone(), Events::new(stream)))
 }

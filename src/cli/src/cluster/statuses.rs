@@ -4,7 +4,7 @@ use meros_draft::json::{items, text};
 use meros_proto::labels::GLOBAL;
 use meros_sdk::http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::deployment::updated;
@@ -12,7 +12,8 @@ use crate::client::api::Api;
 use crate::failure::Failure;
 
 /// The most urgent first.
-pub(crate) const STATES: [&str; 9] = [
+pub(crate) const STATES: [&str; 10] = [
+    "failed",
     "failing",
     "unhealthy",
     "paused",
@@ -24,7 +25,7 @@ pub(crate) const STATES: [&str; 9] = [
     "suspended",
 ];
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Kind {
     #[default]
@@ -34,7 +35,7 @@ pub(crate) enum Kind {
 }
 
 /// One of `/v2/statuses`.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Status {
     pub(crate) id: String,
@@ -100,7 +101,7 @@ impl Status {
 
     /// Whether it won't get better by itself.
     pub(crate) fn needs_attention(&self) -> bool {
-        matches!(&*self.state, "failing" | "unhealthy" | "paused" | "waiting")
+        meros_web::attention::is_troubled_app(&self.state)
     }
 
     /// `paused, 1 of 4 updated`

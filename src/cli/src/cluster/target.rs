@@ -4,6 +4,7 @@
 
 use serde_json::Value;
 
+use super::containers::container_of;
 use super::frameworks;
 use super::tasks::{Task, app_of, id_matches, in_task_id, is_named, job_of, short_id};
 use crate::client::api::Api;
@@ -64,6 +65,11 @@ impl Target {
         let container = path
             .rsplit_once('/')
             .map(|(app, _)| Self::Container { app: app.to_owned(), name: last.to_owned() });
+        let is_container = |task: &&Task| {
+            let own = wanted.rsplit('.').next();
+            task.container().is_some_and(|it| it["value"].as_str() == own)
+                && container_of(task).is_some_and(|id| id.as_str() == wanted)
+        };
         let meanings = [
             task(&|id| id == wanted),
             Some(Self::App(path.clone())),
@@ -75,6 +81,7 @@ impl Target {
             Some(Self::Job(job_of_service(wanted))),
             last.parse().ok().map(|run| Self::Run { job: above.to_owned(), run }),
             Some(Self::Group(path)),
+            tasks.iter().find(is_container).map(|it| Self::Task(it.id.clone())),
             Some(Self::Part(wanted.to_owned())),
         ];
         meanings.into_iter().flatten().find(|target| tasks.iter().any(|it| target.contains(it)))
@@ -116,8 +123,10 @@ impl Target {
 
 /// The job that the service `PROJECT/SERVICE` of a Compose file becomes if it ends.
 pub(crate) fn job_of_service(name: &str) -> String {
-    match name.trim_start_matches('/').split_once('/') {
-        Some((project, service)) => format!("{project}.{}", service.replace(['_', '.'], "-")),
+    match name.trim_start_matches('/').rsplit_once('/') {
+        Some((project, service)) => {
+            format!("{}.{}", project.replace('/', "."), service.replace(['_', '.'], "-"))
+        }
         None => name.to_owned(),
     }
 }

@@ -3,6 +3,7 @@
 use std::io::IsTerminal as _;
 
 use meros_proto::time::Timestamp;
+pub(crate) use meros_services::task::app_of;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -91,11 +92,6 @@ pub(crate) fn id_matches(id: &str, text: &str) -> bool {
 /// An app's id as it appears in the ids of its tasks: `/shop/web` is `shop_web`.
 pub(crate) fn in_task_id(app: &str) -> String {
     app.trim_start_matches('/').replace('/', "_")
-}
-
-/// The absolute id of the app or pod that a task of Marathon belongs to.
-pub(crate) fn app_of(task: &str) -> Option<String> {
-    task.rsplit_once(".instance-").map(|(app, _)| format!("/{}", app.replace('_', "/")))
 }
 
 /// The job and the run that a task of the batch framework belongs to.

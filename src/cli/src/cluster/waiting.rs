@@ -12,19 +12,16 @@ pub(crate) fn reason(item: &Value) -> Option<String> {
     let is_delayed =
         item["delay"]["timeLeftSeconds"].as_u64() > Some(0) || item["delay"]["overdue"] == false;
     let rejections = item["processedOffersSummary"]["rejectSummaryLastOffers"].as_array();
-    let rejections: Vec<String> = rejections.into_iter().flatten().filter_map(rejection).collect();
+    if items(&item["blockers"]).any(|it| it["reason"] == "secret") {
+        return Some(format!("{count} {instances} to start"));
+    }
+    let rejections: Vec<String> =
+        rejections.into_iter().flatten().filter_map(|it| rejection(item, it)).collect();
     let why = match rejections.is_empty() {
         // Without the time that is left, which would be a new line each time.
         _ if is_delayed => "after failures, the next try is delayed".to_owned(),
         true => "waiting for offers of agents".to_owned(),
         false => format!("no agent fits: {}", rejections.join(", ")),
-    };
-    // Marathon counts both under one reason.
-    let why = match items(&item["blockers"]).any(|it| it["reason"] == "unsupported") {
-        true => {
-            why.replace("against the constraints", "unable to run it or against the constraints")
-        }
-        false => why,
     };
     Some(format!("{count} {instances} to start: {why}"))
 }
@@ -38,14 +35,17 @@ pub(crate) fn blockers(item: &Value) -> Vec<String> {
 }
 
 /// How many agents were turned down for one reason.
-fn rejection(line: &Value) -> Option<String> {
+fn rejection(item: &Value, line: &Value) -> Option<String> {
     let count = line["declined"].as_u64().filter(|count| *count > 0)?;
-    Some(format!("{count} {}", in_words(line["reason"].as_str()?)))
+    Some(format!("{count} {}", in_words(item, line["reason"].as_str()?)))
 }
 
-/// Describes an agent that was turned down for `reason`.
-pub(crate) fn in_words(reason: &str) -> &str {
+/// Describes an agent that was turned down for `reason` when it was offered to `item`.
+pub(crate) fn in_words<'a>(item: &Value, reason: &'a str) -> &'a str {
+    let is_unsupported = items(&item["blockers"]).any(|it| it["reason"] == "unsupported");
     match reason {
+        // Marathon counts both under one reason.
+        "UnfulfilledConstraint" if is_unsupported => "unable to run it or against the constraints",
         "UnfulfilledRole" => "offered to another role",
         "UnfulfilledConstraint" => "against the constraints",
         "NoCorrespondingReservationFound" => "without the reservation",

@@ -4,16 +4,18 @@
 //! overrides variables, which would otherwise send the command to another cluster.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{env, fs, io};
 
 use clap::{ArgMatches, Command};
 use meros_runtime::{text_file, whole_file};
+use meros_sdk::http::trust_authorities;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::client::api;
+use crate::client::credential::{Credential, SESSION_NAMESPACE};
+use crate::client::front::Implied;
 use crate::failure::{Failure, carry_out};
 use crate::output::format::Format;
 use crate::output::table::Table;
@@ -40,7 +42,13 @@ enum Order {
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
         name: String,
         #[command(flatten)]
-        settings: Context,
+        settings: Box<Context>,
+        /// A file with an API token, or - for standard input. The token is stored in the context
+        #[arg(long, value_name = "FILE", conflicts_with = "credential_file")]
+        token_file: Option<PathBuf>,
+        /// The cluster's authority.pem, for https:// addresses. It is stored in the context
+        #[arg(long, value_name = "FILE")]
+        authority: Option<PathBuf>,
     },
     /// Send later commands to this cluster; `local` is that of `meros dev`
     Use { name: String },
@@ -53,16 +61,31 @@ enum Order {
 pub(crate) struct Context {
     /// Addresses of the masters, separated by commas
     #[arg(long, value_name = "HOST:PORT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    master: String,
-    /// Addresses of Marathon. Default: the masters' hosts
+    pub(super) master: String,
+    /// Addresses of Marathon. Default: the masters if they forward, else their hosts
     #[arg(long, value_name = "HOST:PORT")]
     marathon: Option<String>,
-    /// Addresses of the batch framework. Default: the masters' hosts
+    /// Addresses of the batch framework. Default: the masters if they forward, else their hosts
     #[arg(long, value_name = "HOST:PORT")]
     batch: Option<String>,
     /// A file with PRINCIPAL:SECRET. Only its path is stored
     #[arg(long, value_name = "FILE")]
-    credential_file: Option<PathBuf>,
+    pub(super) credential_file: Option<PathBuf>,
+    #[arg(skip)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) token: Option<String>,
+    /// The identity provider at which `meros login` got the token.
+    #[arg(skip)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) provider: Option<String>,
+    /// The only namespace in which that token had rights then.
+    #[arg(skip)]
+    #[serde(rename = "namespace", skip_serializing_if = "Option::is_none")]
+    pub(super) session_namespace: Option<String>,
+    /// In PEM.
+    #[arg(skip)]
+    #[serde(rename = "authority", skip_serializing_if = "Option::is_none")]
+    pub(super) certificates: Option<String>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -89,11 +112,13 @@ async fn execute(order: Order) -> Result<(), Failure> {
             all.print(format);
             return Ok(());
         }
-        Order::Set { name, mut settings } => {
+        Order::Set { name, mut settings, token_file, authority } => {
+            settings.token = token_file.as_deref().map(read_token).transpose()?;
+            settings.certificates = authority.as_deref().map(read_authority).transpose()?;
             settings.credential()?;
             settings.credential_file =
                 settings.credential_file.map(|file| std::path::absolute(&file).unwrap_or(file));
-            all.contexts.insert(name.clone(), settings);
+            all.contexts.insert(name.clone(), *settings);
             format!("saved; choose it with `meros context use {name}` or --context {name}")
         }
         Order::Use { name } => {
@@ -118,6 +143,38 @@ async fn execute(order: Order) -> Result<(), Failure> {
     Ok(())
 }
 
+pub(super) fn read_token(file: &Path) -> Result<String, Failure> {
+    let failed = |why: &dyn std::fmt::Display| Failure::new(format!("{}: {why}", file.display()));
+    let text = text_file::read(if file == Path::new("-") { Path::new("/dev/stdin") } else { file });
+    let text = text.map_err(|error| failed(&error))?;
+    let is_one_word = text.trim().bytes().all(|it| it.is_ascii_graphic());
+    meros_access::api_token::in_header(&format!("Bearer {text}"))
+        .filter(|_| is_one_word)
+        .ok_or_else(|| failed(&"expected one line with a token, as `meros token create` prints it"))
+}
+
+pub(super) fn read_authority(file: &Path) -> Result<String, Failure> {
+    let text = text_file::read(file).map_err(|error| error.to_string());
+    let checked = text.and_then(|text| match text.contains("PRIVATE KEY") {
+        true => Err("it has a private key: use authority.pem".to_owned()),
+        false => trust_authorities(text.as_bytes()).map(|()| text),
+    });
+    checked.map_err(|why| Failure::new(format!("{}: {why}", file.display())))
+}
+
+/// The context with this name, or else the current one, if it exists.
+pub(super) fn find(name: Option<&str>) -> Result<Option<(String, Context)>, Failure> {
+    let mut all = Contexts::read()?;
+    Ok(name.or(all.current.as_deref()).and_then(|name| all.contexts.remove_entry(name)))
+}
+
+pub(super) fn store(name: &str, context: Context, as_current: bool) -> Result<(), Failure> {
+    let mut all = Contexts::read()?;
+    all.contexts.insert(name.to_owned(), context);
+    all.current = as_current.then(|| name.to_owned()).or(all.current);
+    all.write().map_err(|error| in_file(&error))
+}
+
 pub(crate) fn names() -> Vec<String> {
     Contexts::read().unwrap_or_default().contexts.into_keys().collect()
 }
@@ -128,25 +185,50 @@ pub fn apply(
     first: ArgMatches,
     parse: impl Fn(Command) -> ArgMatches,
 ) -> Result<ArgMatches, Failure> {
+    if let Some(path) = crate::arguments::argument::<PathBuf>(&first, "identity") {
+        Credential::of_identity(path)?.choose();
+    }
     let all = Contexts::read()?;
     let named =
         crate::arguments::argument::<String>(&first, "context").filter(|name| !name.is_empty());
-    let Some(name) = named.or(all.current.as_ref()) else { return Ok(first) };
+    let Some(name) = named.or(all.current.as_ref()) else {
+        declare_implied(&first, &Context::default());
+        return Ok(first);
+    };
     let context = all.get(name)?;
     // clap keeps defaults for the life of the process.
     let addresses = context.addresses().map(|(flag, address)| (flag, &*address.leak()));
     let matches = parse(with_defaults(command, &addresses, named.is_some()));
+    declare_implied(&matches, context);
     // Its credential is never sent to other addresses.
     let is_followed = addresses.iter().all(|(flag, own)| {
         crate::arguments::argument::<String>(&matches, flag).is_none_or(|used| used == own)
     });
     if is_followed
-        && (named.is_some() || env::var_os(api::CREDENTIAL).is_none())
+        && (named.is_some() || Credential::of_variables().is_none())
         && let Some(credential) = context.credential()?
     {
-        api::CONTEXT_CREDENTIAL.get_or_init(|| credential);
+        credential.choose();
+        if let Some(namespace) = &context.session_namespace {
+            SESSION_NAMESPACE.get_or_init(|| namespace.clone());
+        }
+    }
+    if let Some(certificates) = context.certificates.as_ref().filter(|_| is_followed) {
+        trust_authorities(certificates.as_bytes()).map_err(|why| in_file(&why))?;
     }
     Ok(matches)
+}
+
+/// Notes the roles whose address neither the line nor `context` gives.
+fn declare_implied(line: &ArgMatches, context: &Context) {
+    let Some(masters) = crate::arguments::argument::<String>(line, "master") else { return };
+    for (role, stored) in [("marathon", &context.marathon), ("batch", &context.batch)] {
+        if let Some(default) =
+            crate::arguments::default_used(line, role).filter(|_| stored.is_none())
+        {
+            Implied::declare(role, default, masters);
+        }
+    }
 }
 
 fn with_defaults(
@@ -181,8 +263,10 @@ impl Context {
         ]
     }
 
-    fn credential(&self) -> Result<Option<String>, Failure> {
-        let Some(file) = &self.credential_file else { return Ok(None) };
+    fn credential(&self) -> Result<Option<Credential>, Failure> {
+        let Some(file) = &self.credential_file else {
+            return Ok(self.token.clone().map(Credential::Token));
+        };
         let failed =
             |why: &dyn std::fmt::Display| Failure::new(format!("{}: {why}", file.display()));
         let text = text_file::read(file).map_err(|error| failed(&error))?;
@@ -191,7 +275,7 @@ impl Context {
         let (principal, secret) = line
             .and_then(|it| it.split_once([':', ' ', '\t']))
             .ok_or_else(|| failed(&"expected one line, PRINCIPAL:SECRET"))?;
-        Ok(Some(format!("{principal}:{}", secret.trim_start())))
+        Ok(Some(Credential::Password(format!("{principal}:{}", secret.trim_start()))))
     }
 }
 
@@ -225,7 +309,11 @@ impl Contexts {
 
     fn print(&self, format: Format) {
         if format.is_data() {
-            return format.print(&json!(self));
+            let mut shown = json!(self);
+            for (name, _) in self.contexts.iter().filter(|(_, it)| it.token.is_some()) {
+                shown["contexts"][name]["token"] = "(hidden)".into();
+            }
+            return format.print(&shown);
         }
         let mut table = Table::new(&["NAME", "CURRENT", "MASTER", "MARATHON", "BATCH"]);
         for (name, context) in &self.contexts {

@@ -8,7 +8,7 @@ use meros_draft::json::{items, text};
 use meros_proto::v1::master;
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::clock::Clock;
-use meros_sdk::http::Method;
+use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::client::addresses::{BatchAddress, Cluster};
@@ -115,8 +115,12 @@ async fn follow(
         errln!("warning: lost {}; events are missing until it is back", api.address());
         stream = loop {
             tokio::time::sleep(RECONNECT_DELAY).await;
-            if let Ok(stream) = Stream::open(source, api).await {
-                break stream;
+            match Stream::open(source, api).await {
+                Ok(stream) => break stream,
+                Err(failure) if failure.has_status(StatusCode::UNAUTHORIZED) => {
+                    return Err(failure);
+                }
+                Err(_) => {}
             }
         };
         errln!("listening to {} again", api.address());

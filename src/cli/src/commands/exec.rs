@@ -56,6 +56,9 @@ pub(crate) struct Options {
     /// Set a variable. Without a value it gets the one that it has here
     #[arg(short, long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
+    /// Start in this directory. The container needs /bin/sh for that
+    #[arg(short, long, value_name = "DIRECTORY")]
+    workdir: Option<String>,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -64,6 +67,16 @@ pub(crate) struct Options {
 pub(crate) struct AttachFlags {
     /// The task's id or a part of it; an app's id means one of its instances
     task: String,
+    #[command(flatten)]
+    keys: AttachOptions,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct AttachOptions {
     /// Send standard input to the task
     #[arg(short, long)]
     interactive: bool,
@@ -73,10 +86,6 @@ pub(crate) struct AttachFlags {
     /// Pass SIGINT, SIGTERM, SIGHUP and SIGQUIT to the task instead of detaching
     #[arg(long)]
     sig_proxy: bool,
-    #[command(flatten)]
-    confirmation: Confirmation,
-    #[command(flatten)]
-    cluster: Cluster,
 }
 
 /// A process on an agent, and what is sent to it.
@@ -93,10 +102,16 @@ const DETACH_KEYS: [u8; 2] = [0x10, 0x11];
 /// That of `docker exec` for a program that is missing or can't be executed.
 const EXIT_NOT_STARTED: u8 = 126;
 
+/// Runs a command in the directory `$1`. The agent's API has no field for that.
+const ENTER: &str = r#"CDPATH= cd -- "$1" || exit 126; shift; exec "$@""#;
+
 pub(crate) async fn attach(flags: AttachFlags) -> Result<(), Failure> {
     let Container { agent, id, .. } =
         locate(&flags.cluster, &flags.task, flags.confirmation).await?;
-    let session = Session { agent, id };
+    attach_to(Session { agent, id }, flags.keys).await
+}
+
+pub(crate) async fn attach_to(session: Session, flags: AttachOptions) -> Result<(), Failure> {
     let attach = json!({"container_id": session.container_id()});
     let call = json!({"type": "ATTACH_CONTAINER_OUTPUT", "attach_container_output": attach});
     let input = if flags.interactive { read_input(true) } else { mpsc::channel(1).1 };
@@ -113,18 +128,34 @@ pub(crate) async fn run_in(
     cluster: &Cluster,
     task: &str,
     command: Vec<String>,
-    Streams { interactive, tty }: Streams,
+    streams: Streams,
     options: Options,
 ) -> Result<(), Failure> {
     let container = locate(cluster, task, options.confirmation).await?;
-    let session = Session::inside(&container.agent, &container.id)?;
-    let variables = options.env.iter().filter_map(|text| match text.split_once('=') {
+    run_as(Session::inside(&container.agent, &container.id)?, command, streams, options).await
+}
+
+/// The `Environment` of options such as `NAME=VALUE` and `NAME`.
+pub(crate) fn environment(options: &[String]) -> Value {
+    let variables = options.iter().filter_map(|text| match text.split_once('=') {
         Some((name, value)) => Some(json!({"name": name, "value": value})),
         None => Some(json!({"name": text, "value": std::env::var(text).ok()?})),
     });
+    json!({"variables": Vec::from_iter(variables)})
+}
+
+/// Runs a command as a new session, and exits with its code.
+pub(crate) async fn run_as(
+    session: Session,
+    command: Vec<String>,
+    Streams { interactive, tty }: Streams,
+    options: Options,
+) -> Result<(), Failure> {
+    let enter = options.workdir.iter().flat_map(|it| ["/bin/sh", "-c", ENTER, "sh", it]);
+    let command = Vec::from_iter(enter.chain(command.iter().map(String::as_str)));
     let command = json!({
         "shell": false, "value": command[0], "arguments": command, "user": options.user,
-        "environment": {"variables": Vec::from_iter(variables)},
+        "environment": environment(&options.env),
     });
     let mut launch = json!({"container_id": session.container_id(), "command": command});
     if tty {
@@ -136,7 +167,9 @@ pub(crate) async fn run_in(
         Remote { session, input, is_raw, takes_signals: true, can_detach: false }.talk(&call).await;
     talked.map_err(|failure| {
         let text = failure.to_string();
-        let is_program = ["No such file", "Permission denied"].iter().any(|why| text.contains(why));
+        let is_program = ["No such file", "Permission denied", "no such user"]
+            .iter()
+            .any(|why| text.contains(why));
         match is_program && failure.has_status(StatusCode::BAD_REQUEST) {
             true => failure.exit_code(EXIT_NOT_STARTED),
             false => failure,
@@ -156,7 +189,7 @@ impl Remote {
             Err(failure) = send_signals(agent, id), if self.takes_signals => return Err(failure),
         }
         drop(raw_mode);
-        exit_with_status(agent, id).await
+        std::process::exit(exit_code(agent, id).await?)
     }
 }
 
@@ -182,13 +215,14 @@ async fn send_signals(agent: &Api, id: &Value) -> Result<Infallible, Failure> {
     }
 }
 
-async fn exit_with_status(agent: &Api, id: &Value) -> Result<(), Failure> {
+/// Waits for the end of a container or session. Returns its exit code as a shell would.
+pub(crate) async fn exit_code(agent: &Api, id: &Value) -> Result<i32, Failure> {
     let wait = json!({"type": "WAIT_CONTAINER", "wait_container": {"container_id": id}});
     let status =
         agent.call(Method::POST, "/api/v1", Some(&wait)).await?["wait_container"]["exit_status"]
             .as_i64();
     let status = status.ok_or_else(|| Failure::new("the command's exit code is unknown"))? as i32;
-    std::process::exit(match status & 0x7f {
+    Ok(match status & 0x7f {
         0 => status >> 8,
         signal => 128 + signal,
     })

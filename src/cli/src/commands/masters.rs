@@ -1,5 +1,7 @@
 //! `meros master VERB`: lists the masters, and changes the members and the leader.
 
+use std::time::Duration;
+
 use clap::Subcommand;
 use meros_sdk::http::Method;
 use serde::Deserialize;
@@ -28,6 +30,9 @@ pub(crate) enum Order {
         /// Create new tokens, and revoke the old ones. Hosts that have joined stay members
         #[arg(long)]
         change: bool,
+        /// Print tokens that expire after this time, such as 1h, and name all masters
+        #[arg(long, value_name = "SPAN", value_parser = meros_proto::spans::parse)]
+        ttl: Option<Duration>,
         #[command(flatten)]
         cluster: Cluster,
         #[command(flatten)]
@@ -70,6 +75,7 @@ struct Master {
 struct Invitations {
     master: String,
     agent: String,
+    expires: Option<String>,
 }
 
 /// Runs a subcommand.
@@ -81,7 +87,9 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         Order::Transfer(which) => {
             ("transfer", which, "is asked to lead: look with `meros master list`")
         }
-        Order::Tokens { change, cluster, format } => return tokens(change, &cluster, format).await,
+        Order::Tokens { change, ttl, cluster, format } => {
+            return tokens(change, ttl, &cluster, format).await;
+        }
         Order::RenewCa { cluster } => return renew_authority(&cluster).await,
     };
     let Which { which, confirmation, cluster } = which;
@@ -114,21 +122,37 @@ async fn renew_authority(cluster: &Cluster) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn tokens(change: bool, cluster: &Cluster, format: Format) -> Result<(), Failure> {
-    let (api, body) = (Api::master(&cluster.master), json!({ "change": change }));
+async fn tokens(
+    change: bool,
+    ttl: Option<Duration>,
+    cluster: &Cluster,
+    format: Format,
+) -> Result<(), Failure> {
+    let (api, body) = (
+        Api::master(&cluster.master),
+        json!({ "change": change, "ttl_seconds": ttl.map(|it| it.as_secs()) }),
+    );
     let answer = api.call(Method::POST, "/masters/tokens", Some(&body)).await?;
+    if ttl.is_some() && answer["expires"].is_null() {
+        return Err(Failure::new("tokens that expire need release 0.3.0 or later on all masters"));
+    }
     if format.is_data() {
         format.print(&answer);
         return Ok(());
     }
-    let Invitations { master, agent } =
+    let Invitations { master, agent, expires } =
         serde_json::from_value(answer).map_err(|error| Failure::new(error.to_string()))?;
     outln!("On each host that is to join, run one of:\n");
     outln!("    meros master --join {master}\n    meros agent --join {agent}\n");
+    if let Some(expires) = expires {
+        outln!("The tokens expire at {expires}. Hosts that have joined by then stay members.");
+    }
     // The address that this command used may be on loopback.
     let used = api.address();
     let scheme = if used.starts_with("https://") { "https://" } else { "" };
-    let address = master.rsplit_once('@').map_or(used, |(_, at)| format!("{scheme}{at}"));
+    let address = master
+        .rsplit_once('@')
+        .map_or(used, |(_, at)| format!("{scheme}{}", at.replace(',', &format!(",{scheme}"))));
     outln!("To run apps, start on any host: meros marathon --master {address}");
     Ok(())
 }

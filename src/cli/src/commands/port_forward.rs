@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::select_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use meros_sdk::http::StatusCode;
+use meros_sdk::http::{Method, StatusCode};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -25,6 +25,11 @@ use crate::output::terminal::escape;
 /// Further ones wait. Each is one of the agent's sessions.
 const CONNECTIONS_MAX: usize = 256;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// While a connection waits for its agent, that is probed after each pause, and is silent after the timeout.
+const PROBE_PAUSE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// So many instances are tried for one connection.
+const TRIED_MAX: usize = 5;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
@@ -111,17 +116,26 @@ async fn listen(addresses: &[IpAddr], mut port: u16) -> Result<Vec<TcpListener>,
 impl Destination<'_> {
     /// Fails only if no later connection could work either.
     async fn serve(&self, mut client: TcpStream, port: u16) -> Result<(), Failure> {
-        let instance = Rc::clone(&self.instance.borrow());
+        let mut instance = Rc::clone(&self.instance.borrow());
         let is_fixed = matches!(instance.target, Target::Task(_) | Target::Part(_));
-        let opened = match open(&instance, port).await {
-            Err(failure) if has_gone(&failure) => {
-                match instance.find_again(self.master, self.name).await {
-                    Ok(other) => open(&self.move_to(other), port).await,
-                    Err(failure) if is_fixed && !failure.is_unanswered => return Err(failure),
-                    Err(failure) => Err(failure),
-                }
-            }
-            opened => opened,
+        let mut tried = Vec::new();
+        let opened = loop {
+            let is_last = tried.contains(&instance.container.task) || tried.len() + 1 == TRIED_MAX;
+            tried.push(instance.container.task.clone());
+            let other = tokio::select! {
+                opened = open(&instance, port) => match opened {
+                    Err(failure) if has_gone(&failure) && !is_last => {
+                        instance.find_again(self.master, self.name, &tried).await
+                    }
+                    opened => break opened,
+                },
+                other = self.instead_of_silent(&instance, &tried), if !is_last => Ok(other),
+            };
+            instance = match other {
+                Ok(other) => self.move_to(other),
+                Err(failure) if is_fixed && !failure.is_unanswered => return Err(failure),
+                Err(failure) => break Err(failure),
+            };
         };
         let carried = match opened {
             Err(failure) if failure.has_status(StatusCode::UNAUTHORIZED) => return Err(failure),
@@ -134,6 +148,21 @@ impl Destination<'_> {
             errln!("warning: a connection to port {port} failed: {failure}");
         }
         Ok(())
+    }
+
+    /// Returns when the agent of `instance` is silent, and there is an instance that wasn't `tried`.
+    async fn instead_of_silent(&self, instance: &Running, tried: &[String]) -> Running {
+        loop {
+            tokio::time::sleep(PROBE_PAUSE).await;
+            let probe = instance.container.agent.bytes(Method::GET, "/health");
+            let answer = tokio::time::timeout(PROBE_TIMEOUT, probe).await.ok();
+            if answer.is_none_or(|it| it.is_err_and(|failure| failure.is_unanswered))
+                && let Ok(other) = instance.find_again(self.master, self.name, tried).await
+                && !tried.contains(&other.container.task)
+            {
+                return other;
+            }
+        }
     }
 
     fn move_to(&self, other: Running) -> Rc<Running> {

@@ -130,7 +130,7 @@ pub(crate) fn text(amounts: &Amounts) -> String {
     amounts.iter().map(one).collect::<Vec<_>>().join(";")
 }
 
-fn amounts(text: &str) -> Result<Amounts, String> {
+pub(crate) fn amounts(text: &str) -> Result<Amounts, String> {
     let text = &meros_draft::units::resources(text)?;
     let parsed = Resources::parse(text, &Role::star()).map_err(|error| error.to_string())?;
     if let Some(other) = parsed.iter().find(|one| one.as_scalar().is_none()) {

@@ -94,7 +94,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
 }
 
 async fn measure(agent: &Agent, wanted: &Wanted<'_>) -> Result<Vec<Usage>, Failure> {
-    let api = Api::agent(agent.address());
+    let api = agent.api();
     let before: Vec<Sample> = api.get("/monitor/statistics").await?;
     tokio::time::sleep(CPU_SAMPLE).await;
     let after: Vec<Sample> = api.get("/monitor/statistics").await?;
@@ -161,5 +161,5 @@ fn print(flags: &Flags, rows: Vec<Usage>) {
             format!("{:.1}", it.disk),
         ]);
     }
-    table.print("no running tasks");
+    table.print(&Api::master(&flags.listing.cluster.master).none_of("running tasks"));
 }

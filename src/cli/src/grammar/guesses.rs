@@ -8,6 +8,7 @@ const GUESSES: &[(&str, &str, &str)] = &[
         "Swarm's services are apps here: `meros app run`, `update`, `scale`, `ps`, `logs` and so on",
     ),
     ("stack", "", "`meros compose up FILE`, `ls`, `ps` and `down` take stack files"),
+    ("swarm", "", "`meros init`, `join`, `join-token` and `leave`"),
     ("rollout", "", "`meros deployment list`, `meros app history`, `rollback` and `restart`"),
     ("get", "", "`meros app list`, `meros task list` and `meros agent list`"),
     ("stats", "", "`meros top`"),

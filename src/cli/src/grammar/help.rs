@@ -6,10 +6,25 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Workloads", &["app", "pod", "group", "job", "compose", "apply", "deployment", "service"]),
     (
         "Troubleshooting",
-        &["status", "why", "task", "logs", "exec", "attach", "cp", "port-forward", "top", "events"],
+        &[
+            "status",
+            "why",
+            "task",
+            "logs",
+            "exec",
+            "attach",
+            "cp",
+            "port-forward",
+            "top",
+            "events",
+            "container",
+        ],
     ),
+    ("Settings of workloads", &["secret", "config"]),
+    ("Set-up", &["init", "join", "join-token", "leave"]),
     ("Cluster", &["dev", "master", "agent", "marathon", "batch", "maintenance", "doctor", "debug"]),
-    ("Sharing resources", &["framework", "role", "quota", "weight", "priority"]),
+    ("Sharing resources", &["namespace", "framework", "role", "quota", "weight", "priority"]),
+    ("Users", &["login", "logout", "token", "auth"]),
 ];
 
 const RULES: &str = "\

@@ -56,6 +56,11 @@ impl Confirmation {
     }
 }
 
+/// Whether the user says yes at a terminal. No option answers it.
+pub(crate) fn is_agreed(question: &str) -> bool {
+    is_interactive() && agrees(question)
+}
+
 fn is_interactive() -> bool {
     std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
 }

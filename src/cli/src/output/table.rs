@@ -102,6 +102,7 @@ pub(crate) fn painted(text: &str, colours: bool) -> String {
         | "disconnected"
         | "inactive"
         | "disk full"
+        | "Docker down"
         | "unreachable"
         | "failing"
         | "silent"

@@ -40,10 +40,15 @@ fn compose_and_swarm_differ_in_restarts_and_in_what_a_failing_check_does() {
         ("", "/taskKillGracePeriodSeconds", json!(10), json!(10)),
         ("", "/backoffSeconds", Value::Null, json!(5)),
         ("", "/maxLaunchDelaySeconds", json!(60), Value::Null),
-        ("", "/labels/MEROS_RESTART", json!("on-failure"), Value::Null),
+        ("", "/labels/MEROS_RESTART", json!("never"), Value::Null),
         ("", "/labels/MEROS_IMAGE_HEALTHCHECK", json!("kill=false"), json!("true")),
-        ("expose: [1]", "/labels/MEROS_RESTART", Value::Null, Value::Null),
-        (check, "/labels/MEROS_RESTART", Value::Null, Value::Null),
+        ("expose: [1]", "/labels/MEROS_RESTART", json!("never"), Value::Null),
+        (
+            "deploy: {restart_policy: {delay: 1s}}",
+            "/labels/MEROS_RESTART",
+            Value::Null,
+            Value::Null,
+        ),
         ("restart: always", "/labels/MEROS_RESTART", Value::Null, Value::Null),
         ("restart: on-failure", "/labels/MEROS_RESTART", json!("on-failure"), json!("on-failure")),
         (check, "/healthChecks/0/maxConsecutiveFailures", json!(0), json!(4)),
@@ -76,4 +81,23 @@ fn services_of_release_0_2_0_keep_their_definitions() {
     let deployed = Deployed::of(wanted["apps"].as_array().expect("apps").iter());
     let files = [("c.yaml", &include_bytes!("0.2.0.yaml")[..])];
     assert_eq!(map_for(&files, &Selection::default(), &deployed).group, wanted);
+}
+
+#[test]
+fn a_service_keeps_configs_in_its_definition_if_it_has_them_there() {
+    let text = b"services: {a: {image: x, configs: [c]}}\nconfigs: {c: {content: hi}}";
+    let app_in = |deployed: &Deployed| {
+        map_for(&[("c.yaml", text)], &Selection::default(), deployed).group["apps"][0].clone()
+    };
+    let mut without_objects = Deployed::default();
+    without_objects.stores_configs = false;
+    let of_0_2_0 = json!({"labels": {"MEROS_COMPOSE_SERVICE": "a"}});
+    for first in [app_in(&without_objects), app_in(&Deployed::of([&of_0_2_0].into_iter()))] {
+        assert_eq!(
+            (&first["fetch"][0]["uri"], &first["secrets"]),
+            (&json!("data:;base64,aGk="), &Value::Null)
+        );
+        assert_eq!(app_in(&Deployed::of([&first].into_iter())), first);
+    }
+    assert!(!app_in(&Deployed::default()).to_string().contains("aGk="));
 }

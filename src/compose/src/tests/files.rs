@@ -123,7 +123,7 @@ fn a_bad_file_is_refused_with_the_cause_and_the_place() {
         ),
         ("services: {a: {extends: b}, b: {extends: a}}", "in a cycle"),
         ("include: [c.yaml]", "in a cycle"),
-        ("name: a/b", "can't name a project"),
+        ("name: a/b/c", "can't name a project"),
         (&laughs, "larger than 16 MiB"),
         (&"- ".repeat(100), "nested deeper"),
         (&"#".repeat(2 << 20), "c.yaml is larger than 1 MiB"),

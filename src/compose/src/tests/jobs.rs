@@ -111,3 +111,14 @@ fn named_services_bring_their_dependencies_and_activate_their_profiles() {
     assert_eq!(ids(&select("tool", false)), "/s/tool");
     select("tools", false).assert_says("error", "nor a service of c.yaml; did you mean 'tool'?");
 }
+
+#[test]
+fn the_task_s_user_of_apps_and_jobs_is_apart_from_that_in_the_container() {
+    let users = "image: x, user: u, x-meros-task-user: alice";
+    let mapped = project(&format!(
+        "a: {{{users}, ports: [1]}}, b: {{{users}, deploy: {{mode: replicated-job}}}}"
+    ));
+    let (app, job) = (&mapped.group["apps"][0], &mapped.group["jobs"][0]["task"]);
+    assert_eq!((&app["user"], &job["user"]), (&json!("alice"), &json!("alice")));
+    assert_eq!(job["docker"]["parameters"][0], json!({"key": "user", "value": "u"}));
+}

@@ -19,7 +19,8 @@ volumes:
   old: {{external: true}}
   kept: {{x-meros-size: 1g}}
   nfs: {{driver_opts: {{o: 'addr=h,ro'}}}}
-configs: {{page: {{content: hi}}, file: {{file: f}}, outer: {{external: true}}}}"
+configs: {{page: {{content: hi}}, file: {{file: f}}, outer: {{external: true}}}}
+secrets: {{pw: {{environment: A}}, key: {{file: f, name: Key}}, unset: {{environment: B}}}}"
     );
     map(&[("c.yaml", text.as_bytes()), ("f", b"\xff")])
 }
@@ -97,6 +98,18 @@ fn keys_become_fields_of_the_app() {
             json!({"parallelism": 5, "delay": "2secs", "order": "start-first"}),
         ),
         ("deploy: {restart_policy: {delay: 7s}}", "/backoffSeconds", json!(7)),
+        ("restart: no, expose: [1]", "/labels/MEROS_RESTART", json!("never")),
+        ("restart: no, volumes: ['kept:/k']", "/labels/MEROS_RESTART", json!("never")),
+        ("restart: no, deploy: {mode: global}", "/labels/MEROS_RESTART", json!("never")),
+        ("restart: 'on-failure:3'", "/labels/MEROS_RESTART_MAX_ATTEMPTS", json!("3")),
+        (
+            "deploy: {restart_policy: {max_attempts: 2, window: 120s}}",
+            "/labels/MEROS_RESTART_WINDOW",
+            json!("2mins"),
+        ),
+        ("hostname: 'a{{.Task.Slot}}'", "/labels/MEROS_TEMPLATES", json!("true")),
+        ("environment: ['N={{.Node.ID}}']", "/labels/MEROS_TEMPLATES", json!("true")),
+        ("environment: ['N={{.Name}}']", "/labels/MEROS_TEMPLATES", Value::Null),
         (
             "healthcheck: {test: [CMD, test, a b], interval: 1m30s, start_period: 10s}",
             "/healthChecks",
@@ -120,7 +133,21 @@ fn keys_become_fields_of_the_app() {
         (
             "configs: [page]",
             "/container/volumes",
-            json!([{"containerPath": "/page", "hostPath": "configs/0", "mode": "RO"}]),
+            json!([{"containerPath": "/page", "secret": "s_page"}]),
+        ),
+        (
+            "secrets: [pw, {source: key, target: k}, {source: key, target: /k}]",
+            "/container/volumes",
+            json!([
+                {"containerPath": "/k", "secret": "Key"},
+                {"containerPath": "/run/secrets/k", "secret": "Key"},
+                {"containerPath": "/run/secrets/pw", "secret": "s_pw"},
+            ]),
+        ),
+        (
+            "configs: [{source: outer, x-meros-signal: HUP}], secrets: [{source: pw, uid: '7', mode: 0400}]",
+            "/secrets",
+            json!({"outer": {"source": "config:outer?signal=1"}, "s_pw": {"source": "s_pw?uid=7&mode=0400"}}),
         ),
         (
             "configs: [{source: file, mode: 0555}]",
@@ -300,13 +327,10 @@ fn what_works_differently_is_reported() {
         ("volumes: ['./d:/d']", "must exist on the agents"),
         ("volumes: ['data:/d']", "volumes.data: needs Docker"),
         ("volumes: ['kept:/k'], deploy: {update_config: {order: start-first}}", "stops first"),
-        ("restart: no, expose: [1]", "means on-failure here"),
-        ("restart: no, volumes: ['kept:/k']", "restarted whenever it ends"),
-        ("restart: 'on-failure:3'", "the number is ignored"),
         ("volumes: ['/a:/a:r']", "the option \"r\" is ignored"),
         ("command: a && b", "no shell runs it"),
-        ("environment: ['N={{.Task.Slot}}']", "templates aren't expanded"),
-        ("configs: [{source: page, mode: 0400}]", "the mode is ignored"),
+        ("environment: ['N={{.Task.Slots}}']", "can't be expanded"),
+        ("configs: [{source: page, mode: 0500}]", "the mode is ignored"),
     ] {
         let mapped = service(keys);
         mapped.assert_says("warning", says);
@@ -322,8 +346,8 @@ fn what_cannot_work_is_refused() {
             "c.yaml:3: services.a.enviroment: unknown key; did you mean 'environment'?",
         ),
         ("environment: [A: b]", "expecting NAME=VALUE"),
-        ("secrets: [s]", "no secrets yet"),
-        ("configs: [outer]", "stores no configs"),
+        ("secrets: [unset]", "the variable B is not set"),
+        ("secrets: [{source: pw, uid: me}]", "must be a number"),
         ("configs: [none]", "isn't defined"),
         ("volumes: ['none:/d']", "isn't defined"),
         ("volumes: ['/a:b']", "must be an absolute path"),

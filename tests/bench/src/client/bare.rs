@@ -25,10 +25,10 @@ pub(crate) struct MinimalFramework {
 
 impl MinimalFramework {
     pub(crate) async fn subscribe(master: SocketAddr, name: &str) -> anyhow::Result<Self> {
-        let (mut events, stream) = Events::open(master, name).await?;
+        let (mut events, stream) = Events::open(&master.into(), name).await?;
         let (to_self, answers) = mpsc::unbounded_channel();
         let connection = CallConnection::open(master, to_self).await?;
-        let encoder = CallEncoder::new(master, &stream, events.framework().await?);
+        let encoder = CallEncoder::new(&master.into(), &stream, events.framework().await?);
         Ok(Self { events, encoder, connection, answers, asked: 0 })
     }
 

@@ -12,6 +12,19 @@ use prost::Message;
 /// The framework's user. No program runs as this user.
 const USER: &str = "root";
 
+/// A master, and the header `Authorization` if it needs one.
+#[derive(Debug, Clone)]
+pub(crate) struct Endpoint {
+    pub(crate) address: SocketAddr,
+    pub(crate) authorization: Option<String>,
+}
+
+impl From<SocketAddr> for Endpoint {
+    fn from(address: SocketAddr) -> Self {
+        Self { address, authorization: None }
+    }
+}
+
 /// The parts that all calls of a framework have in common.
 #[derive(Debug, Clone)]
 pub(crate) struct CallEncoder {
@@ -21,7 +34,7 @@ pub(crate) struct CallEncoder {
 }
 
 /// A complete SUBSCRIBE request of a framework that wants no offers until it revives.
-pub(crate) fn subscribe(master: SocketAddr, name: &str) -> Vec<u8> {
+pub(crate) fn subscribe(master: &Endpoint, name: &str) -> Vec<u8> {
     let multi_role = v1::framework_info::capability::Type::MultiRole;
     let capability = v1::framework_info::Capability { r#type: Some(multi_role as i32) };
     let info = v1::FrameworkInfo {
@@ -45,7 +58,7 @@ pub(crate) fn subscribe(master: SocketAddr, name: &str) -> Vec<u8> {
 
 impl CallEncoder {
     /// For the framework and stream with these ids.
-    pub(crate) fn new(master: SocketAddr, stream: &str, framework: v1::FrameworkId) -> Self {
+    pub(crate) fn new(master: &Endpoint, stream: &str, framework: v1::FrameworkId) -> Self {
         Self { head: format!("{}Mesos-Stream-Id: {stream}\r\n", head(master)), framework }
     }
 
@@ -116,9 +129,11 @@ impl CallEncoder {
     }
 }
 
-fn head(master: SocketAddr) -> String {
+fn head(Endpoint { address, authorization }: &Endpoint) -> String {
+    let authorization = authorization.as_ref().map(|it| format!("Authorization: {it}\r\n"));
+    let authorization = authorization.unwrap_or_default();
     format!(
-        "POST /api/v1/scheduler HTTP/1.1\r\nHost: {master}\r\n\
+        "POST /api/v1/scheduler HTTP/1.1\r\nHost: {address}\r\n{authorization}\
          Content-Type: application/x-protobuf\r\nAccept: application/x-protobuf\r\n"
     )
 }

@@ -1,7 +1,5 @@
 //! The event stream: a chunked body of RecordIO.
 
-use std::net::SocketAddr;
-
 use anyhow::{Context, bail, ensure};
 use meros_proto::recordio::Decoder;
 use meros_proto::v1::FrameworkId;
@@ -27,8 +25,11 @@ pub(super) struct Events {
 
 impl Events {
     /// Subscribes. Also returns the stream's id.
-    pub(super) async fn open(master: SocketAddr, name: &str) -> anyhow::Result<(Self, String)> {
-        let mut stream = connection::connect(master).await?;
+    pub(super) async fn open(
+        master: &encoder::Endpoint,
+        name: &str,
+    ) -> anyhow::Result<(Self, String)> {
+        let mut stream = connection::connect(master.address).await?;
         stream.write_all(&encoder::subscribe(master, name)).await.context("send SUBSCRIBE")?;
         let mut received = Vec::new();
         let head = loop {

@@ -14,6 +14,6 @@ mod workload;
 
 pub(crate) use bare::MinimalFramework;
 pub(crate) use connection::CallConnection;
-pub(crate) use encoder::CallEncoder;
+pub(crate) use encoder::{CallEncoder, Endpoint};
 pub(crate) use scheduler::{Outcome, Scheduler};
 pub(crate) use workload::{Shape, Workload};

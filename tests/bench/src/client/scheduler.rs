@@ -1,7 +1,6 @@
 //! A framework that launches one workload.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
@@ -12,7 +11,7 @@ use meros_proto::v1::{self, TaskState};
 use tokio::sync::mpsc;
 
 use super::connection::{Answered, CallConnection};
-use super::encoder::CallEncoder;
+use super::encoder::{CallEncoder, Endpoint};
 use super::events::Events;
 use super::workload::Workload;
 
@@ -60,15 +59,16 @@ struct Progress<'a> {
 impl Scheduler {
     /// Subscribes under this name, with a number of connections for calls. It gets no offers yet.
     pub(crate) async fn subscribe(
-        master: SocketAddr,
+        master: impl Into<Endpoint>,
         name: &str,
         lines: usize,
     ) -> anyhow::Result<Self> {
+        let master = &master.into();
         let (mut events, stream) = Events::open(master, name).await?;
         let (to_self, answers) = mpsc::unbounded_channel();
         let mut open = Vec::new();
         for _ in 0..lines {
-            open.push(CallConnection::open(master, to_self.clone()).await?);
+            open.push(CallConnection::open(master.address, to_self.clone()).await?);
         }
         let id = events.framework().await?;
         Ok(Self {

@@ -1,6 +1,9 @@
 //! The tasks that a framework launches.
 
 use meros_proto::v1::{self, TaskState};
+use meros_sdk::http::{HttpClient, Method};
+
+const SECRET: &str = "bench";
 
 /// Identical tasks.
 #[derive(Debug, Clone)]
@@ -27,6 +30,8 @@ pub(crate) struct Shape {
     pub(crate) arguments: &'static [&'static str],
     /// The number of labels.
     pub(crate) labels: usize,
+    /// A variable has the secret that [`Shape::store_secret`] stores.
+    pub(crate) has_secret: bool,
 }
 
 impl Shape {
@@ -42,24 +47,58 @@ impl Shape {
         times(sum("cpus"), self.cpus).min(times(sum("mem"), self.mem))
     }
 
+    /// Stores the secret that the tasks refer to, if they have one.
+    pub(crate) async fn store_secret(&self, master: std::net::SocketAddr) -> anyhow::Result<()> {
+        if self.has_secret {
+            let (url, body) = (
+                format!("http://{master}/objects/secrets/{SECRET}"),
+                r#"{"spec":{"text":"value"}}"#,
+            );
+            let answer = HttpClient::new().request(Method::PUT, &url, &[], body.to_owned()).await?;
+            anyhow::ensure!(answer.status.is_success(), "{}", answer.text());
+        }
+        Ok(())
+    }
+
     /// The task without its id and agent.
     pub(crate) fn task(&self) -> v1::TaskInfo {
         let labels = (0..self.labels).map(|n| v1::Label {
             key: Some(format!("label-{n}")),
             value: Some(format!("value-{n}")),
         });
+        let mut resources = vec![scalar("cpus", self.cpus), scalar("mem", self.mem)];
+        // As Marathon does. Only then does the master look the secret up at ACCEPT.
+        for resource in resources.iter_mut().filter(|_| self.has_secret) {
+            resource.allocation_info.get_or_insert_default().role = Some("*".to_owned());
+        }
         v1::TaskInfo {
-            resources: vec![scalar("cpus", self.cpus), scalar("mem", self.mem)],
+            resources,
             command: Some(v1::CommandInfo {
                 shell: Some(false),
                 value: Some(self.program.to_owned()),
                 arguments: self.arguments.iter().map(|text| (*text).to_owned()).collect(),
+                environment: self.has_secret.then(secret_variable),
                 ..v1::CommandInfo::default()
             }),
             labels: (self.labels > 0).then(|| v1::Labels { labels: labels.collect() }),
             ..v1::TaskInfo::default()
         }
     }
+}
+
+fn secret_variable() -> v1::Environment {
+    let secret = v1::Secret {
+        r#type: Some(v1::secret::Type::Reference.into()),
+        reference: Some(v1::secret::Reference { name: Some(SECRET.to_owned()), key: None }),
+        value: None,
+    };
+    let variable = v1::environment::Variable {
+        name: Some("SECRET".to_owned()),
+        r#type: Some(v1::environment::variable::Type::Secret.into()),
+        value: None,
+        secret: Some(secret),
+    };
+    v1::Environment { variables: vec![variable] }
 }
 
 fn scalar(name: &str, value: f64) -> v1::Resource {
@@ -77,7 +116,14 @@ mod tests {
 
     #[test]
     fn as_many_fit_as_the_scarcer_resource_allows() {
-        let shape = Shape { cpus: 0.1, mem: 32.0, program: "x", arguments: &[], labels: 0 };
+        let shape = Shape {
+            cpus: 0.1,
+            mem: 32.0,
+            program: "x",
+            arguments: &[],
+            labels: 0,
+            has_secret: false,
+        };
         for (cpus, mem, fit) in
             [(1.0, 1_000.0, 10), (0.3, 1_000.0, 3), (1.0, 64.0, 2), (0.05, 64.0, 0)]
         {

@@ -2,6 +2,7 @@
 
 mod authentication;
 mod certificates;
+mod confinement;
 mod faults;
 mod servers;
 mod sources;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use meros_agent_services::{Resolver, TableGuard};
 use meros_launcher::setup::SetupStep;
+use meros_proto::containers::DEFAULT_BRIDGE;
 use tracing::warn;
 
 use super::bridge::Bridge;
@@ -30,14 +31,14 @@ pub(crate) struct Networks {
 impl Networks {
     pub(crate) fn new(config: &ContainerizerConfig, instance: &str) -> Self {
         let publish_address = config.publish_address;
-        let all = [(Network::DEFAULT_BRIDGE.to_owned(), None)]
+        let all = [(DEFAULT_BRIDGE.to_owned(), None)]
             .into_iter()
             .chain(config.flags.container_networks.clone());
         let bridges = all.map(|(name, subnet)| {
             let is_routed = match &config.flags.routed_networks {
                 Some(routed) => routed.contains(&name),
                 // Other hosts are given the addresses of containers on all but this one.
-                None => name != Network::DEFAULT_BRIDGE,
+                None => name != DEFAULT_BRIDGE,
             };
             let access = Access { publish_address, is_routed };
             (name.clone(), Arc::new(Mutex::new(Bridge::new(instance, &name, subnet, access))))

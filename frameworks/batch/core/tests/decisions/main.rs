@@ -7,5 +7,7 @@ mod notices;
 mod rounds;
 mod runs;
 mod schedules;
+mod secrets;
+mod space;
 mod triggers;
 mod world;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use meros_batch_core::notices::Notice;
 use meros_batch_core::run::{Parameters, RunId, RunInfo};
 use meros_batch_core::{Batch, Effect, Input, Millis, Refusal};
+use meros_objects::{Event, Object, Table};
 use meros_placement::{Agent, Offer};
 use meros_proto::ids::TaskId;
 use meros_proto::machine::{Core, Outputs};
@@ -14,7 +15,7 @@ use meros_proto::task_state::is_terminal;
 use meros_proto::time::{Mono, Now, Timestamp};
 use meros_proto::v1::task_status::Reason;
 use meros_proto::v1::{TaskInfo, TaskState};
-use meros_service_core::{Call, MasterEvent, TaskUpdate};
+use meros_service_core::{Call, ClaimWrite, MasterEvent, ObjectEvent, TaskUpdate};
 use serde_json::{Value, json};
 
 /// 2030-01-01T00:00:00Z
@@ -48,10 +49,14 @@ pub(crate) struct World {
     wants_list: bool,
     /// They share the 4 CPUs, and one of them is offered in each round.
     pub(crate) offered: VecDeque<&'static str>,
+    /// Of the offers.
+    pub(crate) role: &'static str,
     /// The agents that the master lists.
     pub(crate) listed: Vec<&'static str>,
     /// Sent, and not answered.
     pub(crate) notices: Vec<Notice>,
+    /// The masters'.
+    pub(crate) objects: Table,
 }
 
 fn clock(now: Millis, error: Millis) -> Now {
@@ -83,8 +88,10 @@ impl World {
             is_suppressed: false,
             wants_list: false,
             offered: ["agent"].into(),
+            role: "*",
             listed: vec!["agent"],
             notices: Vec::new(),
+            objects: Table::default(),
         };
         world.restart();
         jobs.iter().for_each(|job| world.put(job.clone()).unwrap());
@@ -162,6 +169,12 @@ impl World {
             region: None,
         }]
         .into();
+        self.change_object(Event::All(self.objects.all().cloned().collect()));
+    }
+
+    pub(crate) fn change_object(&mut self, event: Event) {
+        self.objects.apply(&event);
+        self.inbox.push_back(MasterEvent::Objects(ObjectEvent::Changed(event)));
     }
 
     pub(crate) fn recovered(&self) -> Batch {
@@ -214,7 +227,7 @@ impl World {
             agent: agent(self.offered[0]),
             attributes: Default::default(),
             resources: Resources::parse(&free, &Role::star()).unwrap(),
-            role: "*".into(),
+            role: self.role.into(),
             maintenance: None,
             held_for: None,
         }
@@ -250,6 +263,12 @@ impl World {
             Call::Reconcile { tasks } => {
                 tasks.into_iter().for_each(|(task, _)| self.reconcile(task));
             }
+            Call::Claim(ClaimWrite { key, claim, .. }) => self.change_object(match claim {
+                Some(claim) => {
+                    Event::Put(Arc::new(Object { key, spec: json!(claim), ..Object::default() }))
+                }
+                None => Event::Remove(key),
+            }),
             Call::Revive { .. } => self.is_suppressed = false,
             Call::Suppress { .. } => self.is_suppressed = true,
             Call::Decline { .. }

@@ -65,6 +65,6 @@ fn channel(address: &Address) -> Result<Channel, AddressError> {
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
     let connector =
-        tls::with_tls(connector, InnerProtocol::Http2).map_err(AddressError::Unbelievable)?;
+        tls::with_tls(connector, InnerProtocol::Http2, None).map_err(AddressError::Unbelievable)?;
     Ok(endpoint.connect_with_connector_lazy(connector))
 }

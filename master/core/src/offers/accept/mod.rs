@@ -62,7 +62,7 @@ impl Master {
         now: Now,
         index: FrameworkIx,
         offers: &[OfferId],
-        operations: Vec<Operation>,
+        mut operations: Vec<Operation>,
         filters: Filters,
         out: &mut Out,
     ) {
@@ -74,6 +74,22 @@ impl Master {
             numbers.iter().for_each(|number| self.demands.offer_declined(now.mono, *number));
         }
         let Some(mut pool) = self.take_offers(now, &numbers) else { return };
+        if let Some((framework, agent)) =
+            self.frameworks.all.get(index).zip(self.agents.get(pool.agent))
+        {
+            self.namespaces.admit(&pool.role, (&framework.spec.name, &agent.spec), &mut operations);
+            self.namespaces
+                .limit_tasks((&framework.spec.name, framework.tasks.len()), &mut operations);
+            let tasks = agent
+                .tasks
+                .iter()
+                .filter_map(|(of, id)| Some(&*self.frameworks.all.get(*of)?.tasks.get(id)?.task));
+            self.namespaces.limit_ports(
+                &pool.role,
+                (&agent.spec.resources, tasks),
+                &mut operations,
+            );
+        }
         let offered = pool.remaining.clone();
         for operation in operations {
             match operation {

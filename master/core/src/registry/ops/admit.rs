@@ -54,5 +54,6 @@ impl Operation for AgentRemoved {
     fn apply(&self, state: &mut State) {
         state.admitted.remove(&self.agent);
         state.labels.remove(&self.agent);
+        state.holders.unbind(&self.agent);
     }
 }

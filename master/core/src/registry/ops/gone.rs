@@ -7,7 +7,7 @@ use crate::registry::field::field_struct;
 use crate::registry::op::Operation;
 use crate::registry::{Rejected, State};
 
-/// An operator marked the agent gone: its id is no longer valid, and its tasks have ended.
+/// An operator marked the agent gone: its id and its certificate are no longer valid, and its tasks have ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentGone {
     /// Must be admitted or unreachable.
@@ -32,6 +32,7 @@ impl Operation for AgentGone {
         state.admitted.remove(&self.agent);
         state.labels.remove(&self.agent);
         state.unreachable.remove(&self.agent);
+        state.holders.revoke(&self.agent, self.at, |other| state.admitted.contains_key(other));
         state.gone.insert(self.agent.clone(), self.at, ());
     }
 }

@@ -38,6 +38,8 @@ pub use maintenance::{MachinesDown, MachinesUp, MaintenanceScheduled};
 pub use priority_class::PriorityClassSet;
 pub use quota::{QuotaRemoved, QuotasSet};
 pub use trim::{GoneTrimmed, RemovedFrameworksTrimmed, UnreachableTrimmed};
-pub use trust::{AuthorityRenewed, JoinSecretsChanged, TrustEstablished};
+pub use trust::{
+    AgentBound, AuthorityRenewed, JoinSecretsChanged, RecoveryKeySet, TrustEstablished,
+};
 pub use unreachable::{AgentReachable, AgentUnreachable};
 pub use weights::WeightsSet;

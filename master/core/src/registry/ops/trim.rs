@@ -47,9 +47,11 @@ impl Operation for UnreachableTrimmed {
 
     fn apply(&self, state: &mut State) {
         state.unreachable.trim(self.before, self.keep);
-        state.labels.retain(|agent, _| {
+        let is_known = |agent: &_| {
             state.admitted.contains_key(agent) || state.unreachable.get(agent).is_some()
-        });
+        };
+        state.labels.retain(|agent, _| is_known(agent));
+        state.holders.retain(is_known);
     }
 }
 

@@ -1,10 +1,12 @@
-//! The masters' certificate authority and the secrets in join tokens.
+//! The masters' certificate authority, the secrets in join tokens, agents' certificates and the recovery key.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use meros_proto::ids::AgentId;
 use meros_proto::time::Timestamp;
 
+use super::activity::expect;
 use crate::registry::field::field_struct;
 use crate::registry::op::Operation;
 use crate::registry::{FormerAuthority, JoinSecrets, Rejected, Secret, State, Trust};
@@ -93,5 +95,55 @@ impl Operation for AuthorityRenewed {
         trust.key = self.key.clone();
         trust.former =
             Some(FormerAuthority { certificate, bridge: self.bridge.clone(), until: self.until });
+    }
+}
+
+/// An agent's id belongs to the holder of a certificate from now on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AgentBound {
+    /// Must be admitted or unreachable.
+    pub agent: AgentId,
+    pub holder: String,
+}
+
+field_struct!(AgentBound { agent, holder });
+
+impl Operation for AgentBound {
+    const SINCE: u32 = 5;
+
+    fn check(&self, state: &State) -> Result<(), Rejected> {
+        match state.holders.of(&self.agent) {
+            Some(_) => Err(Rejected::AgentBound(self.agent.clone())),
+            None => expect(state, &self.agent, |_| true),
+        }
+    }
+
+    fn apply(&self, state: &mut State) {
+        state.holders.bind(self.agent.clone(), self.holder.clone());
+    }
+}
+
+/// Backups are encrypted to this public key from now on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecoveryKeySet {
+    pub key: Bytes,
+    /// Whether there may be one already.
+    pub replaces: bool,
+}
+
+field_struct!(RecoveryKeySet { key, replaces });
+
+impl Operation for RecoveryKeySet {
+    const SINCE: u32 = 5;
+
+    fn check(&self, state: &State) -> Result<(), Rejected> {
+        match &state.recovery_key {
+            Some(key) if *key != self.key && !self.replaces => Err(Rejected::HasRecoveryKey),
+            _ => Ok(()),
+        }
+    }
+
+    fn apply(&self, state: &mut State) {
+        state.recovery_key = Some(self.key.clone());
     }
 }

@@ -62,7 +62,7 @@ fn records_of_newer_releases_are_refused() {
         let unknown = RecordKind { number, version: 1 };
         assert!(matches!(Op::decode(unknown, &[]), Err(BadRecord::Unknown(_))), "{number}");
     }
-    let newer = RecordKind { version: State::SNAPSHOT.version + 3, ..State::SNAPSHOT };
+    let newer = RecordKind { version: State::SNAPSHOT.version + 4, ..State::SNAPSHOT };
     let bytes = State::default().encode();
     assert!(matches!(State::decode(newer, &bytes), Err(BadRecord::Unknown(_))));
 }
@@ -103,4 +103,18 @@ fn a_snapshot_with_priority_classes_can_be_read() {
     assert_eq!(state.snapshot_kind(), kind);
     let sample = include_bytes!("../../../../../tests/formats/0.3.0/registry-snapshot");
     assert_eq!(State::decode(kind, sample).expect("it is known"), state);
+}
+
+#[test]
+fn a_snapshot_with_holders_and_a_recovery_key_can_be_read() {
+    let kind = RecordKind { version: 5, ..State::SNAPSHOT };
+    let sample = include_bytes!("../../../../../tests/formats/0.3.0/registry-snapshot-5");
+    let state = State::decode(kind, sample).expect("it is known");
+    assert_eq!(
+        state.admitted().keys().map(|it| state.holders().of(it)).collect::<Vec<_>>(),
+        [Some("kept")]
+    );
+    assert!(state.holders().revoked().contains_key("revoked"));
+    assert_eq!(state.recovery_key().map(|it| &it[..]), Some(&[9; 32][..]));
+    assert_eq!((state.snapshot_kind(), &state.encode()[..]), (kind, &sample[..]));
 }

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::which::Which;
 use crate::client::api::Api;
+use crate::client::outage::outlast;
 use crate::cluster::agents::{Agent, Agents, State};
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
@@ -108,7 +109,7 @@ fn confirm_last_agent(
     others: &[Agent],
     confirmation: Confirmation,
 ) -> Result<(), Failure> {
-    let is_active = |it: &Agent| matches!(it.state(), State::Active);
+    let is_active = |it: &Agent| matches!(it.state(), State::Active | State::DockerDown);
     let is_last = is_active(agent) && !others.is_empty() && !others.iter().any(is_active);
     if !is_last || !agent.has_tasks() {
         return Ok(());
@@ -146,7 +147,8 @@ async fn confirm_data_loss(
 async fn follow(master: &Api, id: &str, is_gone_then: bool) -> Result<(), Failure> {
     let (mut said, mut waits) = (String::new(), Waits::default());
     loop {
-        let agents: Agents = master.get(&format!("/slaves?slave_id={id}")).await?;
+        let agents: Agents =
+            outlast(async || master.get(&format!("/slaves?slave_id={id}")).await).await?;
         if agents.recovered_slaves.iter().any(|agent| agent.id == id) {
             // A new master leads, and the drain goes on once the agent has found it.
             tokio::time::sleep(POLL_INTERVAL).await;

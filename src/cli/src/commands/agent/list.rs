@@ -39,8 +39,7 @@ pub(super) async fn run(Flags { quiet, listing, wide }: Flags) -> Result<(), Fai
     let mut table = Table::new(&headings);
     let agents = Agents::all(&master).await?;
     let is_registered = |agent: &Agent| !agent.address().is_empty();
-    let asked =
-        agents.iter().filter(|it| wide && is_registered(it)).map(|it| Api::agent(it.address()));
+    let asked = agents.iter().filter(|it| wide && is_registered(it)).map(Agent::api);
     let mut releases = crate::client::api::releases(asked.collect()).await.into_iter();
     for agent in agents {
         let mut row = Vec::from([&*agent.id, &agent.hostname, agent.address()].map(str::to_owned));

@@ -56,6 +56,14 @@ pub(crate) enum Verb {
     Reactivate(Which),
     /// Mark an agent as gone: its tasks end at once, its volumes are given up, and it can't return under its id
     Remove(Which),
+    /// Delete the images that no container of an agent uses, except those of its Docker daemon
+    Prune {
+        #[command(flatten)]
+        which: Which,
+        /// Keep this image, too
+        #[arg(long, value_name = "IMAGE", value_parser = meros_draft::words::image)]
+        keep: Vec<String>,
+    },
     /// Reserve resources of an agent for a role
     Reserve(reserve::Flags),
     /// Remove a reservation of resources
@@ -79,6 +87,7 @@ pub(crate) async fn run(verb: Verb) -> Result<(), Failure> {
         Verb::Deactivate(which) => deactivate(which).await,
         Verb::Reactivate(which) => reactivate(which).await,
         Verb::Remove(which) => remove(which).await,
+        Verb::Prune { which, keep } => prune(which, &keep).await,
         Verb::Reserve(flags) => reserve::reserve(flags).await,
         Verb::Unreserve(flags) => reserve::unreserve(flags).await,
         Verb::Volumes(verb) => volumes::run(verb).await,
@@ -152,6 +161,20 @@ async fn remove(which: Which) -> Result<(), Failure> {
     }
     master.operator_call("mark_agent_gone", naming(&agent)).await?;
     outln!("agent {} is gone", agent.id);
+    Ok(())
+}
+
+async fn prune(which: Which, keep: &[String]) -> Result<(), Failure> {
+    let agent = which.find(&which.master()).await?;
+    let kept = Value::from_iter(
+        keep.iter().map(|name| json!({"type": "DOCKER", "docker": {"name": name}})),
+    );
+    agent
+        .api()
+        .without_timeout()
+        .operator_call("prune_images", json!({"excluded_images": kept}))
+        .await?;
+    outln!("agent {} has deleted its unused images", agent.id);
     Ok(())
 }
 

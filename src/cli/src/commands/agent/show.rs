@@ -37,7 +37,7 @@ pub(crate) async fn run(agent: &Agent, listing: &Listing) -> Result<(), Failure>
     if details.is_null() {
         return Ok(());
     }
-    let release = releases(vec![Api::agent(agent.address())]).await.concat();
+    let release = releases(vec![agent.api()]).await.concat();
     let ([cpus, mem, disk], [ports, _, domain, release, _]) =
         (list::used(agent), list::details(agent, release));
     facts::print([

@@ -78,6 +78,10 @@ impl Change {
         Self { no_wait: self.no_wait && !is_needed, ..self }
     }
 
+    pub(crate) fn detached(self) -> Self {
+        Self { no_wait: true, ..self }
+    }
+
     pub(crate) fn timeout(&self) -> Option<Duration> {
         self.timeout
     }
@@ -171,7 +175,7 @@ impl Change {
         })??;
         if is_done {
             let addresses =
-                crate::output::print::with_progress("checking ports", ports.verify()).await?;
+                crate::output::print::with_progress("checking ports", ports.verify(shown)).await?;
             follower.say_done(id);
             for line in addresses.iter().filter(|_| !is_silent) {
                 outln!("{line}");

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::cluster::deployment::Progress;
 use crate::cluster::services;
 use crate::cluster::services::Services;
 use crate::failure::Failure;
@@ -185,7 +186,7 @@ impl PublishedPorts {
     ///
     /// # Errors
     /// No agent could open one of the ports.
-    pub(super) async fn verify(&self) -> Result<Vec<String>, Failure> {
+    pub(super) async fn verify(&self, progress: Progress) -> Result<Vec<String>, Failure> {
         if self.is_empty() {
             return Ok(Vec::new());
         }
@@ -213,7 +214,8 @@ impl PublishedPorts {
             errln!("warning: {}", escape(&problem));
         }
         let shown = self.wanted.iter().filter(|it| it.is_new && it.port.protocol == "tcp");
-        let lines = join_all(shown.take(TRIED_MAX).map(|it| it.answering(&services))).await;
+        let lines =
+            join_all(shown.take(TRIED_MAX).map(|it| it.answering(&services, progress))).await;
         Ok(lines.into_iter().flatten().collect())
     }
 }
@@ -377,7 +379,7 @@ impl Publication {
     }
 
     /// Waits until the port answers.
-    async fn answering(&self, services: &Services) -> Option<String> {
+    async fn answering(&self, services: &Services, mut progress: Progress) -> Option<String> {
         let service = self.own_service(services)?;
         let is_open = |it: &&Value| {
             items(&service["failures"]).all(|failure| failure["agent_id"] != it["agent_id"])
@@ -414,6 +416,14 @@ impl Publication {
                     escape(app)
                 );
                 return None;
+            }
+            if began.elapsed() > CONNECT_LIMIT
+                && std::mem::replace(&mut progress, Progress::Silent) == Progress::Shown
+            {
+                let (app, limit) = (escape(app), LISTEN_LIMIT.as_secs());
+                outln!(
+                    "    waiting  {app}: nothing listens behind port {port} yet (up to {limit} s)"
+                );
             }
             sleep(CLOSE_LIMIT).await;
         }

@@ -48,11 +48,15 @@ pub(super) struct Flags {
 
 /// Creates the app.
 pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
-    let draft = define(&flags)?;
+    let mut draft = define(&flags)?;
+    let login = flags.settings.apply_login(&mut draft)?;
     let app = draft.definition();
     if flags.dry_run {
         flags.change.format.print(&app);
         return Ok(());
+    }
+    if let Some(login) = login {
+        login.store(&flags.change.cluster.master).await?;
     }
     // Marathon gives an app without this field a port that the user didn't ask for.
     let has_ports = !app["portDefinitions"].is_null() || !draft.has_host_network();
@@ -276,6 +280,11 @@ mod tests {
             ("--detach=false --generic-resource NVIDIA-GPU=2 x", "/gpus", json!(2)),
             ("--restart-delay 7s x", "/backoffSeconds", json!(7)),
             ("--restart-condition on-failure x", "/labels/MEROS_RESTART", json!("on-failure")),
+            ("--restart-condition none x", "/labels/MEROS_RESTART", json!("never")),
+            ("--restart-max-attempts 3 x", "/labels/MEROS_RESTART_MAX_ATTEMPTS", json!("3")),
+            ("--restart-window 90s x", "/labels/MEROS_RESTART_WINDOW", json!("90secs")),
+            ("--hostname {{.Node.ID}} x", "/labels/MEROS_TEMPLATES", json!("true")),
+            ("-v d{{.Task.Slot}}:/d x", "/labels/MEROS_TEMPLATES", json!("true")),
             ("--health-interval 1m x", "/labels/MEROS_IMAGE_HEALTHCHECK", json!("interval=60s")),
             ("--health-retries 0 x", "/labels/MEROS_IMAGE_HEALTHCHECK", json!("kill=false")),
             ("--no-healthcheck x", "/labels/MEROS_IMAGE_HEALTHCHECK", Value::Null),
@@ -347,22 +356,17 @@ mod tests {
             ("--network a --network b x", "a container is in one network"),
             ("--no-healthcheck --health-retries 2 x", "needs --health-cmd"),
             ("-p 80 --health-http / --health-start-interval 1s x", "needs --health-cmd"),
-            ("--hostname {{.Node.ID}} x", "templates aren't expanded"),
             ("Nginx", "'Nginx' is not a valid image name"),
             ("--cap-add NET_ADMN x", "--cap-add: 'NET_ADMN' is not a capability"),
             ("--ulimit nofile=10:5 x", "above the hard one"),
             ("--stop-signal TERMINATE x", "is not a signal"),
             ("--sysctl vm.max_map_count=1 x", "would change the whole host"),
-            ("--host db x", "expecting NAME:ADDRESS"),
-            ("--config site x", "name a local file, as in ./site"),
+            ("--host db x", "is not a host and its address"),
+            ("--config site,mode=9 x", "must be octal"),
             ("--generic-resource ssd=1 x", "only GPUs"),
             ("--mode replicated-job x", "meros job run --array"),
-            ("--restart-condition none x", "meros job run"),
-            ("--restart-max-attempts 3 x", "--restart-max-attempts isn't supported"),
-            ("--restart-window 1m x", "--restart-window isn't supported"),
             ("--max-concurrent 2 x", "it is for jobs"),
-            ("--secret a x", "no secrets yet"),
-            ("--with-registry-auth x", "--docker-config"),
+            ("--secret a,env=A,uid=1 x", "are for files"),
             ("--credential-spec file://a x", "Windows"),
             ("--isolation hyperv x", "Windows"),
         ] {

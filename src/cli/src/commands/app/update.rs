@@ -2,7 +2,7 @@
 
 use meros_draft::constraints::{Constraint, constraint};
 use meros_draft::ports::{Published, published};
-use meros_draft::{Draft, Mistake, configs, mounts};
+use meros_draft::{Draft, Mistake, configs, mounts, secrets};
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
@@ -69,8 +69,11 @@ struct Removals {
     /// Remove what is mounted at a path in the container
     #[arg(long, help_heading = "Removing", value_name = "PATH")]
     mount_rm: Vec<String>,
-    /// Remove the config at a path in the container
-    #[arg(long, help_heading = "Removing", value_name = "PATH")]
+    /// Remove a secret, by its name or its path in the container
+    #[arg(long, help_heading = "Removing", value_name = "NAME|PATH")]
+    secret_rm: Vec<String>,
+    /// Remove a config, likewise
+    #[arg(long, help_heading = "Removing", value_name = "NAME|PATH")]
     config_rm: Vec<String>,
     /// Leave a network; without --network-add, for the bridge
     #[arg(long, help_heading = "Removing", value_name = "NETWORK")]
@@ -116,6 +119,8 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     let id = app["id"].as_str().unwrap_or(&flags.id).to_owned();
     let mut draft = Draft::of(app.clone());
     flags.apply(&mut draft)?;
+    let login = flags.settings.apply_login(&mut draft)?;
+    secrets::drop_unused(&mut draft, &app);
     let change = flags.change.clone().quiet(flags.settings.quiet);
     match (draft.is_changed(), flags.rollback) {
         (true, true) => return Err(Failure::new("--rollback can't be combined with changes")),
@@ -150,6 +155,9 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     if flags.dry_run {
         flags.change.format.print(&changes);
         return Ok(());
+    }
+    if let Some(login) = login {
+        login.store(&flags.change.cluster.master).await?;
     }
     let request = ChangeRequest::for_app(Method::PATCH, &id, Some(changes));
     change.make(ChangeRequest { name_field: &|path| draft.option(path), ..request }).await
@@ -209,6 +217,7 @@ impl Removals {
             ("--env-rm", &self.env_rm),
             ("--label-rm", &self.label_rm),
             ("--mount-rm", &self.mount_rm),
+            ("--secret-rm", &self.secret_rm),
             ("--config-rm", &self.config_rm),
             ("--group-rm", &self.group_rm),
             ("--host-rm", &self.host_rm),
@@ -239,7 +248,11 @@ fn remove(draft: &mut Draft, kind: &str, value: &str, option: &str) -> bool {
             entries.as_object_mut().is_some_and(|entries| entries.remove(value).is_some())
         }
         "mount" => mounts::remove(draft, value, option),
-        "config" => configs::remove(draft, &format!("/{}", value.trim_start_matches('/')), option),
+        "secret" => secrets::remove(draft, false, value, option),
+        "config" => {
+            secrets::remove(draft, true, value, option)
+                || configs::remove(draft, &format!("/{}", value.trim_start_matches('/')), option)
+        }
         "group" => draft.remove_parameters("group-add", |it| it == value, option),
         "host" => {
             let wanted = host_parts(value);

@@ -1,5 +1,7 @@
 //! The verbs that work alike for apps, pods and groups.
 
+use std::collections::BTreeSet;
+
 use meros_sdk::http::{Method, StatusCode};
 
 use super::change::{Change, ChangeRequest};
@@ -7,13 +9,15 @@ use super::found::{Found, Scope};
 use super::{path_in, removal, rollback, scale, show, versions, why};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
-use crate::cluster::statuses::Kind;
+use crate::cluster::apps::{AppState, giving_up};
+use crate::cluster::statuses::{Kind, Status};
 use crate::cluster::target::Target;
 use crate::commands::task::Inside;
 use crate::commands::task::list::View;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::listing::Listing;
+use crate::output::terminal::escape;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Verb {
@@ -121,13 +125,19 @@ pub(super) async fn run(scope: Scope, verb: Verb) -> Result<(), Failure> {
             Ok(())
         }
         Verb::Tasks { names, view } => {
-            let found =
-                names.to_read(&Api::marathon(&view.listing.cluster.marathon), scope).await?;
+            let marathon = Api::marathon(&view.listing.cluster.marathon);
+            let found = names.to_read(&marathon, scope).await?;
+            let notes = match view.listing.format.is_data() || view.quiet.quiet {
+                true => Vec::new(),
+                false => given_up_among(&marathon, &found).await?,
+            };
             let target = |it: Found| match it.kind {
                 Kind::Group => Target::Group(it.id.trim_end_matches('/').to_owned()),
                 _ => Target::App(it.id),
             };
-            view.print_of(&Vec::from_iter(found.into_iter().map(target))).await
+            view.print_of(&Vec::from_iter(found.into_iter().map(target))).await?;
+            notes.iter().for_each(|line| outln!("{}", escape(line)));
+            Ok(())
         }
         Verb::Why { id, listing: Listing { cluster, format, .. } } => {
             let found = Found::to_read(&Api::marathon(&cluster.marathon), scope, &id).await?;
@@ -204,6 +214,22 @@ impl Changed {
         }
         Ok(())
     }
+}
+
+/// A line for each app of which instances stay ended after failures, since those have no running task.
+async fn given_up_among(marathon: &Api, all: &[Found]) -> Result<Vec<String>, Failure> {
+    let mut failed = BTreeSet::new();
+    for found in all {
+        let members = Status::within(marathon, &found.id, "").await?.into_iter();
+        failed.extend(
+            members.filter(|it| it.kind == Kind::App && it.state == "failed").map(|it| it.id),
+        );
+    }
+    if failed.is_empty() {
+        return Ok(Vec::new());
+    }
+    let states = AppState::read(marathon, &failed).await?;
+    Ok(states.iter().filter_map(|it| Some(giving_up(&it.app)?.join("; "))).collect())
 }
 
 async fn retry(marathon: &Api, members: &[Found]) -> Result<(), Failure> {

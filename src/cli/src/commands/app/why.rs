@@ -1,16 +1,18 @@
 //! `meros app why`: what an app or pod waits for, why each agent was turned down, and what a crashed task said.
 
+use std::collections::BTreeSet;
+
 use meros_draft::json::{items, text};
-use meros_proto::labels::RESTART;
 use serde_json::{Value, json};
 
 use super::found::Found;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
-use crate::cluster::agents::{Agent, Agents, short_agent_id};
-use crate::cluster::apps::{AppState, completed};
+use crate::cluster::agents::{Agent, Agents, State, short_agent_id};
+use crate::cluster::apps::{AppState, completed, given_up, giving_up};
 use crate::cluster::demand::Demands;
 use crate::cluster::deployment::updated;
+use crate::cluster::pulls::Pulls;
 use crate::cluster::services::Services;
 use crate::cluster::statuses::{Kind, Status};
 use crate::cluster::waiting;
@@ -68,8 +70,11 @@ async fn explain(
         false => Vec::new(),
     };
     let holds = holds(&master, marathon, state.id()).await;
-    let absent =
-        if queued["count"].as_u64() > Some(0) { absent_agents(&master).await } else { Vec::new() };
+    let absent = absent_agents(&master, &state).await;
+    let starting = items(&app["tasks"])
+        .filter(|it| ["TASK_STAGING", "TASK_STARTING", "STAGING"].contains(&text(&it["state"])));
+    let starting = starting.map(|it| text(&it["slaveId"])).collect();
+    let pulls = Pulls::current(&cluster.master, starting, &state.images()).await;
     let crashed = crashed_task(&state, &status);
     let last_lines = match crashed {
         Some(task) => task::show::last_lines(&master, task).await,
@@ -89,7 +94,9 @@ async fn explain(
             "lastTaskFailure": app["lastTaskFailure"],
             "state": status.state,
             "restarts": status.restarts,
+            "givenUp": given_up(app),
             "absentAgents": absent,
+            "pulls": pulls,
             "lastLines": last_lines,
         }));
         return Ok(());
@@ -105,16 +112,23 @@ async fn explain(
     }
     if let count @ 1.. = completed(app) {
         let id = state.id();
-        outln!(
-            "  {count} exited with 0, which ends an instance of an app with {RESTART}=on-failure"
-        );
+        outln!("  {count} exited with 0, which ends an instance under the app's restart policy");
         outln!("  `meros app restart {id}` runs it again");
     }
+    giving_up(app).iter().flatten().for_each(|line| outln!("  {}", escape(line)));
     let progress = updated([&app["progress"]]);
     let waits_for = app["progress"]["waitsFor"].as_str().map(str::to_owned);
     let reasons = progress.into_iter().chain(waits_for).chain(state.reasons());
     let restarts = super::show::restarts(&status).map(|it| format!("restarts: {it}"));
-    for reason in reasons.chain(restarts).chain(absent).chain(port_problems).chain(holds) {
+    // Otherwise it is among the reasons.
+    let failure = &app["lastTaskFailure"];
+    let is_cause = restarts.is_some()
+        && state.is_as_requested()
+        && state.is_current(failure)
+        && failure["timestamp"].as_str() >= status.last_restart["at"].as_str();
+    let reasons =
+        reasons.chain(pulls).chain(restarts).chain(is_cause.then(|| state.last_failure()));
+    for reason in reasons.chain(absent).chain(port_problems).chain(holds) {
         outln!("  {}", escape(&reason));
     }
     if queued["delay"]["overdue"] == false {
@@ -141,9 +155,23 @@ fn crashed_task<'a>(state: &'a AppState, status: &'a Status) -> Option<&'a str> 
     task.filter(|_| status.state == "failing" || !state.is_as_requested())
 }
 
-/// The agents that aren't offered, since Marathon knows only those that are.
-async fn absent_agents(master: &Api) -> Vec<String> {
-    let all = Agents::of(master).await.map(Agents::into_all).unwrap_or_default();
+/// The agents that its tasks can't rely on. While instances wait, also those that aren't offered, since Marathon
+/// knows only those that are.
+async fn absent_agents(master: &Api, AppState { app, queued }: &AppState) -> Vec<String> {
+    let own = BTreeSet::from_iter(items(&app["tasks"]).map(|it| text(&it["slaveId"])));
+    let waits = queued["count"].as_u64() > Some(0);
+    let mut all = if waits || !own.is_empty() {
+        Agents::all(master).await.unwrap_or_default()
+    } else {
+        Vec::new()
+    };
+    all.retain(|agent| match agent.state() {
+        State::DockerDown if app["container"]["type"] != "DOCKER" => false,
+        State::DockerDown | State::Silent | State::Disconnected | State::Reconnecting => {
+            waits || own.contains(&*agent.id)
+        }
+        _ => waits,
+    });
     let line =
         |it: &Agent| Some(format!("agent {} is {}: {}", it.title(), it.state(), it.trouble()?));
     let mut lines = Vec::from_iter(all.iter().filter_map(line));
@@ -183,7 +211,7 @@ fn print_agents(app: &Value, queued: &Value) {
         };
         let agent = short_agent_id(text(&offer["agentId"]));
         let reasons: Vec<&str> =
-            items(&unused["reason"]).map(text).map(waiting::in_words).collect();
+            items(&unused["reason"]).map(|it| waiting::in_words(queued, text(it))).collect();
         let mut row = vec![agent.to_owned(), text(&offer["hostname"]).to_owned()];
         row.extend(RESOURCES.map(free));
         row.push(reasons.join(", "));

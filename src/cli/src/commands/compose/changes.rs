@@ -5,11 +5,14 @@
 
 use meros_draft::has_persistent_volume;
 use meros_draft::json::{items, text};
+use meros_objects::Key;
 use meros_sdk::http::Method;
+use meros_secrets::Reference;
 use serde_json::{Value, json};
 
 use super::jobs::{Runner, Wait};
 use super::running::{Running, service_of};
+use super::values;
 use crate::client::api::Api;
 use crate::cluster::apps::completed;
 use crate::commands::app::change::{Change, ChangeRequest};
@@ -58,10 +61,7 @@ pub(super) async fn restart(
             items(&app["dependencies"]).all(|id| open.iter().all(|it| it["id"] != *id))
         };
         let id = text(&open.remove(open.iter().position(is_free).unwrap_or(0))["id"]);
-        let mut request = ChangeRequest::for_app(Method::POST, id, None);
-        request.path.push_str("/restart");
-        // An app that never became healthy is still locked by its deployment.
-        removal::unlocking(change.clone(), &[id]).await.make(request).await?;
+        restart_app(&change, id).await?;
     }
     for job in running.jobs.own().filter(|job| names.iter().any(|it| service_of(job) == Some(it))) {
         Runner { batch, change: &change }.run(job, wait(&change)).await?;
@@ -69,19 +69,61 @@ pub(super) async fn restart(
     Ok(())
 }
 
+pub(super) async fn restart_app(change: &Change, id: &str) -> Result<(), Failure> {
+    let mut request = ChangeRequest::for_app(Method::POST, id, None);
+    request.path.push_str("/restart");
+    // An app that never became healthy is still locked by its deployment.
+    removal::unlocking(change.clone(), &[id]).await.make(request).await
+}
+
 fn wait(change: &Change) -> Wait {
     if change.waits() { Wait::UntilEnd } else { Wait::Not }
 }
 
+/// Removes what it can, and fails if jobs may be left.
 pub(super) async fn down(
-    running: &Running,
+    mut running: Running,
     batch: &Api,
+    is_whole: bool,
     flags: ChangeFlags,
 ) -> Result<(), Failure> {
+    let Some(unread) = running.missed_jobs(&flags.change.cluster).await else {
+        remove_all(&running, batch, &flags).await?;
+        return if is_whole { remove_values(&running, &flags).await } else { Ok(()) };
+    };
+    if running.apps().next().is_some() {
+        remove_all(&running, batch, &flags).await?;
+    }
+    Err(unread.about(&format!("the jobs of {} weren't removed", running.id)))
+}
+
+/// Removes the project's secrets and configs, except those of services that are only suspended.
+async fn remove_values(running: &Running, flags: &ChangeFlags) -> Result<(), Failure> {
+    let master = &flags.change.cluster.master;
+    let mut own = match values::of_project(master, &running.id).await {
+        // Its user may have no access to the masters.
+        Err(_) if !running.uses_secrets() => return Ok(()),
+        own => own?,
+    };
+    let kept =
+        running.apps().filter(|it| !flags.volumes && has_persistent_volume(&it["container"]));
+    let sources = kept.filter_map(|it| it["secrets"].as_object()).flat_map(|it| it.values());
+    for reference in sources.filter_map(|it| text(&it["source"]).parse::<Reference>().ok()) {
+        own.retain(|(_, it)| {
+            Key::of_reference(&reference, &it.key.namespace).as_ref() != Some(&it.key)
+        });
+    }
+    if !flags.change.format.is_data() {
+        own.iter().for_each(|(kind, it)| outln!("remove {} {}", kind.name, it.key.name));
+    }
+    if flags.dry_run { Ok(()) } else { values::remove(master, &own, flags.change.waits()).await }
+}
+
+async fn remove_all(running: &Running, batch: &Api, flags: &ChangeFlags) -> Result<(), Failure> {
     let Running { id, group, jobs } = running;
     let removals = flags.removals(jobs.own().chain(running.apps()));
     if removals.is_empty() && !flags.change.format.is_data() {
-        outln!("{id} has no services");
+        outln!("{id} has {}", batch.none_of("services"));
         return Ok(());
     }
     flags.print(&removals, Vec::new());

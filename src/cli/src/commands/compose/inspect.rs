@@ -1,6 +1,6 @@
 //! `ps` and `logs`: the tasks of a project.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meros_draft::json::{items, text};
 use meros_draft::ports::{ingress_ports, local_ports};
@@ -10,15 +10,17 @@ use serde_json::Value;
 use super::projects::job_state;
 use super::running::{Running, service_of};
 use crate::client::addresses::Cluster;
-use crate::client::api::Api;
-use crate::cluster::apps::completed;
+use crate::client::api::{Api, TASK_RIGHTS};
+use crate::cluster::apps::{completed, given_up};
 use crate::cluster::services::Services;
+use crate::cluster::statuses::Status;
 use crate::cluster::target::Target;
 use crate::cluster::tasks::short_name;
 use crate::commands::job::run_path;
 use crate::commands::logs;
 use crate::failure::Failure;
 use crate::output::listing::Listing;
+use crate::output::numbers::age_of;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
 
@@ -45,38 +47,45 @@ pub(super) async fn ps(
         format.print(&running.apps().chain(running.jobs.own()).cloned().collect());
         return Ok(());
     }
-    let mut table = Table::new(&["SERVICE", "TASK", "STATE", "HEALTH", "AGENT", "PORTS"])
-        .wide(format, &["IMAGE", "VERSION"]);
+    let headings = ["SERVICE", "TASK", "STATE", "HEALTH", "AGENT", "PORTS", "RESTARTS", "AGE"];
+    let mut table = Table::new(&headings).wide(format, &["IMAGE", "VERSION"]);
+    let marathon = Api::marathon(&cluster.marathon);
+    let statuses = Status::within(&marathon, &running.id, "").await.unwrap_or_default();
+    let restarts = BTreeMap::from_iter(statuses.iter().map(|it| (&*it.id, it.restart_count())));
     for app in running.apps() {
         let name = service_of(app).unwrap_or_default();
         let image = text(&app["container"]["docker"]["image"]);
-        let mut row = |cells: [&str; 5], version: &Value| {
-            let all = [&[name][..], &cells, &[image, text(version)]].concat();
+        let restarts = restarts.get(text(&app["id"])).map_or("-", String::as_str);
+        // `of` is a task, or else the app.
+        let mut row = |cells: [&str; 5], of: &Value| {
+            let age = age_of(text(&of["stagedAt"]));
+            let all =
+                [&[name][..], &cells, &[restarts, &age, image, text(&of["version"])]].concat();
             table.row(all.into_iter().map(str::to_owned).collect());
         };
         // An ended task only stands for its volumes.
         let tasks = Vec::from_iter(items(&app["tasks"]).filter(|it| it["state"] != "TASK_KILLED"));
         for task in &tasks {
             let (id, ports) = (short_name(text(&task["id"])), ports(app, task));
-            row(
-                [&id, text(&task["state"]), health(app, task), text(&task["host"]), &ports],
-                &task["version"],
-            );
+            row([&id, text(&task["state"]), health(app, task), text(&task["host"]), &ports], task);
         }
-        if completed(app) > 0 {
-            row([&format!("{} ended", completed(app)), "completed", "", "", ""], &app["version"]);
+        for (count, state) in [(completed(app), "completed"), (given_up(app), "failed")] {
+            if count > 0 {
+                row([&format!("{count} ended"), state, "", "", ""], app);
+            }
         }
-        let present = tasks.len() as u64 + completed(app);
+        let present = tasks.len() as u64 + completed(app) + given_up(app);
         match app["instances"].as_u64().unwrap_or(0).saturating_sub(present) {
-            0 if present == 0 => row(["-", "suspended", "", "", ""], &app["version"]),
+            0 if present == 0 => row(["-", "suspended", "", "", ""], app),
             0 => {}
-            missing => row([&format!("{missing} missing"), "waiting", "", "", ""], &app["version"]),
+            missing => row([&format!("{missing} missing"), "waiting", "", "", ""], app),
         }
     }
     for job in running.jobs.own() {
         table.row(job_row(batch, job).await);
     }
-    table.print(&format!("{} has no services; `meros compose up` starts them", running.id));
+    let none = batch.none_of("services");
+    table.print(&format!("{} has {none}; `meros compose up` starts them", running.id));
     // The command also works without a master.
     if let Ok(all) = Services::read(&Api::master(&cluster.master)).await {
         for problem in
@@ -101,7 +110,8 @@ async fn job_row(batch: &Api, job: &Value) -> Vec<String> {
     let host = items(&run["attempts"]).rev().find_map(|it| it["host"].as_str()).unwrap_or_default();
     let (service, image) =
         (service_of(job).unwrap_or_default(), text(&job["task"]["docker"]["image"]));
-    [service, &name, job_state(job), "", host, "", image, text(&last["createdAt"])]
+    let created = text(&last["createdAt"]);
+    [service, &name, job_state(job), "", host, "", "-", &age_of(created), image, created]
         .map(str::to_owned)
         .into()
 }
@@ -143,10 +153,14 @@ pub(super) async fn logs(running: &Running, flags: LogFlags) -> Result<(), Failu
     let id = |member: &Value| text(&member["id"]).to_owned();
     let jobs = running.jobs.own().map(id).map(Target::Job);
     let targets = running.apps().map(id).map(Target::App).chain(jobs).collect();
-    match logs::print_services(&Api::master(&flags.cluster.master), targets, &flags.options).await?
-    {
-        true => Ok(()),
-        false => Err(Failure::new(format!("{} has no tasks", running.id))
-            .hint("`meros compose ps` shows its services")),
+    let master = Api::master(&flags.cluster.master);
+    if logs::print_services(&master, targets, &flags.options).await? {
+        return Ok(());
     }
+    let hint = if master.is_authenticated() {
+        TASK_RIGHTS
+    } else {
+        "`meros compose ps` shows its services"
+    };
+    Err(Failure::new(format!("{} has {}", running.id, master.none_of("tasks"))).hint(hint))
 }

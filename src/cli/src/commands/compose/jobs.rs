@@ -10,10 +10,11 @@ use meros_draft::json::{items, text};
 use meros_proto::spans;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::running::service_of;
 use crate::client::api::Api;
+use crate::client::outage::outlast;
 use crate::client::streams::Events;
 use crate::cluster::tasks::Task;
 use crate::commands::app::change::Change;
@@ -24,8 +25,6 @@ use crate::output::terminal::escape;
 
 /// How often a run is read without an event, for the reasons why it waits.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the framework may be away, as during a failover.
-const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// How long a job that may never end is watched once it runs.
 const PATIENCE: Duration = Duration::from_secs(10);
 const QUOTED_LINES: usize = 30;
@@ -128,7 +127,8 @@ impl Runner<'_> {
         let mut events = self.batch.events("/v1/batch/events").await.map(Events::new);
         let (began, mut started, mut printed) = (Instant::now(), None, BTreeSet::new());
         loop {
-            let run = self.read(run).await?;
+            let run =
+                outlast(async || self.batch.get::<Value>(&run_path(&run["id"])).await).await?;
             let has_run_long = run["state"] == "running"
                 && started.get_or_insert_with(Instant::now).elapsed() >= PATIENCE;
             if !is_active(&run) || wait == Wait::Briefly && has_run_long {
@@ -145,23 +145,6 @@ impl Runner<'_> {
                 }
             }
             _ = timeout(LOOK_INTERVAL, next_event(&mut events, &job["id"])).await;
-        }
-    }
-
-    async fn read(&self, run: &Value) -> Result<Value, Failure> {
-        let passing =
-            [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT];
-        let passes = |failure: &Failure| {
-            !failure.is_answer() || passing.iter().any(|it| failure.has_status(*it))
-        };
-        let began = Instant::now();
-        loop {
-            match self.batch.get(&run_path(&run["id"])).await {
-                Err(failure) if passes(&failure) && began.elapsed() < OUTAGE_MAX => {
-                    sleep(LOOK_INTERVAL).await;
-                }
-                result => return result,
-            }
         }
     }
 

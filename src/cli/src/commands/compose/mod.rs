@@ -12,6 +12,7 @@ mod open_ports;
 mod projects;
 mod running;
 mod up;
+mod values;
 
 use std::path::PathBuf;
 
@@ -23,6 +24,7 @@ use meros_compose::{
 use self::running::Running;
 use crate::client::addresses::{BatchAddress, Cluster};
 use crate::client::api::Api;
+use crate::client::credential::Credential;
 use crate::commands::app::change::Change;
 use crate::failure::Failure;
 use crate::output::format::Format;
@@ -133,7 +135,8 @@ Examples:
     },
 }
 
-pub(crate) async fn run(Flags { shared, verb }: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(Flags { mut shared, verb }: Flags) -> Result<(), Failure> {
+    shared.project.namespace = Credential::namespace();
     let batch = shared.batch.api();
     match verb {
         Verb::Up { operands, up, flags } => {
@@ -143,15 +146,15 @@ pub(crate) async fn run(Flags { shared, verb }: Flags) -> Result<(), Failure> {
             let running = Running::read(&flags.change.cluster, &batch, &project.id).await;
             // Mistakes in the files are reported also if the cluster is out of reach.
             let deployed = match &running {
-                Ok(running) => running.deployed(&flags.change.cluster).await,
+                Ok(running) => running.deployed(&flags.change.cluster, &project).await,
                 Err(_) => Deployed::default(),
             };
             let stack = shared.stack(&project, &selection, &deployed, report)?;
-            up::run(&stack, running?, &batch, up, flags).await
+            up::run(stack, running?, &batch, up, flags).await
         }
         Verb::Down { operands, flags, .. } => {
             let running = shared.running(&operands, &flags.change.cluster, &batch).await?;
-            changes::down(&running, &batch, flags).await
+            changes::down(running, &batch, operands.services().is_empty(), flags).await
         }
         Verb::Restart { operands, change } => {
             let running = shared.running(&operands, &change.cluster, &batch).await?;
@@ -210,7 +213,7 @@ impl Shared {
     /// A project can be inspected and removed without its files, or with files that no longer map.
     fn id(&self, operands: &Operands) -> Result<String, Failure> {
         match &self.project.project_name {
-            Some(name) => group_id(name).map_err(Failure::new),
+            Some(name) => group_id(name, self.project.namespace).map_err(Failure::new),
             None => self.sources(operands).map(|sources| sources.id),
         }
     }

@@ -22,11 +22,13 @@ pub(super) async fn list(
     let jobs = Jobs::read(&cluster, batch, "").await;
     jobs.warn_if_unread();
 
-    let of_apps = apps.iter().map(|app| (app.id.split('/').nth(1), app.state.as_str()));
-    let of_jobs = jobs.own().map(|job| (text(&job["id"]).split('.').next(), job_state(job)));
-    let mut projects = BTreeMap::<&str, BTreeMap<&str, usize>>::new();
-    for (project, state) in of_apps.chain(of_jobs) {
-        *projects.entry(project.unwrap_or_default()).or_default().entry(state).or_default() += 1;
+    let of_apps =
+        apps.iter().map(|app| (app.id.trim_start_matches('/').to_owned(), app.state.as_str()));
+    let of_jobs = jobs.own().map(|job| (text(&job["id"]).replace('.', "/"), job_state(job)));
+    let mut projects = BTreeMap::<String, BTreeMap<&str, usize>>::new();
+    for (path, state) in of_apps.chain(of_jobs) {
+        let project = path.rsplit_once('/').map_or(&*path, |it| it.0);
+        *projects.entry(project.to_owned()).or_default().entry(state).or_default() += 1;
     }
     if format.is_data() {
         let all = projects.iter().map(|(name, states)| json!({"name": name, "services": states}));
@@ -37,11 +39,7 @@ pub(super) async fn list(
     for (name, states) in projects {
         let status =
             Vec::from_iter(states.iter().map(|(state, count)| format!("{state}({count})")));
-        table.row(vec![
-            name.to_owned(),
-            states.values().sum::<usize>().to_string(),
-            status.join(", "),
-        ]);
+        table.row(vec![name, states.values().sum::<usize>().to_string(), status.join(", ")]);
     }
     table.print("no projects; `meros compose up` starts one");
     Ok(())

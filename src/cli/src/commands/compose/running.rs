@@ -3,7 +3,7 @@
 //! Only those with the label [`COMPOSE_SERVICE`] belong to it. A cluster needs no batch framework for projects
 //! without jobs.
 
-use meros_compose::{Deployed, is_step_of, job_prefix};
+use meros_compose::{Deployed, Project, is_step_of, job_prefix};
 use meros_draft::json::{items, text};
 use meros_proto::labels::COMPOSE_SERVICE;
 use meros_proto::spelling::suggestion;
@@ -12,11 +12,10 @@ use serde_json::Value;
 
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::cluster::frameworks;
+use crate::cluster::tasks::{Tasks, job_of};
 use crate::commands::job::run_path;
 use crate::failure::Failure;
-
-/// The default name of the batch framework.
-const BATCH: &str = "batch";
 
 pub(super) struct Running {
     pub(super) id: String,
@@ -39,11 +38,10 @@ pub(super) struct Jobs {
 impl Running {
     pub(super) async fn read(cluster: &Cluster, batch: &Api, id: &str) -> Result<Self, Failure> {
         let group = read_group(&Api::marathon(&cluster.marathon), id).await?;
-        Ok(Self {
-            id: id.to_owned(),
-            group,
-            jobs: Jobs::read(cluster, batch, &job_prefix(id)).await,
-        })
+        let prefix = job_prefix(id);
+        let mut jobs = Jobs::read(cluster, batch, &prefix).await;
+        jobs.all.retain(|job| is_in_project(text(&job["id"]), &prefix));
+        Ok(Self { id: id.to_owned(), group, jobs })
     }
 
     /// The same with only the services `names` and their steps of `pre_start`, unless that is empty.
@@ -76,6 +74,17 @@ impl Running {
         items(&self.group["apps"]).filter(|app| service_of(app).is_some())
     }
 
+    /// Why the jobs couldn't be read, if the project seems to have some: it has no apps, or the master knows a
+    /// task of one.
+    pub(super) async fn missed_jobs(&mut self, cluster: &Cluster) -> Option<Failure> {
+        let failure = self.jobs.failure.take().filter(|_| self.jobs.is_expected)?;
+        let tasks = Tasks::of(&Api::master(&cluster.master)).await.unwrap_or_default().tasks;
+        let prefix = job_prefix(&self.id);
+        let has_task =
+            tasks.iter().filter_map(|it| job_of(&it.id)).any(|it| is_in_project(it.0, &prefix));
+        (has_task || self.apps().next().is_none()).then_some(failure)
+    }
+
     /// The ids of the running tasks, the oldest first.
     pub(super) async fn tasks(&self, batch: &Api) -> Result<Vec<String>, Failure> {
         let mut tasks = Vec::new();
@@ -101,8 +110,8 @@ impl Running {
         Ok(tasks.into_iter().map(|[_, id]| id).collect())
     }
 
-    pub(super) async fn deployed(&self, cluster: &Cluster) -> Deployed {
-        let mut deployed = Deployed::of(self.apps());
+    pub(super) async fn deployed(&self, cluster: &Cluster, project: &Project) -> Deployed {
+        let mut deployed = Deployed::of(self.apps().chain(self.jobs.own()));
         // An ACL may hide it from those who can deploy.
         let info: Value =
             Api::marathon(&cluster.marathon).get("/v2/info").await.unwrap_or_default();
@@ -110,7 +119,18 @@ impl Running {
             name.clone_into(&mut deployed.marathon);
         }
         deployed.runs_jobs = self.jobs.is_expected;
+        let has_secrets = items(&info["marathon_config"]["features"]).any(|it| it == "secrets");
+        deployed.stores_configs = self.uses_secrets()
+            || has_secrets
+                && project.has_configs()
+                && super::values::can_store(&cluster.master, &self.id).await;
         deployed
+    }
+
+    /// Whether a service refers to secrets or configs of the cluster.
+    pub(super) fn uses_secrets(&self) -> bool {
+        self.apps().any(|it| !it["secrets"].is_null())
+            || self.jobs.own().any(|it| !it["task"]["secrets"].is_null())
     }
 }
 
@@ -122,7 +142,7 @@ impl Jobs {
             Err(failure) => {
                 let summary: Value =
                     Api::master(&cluster.master).get("/state-summary").await.unwrap_or_default();
-                let is_expected = items(&summary["frameworks"]).any(|it| it["name"] == BATCH);
+                let is_expected = frameworks::runs(&summary, frameworks::BATCH);
                 Self { all: Vec::new(), failure: Some(failure), is_expected }
             }
         }
@@ -137,6 +157,11 @@ impl Jobs {
             errln!("warning: jobs are left out: {failure}");
         }
     }
+}
+
+/// The job `shop.site.migrate` is in the project `shop/site`, and not in `shop`.
+fn is_in_project(job: &str, prefix: &str) -> bool {
+    job.strip_prefix(prefix).is_some_and(|service| !service.contains('.'))
 }
 
 /// The list is sorted by id.

@@ -8,15 +8,17 @@ use futures_util::stream::FuturesUnordered;
 use meros_compose::{Job, Kind, Stack, Work};
 use meros_draft::json::{items, text};
 use meros_proto::labels::{COMPOSE_DEFAULTS, COMPOSE_SERVICE};
-use meros_sdk::http::Method;
+use meros_sdk::http::{Method, StatusCode};
 use serde_json::Value;
 
 use super::changes::{ChangeFlags, Removal};
 use super::jobs::{Runner, Wait};
 use super::open_ports;
 use super::running::{Running, read_group, service_of};
+use super::values::Stored;
 use crate::client::api::Api;
 use crate::client::streams::Events;
+use crate::cluster::apps::given_up;
 use crate::commands::app::change::{Change, ChangeRequest};
 use crate::commands::app::{apply, collision, removal};
 use crate::failure::Failure;
@@ -42,6 +44,14 @@ pub(super) struct UpFlags {
     close_ports: bool,
 }
 
+/// What the frameworks say to a project.
+struct Preview {
+    /// Those of the apps, as they are sent.
+    definitions: Value,
+    changes: Vec<Value>,
+    changes_apps: bool,
+}
+
 /// A project whose definitions have been checked.
 struct Start<'a> {
     stack: &'a Stack,
@@ -56,7 +66,7 @@ struct Start<'a> {
 }
 
 pub(super) async fn run(
-    stack: &Stack,
+    mut stack: Stack,
     mut before: Running,
     batch: &Api,
     up: UpFlags,
@@ -69,28 +79,23 @@ pub(super) async fn run(
             job.service
         )));
     }
-    check_owners(&marathon, stack, &before).await?;
-    let removals = removals(stack, &before, up.prune, &flags);
-    let (mut definitions, locate) = (stack.definitions(), |path: &str| stack.locate(path));
-    if !up.close_ports {
-        // A client of its own, whose warnings aren't printed a second time.
-        open_ports::keep(
-            &Api::marathon(&flags.change.cluster.marathon),
-            &before.group,
-            &mut definitions,
-        )
-        .await;
+    check_owners(&marathon, &stack, &before).await?;
+    let removals = removals(&stack, &before, up.prune, &flags);
+    let mut values = Stored::read(&flags.change.cluster.master, &mut stack).await?;
+    let mut checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;
+    if !flags.dry_run {
+        let stored = values.store(&mut stack).await?;
+        stored.iter().filter(|_| !flags.change.format.is_data()).for_each(|line| outln!("{line}"));
+        if !stored.is_empty() {
+            checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;
+        }
+    } else if !stack.values.is_empty() {
+        errln!(
+            "the values of secrets and configs aren't compared: one that differs also updates its services"
+        );
     }
-    let mut changes = match stack.apps.is_empty() {
-        true => Vec::new(),
-        false => apply::preview(&marathon, "/v2/preview/apps", &definitions, &locate).await?,
-    };
-    let changes_apps = !changes.is_empty();
-    for job in &stack.jobs {
-        let locate = |path: &str| Some(format!("{} ({path})", job.place));
-        changes.extend(apply::preview(batch, "/v1/batch/preview", &job.definition, &locate).await?);
-        batch.print_warnings(&locate);
-    }
+    let (stack, Preview { definitions, changes, changes_apps }) = (&stack, checked);
+    let locate = |path: &str| stack.locate(path);
     let changed = changes.iter().map(|it| text(&it["id"]).to_owned()).collect();
     flags.print(&removals, changes);
     if flags.dry_run {
@@ -114,6 +119,47 @@ pub(super) async fn run(
         waits_for_all: up.wait,
     };
     start.all_steps().await
+}
+
+/// Has the frameworks check all definitions, and compare them with what they have.
+async fn preview(
+    stack: &Stack,
+    before: &Running,
+    (marathon, batch): (&Api, &Api),
+    up: UpFlags,
+    flags: &ChangeFlags,
+) -> Result<Preview, Failure> {
+    let (mut definitions, locate) = (stack.definitions(), |path: &str| stack.locate(path));
+    if !up.close_ports {
+        // A client of its own, whose warnings aren't printed a second time.
+        open_ports::keep(
+            &Api::marathon(&flags.change.cluster.marathon),
+            &before.group,
+            &mut definitions,
+        )
+        .await;
+    }
+    let mut changes = match stack.apps.is_empty() {
+        true => Vec::new(),
+        false => apply::preview(marathon, "/v2/preview/apps", &definitions, &locate).await?,
+    };
+    let changes_apps = !changes.is_empty();
+    for job in &stack.jobs {
+        let locate = |path: &str| Some(format!("{} ({path})", job.place));
+        let previewed = apply::preview(batch, "/v1/batch/preview", &job.definition, &locate).await;
+        changes.extend(previewed.map_err(
+            |failure| match failure.has_status(StatusCode::FORBIDDEN) {
+                true => failure.about(&format!(
+                    "{} is the job {}",
+                    job.service,
+                    text(&job.definition["id"])
+                )),
+                false => failure,
+            },
+        )?);
+        batch.print_warnings(&locate);
+    }
+    Ok(Preview { definitions, changes, changes_apps })
 }
 
 /// Fails if an id of the project belongs to something else.
@@ -198,6 +244,17 @@ impl Start<'_> {
         let ids = Vec::from_iter(body.iter().map(|app| text(&app["id"]).to_owned()));
         let change = self.change.clone().waiting_if(is_awaited);
         let is_watched = change.waits();
+        // As with Docker Compose, a service that has failed for good runs again. It is awaited with the others, so
+        // that another failure keeps no change from them.
+        let at_once = change.clone().detached();
+        // An ended task only stands for its volumes.
+        let has_ended = |app: &Value| items(&app["tasks"]).all(|it| it["state"] == "TASK_KILLED");
+        for app in self.before.apps().filter(|it| given_up(it) > 0 && has_ended(it)) {
+            let id = text(&app["id"]);
+            if ids.iter().any(|it| it == id) && !self.changed.contains(id) {
+                super::changes::restart_app(&at_once, id).await?;
+            }
+        }
         let request = ChangeRequest {
             method: Method::PUT,
             path: "/v2/apps?partialUpdate=false".to_owned(),
@@ -278,7 +335,7 @@ impl Start<'_> {
 fn explain_success(failure: Failure) -> Failure {
     match failure.to_string().lines().next().is_some_and(|it| it.ends_with("exited with status 0")) {
         true => failure.hint(
-            "a service is restarted after a success, too, if it has a port or a health check or is in a stack file; \
+            "a service is restarted after a success, too, with `restart: always` and in a stack file; \
              with `restart: on-failure` it runs once",
         ),
         false => failure,

@@ -72,7 +72,7 @@ pub(super) async fn run(
         agents
             .iter()
             .take(most.into())
-            .map(|it| (format!("agent-{}", file_name(&it.id)), Api::agent(it.address()), AGENT)),
+            .map(|it| (format!("agent-{}", file_name(&it.id)), it.api(), AGENT)),
     );
 
     let requests =

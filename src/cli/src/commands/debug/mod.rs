@@ -12,6 +12,7 @@ use super::agent::which;
 use crate::client::addresses::{BatchAddress, Cluster};
 use crate::client::api::Api;
 use crate::cluster::agents::Agents;
+use crate::commands::logs::server_log;
 use crate::failure::Failure;
 use crate::output::format::print_json;
 use crate::output::terminal::escape_lines;
@@ -26,6 +27,13 @@ pub(crate) enum Order {
     Flags(Server),
     /// Print the metrics of a server
     Metrics(Server),
+    /// Print the log file of the leading master or of an agent
+    Logs {
+        #[command(flatten)]
+        server: Server,
+        #[command(flatten)]
+        lines: server_log::Flags,
+    },
     /// Print the level of a server's log, or raise it for a while
     LogLevel {
         #[command(flatten)]
@@ -70,6 +78,14 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         Order::Metrics(server) => {
             get(&server, server.choose("/metrics/snapshot", "/metrics", "/metrics")).await
         }
+        Order::Logs { server, lines } => {
+            let own = if server.name == "master" { "/master/log" } else { "/slave/log" };
+            let path = server.choose(Some(own), None, None).ok_or_else(|| {
+                Failure::new("frameworks don't serve their logs")
+                    .hint("under systemd, `journalctl` on their host has them")
+            })?;
+            server_log::print(server.api().await?, path, lines).await
+        }
         Order::LogLevel { server, level, lasts } => log_level(&server, level, lasts).await,
         Order::Get { server, request } => get(&server, &request).await,
     }
@@ -82,7 +98,7 @@ impl Server {
             "master" => master,
             "marathon" => Api::marathon(&self.cluster.marathon),
             "batch" => self.batch.api(),
-            agent => Api::agent(which::find(Agents::of(&master).await?.slaves, agent)?.address()),
+            agent => which::find(Agents::of(&master).await?.slaves, agent)?.api(),
         })
     }
 

@@ -4,11 +4,12 @@ use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
 use meros_draft::json::items;
-use meros_sdk::http::{StatusCode, Streaming};
+use meros_sdk::http::Streaming;
 use serde_json::Value;
 
 use super::{job_path, report, run_path, text, title};
 use crate::client::api::Api;
+use crate::client::outage::outlast;
 use crate::cluster::pulls::Pulls;
 use crate::commands::logs::{Followers, Lines, Output, POLL_INTERVAL, Source, Style, TaskKey};
 use crate::failure::{EXIT_FAILED, Failure};
@@ -16,8 +17,6 @@ use crate::output::watch::next_change;
 
 /// Shorter waits aren't worth a message.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the framework may be away before a follower gives up.
-const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// Waits for the end of `run`, and fails as it does.
 pub(super) async fn wait(batch: &Api, master: &Api, run: &Value) -> Result<(), Failure> {
@@ -144,21 +143,8 @@ impl RunVersions<'_> {
             self.changes = None;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let passing =
-            [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT];
-        let passes = |failure: &Failure| {
-            !failure.is_answer() || passing.iter().any(|status| failure.has_status(*status))
-        };
-        let began = Instant::now();
-        loop {
-            match self.batch.get(&self.path).await {
-                Err(failure) if passes(&failure) && began.elapsed() < OUTAGE_MAX => {
-                    self.changes = None;
-                }
-                result => return result,
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        outlast(async || self.batch.get(&self.path).await.inspect_err(|_| self.changes = None))
+            .await
     }
 }
 

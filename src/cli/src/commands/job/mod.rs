@@ -154,8 +154,9 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
             flags.order.confirm(&typed, &whole)?;
         }
     }
+    let master_address = flags.master;
     match flags.order {
-        Order::Run(flags) => run::run(batch, master, *flags).await,
+        Order::Run(flags) => run::run(batch, &master_address, *flags).await,
         Order::Init(flags) => super::init::run(super::init::Kind::Job, &flags),
         Order::Submit { files } => submit::run(batch, master, &files).await,
         Order::List { filter, quiet, format, .. } => {

@@ -9,12 +9,14 @@ use std::time::{Duration, SystemTime};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use meros_draft::constraints::{Constraint, constraint};
-use meros_draft::units;
+use meros_draft::secrets::{self, Attachment};
+use meros_draft::{Draft, units};
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::{follow, job_path, run_path, title};
 use crate::client::api::Api;
+use crate::commands::registry_auth::Login;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 
@@ -71,6 +73,15 @@ struct Settings {
     /// Set a variable
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<(String, String)>,
+    /// Give it a secret, as `meros app run` does. Without an image its file is in the sandbox
+    #[arg(long, value_name = "NAME|source=NAME,env=VARIABLE", value_parser = secrets::secret)]
+    secret: Vec<Attachment>,
+    /// Give it a config, likewise
+    #[arg(long, value_name = "NAME|source=NAME,target=PATH", value_parser = secrets::config)]
+    config: Vec<Attachment>,
+    /// Store your login to the image's registry as a secret, with which agents pull it
+    #[arg(long, requires = "image", requires = "name")]
+    with_registry_auth: bool,
     /// Send a local file into the sandbox of each task
     #[arg(long, value_name = "FILE")]
     file: Vec<PathBuf>,
@@ -101,12 +112,14 @@ fn variable(text: &str) -> Result<(String, String), &'static str> {
     text.split_once('=').map(|(name, value)| (name.into(), value.into())).ok_or("write NAME=VALUE")
 }
 
-pub(super) async fn run(batch: &Api, master: &Api, flags: Flags) -> Result<(), Failure> {
+pub(super) async fn run(batch: &Api, master_address: &str, flags: Flags) -> Result<(), Failure> {
+    let master = &Api::master(master_address);
     let (job, args) = match flags.job {
         Some(job) => (job, flags.command),
         None => {
             let is_scheduled = flags.settings.cron.is_some();
-            let (job, stored) = create(batch, master, flags.settings, &flags.command).await?;
+            let (job, stored) =
+                create(batch, master_address, flags.settings, &flags.command).await?;
             if is_scheduled {
                 outln!("submitted {job}; next run: {}", super::report::next_run(&stored));
                 return Ok(());
@@ -133,8 +146,8 @@ pub(super) async fn run(batch: &Api, master: &Api, flags: Flags) -> Result<(), F
 /// Makes a job from a command, and returns its id and the server's view of it.
 async fn create(
     batch: &Api,
-    master: &Api,
-    settings: Settings,
+    master_address: &str,
+    mut settings: Settings,
     command: &[String],
 ) -> Result<(String, Value), Failure> {
     let job = match &settings.name {
@@ -149,8 +162,14 @@ async fn create(
             }
         },
     };
+    let login = settings.with_registry_auth.then(|| Login::find(&job, settings.image.as_deref()));
+    let login = login.transpose()?.flatten();
+    settings.secret.extend(login.as_ref().map(Login::attachment).transpose()?);
     let definition = definition(settings, command)?;
-    crate::commands::priorities::warn_of_unknown(master, &definition).await;
+    if let Some(login) = login {
+        login.store(master_address).await?;
+    }
+    crate::commands::priorities::warn_of_unknown(&Api::master(master_address), &definition).await;
     let option = |path: &str| match path {
         "/id" => Some("--name".to_owned()),
         _ => path.starts_with("/schedules").then(|| "--cron".to_owned()),
@@ -174,6 +193,8 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
     let constraints = settings.constraint.into_iter().map(|it| it.value).filter(|it| !it.is_null());
     let is_temporary = settings.name.is_none() && settings.cron.is_none();
     let schedule = settings.cron.map(|cron| json!({"cron": cron, "timeZone": settings.time_zone}));
+    let mut app = Draft::of(json!({"container": {"docker": {"image": settings.image}}}));
+    settings.secret.iter().chain(&settings.config).for_each(|it| it.add_to(&mut app, ""));
     let mut task = json!({
         "args": command,
         "fetch": fetches(&settings.file)?,
@@ -184,6 +205,7 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
         "docker": settings.image.map(|image| json!({"image": image})),
         "timeLimitSeconds": settings.time_limit.map(|limit| limit.as_secs_f64()),
     });
+    secrets::move_to_task(&app.definition(), &mut task);
     if let [path, args @ ..] = command
         && (path.starts_with("./") || path.starts_with("../"))
     {

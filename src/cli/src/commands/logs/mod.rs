@@ -8,6 +8,7 @@ mod options;
 
 mod follow;
 mod output;
+pub(crate) mod server_log;
 mod source;
 mod task_feed;
 

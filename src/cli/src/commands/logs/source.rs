@@ -8,7 +8,7 @@ use meros_proto::ids::ContainerId;
 use meros_proto::{task_state, v1};
 use tokio::sync::Mutex;
 
-use crate::client::api::Api;
+use crate::client::api::{AgentAddress, Api};
 use crate::cluster::agents::Agents;
 use crate::cluster::containers::container_of;
 use crate::cluster::tasks::Task;
@@ -71,7 +71,7 @@ pub(super) fn container_in(status: &v1::TaskStatus) -> Option<ContainerId> {
 
 impl Source {
     /// Its path for the agent's API. That of a pod's task is known only once it has a container.
-    pub(super) fn sandbox(&self) -> Option<String> {
+    pub(crate) fn sandbox(&self) -> Option<String> {
         let TaskKey { framework, id } = &self.key;
         let nested = match (&self.container, &self.executor) {
             (Some(container), _) => container.nested_path(),
@@ -87,7 +87,7 @@ impl Source {
 pub(super) struct AgentClients<'a> {
     master: &'a Api,
     /// By agent id.
-    addresses: Mutex<HashMap<String, String>>,
+    addresses: Mutex<HashMap<String, AgentAddress>>,
     clients: RefCell<HashMap<String, Rc<Api>>>,
     /// How often the master was asked.
     lookups: Cell<u64>,
@@ -113,7 +113,7 @@ impl<'a> AgentClients<'a> {
         if !addresses.contains_key(agent) && self.lookups.get() == lookups {
             self.lookups.set(lookups + 1);
             let agents = Agents::of(self.master).await?.slaves;
-            *addresses = agents.iter().map(|it| (it.id.clone(), it.address().to_owned())).collect();
+            *addresses = agents.iter().map(|it| (it.id.clone(), it.api_address())).collect();
         }
         let address = addresses.get(agent).ok_or_else(|| {
             let what = format!("the agent of {} ({agent}) is not registered", task.key.id);

@@ -37,9 +37,10 @@ struct Info {
 /// Prints the state of master, agents, tasks and Marathon. Fails if the master can't be reached.
 pub(crate) async fn run(Flags { listing, batch }: Flags) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
-    // A standby answers with its own metrics. This request takes the client to the leader.
+    // A standby answers with its own metrics. This request takes the client to the leader, unless the standby
+    // forwards it: then `leader` does.
     let agents = Agents::all(&master).await?;
-    let metrics = match master.get::<BTreeMap<String, f64>>("/metrics/snapshot").await {
+    let metrics = match master.get::<BTreeMap<String, f64>>("/metrics/snapshot?leader=true").await {
         Err(failure) if !failure.has_status(StatusCode::FORBIDDEN) => return Err(failure),
         metrics => metrics,
     };
@@ -47,12 +48,15 @@ pub(crate) async fn run(Flags { listing, batch }: Flags) -> Result<(), Failure> 
     let marathon_api = Api::marathon(&listing.cluster.marathon);
     let marathon = marathon_api.get::<Value>("/v2/info").await;
     // One that didn't answer isn't waited for again.
-    let asked = Some(&marathon_api).filter(|_| !marathon.as_ref().is_err_and(|it| !it.is_answer()));
-    let problems = attention::find(&master, &agents, asked, &batch.api()).await;
+    let asked = marathon.as_ref().err().filter(|it| !it.is_answer()).map_or(Ok(&marathon_api), Err);
+    let findings = attention::find(&master, &agents, asked, &batch.api()).await;
     if listing.format.is_data() {
-        listing
-            .format
-            .print(&json!({"master": metrics?, "marathon": marathon.ok(), "attention": problems}));
+        listing.format.print(&json!({
+            "master": metrics?,
+            "marathon": marathon.ok(),
+            "attention": findings.problems,
+            "unchecked": findings.unchecked,
+        }));
         return Ok(());
     }
     match metrics {
@@ -74,7 +78,7 @@ pub(crate) async fn run(Flags { listing, batch }: Flags) -> Result<(), Failure> 
         Err(failure) if failure.is_answer() => outln!("marathon    {failure}"),
         Ok(Err(_)) | Err(_) => outln!("marathon    none at {}", listing.cluster.marathon),
     }
-    attention::print(&problems, listing.format);
+    attention::print(&findings, listing.format);
     Ok(())
 }
 
@@ -119,6 +123,7 @@ fn count_agents(agents: &[Agent], unreachable: usize) -> String {
         State::Silent,
         State::Reconnecting,
         State::Full,
+        State::DockerDown,
         State::Deactivated,
         State::Draining,
         State::Drained,

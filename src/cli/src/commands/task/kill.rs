@@ -2,12 +2,13 @@
 
 use meros_draft::json::{items, text};
 use meros_sdk::http::Method;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use crate::client::addresses::Cluster;
+use crate::client::addresses::{BatchAddress, Cluster};
 use crate::client::api::Api;
 use crate::cluster::statuses::Kind;
-use crate::cluster::tasks::{is_named, job_of, shown_id};
+use crate::cluster::tasks::{app_of, is_named, job_of, shown_id};
 use crate::commands::app::found::{Found, Scope};
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
@@ -34,6 +35,8 @@ pub(crate) struct Flags {
     confirmation: Confirmation,
     #[command(flatten)]
     cluster: Cluster,
+    #[command(flatten)]
+    batch: BatchAddress,
 }
 
 /// An instance of an app or pod.
@@ -48,7 +51,15 @@ struct Victim {
 pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     let marathon = Api::marathon(&flags.cluster.marathon);
     let mut victims = Vec::new();
-    for name in &flags.tasks {
+    let (of_jobs, others): (Vec<_>, Vec<_>) =
+        flags.tasks.iter().partition(|it| app_of(it).is_none() && job_of(it).is_some());
+    if let Some(name) =
+        of_jobs.first().filter(|_| flags.scale || flags.wipe || flags.host.is_some())
+    {
+        return Err(Failure::new(format!("{name} is a task of a job"))
+            .hint("--scale, --wipe and --host are for apps and pods"));
+    }
+    for name in others {
         let mut found = find(&marathon, name, &flags).await?;
         found.retain(|it| !victims.contains(it));
         victims.extend(found);
@@ -57,6 +68,14 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
         let names = Vec::from_iter(victims.iter().map(|it| shown_id(&it.id))).join(", ");
         let concern = format!("this deletes the data in the persistent volumes of {names}");
         flags.confirmation.ask_or_warn(&concern)?;
+    }
+    for task in of_jobs {
+        let path = format!("/v1/batch/tasks/{}/kill", utf8_percent_encode(task, NON_ALPHANUMERIC));
+        flags.batch.api().call(Method::POST, &path, None).await?;
+        outln!("killing {}", escape(task));
+    }
+    if victims.is_empty() {
+        return Ok(());
     }
     let query = format!("?scale={}&wipe={}&force={}", flags.scale, flags.wipe, flags.force);
     let ids = Vec::from_iter(victims.iter().filter(|it| it.parked_pod.is_none()).map(|it| &it.id));
@@ -71,12 +90,7 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
 }
 
 async fn find(marathon: &Api, name: &str, flags: &Flags) -> Result<Vec<Victim>, Failure> {
-    let owner =
-        Found::find(marathon, Scope::Any, name).await.map_err(|failure| match job_of(name) {
-            Some((job, run)) => Failure::new(format!("{name} is a task of a job"))
-                .hint(format!("`meros job stop {job} {run}` stops its run")),
-            None => failure,
-        })?;
+    let owner = Found::find(marathon, Scope::Any, name).await?;
     if !owner.is_named_by_task {
         owner.confirm(name, flags.confirmation)?;
     }

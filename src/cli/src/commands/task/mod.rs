@@ -2,6 +2,7 @@
 
 mod kill;
 pub(crate) mod list;
+mod sandbox;
 pub(crate) mod show;
 
 use super::{cp, exec, logs, port_forward};
@@ -23,10 +24,14 @@ pub(crate) enum Verb {
         #[command(flatten)]
         listing: Listing,
     },
-    /// Kill tasks of apps and pods. Others replace them, unless --scale is given
+    /// Kill tasks of apps, pods and jobs. Others replace them, unless --scale is given
     Kill(kill::Flags),
     /// Connect to the output and input of a task
     Attach(exec::AttachFlags),
+    /// List the files in a task's sandbox, also after its end
+    Files(sandbox::ListFlags),
+    /// Print a file of a task's sandbox, also after its end
+    Cat(sandbox::PrintFlags),
     #[command(flatten)]
     Inside(Inside),
 }
@@ -56,6 +61,8 @@ pub(crate) async fn run(verb: Verb) -> Result<(), Failure> {
         }
         Verb::Kill(flags) => kill::run(flags).await,
         Verb::Attach(flags) => exec::attach(flags).await,
+        Verb::Files(flags) => sandbox::list(flags).await,
+        Verb::Cat(flags) => sandbox::print(flags).await,
         Verb::Inside(verb) => verb.run().await,
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod framework;
 
 use meros_draft::json::items;
+use meros_sdk::http::StatusCode;
 use serde_json::Value;
 
 use super::app::found::{Found, Scope};
@@ -54,7 +55,13 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     };
     let (job, run) = flags.job_and_run();
     let job = &job_of_service(job);
-    let whole_job = job::whole_id(&flags.batch.api(), job).await.ok();
+    let (whole_job, unread_jobs) = match job::whole_id(&flags.batch.api(), job).await {
+        Ok(whole) => (Some(whole), None),
+        Err(failure) => (
+            None,
+            Some(failure).filter(|it| is_unread(it) && frameworks::runs(all, frameworks::BATCH)),
+        ),
+    };
     if whole_job.as_ref() == Some(job) {
         return flags.explain_job(job, run).await;
     }
@@ -75,12 +82,25 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
             known?;
             let unknown =
                 Failure::new(format!("there is no app, job, task, agent or framework {name}"));
-            Err(match found {
-                Some(Err(failure)) => unknown.hint(format!("among apps: {}", failure.what())),
+            Err(match (found, unread_jobs) {
+                (Some(Err(failure)), _) if is_unread(&failure) => {
+                    failure.about(&format!("{name} may be an app, but apps can't be read"))
+                }
+                (_, Some(failure)) => {
+                    failure.about(&format!("{name} may be a job, but jobs can't be read"))
+                }
+                (Some(Err(failure)), None) => {
+                    unknown.hint(format!("among apps: {}", failure.what()))
+                }
                 _ => unknown,
             })
         }
     }
+}
+
+/// Whether a server hasn't said if it knows a name.
+fn is_unread(failure: &Failure) -> bool {
+    failure.is_unanswered || (failure.is_answer() && !failure.has_status(StatusCode::NOT_FOUND))
 }
 
 impl Flags {

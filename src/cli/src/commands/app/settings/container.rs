@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use meros_draft::json::{items, text};
 use meros_draft::units::{duration, seconds};
-use meros_draft::words::{self, NO_TEMPLATES, has_template};
+use meros_draft::words;
 use meros_draft::{Draft, Mistake};
-use meros_proto::docker_values::boolean;
+use meros_proto::docker_values::{boolean, extra_host};
 
 use crate::failure::Failure;
 
@@ -22,6 +22,9 @@ pub(super) struct ContainerFlags {
     /// User to run as
     #[arg(short, long, help_heading = "Container", value_name = "USER")]
     user: Option<String>,
+    /// User of the agents that owns the task and its sandbox, and that ACLs go by
+    #[arg(long, help_heading = "Container", value_name = "USER")]
+    task_user: Option<String>,
     /// Add a group to the user
     #[arg(long, help_heading = "Container", visible_alias = "group-add", value_name = "GROUP")]
     group: Vec<String>,
@@ -44,7 +47,7 @@ pub(super) struct ContainerFlags {
     #[arg(long, help_heading = "Container", value_name = "TIME", value_parser = duration)]
     stop_grace_period: Option<Duration>,
     /// Host name in the container
-    #[arg(long, help_heading = "Container", value_name = "NAME", value_parser = hostname)]
+    #[arg(long, help_heading = "Container", value_name = "NAME")]
     hostname: Option<String>,
     /// Add a line to /etc/hosts; the address host-gateway is the agent's
     #[arg(long, help_heading = "Container", visible_alias = "host-add", alias = "add-host", value_name = "NAME:ADDRESS", value_parser = host)]
@@ -176,6 +179,13 @@ impl ContainerFlags {
                 None => {}
             }
         }
+        if let Some(user) = self.task_user.as_deref() {
+            if !draft.has_image() && self.user.as_ref().is_some_and(|it| it != user) {
+                let what = "without an image, --user and --task-user are the same".to_owned();
+                return Err(Mistake { what, hint: None });
+            }
+            draft.set("user", user, "--task-user");
+        }
         Ok(())
     }
 
@@ -255,21 +265,14 @@ impl ContainerFlags {
     }
 }
 
-fn hostname(text: &str) -> Result<String, &'static str> {
-    if has_template(text) { Err(NO_TEMPLATES) } else { Ok(text.to_owned()) }
-}
-
 fn address(text: &str) -> Result<String, &'static str> {
     text.parse::<IpAddr>().map(|_| text.to_owned()).map_err(|_| "expecting an IP address")
 }
 
-fn host(text: &str) -> Result<String, &'static str> {
-    let (name, to) = host_parts(text);
-    let to = to.trim_matches(['[', ']']);
-    match !name.is_empty() && (to == "host-gateway" || address(to).is_ok()) {
-        true => Ok(format!("{name}:{to}")),
-        false => Err("expecting NAME:ADDRESS, with an IP address or host-gateway"),
-    }
+fn host(text: &str) -> Result<String, String> {
+    let (name, _) = extra_host(text)?;
+    // The address stays as it was typed, so that the same option changes nothing later.
+    Ok(format!("{name}:{}", text[name.len() + 1..].trim_matches(['[', ']'])))
 }
 
 fn capability(text: &str) -> Result<String, &'static str> {

@@ -3,9 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use meros_draft::Draft;
-use meros_draft::words::{NO_TEMPLATES, has_template};
 
-use super::warn;
 use crate::failure::Failure;
 
 #[derive(Debug, clap::Args)]
@@ -41,9 +39,6 @@ impl EnvironmentFlags {
                     Err(_) => continue,
                 },
             };
-            if has_template(&value) {
-                warn(&option, NO_TEMPLATES);
-            }
             set_entry(draft, "env", name, value, &option)?;
         }
         for text in &self.label {

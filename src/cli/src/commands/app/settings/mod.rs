@@ -14,10 +14,13 @@ pub(super) mod upgrade;
 
 use meros_draft::Draft;
 use meros_draft::constraints::{Constraint, constraint, set_most_per_agent, spread};
-use meros_draft::json::items;
+use meros_draft::json::{items, text};
 use meros_draft::ports::{Published, published};
+use meros_draft::templates;
+use meros_proto::labels::TEMPLATES;
 
 use super::placement::PlacementFlags;
+use crate::commands::registry_auth::{self, Login};
 use crate::failure::Failure;
 use crate::output::terminal::escape;
 
@@ -40,6 +43,9 @@ pub(super) struct Settings {
     endpoint_mode: Option<String>,
     #[command(flatten)]
     environment: environment::EnvironmentFlags,
+    /// Store your login to the image's registry as a secret, with which agents pull it
+    #[arg(long)]
+    with_registry_auth: bool,
     /// Print no progress
     #[arg(short, long)]
     pub(super) quiet: bool,
@@ -83,6 +89,7 @@ impl Settings {
         arguments: Option<&[String]>,
     ) -> Result<(), Failure> {
         self.unsupported.refuse()?;
+        let earlier_templates = templates::values(draft);
         // Later steps look at what earlier ones have set.
         if let Some(replicas) = self.replicas {
             draft.set("instances", replicas, "--replicas");
@@ -101,10 +108,24 @@ impl Settings {
             meros_draft::ports::set_virtual_addresses(draft, mode == "vip", "--endpoint-mode");
         }
         self.health.apply(draft)?;
-        self.restarts.apply(draft)?;
+        self.restarts.apply(draft);
         self.upgrade.apply(draft);
+        apply_templates(draft, &earlier_templates);
         draft.name("/container/docker/parameters", "options");
         Ok(())
+    }
+
+    /// Has the app pull with the user's login, if that was asked for. Returns what must be stored first.
+    pub(super) fn apply_login(&self, draft: &mut Draft) -> Result<Option<Login>, Failure> {
+        if !self.with_registry_auth {
+            return Ok(None);
+        }
+        let image = draft.get("container")["docker"]["image"].as_str();
+        let login = Login::find(text(draft.get("id")), image)?;
+        if let Some(login) = &login {
+            login.attachment()?.add_to(draft, registry_auth::OPTION);
+        }
+        Ok(login)
     }
 
     fn apply_constraints(&self, draft: &mut Draft) -> Result<(), Failure> {
@@ -124,6 +145,21 @@ impl Settings {
         }
         Ok(())
     }
+}
+
+/// Has new templates expanded, unless that would change what the app's `earlier` values mean.
+fn apply_templates(draft: &mut Draft, earlier: &[String]) {
+    let mut values = templates::values(draft);
+    let keeps_text =
+        draft.get("labels")[TEMPLATES].is_null() && values.iter().any(|it| earlier.contains(it));
+    values.retain(|it| !earlier.contains(it));
+    if keeps_text && !values.is_empty() {
+        let how = format!(
+            "they stay as text, as the app's others do; --label {TEMPLATES}=true expands all"
+        );
+        return warn("templates", &how);
+    }
+    templates::turn_on(draft, &values, "templates").iter().for_each(|it| warn("templates", it));
 }
 
 /// Parses `--placement-pref`.

@@ -2,48 +2,44 @@
 
 use std::time::Duration;
 
+use meros_draft::Draft;
+use meros_draft::restarts::{self, Condition};
 use meros_draft::units::duration;
-use meros_draft::{Draft, restarts};
-use meros_proto::labels::RESTART;
-
-use super::unsupported::unsupported;
-use crate::failure::Failure;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RestartFlags {
-    /// With on-failure, an instance that exits with 0 isn't replaced [default: any]
+    /// Which ends of a task lead to a restart [default: any]
     #[arg(long, help_heading = "Restarts", value_name = "CONDITION", value_parser = ["any", "on-failure", "none"])]
     restart_condition: Option<String>,
     /// Pause before each restart [default: 1s, growing with each failure]
     #[arg(long, help_heading = "Restarts", value_name = "TIME", value_parser = duration)]
     restart_delay: Option<Duration>,
-    #[arg(long, hide = true)]
-    restart_max_attempts: Option<u64>,
-    #[arg(long, hide = true, value_parser = duration)]
+    /// Restart each instance at most so many times; 0: without a limit
+    #[arg(long, help_heading = "Restarts", value_name = "N")]
+    restart_max_attempts: Option<u32>,
+    /// Count only the restarts within this time towards that limit; 0: all
+    #[arg(long, help_heading = "Restarts", value_name = "TIME", value_parser = duration)]
     restart_window: Option<Duration>,
 }
 
 impl RestartFlags {
-    pub(super) fn apply(&self, draft: &mut Draft) -> Result<(), Failure> {
-        let condition = self.restart_condition.as_deref();
-        // For Docker, 0 means no limit.
-        let limits = [
-            ("--restart-condition none", condition == Some("none")),
-            ("--restart-max-attempts", self.restart_max_attempts > Some(0)),
-            ("--restart-window", self.restart_window > Some(Duration::ZERO)),
-        ];
-        if let Some((option, _)) = limits.into_iter().find(|(_, is_given)| *is_given) {
-            let hint = "`meros job run --retries N --image IMAGE` limits the attempts";
-            return Err(unsupported(option, "an app's failed instances are always replaced", hint));
-        }
-        if let Some(condition) = condition {
-            let label = Some(condition).filter(|it| *it != "any");
-            draft.set_label(RESTART, label, "--restart-condition");
-            draft.name(format!("/labels/{RESTART}"), "--restart-condition");
+    pub(super) fn apply(&self, draft: &mut Draft) {
+        if let Some(word) = self.restart_condition.as_deref() {
+            let condition = match word {
+                "none" => Condition::Never,
+                "on-failure" => Condition::OnFailure,
+                _ => Condition::Always,
+            };
+            restarts::set_condition(draft, condition, "--restart-condition");
         }
         if let Some(delay) = self.restart_delay {
             restarts::set_delay(draft, delay, "--restart-delay");
         }
-        Ok(())
+        if let Some(most) = self.restart_max_attempts {
+            restarts::set_max_attempts(draft, most, "--restart-max-attempts");
+        }
+        if let Some(window) = self.restart_window {
+            restarts::set_window(draft, window, "--restart-window");
+        }
     }
 }

@@ -1,10 +1,10 @@
-//! `--volume`, `--mount` and `--config`: files from outside the image.
+//! `--volume`, `--mount`, `--secret` and `--config`: files from outside the image.
 
 use std::fs::File;
 use std::io::Read as _;
 
 use meros_draft::mounts::{Mount, mount, volume};
-use meros_draft::words::{NO_TEMPLATES, has_template};
+use meros_draft::secrets::{self, Attachment, Target};
 use meros_draft::{Draft, configs};
 use meros_proto::docker_values::fields;
 
@@ -22,29 +22,44 @@ pub(super) struct StorageFlags {
     /// Mount something: type=bind|volume|tmpfs,source=SOURCE,target=PATH,readonly, and Docker's other parts
     #[arg(long, help_heading = "Storage", visible_alias = "mount-add", value_name = "MOUNT", value_parser = mount)]
     mount: Vec<Mount>,
-    /// Send a local file along with the app, and mount it read-only
-    #[arg(long, help_heading = "Storage", visible_alias = "config-add", value_name = "source=./FILE,target=PATH", value_parser = config)]
+    /// Give it a secret, as /run/secrets/NAME. Parts: source, target or env, uid, gid, mode, signal, key
+    #[arg(long, help_heading = "Storage", visible_alias = "secret-add", value_name = "NAME|source=NAME,env=VARIABLE", value_parser = secrets::secret)]
+    secret: Vec<Attachment>,
+    /// Give it a config, as /NAME, with the same parts. source=./FILE sends a local file along with the app
+    #[arg(long, help_heading = "Storage", visible_alias = "config-add", value_name = "NAME|source=NAME,target=PATH", value_parser = config)]
     config: Vec<Config>,
 }
 
 #[derive(Debug, Clone)]
-struct Config {
-    file: String,
-    target: String,
-    mode: u32,
+enum Config {
+    Stored(Attachment),
+    Local { file: String, target: String, mode: u32 },
 }
 
 impl StorageFlags {
     pub(super) fn apply(&self, draft: &mut Draft) -> Result<(), Failure> {
         for mount in self.volume.iter().chain(&self.mount) {
-            if has_template(&mount.option) {
-                return Err(Failure::new(format!("{}: {NO_TEMPLATES}", mount.option)));
-            }
             mount.add_to(draft)?;
         }
-        for Config { file, target, mode } in &self.config {
+        self.secret.iter().for_each(|it| it.add_to(draft, "--secret"));
+        for config in &self.config {
+            let (file, target, mode) = match config {
+                Config::Local { file, target, mode } => (file, target, mode),
+                Config::Stored(stored) => {
+                    if let Target::File(path) = &stored.target {
+                        configs::remove(
+                            draft,
+                            &format!("/{}", path.trim_start_matches('/')),
+                            "--config",
+                        );
+                    }
+                    stored.add_to(draft, "--config");
+                    continue;
+                }
+            };
             let option = format!("--config {file}");
             draft.docker(&option)?;
+            secrets::remove(draft, true, target, &option);
             let content = read(file).map_err(|why| Failure::new(format!("{option}: {why}")))?;
             if let Some(warning) = configs::add(draft, target, &content, *mode, &option) {
                 warn(&option, warning);
@@ -55,6 +70,13 @@ impl StorageFlags {
 }
 
 fn config(text: &str) -> Result<Config, String> {
+    let is_local = |field: &String| {
+        let (key, value) = field.split_once('=').unwrap_or(("source", field));
+        matches!(&*key.to_ascii_lowercase(), "source" | "src") && value.contains('/')
+    };
+    if !fields(text)?.iter().any(is_local) {
+        return secrets::config(text).map(Config::Stored);
+    }
     let (mut file, mut target, mut mode) = (None, None, configs::MODE);
     for field in fields(text)? {
         let (key, value) = field.split_once('=').unwrap_or(("source", &field));
@@ -70,12 +92,10 @@ fn config(text: &str) -> Result<Config, String> {
             _ => return Err(format!("unknown part {key:?}: use source, target, mode")),
         }
     }
-    let file = file.ok_or("source=./FILE is missing")?;
-    let Some((_, name)) = file.rsplit_once('/') else {
-        return Err(format!("the cluster stores no configs: name a local file, as in ./{file}"));
-    };
+    let file = file.unwrap_or_default();
+    let name = file.rsplit('/').next().unwrap_or_default();
     let target = format!("/{}", target.as_deref().unwrap_or(name).trim_start_matches('/'));
-    Ok(Config { file, target, mode })
+    Ok(Config::Local { file, target, mode })
 }
 
 fn read(file: &str) -> Result<Vec<u8>, String> {

@@ -4,16 +4,12 @@ use crate::failure::Failure;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct UnsupportedFlags {
-    #[arg(long, hide = true, aliases = ["secret-add", "secret-rm"])]
-    secret: Vec<String>,
     #[arg(long, hide = true)]
     credential_spec: Option<String>,
     #[arg(long, hide = true)]
     isolation: Option<String>,
     #[arg(long, hide = true)]
     max_concurrent: Option<String>,
-    #[arg(long, hide = true)]
-    with_registry_auth: bool,
     /// Always the case: each agent resolves the tag when it pulls.
     #[arg(long, hide = true)]
     no_resolve_image: bool,
@@ -23,28 +19,12 @@ impl UnsupportedFlags {
     pub(super) fn refuse(&self) -> Result<(), Failure> {
         let windows = ("it is for Windows containers", "leave it out");
         let refusals = [
-            (
-                "--secret",
-                !self.secret.is_empty(),
-                (
-                    "Meros has no secrets yet",
-                    "mount a file of the agents, or use --config if everyone who can see the app may read it",
-                ),
-            ),
             ("--credential-spec", self.credential_spec.is_some(), windows),
             ("--isolation", self.isolation.as_ref().is_some_and(|it| it != "default"), windows),
             (
                 "--max-concurrent",
                 self.max_concurrent.is_some(),
                 ("it is for jobs", "use `meros job run --array N --parallelism N`"),
-            ),
-            (
-                "--with-registry-auth",
-                self.with_registry_auth,
-                (
-                    "everyone who can see the app could read the credentials",
-                    "give them to the agents with `meros agent --docker-config FILE`",
-                ),
             ),
         ];
         match refusals.into_iter().find(|(_, is_given, _)| *is_given) {
@@ -54,6 +34,6 @@ impl UnsupportedFlags {
     }
 }
 
-pub(super) fn unsupported(option: &str, why: &str, hint: &str) -> Failure {
+fn unsupported(option: &str, why: &str, hint: &str) -> Failure {
     Failure::new(format!("{option} isn't supported: {why}")).hint(hint)
 }

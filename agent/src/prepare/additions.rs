@@ -1,0 +1,98 @@
+//! What hooks add to containers.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+use meros_proto::ids::ContainerId;
+use meros_proto::v1;
+use meros_secrets::places;
+use serde::{Deserialize, Serialize};
+
+use crate::containerizer::lock;
+
+/// Those of one container.
+#[derive(Debug, Default)]
+pub(crate) struct Additions {
+    pub(super) files: Vec<AddedFile>,
+    /// For variables and pulls.
+    pub(super) values: Vec<(SecretId, Text)>,
+}
+
+/// The name and the key of a reference.
+pub(super) type SecretId = (String, Option<String>);
+
+/// A secret's value, which no debug output shows.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Text(pub(super) String);
+
+impl fmt::Debug for Text {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("..")
+    }
+}
+
+impl Additions {
+    /// Makes ordinary variables of those with secrets.
+    pub(crate) fn complete_command(&self, command: &mut v1::CommandInfo) {
+        for variable in command.environment.iter_mut().flat_map(|it| &mut it.variables) {
+            if let Some(secret) = variable.secret.take() {
+                (variable.r#type, variable.value) = (None, self.text_of(&secret));
+            }
+        }
+    }
+
+    /// Makes inline secrets of those for pulls. Volumes with secrets are replaced by [`Additions::files`].
+    pub(crate) fn complete_container(&self, info: &mut v1::ContainerInfo) {
+        info.volumes.retain(|volume| volume.source.as_ref().is_none_or(|it| it.secret.is_none()));
+        for (_, secret) in places::mutable::of_container(info) {
+            secret.value =
+                self.text_of(secret).map(|it| v1::secret::Value { data: Some(it.into()) });
+        }
+    }
+
+    pub(crate) fn files(&self) -> Vec<AddedFile> {
+        self.files.clone()
+    }
+
+    fn text_of(&self, secret: &v1::Secret) -> Option<String> {
+        let Some(reference) = &secret.reference else {
+            return String::from_utf8(secret.value.as_ref()?.data().to_vec()).ok();
+        };
+        let is_meant = |(name, key): &SecretId| name == reference.name() && *key == reference.key;
+        self.values.iter().find(|it| is_meant(&it.0)).map(|(_, text)| text.0.clone())
+    }
+}
+
+/// A file of the agent's that a container may read.
+#[derive(Debug, Clone)]
+pub struct AddedFile {
+    pub(crate) source: PathBuf,
+    /// Relative to the sandbox, or absolute.
+    pub(crate) container_path: String,
+}
+
+/// Those of all prepared containers, until they are released. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct AllAdditions(Arc<Mutex<HashMap<ContainerId, Arc<Additions>>>>);
+
+impl AllAdditions {
+    /// Empty ones if nothing was prepared for it.
+    pub(crate) fn of(&self, container: &ContainerId) -> Arc<Additions> {
+        lock(&self.0).get(container).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn has(&self, container: &ContainerId) -> bool {
+        lock(&self.0).contains_key(container)
+    }
+
+    pub(super) fn set(&self, container: ContainerId, additions: Additions) {
+        lock(&self.0).insert(container, Arc::new(additions));
+    }
+
+    /// Whether it had any.
+    pub(super) fn remove(&self, container: &ContainerId) -> bool {
+        lock(&self.0).remove(container).is_some()
+    }
+}

@@ -1,0 +1,81 @@
+//! One step of a container's preparation.
+
+use std::io;
+
+use futures_util::future::BoxFuture;
+use meros_agent_core::executors::ExecutorSpec;
+use meros_agent_core::task::TaskSpec;
+use meros_proto::ids::ContainerId;
+use meros_proto::v1;
+use meros_proto::wire::{self, Encoding};
+use meros_secrets::places::{self, Found, Place};
+use tokio_util::sync::CancellationToken;
+
+use super::additions::Additions;
+use crate::containerizer::LaunchSpec;
+
+/// A container to prepare.
+#[derive(Debug)]
+pub(crate) struct Job {
+    /// Without additions.
+    pub(super) spec: LaunchSpec,
+    pub(super) secrets: Vec<(Target, v1::Secret)>,
+}
+
+/// What a secret becomes.
+#[derive(Debug)]
+pub(super) enum Target {
+    Variable(String),
+    File(String),
+    Pull,
+}
+
+impl Job {
+    /// The error is for the framework.
+    pub(crate) fn of_task(spec: LaunchSpec, task: &TaskSpec) -> Result<Self, String> {
+        let info = wire::decode(Encoding::Protobuf, &task.encoded).map_err(|it| it.to_string())?;
+        Ok(Self::new(spec, places::of_own_container(&info)))
+    }
+
+    pub(crate) fn of_executor(spec: LaunchSpec, executor: &ExecutorSpec) -> Result<Self, String> {
+        let info =
+            wire::decode(Encoding::Protobuf, &executor.encoded).map_err(|it| it.to_string())?;
+        Ok(Self::new(spec, places::of_executor(&info)))
+    }
+
+    fn new<'a>(spec: LaunchSpec, secrets: impl Iterator<Item = Found<'a>>) -> Self {
+        let target = |place| match place {
+            Place::Variable(name) => Target::Variable(name.to_owned()),
+            Place::File(path) => Target::File(path.to_owned()),
+            Place::Pull => Target::Pull,
+        };
+        Self {
+            spec,
+            secrets: secrets.map(|(place, secret)| (target(place), secret.clone())).collect(),
+        }
+    }
+}
+
+/// The core repeats a preparation that an earlier agent didn't finish, so both steps must be idempotent.
+pub(crate) trait Hook: Send + Sync {
+    /// Ends soon after `stop` is cancelled. The error is for the container's framework.
+    fn prepare<'a>(
+        &'a self,
+        job: &'a Job,
+        additions: &'a mut Additions,
+        stop: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<(), String>>;
+
+    /// Undoes `prepare`, also one that failed or never ran. It is called again after an error.
+    fn release<'a>(&'a self, _container: &'a ContainerId) -> BoxFuture<'a, io::Result<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// The containers for which an earlier agent left something to release. Blocks.
+    fn left(&self) -> Vec<ContainerId> {
+        Vec::new()
+    }
+
+    /// Takes over one of them that still exists. Blocks.
+    fn recover(&self, _container: &ContainerId, _additions: &mut Additions) {}
+}

@@ -1,0 +1,14 @@
+//! Prepares what a container needs beside its runtime, before either runtime is asked for it, and releases it.
+//!
+//! Start at [`Preparer`], which takes each container through a list of [`hook`]s. What they return are
+//! [`additions`] to the container's description, so a hook knows no runtime. Unlike isolators, hooks may wait.
+
+mod additions;
+mod hook;
+mod preparer;
+pub(crate) mod secrets;
+mod uris;
+
+pub(crate) use additions::{AddedFile, AllAdditions};
+pub(crate) use hook::{Hook, Job};
+pub(crate) use preparer::{Preparations, Preparer};

@@ -1,0 +1,219 @@
+//! Keeps the mirror of the masters' objects current, for the core and for requests.
+//!
+//! It watches the master that the framework is subscribed to, and begins again with each subscription. The core gets
+//! each event before requests can see it, so what a request has seen, the core knows when it handles that request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use futures_util::stream::{self, StreamExt};
+use meros_objects::kinds::namespace::Namespace;
+use meros_objects::kinds::secret::{Config, Secret};
+use meros_objects::kinds::secret_claim::SecretClaim;
+use meros_objects::{Event, Key, Kind, Object, Spec};
+use meros_runtime::inbox::Inbox;
+use meros_sdk::http::{Method, StatusCode, Streaming};
+use meros_service_core::{AwaitedClaims, MasterEvent, Mirror, ObjectEvent};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::{debug, warn};
+
+use crate::OperatorClient;
+use crate::operator::Outcome;
+
+const KINDS: [Kind; 4] = [Namespace::KIND, Secret::KIND, Config::KIND, SecretClaim::KIND];
+/// The pause after a watch has ended or failed.
+const RETRY: Duration = Duration::from_millis(500);
+/// The same after the master has refused the credential.
+const RETRY_REFUSED: Duration = Duration::from_secs(30);
+/// How long a request waits for the mirror.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest line: that with all objects of a kind.
+const LINE_BYTES_MAX: usize = 1 << 30;
+
+/// The masters' objects, for requests. Clones share one mirror.
+#[derive(Clone)]
+pub struct Objects {
+    mirror: Arc<watch::Sender<Mirror>>,
+    master: Arc<OperatorClient>,
+}
+
+/// Why there is no watch.
+enum Ended {
+    Absent,
+    Refused(StatusCode),
+    Broken(String),
+}
+
+impl<E: std::fmt::Display> From<E> for Ended {
+    fn from(error: E) -> Self {
+        Self::Broken(error.to_string())
+    }
+}
+
+impl Objects {
+    pub(crate) fn new(master: Arc<OperatorClient>) -> Self {
+        Self { mirror: Arc::new(watch::Sender::default()), master }
+    }
+
+    /// Reads the mirror, which can't change meanwhile.
+    pub fn read<T>(&self, read: impl FnOnce(&Mirror) -> T) -> T {
+        read(&self.mirror.borrow())
+    }
+
+    /// Waits until the masters have answered in this term. Returns false if they don't in time.
+    pub async fn until_known(&self) -> bool {
+        self.until(Mirror::is_known).await
+    }
+
+    /// Waits until the mirror has what the masters have under `key` now, so that a user's request can rely on their
+    /// last one. Returns false if that can't be told in time.
+    pub async fn catch_up(&self, key: &Key) -> bool {
+        if !self.until_known().await {
+            return false;
+        }
+        if !self.read(Mirror::has_objects) {
+            return true;
+        }
+        let Ok(Ok(version)) = timeout(CATCH_UP_TIMEOUT, self.version(key)).await else {
+            return false;
+        };
+        self.until(|mirror| match (mirror.table().get(key), version) {
+            (Some(seen), Some(version)) => seen.version >= version,
+            (seen, version) => seen.is_none() && version.is_none(),
+        })
+        .await
+    }
+
+    /// Waits until the masters have written these claims. Returns false if they don't in time.
+    pub async fn until_claimed(&self, claims: &AwaitedClaims) -> bool {
+        let version = |mirror: &Mirror, key| mirror.table().get(key).map_or(0, |it| it.version);
+        self.until(|mirror| claims.iter().all(|(key, seen)| version(mirror, key) > *seen)).await
+    }
+
+    async fn until(&self, holds: impl FnMut(&Mirror) -> bool) -> bool {
+        let mut mirror = self.mirror.subscribe();
+        matches!(timeout(CATCH_UP_TIMEOUT, mirror.wait_for(holds)).await, Ok(Ok(_)))
+    }
+
+    async fn version(&self, key: &Key) -> Outcome<Option<u64>> {
+        let Ok(path) = path_of(key) else { return Ok(None) };
+        let answer = self.master.send(Method::GET, &path, Vec::new()).await?;
+        match answer.status {
+            StatusCode::OK => Ok(Some(answer.json::<Object>()?.version)),
+            StatusCode::NOT_FOUND => Ok(None),
+            status => Err(status.to_string().into()),
+        }
+    }
+
+    /// Watches after each change of `subscriptions`, until that is dropped.
+    pub(crate) async fn follow<I: From<MasterEvent>>(
+        self,
+        mut subscriptions: watch::Receiver<()>,
+        inbox: Inbox<I>,
+    ) {
+        let mut subscribed = subscriptions.changed().await;
+        while subscribed.is_ok() {
+            subscribed = tokio::select! {
+                () = self.follow_one_master(&inbox) => subscriptions.changed().await,
+                again = subscriptions.changed() => again,
+            };
+        }
+    }
+
+    async fn follow_one_master<I: From<MasterEvent>>(&self, inbox: &Inbox<I>) {
+        loop {
+            let Err(ended) = self.watch(inbox).await;
+            match ended {
+                Ended::Absent => return self.publish(ObjectEvent::Absent, inbox).await,
+                Ended::Refused(status) => {
+                    if !self.read(Mirror::is_known) {
+                        warn!(%status, "the master shows no objects: namespaces and new values of secrets are ignored");
+                        self.publish(ObjectEvent::Absent, inbox).await;
+                    }
+                    sleep(RETRY_REFUSED).await;
+                }
+                Ended::Broken(why) => {
+                    debug!(why, "the watch of objects has ended");
+                    sleep(RETRY).await;
+                }
+            }
+        }
+    }
+
+    async fn watch<I: From<MasterEvent>>(
+        &self,
+        inbox: &Inbox<I>,
+    ) -> Result<std::convert::Infallible, Ended> {
+        let (mut all, mut streams) = (Vec::new(), Vec::new());
+        for (objects, lines) in try_join_all(KINDS.map(|kind| self.open(kind))).await? {
+            all.extend(objects);
+            let next = |mut lines: Lines| async { Some((lines.next().await, lines)) };
+            streams.push(Box::pin(stream::unfold(lines, next)));
+        }
+        self.publish(ObjectEvent::Changed(Event::All(all)), inbox).await;
+        let mut events = stream::select_all(streams);
+        loop {
+            match events.next().await.ok_or("no stream")?? {
+                Event::All(_) => return Err("the master has read its objects again".into()),
+                event => self.publish(ObjectEvent::Changed(event), inbox).await,
+            }
+        }
+    }
+
+    async fn open(&self, kind: Kind) -> Result<(Vec<Arc<Object>>, Lines), Ended> {
+        let body = self
+            .master
+            .stream(&format!("/objects/{}?watch=true&removed=true", kind.plural))
+            .await?;
+        match body.status {
+            StatusCode::OK => {}
+            StatusCode::NOT_FOUND => return Err(Ended::Absent),
+            status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
+                return Err(Ended::Refused(status));
+            }
+            status => return Err(status.into()),
+        }
+        let mut lines = Lines { body, buffer: bytes::BytesMut::new() };
+        match lines.next().await? {
+            Event::All(objects) => Ok((objects, lines)),
+            _ => Err("the watch doesn't begin with all objects".into()),
+        }
+    }
+
+    async fn publish<I: From<MasterEvent>>(&self, event: ObjectEvent, inbox: &Inbox<I>) {
+        if inbox.send(MasterEvent::Objects(event.clone()).into()).await.is_ok() {
+            self.mirror.send_modify(|mirror| drop(mirror.apply(&event)));
+        }
+    }
+}
+
+/// The path and query of an object, if one can have this key.
+pub(crate) fn path_of(key: &Key) -> Outcome<String> {
+    let kind = KINDS.iter().find(|it| it.name == key.kind).ok_or("it isn't mirrored")?;
+    (kind.check_name)(&key.name)?;
+    Ok(format!("/objects/{}/{}?namespace={}", kind.plural, key.name, key.namespace))
+}
+
+/// The events of one watch.
+struct Lines {
+    body: Streaming,
+    buffer: bytes::BytesMut,
+}
+
+impl Lines {
+    async fn next(&mut self) -> Result<Event, Ended> {
+        let mut searched = 0;
+        loop {
+            if let Some(end) = self.buffer[searched..].iter().position(|it| *it == b'\n') {
+                return Ok(serde_json::from_slice(&self.buffer.split_to(searched + end + 1))?);
+            }
+            searched = self.buffer.len();
+            if searched > LINE_BYTES_MAX {
+                return Err("a line is too long".into());
+            }
+            self.buffer.extend_from_slice(&self.body.chunk().await?.ok_or("the master ended it")?);
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! `GET /auth/whoami` and `GET /auth/can-i`: what a caller is, and may do.
+
+use http::StatusCode;
+use meros_access::{RIGHTS, Subject};
+use meros_plugin_api::authz::{Action, Object};
+use meros_proto::spelling::suggestion;
+use serde_json::{Value, json};
+use warp::reply::Response;
+
+use crate::api::request::Request;
+use crate::api::respond::Rejection;
+use crate::api::{Api, is_read, json};
+
+pub(super) fn answer(api: &Api, path: &str, request: &Request) -> Result<Response, Rejection> {
+    if !is_read(&request.method) {
+        return Err(Rejection::method("GET", &request.method));
+    }
+    let answer = match (path, Subject::of(&request.caller)) {
+        ("/auth/can-i", _) => can_i(api, request)?,
+        (_, Some(subject)) => json!(subject),
+        (_, None) => json!({"principal": request.caller.principal}),
+    };
+    Ok(json(request, answer.to_string().into_bytes()))
+}
+
+fn can_i(api: &Api, request: &Request) -> Result<Value, Rejection> {
+    let right = request.query.get("right").unwrap_or_default();
+    let &(action, _) = RIGHTS.iter().find(|it| it.1 == right).ok_or_else(|| {
+        let hint = suggestion(right, RIGHTS.iter().map(|it| it.1));
+        Rejection::new(StatusCode::BAD_REQUEST, format!("'{right:.80}' is no right{hint}"))
+    })?;
+    let object = match (request.query.filled("object"), action) {
+        (None, _) => Object::Any,
+        (Some(key), Action::ViewObject | Action::UpdateObject) => stored(key),
+        (Some(name), _) => Object::Path(name),
+    };
+    Ok(json!({"allowed": api.guard.permits(&request.caller, action, object)}))
+}
+
+/// `KIND/NAME` or `KIND/NAMESPACE/NAME`.
+fn stored(key: &str) -> Object<'_> {
+    let (kind, rest) = key.split_once('/').unwrap_or((key, ""));
+    let (namespace, name) = rest.split_once('/').map_or((None, rest), |it| (Some(it.0), it.1));
+    Object::Stored { kind, namespace, name }
+}

@@ -1,0 +1,87 @@
+//! The list of what needs attention.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use maud::{Markup, html};
+use meros_plugin_api::authz::{Action, Object};
+use meros_web::attention::{self, Problem};
+use meros_web::{Link, cells, show};
+
+use super::agents;
+use super::context::Context;
+use crate::api::masters::view;
+
+/// Of each kind.
+const SHOWN_MAX: usize = 10;
+
+pub(super) fn list(cx: &Context) -> Markup {
+    let (mut counts, mut all) = (BTreeMap::<&str, usize>::new(), find(cx));
+    let total = all.len();
+    all.retain(|(problem, _)| {
+        let count = counts.entry(problem.kind).or_default();
+        *count += 1;
+        *count <= SHOWN_MAX
+    });
+    let left_out = total - all.len();
+    let table = cx.table("Needs attention", &["Name", "Kind", "State", "Message"]);
+    let table = table.rows(all, |(Problem { kind, state, detail, .. }, link)| {
+        let (state, progress) = state.split_once(", ").unwrap_or((&state, ""));
+        let detail = html! {
+            @for (index, part) in detail.split('`').enumerate() {
+                @if index % 2 == 1 { code { (part) } } @else { (part) }
+            }
+        };
+        cells![link, kind, show::described(show::state(state), progress), detail]
+    });
+    html! {
+        (cx.remote.notices())
+        (table)
+        @if left_out > 0 { p.dim { "And " (show::count(left_out)) " more." } }
+        @if total == 0 && cx.remote.is_whole() && !cx.snapshot.agents.is_empty() {
+            p.notice.good { "Nothing needs attention." }
+        }
+    }
+}
+
+fn find(cx: &Context) -> Vec<(Problem, Link)> {
+    let mut all = Vec::new();
+    let mut add = |problem: Option<Problem>, path: &str, id: Option<&str>| {
+        all.extend(problem.map(|it| {
+            let link = Link::to(&it.name, path, id.unwrap_or(&it.name));
+            (it, link)
+        }));
+    };
+    if cx.api.guard.permits(&cx.request.caller, Action::GetEndpoint, Object::Path("/masters"))
+        && let Ok(members) = cx.api.masters.members()
+    {
+        for it in view(members, &cx.api.store.node().membership().borrow()).masters {
+            add(attention::of_master(&it.address, it.active), "/ui/masters", None);
+        }
+    }
+    let silent = cx.reports().into_iter().filter(|it| it.is_suspect).map(|it| it.agent);
+    let silent = BTreeSet::from_iter(silent);
+    for agent in agents::all(cx) {
+        let id = agent.id.as_str();
+        let state =
+            if agent.state == "active" && silent.contains(id) { "silent" } else { agent.state };
+        add(attention::of_agent(id, agent.hostname(), state), "/ui/agent", Some(id));
+    }
+    for it in
+        cx.snapshot.frameworks.iter().filter(|it| cx.viewer().sees_framework(&it.id, &it.spec))
+    {
+        let id = it.id.as_str();
+        add(attention::of_framework(id, &it.spec.name, it.connected), "/ui/framework", Some(id));
+    }
+    for app in &cx.remote.apps {
+        add(attention::of_app(app), "/ui/app", None);
+    }
+    for job in &cx.remote.jobs {
+        add(attention::of_job(job, minute), "/ui/job", None);
+    }
+    all
+}
+
+/// `2014-03-01 23:12 UTC`
+fn minute(time: &str) -> String {
+    format!("{:.16} UTC", time.replace('T', " "))
+}

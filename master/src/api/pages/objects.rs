@@ -1,0 +1,96 @@
+//! Lists of cluster objects. They have the columns of the command line, so no value and no hash.
+
+use std::sync::Arc;
+
+use maud::{Markup, html};
+use meros_objects::kinds::namespace::Namespace;
+use meros_objects::{Key, Object, Spec, kinds};
+use meros_plugin_api::authz::{self, Action};
+use meros_proto::time::Timestamp;
+use meros_web::{Button, Page, cells, path_segment, show, url};
+use serde_json::{Value, json};
+
+use super::context::Context;
+use super::live;
+
+/// A kind's name, the title of its table, and the path of its page.
+pub(super) type Listed = (&'static str, &'static str, &'static str);
+
+pub(super) const LISTED: [Listed; 5] = [
+    ("namespace", "Namespaces", "/ui/namespaces"),
+    ("secret", "Secrets", "/ui/secrets"),
+    ("config", "Configs", "/ui/secrets"),
+    ("token", "Tokens", "/ui/tokens"),
+    ("user-group", "Groups", "/ui/tokens"),
+];
+
+/// The page `section`, with a table for each of its kinds.
+pub(super) fn list(cx: &Context, section: &'static str) -> Page {
+    let own = LISTED.iter().filter(|it| it.2 == cx.request.path.trim_end_matches('/'));
+    let page = Page::section(section).follows(live::OF_ALL);
+    own.enumerate()
+        .fold(page, |page, (index, listed)| page.with(table(cx, listed, section, index == 0)))
+}
+
+/// Those that the viewer may see and searches for.
+pub(super) fn found(cx: &Context, kind: &str) -> Vec<Arc<Object>> {
+    let mut all = cx.api.objects().read(|it| {
+        Vec::from_iter(it.table.list(kind, None).filter(|it| !it.is_removed()).cloned())
+    });
+    all.retain(|it| {
+        cx.search.matches("", &[&it.key.name, &it.key.namespace])
+            && cx.api.guard.permits(&cx.request.caller, Action::ViewObject, stored(&it.key))
+    });
+    all
+}
+
+fn table(cx: &Context, &(name, title, _): &Listed, section: &str, is_first: bool) -> Markup {
+    let Some(kind) = kinds::ALL.iter().find(|it| it.name == name) else { return Markup::default() };
+    let heading = |it: &str| it[..1].to_owned() + &it[1..].to_lowercase();
+    let headings = Vec::from_iter(kind.columns.iter().map(|it| heading(it.0)));
+    let own = headings.iter().map(String::as_str);
+    let columns =
+        Vec::from_iter(["Name", "Namespace"].into_iter().chain(own).chain(["Changed", "Actions"]));
+    let mut table = cx.table(title, &columns);
+    if is_first {
+        table = table
+            .searchable(&[])
+            .or(html! { "None yet. See " code { "meros " (name) " create --help" } "." });
+    }
+    if title == section {
+        table = table.without_heading();
+    }
+    table.rows(found(cx, name), |object| {
+        let (key, document) = (&object.key, json!(*object));
+        let path = format!("/objects/{}/{}", kind.plural, path_segment(&key.name));
+        let path =
+            if kind.is_namespaced { url(&path, &[("namespace", &key.namespace)]) } else { path };
+        let remove = Button::new("Remove", "DELETE", path)
+            .warn(format!("Remove the {key}? This can't be undone."));
+        // The command line says what a namespace still has.
+        let may_remove = name != Namespace::KIND.name && cx.may(Action::UpdateObject, stored(key));
+        let mut row = cells![key.name, key.namespace];
+        row.extend(
+            kind.columns.iter().map(|it| cell(document.pointer(it.1).unwrap_or(&Value::Null))),
+        );
+        row.extend(cells![cell(&json!(object.updated)), show::list(may_remove.then_some(&remove))]);
+        row
+    })
+}
+
+fn cell(value: &Value) -> Markup {
+    match value {
+        Value::Null => Markup::default(),
+        Value::String(text) => Timestamp::parse(text).map_or_else(|| html! { (text) }, show::time),
+        Value::Array(items) => show::list(items.iter().map(cell)),
+        Value::Object(pairs) => {
+            show::list(pairs.iter().map(|(key, it)| html! { (key) ": " (cell(it)) }))
+        }
+        other => html! { (other.to_string()) },
+    }
+}
+
+fn stored(key: &Key) -> authz::Object<'_> {
+    let namespace = Some(key.namespace.as_str()).filter(|it| !it.is_empty());
+    authz::Object::Stored { kind: &key.kind, namespace, name: &key.name }
+}

@@ -1,0 +1,37 @@
+//! A namespace's share of the objects, which all namespaces keep in one part of the store.
+
+use meros_namespaces::{Limit, Rules};
+use meros_objects::kinds::secret::{Config, Secret};
+use meros_objects::kinds::token::Token;
+use meros_objects::{Object, Spec, Table};
+
+/// Checks that a namespace has room for `new`, which `table` doesn't have yet.
+pub(super) fn check(table: &Table, new: &Object) -> Result<(), String> {
+    let Some(rules) = table.rules(&new.key.namespace) else { return Ok(()) };
+    let (old, kind) = (table.get(&new.key), new.key.kind.as_str());
+    let total = |kind| table.total(kind, &rules.name);
+    let judge = |limit, count: usize| {
+        rules.judge_count(limit, count as u64, count as u64 + u64::from(old.is_none()))
+    };
+    if kind == Token::KIND.name {
+        return judge(Limit::Tokens, total(kind).count);
+    }
+    if kind != Secret::KIND.name && kind != Config::KIND.name {
+        return if old.is_some() { Ok(()) } else { check_other(table, &rules, kind) };
+    }
+    let (secrets, configs) = (total(Secret::KIND.name), total(Config::KIND.name));
+    judge(Limit::Secrets, secrets.count + configs.count)?;
+    let before = secrets.value_bytes + configs.value_bytes;
+    let after = before - old.map_or(0, |it| it.value_bytes()) + new.value_bytes();
+    rules.judge_count(Limit::SecretBytes, before, after)
+}
+
+/// Frameworks keep objects of the other kinds, at most one for each app and job.
+fn check_other(table: &Table, rules: &Rules, kind: &str) -> Result<(), String> {
+    rules.judge_open()?;
+    let most = rules.spec.limit(Limit::Apps).saturating_add(rules.spec.limit(Limit::Jobs));
+    match (table.total(kind, &rules.name).count as u64) < most {
+        true => Ok(()),
+        false => Err(format!("the namespace {} has {most} objects of the kind {kind}", rules.name)),
+    }
+}

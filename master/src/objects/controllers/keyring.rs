@@ -1,0 +1,44 @@
+//! The keyring: its next generation gets a new key. The leader then encrypts all values again.
+
+use std::sync::Arc;
+
+use meros_objects::kinds::keyring::{Keyring, KeysInUse};
+use meros_objects::{Kind, Object, Spec};
+use serde_json::json;
+
+use super::{Completion, Controller, Later, ObjectError, Transaction};
+use crate::secrets::Secrets;
+
+pub(super) struct Keyrings(pub(super) Arc<Secrets>);
+
+impl Controller for Keyrings {
+    fn kind(&self) -> Kind {
+        Keyring::KIND
+    }
+
+    fn prepare_put<'a>(&'a self, new: &mut Object) -> Later<'a, Option<Completion<'a>>> {
+        let wanted = new.spec::<Keyring>().unwrap_or_default().generation;
+        Box::pin(async move {
+            let key = self.0.key_for(wanted).await?;
+            let rotate: Completion<'_> = Box::new(move |transaction, new| {
+                let (generation, old) = transaction.table.keyring().unwrap_or_default();
+                if wanted == generation {
+                    return Ok(());
+                }
+                let current =
+                    key.clone().filter(|_| wanted == generation + 1).ok_or_else(|| {
+                        ObjectError::Conflict(format!("the next generation is {}", generation + 1))
+                    })?;
+                let mut previous = old.previous;
+                previous.extend((generation > 0).then_some(old.current));
+                new.status = json!(KeysInUse { current, previous });
+                Ok(())
+            });
+            Ok(Some(rotate))
+        })
+    }
+
+    fn remove(&self, _: &mut Transaction<'_>, _: &Object) -> Result<(), ObjectError> {
+        Err(ObjectError::Conflict("the keyring can't be removed".to_owned()))
+    }
+}

@@ -1,0 +1,88 @@
+//! What each kind does when one of its objects is put or removed, one file each.
+
+mod identity_provider;
+mod keyring;
+mod namespace;
+mod secret;
+mod secret_claim;
+mod token;
+mod user_group;
+
+use std::future::ready;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use meros_objects::kinds::secret::{Config, Secret};
+use meros_objects::{Key, Kind, Object, Spec};
+
+use super::error::ObjectError;
+use super::transaction::Transaction;
+use crate::api::request::SHORT_BODY_BYTES_MAX;
+use crate::secrets::Secrets;
+
+/// The result of a controller's step that may wait.
+pub(super) type Later<'a, T> = BoxFuture<'a, Result<T, ObjectError>>;
+
+/// Completes an object with what was prepared for it, after [`Controller::put`].
+pub(super) type Completion<'a> =
+    Box<dyn Fn(&mut Transaction<'_>, &mut Object) -> Result<(), ObjectError> + Send + Sync + 'a>;
+
+/// A kind's part of a change. The caller is authorized, the spec valid, and the namespace exists.
+pub(super) trait Controller: Send + Sync {
+    fn kind(&self) -> Kind;
+
+    /// Whether its objects give rights. Then no ACL can permit a change, only a policy.
+    fn grants_rights(&self) -> bool {
+        false
+    }
+
+    /// Whether the name of a removed object is held until it is released.
+    fn holds_names(&self) -> bool {
+        false
+    }
+
+    /// The largest body of a PUT.
+    fn body_bytes_max(&self) -> usize {
+        SHORT_BODY_BYTES_MAX
+    }
+
+    /// Adds to an object what only a GET of its own shows.
+    fn show(&self, object: Object) -> Later<'_, Object> {
+        Box::pin(ready(Ok(object)))
+    }
+
+    /// Does what a put has to wait for, before its transaction. The namespace may not exist.
+    fn prepare_put<'a>(&'a self, _new: &mut Object) -> Later<'a, Option<Completion<'a>>> {
+        Box::pin(ready(Ok(None)))
+    }
+
+    /// The same for a removal.
+    fn prepare_remove<'a>(&'a self, _: &'a Key) -> Later<'a, ()> {
+        Box::pin(ready(Ok(())))
+    }
+
+    /// Checks and completes an object before it is put. It has the status of the object that it replaces.
+    fn put(&self, _: &mut Transaction<'_>, _new: &mut Object) -> Result<(), ObjectError> {
+        Ok(())
+    }
+
+    /// Checks that an object may go, and removes what belongs to it.
+    fn remove(&self, _: &mut Transaction<'_>, _old: &Object) -> Result<(), ObjectError> {
+        Ok(())
+    }
+}
+
+pub(super) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Controller>> {
+    let objects = secrets.objects().clone();
+    vec![
+        // One line for each kind.
+        Box::new(namespace::Namespaces { objects, secrets: Arc::clone(secrets), has_members }),
+        Box::new(token::Tokens),
+        Box::new(user_group::UserGroups),
+        Box::new(identity_provider::IdentityProviders(Arc::clone(secrets))),
+        Box::new(keyring::Keyrings(Arc::clone(secrets))),
+        Box::new(secret::Values { kind: Config::KIND, secrets: Arc::clone(secrets) }),
+        Box::new(secret::Values { kind: Secret::KIND, secrets: Arc::clone(secrets) }),
+        Box::new(secret_claim::SecretClaims),
+    ]
+}

@@ -1,0 +1,19 @@
+//! Cluster objects: rows in the part of the store that only masters use.
+//!
+//! Every master keeps all objects in memory ([`cache`]) and serves them ([`routes`]), whichever master leads.
+//! A change is decided on that cache and commits only if no other came in between ([`transaction`]), so rules
+//! that span objects need no locks of their own. What a kind does beyond its validation is in [`controllers`].
+
+mod allowance;
+mod cache;
+mod controllers;
+mod error;
+mod handle;
+pub(crate) mod routes;
+mod rows;
+mod transaction;
+
+pub(crate) use error::ObjectError;
+pub(crate) use handle::Objects;
+pub(crate) use rows::is_token;
+pub(crate) use transaction::put as put_row;

@@ -1,0 +1,32 @@
+//! The layout of objects in the store: `1/KIND/NAMESPACE/NAME` has an object as JSON.
+
+use meros_objects::{Key, Object};
+
+/// Begins the keys of all rows that are cached. The number is the version of the layout.
+pub(super) const PREFIX: &str = "1/";
+/// An empty row that each transaction writes, so its version is that of the last change.
+pub(super) const REVISION: &str = "1/revision";
+
+pub(super) fn row_key(Key { kind, namespace, name }: &Key) -> String {
+    format!("{PREFIX}{kind}/{namespace}/{name}")
+}
+
+/// `None` for [`REVISION`].
+pub(super) fn object_key(row_key: &str) -> Option<Key> {
+    let (kind, rest) = row_key.strip_prefix(PREFIX)?.split_once('/')?;
+    let (namespace, name) = rest.split_once('/')?;
+    Some(Key { kind: kind.into(), namespace: namespace.into(), name: name.into() })
+}
+
+/// Whether a row has an API token. A restore drops those, because they may have been revoked since.
+pub(crate) fn is_token(row_key: &str) -> bool {
+    object_key(row_key).is_some_and(|key| &*key.kind == "token")
+}
+
+pub(super) fn encode(object: &Object) -> Vec<u8> {
+    serde_json::to_vec(object).expect("an object is JSON")
+}
+
+pub(super) fn decode(value: &[u8], version: u64) -> serde_json::Result<Object> {
+    Ok(Object { version, ..serde_json::from_slice(value)? })
+}

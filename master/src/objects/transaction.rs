@@ -1,0 +1,79 @@
+//! Changes of objects that commit together or not at all.
+
+use meros_objects::{Key, Object, Table};
+use meros_proto::state::{Change, Delete, Put, change};
+use meros_proto::time::Timestamp;
+
+use super::cache::Contents;
+use super::rows::{self, REVISION};
+
+pub(crate) struct Transaction<'a> {
+    /// All objects, without the changes of this transaction.
+    pub(crate) table: &'a Table,
+    pub(crate) now: Timestamp,
+    /// Fields that only the answer to this change has, beside those of the object.
+    pub(crate) shown_once: serde_json::Map<String, serde_json::Value>,
+    revision: u64,
+    changes: Vec<Change>,
+}
+
+impl<'a> Transaction<'a> {
+    pub(super) fn new(contents: &'a Contents, now: Timestamp) -> Self {
+        Self {
+            table: &contents.table,
+            now,
+            shown_once: Default::default(),
+            revision: contents.revision,
+            changes: Vec::new(),
+        }
+    }
+
+    /// Creates or replaces an object, unless it is unchanged. Returns it with its times, and with its version
+    /// if it is unchanged; otherwise the version is 0, because it is that of the commit.
+    pub(crate) fn put(&mut self, mut object: Object) -> Object {
+        let now = self.now.to_string();
+        let old = self.table.get(&object.key).filter(|it| !it.is_removed());
+        if let Some(old) = old
+            && (&old.labels, &old.spec, &old.status)
+                == (&object.labels, &object.spec, &object.status)
+        {
+            return Object::clone(old);
+        }
+        object.created = old.map_or_else(|| now.clone(), |old| old.created.clone());
+        (object.updated, object.version) = (now, 0);
+        self.changes.push(put(rows::row_key(&object.key), rows::encode(&object)));
+        object
+    }
+
+    pub(crate) fn remove(&mut self, key: &Key) {
+        self.remove_row(rows::row_key(key));
+    }
+
+    /// Writes data that belongs to an object and isn't cached. Its key must not begin as those of objects do.
+    pub(crate) fn put_row(&mut self, key: String, value: Vec<u8>) {
+        self.changes.push(put(key, value));
+    }
+
+    pub(crate) fn remove_row(&mut self, key: String) {
+        let action = Some(change::Action::Delete(Delete {}));
+        self.changes.push(Change { key, expect: None, action });
+    }
+
+    /// The changes of rows, which apply only if there were no others since. `None` if nothing changes.
+    pub(super) fn finish(mut self) -> Option<Vec<Change>> {
+        if self.changes.is_empty() {
+            return None;
+        }
+        let expect = Some(match self.revision {
+            0 => change::Expect::Absent(true),
+            revision => change::Expect::Version(revision),
+        });
+        self.changes.push(Change { expect, ..put(REVISION.to_owned(), Vec::new()) });
+        Some(self.changes)
+    }
+}
+
+pub(crate) fn put(key: String, value: Vec<u8>) -> Change {
+    let action = Some(change::Action::Put(Put { value: value.into(), leased: false }));
+    Change { key, expect: None, action }
+}

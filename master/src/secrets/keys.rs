@@ -1,0 +1,173 @@
+//! This master's keys, and the encryption of values with AES-256-GCM.
+//!
+//! ```text
+//! the file:  "meros secret keys 1", then a line "ID BASE64" for each key; an id is GENERATION-RANDOM
+//! a value:   length of the key's id u8 | id | nonce | ciphertext with tag
+//! ```
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::{fs, io};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use meros_access::random;
+use meros_proto::trust::SecretKey;
+use meros_runtime::{private, whole_file};
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+
+const HEADER: &str = "meros secret keys 1";
+const ID_BYTES_MAX: usize = 64;
+
+type All = BTreeMap<String, [u8; 32]>;
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Keys {
+    /// Locked while the file is written.
+    path: Arc<Mutex<PathBuf>>,
+    all: Arc<RwLock<All>>,
+}
+
+impl Keys {
+    pub(super) fn open(path: PathBuf) -> io::Result<Self> {
+        let all = match fs::read_to_string(&path) {
+            Ok(text) => parse(&text)
+                .ok_or_else(|| io::Error::other("it is damaged, or of a later release"))?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => All::new(),
+            Err(error) => return Err(error),
+        };
+        Ok(Self { path: Arc::new(Mutex::new(path)), all: Arc::new(RwLock::new(all)) })
+    }
+
+    pub(super) fn generate(generation: u64) -> SecretKey {
+        let id = format!("{generation}-{:016x}", u64::from_le_bytes(random()));
+        SecretKey { id, material: random::<32>().to_vec().into() }
+    }
+
+    pub(super) fn get(&self, id: &str) -> Option<SecretKey> {
+        let material = *self.all.read().unwrap_or_else(PoisonError::into_inner).get(id)?;
+        Some(SecretKey { id: id.to_owned(), material: material.to_vec().into() })
+    }
+
+    /// Returns when they are durable. A known key is never replaced.
+    pub(super) async fn add(&self, keys: Vec<SecretKey>) -> io::Result<()> {
+        let valid = |key: SecretKey| {
+            generation_of(&key.id)?;
+            Some((key.id, <[u8; 32]>::try_from(&key.material[..]).ok()?))
+        };
+        let new: Option<All> = keys.into_iter().map(valid).collect();
+        let new = new.ok_or_else(|| io::Error::other("a key is invalid"))?;
+        self.change(|all| *all = new.into_iter().chain(std::mem::take(all)).collect()).await
+    }
+
+    pub(super) async fn remove_before(&self, generation: u64) -> io::Result<()> {
+        self.change(move |all| all.retain(|id, _| generation_of(id) >= Some(generation))).await
+    }
+
+    /// Only the same `row` opens the result. `None`: this master lacks the key.
+    pub(super) fn seal(&self, id: &str, row: &str, value: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, mut data) = (random::<NONCE_LEN>(), value.to_vec());
+        let unique = Nonce::assume_unique_for_key(nonce);
+        self.cipher(id)?.seal_in_place_append_tag(unique, Aad::from(row), &mut data).ok()?;
+        Some([&[u8::try_from(id.len()).ok()?], id.as_bytes(), &nonce, &data].concat())
+    }
+
+    pub(super) fn unseal(&self, row: &str, sealed: &[u8]) -> Option<Vec<u8>> {
+        let (id, rest) = split(sealed)?;
+        let (nonce, data) = rest.split_first_chunk()?;
+        let (nonce, mut data) = (Nonce::assume_unique_for_key(*nonce), data.to_vec());
+        Some(self.cipher(id)?.open_in_place(nonce, Aad::from(row), &mut data).ok()?.to_vec())
+    }
+
+    fn cipher(&self, id: &str) -> Option<LessSafeKey> {
+        UnboundKey::new(&AES_256_GCM, &self.get(id)?.material).ok().map(LessSafeKey::new)
+    }
+
+    async fn change(&self, change: impl FnOnce(&mut All) + Send + 'static) -> io::Result<()> {
+        let Self { path, all } = self.clone();
+        let write = move || {
+            let path = path.lock().unwrap_or_else(PoisonError::into_inner);
+            let old = all.read().unwrap_or_else(PoisonError::into_inner).clone();
+            let mut new = old.clone();
+            change(&mut new);
+            if new != old {
+                if let Some(folder) = path.parent() {
+                    private::make_folder(folder).and_then(|()| whole_file::sync_folder(folder))?;
+                }
+                whole_file::replace(&path, text_of(&new).as_bytes(), 0o600)?;
+                *all.write().unwrap_or_else(PoisonError::into_inner) = new;
+            }
+            Ok(())
+        };
+        tokio::task::spawn_blocking(write).await?
+    }
+}
+
+/// The id of the key that a value is encrypted with, and the rest.
+pub(super) fn split(sealed: &[u8]) -> Option<(&str, &[u8])> {
+    let (length, rest) = sealed.split_first()?;
+    let (id, rest) = rest.split_at_checked(usize::from(*length))?;
+    Some((str::from_utf8(id).ok()?, rest))
+}
+
+/// `None` for an invalid id.
+fn generation_of(id: &str) -> Option<u64> {
+    let (generation, rest) = id.split_once('-').filter(|_| id.len() <= ID_BYTES_MAX)?;
+    generation.parse().ok().filter(|_| rest.bytes().all(|it| it.is_ascii_hexdigit()))
+}
+
+fn text_of(all: &All) -> String {
+    let lines = all.iter().map(|(id, key)| format!("{id} {}\n", BASE64_STANDARD.encode(key)));
+    format!("{HEADER}\n{}", String::from_iter(lines))
+}
+
+fn parse(text: &str) -> Option<All> {
+    let mut lines = text.lines();
+    lines.next().filter(|first| *first == HEADER)?;
+    let key = |line: &str| {
+        let (id, material) = line.split_once(' ')?;
+        generation_of(id)?;
+        Some((id.to_owned(), BASE64_STANDARD.decode(material).ok()?.try_into().ok()?))
+    };
+    lines.map(key).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_value_opens_only_unchanged_in_its_row_and_with_its_key() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let open = || Keys::open(folder.path().join("keys/secrets")).expect("it is valid");
+        let key = Keys::generate(1);
+        open().add(vec![key.clone()]).await.expect("writable");
+        let other = SecretKey { material: vec![0; 32].into(), ..key.clone() };
+        let sealed = open().seal(&key.id, "row", b"value").expect("it has the key");
+        open().add(vec![other]).await.expect("it is ignored");
+        let keys = open();
+        assert_eq!(keys.unseal("row", &sealed).as_deref(), Some(&b"value"[..]));
+        assert_eq!(keys.unseal("other", &sealed), None);
+        for at in 0..sealed.len() {
+            let mut changed = sealed.clone();
+            changed[at] ^= 1;
+            assert_eq!(
+                (keys.unseal("row", &changed), keys.unseal("row", &sealed[..at])),
+                (None, None)
+            );
+        }
+        keys.remove_before(2).await.expect("writable");
+        assert_eq!(open().unseal("row", &sealed), None);
+    }
+
+    #[test]
+    fn the_stored_samples_are_read() {
+        let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/formats/0.3.0");
+        let keys = Keys::open(folder.join("secret-keys")).expect("it is valid");
+        let sealed = fs::read(folder.join("secret-value")).expect("it is there");
+        let value = keys.unseal("values/1/secret/default/db/0", &sealed);
+        assert_eq!(value.as_deref(), Some(&b"sample"[..]));
+    }
+}

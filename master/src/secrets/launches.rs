@@ -1,0 +1,205 @@
+//! Checks the references of tasks at ACCEPT, and adds grants on their way to the agent.
+//!
+//! The check is for the framework's sake. The grant decides: it has the namespace of the role that the core has
+//! launched the task in.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use meros_master_core::Operation;
+use meros_objects::Key;
+use meros_objects::kinds::secret::Version;
+use meros_plugin_api::secret_resolver::SecretResolver;
+use meros_proto::ids::AgentId;
+use meros_proto::resources::Role;
+use meros_proto::v1;
+use meros_runtime::clock::Clock;
+use meros_secrets::places::{self, Found, Place};
+use meros_secrets::{FileOptions, GRANT_SEPARATOR, MISSING, Reference, Store, split_grant};
+
+use super::Secrets;
+use super::grants::{Grant, Subject};
+use crate::objects::ObjectError;
+
+/// The most secrets of a task with its executor.
+const SECRETS_MAX: usize = 256;
+/// The longest `key` of a reference.
+const KEY_BYTES_MAX: usize = 256;
+
+/// Why tasks are refused, by their ids.
+pub(crate) type Refusals = HashMap<String, String>;
+
+impl Secrets {
+    /// Doesn't wait unless a task has a reference.
+    pub(crate) async fn check_launches(&self, accept: &v1::scheduler::call::Accept) -> Refusals {
+        let mut tasks = Vec::new();
+        for operation in &accept.operations {
+            let single = operation.launch.iter().flat_map(|it| &it.task_infos);
+            let group = operation.launch_group.as_ref();
+            let grouped = group.iter().flat_map(|it| &it.task_group).flat_map(|it| &it.tasks);
+            for task in single.chain(grouped) {
+                let executor = group.and_then(|it| it.executor.as_ref());
+                let mut found = places::of_task(task);
+                found.extend(executor.into_iter().flat_map(places::of_executor));
+                tasks.extend((!found.is_empty()).then_some((task, found)));
+            }
+        }
+        let has_references = tasks.iter().flat_map(|it| &it.1).any(|it| it.1.reference.is_some());
+        let prepared = if has_references { self.prepare_grants().await } else { Ok(()) };
+        let prepared = prepared.map_err(|error| format!("Cannot look up secrets: {error}"));
+        let refusal = |(task, found): (&v1::TaskInfo, Vec<Found<'_>>)| {
+            let why = prepared.clone().and_then(|()| self.check_task(task, &found)).err()?;
+            Some((task.task_id.as_ref()?.value().to_owned(), why))
+        };
+        tasks.into_iter().filter_map(refusal).collect()
+    }
+
+    /// Also makes sure that a task gets no version older than one that was acknowledged.
+    async fn prepare_grants(&self) -> Result<(), ObjectError> {
+        if !self.grants.is_loaded() {
+            self.objects.check_cluster_version().await?;
+            self.grants.load(&self.rows).await?;
+        } else if self.peers.registry.sole_member_term().is_some() {
+            return Ok(());
+        }
+        self.objects.catch_up().await
+    }
+
+    fn check_task(&self, task: &v1::TaskInfo, found: &[Found<'_>]) -> Result<(), String> {
+        if found.len() > SECRETS_MAX {
+            return Err(format!("A task can have at most {SECRETS_MAX} secrets"));
+        }
+        // The core refuses another role than that of the offers. Without any, the agent learns what is missing.
+        let role =
+            task.resources.iter().find_map(|it| it.allocation_info.as_ref()?.role.as_deref());
+        let namespace = role.map(|role| self.namespace_of(role));
+        for (place, secret) in found {
+            let Some(name) = secret.reference.as_ref().map(|it| it.name()) else { continue };
+            let reference: Reference = name.parse()?;
+            if secret.reference.as_ref().is_some_and(|it| it.key().len() > KEY_BYTES_MAX) {
+                return Err(format!("the key of '{name}' has more than {KEY_BYTES_MAX} bytes"));
+            }
+            if !matches!(place, Place::File(_)) && reference.file != FileOptions::default() {
+                return Err(format!(
+                    "the reference '{name}' has options that only a volume can have"
+                ));
+            }
+            if reference.store != Store::Config {
+                self.check_protection()?;
+            }
+            match (&reference.store, &namespace) {
+                (Store::External(scheme), _) => drop(self.resolver(scheme)?),
+                (_, Some(namespace)) => drop(self.version_of(&reference, namespace)?),
+                (_, None) => {}
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn resolver(&self, scheme: &str) -> Result<Arc<dyn SecretResolver>, String> {
+        let found = self.resolvers.iter().find(|it| it.scheme() == scheme).cloned();
+        found.ok_or_else(|| {
+            format!("the leading master is not configured for secrets of '{scheme}:'")
+        })
+    }
+
+    /// The version that a reference means now. The error is for the framework.
+    pub(super) fn version_of(
+        &self,
+        reference: &Reference,
+        namespace: &str,
+    ) -> Result<Version, String> {
+        let key = Key::of_reference(reference, namespace).ok_or("it has no versions here")?;
+        if let Some(versions) = self.versions(&key) {
+            return versions.get(reference.version).cloned().ok_or_else(|| {
+                let number = reference.version.unwrap_or_default();
+                format!("{MISSING}there is no version {number} of the {key}")
+            });
+        }
+        match reference.path.split_once('/') {
+            Some((first, _)) if first != namespace && self.namespace_of(first) == first => {
+                Err(format!(
+                    "the reference '{reference}' is to the namespace {first}, but the task is in {namespace}"
+                ))
+            }
+            _ => Err(format!("{MISSING}there is no {key}")),
+        }
+    }
+
+    fn namespace_of(&self, role: &str) -> String {
+        self.objects.read(|it| it.table.namespace_of_role(role).to_owned())
+    }
+}
+
+/// Makes the refused tasks of an ACCEPT fail.
+pub(crate) fn refuse(refusals: &Refusals, operations: &mut [Operation]) {
+    for operation in operations.iter_mut().filter(|_| !refusals.is_empty()) {
+        let (Operation::Launch { tasks, .. } | Operation::LaunchGroup { tasks, .. }) = operation
+        else {
+            continue;
+        };
+        for task in tasks.iter_mut().filter(|it| it.spec.is_ok()) {
+            if let Some(why) = refusals.get(&*task.id) {
+                task.spec = Err(why.clone());
+            }
+        }
+    }
+}
+
+/// Makes an executor that an agent reports equal to what its framework sends.
+pub(crate) fn remove_grants(executor: &mut v1::ExecutorInfo) {
+    for (_, secret) in places::mutable::of_executor(executor) {
+        if let Some(name) = secret.reference.as_mut().and_then(|it| it.name.as_mut()) {
+            name.truncate(split_grant(name).0.len());
+        }
+    }
+}
+
+/// Issues the grants of one link.
+pub(crate) struct LinkGrants {
+    pub(super) secrets: Arc<Secrets>,
+    agent: Mutex<Option<AgentId>>,
+}
+
+impl LinkGrants {
+    pub(crate) fn new(secrets: Arc<Secrets>) -> Arc<Self> {
+        Arc::new(Self { secrets, agent: Mutex::default() })
+    }
+
+    /// The core has accepted the link's peer as this agent.
+    pub(crate) fn register(&self, agent: &AgentId) {
+        *self.agent.lock().unwrap_or_else(PoisonError::into_inner) = Some(agent.clone());
+    }
+
+    pub(super) fn agent(&self) -> Option<AgentId> {
+        self.agent.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Appends a grant to each reference of a task that was launched in `role`.
+    pub(crate) fn add(&self, task: &mut v1::TaskInfo, role: &Role) {
+        for (_, secret) in places::mutable::of_task(task) {
+            let Some(reference) = &mut secret.reference else { continue };
+            let grant = self.issue(reference, role).unwrap_or_default();
+            reference.name = Some(format!("{}{GRANT_SEPARATOR}{grant}", reference.name()));
+        }
+    }
+
+    fn issue(&self, written: &v1::secret::Reference, role: &Role) -> Option<String> {
+        let (agent, namespace) = (self.agent()?, self.secrets.namespace_of(role.as_str()));
+        let reference: Reference = written.name().parse().ok()?;
+        let scope = match reference.store {
+            Store::External(_) => minutes_now().to_string(),
+            _ => {
+                self.secrets.version_of(&reference, &namespace).map(|it| it.id).unwrap_or_default()
+            }
+        };
+        let subject =
+            Subject { agent: &agent, reference: written.name(), key: written.key.as_deref() };
+        Some(self.secrets.grants.issue(subject, Grant { namespace: &namespace, scope: &scope }))
+    }
+}
+
+/// Since 1970.
+pub(super) fn minutes_now() -> u64 {
+    Clock::start().now().wall.as_nanos() / 60_000_000_000
+}

@@ -1,0 +1,25 @@
+//! The values of secrets and configs, from the store to the agents.
+//!
+//! Their objects only list versions. Each value is a row that no master caches, encrypted with one of the [`keys`].
+//! Those are in a file, and masters pass them to their [`peers`] outside the replicated logs. [`upkeep`] completes
+//! rotations.
+//!
+//! When the leader [`launches`] a task, it appends one of the [`grants`] to each reference. The agent shows that
+//! to whichever master leads, and gets the value over its link ([`delivery`]). The core never sees a value.
+//!
+//! Invariant: a key is on the disks of a majority of masters before anything is encrypted with it.
+
+mod changes;
+mod delivery;
+mod grants;
+mod handle;
+mod keys;
+mod launches;
+mod peers;
+mod upkeep;
+mod usage;
+
+pub(crate) use delivery::Delivery;
+pub(crate) use handle::{Parts, Secrets, row_of};
+pub(crate) use launches::{LinkGrants, refuse, remove_grants};
+pub(crate) use peers::PeerService;

@@ -1,0 +1,68 @@
+//! A namespace's share of the store: the stores named `NAMESPACE` and `NAMESPACE.…`.
+//!
+//! The store's leader checks before it proposes, so the replicated rules stay the same for all releases.
+
+use std::hash::{BuildHasher, RandomState};
+
+use meros_namespaces::{Limit, of_name};
+use meros_proto::state::{CommitRequest, change};
+use tokio::sync::{Mutex, MutexGuard};
+use tonic::Status;
+
+use super::handle::StoreHandle;
+use crate::objects::Objects;
+
+/// Namespaces share so many turns.
+const TURNS: usize = 64;
+
+pub(super) struct Allowances {
+    objects: Objects,
+    /// A namespace's commits wait for each other, or each could use the same room.
+    turns: Vec<Mutex<()>>,
+    hasher: RandomState,
+}
+
+impl Allowances {
+    pub(super) fn new(objects: Objects) -> Self {
+        let turns = (0..TURNS).map(|_| Mutex::new(())).collect();
+        Self { objects, turns, hasher: RandomState::new() }
+    }
+
+    /// Checks a member's transaction, which must be applied before the result is dropped.
+    pub(super) async fn admit(
+        &self,
+        store: &StoreHandle,
+        request: &CommitRequest,
+    ) -> Result<MutexGuard<'_, ()>, Status> {
+        let name = of_name(&request.namespace);
+        let rules = self.objects.read(|it| it.table.rules(name));
+        let rules = rules
+            .ok_or_else(|| Status::permission_denied(format!("there is no namespace {name}")))?;
+        let turn = self.turns[self.hasher.hash_one(name) as usize % TURNS].lock().await;
+        let stores = store.stores_of(name).await?;
+        let is_new = stores.iter().all(|it| *it.0 != *request.namespace);
+        let (count, bytes) = (stores.len() as u64, stores.iter().map(|it| it.1).sum::<u64>());
+        // What a value replaces isn't subtracted.
+        let added = request.changes.iter().map(|it| match &it.action {
+            Some(change::Action::Put(put)) => (it.key.len() + put.value.len()) as u64,
+            _ => 0,
+        });
+        (rules.judge_count(Limit::Stores, count, count + u64::from(is_new)))
+            .and_then(|()| rules.judge_count(Limit::StoreBytes, bytes, bytes + added.sum::<u64>()))
+            .map_err(Status::resource_exhausted)?;
+        Ok(turn)
+    }
+
+    /// Whether a master's transaction only empties a store of a namespace that is being removed.
+    pub(super) async fn is_clearing(&self, request: &CommitRequest) -> bool {
+        let only_deletes = request.lease.is_none()
+            && request
+                .changes
+                .iter()
+                .all(|it| matches!(it.action, Some(change::Action::Delete(_))));
+        let rules = || self.objects.read(|it| it.table.rules(of_name(&request.namespace)));
+        only_deletes
+            && self.objects.catch_up().await.is_ok()
+            && rules().is_some_and(|it| it.spec.removing)
+    }
+}

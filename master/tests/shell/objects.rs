@@ -1,0 +1,77 @@
+//! The routes that all kinds of objects share.
+
+use futures_util::future::join_all;
+use meros_proto::state::GetRequest;
+use meros_proto::state::state_store_client::StateStoreClient;
+use serde_json::{Value, json};
+
+use crate::http::{self, Answer};
+use crate::master::TestMaster;
+
+async fn put(master: &TestMaster, name: &str, body: Value) -> Answer {
+    let path = format!("/objects/namespaces/{name}");
+    http::send(master.address, "PUT", &path, &[], body.to_string().as_bytes()).await
+}
+
+#[tokio::test]
+async fn a_change_needs_the_expected_version_and_survives_a_crash() {
+    let work_dir = tempfile::tempdir().expect("a temporary directory");
+    let master = TestMaster::start_in(work_dir.path(), 0).await.expect("it starts");
+    let create = || put(&master, "shop", json!({"version": 0, "spec": {"description": "a"}}));
+    let mut answers = join_all([create(), create(), create()]).await;
+    answers.sort_by_key(|it| it.status);
+    assert_eq!(Vec::from_iter(answers.iter().map(|it| it.status)), [201, 409, 409]);
+    let mut object = answers[0].json();
+    assert_eq!(put(&master, "shop", object.clone()).await.json(), object, "nothing has changed");
+    object["spec"]["description"] = "b".into();
+    let changed = put(&master, "shop", object.clone()).await.json();
+    assert!(changed["version"].as_u64() > object["version"].as_u64());
+    assert_eq!(put(&master, "shop", object).await.status, 409);
+
+    for (name, body, reason) in [
+        ("Shop", json!({}), "no valid name"),
+        ("shop", json!({"spek": {}}), "did you mean 'spec'"),
+        ("shop", json!({"spec": {"description": 1}}), "description: invalid type"),
+        ("shop", json!({"labels": {"a": "b".repeat(5_000)}}), "more than 4096 bytes"),
+    ] {
+        let answer = put(&master, name, body).await;
+        assert!(answer.status == 400 && answer.text().contains(reason), "{}", answer.text());
+    }
+
+    let copy = master.kill(work_dir.path()).await;
+    let master = TestMaster::start_in(copy.path(), 0).await.expect("it starts");
+    assert_eq!(http::get(master.address, "/objects/namespaces").await.json(), json!([changed]));
+    master.stop().await;
+}
+
+#[tokio::test]
+async fn a_watch_has_all_objects_and_then_each_change() {
+    let master = TestMaster::start().await;
+    let first = put(&master, "a", json!({})).await.json();
+    let path = "/objects/namespaces?watch=true";
+    let mut watch = http::request(master.address, "GET", path, &[], b"").await;
+    let head = watch.head().await;
+    let second = put(&master, "b", json!({})).await.json();
+    http::send(master.address, "DELETE", "/objects/namespaces/a", &[], b"").await;
+    for expected in [
+        json!({"all": [first]}),
+        json!({"put": second}),
+        json!({"remove": {"kind": "namespace", "name": "a"}}),
+    ] {
+        let line = watch.piece(&head).await.expect("a line");
+        assert_eq!(serde_json::from_slice::<Value>(&line).expect("JSON"), expected);
+    }
+    master.stop().await;
+}
+
+#[tokio::test]
+async fn frameworks_cannot_reach_the_rows_of_objects() {
+    let master = TestMaster::start().await;
+    assert_eq!(put(&master, "a", json!({})).await.status, 201);
+    let channel = tonic::transport::Channel::from_shared(format!("http://{}", master.address));
+    let channel = channel.expect("a URI").connect().await.expect("it listens");
+    let request = GetRequest { namespace: "meros:objects".into(), key: "1/namespace//a".into() };
+    let refusal = StateStoreClient::new(channel).get(request).await.expect_err("it is refused");
+    assert_eq!(refusal.code(), tonic::Code::PermissionDenied);
+    master.stop().await;
+}

@@ -1,0 +1,31 @@
+//! The flags that the guards of all roles have.
+
+use std::path::PathBuf;
+
+/// Where a role's users come from.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum Access {
+    /// The files of credentials and ACLs, if there are any.
+    #[default]
+    Files,
+    /// Also the cluster's tokens and policies. Every request but health checks needs a credential.
+    Cluster,
+}
+
+/// Flags for the guard of a role's API.
+#[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
+pub struct GuardFlags {
+    /// Who may use the API. `cluster` needs a cluster with certificates.
+    #[arg(long, env = "MEROS_ACCESS", value_name = "files|cluster", default_value = "files")]
+    pub access: Access,
+
+    /// Append a line of JSON to this file for each change and each denied request.
+    #[arg(long, env = "MEROS_AUDIT_LOG", value_name = "FILE")]
+    pub audit_log: Option<PathBuf>,
+}
+
+impl GuardFlags {
+    pub fn is_cluster(&self) -> bool {
+        self.access == Access::Cluster
+    }
+}

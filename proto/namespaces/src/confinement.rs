@@ -1,0 +1,102 @@
+//! What the master and the agent do to a task of a namespace without the privilege `host`.
+
+use std::net::IpAddr;
+
+use meros_proto::v1;
+use meros_services::labels::SERVICE_PORT;
+
+use crate::{Limit, Privilege, Rules};
+
+/// Of a task: the agent confines it. The master sets it, to the namespace. On any other task it only takes rights away.
+pub const CONFINED_LABEL: &str = "MEROS_CONFINED";
+/// Of such a task: the most processes of its container, unless it asks for fewer.
+const PROCESSES_LABEL: &str = "MEROS_CONFINED_PROCESSES";
+/// In an agent's list of runtimes: it obeys [`CONFINED_LABEL`].
+pub const CONFINES: &str = "confines";
+/// In the same list: the root of its built-in runtime's containers isn't the host's.
+pub const MAPS_ROOT: &str = "maps-root";
+
+/// What an agent can do for confined tasks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Abilities {
+    confines: bool,
+    maps_root: bool,
+    has_daemon: bool,
+}
+
+impl Abilities {
+    /// Reads an agent's list of runtimes.
+    pub fn of(runtimes: &[String]) -> Self {
+        let has = |name: &str| runtimes.iter().any(|it| it == name);
+        Self { confines: has(CONFINES), maps_root: has(MAPS_ROOT), has_daemon: has("docker") }
+    }
+
+    /// Why the agent gets no confined task, or none that isn't of the type DOCKER.
+    pub fn refusal(self, is_docker: bool) -> Option<&'static str> {
+        if !self.confines {
+            return Some(
+                "a task of a namespace needs an agent of release 0.3.0 or later that switches users",
+            );
+        }
+        let is_safe = self.maps_root || is_docker && self.has_daemon;
+        (!is_safe).then_some("a task of a namespace needs an agent with --userns-remap, or Docker")
+    }
+}
+
+impl Rules {
+    /// Whether its tasks are confined.
+    pub fn confines(&self) -> bool {
+        !self.spec.has(Privilege::Host)
+    }
+
+    /// Marks a task that [`Rules::judge`] has passed, and makes its images' registries authorize each launch.
+    pub fn confine(&self, task: &mut v1::TaskInfo) {
+        let is_cached = self.spec.has(Privilege::CachedImages);
+        let labels = &mut task.labels.get_or_insert_default().labels;
+        labels.retain(|it| ![CONFINED_LABEL, PROCESSES_LABEL].contains(&it.key()));
+        let processes = self.spec.limit(Limit::Processes).to_string();
+        labels.push(v1::Label { key: Some(PROCESSES_LABEL.into()), value: Some(processes) });
+        labels.push(v1::Label { key: Some(CONFINED_LABEL.into()), value: Some(self.name.clone()) });
+        let ports =
+            task.discovery.iter_mut().flat_map(|it| &mut it.ports).flat_map(|it| &mut it.ports);
+        for labels in ports.flat_map(|it| &mut it.labels) {
+            let is_own =
+                |it: &v1::Label| it.value().trim().parse().is_ok_and(|it| self.spec.owns_port(it));
+            labels.labels.retain(|it| it.key() != SERVICE_PORT || is_own(it));
+        }
+        let Some(container) = task.container.as_mut().filter(|_| !is_cached) else { return };
+        if let Some(docker) = &mut container.docker {
+            docker.force_pull_image = Some(true);
+            docker.parameters.retain(|it| it.key() != "pull");
+        }
+        let own = container.mesos.iter_mut().flat_map(|it| &mut it.image);
+        for image in own.chain(container.volumes.iter_mut().flat_map(|it| &mut it.image)) {
+            image.cached = Some(false);
+        }
+    }
+}
+
+/// Whether a task has [`CONFINED_LABEL`].
+pub fn is_confined(task: &v1::TaskInfo) -> bool {
+    task.labels.iter().flat_map(|it| &it.labels).any(|it| it.key() == CONFINED_LABEL)
+}
+
+/// The most processes that a task with these labels may have, if it is confined.
+pub fn processes_max(labels: &[v1::Label]) -> Option<u32> {
+    let most: u64 = labels.iter().find(|it| it.key() == PROCESSES_LABEL)?.value().parse().ok()?;
+    // Linux has no more, and runtimes take 0 for no limit.
+    u32::try_from(most.clamp(1, 1 << 22)).ok()
+}
+
+/// Whether an encoded `TaskInfo` is confined, without decoding it. It is also true if the label's name occurs elsewhere.
+pub fn may_be_confined(task: &[u8]) -> bool {
+    task.windows(CONFINED_LABEL.len()).any(|it| it == CONFINED_LABEL.as_bytes())
+}
+
+/// Whether an address means the host itself, or something that only it reaches, such as a cloud's metadata.
+pub fn is_host_local(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(it) => it.is_loopback() || it.is_link_local() || it.octets()[0] == 0,
+        IpAddr::V6(it) => it.is_loopback() || it.is_unicast_link_local() || it.is_unspecified(),
+    }
+}

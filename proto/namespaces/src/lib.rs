@@ -1,0 +1,24 @@
+//! What a namespace may use, and whether a task keeps to that. Pure.
+//!
+//! The master asks [`Rules::judge`] at ACCEPT, for every framework. Marathon and the batch framework ask the same
+//! before they store a definition. What can't be told from a `TaskInfo`, such as where a name resolves to, is left
+//! to the agent: [`Rules::confine`] marks the task for that.
+
+mod spec;
+
+mod confinement;
+mod container;
+mod judge;
+mod names;
+mod options;
+
+pub use confinement::{
+    Abilities, CONFINED_LABEL, CONFINES, MAPS_ROOT, is_confined, is_host_local, may_be_confined,
+    processes_max,
+};
+pub use judge::{Rules, Violation};
+pub use names::{exact_name, framework_name, of_name};
+pub use spec::{Amounts, Limit, Namespace, Ports, Privilege};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,207 @@
+//! Keeps the certificate of an agent or a framework: gets it, renews it, and has its names changed.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use tokio::sync::{Mutex, Notify, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing::{debug, info, warn};
+
+use super::Party;
+use super::enrol::{self, JoinError};
+use super::identity::{Identities, Identity};
+use super::token::Invitation;
+
+/// The pause after no master has renewed the certificate.
+const RETRY_DELAY: Duration = Duration::from_secs(3_600);
+/// How long a master may lag behind the others.
+const LAG_MAX: Duration = Duration::from_secs(10);
+/// How long a member that has a certificate tries to get another one with its token.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A role as a member of its cluster. Without a certificate it speaks plain text. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Membership(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    path: PathBuf,
+    party: Party,
+    invitation: Option<Invitation>,
+    identity: watch::Sender<Option<Arc<Identity>>>,
+    /// The names for the next certificate. Locked while one is requested.
+    names: Mutex<Vec<String>>,
+    /// Notified when a master hasn't put an agent's id into its certificate.
+    unnamed: Notify,
+}
+
+impl Membership {
+    /// Loads the identity in `path`, or waits for one in exchange for `invitation`. `names` are a server's host
+    /// names.
+    ///
+    /// # Errors
+    /// See [`JoinError`].
+    pub async fn open(
+        path: &Path,
+        party: Party,
+        invitation: Option<&Invitation>,
+        mut names: Vec<String>,
+    ) -> Result<Self, JoinError> {
+        let identity = match invitation {
+            Some(invitation) => Some(enrol::join(path, party, invitation, &names).await?),
+            None => enrol::load(path, party)?,
+        };
+        let certificate = identity.as_ref().map(Identity::certificate);
+        let lacks_names = certificate.is_some_and(|it| !names.iter().all(|name| it.has_name(name)));
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let has_expired = identity.as_ref().is_some_and(|it| it.until() < now);
+        names.extend(certificate.and_then(|it| it.agent_name()));
+        let membership = Self(Arc::new(Inner {
+            path: path.to_owned(),
+            party,
+            invitation: invitation.cloned(),
+            identity: watch::Sender::new(identity.map(Arc::new)),
+            names: Mutex::new(names),
+            unnamed: Notify::new(),
+        }));
+        if (lacks_names || has_expired)
+            && let Err(why) = membership.rejoin().await
+        {
+            let what = if has_expired { "has expired" } else { "lacks some of this host's names" };
+            warn!(why, "the certificate {what}");
+        }
+        Ok(membership)
+    }
+
+    /// The current and future identities.
+    pub fn identities(&self) -> Identities {
+        self.0.identity.subscribe()
+    }
+
+    pub fn identity(&self) -> Option<Arc<Identity>> {
+        self.0.identity.borrow().clone()
+    }
+
+    /// Has `master` put an agent's `name` into its certificate, unless it is there. After a failure,
+    /// [`Membership::keep`] goes on trying.
+    pub async fn name_agent(&self, name: String, master: &str) {
+        *self.0.names.lock().await = vec![name];
+        if let Err(why) = self.add_names(&[master.to_owned()]).await {
+            // As masters before 0.3.0 do.
+            info!(why, "the master didn't put the agent's id into its certificate");
+            self.0.unnamed.notify_one();
+        }
+    }
+
+    /// Replaces the certificate by one for the join token.
+    ///
+    /// # Errors
+    /// One line for the log.
+    pub async fn rejoin(&self) -> Result<(), String> {
+        let names = self.0.names.lock().await;
+        let invitation = self.0.invitation.as_ref().ok_or("there is no token in --join")?;
+        let enrolling = timeout(REJOIN_TIMEOUT, enrol::enrol(self.0.party, invitation, &names));
+        let enrolled = enrolling.await.map_err(|_| "no master answers")?;
+        self.replace(enrolled.map_err(|error| error.to_string())?)
+    }
+
+    /// Renews the certificate before it expires, and when the masters say that their `authority` is another
+    /// one. `masters` are asked in turn. Returns only if there is no certificate.
+    pub async fn keep(
+        &self,
+        masters: impl Fn() -> Vec<String>,
+        authority: watch::Receiver<String>,
+    ) {
+        let naming = async {
+            loop {
+                self.0.unnamed.notified().await;
+                let mut pause = Duration::from_secs(1);
+                while self.add_names(&masters()).await.is_err() {
+                    sleep(pause).await;
+                    pause = (pause * 2).min(RETRY_DELAY);
+                }
+            }
+        };
+        tokio::select! {
+            () = naming => {}
+            () = self.keep_renewing(&masters, authority) => {}
+        }
+    }
+
+    async fn keep_renewing(
+        &self,
+        masters: impl Fn() -> Vec<String>,
+        mut authority: watch::Receiver<String>,
+    ) {
+        let mut identities = self.identities();
+        while let Some(identity) = { identities.borrow_and_update().clone() } {
+            let is_old = |identity: &Identity, authority: &watch::Receiver<String>| {
+                let wanted = authority.borrow();
+                !wanted.is_empty() && *wanted != identity.digest().to_string()
+            };
+            if !is_old(&identity, &authority) {
+                tokio::select! {
+                    () = sleep(enrol::renewal_after(&identity)) => {}
+                    Ok(()) = authority.changed() => continue,
+                    Ok(()) = identities.changed() => continue,
+                }
+            }
+            if let Err(why) = self.renew(&masters()).await {
+                warn!(why, "could not renew the certificate; trying until it works");
+                let _ = timeout(RETRY_DELAY, identities.changed()).await;
+            } else if self.identity().is_some_and(|it| is_old(&it, &authority)) {
+                // The master that was asked doesn't know of it yet.
+                sleep(LAG_MAX).await;
+            }
+        }
+    }
+
+    /// As [`Membership::keep`], for roles to which the masters don't announce their authority: a request for
+    /// a certificate waits at a master until there is another one.
+    pub async fn keep_asking(&self, masters: impl Fn() -> Vec<String>) {
+        let following = async {
+            for turn in 0_usize.. {
+                let (Some(identity), masters) = (self.identity(), masters()) else { return };
+                let next = Instant::now() + LAG_MAX;
+                let names = owned_names(&identity, &self.0.names.lock().await);
+                if let Some(master) = masters.get(turn % masters.len().max(1)) {
+                    let renewed = enrol::renew_with_next_authority(&identity, &names, master).await;
+                    if let Err(why) = renewed.and_then(|renewed| self.replace(renewed)) {
+                        debug!(master, why, "no certificate of a new authority");
+                    }
+                }
+                sleep_until(next).await;
+            }
+        };
+        tokio::join!(following, self.keep(&masters, watch::channel(String::new()).1));
+    }
+
+    async fn renew(&self, masters: &[String]) -> Result<(), String> {
+        let names = self.0.names.lock().await;
+        let Some(identity) = self.identity() else { return Ok(()) };
+        self.replace(enrol::renew(&identity, &owned_names(&identity, &names), masters).await?)
+    }
+
+    async fn add_names(&self, masters: &[String]) -> Result<(), String> {
+        let names = self.0.names.lock().await;
+        match self.identity().filter(|it| owned_names(it, &names) != *names) {
+            Some(identity) => self.replace(enrol::renew(&identity, &names, masters).await?),
+            None => Ok(()),
+        }
+    }
+
+    fn replace(&self, identity: Identity) -> Result<(), String> {
+        let previous = self.identity();
+        let identity = identity.after(previous.iter().flat_map(|it| it.authorities()));
+        identity.save(&self.0.path).map_err(|error| error.to_string())?;
+        info!("the {} has a new certificate", self.0.party.as_str());
+        self.0.identity.send_replace(Some(Arc::new(identity)));
+        Ok(())
+    }
+}
+
+/// A renewal can keep names, but not add any.
+fn owned_names(identity: &Identity, names: &[String]) -> Vec<String> {
+    names.iter().filter(|name| identity.certificate().has_name(name)).cloned().collect()
+}

@@ -1,0 +1,25 @@
+//! How tasks refer to secrets and configs.
+//!
+//! A task has Mesos's `Secret` messages in certain [`places`]. The name in such a message is a [`Reference`]. This
+//! crate knows no values and no store.
+
+pub mod places;
+mod reference;
+
+pub use reference::{FileOptions, GRANT_SEPARATOR, Reference, Store, split_grant};
+
+/// The largest value.
+pub const VALUE_BYTES_MAX: usize = 500 << 10;
+
+/// The feature in the Hello of an agent that delivers secrets.
+pub const AGENT_FEATURE: &str = "secrets";
+/// What the master adds to the runtimes of any other agent in its feed.
+pub const WITHOUT_SECRETS: &str = "without=secrets";
+
+/// Comes before the reason in the status of a task that can't start until a secret or config is created.
+pub const MISSING: &str = "Missing secret: ";
+
+/// What a task lacks, if its status has this message.
+pub fn missing_in(message: &str) -> Option<&str> {
+    message.split_once(MISSING).map(|(_, what)| what)
+}

@@ -1,0 +1,97 @@
+//! What is wrong in a cluster, and won't get better by itself: for the first page and for `meros status`.
+//!
+//! Apps and jobs are judged as their APIs show them.
+
+use serde::Serialize;
+use serde_json::Value;
+
+#[derive(Debug, Serialize)]
+pub struct Problem {
+    pub kind: &'static str,
+    pub name: String,
+    pub state: String,
+    pub detail: String,
+}
+
+pub fn of_master(address: &str, is_active: bool) -> Option<Problem> {
+    let detail = "the leader gets no answer from it".to_owned();
+    (!is_active).then(|| problem("master", address, "silent", detail))
+}
+
+pub fn of_agent(id: &str, hostname: &str, state: &str) -> Option<Problem> {
+    let name = if hostname.is_empty() { id } else { hostname };
+    Some(problem("agent", name, state, agent_trouble(id, state)?))
+}
+
+/// What follows from an agent's state, and the way out. `None` if it is active.
+pub fn agent_trouble(id: &str, state: &str) -> Option<String> {
+    let remove = || format!("if it is lost for good: `meros agent remove {id}`");
+    Some(match state {
+        "active" => return None,
+        "deactivated" | "drained" => format!("it gets no tasks until `meros agent reactivate {id}`"),
+        "draining" => format!("`meros agent show {id}` says what its tasks wait for"),
+        "disk full" => "it starts no tasks until its work directory has room".to_owned(),
+        "Docker down" => {
+            "its Docker daemon doesn't answer, so it neither starts, checks nor stops Docker containers"
+                .to_owned()
+        }
+        "silent" => "its heartbeats have stopped".to_owned(),
+        "unreachable" => format!("its tasks may still run; {}", remove()),
+        _ => format!("the master waits for it; {}", remove()),
+    })
+}
+
+pub fn of_framework(id: &str, name: &str, is_connected: bool) -> Option<Problem> {
+    let detail = "nothing replaces its tasks until it is back".to_owned();
+    let name = if name.is_empty() { id } else { name };
+    (!is_connected).then(|| problem("framework", name, "disconnected", detail))
+}
+
+pub fn is_troubled_app(state: &str) -> bool {
+    matches!(state, "failed" | "failing" | "unhealthy" | "paused" | "waiting")
+}
+
+/// `app` is one of `/v2/statuses`.
+pub fn of_app(app: &Value) -> Option<Problem> {
+    let kind = ["app", "pod"].into_iter().find(|kind| app["kind"] == *kind)?;
+    let state = Some(text(&app["state"])).filter(|it| is_troubled_app(it))?;
+    let mut detail = format!("{} of {} up", app["up"], app["wanted"]);
+    if let Some(count @ 1..) = app["restarts"].as_u64() {
+        detail += &format!(", {count} {}", if count == 1 { "restart" } else { "restarts" });
+    }
+    if let ("failed" | "failing", Some(message)) =
+        (state, app["lastTaskFailure"]["message"].as_str())
+    {
+        detail += &format!("; {message}");
+    }
+    let state = match ["updated", "instances"].map(|it| app["progress"][it].as_u64().unwrap_or(0)) {
+        [_, 0] => state.to_owned(),
+        [updated, all] => format!("{state}, {updated} of {all} updated"),
+    };
+    Some(problem(kind, text(&app["id"]), &state, detail))
+}
+
+/// `job` is one of `/v1/batch/jobs`, and `when` shows its times. Somebody has attended to a suspended job, and
+/// has seen how a single command ended.
+pub fn of_job(job: &Value, when: fn(&str) -> String) -> Option<Problem> {
+    let run = &job["status"]["lastRun"];
+    let (number, state) = (&run["id"], text(&run["state"]));
+    let detail = match state {
+        _ if job["suspended"] == true => return None,
+        "failed" if job["deleteAfterSeconds"].is_number() => return None,
+        "failed" => {
+            format!("run {number}, {}: {}", when(text(&run["endedAt"])), text(&run["message"]))
+        }
+        "waiting" => format!("run {number} was created {}", when(text(&run["createdAt"]))),
+        _ => return None,
+    };
+    Some(problem("job", text(&job["id"]), state, detail))
+}
+
+fn problem(kind: &'static str, name: &str, state: &str, detail: String) -> Problem {
+    Problem { kind, name: name.to_owned(), state: state.to_owned(), detail }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}

@@ -1,0 +1,167 @@
+//! `meros framework`: the frameworks that the master knows.
+
+mod parts;
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use meros_draft::json::items;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::client::api::Api;
+use crate::cluster::agents::Agents;
+use crate::cluster::frameworks::{Framework, Frameworks, find};
+use crate::failure::Failure;
+use crate::output::confirmation::Confirmation;
+use crate::output::facts;
+use crate::output::listing::{Listing, Quiet};
+use crate::output::numbers::{elapsed, number};
+use crate::output::table::Table;
+use crate::output::terminal::escape;
+
+/// Subcommands of `meros framework`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Order {
+    /// List the frameworks
+    List {
+        #[command(flatten)]
+        quiet: Quiet,
+        #[command(flatten)]
+        listing: Listing,
+    },
+    /// Show one framework and its tasks
+    Show {
+        /// The framework's id, or its name if it is unique
+        #[arg(value_name = "FRAMEWORK")]
+        framework: String,
+        #[command(flatten)]
+        listing: Listing,
+    },
+    /// List the executors of frameworks: their own programs, and those of pods
+    Executors(parts::Flags),
+    /// List the operations on resources, such as reservations, that aren't finished or acknowledged
+    Operations(parts::Flags),
+    /// Explain why a framework gets the offers that it gets, and what is held or preempted for it
+    Why {
+        /// The framework's id, or its name if it is unique
+        framework: String,
+        /// Show only this role of the framework
+        role: Option<String>,
+        #[command(flatten)]
+        listing: Listing,
+    },
+    /// Remove a framework and end all its tasks. A running Marathon starts its apps again
+    #[command(alias = "teardown")]
+    Remove {
+        /// The framework's id, or its name if it is unique
+        #[arg(value_name = "FRAMEWORK")]
+        framework: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
+        #[command(flatten)]
+        cluster: crate::client::addresses::Cluster,
+    },
+}
+
+pub(crate) async fn run(order: Order) -> Result<(), Failure> {
+    match order {
+        Order::Show { framework, listing } => show(&framework, &listing).await,
+        Order::Remove { framework, confirmation, cluster } => {
+            teardown(&Api::master(&cluster.master), &framework, confirmation).await
+        }
+        Order::Why { framework, role, listing } => {
+            super::why::framework::run(&framework, role.as_deref(), &listing).await
+        }
+        Order::Executors(flags) => parts::executors(flags).await,
+        Order::Operations(flags) => parts::operations(flags).await,
+        Order::List { quiet, listing } => list(quiet, listing).await,
+    }
+}
+
+async fn teardown(master: &Api, wanted: &str, confirmation: Confirmation) -> Result<(), Failure> {
+    let all: Value = master.get("/frameworks").await?;
+    let found = find(&all, wanted)?;
+    let (id, name) = (&found["id"], found["name"].as_str().unwrap_or_default());
+    if id != wanted {
+        confirmation.ask_or_refuse(wanted, name)?;
+    }
+    let tasks = items(&found["tasks"]).len();
+    if tasks > 0 {
+        confirmation.ask_or_warn(&format!("this ends all tasks of {name}, which has {tasks}"))?;
+    }
+    let call = serde_json::json!({"type": "TEARDOWN", "teardown": {"framework_id": {"value": id}}});
+    master.call(meros_sdk::http::Method::POST, "/api/v1", Some(&call)).await?;
+    outln!("framework {} is removed, and its tasks are being ended", escape(name));
+    Ok(())
+}
+
+async fn show(wanted: &str, listing: &Listing) -> Result<(), Failure> {
+    let master = Api::master(&listing.cluster.master);
+    let all: Value = master.get("/frameworks").await?;
+    let found = find(&all, wanted)?;
+    if listing.format.is_data() {
+        listing.format.print(found);
+        return Ok(());
+    }
+    let framework = Framework::deserialize(found)
+        .map_err(|error| Failure::new(format!("unexpected answer of the master: {error}")))?;
+    let text = |name: &str| found[name].as_str().unwrap_or_default().to_owned();
+    let used = &framework.used_resources;
+    let timeout = found["failover_timeout"].as_f64().unwrap_or_default();
+    let failover = Duration::try_from_secs_f64(timeout).map_or("for ever".to_owned(), elapsed);
+    facts::print([
+        ("id", framework.id.clone()),
+        ("name", framework.name.clone()),
+        ("state", framework.state().to_owned()),
+        ("roles", framework.roles()),
+        ("user", text("user")),
+        ("principal", text("principal")),
+        ("page", text("webui_url")),
+        ("failover", failover),
+        ("in use", format!("{} cpus, {} MiB", number(used.cpus), number(used.mem))),
+    ]);
+    outln!();
+    let agents = Agents::of(&master).await?;
+    let mut table = Table::new(&["TASK", "STATE", "AGENT"]);
+    for task in
+        framework.tasks.iter().chain(found["completed_tasks"].as_array().into_iter().flatten())
+    {
+        let cell = |name: &str| task[name].as_str().unwrap_or_default().to_owned();
+        let agent = agents.find(&cell("slave_id")).map(|agent| agent.hostname.clone());
+        table.row(vec![cell("id"), cell("state"), agent.unwrap_or_else(|| cell("slave_id"))]);
+    }
+    table.print("no tasks");
+    Ok(())
+}
+
+async fn list(quiet: Quiet, listing: Listing) -> Result<(), Failure> {
+    let master = Api::master(&listing.cluster.master);
+    if listing.format.is_data() {
+        listing.format.print(&master.get::<Value>("/frameworks").await?["frameworks"]);
+        return Ok(());
+    }
+    let mut table =
+        Table::new(&["FRAMEWORK", "NAME", "STATE", "ROLES", "TASKS", "CPUS", "MEM(MiB)"])
+            .wide(listing.format, &["DISK(MiB)"]);
+    for framework in master.get::<Frameworks>("/frameworks").await?.frameworks {
+        let state = framework.state().to_owned();
+        let roles = framework.roles();
+        let used = framework.used_resources;
+        table.row(vec![
+            framework.id,
+            framework.name,
+            state,
+            roles,
+            framework.tasks.len().to_string(),
+            number(used.cpus),
+            number(used.mem),
+            number(used.disk),
+        ]);
+    }
+    table.print_unless(
+        quiet,
+        "no frameworks; start one, such as `meros marathon --master HOST:PORT`",
+    );
+    Ok(())
+}

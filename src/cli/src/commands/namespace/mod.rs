@@ -1,0 +1,178 @@
+//! `meros namespace`.
+
+mod adoption;
+mod contents;
+mod removal;
+mod settings;
+
+use std::collections::BTreeMap;
+
+use clap::Subcommand;
+use meros_namespaces::{Amounts, Namespace};
+use meros_objects::{Object, Spec};
+use serde_json::{Value, json};
+
+use super::objects::Objects;
+use super::quota;
+use crate::client::addresses::{BatchAddress, Cluster};
+use crate::client::api::Api;
+use crate::failure::Failure;
+use crate::output::confirmation::Confirmation;
+use crate::output::format::Format;
+use crate::output::listing::{Listing, Quiet};
+use crate::output::numbers::age_of;
+use crate::output::table::Table;
+use settings::Settings;
+
+/// Subcommands of `meros namespace`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Order {
+    /// List the namespaces with their use and quota
+    List {
+        #[command(flatten)]
+        listing: Listing,
+        #[command(flatten)]
+        quiet: Quiet,
+    },
+    /// Create a namespace with its role and group
+    Create {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        settings: Settings,
+        /// Take over the role, apps and jobs that have this name. Shows what restarts, and asks first
+        #[arg(long)]
+        adopt: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
+        #[command(flatten)]
+        cluster: Cluster,
+        #[command(flatten)]
+        batch: BatchAddress,
+    },
+    /// Change the settings that are given. Running tasks stay
+    Update {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        settings: Settings,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+    /// Show a namespace, and what it uses of its quota
+    Show {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        cluster: Cluster,
+        #[command(flatten)]
+        format: Format,
+    },
+    /// Remove namespaces, with all that they own
+    Remove {
+        /// Their names
+        #[arg(required = true)]
+        names: Vec<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
+        #[command(flatten)]
+        cluster: Cluster,
+        #[command(flatten)]
+        batch: BatchAddress,
+    },
+    /// Free the name of a removed namespace, under which nothing runs until then
+    Release {
+        /// The name
+        name: String,
+        #[command(flatten)]
+        cluster: Cluster,
+        #[command(flatten)]
+        batch: BatchAddress,
+    },
+}
+
+pub(crate) async fn run(order: Order) -> Result<(), Failure> {
+    match order {
+        Order::List { listing, quiet } => list(&listing, quiet).await,
+        Order::Create { name, settings, adopt, confirmation, cluster, batch } => {
+            (Namespace::KIND.check_name)(&name).map_err(Failure::new)?;
+            let spec = settings.apply(Namespace { adopt, ..Namespace::default() });
+            adoption::create(&name, &spec, confirmation, (&cluster, &batch)).await
+        }
+        Order::Update { name, settings, cluster } => {
+            let changed = change(&cluster, &name, |spec| settings.apply(spec)).await?;
+            outln!("{} is updated", changed.key);
+            Ok(())
+        }
+        Order::Show { name, cluster, format } => {
+            let mut object = json!(namespaces(&cluster).get(&name).await?);
+            object["status"] =
+                json!({"used": used(&cluster).await?.remove(&name).unwrap_or_default()});
+            format.print(&object);
+            Ok(())
+        }
+        Order::Release { name, cluster, batch } => {
+            removal::release_name(&name, (&cluster, &batch)).await
+        }
+        Order::Remove { names, confirmation, cluster, batch } => {
+            for name in names {
+                removal::remove(&name, confirmation, (&cluster, &batch)).await?;
+                outln!("namespace {name} is removed");
+            }
+            Ok(())
+        }
+    }
+}
+
+fn namespaces(cluster: &Cluster) -> Objects {
+    Objects::new(&cluster.master, Namespace::KIND, None)
+}
+
+/// Fails if another change came in between.
+async fn change(
+    cluster: &Cluster,
+    name: &str,
+    change: impl FnOnce(Namespace) -> Namespace,
+) -> Result<Object, Failure> {
+    let all = namespaces(cluster);
+    let old = all.get(name).await?;
+    let spec =
+        old.spec().ok_or_else(|| Failure::new("the namespace has settings of a later release"))?;
+    all.put(name, &json!({"version": old.version, "labels": old.labels, "spec": change(spec)}))
+        .await
+}
+
+async fn list(listing: &Listing, quiet: Quiet) -> Result<(), Failure> {
+    let all = namespaces(&listing.cluster).all().await?;
+    if listing.format.is_data() {
+        listing.format.print(&json!(all));
+        return Ok(());
+    }
+    let mut used = used(&listing.cluster).await?;
+    let mut table = Table::new(&["NAME", "USED", "QUOTA", "PRIVILEGES", "DESCRIPTION", "AGE"]);
+    for object in all {
+        let spec: Namespace = object.spec().unwrap_or_default();
+        let used = used.remove(&object.key.name).unwrap_or_default();
+        table.row(vec![
+            object.key.name,
+            quota::text(&used),
+            quota::text(&spec.quota),
+            Vec::from_iter(spec.privileges.iter().map(ToString::to_string)).join(", "),
+            if spec.removing { "(being removed)".to_owned() } else { spec.description },
+            age_of(&object.created),
+        ]);
+    }
+    let none = "everything is in the namespace default; add one with `meros namespace create NAME`";
+    table.print_unless(quiet, none);
+    Ok(())
+}
+
+/// What counts towards the quota of each role.
+async fn used(cluster: &Cluster) -> Result<BTreeMap<String, Amounts>, Failure> {
+    let roles: Value = Api::master(&cluster.master).get("/roles").await?;
+    let one = |role: &Value| {
+        let amounts = serde_json::from_value(role["quota"]["consumed"].clone());
+        Some((role["name"].as_str()?.to_owned(), amounts.ok()?))
+    };
+    Ok(contents::items(&roles["roles"]).filter_map(one).collect())
+}

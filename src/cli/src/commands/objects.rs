@@ -1,0 +1,131 @@
+//! The verbs that all kinds of cluster objects share.
+
+use meros_objects::kinds::namespace::Namespace;
+use meros_objects::{DEFAULT_NAMESPACE, Kind, Object, Spec};
+use meros_sdk::http::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use crate::client::api::Api;
+use crate::failure::Failure;
+use crate::output::format::Format;
+use crate::output::listing::Quiet;
+use crate::output::numbers::age_of;
+use crate::output::table::Table;
+
+/// The objects of one kind, in one namespace if it has any.
+pub(crate) struct Objects {
+    master: Api,
+    kind: Kind,
+    /// `None` lists all namespaces, and means `default` otherwise.
+    namespace: Option<String>,
+}
+
+impl Objects {
+    pub(crate) fn new(master: &str, kind: Kind, namespace: Option<String>) -> Self {
+        Self { master: Api::master(master), kind, namespace }
+    }
+
+    /// Prints a table, or `none`.
+    pub(crate) async fn list(
+        &self,
+        format: Format,
+        quiet: Quiet,
+        none: &str,
+    ) -> Result<(), Failure> {
+        let objects: Vec<Value> = self.master.get(&self.path("")).await?;
+        if format.is_data() {
+            format.print(&objects.into());
+            return Ok(());
+        }
+        let shows_namespaces = self.kind.is_namespaced && self.namespace.is_none();
+        let namespace = shows_namespaces.then_some(("NAMESPACE", "/namespace"));
+        let columns = [("NAME", "/name")].into_iter().chain(namespace);
+        let columns = Vec::from_iter(columns.chain(self.kind.columns.iter().copied()));
+        let mut table = Table::new(&Vec::from_iter(columns.iter().map(|it| it.0).chain(["AGE"])));
+        for object in &objects {
+            let cells = columns.iter().map(|column| object.pointer(column.1).map(cell));
+            let age = object["created"].as_str().map(age_of);
+            table.row(cells.chain([age]).map(Option::unwrap_or_default).collect());
+        }
+        table.print_unless(quiet, none);
+        Ok(())
+    }
+
+    pub(crate) async fn show(&self, name: &str, format: Format) -> Result<(), Failure> {
+        format.print(&self.master.get(&self.path_of(name)?).await?);
+        Ok(())
+    }
+
+    /// Creates an object that doesn't exist yet.
+    pub(crate) async fn create(&self, name: &str, spec: Value) -> Result<Object, Failure> {
+        self.put(name, &json!({"version": 0, "spec": spec})).await
+    }
+
+    pub(crate) async fn get(&self, name: &str) -> Result<Object, Failure> {
+        self.master.get(&self.path_of(name)?).await
+    }
+
+    pub(crate) async fn all(&self) -> Result<Vec<Object>, Failure> {
+        self.master.get(&self.path("")).await
+    }
+
+    pub(crate) async fn put(&self, name: &str, body: &Value) -> Result<Object, Failure> {
+        let object = self.send(name, body).await?;
+        serde_json::from_value(object).map_err(|error| Failure::new(error.to_string()))
+    }
+
+    /// Sends the body of a PUT. The answer may have fields that are shown only once.
+    pub(crate) async fn send(&self, name: &str, body: &Value) -> Result<Value, Failure> {
+        self.master.call(Method::PUT, &self.path_of(name)?, Some(body)).await
+    }
+
+    pub(crate) async fn remove(&self, names: &[String]) -> Result<(), Failure> {
+        for name in names {
+            self.delete(name).await?;
+            outln!("{} {name} is removed", self.kind.name);
+        }
+        Ok(())
+    }
+
+    /// Removes one without a word.
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), Failure> {
+        self.master.call(Method::DELETE, &self.path_of(name)?, None).await.map(drop)
+    }
+
+    fn path_of(&self, name: &str) -> Result<String, Failure> {
+        (self.kind.check_name)(name).map_err(Failure::new)?;
+        Ok(self.path(&format!("/{name}")))
+    }
+
+    fn path(&self, rest: &str) -> String {
+        let namespace = self.namespace.as_deref().map(crate::client::session::encoded);
+        let query = namespace.map(|it| format!("?namespace={it}")).unwrap_or_default();
+        format!("/objects/{}{rest}{query}", self.kind.plural)
+    }
+}
+
+/// The namespace of an app, a group or a job: the first part of its id, if a namespace has that name.
+pub(crate) async fn namespace_of(master: &str, id: &str) -> Result<String, Failure> {
+    let first = match id.strip_prefix('/') {
+        Some(path) => path.split('/').next(),
+        None => id.split_once('.').map(|it| it.0),
+    };
+    let Some(name) = first.filter(|it| (Namespace::KIND.check_name)(it).is_ok()) else {
+        return Ok(DEFAULT_NAMESPACE.to_owned());
+    };
+    match Objects::new(master, Namespace::KIND, None).get(name).await {
+        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
+            Ok(DEFAULT_NAMESPACE.to_owned())
+        }
+        found => found.map(|_| name.to_owned()),
+    }
+}
+
+fn cell(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        Value::Array(items) => Vec::from_iter(items.iter().map(cell)).join(", "),
+        other => other.to_string(),
+    }
+}

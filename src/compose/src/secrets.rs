@@ -1,0 +1,185 @@
+//! A service's `secrets` and `configs`. Their values become objects of the cluster, and definitions name those.
+//!
+//! A definition names the version that the files have, so a changed file is an ordinary change of its services: it is
+//! shown, deployed in the project's order, and tried again after a rollback.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use meros_draft::configs;
+use meros_draft::secrets::{Attachment, Target};
+use meros_secrets::{Reference, Store, VALUE_BYTES_MAX};
+use serde_json::Value;
+
+use crate::node::Node;
+use crate::project::read_bytes;
+use crate::report::Checked;
+use crate::service::Service;
+use crate::stack::Stack;
+use crate::storage::{definition, docker_name, is_external, octal};
+
+/// The key of a service's secret or config that has its file replaced in place.
+const SIGNAL: &str = "x-meros-signal";
+
+/// The secrets and configs that a project brings along, by kind and name.
+pub type Values = BTreeMap<(&'static str, String), Content>;
+
+/// The value of a secret or config.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Content(pub Vec<u8>);
+
+impl fmt::Debug for Content {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.0.len())
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Section {
+    key: &'static str,
+    kind: &'static str,
+    /// Of relative targets.
+    folder: &'static str,
+}
+
+const CONFIGS: Section = Section { key: "configs", kind: "config", folder: "/" };
+const SECRETS: Section = Section { key: "secrets", kind: "secret", folder: "/run/secrets/" };
+
+pub(crate) fn map(service: &mut Service<'_>) -> Checked {
+    let (node, mut by_target) = (service.node, BTreeMap::new());
+    for section in [CONFIGS, SECRETS] {
+        for item in node.items_at(section.key)? {
+            let name = if item.is_map() { item.required("source")? } else { item }.text()?;
+            let target = item.text_at("target")?.unwrap_or(name);
+            let folder = if target.starts_with('/') { "/" } else { section.folder };
+            let target = format!("{folder}{}", target.trim_start_matches('/'));
+            by_target.insert(target, (section, name, item));
+        }
+    }
+    for (target, (section, name, item)) in by_target {
+        let added = add(service, section, name, item, target);
+        service.report.check(added);
+    }
+    Ok(())
+}
+
+fn add(
+    service: &mut Service<'_>,
+    section: Section,
+    key: &str,
+    item: &Node,
+    target: String,
+) -> Checked {
+    let defined = definition(service, section.key, key, item)?;
+    let ignored = "labels template_driver driver driver_opts";
+    service.report.keys(defined, "file content environment external name", ignored)?;
+    let mode = item.parse_at("mode", octal)?;
+    let value = (!is_external(defined)?).then(|| content(service, defined)).transpose()?;
+    // The agents' tmpfs may forbid to execute its files.
+    let is_unfit = |value: &[u8]| {
+        !(1..=VALUE_BYTES_MAX).contains(&value.len()) || mode.is_some_and(|it| it & 0o111 != 0)
+    };
+    let embedded = value
+        .as_deref()
+        .filter(|it| section == CONFIGS && (service.embeds_configs || is_unfit(it)));
+    if item.is_map() {
+        let (known, ignored) = match embedded {
+            Some(_) => ("source target mode", "uid gid"),
+            None => ("source target mode uid gid", ""),
+        };
+        service.report.keys(item, known, ignored)?;
+    }
+    if let Some(value) = embedded {
+        let warning = configs::add(
+            &mut service.draft,
+            &target,
+            value,
+            mode.unwrap_or(configs::MODE),
+            &item.place(),
+        );
+        warning.into_iter().for_each(|warning| service.report.warn(item, warning));
+        if let Some(signal) = item.get(SIGNAL) {
+            service.report.warn(signal, "is ignored: this config is part of the definition");
+        }
+        return Ok(());
+    }
+    let name = docker_name(service.project, key, Some(defined))?;
+    let mut options = Vec::from_iter(mode.map(|it| format!("mode={:o}", it & 0o777)));
+    for (option, key) in [("uid", "uid"), ("gid", "gid"), ("signal", SIGNAL)] {
+        options.extend(item.text_at(key)?.map(|value| format!("{option}={value}")));
+    }
+    let store = if section == CONFIGS { "config:" } else { "" };
+    let reference = format!("{store}{name}?{}", options.join("&")).parse::<Reference>();
+    let reference = reference.map_err(|why| item.message(why))?;
+    if let Some(value) = value {
+        if reference.path != name || name.contains('/') {
+            return Err(defined.message("its name may have only letters, digits, '-', '_' and '.'"));
+        }
+        if !(1..=VALUE_BYTES_MAX).contains(&value.len()) {
+            return Err(
+                defined.message(format_args!("must have 1 byte to {} KiB", VALUE_BYTES_MAX >> 10))
+            );
+        }
+        let known =
+            service.values.entry((section.kind, name)).or_insert_with(|| Content(value.clone()));
+        if known.0 != value {
+            return Err(defined.message("has the name of another one with a different value"));
+        }
+    }
+    Attachment { reference, key: None, target: Target::File(target) }
+        .add_to(&mut service.draft, &item.place());
+    Ok(())
+}
+
+fn content(service: &Service<'_>, defined: &Node) -> Checked<Vec<u8>> {
+    match ["file", "content", "environment"].map(|key| defined.get(key)) {
+        [Some(file), None, None] => file.parse(|path| read_bytes(&file.resolve(path))),
+        [None, Some(content), None] => Ok(content.text()?.into()),
+        [None, None, Some(variable)] => variable.parse(|name| {
+            let value = service.project.variables.get(name);
+            value
+                .map(|it| it.clone().into())
+                .ok_or_else(|| format!("the variable {name} is not set"))
+        }),
+        _ => Err(defined.message("needs one of 'file', 'content', 'environment' and 'external'")),
+    }
+}
+
+impl crate::Project {
+    /// Whether its files define any.
+    pub fn has_configs(&self) -> bool {
+        self.root.get("configs").is_some()
+    }
+}
+
+impl Stack {
+    /// Has the definitions name these versions of [`Self::values`], unless a file is replaced in place.
+    pub fn set_versions(&mut self, versions: &BTreeMap<(&'static str, String), u64>) {
+        let set = |entry: &mut Value| {
+            let Some(Ok(mut reference)) = entry["source"].as_str().map(str::parse::<Reference>)
+            else {
+                return;
+            };
+            let kind = Store::kind(&reference.store).filter(|_| reference.file.signal.is_none());
+            if let Some(version) =
+                kind.and_then(|kind| versions.get(&(kind, reference.path.clone())))
+            {
+                reference.version = Some(*version);
+                entry["source"] = reference.to_string().into();
+            }
+        };
+        for app in self.apps.iter_mut().filter(|it| it.get("secrets").is_object()) {
+            let place = app.option("/secrets").unwrap_or_default();
+            app.edit("secrets", &place)
+                .as_object_mut()
+                .into_iter()
+                .flat_map(|it| it.values_mut())
+                .for_each(set);
+        }
+        let of_jobs = self
+            .jobs
+            .iter_mut()
+            .filter_map(|it| it.definition.pointer_mut("/task/secrets")?.as_array_mut());
+        of_jobs.flatten().for_each(set);
+    }
+}

@@ -1,0 +1,161 @@
+//! What set-up asks of the masters, as the cluster's administrator. Each call is one attempt, and can be repeated.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use meros_access::api_token;
+use meros_cli::{Api, Failure, JoinTokens};
+use meros_master::backup::RecoveryKey;
+use meros_sdk::http::{Method, StatusCode};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::host;
+use super::role::Role;
+
+const TOKENS: &str = "/objects/tokens";
+
+pub(super) struct Admin {
+    /// As `--master` takes them.
+    pub(super) servers: String,
+    api: Api,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Masters {
+    pub(super) masters: Vec<Master>,
+    /// The ids of removed masters that the state store still counts.
+    #[serde(default)]
+    pub(super) leaving: Vec<String>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Master {
+    pub(super) id: String,
+    pub(super) address: String,
+    role: String,
+    pub(super) active: bool,
+}
+
+impl Master {
+    pub(super) fn leads(&self) -> bool {
+        self.role == "leader"
+    }
+
+    pub(super) fn votes(&self) -> bool {
+        self.role != "observer"
+    }
+}
+
+impl Masters {
+    pub(super) fn at(&self, address: SocketAddr) -> Option<&Master> {
+        self.masters.iter().find(|it| it.address == address.to_string())
+    }
+}
+
+impl Admin {
+    /// With the key of this host's master.
+    pub(super) fn of_own_master() -> Result<Self, Failure> {
+        let identity = host::identity_file(Role::Master)?;
+        if !identity.with_file_name("authority.pem").exists() {
+            return Err(Failure::new("it has no certificate yet"));
+        }
+        meros_cli::act_as_key_holder(&identity)?;
+        Ok(Self::at([host::settings(Role::Master)?.master_address()]))
+    }
+
+    /// With the credential that this process has.
+    pub(super) fn at(addresses: impl IntoIterator<Item: std::fmt::Display>) -> Self {
+        let servers =
+            Vec::from_iter(addresses.into_iter().map(|it| format!("https://{it}"))).join(",");
+        Self { api: Api::master(&servers), servers }
+    }
+
+    pub(super) async fn masters(&self) -> Result<Masters, Failure> {
+        self.api.get("/masters").await
+    }
+
+    /// `order` is `transfer` or `remove`.
+    pub(super) async fn order(&self, order: &str, master: &Master) -> Result<(), Failure> {
+        self.post(&format!("/masters/{order}"), json!({"master": master.id})).await
+    }
+
+    pub(super) async fn join_tokens(&self) -> Result<JoinTokens, Failure> {
+        JoinTokens::ask(&self.api, JoinTokens::TTL, false).await
+    }
+
+    /// Whether the cluster has taken `key`, which it does if it has no other.
+    pub(super) async fn offer_recovery_key(&self, key: &RecoveryKey) -> Result<bool, Failure> {
+        match self
+            .post("/masters/recovery-key", json!({"public_key": key.recipient().to_string()}))
+            .await
+        {
+            Err(failure)
+                if failure.has_status(StatusCode::CONFLICT)
+                    && failure.what().contains("already") =>
+            {
+                Ok(false)
+            }
+            taken => taken.map(|()| true),
+        }
+    }
+
+    /// The name of the API token in `file`, if the cluster knows it.
+    pub(super) async fn name_of_token(&self, file: &Path) -> Result<Option<String>, Failure> {
+        let Ok(token) = std::fs::read_to_string(file) else { return Ok(None) };
+        let hash = api_token::hash(token.trim());
+        let all: Vec<Value> = self.api.get(&format!("{TOKENS}?namespace=default")).await?;
+        let found = all.iter().find(|it| it["status"]["hash"] == hash);
+        Ok(found.and_then(|it| it["name"].as_str()).map(str::to_owned))
+    }
+
+    /// Replaces the token `name` by one that doesn't expire, and returns that.
+    pub(super) async fn create_token(
+        &self,
+        name: &str,
+        principal: &str,
+        policy: &str,
+    ) -> Result<String, Failure> {
+        self.remove_token(name).await?;
+        let spec = json!({"principal": principal, "policies": [policy], "ttlSeconds": 0});
+        let body = json!({"version": 0, "spec": spec});
+        let created = self.api.call(Method::PUT, &format!("{TOKENS}/{name}"), Some(&body)).await?;
+        created["token"]
+            .as_str()
+            .map(str::to_owned)
+            .ok_or_else(|| Failure::new("the master sent no token"))
+    }
+
+    pub(super) async fn remove_token(&self, name: &str) -> Result<(), Failure> {
+        match self.api.call(Method::DELETE, &format!("{TOKENS}/{name}"), None).await {
+            Err(failure) if !failure.has_status(StatusCode::NOT_FOUND) => Err(failure),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) async fn has_framework(&self, name: &str) -> Result<bool, Failure> {
+        let summary: Value = self.api.get("/state-summary").await?;
+        let mut frameworks = summary["frameworks"].as_array().into_iter().flatten();
+        Ok(frameworks.any(|it| it["name"] == name && it["active"] == true))
+    }
+
+    /// Whether the agent is connected.
+    pub(super) async fn has_agent(&self, id: &str) -> Result<bool, Failure> {
+        let agents: Value = self.api.get(&format!("/slaves?slave_id={id}")).await?;
+        Ok(agents["slaves"][0]["connected"] == true)
+    }
+
+    /// Also revokes its certificate.
+    pub(super) async fn remove_agent(&self, id: &str) -> Result<(), Failure> {
+        let call =
+            json!({"type": "MARK_AGENT_GONE", "mark_agent_gone": {"agent_id": {"value": id}}});
+        match self.post("/api/v1", call).await {
+            Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Ok(()),
+            done => done,
+        }
+    }
+
+    async fn post(&self, path: &str, body: Value) -> Result<(), Failure> {
+        self.api.call(Method::POST, path, Some(&body)).await.map(drop)
+    }
+}

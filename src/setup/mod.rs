@@ -1,0 +1,28 @@
+//! `meros init`, `join` and `leave`: configure and start the roles of one host, and undo that.
+//!
+//! Start at [`start`]. It has [`plan`] derive each [`role`]'s settings, stores them with [`host`], has [`services`] run
+//! the roles, and asks the cluster through [`admin`] for what only it can give. No role knows of any of this.
+//!
+//! Invariant: each step looks at what is there and does what is missing, so a command can be repeated after an
+//! interruption anywhere.
+
+mod flags;
+mod start;
+
+mod leave;
+
+mod admin;
+mod contexts;
+mod env_file;
+mod host;
+mod plan;
+mod role;
+mod services;
+mod supervisor;
+mod systemd;
+mod users;
+
+pub(crate) use flags::{Init, Join, Leave};
+pub(crate) use leave::leave;
+pub(crate) use start::{init, join};
+pub(crate) use supervisor::enter_if_supervised;

@@ -1,0 +1,456 @@
+//! `meros init` and `meros join`: from the command line to roles that work.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, UdpSocket};
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+use std::{env, fs};
+
+use meros_cli::{Failure, JoinTokens, errln, outln};
+use meros_master::backup::RecoveryKey;
+use meros_runtime::tls::certificate::agent_name;
+use meros_runtime::tls::enrol;
+use meros_runtime::tls::identity::Identity;
+use meros_runtime::tls::token::{Digest, Invitation};
+use meros_sdk::http::{StatusCode, trust_authorities};
+use tokio::net::TcpStream;
+
+use super::admin::Admin;
+use super::flags::{Init, Join, Options};
+use super::host::{self, Mark, at};
+use super::plan::{self, Found, Request};
+use super::role::{self, Role, Settings};
+use super::services::{Services, require};
+use super::supervisor::Supervisor;
+use super::{contexts, systemd, users};
+
+/// One run of either command.
+struct Start<'a> {
+    /// `None` for `init`.
+    invitation: Option<&'a Invitation>,
+    options: &'a Options,
+    services: Services,
+    /// The role that has refused to start.
+    refused: Cell<Option<Role>>,
+}
+
+/// A backup, and the file with its recovery key.
+type Backup<'a> = (&'a Path, Option<&'a Path>);
+
+pub(crate) async fn init(flags: Init) -> Result<(), Failure> {
+    let backup = flags.restore.as_deref().map(|file| (file, flags.recovery_key_file.as_deref()));
+    run(None, &flags.options, backup).await
+}
+
+pub(crate) async fn join(flags: Join) -> Result<(), Failure> {
+    run(Some(&flags.invitation), &flags.options, None).await
+}
+
+async fn run(
+    invitation: Option<&Invitation>,
+    options: &Options,
+    backup: Option<Backup<'_>>,
+) -> Result<(), Failure> {
+    let lock = host::take(if invitation.is_some() { "join" } else { "init" })?;
+    if Mark::Left.is_set() {
+        return Err(Failure::new("this host has begun to leave its cluster")
+            .hint("`meros leave` finishes that"));
+    }
+    let start =
+        Start { invitation, options, services: services(options)?, refused: Cell::default() };
+    let working = if Mark::Ready.is_set() { host::all_own_settings()? } else { BTreeMap::new() };
+    start.configure(backup).await?;
+    let Services::Own(supervisor) = &start.services else {
+        return start.bring_up_or_go_back(true, &working).await;
+    };
+    let stop = crate::signal::shutdown().map_err(|error| Failure::new(error.to_string()))?;
+    let supervise = async {
+        if Mark::Ready.is_set() {
+            // As at a boot: the other hosts may be down, and no failure of one role may stop the others.
+            for role in host::roles() {
+                supervisor.start(role).await;
+            }
+            drop(lock);
+            start
+                .bring_up_or_go_back(false, &working)
+                .await
+                .unwrap_or_else(|failure| errln!("warning: {failure}"));
+        } else {
+            start.bring_up(true).await?;
+            drop(lock);
+        }
+        outln!("Ctrl-C stops the roles; tasks keep running");
+        std::future::pending().await
+    };
+    let result = stop.run_until_cancelled(supervise).await;
+    supervisor.stop().await;
+    result.unwrap_or(Ok(()))
+}
+
+fn services(options: &Options) -> Result<Services, Failure> {
+    if options.foreground {
+        return Supervisor::open().map(Services::Own);
+    }
+    let services = Services::present()?.ok_or_else(|| {
+        Failure::new("systemd doesn't run this host")
+            .hint("add --foreground, and have that command run at each boot")
+    })?;
+    if matches!(services, Services::Systemd) {
+        systemd::check_program()?;
+    }
+    Ok(services)
+}
+
+impl Start<'_> {
+    /// Checks what can be checked, and only then changes the host's files.
+    async fn configure(&self, backup: Option<Backup<'_>>) -> Result<(), Failure> {
+        let mut found = BTreeMap::new();
+        for role in Role::ALL {
+            found.insert(role, find(role, self.options)?);
+        }
+        let is_first_run = found.values().all(|it| it.own.is_none());
+        if backup.is_some() {
+            // Whatever an interrupted restore has left, the master is converted only together with other roles.
+            let ran_as = Role::ALL[1..].iter().find_map(|role| found[role].ran_as.clone());
+            let master = found.entry(Role::Master).or_default();
+            master.ran_as = ran_as;
+            master.own.iter_mut().for_each(|own| own.remove("JOIN"));
+        }
+        // Behind NAT that is right, so it isn't refused.
+        if let Some(address) =
+            self.options.advertise.filter(|it| UdpSocket::bind((*it, 0)).is_err())
+        {
+            errln!(
+                "warning: {address} isn't an address of this host. Unless it is forwarded here, no other host \
+                 reaches this one: `meros leave`, and begin again"
+            );
+        }
+        let route_address = match self.invitation {
+            Some(invitation) => {
+                role::route_address(&Vec::from_iter(invitation.masters().map(str::to_owned)))
+            }
+            None => role::default_route_address(),
+        };
+        let (invitation, options) = (self.invitation, self.options);
+        let request =
+            Request { invitation, options, route_address, is_ready: Mark::Ready.is_set() };
+        let all = plan::plan(&request, &found)?;
+        if let Some(invitation) = invitation {
+            self.check_invitation(invitation).await?;
+        }
+        let is_stranded =
+            !all.contains_key(&Role::Master) && all.keys().any(|it| it.is_framework());
+        if is_stranded && !Mark::Ready.is_set() && env::var_os("MEROS_TOKEN").is_none() {
+            return Err(Failure::new(
+                "this host has a framework but no master, so it needs an administrator's token",
+            )
+            .hint(format!(
+                "set MEROS_TOKEN to what a server has in {}",
+                host::token_file(contexts::TOKEN_HOLDER).display()
+            )));
+        }
+        if is_first_run {
+            users::create(found[&Role::Agent].ran_as.is_none())?;
+        }
+        options.files().try_for_each(|file| users::require_readable(file))?;
+        if let Some(backup) = backup {
+            let master = found[&Role::Master].operators.under(&all[&Role::Master]);
+            restore(backup, &master.work_dir(Role::Master))?;
+        }
+        host::store(&all)?;
+        if matches!(self.services, Services::Systemd) {
+            systemd::prepare(&host::roles())?;
+        }
+        Ok(())
+    }
+
+    /// A host without a certificate tries the token, so that a wrong one leaves nothing behind.
+    async fn check_invitation(&self, invitation: &Invitation) -> Result<(), Failure> {
+        let mut certified = None;
+        for role in Role::ALL {
+            let Some(identity) = host::identity(role)? else { continue };
+            if !identity.authorities().any(|it| it == invitation.token.authority) {
+                return Err(Failure::new(format!(
+                    "{role} of this host belongs to another cluster"
+                ))
+                .hint("`meros leave` removes it from that one"));
+            }
+            certified = Some(identity);
+        }
+        let identity = match certified {
+            Some(identity) => identity,
+            None => self.try_invitation(invitation).await?,
+        };
+        trust_authorities(identity.authority().to_pem().as_bytes()).map_err(Failure::new)
+    }
+
+    async fn try_invitation(&self, invitation: &Invitation) -> Result<Identity, Failure> {
+        let enrolling = enrol::enrol(invitation.token.party, invitation, &[]);
+        match tokio::time::timeout(self.options.timeout, enrolling).await {
+            Ok(enrolled) => enrolled.map_err(|error| {
+                Failure::new(error.to_string())
+                    .hint("`meros join-token` on a server prints valid commands")
+            }),
+            Err(_) => Err(Failure::new(format!(
+                "no server of the token's cluster answers at {}",
+                invitation.master
+            ))
+            .hint("check that this host reaches that port, and that the token is whole")),
+        }
+    }
+
+    /// If a role refuses new settings, the host gets those back with which it was `working`.
+    async fn bring_up_or_go_back(
+        &self,
+        reports: bool,
+        working: &BTreeMap<Role, Settings>,
+    ) -> Result<(), Failure> {
+        let Err(failure) = self.bring_up(reports).await else { return Ok(()) };
+        let is_changed = |role: &Role| {
+            working
+                .get(role)
+                .is_some_and(|old| host::own_settings(*role).is_ok_and(|it| it != *old))
+        };
+        let Some(role) = self.refused.get().filter(is_changed) else { return Err(failure) };
+        host::store(working)?;
+        // A role that refuses again is the greater trouble.
+        self.bring_up(false).await?;
+        let log = self.services.log_of(role);
+        Err(failure.hint(format!("see {log}; the host runs with its earlier settings again")))
+    }
+
+    /// Starts each role once it has what it needs, and waits until all work. `reports` is false at a later boot.
+    async fn bring_up(&self, reports: bool) -> Result<(), Failure> {
+        let roles = host::roles();
+        let admin = match (roles.contains(&Role::Master), self.invitation) {
+            (true, _) => Some(self.bring_up_master().await?),
+            (false, Some(invitation))
+                if roles != [Role::Agent] && env::var_os("MEROS_TOKEN").is_some() =>
+            {
+                Some(Admin::at(invitation.masters()))
+            }
+            (false, _) => None,
+        };
+        let others = Vec::from_iter(roles.iter().copied().filter(|it| *it != Role::Master));
+        for role in &others {
+            if let Some(admin) = &admin {
+                self.until(Role::Master, async || equip(*role, admin).await).await?;
+            }
+            self.services.start(*role).await?;
+        }
+        for role in &others {
+            self.until(*role, async || check(*role, admin.as_ref()).await).await?;
+        }
+        Mark::Ready.set()?;
+        match &admin {
+            Some(admin) if reports && self.invitation.is_none() => self.welcome(admin).await?,
+            _ if roles == [Role::Agent] => outln!("This host is an agent of the cluster."),
+            _ => outln!("This host is a server of the cluster."),
+        }
+        Ok(())
+    }
+
+    async fn bring_up_master(&self) -> Result<Admin, Failure> {
+        self.services.start(Role::Master).await?;
+        let address = host::settings(Role::Master)?.master_address();
+        let admin = self.until(Role::Master, async || Admin::of_own_master()).await?;
+        // A leader that isn't converted yet takes neither tokens nor this master's key.
+        let must_lead = self.invitation.is_none() && !Mark::Ready.is_set();
+        let is_up = async || {
+            let masters = match admin.masters().await {
+                Err(failure) if must_lead && failure.has_status(StatusCode::UNAUTHORIZED) => {
+                    return take_lead_with_password(&admin, &address.to_string())
+                        .await
+                        .and(Err(failure));
+                }
+                masters => masters?,
+            };
+            let own = masters
+                .at(address)
+                .ok_or_else(|| Failure::new(format!("no master has the address {address}")))?;
+            require(own.active && own.votes(), "it hasn't caught up with the others")?;
+            if must_lead && !own.leads() {
+                admin.order("transfer", own).await?;
+                return Err(Failure::new("it doesn't lead"));
+            }
+            Ok(())
+        };
+        self.until(Role::Master, is_up).await?;
+        host::end_initialization()?;
+        Ok(admin)
+    }
+
+    /// Stores the administrator's context, and prints what the first user needs.
+    async fn welcome(&self, admin: &Admin) -> Result<(), Failure> {
+        let address = host::settings(Role::Master)?.master_address();
+        let (file, context) =
+            (host::token_file(contexts::TOKEN_HOLDER), contexts::name(address.ip()));
+        let ask = async || {
+            if admin.name_of_token(&file).await?.is_none() {
+                let name = token_name(contexts::TOKEN_HOLDER, address.ip());
+                host::write(
+                    &file,
+                    &(admin.create_token(&name, "admin", "cluster-admin").await? + "\n"),
+                    0o600,
+                )?;
+            }
+            Ok((admin.masters().await?, admin.join_tokens().await?))
+        };
+        let (masters, tokens): (_, JoinTokens) = self.until(Role::Master, ask).await?;
+        let authority = host::identity_file(Role::Master)?.with_file_name(contexts::AUTHORITY);
+        let authority = fs::read_to_string(&authority).map_err(at(&authority))?;
+        host::write(&host::file(contexts::AUTHORITY), &authority, 0o644)?;
+        contexts::store(
+            &context,
+            &Admin::at(masters.masters.iter().map(|it| &it.address)).servers,
+        )?;
+
+        outln!("This host is a server of the cluster.\n");
+        outln!("web UI   https://{address}");
+        outln!("sign-in  with the token in {}", file.display());
+        outln!("context  {context}, which commands now use\n");
+        if address.ip().is_loopback() {
+            errln!(
+                "warning: no other host reaches {}; `meros leave`, and begin again with --advertise",
+                address.ip()
+            );
+        }
+        tokens.print();
+        // Last, and printed at once: no later run can show it.
+        let key = RecoveryKey::generate();
+        if self.until(Role::Master, async || admin.offer_recovery_key(&key).await).await? {
+            outln!(
+                "\nOnly this recovery key restores backups. It isn't shown again, so keep it, away from the hosts:\n"
+            );
+            outln!("    {}\n", key.reveal());
+        } else {
+            outln!(
+                "\nThe cluster has its recovery key. If that is lost: meros master recovery-key --replace"
+            );
+        }
+        Ok(())
+    }
+
+    async fn until<T>(
+        &self,
+        role: Role,
+        attempt: impl AsyncFn() -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let patience = self.options.timeout.max(Duration::from_secs(1));
+        self.services.until(role, patience, attempt, || self.refused.set(Some(role))).await
+    }
+}
+
+fn find(role: Role, options: &Options) -> Result<Found, Failure> {
+    let operators = host::operators_settings(role)?;
+    let own = host::roles().contains(&role).then(|| host::own_settings(role)).transpose()?;
+    let settings =
+        operators.under(&own.clone().unwrap_or_default()).under(&plan::named_by(options, role)?);
+    let work_dir = settings.work_dir(role);
+    Ok(Found {
+        operators,
+        own,
+        ran_as: host::has_state(&work_dir).then(|| users::owner(&work_dir)),
+        has_certificate: work_dir.join("identity.pem").exists(),
+    })
+}
+
+/// Creates the master from a backup, unless it was created from this one.
+fn restore((file, key_file): Backup<'_>, work_dir: &Path) -> Result<(), Failure> {
+    let (digest, record) = (
+        Digest::of(&fs::read(file).map_err(at(file))?).to_string(),
+        work_dir.join("restored-from"),
+    );
+    if fs::read_to_string(&record).is_ok_and(|it| it == digest) {
+        return Ok(());
+    }
+    if work_dir.join("identity.pem").exists() {
+        return Err(
+            Failure::new("this host has a master already").hint("`meros leave --force` removes it")
+        );
+    }
+    if crate::backup::restore_into(work_dir, file, key_file)?.api_tokens {
+        outln!("All API tokens are removed, because some may have been revoked since the backup.");
+    }
+    host::write(&record, &digest, 0o600)?;
+    users::give_tree(work_dir, &users::service_user()?).map_err(at(work_dir))?;
+    Mark::Ready.clear()
+}
+
+/// Asks a leader that has Mesos's credential files to hand over, with the operator's password.
+async fn take_lead_with_password(admin: &Admin, address: &str) -> Result<(), Failure> {
+    let needed = "the leader isn't converted yet, and asks for a password: set MEROS_CREDENTIAL to an operator's";
+    require(env::var_os("MEROS_CREDENTIAL").is_some(), needed)?;
+    let mut command = tokio::process::Command::new("/proc/self/exe");
+    command.args(["master", "transfer", address, "--master", &admin.servers]).stdin(Stdio::null());
+    command.env(
+        "SSL_CERT_FILE",
+        host::identity_file(Role::Master)?.with_file_name(contexts::AUTHORITY),
+    );
+    let done = command.output().await.map_err(at("meros"))?;
+    require(done.status.success(), String::from_utf8_lossy(&done.stderr).trim())
+}
+
+/// Gives an agent or a framework the tokens that it lacks.
+async fn equip(role: Role, admin: &Admin) -> Result<(), Failure> {
+    let is_invited = host::own_settings(role)?.get(role.join_variable()).is_some();
+    if !is_invited || host::identity(role)?.is_none() {
+        let tokens = admin.join_tokens().await?;
+        let invitation = if role == Role::Agent { tokens.agent } else { tokens.master };
+        let invitation =
+            invitation.parse().map_err(|error| Failure::new(format!("a join token: {error}")))?;
+        host::change(role, |own| plan::invite(own, role, &invitation))?;
+    }
+    if !role.is_framework() || host::operators_settings(role)?.has_password() {
+        return Ok(());
+    }
+    let (file, settings) = (host::token_file(role.name()), host::settings(role)?);
+    if admin.name_of_token(&file).await?.is_none() {
+        let principal = settings.get("MESOS_AUTHENTICATION_PRINCIPAL").unwrap_or(role.name());
+        let name = token_name(role.name(), own_address(&settings)?);
+        let token = admin.create_token(&name, principal, "system-framework").await?;
+        Mark::Restart(role).set()?;
+        host::write(&file, &(token + "\n"), 0o600)?;
+    }
+    users::give_tree(&file, &users::service_user()?).map_err(at(&file))?;
+    host::change(role, |own| own.set("MESOS_AUTHENTICATION_SECRET_FILE", file.display()))
+}
+
+fn own_address(framework: &Settings) -> Result<IpAddr, Failure> {
+    if host::roles().contains(&Role::Master) {
+        return Ok(host::settings(Role::Master)?.master_address().ip());
+    }
+    let masters = framework.get("MASTER").unwrap_or_default().replace("https://", "");
+    Ok(role::route_address(&Vec::from_iter(masters.split(',').map(str::to_owned))))
+}
+
+/// Each host has its own tokens, which it revokes when it leaves.
+fn token_name(holder: &str, address: IpAddr) -> String {
+    format!("{holder}-{address}").replace(['.', ':'], "-").trim_end_matches('-').to_owned()
+}
+
+/// Succeeds if an agent or a framework works.
+async fn check(role: Role, admin: Option<&Admin>) -> Result<(), Failure> {
+    let settings = host::settings(role)?;
+    let identity = host::identity(role)?.ok_or_else(|| Failure::new("it has no certificate"))?;
+    let address = settings.local_address(role);
+    TcpStream::connect(address)
+        .await
+        .map_err(|error| Failure::new(format!("{address}: {error}")))?;
+    if role.is_framework() {
+        let Some(admin) = admin else { return Ok(()) };
+        let name = settings.get("FRAMEWORK_NAME").unwrap_or(role.name());
+        return require(admin.has_framework(name).await?, "it hasn't subscribed");
+    }
+    // A master puts the id there after the agent has registered.
+    let unregistered = "it hasn't registered";
+    let name = identity.certificate().agent_name().ok_or_else(|| Failure::new(unregistered))?;
+    let id = host::inventory()?.id.filter(|id| agent_name(id) == Some(name));
+    let id = id.ok_or_else(|| Failure::new(unregistered))?;
+    match admin {
+        Some(admin) => require(admin.has_agent(&id).await?, unregistered),
+        None => Ok(()),
+    }
+}

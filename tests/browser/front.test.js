@@ -1,0 +1,117 @@
+// One address with --access cluster: sign-in, the one menu, search, and an app's addresses and output.
+
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { after, before, test } from "node:test";
+import { Cluster, app, findings, follow, press, sees } from "./cluster.js";
+
+const cluster = new Cluster();
+let [address, identity] = ["", ""];
+/** @param {string[]} words */
+const admin = async (...words) => (await cluster.run(...words, "--identity", identity)).trim();
+
+/** @type {(secret: string, path: string, user?: string) => Promise<import("./cluster.js").Page>} */
+async function signIn(secret, path, user = "") {
+  const page = await cluster.newPage();
+  await page.goto(address + path);
+  await page.getByLabel("Token or password").fill(secret);
+  await page.getByLabel("User").fill(user);
+  await press(page, "Sign in");
+  return page;
+}
+
+/** @type {(page: import("./cluster.js").Page, name: string) => Promise<void>} */
+async function looksRight(page, name) {
+  for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
+    await page.emulateMedia({ colorScheme });
+    assert.deepEqual(await findings(page), [], name);
+    const folder = process.env.MEROS_SCREENSHOTS;
+    if (folder) await page.screenshot({ path: `${folder}/front-${name}-${colorScheme}.png`, fullPage: true });
+  }
+}
+
+before(async () => {
+  const users = cluster.write("users.json", { credentials: [{ principal: "ops", secret: "pw" }] });
+  const access = ["--access", "cluster"];
+  const masters = [...access, "--credentials", users, "--authenticate-http-readonly", "--authenticate-http-readwrite"];
+  await cluster.start("master", "--init", ...masters);
+  identity = `${cluster.folder}/master-0/identity.pem`;
+  const tokens = JSON.parse(await admin("master", "tokens", "--json"));
+  const secret = `${cluster.folder}/system.token`;
+  writeFileSync(secret, await admin("token", "create", "system", "--policy", "system-framework"), { mode: 0o600 });
+  address = (await cluster.start("master", "--join", tokens.master, ...masters)).url;
+  await cluster.start("agent", "--join", tokens.agent, "--tls", "prefer", ...access);
+  const credential = ["--mesos-authentication-principal", "system", "--mesos-authentication-secret-file", secret];
+  for (const role of ["marathon", "batch"]) await cluster.start(role, "--join", tokens.master, ...credential, ...access);
+  for (const role of ["marathon", "batch"]) {
+    while (!(await fetch(`${address}/service/${role}/ping`)).ok) await new Promise((resolve) => setTimeout(resolve, 100));
+  }
+  await admin("namespace", "create", "shop");
+  await admin("secret", "create", "web-key", secret);
+  const portDefinitions = [{ port: 0, labels: { VIP_0: "/web:80" } }];
+  await admin("apply", "-f", cluster.write("web.json", app("/web", { cmd: "echo port $PORT0; sleep 600", instances: 2, portDefinitions })), "--monitor=0s");
+  await admin("apply", "-f", cluster.write("big.json", [app("/big", { cpus: 99 }), { id: "web-report", task: { cmd: "true" } }]), "--no-wait");
+});
+after(() => cluster.stop());
+
+test("one sign-in and one menu lead to everything, until the token is removed", async () => {
+  const page = await signIn("mrt_wrong", "/");
+  await sees(page, "Missing or wrong credentials");
+  await looksRight(page, "sign-in");
+  await page.getByLabel("Token or password").fill(await admin("token", "create", "ann", "--policy", "cluster-admin"));
+  await press(page, "Sign in");
+  await page.getByRole("table", { name: "Needs attention" }).getByText("/big").waitFor();
+  await looksRight(page, "overview");
+  const menu = await page.locator("#sections a").allInnerTexts();
+  for (const name of ["Apps", "Jobs", "Services", "Agents", "Namespaces", "Secrets and configs", "Tokens"]) {
+    await follow(page, name);
+    await page.getByRole("heading", { name, exact: true, level: 1 }).waitFor();
+    assert.deepEqual(await page.locator("#sections a").allInnerTexts(), menu);
+    await looksRight(page, name.split(" ")[0].toLowerCase());
+  }
+
+  await page.getByLabel("Find in the cluster").fill("web");
+  await page.keyboard.press("Enter");
+  for (const name of ["web-report", "web-key"]) await sees(page, name);
+  await follow(page, "/web");
+  await sees(page, /([0-9a-f]{8} \| port \d+\s+){2}/);
+  await sees(page, "DNS names");
+  await sees(page, /^Live$/);
+  await looksRight(page, "app");
+  await follow(page, /^[0-9a-f]{8}$/);
+  await sees(page, "Belongs to");
+  await follow(page, "/web");
+  await sees(page, "Virtual addresses");
+  assert.equal(new URL(page.url()).origin, address);
+
+  // This has the cookie, as a task's port would.
+  assert.equal((await page.request.get(`${address}/v2/apps`)).status(), 401);
+  await admin("token", "remove", "ann");
+  await sees(page, "Sign in to Meros");
+});
+
+test("a member sees only the namespace, and signs out", async () => {
+  const page = await signIn(await admin("token", "create", "bob", "-n", "shop", "--policy", "viewer"), "/ui/search?q=web");
+  await sees(page, "Nothing matches the search.");
+  const menu = await page.locator("#sections a").allInnerTexts();
+  assert.deepEqual(["Apps", "Tokens", "Masters"].filter((name) => menu.includes(name)), ["Apps"]);
+  await sees(page, /^Live$/);
+  await press(page, "Sign out");
+  await sees(page, "Sign in to Meros");
+  assert.deepEqual(await page.context().cookies(), []);
+});
+
+test("a password signs in too", async () => {
+  await sees(await signIn("pw", "/ui/agents", "ops"), "Signed in as ops");
+});
+
+test("a new app with an image gets a bridge and its port", async () => {
+  const page = await signIn(await admin("token", "create", "cy", "--policy", "cluster-admin"), "/ui/apps/new");
+  await page.getByLabel("Id", { exact: true }).fill("site");
+  await page.getByLabel("Docker image").fill("nginx");
+  await page.getByLabel("Port of the image").fill("80");
+  await sees(page, "The definition is valid.");
+  const { networks, container } = JSON.parse(await page.locator("#json").inputValue());
+  assert.deepEqual([networks, container.portMappings], [[{ mode: "container/bridge" }], [{ containerPort: 80, hostPort: 0 }]]);
+  await looksRight(page, "new-app");
+});
