@@ -156,8 +156,9 @@ async fn an_instance_on_a_silent_agent_is_named_by_why_and_passed_over_by_exec()
     app["constraints"] = json!([["hostname", "UNIQUE"]]);
     let all = deploy(&marathon.api, &app).await;
     let run = async |line| roles.run(&marathon.address(), line).ended().await;
-    until("the first heartbeats", async || match roles.master.api.get("/services").await {
-        answer if answer["awaited_agents"] == 0 => Ok(()),
+    // Only an agent that has sent a heartbeat can be silent, and `awaited_agents` counts one for a whole host.
+    until("a heartbeat of each agent", async || match roles.master.api.get("/services").await {
+        answer if answer["balancing_agents"] == 2 => Ok(()),
         answer => Err(answer),
     })
     .await;
