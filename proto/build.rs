@@ -62,6 +62,7 @@ fn mesos(out: &Path) -> Result<(), Box<dyn Error>> {
 fn internal(out: &Path) -> Result<(), Box<dyn Error>> {
     let files = [
         "agent/v1/link",
+        "networks/v1/membership",
         "raft/v1/raft",
         "scheduler/v1/extension",
         "services/v1/endpoints",

@@ -5,7 +5,7 @@
 //! [`json`] turn them into bytes and back, [`resources`] is the arithmetic of what is offered.
 //! [`machine`] is the shape that every core has. [`extension`] adds to the scheduler API, [`link`] is the stream between agent and master,
 //! [`raft`] what masters say to each other, [`trust`] how hosts join them, [`state`] what frameworks
-//! keep with them, [`services`] where tasks can be reached; with gRPC, `link_codec` is how all of it is encoded.
+//! keep with them, [`services`] where tasks can be reached, [`networks`] which containers may talk; with gRPC, `link_codec` is how all of it is encoded.
 //!
 //! Prost alone doesn't see that a required field is missing, so every generated field is optional
 //! here and [`wire::decode`] refuses what the contract requires: decode through it, not through
@@ -20,6 +20,7 @@ pub mod time;
 
 mod generated;
 pub use generated::meros::agent::v1 as link;
+pub use generated::meros::networks::v1 as networks;
 pub use generated::meros::raft::v1 as raft;
 pub use generated::meros::services::v1 as services;
 pub use generated::meros::state::v1 as state;

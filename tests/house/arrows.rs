@@ -9,7 +9,9 @@ use serde::Deserialize;
 const ARROWS: &[(&str, &[&str])] = &[
     ("meros-proto", &[]),
     ("meros-archive", &[]),
-    ("meros-objects", &["meros-namespaces", "meros-proto", "meros-secrets"]),
+    ("meros-networks", &["meros-proto"]),
+    ("meros-agent-network", &["meros-networks", "meros-proto"]),
+    ("meros-objects", &["meros-namespaces", "meros-networks", "meros-proto", "meros-secrets"]),
     ("meros-namespaces", &["meros-proto", "meros-services"]),
     ("meros-secrets", &["meros-proto"]),
     ("meros-vault", &["meros-plugin-api", "meros-runtime"]),
@@ -17,7 +19,14 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-services", &["meros-proto"]),
     (
         "meros-agent-services",
-        &["meros-plugin-api", "meros-proto", "meros-runtime", "meros-services"],
+        &[
+            "meros-agent-network",
+            "meros-networks",
+            "meros-plugin-api",
+            "meros-proto",
+            "meros-runtime",
+            "meros-services",
+        ],
     ),
     ("meros-web", &["meros-proto", "meros-runtime"]),
     ("meros-plugin-api", &["meros-proto"]),
@@ -89,6 +98,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "meros-master",
         &[
+            "meros-networks",
             "meros-namespaces",
             "meros-access",
             "meros-services",
@@ -106,6 +116,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "meros-agent",
         &[
+            "meros-agent-network",
+            "meros-networks",
             "meros-namespaces",
             "meros-access",
             "meros-agent-core",
@@ -147,6 +159,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "meros-cli",
         &[
+            "meros-networks",
             "meros-namespaces",
             "meros-access",
             "meros-archive",

@@ -61,6 +61,7 @@ fn report(agent: &str, framework: &str, task: &v1::TaskInfo) -> link::Register {
     link::Register {
         agent_info: wire::encode(Encoding::Protobuf, &v1::AgentInfo { id, ..info }).into(),
         tasks: vec![link::TaskReport {
+            started: 0.0,
             framework_id: framework.to_owned(),
             task: wire::encode(Encoding::Protobuf, task).into(),
             state: v1::TaskState::TaskRunning.into(),

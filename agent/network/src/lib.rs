@@ -1,0 +1,1 @@
+//! The devices, routes, addresses and packet rules of an agent's host.

@@ -1,0 +1,29 @@
+//! Networks across hosts: their members, and who may connect to whom. Pure.
+//!
+//! A host's [`View`] holds its own members and those of other hosts that share a [`Group`] with them.
+//! [`policy`] judges a connection, and is the model of the rules in the kernel.
+//!
+//! Invariant: both hosts judge each connection, and a container starts only after the leader has acknowledged it.
+//! Of two containers, the later one's host therefore knows the truth about both addresses. So a reused address
+//! has none of its last owner's rights, even on a host whose agent is down.
+
+#![allow(missing_docs, reason = "only the crates of this workspace use it")]
+
+mod group;
+pub mod policy;
+mod view;
+
+pub use group::Group;
+pub use view::{Change, Located, View};
+
+use ipnet::Ipv4Net;
+use meros_proto::networks::Prefix;
+
+/// `None` if its length is above 32.
+pub fn net_of(prefix: &Prefix) -> Option<Ipv4Net> {
+    Some(Ipv4Net::new(prefix.address.into(), prefix.length.try_into().ok()?).ok()?.trunc())
+}
+
+pub fn prefix_of(net: Ipv4Net) -> Prefix {
+    Prefix { address: net.network().into(), length: net.prefix_len().into() }
+}
