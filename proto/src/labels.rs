@@ -45,6 +45,8 @@ labels! {
     PUBLISH = "MEROS_PUBLISH", [App];
     /// Of a port: the same, but only on each agent's 127.0.0.1.
     PUBLISH_LOCAL = "MEROS_PUBLISH_LOCAL", [App];
+    /// Of a port: with `true`, it is published only by agents with a ready task, which sees the client's address.
+    PUBLISH_DIRECT = "MEROS_PUBLISH_DIRECT", [App];
     /// Of a port: with `true`, only the cluster's hosts reach the port that the task has of its agent.
     PRIVATE = "MEROS_PRIVATE", [App];
     /// Of a port: the port that leads to it from the agents that serve one of its groups.
@@ -85,6 +87,8 @@ labels! {
     /// Of such an app or job: whose defaults it has, `compose` or `swarm`.
     COMPOSE_DEFAULTS = "MEROS_COMPOSE_DEFAULTS", [App, Job];
 
+    /// Of a task in a named network: the id of its app, pod or job, by which rules select it.
+    APP = "MEROS_APP", [];
     /// Of DiscoveryInfo: the task isn't ready until its framework says so.
     REPORTS_READINESS = "MEROS_REPORTS_READINESS", [];
     /// Of FrameworkInfo: the features of the extension that it wants, separated by commas.
