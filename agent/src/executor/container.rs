@@ -59,6 +59,7 @@ pub(crate) fn prepare(
         // As with Mesos: the task's user owns the sandbox, and the image says who runs in it.
         user: None,
         kill_grace: launch.task.kill_grace,
+        is_confined: spec.is_confined,
     })
 }
 
@@ -97,6 +98,7 @@ pub(crate) fn prepare_executor(
         resources: launch.resources.to_protos(ReservationFormat::Refined),
         user: None,
         kill_grace: launch.executor.shutdown_grace.unwrap_or(settings.shutdown_grace),
+        is_confined: spec.is_confined,
     })
 }
 

@@ -40,7 +40,9 @@ pub fn to_master(host: &Host, message: ToMaster) -> link::FromAgent {
         ToMaster::Update(update) => from_agent::Message::Update(status_update(host, &update)),
         ToMaster::Lending { revocable, disk_full, docker_down } => {
             let resources = revocable.to_encoded();
-            from_agent::Message::Lending(link::Lending { resources, disk_full, docker_down })
+            let docker_inventory = Vec::new();
+            let lending = link::Lending { resources, disk_full, docker_down, docker_inventory };
+            from_agent::Message::Lending(lending)
         }
         ToMaster::Pong { sequence } => from_agent::Message::Pong(link::Pong { sequence }),
         ToMaster::ExecutorMessage { executor, data } => {
@@ -223,6 +225,7 @@ fn register(host: &Host, registration: &Registration) -> link::Register {
         operations: registration.operations.iter().map(|end| end.to_message(agent)).collect(),
         disk_full: registration.disk_full,
         docker_down: registration.docker_down,
+        docker_inventory: Vec::new(),
     }
 }
 

@@ -95,6 +95,7 @@ impl Subject for Agent {
             resources: Vec::new(),
             user: None,
             kill_grace: Duration::ZERO,
+            is_confined: false,
         }
     }
 }

@@ -121,6 +121,12 @@ pub trait ContainerRuntime: fmt::Debug + Send + Sync {
         None
     }
 
+    /// What its daemon has, such as networks, as entries of `Agent.runtimes` in `extension.proto`. Frameworks send
+    /// no task that needs something which a list lacks, so each list has to be complete. By default there is none.
+    fn inventory(&self) -> Option<watch::Receiver<Vec<String>>> {
+        None
+    }
+
     /// Changes the limits of a running container. That of memory is never lowered.
     fn update(&self, container: ContainerId, limits: Limits);
 
@@ -206,6 +212,8 @@ pub struct ContainerLaunch {
     pub user: Option<String>,
     /// From SIGTERM to SIGKILL, unless a kill says otherwise.
     pub kill_grace: Duration,
+    /// It is a namespace's task, whose image may take nothing from other repositories or from the host.
+    pub is_confined: bool,
 }
 
 /// A directory that outlives the container.

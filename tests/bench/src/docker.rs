@@ -202,5 +202,6 @@ fn container_launch(image: &str, id: &str, sandbox: PathBuf) -> anyhow::Result<C
         resources: Vec::new(),
         user: None,
         kill_grace: Duration::ZERO,
+        is_confined: false,
     })
 }

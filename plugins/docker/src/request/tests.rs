@@ -35,6 +35,7 @@ fn launch(command: Value, docker: Value, more: Value) -> ContainerLaunch {
         .expect("resources"),
         user: None,
         kill_grace: Duration::from_millis(2_500),
+        is_confined: false,
     }
 }
 

@@ -107,6 +107,7 @@ impl Agent {
             resources: Vec::new(),
             user: None,
             kill_grace: Duration::from_secs(3),
+            is_confined: false,
         }
     }
 
