@@ -181,6 +181,7 @@ async fn run_role(
     let agent = RuntimeHost {
         instance: containerizer.instance().to_owned(),
         work_dir: work_dir.path().to_owned(),
+        networks: None,
     };
     let factories = &plugins.container_runtimes;
     let started = Runtimes::start(factories, &agent, (&host, &settings), &tell);

@@ -25,8 +25,8 @@ use meros_proto::image_check::ImageCheck;
 use meros_proto::v1;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::cluster_networks::ClusterNetworks;
 use crate::daemon_access::DaemonAccess;
-
 use crate::pulls::Pulls;
 
 /// The message of a failed launch for a container that was [`Recovered::Unknown`], and turned out to be missing.
@@ -70,6 +70,8 @@ pub struct RuntimeHost {
     pub instance: String,
     /// The agent's work directory.
     pub work_dir: PathBuf,
+    /// `None`: the agent takes no part in the cluster's networks.
+    pub networks: Option<Arc<dyn ClusterNetworks>>,
 }
 
 /// Takes a runtime's events. Never blocks.

@@ -5,6 +5,7 @@
 
 pub mod authn;
 pub mod authz;
+pub mod cluster_networks;
 pub mod container_runtime;
 pub mod daemon_access;
 mod plugins;

@@ -134,7 +134,8 @@ impl RuntimeUnderTest {
                 let _ = sender.send(event);
             }
         };
-        let host = RuntimeHost { instance: name.to_owned(), work_dir: home.to_owned() };
+        let host =
+            RuntimeHost { instance: name.to_owned(), work_dir: home.to_owned(), networks: None };
         let factory = line.flags.factory().map_err(|reason| anyhow!(reason))?;
         let runtime = factory.create(host, Arc::new(sink)).map_err(|reason| anyhow!(reason))?;
         Ok(Self { runtime, events })

@@ -158,7 +158,11 @@ fn create(
     events: EventSink,
 ) -> Arc<dyn ContainerRuntime> {
     let flags = Line::try_parse_from(line.split_whitespace()).expect("valid flags").flags;
-    let host = RuntimeHost { instance: instance.to_owned(), work_dir: work_dir.to_owned() };
+    let host = RuntimeHost {
+        instance: instance.to_owned(),
+        work_dir: work_dir.to_owned(),
+        networks: None,
+    };
     flags.factory().expect("a factory").create(host, events).expect("a runtime")
 }
 
