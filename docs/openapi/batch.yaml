@@ -282,6 +282,7 @@ components:
         forcePullImage: {type: boolean}
         privileged: {type: boolean}
         network: {type: string}
+        networks: {type: array, items: {type: string}}
         parameters:
           type: array
           items: {type: object, properties: {key: {type: string}, value: {type: string}}}

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use meros_namespaces::Abilities;
+use meros_namespaces::{Abilities, CLUSTER_NETWORK};
 use meros_proto::containers::{DEFAULT_BRIDGE, RuntimeKind};
 use meros_proto::image_name::ImageName;
 use meros_proto::root_options::RootOption;
@@ -16,6 +16,8 @@ use meros_secrets::{WITHOUT_SECRETS, places};
 use crate::privileges;
 
 const ROOT: &str = "root";
+/// The cluster network that each namespace has. A Docker daemon would take the name for its bridge.
+const DEFAULT_NETWORK: &str = "default";
 
 /// What an agent says of its runtimes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +38,8 @@ pub struct Runtimes {
     lacking: Vec<String>,
     /// The built-in runtime's, if the agent has named them.
     networks: Option<Vec<String>>,
+    /// Both runtimes can join networks of any name.
+    has_cluster_network: bool,
     /// What Docker containers may not have.
     forbidden: Vec<String>,
     /// The options that the built-in runtime keeps from other users than root.
@@ -58,7 +62,7 @@ pub struct RuntimeNeeds {
     daemon_refusal: Option<String>,
     /// The cgroup controllers that its options need in the built-in runtime.
     controllers: BTreeSet<&'static str>,
-    network: Option<String>,
+    networks: Vec<String>,
     /// What it has of the things that an operator can forbid to Docker containers.
     privileges: BTreeSet<&'static str>,
     /// Its options that may need root, each with the user that its task names.
@@ -86,6 +90,7 @@ impl Runtimes {
             obstacle: value("obstacle="),
             lacking: list("lacks=").unwrap_or_default(),
             networks: list("networks="),
+            has_cluster_network: has(CLUSTER_NETWORK),
             forbidden: list("forbids=").unwrap_or_default(),
             root_only: list("root-only=").unwrap_or_default(),
             default_user: None,
@@ -176,7 +181,9 @@ impl RuntimeNeeds {
         }
         if self.is_docker && runtimes.has_daemon {
             let forbidden = || privileges::refusal(&self.privileges, &runtimes.forbidden);
-            return self.daemon_refusal.clone().or_else(forbidden);
+            let is_of_cluster = self.networks.iter().any(|it| it == DEFAULT_NETWORK);
+            let network = || self.cluster_network_refusal(runtimes, is_of_cluster);
+            return self.daemon_refusal.clone().or_else(forbidden).or_else(network);
         }
         if !self.is_docker && !runtimes.has_built_in {
             return Some("it isn't a Docker container, and the agent runs only those".to_owned());
@@ -220,9 +227,23 @@ impl RuntimeNeeds {
                 "it needs the cgroup controller {name}, which the agent can't use"
             ));
         }
-        let (name, known) = self.network.as_ref().zip(runtimes.networks.as_ref())?;
-        (!known.contains(name))
-            .then(|| format!("the network '{name:.60}' isn't in the agent's --container-networks"))
+        let first = self.networks.first().zip(runtimes.networks.as_ref());
+        self.cluster_network_refusal(runtimes, first.is_some_and(|(it, known)| !known.contains(it)))
+    }
+
+    /// `is_unknown`: the runtime has no network of its own with the task's name.
+    fn cluster_network_refusal(&self, runtimes: &Runtimes, is_unknown: bool) -> Option<String> {
+        match &self.networks[..] {
+            _ if runtimes.has_cluster_network => None,
+            [] => None,
+            [name] => is_unknown.then(|| {
+                format!(
+                    "the network '{name:.60}' isn't in the agent's --container-networks, and the \
+                     agent has no working --cluster-network"
+                )
+            }),
+            _ => Some("several networks need an agent with a working --cluster-network".to_owned()),
+        }
     }
 
     fn of_container(info: &v1::ContainerInfo) -> Self {
@@ -236,7 +257,7 @@ impl RuntimeNeeds {
             has_secrets: places::of_container(info).next().is_some(),
             built_in_refusal: invalid_name.clone(),
             daemon_refusal: invalid_name,
-            network: named_network(info).map(str::to_owned),
+            networks: named_networks(info),
             privileges: docker.map(|it| privileges::of(info, it)).unwrap_or_default(),
             has_namespaces: docker.is_some()
                 || image.is_some()
@@ -279,7 +300,7 @@ impl RuntimeNeeds {
                 self.architecture =
                     docker_options::architecture_of(value).map(|it| format!("{it:.60}"));
             }
-            "net" | "network" => self.network = None,
+            "net" | "network" => self.networks.clear(),
             _ => self.controllers.extend(controller_of(name, value)),
         }
     }
@@ -297,12 +318,12 @@ fn controller_of(option: &str, value: &str) -> Option<&'static str> {
     }
 }
 
-/// The network that the built-in runtime has to have for the container.
-fn named_network(info: &v1::ContainerInfo) -> Option<&str> {
+/// The networks that the agent has to have for the container.
+fn named_networks(info: &v1::ContainerInfo) -> Vec<String> {
     use v1::container_info::docker_info::Network;
     let is_named = info.docker.as_ref().is_none_or(|it| it.network() == Network::User);
-    let name = info.network_infos.iter().find_map(|it| it.name.as_deref());
-    name.filter(|it| is_named && !["", DEFAULT_BRIDGE].contains(it))
+    let names = info.network_infos.iter().filter_map(|it| it.name.as_deref());
+    names.filter(|it| is_named && !["", DEFAULT_BRIDGE].contains(it)).map(str::to_owned).collect()
 }
 
 fn refusal(runtime: RuntimeKind, name: &str, value: &str) -> Option<String> {
@@ -438,6 +459,33 @@ mod tests {
             let needs = RuntimeNeeds::of(Some(&container), &BTreeMap::new());
             let fits = agents.iter().map(|it| needs.refusal(it).map_or('y', |_| '.'));
             assert_eq!(String::from_iter(fits), expected, "{container:?}");
+        }
+    }
+
+    #[test]
+    fn an_agent_with_the_cluster_network_takes_any_networks() {
+        let agents = [
+            "commands images networks= cluster-network",
+            "docker cluster-network",
+            "commands images networks=red,blue",
+            "docker",
+        ];
+        for (names, expected) in
+            [("blue", "yyyy"), ("green", "yy.y"), ("default", "yy.."), ("red blue", "yy..")]
+        {
+            let mut info = docker(&[]);
+            let user = v1::container_info::docker_info::Network::User;
+            info.docker.get_or_insert_default().set_network(user);
+            let named = |it: &str| v1::NetworkInfo { name: Some(it.into()), ..Default::default() };
+            info.network_infos = names.split(' ').map(named).collect();
+            let needs = RuntimeNeeds::of(Some(&info), &BTreeMap::new());
+            let fits = agents.iter().map(|agent| {
+                let agent = Runtimes::parse(&Vec::from_iter(agent.split(' ').map(str::to_owned)));
+                let refusal = needs.refusal(&agent.expect("it has said something"));
+                assert!(refusal.iter().all(|it| it.contains("--cluster-network")), "{refusal:?}");
+                refusal.map_or('y', |_| '.')
+            });
+            assert_eq!(String::from_iter(fits), expected, "{names}");
         }
     }
 

@@ -70,9 +70,9 @@ impl From<Container<'_>> for v1::ContainerInfo {
         };
         let image = match std::mem::replace(&mut container.engine, Engine::Mesos) {
             Engine::Docker(docker) => {
-                let network = container.networking.as_ref().and_then(|it| it.containers().first());
+                let networks = container.networking.iter().flat_map(Networking::containers);
                 info.network_infos.extend(
-                    network.map(|it| NetworkInfo {
+                    networks.map(|it| NetworkInfo {
                         name: Some(it.name.clone()),
                         ..Default::default()
                     }),

@@ -4,17 +4,22 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meros_proto::ids::{AgentId, TaskId};
+use meros_proto::labels::APP;
 use meros_proto::resources::{ReservationFormat, Resources};
 use meros_proto::v1;
 use serde::{Deserialize, Serialize};
 
-use crate::{Container, PRIORITY_CLASS_LABEL, ResourceLimits, Secret, SecretVersions, secrets};
+use crate::{
+    Container, Networking, PRIORITY_CLASS_LABEL, ResourceLimits, Secret, SecretVersions, secrets,
+};
 
 /// What a task runs. Each framework names all fields, so that none can forget a new one.
 #[derive(Debug, Clone)]
 pub struct Template<'a> {
     /// For people and for DNS.
     pub name: String,
+    /// The id of its app, pod or job, by which the rules of networks select it.
+    pub app: &'a str,
     /// Its first process.
     pub command: Command,
     /// `None`: the framework's.
@@ -100,6 +105,10 @@ impl Template<'_> {
             Command::Shell(line) => (true, Some(line), Vec::new()),
             Command::Exec(program, arguments) => (false, program, arguments),
         };
+        let mut labels = with_priority_class(self.labels, self.priority_class);
+        if let Some(networking) = self.container.as_ref().and_then(|it| it.networking.as_ref()) {
+            name_app(&mut labels, networking, self.app);
+        }
         let mut info = v1::TaskInfo {
             name: Some(self.name),
             task_id: Some(id.to_proto()),
@@ -114,7 +123,7 @@ impl Template<'_> {
                 user: self.user,
             }),
             container: self.container.map(|container| Box::new(container.into())),
-            labels: with_priority_class(self.labels, self.priority_class),
+            labels,
             limits: self.limits.to_proto(),
             kill_policy: self
                 .kill_grace
@@ -143,6 +152,15 @@ pub fn labels(labels: &BTreeMap<String, String>) -> Option<v1::Labels> {
         .iter()
         .map(|(key, value)| v1::Label { key: Some(key.clone()), value: Some(value.clone()) });
     (!labels.is_empty()).then(|| v1::Labels { labels: all.collect() })
+}
+
+/// Names the app of a task or executor in container networks, whatever its own labels say.
+pub fn name_app(labels: &mut Option<v1::Labels>, networking: &Networking, app: &str) {
+    if !networking.containers().is_empty() {
+        let all = &mut labels.get_or_insert_default().labels;
+        all.retain(|it| it.key() != APP);
+        all.push(v1::Label { key: Some(APP.to_owned()), value: Some(app.to_owned()) });
+    }
 }
 
 fn with_priority_class(own: &BTreeMap<String, String>, class: Option<&str>) -> Option<v1::Labels> {

@@ -204,6 +204,9 @@ fn admit_task(
     if let Some(why) = Abilities::of(&agent.runtimes).refusal(is_docker) {
         return Err(why.to_owned());
     }
+    if let Some(why) = rules.network_refusal(&task, &agent.runtimes) {
+        return Err(why);
+    }
     rules.confine(&mut task);
     spec.raw = Bytes::from(wire::encode(Encoding::Protobuf, &task));
     Ok(())

@@ -51,6 +51,7 @@ impl Rules {
 
     /// Marks a task that [`Rules::judge`] has passed, and makes its images' registries authorize each launch.
     pub fn confine(&self, task: &mut v1::TaskInfo) {
+        self.mark_networks(task);
         let is_cached = self.spec.has(Privilege::CachedImages);
         let labels = &mut task.labels.get_or_insert_default().labels;
         labels.retain(|it| ![CONFINED_LABEL, PROCESSES_LABEL].contains(&it.key()));

@@ -1,6 +1,5 @@
 //! Judges the container of a task in a namespace without the privilege `host`.
 
-use meros_proto::containers::DEFAULT_BRIDGE;
 use meros_proto::v1::container_info::docker_info::Network;
 use meros_proto::v1::container_info::{DockerInfo, Type};
 use meros_proto::v1::linux_info::IpcMode;
@@ -9,7 +8,7 @@ use meros_proto::{labels, v1};
 
 use crate::Privilege::{Capabilities, Host, HostNamespaces, HostNetwork, HostPaths};
 use crate::judge::{Verdict, is_volume, pairs};
-use crate::{Limit, Rules, options};
+use crate::{Limit, Rules, may_name_cluster_network, options};
 
 /// Whose container it is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,7 +91,7 @@ impl Rules {
         place: Place,
     ) -> Verdict {
         for network in &info.network_infos {
-            let is_allowed = |it: &&str| *it == DEFAULT_BRIDGE || self.spec.networks.contains(*it);
+            let is_allowed = |it: &&str| self.grants_network(it) || may_name_cluster_network(it);
             if let Some(name) = network.name.as_deref().filter(|it| !is_allowed(it)) {
                 return Err(self.lacks(&format!("network '{name:.80}'")));
             }

@@ -10,6 +10,7 @@ mod confinement;
 mod container;
 mod judge;
 mod names;
+mod networks;
 mod options;
 
 pub use confinement::{
@@ -18,6 +19,7 @@ pub use confinement::{
 };
 pub use judge::{Rules, Violation};
 pub use names::{exact_name, framework_name, of_name};
+pub use networks::{CLUSTER_NETWORK, may_join_host_network, may_name_cluster_network};
 pub use spec::{Amounts, Limit, Namespace, Ports, Privilege};
 
 #[cfg(test)]

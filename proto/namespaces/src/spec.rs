@@ -45,7 +45,7 @@ pub struct Namespace {
     /// Its exceptions from the restrictions.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub privileges: BTreeSet<Privilege>,
-    /// The container networks that its tasks may join, beside the default bridge.
+    /// The networks of hosts that its tasks may join, beside the default bridge.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub networks: BTreeSet<String>,
     /// The ports that it may publish. No other namespace has them.

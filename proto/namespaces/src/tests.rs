@@ -247,6 +247,29 @@ fn a_confined_task_has_at_most_the_processes_of_its_namespace() {
 }
 
 #[test]
+fn a_confined_task_joins_only_the_networks_of_hosts_that_its_namespace_lists() {
+    let shop = rules(&json!({"networks": ["red"]}));
+    let mut forged = task(&json!({
+        "labels": labels("MEROS_CONFINED_NETWORK", "blue"),
+        "container": {"network_infos": [{"name": "red"}, {"name": "blue"}]},
+    }));
+    assert_eq!(shop.judge(&forged, "marathon"), Ok(()));
+    let refusal = shop.network_refusal(&forged, &[CONFINES.into()]).unwrap();
+    assert!(refusal.contains("'blue' needs an agent with --cluster-network"), "{refusal}");
+    assert_eq!(shop.network_refusal(&forged, &[CLUSTER_NETWORK.into()]), None);
+
+    assert!(may_join_host_network(&[], "blue"));
+    shop.confine(&mut forged);
+    let marks = forged.labels.unwrap().labels;
+    let joins = ["red", "blue", "mesos-bridge"].map(|it| may_join_host_network(&marks, it));
+    assert_eq!(joins, [true, false, true]);
+    for name in ["", "bridge", "none", "container:db", "blog/default"] {
+        let named = task(&json!({"container": {"network_infos": [{"name": name}]}}));
+        assert!(shop.judge(&named, "marathon").is_err(), "{name}");
+    }
+}
+
+#[test]
 fn no_dns_name_of_a_confined_task_is_outside_its_namespace() {
     use meros_proto::services::{Endpoint, Port, VirtualAddress};
 

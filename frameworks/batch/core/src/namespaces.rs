@@ -87,7 +87,11 @@ impl Batch {
 
     /// Puts a task whose job names no network on the default bridge, if its namespace may not use the host's.
     pub(crate) fn with_own_network(&self, spec: &JobSpec, mut task: v1::TaskInfo) -> v1::TaskInfo {
-        let is_unnamed = spec.task.docker.as_ref().is_some_and(|it| it.network.is_none());
+        let is_unnamed = spec
+            .task
+            .docker
+            .as_ref()
+            .is_some_and(|it| it.network.is_none() && it.networks.is_empty());
         if is_unnamed
             && self.queue.roles.confines(&spec.id)
             && self.rules_of(spec).is_some_and(|it| !it.spec.has(Privilege::HostNetwork))

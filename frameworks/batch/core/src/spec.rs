@@ -179,8 +179,22 @@ pub struct Docker {
     pub privileged: bool,
     /// `host`, `bridge`, `none` or a network's name. `None`: the host's.
     pub network: Option<String>,
+    /// Names of networks, instead of `network`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub networks: Vec<String>,
     pub parameters: Vec<Parameter>,
     pub volumes: Vec<Volume>,
+}
+
+impl Docker {
+    /// Joins `names`. One is kept in `network`, as earlier releases stored it.
+    #[must_use]
+    pub fn in_networks(self, mut names: Vec<String>) -> Self {
+        match names.len() {
+            0 | 1 => Self { network: names.pop(), networks: names, ..self },
+            _ => Self { network: None, networks: names, ..self },
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

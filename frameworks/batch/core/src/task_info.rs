@@ -31,6 +31,7 @@ pub(crate) fn task_info(
     };
     let template = Template {
         name,
+        app: &spec.id,
         command: command(spec, &run.parameters.args),
         user: task.user.clone(),
         env: environment(run, attempt, &id, agent),
@@ -157,13 +158,15 @@ fn container(docker: &Docker) -> Container<'_> {
         Engine::Docker(meros_task::Docker { image, force_pull, privileged, parameters })
     };
     let labels = BTreeMap::new();
+    let named = |name: &str| ContainerNetwork { name: name.into(), labels: BTreeMap::new() };
     let networking = match docker.network.as_deref() {
+        None if !docker.networks.is_empty() => {
+            Some(Networking::Container(docker.networks.iter().map(|it| named(it)).collect()))
+        }
         None | Some("host") => Some(Networking::Host),
         Some("bridge") => Some(Networking::Bridge { labels }),
         Some("none") => None,
-        Some(name) => {
-            Some(Networking::Container(vec![ContainerNetwork { name: name.into(), labels }]))
-        }
+        Some(name) => Some(Networking::Container(vec![named(name)])),
     };
     Container {
         engine,

@@ -15,6 +15,7 @@ use crate::{Millis, Refusal};
 const ID_BYTES_MAX: usize = 190;
 /// Of a definition, and of a run's arguments.
 const JSON_BYTES_MAX: usize = 256 << 10;
+const NETWORKS_MAX: usize = 32;
 const RECIPIENTS_MAX: usize = 32;
 const SCHEDULES_MAX: usize = 16;
 const SECONDS: RangeInclusive<f64> = 0.0..=3e9;
@@ -114,6 +115,7 @@ fn template(task: &Template) -> Result<(), Refusal> {
         "/task/docker",
         "only Docker containers can be privileged, have parameters or have no network",
     )?;
+    task.docker.iter().try_for_each(networks)?;
     let mut volumes = task.docker.iter().flat_map(|docker| &docker.volumes);
     Refusal::unless(
         volumes.all(|it| it.host_path.is_none() || it.external.is_none()),
@@ -128,6 +130,22 @@ fn template(task: &Template) -> Result<(), Refusal> {
     )?;
     meros_task::check_secrets(&task.secrets, task.docker.is_some())
         .map_err(|why| Refusal::invalid("/task/secrets", &why))
+}
+
+fn networks(docker: &crate::spec::Docker) -> Result<(), Refusal> {
+    let (all, path) = (&docker.networks, "/task/docker/networks");
+    let is_alone = all.is_empty() || docker.network.is_none();
+    Refusal::unless(is_alone, path, "can't be combined with network")?;
+    Refusal::unless(all.len() <= NETWORKS_MAX, path, &format!("at most {NETWORKS_MAX} networks"))?;
+    all.iter().enumerate().try_for_each(|(index, name)| {
+        let path = format!("{path}({index})");
+        Refusal::unless(
+            meros_namespaces::may_name_cluster_network(name),
+            &path,
+            "must be 1 to 63 letters, digits and . _ -, and not host, bridge or none",
+        )?;
+        Refusal::unless(!all[..index].contains(name), &path, "is named twice")
+    })
 }
 
 fn constraints(spec: &JobSpec) -> Result<(), Refusal> {

@@ -318,15 +318,18 @@ impl Container {
                 ));
             }
         };
-        Ok(Docker {
+        // Further ones count where the first one does.
+        let more = self.network_infos.iter().skip(1).filter(|_| name == Some(&network));
+        let more = Vec::from_iter(more.filter_map(|it| it["name"].as_str()).map(str::to_owned));
+        let docker = Docker {
             built_in,
             image: self.image.clone(),
             force_pull_image: self.force_pull_image,
-            privileged: false,
-            network: Some(network),
             parameters: self.parameters.clone(),
             volumes: self.volumes.clone(),
-        })
+            ..Docker::default()
+        };
+        Ok(docker.in_networks([vec![network], more].concat()))
     }
 }
 

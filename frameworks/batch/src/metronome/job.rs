@@ -224,13 +224,14 @@ impl RunSpec {
         )?;
         let networks: Vec<_> =
             self.networks.iter().map(|network| (&*network.mode, network.name.as_deref())).collect();
-        let network = match (&networks[..], &self.docker) {
-            ([] | [("host", None)], _) => None,
-            ([("container/bridge", None)], Some(_)) => Some("bridge".to_owned()),
-            ([("container", name @ Some(_))], Some(_)) => name.map(str::to_owned),
+        let named = networks.iter().map(|(mode, name)| name.filter(|_| *mode == "container"));
+        let named: Option<Vec<_>> = named.map(|it| it.map(str::to_owned)).collect();
+        let networks = match (&networks[..], named, &self.docker) {
+            ([] | [("host", None)], ..) => Vec::new(),
+            ([("container/bridge", None)], _, Some(_)) => vec!["bridge".to_owned()],
+            (_, Some(names), Some(_)) => names,
             _ => {
-                let rule =
-                    "give one: host, or with Docker container/bridge, or container and a name";
+                let rule = "give host, or with an image container/bridge, or container networks with names";
                 return Err(Refusal::invalid("/run/networks", rule));
             }
         };
@@ -260,14 +261,17 @@ impl RunSpec {
             fetch: self.artifacts,
             constraints: constraints.collect(),
             docker: self.docker.map(
-                |DockerSpec { image, force_pull_image, privileged, parameters }| Docker {
-                    built_in,
-                    image,
-                    force_pull_image,
-                    privileged,
-                    network,
-                    parameters,
-                    volumes,
+                |DockerSpec { image, force_pull_image, privileged, parameters }| {
+                    Docker {
+                        built_in,
+                        image,
+                        force_pull_image,
+                        privileged,
+                        parameters,
+                        volumes,
+                        ..Docker::default()
+                    }
+                    .in_networks(networks)
                 },
             ),
             kill_grace_seconds: self

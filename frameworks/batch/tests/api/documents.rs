@@ -159,3 +159,19 @@ fn resource_limits_are_shown_as_they_were_sent() {
         assert_eq!((status, &answer["details"][0]["path"]), (422, &json!(path)));
     }
 }
+
+#[test]
+fn the_networks_of_a_metronome_job_become_those_of_its_container() {
+    let server = Server::start(Plugins::default());
+    let post = |id: &str, networks: Value| {
+        let run =
+            json!({"cpus": 1, "mem": 32, "ucr": {"image": {"id": "x"}}, "networks": networks});
+        server.call("POST /v1/jobs", &json!({"id": id, "run": run})).0
+    };
+    let named = |name: &str| json!({"mode": "container", "name": name});
+    assert_eq!(post("a", json!([named("red"), named("blue")])), 201);
+    let stored = server.get("/v1/batch/jobs/a");
+    assert_eq!(stored["task"]["docker"]["networks"], json!(["red", "blue"]));
+    assert_eq!(post("b", json!([named("red"), {"mode": "host"}])), 422);
+    assert_eq!(post("c", json!([named("red"), named("red")])), 422);
+}

@@ -145,11 +145,14 @@ mod tests {
     }
 
     #[test]
-    fn a_docker_container_on_a_container_network_names_it() {
-        let info = container(&networked(&[(80, None), (81, Some(0))]), &[31_000]);
+    fn a_docker_container_names_all_its_container_networks() {
+        let mut spec = networked(&[(80, None), (81, Some(0))]);
+        let green = ContainerNetwork { name: "green".into(), labels: Default::default() };
+        spec.networking = Networking::Container([spec.networking.containers(), &[green]].concat());
+        let info = container(&spec, &[31_000]);
         let names: Vec<_> = info.network_infos.iter().map(NetworkInfo::name).collect();
         let docker = info.docker.unwrap();
-        assert_eq!((names, docker.network()), (vec!["blue"], Network::User));
+        assert_eq!((names, docker.network()), (vec!["blue", "green"], Network::User));
         assert_eq!(docker.port_mappings.len(), 1, "only one has a port of the agent");
     }
 

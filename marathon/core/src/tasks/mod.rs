@@ -51,6 +51,7 @@ pub(crate) fn task_info(launch: &Launch<'_>) -> v1::TaskInfo {
     let listens: Vec<u16> = ports.iter().map(|port| port.container).collect();
     let template = Template {
         name: spec.id.hostname(),
+        app: spec.id.as_str(),
         command: command(spec),
         user: spec.user.clone(),
         env: env::of(launch, &ports),
@@ -296,6 +297,19 @@ pub(crate) mod tests {
         assert_eq!(info.limits["cpus"].value, Some(2.0));
         assert_eq!(info.limits["mem"].value, Some(f64::INFINITY));
         assert_eq!(info.labels.unwrap().labels[0].key.as_deref(), Some("tier"));
+    }
+
+    #[test]
+    fn only_a_task_in_container_networks_names_its_app_and_its_definition_cannot_name_another() {
+        let named = |spec: &RunSpec| {
+            let labels = info_with_ports(spec, &[]).labels.unwrap_or_default().labels;
+            let own = labels.iter().filter(|it| it.key() == meros_proto::labels::APP);
+            Vec::from_iter(own.map(|it| it.value().to_owned()))
+        };
+        let mut spec = networked(&[]);
+        spec.labels.insert(meros_proto::labels::APP.into(), "/other".into());
+        assert_eq!(named(&spec), [spec.id.as_str()]);
+        assert!(named(&bridged(&[])).is_empty());
     }
 
     #[test]

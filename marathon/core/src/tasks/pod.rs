@@ -4,7 +4,7 @@ use meros_proto::ids::FrameworkId;
 use meros_proto::resources::ReservationFormat;
 use meros_proto::v1;
 use meros_proto::v1::offer::{Operation, operation};
-use meros_task::{Volume, VolumeSource, environment, labels};
+use meros_task::{Volume, VolumeSource, environment, labels, name_app};
 
 use super::{Launch, checks, container, env, share_of, task_info};
 use crate::apps::Mount;
@@ -60,12 +60,14 @@ pub(crate) fn launch_group(
     let mut shared = container::of(pod, &assigned(pod.spec, &pod.task.id, &pod.task.ports))
         .map(|it| Box::new(v1::ContainerInfo::from(it)));
     shared.iter_mut().for_each(|it| container::complete(it, &pod.task.id));
+    let mut labels = labels(&pod.spec.labels);
+    name_app(&mut labels, &pod.spec.networking, pod.spec.id.as_str());
     let executor = v1::ExecutorInfo {
         r#type: Some(v1::executor_info::Type::Default.into()),
         executor_id: Some(v1::ExecutorId { value: Some(executor) }),
         framework_id: framework.map(FrameworkId::to_proto),
         resources: rest.to_protos(ReservationFormat::Refined),
-        labels: labels(&pod.spec.labels),
+        labels,
         container: shared,
         ..Default::default()
     };

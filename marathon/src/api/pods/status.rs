@@ -51,6 +51,12 @@ fn of_instance(instance: &Instance, now: Timestamp) -> Option<Value> {
     let mut ports = task.iter().flat_map(|task| task.ports.iter().copied());
     let containers = spec.containers().iter().zip(task.iter().flat_map(|task| &task.containers));
     let addresses = task.iter().flat_map(|task| &task.addresses).map(|it| &it.address);
+    let addresses = Vec::from_iter(addresses);
+    // A container has the same address in all its networks.
+    let networks = match spec.networking.containers() {
+        [] => json!([{"addresses": addresses}]),
+        all => all.iter().map(|it| json!({"name": it.name, "addresses": addresses})).collect(),
+    };
     let mut status = pruned(json!({
         "id": instance.id.as_str(),
         "status": state(instance),
@@ -59,7 +65,7 @@ fn of_instance(instance: &Instance, now: Timestamp) -> Option<Value> {
         "agentRegion": agent.region,
         "agentZone": agent.zone,
         "resources": resources(sums.map(|sum| (sum * 1e3).round() / 1e3)),
-        "networks": [{"addresses": Vec::from_iter(addresses)}],
+        "networks": networks,
         "specReference": format!("/v2/pods{}::versions/{}", spec.id, spec.version),
         "role": spec.role,
     }));

@@ -262,9 +262,13 @@ fn networks_and_ports_that_contradict_each_other_are_refused() {
             "Duplicate networks are not allowed",
         ),
         (
-            json!({"networks": named(&["blue", "green"])}),
-            "/networks",
-            "may only specify a single container network when using the Docker container engine",
+            json!({
+                "networks": named(&["blue", "green"]),
+                "container": {"portMappings": [{"containerPort": 80, "hostPort": 0}]},
+            }),
+            "/container/portMappings(0)",
+            "networkNames must be a single item list when hostPort is specified and more than 1 \
+             container network is defined",
         ),
         (
             json!({"networks": [{"mode": "host"}], "container": {"docker": {"network": "HOST"}}}),

@@ -12,15 +12,6 @@ pub(super) fn container(app: &RunSpec, faults: &mut Faults) {
     port_mappings(app, faults);
     external_volumes(app, faults);
     persistent_volumes(app, faults);
-    if app.docker().is_some() && app.networking.containers().len() > 1 {
-        faults.add(
-            "/networks",
-            "may only specify a single container network when using the Docker container engine",
-        );
-    }
-    if app.docker().is_none() && app.networking.containers().len() > 1 {
-        faults.add("/networks", "only one container network is supported by this version");
-    }
     if app.gpus > 0 && app.docker().is_none() {
         faults.add("/gpus", "is only supported for containers of type DOCKER by this version");
     }

@@ -59,23 +59,22 @@ fn the_role_of_the_offer_decides_whether_a_task_is_judged() {
 #[test]
 fn a_confined_task_goes_only_to_an_agent_that_can_confine_it() {
     let image = Some(v1::Image::of_docker("nginx", false));
-    let container = v1::ContainerInfo {
+    let container = |network: &str| v1::ContainerInfo {
         r#type: Some(v1::container_info::Type::Mesos.into()),
-        mesos: Some(v1::container_info::MesosInfo { image }),
-        network_infos: vec![v1::NetworkInfo {
-            name: Some("mesos-bridge".into()),
-            ..Default::default()
-        }],
+        mesos: Some(v1::container_info::MesosInfo { image: image.clone() }),
+        network_infos: vec![v1::NetworkInfo { name: Some(network.into()), ..Default::default() }],
         ..Default::default()
     };
-    let info = v1::TaskInfo { container: Some(container.into()), ..command("a") };
     let mut namespaces = Namespaces::default();
     namespaces.change(shop(None), &Default::default());
-    for (runtimes, expected) in [
-        (&[CONFINES, MAPS_ROOT][..], Ok(true)),
-        (&[CONFINES, "docker"], Err("--userns-remap")),
-        (&[], Err("0.3.0")),
+    for (network, runtimes, expected) in [
+        ("mesos-bridge", &[CONFINES, MAPS_ROOT][..], Ok(true)),
+        ("mesos-bridge", &[CONFINES, "docker"], Err("--userns-remap")),
+        ("mesos-bridge", &[], Err("0.3.0")),
+        ("blue", &[CONFINES, MAPS_ROOT, "networks=blue"], Err("--cluster-network")),
+        ("blue", &[CONFINES, MAPS_ROOT, meros_namespaces::CLUSTER_NETWORK], Ok(true)),
     ] {
+        let info = v1::TaskInfo { container: Some(container(network).into()), ..command("a") };
         let mut agent = agent_spec("cpus:1");
         agent.runtimes = runtimes.iter().map(|it| (*it).to_owned()).collect();
         let mut operations = [launch(vec![LaunchTask::from_proto(&info)])];

@@ -3,6 +3,7 @@
 mod calendars;
 mod crashes;
 mod formats;
+mod networks;
 mod notices;
 mod rounds;
 mod runs;

@@ -1,0 +1,65 @@
+//! Which networks a confined task may join.
+//!
+//! A name is that of a host's bridge, or of a network of a daemon or CNI, only if the namespace lists it. Any other
+//! means the namespace's own cluster network. The master writes the listed ones into a label, and sends a task with
+//! others only to agents that obey it.
+
+use meros_proto::containers::DEFAULT_BRIDGE;
+use meros_proto::v1;
+
+use crate::{CONFINED_LABEL, Rules};
+
+/// In an agent's list of runtimes: it joins containers to the cluster's networks, and asks [`may_join_host_network`].
+pub const CLUSTER_NETWORK: &str = "cluster-network";
+/// Of a confined task, once for each network of hosts that it may join.
+const GRANTED_LABEL: &str = "MEROS_CONFINED_NETWORK";
+const NAME_BYTES_MAX: usize = 63;
+
+/// Whether `name` means a host's own network for a task with these labels, if the host has one of that name.
+pub fn may_join_host_network(labels: &[v1::Label], name: &str) -> bool {
+    name == DEFAULT_BRIDGE
+        || labels.iter().all(|it| it.key() != CONFINED_LABEL)
+        || labels.iter().any(|it| it.key() == GRANTED_LABEL && it.value() == name)
+}
+
+/// Whether a cluster network can have this name. None has one that is a network mode of Docker's.
+pub fn may_name_cluster_network(name: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&name.len())
+        && name.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it))
+        && !["host", "bridge", "none", DEFAULT_BRIDGE].contains(&name)
+}
+
+impl Rules {
+    /// Why an agent with these runtimes can't give a confined task its networks.
+    pub fn network_refusal(&self, task: &v1::TaskInfo, runtimes: &[String]) -> Option<String> {
+        let name = names(task).find(|it| !self.grants_network(it))?;
+        (!runtimes.iter().any(|it| it == CLUSTER_NETWORK)).then(|| {
+            format!(
+                "the network '{name:.80}' needs an agent with --cluster-network: the namespace {} \
+                 may join no network of a host with that name",
+                self.name
+            )
+        })
+    }
+
+    pub(crate) fn grants_network(&self, name: &str) -> bool {
+        name == DEFAULT_BRIDGE || self.spec.networks.contains(name)
+    }
+
+    pub(crate) fn mark_networks(&self, task: &mut v1::TaskInfo) {
+        let granted = names(task).filter(|it| self.spec.networks.contains(*it));
+        let label =
+            |name: &str| v1::Label { key: Some(GRANTED_LABEL.into()), value: Some(name.into()) };
+        let granted = Vec::from_iter(granted.map(label));
+        let labels = &mut task.labels.get_or_insert_default().labels;
+        labels.retain(|it| it.key() != GRANTED_LABEL);
+        labels.extend(granted);
+    }
+}
+
+/// The networks of a task and of its executor.
+fn names(task: &v1::TaskInfo) -> impl Iterator<Item = &str> {
+    let of_executor = task.executor.iter().flat_map(|it| it.container.as_deref());
+    let containers = task.container.as_deref().into_iter().chain(of_executor);
+    containers.flat_map(|it| &it.network_infos).filter_map(|it| it.name.as_deref())
+}
