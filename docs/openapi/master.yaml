@@ -207,6 +207,76 @@ paths:
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Explanation'}}}}
         default: {$ref: '#/components/responses/Error'}
+  /networks:
+    get:
+      operationId: listNetworkMembers
+      summary: List the hosts of networks, and the members that the caller may view
+      parameters:
+      - {name: summary, in: query, schema: {type: boolean}, description: Leave out the members}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [enabled, encrypted, pools, hosts]
+                properties:
+                  enabled: {type: boolean, description: The cluster has a pool}
+                  encrypted: {type: boolean}
+                  pools: {type: array, items: {type: string}}
+                  hosts:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        agent: {type: string}
+                        address: {type: [string, 'null'], description: Of its tunnel; null until it has joined this leader}
+                        subnets: {type: array, items: {type: string}}
+                        connected: {type: boolean}
+                        mtu: {type: integer}
+                        members: {type: integer}
+                        problems: {type: array, items: {type: string}}
+                        shortage: {type: [string, 'null'], description: Why it has too few subnets}
+                  members:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        address: {type: string}
+                        agent: {type: string}
+                        namespace: {type: string}
+                        networks: {type: array, items: {type: string}}
+                        app: {type: string}
+                        task: {type: string}
+                        names: {type: array, items: {type: string}}
+                        ready: {type: boolean}
+        default: {$ref: '#/components/responses/Error'}
+  /networks/why:
+    get:
+      operationId: explainConnection
+      summary: Whether a connection is allowed, with a verdict for each set of networks that the instances have
+      parameters:
+      - {name: from, in: query, required: true, schema: {type: string}, description: 'The id of an app, job or task, or an address'}
+      - {name: to, in: query, required: true, schema: {type: string}}
+      - {name: port, in: query, required: true, schema: {type: string}, description: As in 80 or 53/udp}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [allowed, verdicts, problems]
+                properties:
+                  allowed: {type: boolean}
+                  verdicts:
+                    type: array
+                    items: {type: object, properties: {from: {type: object, additionalProperties: true}, to: {type: object, additionalProperties: true}, allowed: {type: boolean}, reason: {type: string}}}
+                  problems:
+                    type: array
+                    items: {type: object, properties: {agent: {type: string}, address: {type: [string, 'null']}, problem: {type: string}}}
+        default: {$ref: '#/components/responses/Error'}
   /auth/whoami:
     get:
       operationId: whoami

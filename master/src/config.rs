@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use meros_master_core::PatternLimits;
 use meros_master_core::allocator::Sorter;
+use meros_objects::kinds::network_pool::NetworkPool;
 use meros_plugin_api::secret_resolver::SecretResolver;
 use meros_proto::json;
 use meros_proto::resources::{Name, Quantities, Resources, Role};
@@ -57,6 +58,8 @@ pub struct Config {
     pub plain_address: Option<SocketAddr>,
     /// Where secrets come from that the masters don't store.
     pub secret_resolvers: Vec<Arc<dyn SecretResolver>>,
+    /// Created if the cluster has no pool.
+    pub network_pool: Option<NetworkPool>,
     pub cluster: Option<String>,
     /// The minimum time between offers of the same unused resources to a framework.
     pub allocation_interval: Duration,
@@ -125,6 +128,8 @@ pub enum ConfigError {
     MinAllocatable(String),
     #[error("{0}")]
     Tls(String),
+    #[error("--network-pool contains the master's own address {0}")]
+    NetworkPool(IpAddr),
 }
 
 impl Config {
@@ -159,6 +164,10 @@ impl TryFrom<Flags> for Config {
                 "--tls-names: a certificate has at most {NAMES_MAX} names"
             )));
         }
+        let pool = flags.network_pool.as_ref().and_then(NetworkPool::net);
+        if matches!((pool, advertised_ip), (Some(pool), IpAddr::V4(ip)) if pool.contains(&ip)) {
+            return Err(ConfigError::NetworkPool(advertised_ip));
+        }
         let supplied = SuppliedCertificate::open(flags.tls_certificate, flags.tls_key);
         Ok(Self {
             listen: SocketAddr::new(flags.ip, flags.port),
@@ -177,6 +186,7 @@ impl TryFrom<Flags> for Config {
             supplied_certificate: supplied.map_err(ConfigError::Tls)?,
             plain_address: flags.plain_address,
             secret_resolvers: Vec::new(),
+            network_pool: flags.network_pool,
             cluster: flags.cluster,
             allocation_interval: flags.allocation_interval,
             agent_ping_timeout: flags.agent_ping_timeout,

@@ -10,6 +10,7 @@ use std::time::Duration;
 use clap::ArgAction;
 use meros_master_core::allocator::Sorter;
 use meros_master_core::registry::VERSION;
+use meros_objects::kinds::network_pool::NetworkPool;
 use meros_proto::required::Required;
 use meros_proto::v1::DomainInfo;
 use meros_proto::{json, spans};
@@ -105,6 +106,10 @@ pub struct Flags {
     /// Also serve the API in plain text at this address, for clients without TLS. Use the same port on all masters.
     #[arg(long, env = "MEROS_PLAIN_ADDRESS", value_name = "IP:PORT")]
     pub plain_address: Option<SocketAddr>,
+
+    /// Turn on networks across hosts with this pool of addresses, unless the cluster has a pool already.
+    #[arg(long, env = "MEROS_NETWORK_POOL", value_name = "CIDR", value_parser = NetworkPool::of)]
+    pub network_pool: Option<NetworkPool>,
 
     /// The cluster's name in web pages and `/state`.
     #[arg(long, env = "MEROS_CLUSTER", value_name = "NAME")]
@@ -303,6 +308,7 @@ impl Default for Flags {
             tls_certificate: None,
             tls_key: None,
             plain_address: None,
+            network_pool: None,
             cluster: None,
             allocation_interval: Duration::from_secs(1),
             agent_ping_timeout: Duration::from_secs(15),

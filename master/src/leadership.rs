@@ -33,6 +33,7 @@ use crate::limits::RateLimit;
 use crate::log::raft::{LeaderLog, Node, RaftStatus, Registry};
 use crate::metrics::Counters;
 use crate::namespaces::NamespaceFeed;
+use crate::networks::{self, Networks};
 use crate::secrets::Secrets;
 use crate::server::{AgentHandler, Handlers};
 use crate::services::{Feed, Hub, Reports};
@@ -111,6 +112,9 @@ impl Leadership {
             address: identity.address,
             membership: node.membership(),
         };
+        let (objects, first_pool) = (secrets.objects().clone(), config.network_pool.clone());
+        let (networks, leading_networks) = Networks::new(objects, node.clone(), term, first_pool);
+        let members = networks::service(Arc::clone(&networks), guard.clone());
         let api = Arc::new(Api {
             identity: Arc::clone(&identity),
             inbox: runner.inbox(),
@@ -126,6 +130,7 @@ impl Leadership {
             store,
             endpoints,
             readiness,
+            networks,
             namespaces: NamespaceFeed::new(secrets.objects().clone(), runner.inbox()),
             secrets,
             tasks: tasks.clone(),
@@ -136,6 +141,7 @@ impl Leadership {
         let stopping = CancellationToken::new();
         tasks.spawn(stopping.clone().run_until_cancelled_owned(feed.run(reports)));
         tasks.spawn(stopping.clone().run_until_cancelled_owned(Arc::clone(&api.namespaces).run()));
+        tasks.spawn(stopping.clone().run_until_cancelled_owned(leading_networks));
         if let Some(path) = config.whitelist.clone() {
             let mut whitelist = Whitelist::new(path, runner.inbox());
             // Before the first agent can register. Fails only if the core has ended, which `ended`
@@ -167,7 +173,7 @@ impl Leadership {
             }
         }
         info!(id = %identity.id, term, "this master leads");
-        let routes = Routes::new(links).prepare();
+        let routes = Routes::new(links).add_service(members).prepare();
         let handlers = Handlers { http: api::filter(api), agents: AgentHandler::Local(routes) };
         Ok((Self { term, runner, connections, rendering, tasks, stopping }, handlers))
     }

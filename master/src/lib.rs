@@ -9,7 +9,8 @@
 //! (`leadership`): `api` for schedulers, operators and tools over HTTP, `agents` for agents over
 //! gRPC. `connections` delivers the core's effects. The other masters redirect to the leader
 //! (`standby`). `store` is the state store for frameworks, which is independent of the core.
-//! `services` is the endpoint table, which all masters serve. `front` forwards requests to the other roles.
+//! `services` is the endpoint table, which all masters serve. `networks` has the members of networks across hosts.
+//! `front` forwards requests to the other roles.
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 
@@ -37,6 +38,7 @@ mod api;
 mod api_tokens;
 mod front;
 mod namespaces;
+mod networks;
 mod objects;
 mod secrets;
 mod services;

@@ -18,6 +18,7 @@ use crate::identity::Identity;
 use crate::log::raft::{Node, Registry};
 use crate::metrics::{Counter, Counters};
 use crate::namespaces::NamespaceFeed;
+use crate::networks::Networks;
 use crate::secrets::Secrets;
 use crate::services::{Hub, Reports};
 use crate::store::StoreHandle;
@@ -42,6 +43,7 @@ pub(crate) struct Api {
     pub(crate) readiness: Reports,
     pub(crate) secrets: Arc<Secrets>,
     pub(crate) namespaces: Arc<NamespaceFeed>,
+    pub(crate) networks: Arc<Networks>,
     /// Tasks of event streams and agent links. The role waits for them when it stops.
     pub(crate) tasks: TaskTracker,
 }
@@ -151,6 +153,7 @@ pub(crate) mod tests {
         let secrets = Secrets::for_tests(&store, &masters).await;
         Api {
             namespaces: NamespaceFeed::new(secrets.objects().clone(), runner.inbox()),
+            networks: Networks::new(secrets.objects().clone(), masters.clone(), 1, None).0,
             directory: Directory::new(guard.clone(), true),
             secrets,
             identity,

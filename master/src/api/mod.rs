@@ -25,6 +25,7 @@ pub(crate) mod files;
 pub(crate) mod logging;
 mod maintenance;
 mod masters;
+mod networks;
 mod operator;
 pub(crate) mod operator_events;
 mod operator_stream;
@@ -37,6 +38,7 @@ mod teardown;
 mod weights;
 mod why;
 mod why_demand;
+mod why_network;
 
 pub(crate) mod legacy;
 mod pages;

@@ -21,7 +21,7 @@ use crate::api::request::{self, Request};
 use crate::api::respond::Rejection;
 use crate::api::views::ViewRequest;
 use crate::api::{
-    Api, agent_lifecycle, drains, files, logging, maintenance, masters, operator, pages,
+    Api, agent_lifecycle, drains, files, logging, maintenance, masters, networks, operator, pages,
     priority_classes, quota, resource_operations, respond, scheduler, services, teardown, weights,
     why,
 };
@@ -61,6 +61,9 @@ async fn answer(api: Arc<Api>, request: Request) -> Response {
             super::auth::answer(&api, path, &request).unwrap_or_else(Rejection::into_response)
         }
         "/services" => services::answer(&api, request).await,
+        path @ ("/networks" | "/networks/why") => {
+            networks::answer(&api, path, request).await.unwrap_or_else(Rejection::into_response)
+        }
         "/why" => why::answer(&api, request).await,
         "/priority-classes" => priority_classes::answer(&api, request).await,
         path @ ("/masters"
@@ -150,7 +153,7 @@ pub fn has_endpoint(path: &str) -> bool {
         || ["/agents/labels", "/masters", "/priority-classes", "/services", "/sign-in", "/why"]
             .contains(&path)
         || ["/agents/cancel-drain", "/agents/drain", "/agents/drains"].contains(&path)
-        || ["/auth/can-i", "/auth/whoami"].contains(&path)
+        || ["/auth/can-i", "/auth/whoami", "/networks", "/networks/why"].contains(&path)
         || path.starts_with("/quota/")
         || path.strip_prefix("/masters/").is_some_and(|order| {
             ["backup", "promote", "recovery-key", "remove", "renew-ca", "tokens", "transfer"]

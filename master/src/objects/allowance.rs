@@ -1,6 +1,8 @@
 //! A namespace's share of the objects, which all namespaces keep in one part of the store.
 
 use meros_namespaces::{Limit, Rules};
+use meros_objects::kinds::network::Network;
+use meros_objects::kinds::network_rule::NetworkRule;
 use meros_objects::kinds::secret::{Config, Secret};
 use meros_objects::kinds::token::Token;
 use meros_objects::{Object, Spec, Table};
@@ -13,8 +15,13 @@ pub(super) fn check(table: &Table, new: &Object) -> Result<(), String> {
     let judge = |limit, count: usize| {
         rules.judge_count(limit, count as u64, count as u64 + u64::from(old.is_none()))
     };
-    if kind == Token::KIND.name {
-        return judge(Limit::Tokens, total(kind).count);
+    let counted = [
+        (Token::KIND.name, Limit::Tokens),
+        (Network::KIND.name, Limit::Networks),
+        (NetworkRule::KIND.name, Limit::NetworkRules),
+    ];
+    if let Some((_, limit)) = counted.into_iter().find(|it| it.0 == kind) {
+        return judge(limit, total(kind).count);
     }
     if kind != Secret::KIND.name && kind != Config::KIND.name {
         return if old.is_some() { Ok(()) } else { check_other(table, &rules, kind) };

@@ -4,6 +4,8 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use meros_master_core::{Answer, Input, Task};
 use meros_objects::kinds::namespace::Namespace;
+use meros_objects::kinds::network::Network;
+use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::{Key, Spec};
 use meros_proto::task_state::is_terminal;
 use meros_proto::v1;
@@ -31,6 +33,9 @@ impl Usage {
         let api = self.0.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
         let no_leader = || Status::unavailable("no master leads at the moment");
         let api = api.ok_or_else(no_leader)?;
+        if [Network::KIND.name, NetworkPool::KIND.name].contains(&&*key.kind) {
+            return crate::networks::user_of(&api, key).await;
+        }
         // A namespace that is being removed goes anyway: its held name stops what is left.
         let is_closed = || {
             objects

@@ -134,6 +134,10 @@ named! {
         Secrets = "secrets",
         /// The bytes of all their versions.
         SecretBytes = "secret-bytes",
+        /// Networks across hosts.
+        Networks = "networks",
+        /// Their rules.
+        NetworkRules = "network-rules",
         /// API tokens.
         Tokens = "tokens",
         /// Names in the state store.
@@ -214,6 +218,7 @@ impl Namespace {
             Limit::HostPorts => 500,
             Limit::Processes => 8_192,
             Limit::SecretBytes => 16 << 20,
+            Limit::Networks | Limit::NetworkRules => 200,
             Limit::Tokens => 100,
             Limit::Stores => 4,
             Limit::StoreBytes => 64 << 20,

@@ -1,7 +1,7 @@
 //! Networks across hosts: their members, and who may connect to whom. Pure.
 //!
 //! A host's [`View`] holds its own members and those of other hosts that share a [`Group`] with them.
-//! [`policy`] judges a connection, and is the model of the rules in the kernel.
+//! The [`leader`] keeps the views current. [`policy`] judges a connection, and is the model of the rules in the kernel.
 //!
 //! Invariant: both hosts judge each connection, and a container starts only after the leader has acknowledged it.
 //! Of two containers, the later one's host therefore knows the truth about both addresses. So a reused address
@@ -10,13 +10,14 @@
 #![allow(missing_docs, reason = "only the crates of this workspace use it")]
 
 mod group;
+pub mod leader;
 pub mod policy;
 mod view;
 
 pub use group::Group;
 pub use view::{Change, Located, View};
 
-use ipnet::Ipv4Net;
+pub use ipnet::Ipv4Net;
 use meros_proto::networks::Prefix;
 
 /// `None` if its length is above 32.

@@ -236,17 +236,22 @@ impl<M: StateMachine> Node<M> {
         Some(self.sole_member_term.load(Ordering::Acquire)).filter(|term| *term > 0)
     }
 
+    /// Whether [`Node::confirm_leadership`] would return at once.
+    pub(crate) fn holds_lease(&self, term: u64) -> bool {
+        self.lease.holds(term, self.clock.now().mono)
+    }
+
     /// Waits until the leader's lease for `term` is valid. A leader that was disconnected, paused
     /// or blocked by its disk may have been replaced without knowing it.
     ///
     /// # Errors
     /// It doesn't lead any more, or the disk failed.
     pub(crate) fn confirm_leadership(&self, term: u64) -> io::Result<()> {
-        if self.lease.holds(term, self.clock.now().mono) {
+        if self.holds_lease(term) {
             return Ok(());
         }
         let mut driver = self.shared.lock()?;
-        while !self.lease.holds(term, self.clock.now().mono) {
+        while !self.holds_lease(term) {
             check_leader(&driver, term)?;
             driver = self.shared.wait(driver)?;
         }

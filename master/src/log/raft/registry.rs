@@ -30,6 +30,7 @@ pub(crate) struct Registry {
     trust: watch::Sender<Option<Arc<Trust>>>,
     revoked: watch::Sender<Revoked>,
     version: watch::Sender<Option<u32>>,
+    departures: watch::Sender<()>,
 }
 
 impl Registry {
@@ -46,6 +47,7 @@ impl Registry {
             trust: watch::Sender::default(),
             revoked: watch::Sender::default(),
             version: watch::Sender::default(),
+            departures: watch::Sender::default(),
         };
         // A member that waits to join has no state yet.
         if snapshot.index > 0 {
@@ -76,6 +78,11 @@ impl Registry {
     /// The cluster's version, as soon as its first leader has founded it.
     pub(crate) fn version(&self) -> watch::Receiver<Option<u32>> {
         self.version.subscribe()
+    }
+
+    /// Changes when agents may have become neither admitted nor unreachable.
+    pub(crate) fn departures(&self) -> watch::Receiver<()> {
+        self.departures.subscribe()
     }
 
     fn publish(&self) {
@@ -139,6 +146,10 @@ impl StateMachine for Registry {
                 self.state.apply(&op).map_err(|rejected| {
                     format!("entry {index} does not follow from those before it: {rejected}")
                 })?;
+                if matches!(op, Op::AgentRemoved(_) | Op::AgentGone(_) | Op::UnreachableTrimmed(_))
+                {
+                    self.departures.send_replace(());
+                }
             }
             self.check_version()?;
         }

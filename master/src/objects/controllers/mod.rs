@@ -3,6 +3,7 @@
 mod identity_provider;
 mod keyring;
 mod namespace;
+mod network;
 mod secret;
 mod secret_claim;
 mod token;
@@ -77,6 +78,10 @@ pub(super) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Cont
     vec![
         // One line for each kind.
         Box::new(namespace::Namespaces { objects, secrets: Arc::clone(secrets), has_members }),
+        Box::new(network::Networks(Arc::clone(secrets))),
+        Box::new(network::Rules),
+        Box::new(network::Pools(Arc::clone(secrets))),
+        Box::new(network::Hosts),
         Box::new(token::Tokens),
         Box::new(user_group::UserGroups),
         Box::new(identity_provider::IdentityProviders(Arc::clone(secrets))),

@@ -3,6 +3,10 @@
 pub mod identity_provider;
 pub mod keyring;
 pub mod namespace;
+pub mod network;
+pub mod network_host;
+pub mod network_pool;
+pub mod network_rule;
 pub mod secret;
 pub mod secret_claim;
 pub mod token;
@@ -16,6 +20,10 @@ pub const ALL: &[Kind] = &[
     identity_provider::IdentityProvider::KIND,
     keyring::Keyring::KIND,
     namespace::Namespace::KIND,
+    network::Network::KIND,
+    network_host::NetworkHost::KIND,
+    network_pool::NetworkPool::KIND,
+    network_rule::NetworkRule::KIND,
     token::Token::KIND,
     user_group::UserGroup::KIND,
     secret::Config::KIND,

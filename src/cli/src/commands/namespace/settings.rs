@@ -22,7 +22,7 @@ pub(crate) struct Settings {
     /// The most that one task has
     #[arg(long, value_name = "AMOUNTS", value_parser = amounts)]
     max_task: Option<Amounts>,
-    /// The most apps, instances, jobs, frameworks, tasks, processes, host-ports, secrets, secret-bytes, tokens, stores or store-bytes, as in
+    /// The most apps, instances, jobs, frameworks, tasks, processes, host-ports, secrets, secret-bytes, networks, network-rules, tokens, stores or store-bytes, as in
     /// apps:20,store-bytes:1g. The others stay
     #[arg(long, value_name = "NAME:NUMBER", value_delimiter = ',', value_parser = limit)]
     limit: Vec<(Limit, u64)>,

@@ -1,0 +1,142 @@
+//! `GET /networks` lists the hosts and members of networks, and `GET /networks/why` judges a connection.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use http::StatusCode;
+use meros_networks::leader::{Host, HostId, Leader};
+use meros_objects::Spec;
+use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
+use meros_plugin_api::authz::{Action, Object};
+use meros_proto::caller::Caller;
+use meros_proto::networks::Member;
+use serde_json::{Value, json};
+use warp::reply::Response;
+
+use crate::api::request::Request;
+use crate::api::respond::Rejection;
+use crate::api::{Api, is_read, json, views, why_network};
+
+pub(crate) async fn answer(api: &Api, path: &str, request: Request) -> Result<Response, Rejection> {
+    if !is_read(&request.method) {
+        return Err(Rejection::method("GET", &request.method));
+    }
+    let is_why = path == "/networks/why";
+    let is_summary = !is_why && request.query.flag("summary", false);
+    if is_why {
+        api.objects().catch_up().await?;
+    }
+    let picture = api.networks.read(move |leader| Picture::of(leader, is_summary)).await;
+    let mut picture = picture.map_err(|it| unavailable(it.message()))?;
+    picture.hide_from(api, &request.caller);
+    let is_encrypted = api.objects().read(|it| it.table.encrypts_networks());
+    let text = match is_why {
+        true => why_network::answer(api, picture, &request.query).await?.to_string(),
+        false => {
+            let render = move || picture.render(is_summary, is_encrypted).to_string();
+            views::run_at_low_priority(render).await.ok_or_else(|| unavailable("it is stopping"))?
+        }
+    };
+    Ok(json(&request, text.into_bytes()))
+}
+
+pub(super) fn unavailable(why: &str) -> Rejection {
+    Rejection::new(StatusCode::SERVICE_UNAVAILABLE, format!("The master can't tell: {why}"))
+}
+
+/// The leader's state at one moment.
+pub(super) struct Picture {
+    pub(super) pools: Vec<meros_networks::Ipv4Net>,
+    pub(super) hosts: BTreeMap<HostId, HostState>,
+    pub(super) members: Vec<(HostId, Arc<Member>)>,
+}
+
+pub(super) struct HostState {
+    pub(super) address: Option<SocketAddr>,
+    subnets: Vec<meros_networks::Ipv4Net>,
+    pub(super) is_connected: bool,
+    mtu: u32,
+    members: usize,
+    pub(super) problems: Vec<String>,
+    shortage: String,
+}
+
+impl HostState {
+    fn of(host: &Host, is_connected: bool) -> Self {
+        let tunnel = host.tunnel();
+        Self {
+            address: tunnel.map(|it| (Ipv4Addr::from(it.address), it.port as u16).into()),
+            subnets: host.subnets().to_vec(),
+            is_connected,
+            mtu: host.condition().mtu,
+            members: host.members().len(),
+            problems: host.condition().problems.clone(),
+            shortage: host.shortage().to_owned(),
+        }
+    }
+}
+
+impl Picture {
+    fn of(leader: &Leader, is_summary: bool) -> Self {
+        let hosts = leader.hosts().iter();
+        let members = hosts.clone().take_while(|_| !is_summary);
+        let members =
+            members.flat_map(|(id, host)| host.members().map(|it| (id.clone(), it.clone())));
+        let hosts = hosts.map(|(id, it)| (id.clone(), HostState::of(it, leader.is_connected(id))));
+        Self { pools: leader.pools().to_vec(), hosts: hosts.collect(), members: members.collect() }
+    }
+
+    /// A caller sees the members of a namespace with the rights to view its networks and all of its tasks.
+    fn hide_from(&mut self, api: &Api, caller: &Caller) {
+        let mut visible = BTreeMap::<String, bool>::new();
+        self.members.retain(|(_, member)| {
+            *visible.entry(member.namespace.clone()).or_insert_with(|| {
+                let (kind, namespace) = (Network::KIND.name, Some(&*member.namespace));
+                let network = Object::Stored { kind, namespace, name: DEFAULT_NETWORK };
+                api.guard.permits(caller, Action::ViewObject, network)
+                    && api.guard.permits_in_role(caller, Action::ViewTask, Object::Any, namespace)
+            })
+        });
+    }
+
+    fn render(&self, is_summary: bool, is_encrypted: bool) -> Value {
+        let texts = |nets: &[meros_networks::Ipv4Net]| {
+            Value::from_iter(nets.iter().map(ToString::to_string))
+        };
+        let host = |(id, host): (&HostId, &HostState)| {
+            json!({
+                "agent": id,
+                "address": host.address,
+                "subnets": texts(&host.subnets),
+                "connected": host.is_connected,
+                "mtu": host.mtu,
+                "members": host.members,
+                "problems": host.problems,
+                "shortage": Some(&host.shortage).filter(|it| !it.is_empty()),
+            })
+        };
+        let member = |(host, member): &(HostId, Arc<Member>)| {
+            json!({
+                "address": Ipv4Addr::from(member.address),
+                "agent": host,
+                "namespace": member.namespace,
+                "networks": member.networks,
+                "app": member.app,
+                "task": member.task,
+                "names": member.names,
+                "ready": member.ready,
+            })
+        };
+        let mut answer = json!({
+            "enabled": !self.pools.is_empty(),
+            "encrypted": is_encrypted,
+            "pools": texts(&self.pools),
+            "hosts": Value::from_iter(self.hosts.iter().map(host)),
+        });
+        if !is_summary {
+            answer["members"] = self.members.iter().map(member).collect();
+        }
+        answer
+    }
+}

@@ -1,0 +1,124 @@
+//! Assigns subnets to the hosts that want them, and releases those of removed agents.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use meros_networks::leader::HostId;
+use meros_objects::kinds::network_host::NetworkHost;
+use meros_objects::kinds::network_pool::NetworkPool;
+use meros_objects::subnets::Ledger;
+use meros_objects::{Key, Object, Spec};
+use meros_proto::ids::AgentId;
+use serde_json::json;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::hub::{Networks, RETRY_PAUSE};
+use crate::log::raft::Registry;
+use crate::objects::{ObjectError, Objects};
+
+/// With their pools, fewer than a transaction may have.
+const HOSTS_AT_ONCE: usize = 50;
+const FIRST_POOL: &str = "default";
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+pub(super) async fn create_first_pool(objects: &Objects, pool: &NetworkPool) {
+    let key = Key::of::<NetworkPool>("", FIRST_POOL);
+    loop {
+        let created = objects.change(|transaction| {
+            if transaction.table.total(&key.kind, "").count == 0 {
+                let (spec, status) = (json!(pool), Ledger::unused());
+                transaction.put(Object { key: key.clone(), spec, status, ..Object::default() });
+            }
+            Ok(())
+        });
+        match created.await {
+            Ok(_) => return,
+            Err(ObjectError::Unavailable(_)) => sleep(RETRY_PAUSE).await,
+            Err(error) => return warn!(%error, "cannot create the pool of --network-pool"),
+        }
+    }
+}
+
+/// Returns only if the registry has failed.
+pub(super) async fn run(networks: &Networks) {
+    let Ok(mut departures) = networks.masters.read_state(Registry::departures) else { return };
+    let (mut has_departures, mut pause) = (true, RETRY_PAUSE);
+    loop {
+        if has_departures {
+            has_departures = release(networks).await.is_err();
+        }
+        let has_failed = assign(networks).await.is_err() || has_departures;
+        pause = if has_failed { PAUSE_MAX.min(pause * 2) } else { RETRY_PAUSE };
+        tokio::select! {
+            () = networks.review.notified() => {}
+            Ok(()) = departures.changed() => has_departures = true,
+            () = sleep(pause), if has_failed => {}
+        }
+    }
+}
+
+/// Whether an agent is admitted or unreachable. The containers of both may be running.
+pub(super) fn is_known(registry: &Registry, id: &str) -> bool {
+    AgentId::parse(id).is_ok_and(|id| registry.state().activity(&id).is_some())
+}
+
+async fn release(networks: &Networks) -> Result<(), ObjectError> {
+    let mut removed = networks.objects.read(|it| {
+        let stored = it.table.list(NetworkHost::KIND.name, None);
+        BTreeSet::from_iter(stored.map(|it| HostId::from(&*it.key.name)))
+    });
+    removed.extend(networks.call(|it| Vec::from_iter(it.leader.hosts().keys().cloned())).await?);
+    let read = networks.masters.read_state(|it| removed.retain(|id| !is_known(it, id)));
+    read.map_err(|error| ObjectError::Unavailable(error.to_string()))?;
+    let removed = Vec::from_iter(removed);
+    // Their peers don't wait for the store.
+    let shut_out = removed.clone();
+    networks.call(move |it| shut_out.iter().for_each(|id| it.leader.remove_host(id))).await?;
+    for hosts in removed.chunks(HOSTS_AT_ONCE) {
+        // The registry of a deposed leader lacks the latest agents.
+        networks.confirm_leadership().await?;
+        change(networks, |ledger| hosts.iter().for_each(|id| ledger.release(id))).await?;
+    }
+    Ok(())
+}
+
+async fn assign(networks: &Networks) -> Result<(), ObjectError> {
+    let wanted = networks.call(|state| {
+        Vec::from_iter(state.leader.subnets_wanted().map(|(id, count)| (id.clone(), count)))
+    });
+    let mut outcome = Ok(());
+    for hosts in wanted.await?.chunks(HOSTS_AT_ONCE) {
+        let assigned = change(networks, |ledger| {
+            let shortage = |(id, count): &(HostId, usize)| {
+                Some((id.clone(), ledger.assign(id, *count).err()?))
+            };
+            Vec::from_iter(hosts.iter().filter_map(shortage))
+        });
+        let shortages = assigned.await.unwrap_or_else(|error| {
+            let reason = format!("the masters cannot store a subnet: {error}");
+            outcome = Err(error);
+            hosts.iter().map(|it| (it.0.clone(), reason.clone())).collect()
+        });
+        let told = networks.call(move |state| {
+            shortages.iter().for_each(|(id, reason)| state.leader.set_shortage(id, reason));
+        });
+        told.await?;
+    }
+    outcome
+}
+
+async fn change<T>(
+    networks: &Networks,
+    decide: impl Fn(&mut Ledger<'_>) -> T,
+) -> Result<T, ObjectError> {
+    let changed = networks.objects.change(|transaction| {
+        let mut ledger = Ledger::new(transaction.table);
+        let result = decide(&mut ledger);
+        let (put, removed) = ledger.finish();
+        put.into_iter().for_each(|object| drop(transaction.put(object)));
+        removed.iter().for_each(|key| transaction.remove(key));
+        Ok(result)
+    });
+    Ok(changed.await?.0)
+}

@@ -1,0 +1,239 @@
+//! Decides which subnet of the pools a host gets.
+//!
+//! A host that was cut off may still route a subnet to its last owner, so one is reused as late as possible: first come
+//! those that were never assigned, then the free ones in turn, and last those that were released recently.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use meros_networks::Ipv4Net;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::kinds::network_host::NetworkHost;
+use crate::kinds::network_pool::NetworkPool;
+use crate::{Key, Object, Spec, Table};
+
+/// The most subnets of a host.
+const SUBNETS_MAX: usize = 256;
+/// So many released subnets of a pool are remembered.
+const RELEASED_MAX: usize = 256;
+
+/// The changes of one transaction.
+pub struct Ledger<'a> {
+    table: &'a Table,
+    pools: Vec<Pool>,
+    /// The hosts that have changed. One without subnets is removed.
+    hosts: BTreeMap<String, Vec<Ipv4Net>>,
+    /// Read only when a subnet must be reused.
+    assigned: Option<BTreeSet<Ipv4Net>>,
+}
+
+/// The status of a pool. Subnets are numbered from 0.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Status {
+    assigned: u32,
+    /// The subnets from this one on were never assigned.
+    unused: u32,
+    /// Where the search for a free one continues.
+    next: u32,
+    /// Oldest first.
+    released: Vec<u32>,
+}
+
+struct Pool {
+    object: Arc<Object>,
+    net: Ipv4Net,
+    subnet_length: u8,
+    status: Status,
+}
+
+impl<'a> Ledger<'a> {
+    /// Without any change.
+    pub fn new(table: &'a Table) -> Self {
+        let pools = table.list(NetworkPool::KIND.name, None).filter_map(|object| {
+            let spec = object.spec::<NetworkPool>().filter(|it| it.validate().is_ok())?;
+            let (net, status) = (spec.net()?, Status::deserialize(&object.status).ok()?);
+            Some(Pool {
+                object: Arc::clone(object),
+                net,
+                subnet_length: spec.subnet_length,
+                status,
+            })
+        });
+        Self { table, pools: pools.collect(), hosts: BTreeMap::new(), assigned: None }
+    }
+
+    /// The status of a new pool.
+    pub fn unused() -> Value {
+        json!(Status::default())
+    }
+
+    /// Gives a host further subnets, until it has `wanted`.
+    ///
+    /// # Errors
+    /// Why it has fewer.
+    pub fn assign(&mut self, host: &str, wanted: usize) -> Result<(), String> {
+        for _ in self.subnets_of(host).len()..wanted.min(SUBNETS_MAX) {
+            let subnet = self.take().ok_or_else(|| {
+                "the network pools have no free subnet: add one with `meros network pool add`"
+                    .to_owned()
+            })?;
+            if let Some(assigned) = &mut self.assigned {
+                assigned.insert(subnet);
+            }
+            let subnets = [self.subnets_of(host), vec![subnet]].concat();
+            self.hosts.insert(host.to_owned(), subnets);
+        }
+        match wanted <= SUBNETS_MAX {
+            true => Ok(()),
+            false => Err(format!("an agent gets at most {SUBNETS_MAX} subnets")),
+        }
+    }
+
+    /// Frees all subnets of a host.
+    pub fn release(&mut self, host: &str) {
+        for subnet in self.subnets_of(host) {
+            self.assigned = None;
+            self.hosts.insert(host.to_owned(), Vec::new());
+            if let Some(pool) = self.pools.iter_mut().find(|it| it.net.contains(&subnet)) {
+                pool.release(subnet);
+            }
+        }
+    }
+
+    /// The objects to put, some of them unchanged, and those to remove.
+    pub fn finish(self) -> (Vec<Object>, Vec<Key>) {
+        let pool = |it: Pool| Object { status: json!(it.status), ..Object::clone(&it.object) };
+        let (mut put, mut removed) = (Vec::from_iter(self.pools.into_iter().map(pool)), Vec::new());
+        for (host, subnets) in self.hosts {
+            let key = Key::of::<NetworkHost>("", &host);
+            let spec = NetworkHost { subnets: subnets.iter().map(Ipv4Net::to_string).collect() };
+            match subnets.is_empty() {
+                true => removed.push(key),
+                false => put.push(Object { key, spec: json!(spec), ..Object::default() }),
+            }
+        }
+        (put, removed)
+    }
+
+    fn subnets_of(&self, host: &str) -> Vec<Ipv4Net> {
+        let stored = || self.table.spec::<NetworkHost>("", host).unwrap_or_default().nets();
+        self.hosts.get(host).cloned().unwrap_or_else(stored)
+    }
+
+    fn take(&mut self) -> Option<Ipv4Net> {
+        if let Some(pool) = self.pools.iter_mut().find(|it| it.status.unused < it.count()) {
+            pool.status.unused += 1;
+            return Some(pool.take(pool.status.unused - 1));
+        }
+        let is_free = |it: &&mut Pool| it.status.assigned < it.count();
+        if let Some(index) = self.pools.iter().position(Pool::has_forgotten_subnet) {
+            if self.assigned.is_none() {
+                let stored = self.table.list(NetworkHost::KIND.name, None).map(|it| &it.key.name);
+                let hosts = stored.chain(self.hosts.keys());
+                self.assigned = Some(hosts.flat_map(|it| self.subnets_of(it)).collect());
+            }
+            return self.pools[index].take_next(self.assigned.as_ref()?);
+        }
+        let pool = self.pools.iter_mut().find(is_free)?;
+        let oldest = pool.status.released.remove(0);
+        Some(pool.take(oldest))
+    }
+}
+
+impl Pool {
+    fn count(&self) -> u32 {
+        1 << (self.subnet_length - self.net.prefix_len())
+    }
+
+    fn subnet(&self, number: u32) -> Ipv4Net {
+        let first = u32::from(self.net.network()) + (number << (32 - self.subnet_length));
+        Ipv4Net::new_assert(Ipv4Addr::from(first), self.subnet_length)
+    }
+
+    /// Whether one is free that wasn't released recently.
+    fn has_forgotten_subnet(&self) -> bool {
+        self.status.assigned as usize + self.status.released.len() < self.count() as usize
+    }
+
+    fn take(&mut self, number: u32) -> Ipv4Net {
+        self.status.assigned += 1;
+        self.subnet(number)
+    }
+
+    fn take_next(&mut self, assigned: &BTreeSet<Ipv4Net>) -> Option<Ipv4Net> {
+        let Status { next, released, .. } = &self.status;
+        let mut numbers = (*next..self.count()).chain(0..*next);
+        let number =
+            numbers.find(|it| !assigned.contains(&self.subnet(*it)) && !released.contains(it))?;
+        self.status.next = number + 1;
+        Some(self.take(number))
+    }
+
+    fn release(&mut self, subnet: Ipv4Net) {
+        let offset = u32::from(subnet.network()) - u32::from(self.net.network());
+        let Status { assigned, released, .. } = &mut self.status;
+        *assigned = assigned.saturating_sub(1);
+        released.push(offset >> (32 - self.subnet_length));
+        released.drain(..released.len().saturating_sub(RELEASED_MAX));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Event;
+
+    fn add_pool(table: &mut Table, name: &str, cidr: &str) {
+        let (key, spec) = (Key::of::<NetworkPool>("", name), json!(NetworkPool::of(cidr).unwrap()));
+        let object = Object { key, spec, status: Ledger::unused(), ..Object::default() };
+        table.apply(&Event::Put(object.into()));
+    }
+
+    fn change<T>(table: &mut Table, decide: impl FnOnce(&mut Ledger<'_>) -> T) -> T {
+        let mut ledger = Ledger::new(table);
+        let result = decide(&mut ledger);
+        let (put, removed) = ledger.finish();
+        put.into_iter().for_each(|it| table.apply(&Event::Put(it.into())));
+        removed.into_iter().for_each(|it| table.apply(&Event::Remove(it)));
+        result
+    }
+
+    fn assign(table: &mut Table, host: &str, wanted: usize) -> Result<String, String> {
+        change(table, |it| it.assign(host, wanted))?;
+        Ok(table.spec::<NetworkHost>("", host).unwrap().subnets.join(" "))
+    }
+
+    #[test]
+    fn subnets_are_reused_last_and_in_the_order_of_their_release() {
+        let mut table = Table::default();
+        add_pool(&mut table, "a", "10.0.0.0/24");
+        assert_eq!(assign(&mut table, "1", 1).unwrap(), "10.0.0.0/26");
+        assert_eq!(assign(&mut table, "2", 2).unwrap(), "10.0.0.64/26 10.0.0.128/26");
+        assert_eq!(assign(&mut table, "1", 1).unwrap(), "10.0.0.0/26");
+        change(&mut table, |it| ["2", "1", "2", "unknown"].map(|host| it.release(host)));
+        assert!(table.spec::<NetworkHost>("", "1").is_none());
+        add_pool(&mut table, "b", "10.9.0.0/26");
+        let all = "10.0.0.192/26 10.9.0.0/26 10.0.0.64/26 10.0.0.128/26 10.0.0.0/26";
+        assert_eq!(assign(&mut table, "3", 5).unwrap(), all);
+        assert!(assign(&mut table, "4", 1).unwrap_err().contains("no free subnet"));
+    }
+
+    #[test]
+    fn no_subnet_is_assigned_twice_when_releases_are_forgotten() {
+        let mut table = Table::default();
+        add_pool(&mut table, "a", "10.0.0.0/16");
+        for host in ["1", "2", "3", "4"] {
+            assign(&mut table, host, SUBNETS_MAX).unwrap();
+        }
+        assert!(assign(&mut table, "1", SUBNETS_MAX + 1).unwrap_err().contains("at most"));
+        let subnets = |table: &mut Table, host| assign(table, host, SUBNETS_MAX).unwrap();
+        let [second, fourth] = ["2", "4"].map(|host| subnets(&mut table, host));
+        change(&mut table, |it| ["4", "2"].map(|host| it.release(host)));
+        assert_eq!(["5", "6"].map(|host| subnets(&mut table, host)), [fourth, second]);
+        assert!(assign(&mut table, "7", 1).is_err());
+    }
+}
