@@ -31,5 +31,5 @@ pub fn cgroup_notices() -> Vec<String> {
 /// What is missing.
 pub fn nftables() -> std::io::Result<()> {
     let chain = "chain probe { type nat hook postrouting priority 100; masquerade; }";
-    meros_agent_services::run_nft(&["--check"], &format!("table ip meros-probe {{ {chain}; }}\n"))
+    meros_agent_network::run_nft(&["--check"], &format!("table ip meros-probe {{ {chain}; }}\n"))
 }

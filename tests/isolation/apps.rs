@@ -84,7 +84,10 @@ async fn dev_runs_the_docker_example_without_a_daemon() {
     }
     assert_eq!(dev.terminated().await.code, Some(0));
     home.assert_nothing_left(Vec::new());
-    assert_eq!(shell("ip -o link show type bridge; nft list tables"), "");
+    assert_eq!(
+        shell("ip -o link show type bridge; nft list ruleset | grep -e meros -e accept$ || true"),
+        ""
+    );
 }
 
 #[tokio::test]

@@ -265,7 +265,12 @@ impl Host {
         drop(self.master);
         shell(&format!("! mountpoint -q {0} || umount {0}", self.home.join("agent")));
         self.home.assert_nothing_left(cgroups);
-        assert_eq!(shell("ip -o link show type bridge; nft list tables"), "");
+        assert_eq!(
+            shell(
+                "ip -o link show type bridge; nft list ruleset | grep -e meros -e accept$ || true"
+            ),
+            ""
+        );
     }
 }
 

@@ -1,1 +1,25 @@
-//! The devices, routes, addresses and packet rules of an agent's host.
+//! The devices, routes, addresses and packet rules of an agent's host. Everything here blocks.
+//!
+//! A [`Bridge`] connects containers of one host. `forwarding` keeps the host from becoming a router, and
+//! `firewall` lets our packets through the host's own rules. A [`Table`] is restored when another program removes it.
+//! [`order`] has the priority of every chain and the meaning of every mark, also those of other crates.
+//!
+//! It knows nothing of tasks or masters, and creates no namespaces.
+
+#![allow(missing_docs, reason = "only the crates of this workspace use it")]
+
+mod bridge;
+
+pub mod devices;
+mod firewall;
+mod forwarding;
+mod netlink;
+pub mod order;
+mod table_guard;
+mod tools;
+
+pub use bridge::{Access, Bridge, Endpoint, PortMapping};
+pub use firewall::Opening;
+pub use forwarding::{from_containers, guard_forwarding, release_forwarding, turn_forwarding_on};
+pub use table_guard::{Table, TableGuard};
+pub use tools::{forget_udp_flows, run_nft};

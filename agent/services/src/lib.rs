@@ -3,8 +3,7 @@
 //! Start at [`start`]. A `subscription` receives endpoints from a master: those with routes, and
 //! those whose names were asked for. They go into the `directory`, from which `dns` answers, and to
 //! the `balancer`. A `checkpoint` carries them over a restart. The `heartbeat` goes the other way.
-//! `forwarding` and `private_ports` keep other hosts from what isn't published. A `table_guard` has each
-//! nftables table restored when another program removes or replaces it.
+//! `private_ports` keeps other hosts from what isn't published.
 //!
 //! Of the agent's own tasks it knows only the private ports, so it also serves while the agent isn't registered.
 
@@ -21,14 +20,9 @@ mod subscription;
 mod balancer;
 mod dns;
 
-mod forwarding;
 mod private_ports;
-mod table_guard;
 
-pub use balancer::{forget_udp_flows, run_nft};
 pub use dns::{Resolver, respond_from_sample};
 pub use flags::Flags;
-pub use forwarding::{release_forwarding, turn_forwarding_on};
 pub use private_ports::PrivatePorts;
 pub use run::{AgentContext, Services, start};
-pub use table_guard::{Table, TableGuard};

@@ -11,6 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
+use meros_agent_network::order::PRIVATE_PORTS;
+use meros_agent_network::{Table, TableGuard, from_containers};
 use meros_proto::resources::{Range, Ranges};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
@@ -18,8 +20,6 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use crate::directory::{AGENTS, Directory};
-use crate::forwarding::from_containers;
-use crate::table_guard::{Table, TableGuard};
 
 pub(crate) const MASTERS: &str = "master.mesos.";
 /// Changes of the cluster's hosts within this time are applied together.
@@ -236,13 +236,13 @@ impl Filter {
             .map(|all| fill("members", all.iter().map(Ipv4Addr::to_string).collect()));
         let clients: String =
             self.clients.iter().map(|it| format!("ip saddr {it} accept\n")).collect();
-        // Priority -150 is between connection tracking and NAT. Docker also listens on IPv6 addresses.
+        // Docker also listens on IPv6 addresses.
         format!(
             "table {table} {{
                 set ports {{ type inet_service; }}
                 set members {{ type ipv4_addr; }}
                 chain admit {{ }}
-                chain incoming {{ type filter hook prerouting priority -150; }}
+                chain incoming {{ type filter hook prerouting priority {PRIVATE_PORTS}; }}
             }}
             flush table {table}
             table {table} {{

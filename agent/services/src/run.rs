@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_agent_network::{TableGuard, guard_forwarding};
 use meros_plugin_api::authz::Authorizer;
 use meros_proto::resources::Ranges;
 use meros_proto::services::{Filter, Update};
@@ -21,10 +22,8 @@ use crate::checkpoint::Checkpoint;
 use crate::directory::Directory;
 use crate::dns::{self, Resolver};
 use crate::flags::{Flags, LoadBalancer};
-use crate::forwarding;
 use crate::heartbeat::Heartbeats;
 use crate::subscription::{self, Masters};
-use crate::table_guard::TableGuard;
 
 /// How long after a change the checkpoint is written, and ports that were in use are tried again.
 const UPKEEP_DELAY: Duration = Duration::from_secs(2);
@@ -106,7 +105,7 @@ pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
         });
         let lost = Arc::clone(&applier.rules_lost);
         let mut guards = vec![
-            forwarding::guard_table(),
+            guard_forwarding(),
             agent.resolver.private_ports().open(agent.address, &flags.private_port_clients),
         ];
         let balancer = applier.balancer.as_ref();

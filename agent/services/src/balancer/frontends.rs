@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use ipnet::Ipv4Net;
+use meros_agent_network::TableGuard;
 use meros_proto::resources::Ranges;
 use meros_proto::services::FailedFrontend;
 use meros_services::Change;
@@ -22,7 +23,6 @@ use super::proxy::Proxy;
 use super::routes::{ANY_PORT, Routes};
 use crate::flags::{Flags, LoadBalancer};
 use crate::run::AgentContext;
-use crate::table_guard::TableGuard;
 
 /// Any program may listen on these.
 const PROXY_RANGE: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(127, 128, 0, 0), 9);

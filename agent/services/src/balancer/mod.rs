@@ -14,7 +14,5 @@ mod routes;
 
 mod nftables;
 mod proxy;
-mod tools;
 
 pub(crate) use frontends::Balancer;
-pub use tools::{forget_udp_flows, run_nft};

@@ -11,15 +11,17 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use ipnet::Ipv4Net;
+use meros_agent_network::order::{BALANCED, BALANCER, BALANCER_SOURCES, UNSERVED};
+use meros_agent_network::{
+    Opening, Table, forget_udp_flows, from_containers, release_forwarding, run_nft,
+    turn_forwarding_on,
+};
 use meros_services::routes::Protocol;
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
 use super::pool::Pool;
 use super::routes::ANY_PORT;
-use super::tools::{self, MARK, run_nft};
-use crate::forwarding::from_containers;
-use crate::table_guard::Table;
 
 /// Devices that lead only to containers of this host. A name like Docker's `br-*` may also be the LAN's.
 const BRIDGES: [&str; 2] = ["meros*", "docker0"];
@@ -97,7 +99,8 @@ impl Nftables {
 
     pub(super) fn remove(&self) {
         if self.table.remove() {
-            tools::revoke_forwarding(&self.table.to_string());
+            self.opening().close();
+            release_forwarding();
         }
     }
 
@@ -160,10 +163,13 @@ impl Nftables {
         if !gone.is_empty() {
             // Each call reads the kernel's whole table of connections, and the next change must not wait for that.
             spawn_blocking(|| {
-                gone.into_iter()
-                    .for_each(|(port, backend)| tools::forget_udp_flows(port, Some(backend)));
+                gone.into_iter().for_each(|(port, backend)| forget_udp_flows(port, Some(backend)));
             });
         }
+    }
+
+    fn opening(&self) -> Opening {
+        Opening::for_balancer(&self.table.to_string())
     }
 
     fn replace(&self) -> Status {
@@ -175,11 +181,10 @@ impl Nftables {
         }
         let all = self.pools.keys().map(|destination| (*destination, None)).collect();
         let script = self.skeleton() + &self.changes(&all, &self.rules.keys().cloned().collect());
-        match self
-            .table
-            .write(&script)
-            .and_then(|()| tools::allow_forwarding(&self.table.to_string()))
-        {
+        match self.table.write(&script).and_then(|()| {
+            self.opening().open();
+            turn_forwarding_on()
+        }) {
             Ok(()) => {
                 info!(table = %self.table, "the kernel balances connections");
                 Status::Installed
@@ -242,7 +247,7 @@ impl Nftables {
     /// Replaces the table by one without destinations.
     fn skeleton(&self) -> String {
         let (table, range, mark) =
-            (&self.table, self.range, format!("ct mark set ct mark | {MARK}"));
+            (&self.table, self.range, format!("ct mark set ct mark | {BALANCED}"));
         let (mut sets, mut dispatch, mut reject) = (String::new(), String::new(), String::new());
         for (chain, protocol) in ["tcp", "udp"]
             .iter()
@@ -272,8 +277,8 @@ impl Nftables {
             String::new()
         };
         let is_local = from_containers(self.here.ip());
-        // Priority -110 comes before the rules for containers' host ports. The client's address is kept
-        // wherever the replies pass this host anyway. What is still virtual after NAT has no backend.
+        // The client's address is kept wherever the replies pass this host anyway.
+        // What is still virtual after NAT has no backend.
         // Other hosts could route the range of named addresses here, and reach what isn't published.
         format!(
             "add table {table}
@@ -286,14 +291,14 @@ impl Nftables {
                     ip daddr {range} {mark} dnat to ip daddr map @containers
                 }}
                 chain incoming {{
-                    type nat hook prerouting priority -110
+                    type nat hook prerouting priority {BALANCER}
                     ip daddr != {range} goto dispatch
                     {is_local} goto dispatch
                 }}
-                chain own {{ type nat hook output priority -110; jump dispatch; }}
+                chain own {{ type nat hook output priority {BALANCER}; jump dispatch; }}
                 chain outgoing {{
-                    type nat hook postrouting priority 90
-                    ct mark & {MARK} == 0 accept
+                    type nat hook postrouting priority {BALANCER_SOURCES}
+                    ct mark & {BALANCED} == 0 accept
                     {of_containers}{to_containers}{from_here}
                     oifname != \"lo\" masquerade
                 }}
@@ -302,8 +307,8 @@ impl Nftables {
                     ip daddr {range} goto refuse
                     {reject}
                 }}
-                chain forwarded {{ type filter hook forward priority -10; ct state new jump unserved; }}
-                chain sent {{ type filter hook output priority -10; ct state new jump unserved; }}
+                chain forwarded {{ type filter hook forward priority {UNSERVED}; ct state new jump unserved; }}
+                chain sent {{ type filter hook output priority {UNSERVED}; ct state new jump unserved; }}
             }}\n"
         )
     }

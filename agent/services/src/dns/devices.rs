@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use ipnet::Ipv4Net;
+use meros_agent_network::devices::is_docker_network;
 
 /// Clients of other hosts can't make us list the devices more often.
 const LISTING_INTERVAL: Duration = Duration::from_millis(200);
@@ -39,18 +40,4 @@ pub(super) fn subnets(is_wanted: impl Fn(&str) -> bool) -> impl Iterator<Item = 
         let [address, mask] = [it.address, it.netmask].map(|it| Some(it?.as_sockaddr_in()?.ip()));
         Ipv4Net::with_netmask(address?, mask?).ok()
     })
-}
-
-/// The device that has an address.
-pub(crate) fn with_address(address: IpAddr) -> Option<String> {
-    let has_it = |it: &nix::ifaddrs::InterfaceAddress| {
-        it.address.and_then(|it| Some(it.as_sockaddr_in()?.ip())).is_some_and(|it| it == address)
-    };
-    Some(nix::ifaddrs::getifaddrs().ok()?.find(has_it)?.interface_name)
-}
-
-/// Bridges with other names may lead to other hosts.
-pub(crate) fn is_docker_network(device: &str) -> bool {
-    let id = device.strip_prefix("br-").unwrap_or_default();
-    id.len() == 12 && id.bytes().all(|digit| digit.is_ascii_hexdigit())
 }

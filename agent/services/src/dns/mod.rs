@@ -5,7 +5,7 @@
 
 mod resolver;
 
-pub(crate) mod devices;
+mod devices;
 mod forwarder;
 mod listener;
 mod zones;

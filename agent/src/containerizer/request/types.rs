@@ -3,10 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
+pub(crate) use meros_agent_network::PortMapping;
 use meros_images::PullRequest;
 use meros_plugin_api::container_runtime::TerminalSize;
 use meros_proto::v1;
-use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Default)]
 pub(crate) struct Request {
@@ -69,13 +69,6 @@ pub(crate) enum Network {
         address: Option<Ipv4Addr>,
         ports: Vec<PortMapping>,
     },
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PortMapping {
-    pub(crate) host: u16,
-    pub(crate) container: u16,
-    pub(crate) udp: bool,
 }
 
 #[derive(Debug)]

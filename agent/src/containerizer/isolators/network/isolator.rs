@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv4Addr;
+use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex};
 
-use meros_agent_services::{Resolver, TableGuard};
+use meros_agent_network::{Access, Bridge, TableGuard};
+use meros_agent_services::Resolver;
 use meros_launcher::setup::SetupStep;
 use meros_proto::containers::DEFAULT_BRIDGE;
 use tracing::warn;
 
-use super::bridge::Bridge;
-use super::nat::Access;
+use super::namespace;
 use super::proxy::PortProxy;
 use crate::containerizer::config::ContainerizerConfig;
 use crate::containerizer::isolators::isolator::{Container, Isolator, Plan};
@@ -73,7 +74,9 @@ impl Networks {
             plan.gateway = bridge.gateway().map(|it| it.addr());
             plan.name_server = bridge.gateway().and_then(|it| self.resolver.on_bridge(it));
             drop(bridge);
-            let namespace = plan.pass(endpoint.create_namespace()?);
+            let namespace = namespace::create()?;
+            endpoint.connect(namespace.as_fd())?;
+            let namespace = plan.pass(namespace);
             plan.setup.steps.push(SetupStep::EnterNetwork(namespace));
             plan.state.namespaces |= libc::CLONE_NEWNET;
         } else {
@@ -131,8 +134,10 @@ impl Isolator for Networks {
     fn recover(&self, running: &[Arc<LiveContainer>]) {
         let states = || running.iter().filter_map(|live| Some((live, live.state()?)));
         for (name, bridge) in &self.bridges {
-            let members: Vec<_> =
-                states().map(|it| it.1).filter(|it| it.bridge.as_ref() == Some(name)).collect();
+            let members = states().map(|it| it.1).filter(|it| it.bridge.as_ref() == Some(name));
+            let members = Vec::from_iter(members.filter_map(|it| {
+                Some((it.address?, if it.is_proxied { &[][..] } else { &it.ports }))
+            }));
             report(if members.is_empty() {
                 lock(bridge).remove()
             } else {

@@ -78,7 +78,7 @@ impl Table {
     }
 
     /// Blocks.
-    pub(crate) fn is_intact(&self) -> bool {
+    pub fn is_intact(&self) -> bool {
         let handle = self.handle.lock().unwrap_or_else(PoisonError::into_inner);
         self.has_rules() && (handle.is_none() || self.read_handle() == *handle)
     }

@@ -1,21 +1,19 @@
 //! One bridge and its addresses. The host is changed only when the first container joins.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::net::Ipv4Addr;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::BorrowedFd;
 
 use ipnet::Ipv4Net;
-use meros_agent_services::{Table, release_forwarding};
-use meros_images::Digest;
-use rustix::thread::{UnshareFlags, unshare_unsafe};
+use netlink_packet_route::link::{InfoKind, LinkAttribute};
 use tracing::{info, warn};
 
-use super::nat::{Access, Nat};
-use super::netlink::Netlink;
-use crate::containerizer::request::PortMapping;
-use crate::containerizer::state::State;
+use super::nat::{Access, Nat, PortMapping};
+use crate::netlink::{MAIN_TABLE, Netlink, Route, hardware_address};
+use crate::tools::digest;
+use crate::{Table, release_forwarding};
 
 const POOL: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(172, 30, 0, 0), 16);
 /// A Linux bridge has at most 1,023 ports.
@@ -23,7 +21,7 @@ const PREFIX_LENGTH: u8 = 22;
 const OWN_NAMESPACE: &str = "/proc/thread-self/ns/net";
 
 #[derive(Debug)]
-pub(super) struct Bridge {
+pub struct Bridge {
     /// Of the device and of the nftables table.
     name: String,
     subnet: Option<Ipv4Net>,
@@ -38,21 +36,15 @@ pub(super) struct Bridge {
 }
 
 /// A container's place on a bridge.
-pub(super) struct Endpoint {
-    pub(super) address: Ipv4Net,
+pub struct Endpoint {
+    pub address: Ipv4Net,
     gateway: Ipv4Addr,
     bridge: u32,
 }
 
 impl Bridge {
-    pub(super) fn new(
-        instance: &str,
-        network: &str,
-        subnet: Option<Ipv4Net>,
-        access: Access,
-    ) -> Self {
-        let name =
-            format!("meros{}", &Digest::of(format!("{instance}/{network}").as_bytes()).hex()[..10]);
+    pub fn new(instance: &str, network: &str, subnet: Option<Ipv4Net>, access: Access) -> Self {
+        let name = format!("meros{}", digest(&format!("{instance}/{network}"), 10));
         Self {
             table: Nat::table(&name),
             name,
@@ -65,7 +57,7 @@ impl Bridge {
         }
     }
 
-    pub(super) fn allocate(&mut self, wanted: Option<Ipv4Addr>) -> io::Result<Endpoint> {
+    pub fn allocate(&mut self, wanted: Option<Ipv4Addr>) -> io::Result<Endpoint> {
         let (gateway, bridge) = self.device.map_or_else(|| self.create(&[]), Ok)?;
         let is_free = |it: &Ipv4Addr| {
             *it != gateway.addr()
@@ -89,20 +81,20 @@ impl Bridge {
     }
 
     /// The bridge's own address, once it exists.
-    pub(super) fn gateway(&self) -> Option<Ipv4Net> {
+    pub fn gateway(&self) -> Option<Ipv4Net> {
         self.device.map(|(gateway, _)| gateway)
     }
 
-    pub(super) fn has_nat(&self) -> bool {
+    pub fn has_nat(&self) -> bool {
         self.nat.is_some()
     }
 
-    pub(super) fn table(&self) -> Table {
+    pub fn table(&self) -> Table {
         self.table.clone()
     }
 
     /// Writes the table again, or removes it if there is to be none.
-    pub(super) fn restore_nat(&self) -> io::Result<()> {
+    pub fn restore_nat(&self) -> io::Result<()> {
         if self.nat.is_none() {
             self.table.remove();
         }
@@ -110,44 +102,48 @@ impl Bridge {
     }
 
     /// False if the kernel can't forward the ports.
-    pub(super) fn publish(&mut self, address: Ipv4Addr, ports: &[PortMapping]) -> io::Result<bool> {
+    pub fn publish(&mut self, address: Ipv4Addr, ports: &[PortMapping]) -> io::Result<bool> {
         self.nat.as_mut().map_or(Ok(false), |nat| nat.publish(address, ports).map(|()| true))
     }
 
-    pub(super) fn release(&mut self, address: Ipv4Addr, ports: &[PortMapping]) -> io::Result<()> {
+    pub fn release(&mut self, address: Ipv4Addr, ports: &[PortMapping]) -> io::Result<()> {
         self.used.remove(&address);
         self.nat.as_mut().map_or(Ok(()), |nat| nat.withdraw(address, ports))
     }
 
-    pub(super) fn recover(&mut self, members: &[&State]) -> io::Result<()> {
-        self.used = members.iter().filter_map(|state| state.address).collect();
+    /// Each member is a container's address, and the ports that the kernel forwards to it.
+    pub fn recover(&mut self, members: &[(Ipv4Addr, &[PortMapping])]) -> io::Result<()> {
+        self.used = members.iter().map(|(address, _)| *address).collect();
         self.create(members).map(drop)
     }
 
     /// The table goes first, so that the device marks whatever is left.
-    pub(super) fn remove(&mut self) -> io::Result<()> {
+    pub fn remove(&mut self) -> io::Result<()> {
         let Ok(index) = nix::net::if_::if_nametoindex(&*self.name) else { return Ok(()) };
         (self.device, self.nat) = (None, None);
         self.table.remove();
+        Nat::opening(&self.name).close();
         Netlink::open()?.delete_link(index)?;
         release_forwarding();
         Ok(())
     }
 
     /// Completes what exists.
-    fn create(&mut self, members: &[&State]) -> io::Result<(Ipv4Net, u32)> {
+    fn create(&mut self, members: &[(Ipv4Addr, &[PortMapping])]) -> io::Result<(Ipv4Net, u32)> {
         // Agents of one host choose their subnets in turn.
         let host = File::open(OWN_NAMESPACE)?;
         host.lock()?;
-        let subnet = self.choose_subnet()?;
+        let netlink = Netlink::open()?;
+        let subnet = self.choose_subnet(&netlink)?;
         let gateway = Ipv4Net::new_assert(
             Ipv4Addr::from_bits(subnet.network().to_bits() + 1),
             subnet.prefix_len(),
         );
-        let netlink = Netlink::open()?;
+        let own = vec![LinkAttribute::Address(hardware_address(gateway.addr()))];
         let index = netlink
             .index(&self.name)
-            .or_else(|_| netlink.add_bridge(&self.name, gateway.addr()))?;
+            .or_else(|_| netlink.add_link(&self.name, (InfoKind::Bridge, None), own))?;
+        netlink.set_up(index)?;
         netlink.add_address(index, gateway)?;
         host.unlock()?;
         self.nat = Nat::create((&self.name, self.table()), subnet, self.access, members)
@@ -157,20 +153,17 @@ impl Bridge {
         Ok(*self.device.insert((gateway, index)))
     }
 
-    fn choose_subnet(&self) -> io::Result<Ipv4Net> {
-        let table = fs::read_to_string("/proc/thread-self/net/route")?;
-        let routes: Vec<_> = table.lines().filter_map(route).collect();
-        if let Some(subnet) =
-            routes.iter().find(|(device, _)| *device == self.name).map(|it| it.1).or(self.subnet)
-        {
+    fn choose_subnet(&self, netlink: &Netlink) -> io::Result<Ipv4Net> {
+        let mut routes = netlink.routes()?;
+        routes.retain(|it| it.table == MAIN_TABLE && !it.is_default());
+        let own = netlink
+            .link(&self.name)?
+            .and_then(|own| routes.iter().find(|it| it.device == own.index));
+        if let Some(subnet) = own.map(|it| it.to).or(self.subnet) {
             return Ok(subnet);
         }
-        // The widest routes are defaults, also a VPN's two halves.
-        let is_free = |it: &Ipv4Net| {
-            !routes
-                .iter()
-                .any(|(_, used)| used.prefix_len() > 1 && (used.contains(it) || it.contains(used)))
-        };
+        let is_free =
+            |it: &Ipv4Net| !routes.iter().any(|used| used.to.contains(it) || it.contains(&used.to));
         let free = POOL.subnets(PREFIX_LENGTH).into_iter().flatten().find(is_free);
         free.ok_or_else(|| {
             io::Error::other(format!(
@@ -181,33 +174,21 @@ impl Bridge {
 }
 
 impl Endpoint {
-    /// A new network namespace whose `eth0` is on the bridge.
-    #[expect(unsafe_code, reason = "unshare(2) is unsafe for other flags")]
-    pub(super) fn create_namespace(&self) -> io::Result<OwnedFd> {
-        let create = || -> io::Result<_> {
-            // SAFETY: descriptors stay shared, and the thread ends.
-            unsafe { unshare_unsafe(UnshareFlags::NEWNET)? };
-            // The bridge has no IPv6, and would flood each container's solicitations to all others.
-            let _ = fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");
-            Ok((File::open(OWN_NAMESPACE)?, Netlink::open()?))
-        };
-        let (namespace, inside) = std::thread::Builder::new()
-            .spawn(create)?
-            .join()
-            .map_err(|_| io::ErrorKind::Other)??;
-        Netlink::open()?.add_veth(self.bridge, namespace.as_fd(), self.address.addr())?;
+    /// Gives a network namespace an `eth0` on the bridge.
+    pub fn connect(&self, namespace: BorrowedFd<'_>) -> io::Result<()> {
+        let (host, inside) = (Netlink::open()?, Netlink::open_in(namespace)?);
+        // The host's end has a random name, since that of an ended container stays for a moment.
+        let name = format!("veth{:011x}", rand::random::<u64>() >> 20);
+        let on_bridge = vec![LinkAttribute::Controller(self.bridge)];
+        let mtu = host.default_mtu()?;
+        let port = host.add_veth(&name, on_bridge, (namespace, self.address.addr()), mtu)?;
+        // So that a container reaches its own published ports.
+        host.set_hairpin(port)?;
+        host.set_up(port)?;
         let device = inside.index("eth0")?;
         inside.set_up(device)?;
         inside.add_address(device, self.address)?;
-        inside.add_default_route(self.gateway)?;
-        Ok(namespace.into())
+        let default = Route::new(MAIN_TABLE, Ipv4Net::default(), device);
+        inside.add_route(Route { via: Some(self.gateway), ..default })
     }
-}
-
-fn route(line: &str) -> Option<(&str, Ipv4Net)> {
-    let columns: Vec<&str> = line.split_whitespace().collect();
-    let address = |index: usize| {
-        Some(Ipv4Addr::from(u32::from_str_radix(columns.get(index)?, 16).ok()?.to_ne_bytes()))
-    };
-    Some((columns.first()?, Ipv4Net::with_netmask(address(1)?, address(7)?).ok()?))
 }

@@ -1,14 +1,8 @@
-//! The host's programs for packet rules: `nft`, and `iptables` and `conntrack` where they exist.
-//! Everything here blocks.
+//! The host's programs for packet rules: `nft`, and `conntrack` where it exists.
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
-
-use crate::forwarding::{release_forwarding, turn_forwarding_on};
-
-/// The bit of the connection mark that balanced connections have.
-pub(super) const MARK: &str = "0x2000";
 
 /// Runs a script as one transaction.
 ///
@@ -41,21 +35,6 @@ pub fn run_nft(options: &[&str], script: &str) -> io::Result<()> {
     Err(io::Error::other(format!("nft: {}", complaint.lines().next().unwrap_or_default())))
 }
 
-/// Lets balanced connections pass the host. Docker drops all other forwarded packets in a table of
-/// iptables, which no rule in ours can overrule.
-pub(super) fn allow_forwarding(table: &str) -> io::Result<()> {
-    if !forwarding_rule("--check", table) {
-        forwarding_rule("--insert", table);
-    }
-    turn_forwarding_on()
-}
-
-/// Undoes [`allow_forwarding`], once the table is gone.
-pub(super) fn revoke_forwarding(table: &str) {
-    forwarding_rule("--delete", table);
-    release_forwarding();
-}
-
 /// Makes the kernel translate the UDP flows to a port anew: all of them, or those that went to a `backend`.
 /// A flow otherwise keeps its destination for as long as its client sends.
 pub fn forget_udp_flows(port: u16, backend: Option<SocketAddr>) {
@@ -66,13 +45,12 @@ pub fn forget_udp_flows(port: u16, backend: Option<SocketAddr>) {
     succeeds(Command::new("conntrack").args(flows.split(' ')));
 }
 
-fn forwarding_rule(verb: &str, table: &str) -> bool {
-    let rule = format!(
-        "--wait 5 {verb} FORWARD -m connmark --mark {MARK}/{MARK} -j ACCEPT -m comment --comment"
-    );
-    succeeds(Command::new("iptables").args(rule.split(' ')).arg(table))
+pub(crate) fn succeeds(command: &mut Command) -> bool {
+    command.stdin(Stdio::null()).output().is_ok_and(|output| output.status.success())
 }
 
-fn succeeds(command: &mut Command) -> bool {
-    command.stdin(Stdio::null()).output().is_ok_and(|output| output.status.success())
+/// Hexadecimal digits that stand for a text in the name of a device, set or chain.
+pub(crate) fn digest(text: &str, digits: usize) -> String {
+    let hash = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
+    hash.as_ref().iter().take(digits / 2).map(|byte| format!("{byte:02x}")).collect()
 }

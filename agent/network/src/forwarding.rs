@@ -13,9 +13,10 @@ use std::process::{Command, Stdio};
 
 use tracing::{info, warn};
 
-use crate::balancer::run_nft;
-use crate::dns::devices;
+use crate::devices;
+use crate::order::FORWARDED;
 use crate::table_guard::{Table, TableGuard};
+use crate::tools::run_nft;
 
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 const DEVICE_SETTINGS: &str = "/proc/sys/net/ipv4/conf";
@@ -35,7 +36,7 @@ const GUEST_BRIDGES: [&str; 8] =
 /// It is off, and can't be changed or guarded.
 pub fn turn_forwarding_on() -> io::Result<()> {
     let _turn = take_turn()?;
-    let (is_on, devices) = (is_on(FORWARDING), devices()?);
+    let (is_on, devices) = (is_on(FORWARDING), devices::all()?);
     let forwards =
         |(_, name): &(u32, String)| self::is_on(&format!("{DEVICE_SETTINGS}/{name}/forwarding"));
     let newest = match noted() {
@@ -56,11 +57,11 @@ pub fn turn_forwarding_on() -> io::Result<()> {
 }
 
 /// Restores the table for as long as forwarding is on because of Meros.
-pub(crate) fn guard_table() -> TableGuard {
+pub fn guard_forwarding() -> TableGuard {
     let restore = || {
         let _turn = take_turn()?;
         match noted().filter(|_| is_on(FORWARDING) && !table().is_intact()) {
-            Some(newest) => write_table(&devices()?, newest),
+            Some(newest) => write_table(&devices::all()?, newest),
             None => Ok(()),
         }
     };
@@ -74,7 +75,9 @@ pub(crate) fn guard_table() -> TableGuard {
 /// Call it after removing such a table. Turns forwarding off again if Meros turned it on, unless another
 /// agent, or a program that has come since, may rely on it.
 pub fn release_forwarding() {
-    let (Ok(_turn), Some(newest), Ok(devices)) = (take_turn(), noted(), devices()) else { return };
+    let (Ok(_turn), Some(newest), Ok(devices)) = (take_turn(), noted(), devices::all()) else {
+        return;
+    };
     let may_rely =
         |(index, name): &(u32, String)| is_for_guests(name) || (*index > newest && !is_veth(name));
     if devices.iter().any(may_rely) || may_have_balancer() {
@@ -87,9 +90,8 @@ pub fn release_forwarding() {
 }
 
 /// Matches packets of this host's containers: from a bridge, unless that has the agent's address `here`.
-pub(crate) fn from_containers(here: IpAddr) -> String {
-    // An address's label may be `DEVICE:ALIAS`.
-    let own = devices::with_address(here).and_then(|label| quoted(label.split(':').next()?));
+pub fn from_containers(here: IpAddr) -> String {
+    let own = devices::with_address(here).and_then(|device| quoted(&device));
     format!(
         "meta iifkind \"bridge\"{}",
         own.map(|it| format!(" iifname != {it}")).unwrap_or_default()
@@ -115,7 +117,7 @@ fn write_table(devices: &[(u32, String)], newest: u32) -> io::Result<()> {
         delete table {TABLE}
         table {TABLE} {{
             chain forwarded {{
-                type filter hook forward priority 10; policy drop
+                type filter hook forward priority {FORWARDED}; policy drop
                 ct state established,related accept
                 ct status dnat accept
                 meta iifkind \"bridge\" iifname != {{ {closed} }} accept
@@ -156,12 +158,6 @@ fn noted() -> Option<u32> {
 
 fn is_on(setting: &str) -> bool {
     fs::read(setting).is_ok_and(|value| value.starts_with(b"1"))
-}
-
-/// Indexes and names. The kernel counts indexes up.
-fn devices() -> io::Result<Vec<(u32, String)>> {
-    let all = nix::net::if_::if_nameindex()?;
-    Ok(all.iter().map(|it| (it.index(), it.name().to_string_lossy().into_owned())).collect())
 }
 
 /// Agents of one host take turns until the file is dropped.

@@ -6,26 +6,36 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use ipnet::Ipv4Net;
-use meros_agent_services::{Table, forget_udp_flows, run_nft, turn_forwarding_on};
+use nix::libc;
+use serde::{Deserialize, Serialize};
 
-use crate::containerizer::request::PortMapping;
-use crate::containerizer::state::State;
+use crate::order::{BRIDGE_SOURCES, FORWARDED, HOST_PORTS, SOURCE_CHECK};
+use crate::{Opening, Table, forget_udp_flows, run_nft, turn_forwarding_on};
 
 /// A protocol and a port of the host.
 type Key = (i32, u16);
 
+/// It is stored in the state of containers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PortMapping {
+    pub host: u16,
+    pub container: u16,
+    pub udp: bool,
+}
+
 /// How other hosts reach the containers of a bridge.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Access {
+pub struct Access {
     /// Where their ports are published.
-    pub(super) publish_address: Ipv4Addr,
+    pub publish_address: Ipv4Addr,
     /// Whether hosts with a route to the subnet reach all of their ports.
-    pub(super) is_routed: bool,
+    pub is_routed: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Nat {
     table: Table,
+    opening: Opening,
     /// Replaces the table by one without ports.
     skeleton: String,
     /// The map. A port may be given to a new container before the old one is released.
@@ -37,7 +47,7 @@ impl Nat {
         (bridge, table): (&str, Table),
         subnet: Ipv4Net,
         Access { publish_address, is_routed }: Access,
-        members: &[&State],
+        published: &[(Ipv4Addr, &[PortMapping])],
     ) -> io::Result<Self> {
         let local = match publish_address {
             Ipv4Addr::UNSPECIFIED => "fib daddr type local".to_owned(),
@@ -51,12 +61,12 @@ impl Nat {
             table ip {bridge} {{
                 map ports {{ type inet_proto . inet_service : ipv4_addr . inet_service; }}
                 chain guard {{
-                    type filter hook prerouting priority -300
+                    type filter hook prerouting priority {SOURCE_CHECK}
                     iifname {bridge} ip daddr 127.0.0.0/8 drop
                     iifname {bridge} ip saddr 127.0.0.0/8 drop
                 }}
                 chain forwarded {{
-                    type filter hook forward priority 10
+                    type filter hook forward priority {FORWARDED}
                     oifname != {bridge} accept
                     ct state established,related accept
                     ct status dnat accept
@@ -64,21 +74,18 @@ impl Nat {
                     iifname docker0 accept
                     {unasked}
                 }}
-                chain incoming {{ type nat hook prerouting priority -100; ip daddr != 127.0.0.0/8 {forward}; }}
-                chain own {{ type nat hook output priority -100; {forward}; }}
+                chain incoming {{ type nat hook prerouting priority {HOST_PORTS}; ip daddr != 127.0.0.0/8 {forward}; }}
+                chain own {{ type nat hook output priority {HOST_PORTS}; {forward}; }}
                 chain outgoing {{
-                    type nat hook postrouting priority 100
+                    type nat hook postrouting priority {BRIDGE_SOURCES}
                     ip saddr {subnet} ip daddr != {subnet} oifname != {bridge} masquerade
                     ip saddr {{ 127.0.0.0/8, {subnet} }} ip daddr {subnet} ct status dnat masquerade
                 }}
             }}\n"
         );
-        let members = members.iter().filter(|it| !it.is_proxied);
-        let ports = members
-            .filter_map(|state| Some(elements(state.address?, &state.ports)))
-            .flatten()
-            .collect();
-        let nat = Self { table, skeleton, ports };
+        let ports =
+            published.iter().flat_map(|(address, ports)| elements(*address, ports)).collect();
+        let nat = Self { table, opening: Self::opening(bridge), skeleton, ports };
         nat.write()?;
         // For ports on 127.0.0.1. The chain `guard` keeps containers from using it to reach the host's loopback.
         fs::write(format!("/proc/sys/net/ipv4/conf/{bridge}/route_localnet"), "1")?;
@@ -90,10 +97,15 @@ impl Nat {
         Table::new(format!("ip {bridge}"), "guard")
     }
 
+    pub(super) fn opening(bridge: &str) -> Opening {
+        Opening::for_devices(bridge, bridge)
+    }
+
     /// Replaces the table in one transaction.
     pub(super) fn write(&self) -> io::Result<()> {
         let additions = self.ports.iter().map(|(key, target)| self.addition(*key, *target));
         self.table.write(&(self.skeleton.clone() + &String::from_iter(additions)))?;
+        self.opening.open();
         redirect_flows(self.ports.keys().copied());
         Ok(())
     }

@@ -1,0 +1,75 @@
+//! Lets our packets through the host's firewall. Docker, ufw and firewalld drop packets in tables of their
+//! own, which no rule in ours can overrule. Our own tables still decide what passes.
+
+use std::process::{Command, Stdio};
+
+use tracing::warn;
+
+use crate::order::BALANCED;
+use crate::tools::succeeds;
+
+/// Rules for iptables and settings for firewalld. A program that the host lacks is left out.
+#[derive(Debug, Clone)]
+pub struct Opening {
+    /// The comment of each rule.
+    owner: String,
+    /// Each is a chain and a match.
+    rules: Vec<String>,
+    /// Each is a zone's option, and what follows `--add-` and `--remove-`.
+    settings: Vec<(Option<&'static str>, String)>,
+}
+
+impl Opening {
+    pub fn for_balancer(table: &str) -> Self {
+        let rule = format!("FORWARD -m connmark --mark {BALANCED:#x}/{BALANCED:#x}");
+        Self { owner: table.to_owned(), rules: vec![rule], settings: Vec::new() }
+    }
+
+    /// What containers send and receive, and their DNS queries. A final `+` stands for any text.
+    pub(crate) fn for_devices(owner: &str, devices: &str) -> Self {
+        let forwarded = ["-i", "-o"].map(|way| format!("FORWARD {way} {devices}"));
+        let dns = ["udp", "tcp"].map(|it| format!("INPUT -i {devices} -p {it} --dport 53"));
+        let settings = vec![(Some("--zone=trusted"), format!("interface={devices}"))];
+        Self { owner: owner.to_owned(), rules: [forwarded, dns].concat(), settings }
+    }
+
+    /// Adds what is missing.
+    pub fn open(&self) {
+        for rule in self.rules.iter().filter(|rule| !self.iptables("--check", rule)) {
+            self.iptables("--insert", rule);
+        }
+        if !self.firewalld("add") {
+            warn!(owner = self.owner, "firewalld refused our devices, and may block containers");
+        }
+    }
+
+    pub fn close(&self) {
+        self.rules.iter().for_each(|rule| _ = self.iptables("--delete", rule));
+        self.firewalld("remove");
+    }
+
+    fn iptables(&self, verb: &str, rule: &str) -> bool {
+        let rule = format!("--wait 5 {verb} {rule} -j ACCEPT -m comment --comment");
+        succeeds(Command::new("iptables").args(rule.split(' ')).arg(&self.owner))
+    }
+
+    /// False if it runs and refuses. A reload keeps only what is permanent.
+    fn firewalld(&self, verb: &str) -> bool {
+        let command = || {
+            let mut command = Command::new("firewall-cmd");
+            command.stdin(Stdio::null());
+            command
+        };
+        if self.settings.is_empty() || !succeeds(command().arg("--state")) {
+            return true;
+        }
+        let mut is_done = true;
+        for (zone, setting) in &self.settings {
+            for scope in [None, Some("--permanent")] {
+                is_done &=
+                    succeeds(command().args(scope).args(zone).arg(format!("--{verb}-{setting}")));
+            }
+        }
+        is_done
+    }
+}

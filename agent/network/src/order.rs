@@ -1,0 +1,41 @@
+//! The priorities of all our nftables chains, by hook and in the order in which a packet passes them, and our marks.
+//!
+//! The kernel tracks connections at -200. Of the NAT chains of one hook, the first that translates is the last to run.
+
+/// Prerouting: drops forged addresses before they are tracked.
+pub const SOURCE_CHECK: i32 = -300;
+/// Prerouting: sees a private port before any runtime translates it.
+pub const PRIVATE_PORTS: i32 = -150;
+/// Output: marks the host's own packets before NAT routes them anew.
+pub const OWN_MARK: i32 = -150;
+/// Prerouting and output, NAT: the addresses of services in the cluster network.
+pub const SERVICE_ADDRESSES: i32 = -120;
+/// Prerouting and output, NAT: virtual addresses, and ports that are published on every agent.
+pub const BALANCER: i32 = -110;
+/// Prerouting and output, NAT. Docker's have the same priority.
+pub const HOST_PORTS: i32 = -100;
+/// Prerouting: the cluster network's filter. It knows the real destination, and its mark selects the route.
+pub const POLICY: i32 = -90;
+
+/// Forward and output: refuses what is still virtual after NAT.
+pub const UNSERVED: i32 = -10;
+/// Forward: after the host's firewall.
+pub const FORWARDED: i32 = 10;
+
+/// Postrouting, NAT: the cluster network keeps its members' addresses from the masquerading that follows.
+pub const MEMBER_SOURCES: i32 = 80;
+/// Postrouting, NAT.
+pub const BALANCER_SOURCES: i32 = 90;
+/// Postrouting, NAT.
+pub const BRIDGE_SOURCES: i32 = 100;
+/// Postrouting: the last look at a packet.
+pub const LEAVING: i32 = 110;
+
+/// Connection mark: a load balancer chose the destination.
+pub const BALANCED: u32 = 0x2000;
+/// Connection mark: the client asked for a port that is published on every agent.
+pub const PUBLIC: u32 = 0x0080;
+/// Packet mark: the cluster network's filter has allowed it.
+pub const ALLOWED: u32 = 0x1000;
+/// Packet and connection mark: it goes to a host port of another host's member, through the tunnel.
+pub const TUNNELLED: u32 = 0x0040;
