@@ -33,6 +33,12 @@ impl Opening {
         Self { owner: owner.to_owned(), rules: [forwarded, dns].concat(), settings }
     }
 
+    pub(crate) fn with_udp_port(mut self, port: u16) -> Self {
+        self.rules.push(format!("INPUT -p udp --dport {port}"));
+        self.settings.push((None, format!("port={port}/udp")));
+        self
+    }
+
     /// Adds what is missing.
     pub fn open(&self) {
         for rule in self.rules.iter().filter(|rule| !self.iptables("--check", rule)) {

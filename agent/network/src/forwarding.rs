@@ -13,8 +13,9 @@ use std::process::{Command, Stdio};
 
 use tracing::{info, warn};
 
+use crate::cluster::{self, DEVICES};
 use crate::devices;
-use crate::order::FORWARDED;
+use crate::order::{ALLOWED, FORWARDED};
 use crate::table_guard::{Table, TableGuard};
 use crate::tools::run_nft;
 
@@ -45,9 +46,8 @@ pub fn turn_forwarding_on() -> io::Result<()> {
         Some(newest) if is_on => newest,
         _ => devices.iter().map(|(index, _)| *index).max().unwrap_or(0).min(INDEX_MASK),
     };
-    if !is_on || !table().is_intact() {
-        write_table(&devices, newest)?;
-    }
+    // An older agent may have written the one that exists.
+    write_table(&devices, newest)?;
     if !is_on {
         fs::write(NOTE, (OURS | newest).to_string())?;
         fs::write(FORWARDING, "1")?;
@@ -80,7 +80,7 @@ pub fn release_forwarding() {
     };
     let may_rely =
         |(index, name): &(u32, String)| is_for_guests(name) || (*index > newest && !is_veth(name));
-    if devices.iter().any(may_rely) || may_have_balancer() {
+    if devices.iter().any(may_rely) || may_have_other_tables() {
         return;
     }
     if fs::write(FORWARDING, "0").and_then(|()| fs::write(NOTE, "0")).is_ok() {
@@ -89,13 +89,12 @@ pub fn release_forwarding() {
     }
 }
 
-/// Matches packets of this host's containers: from a bridge, unless that has the agent's address `here`.
-pub fn from_containers(here: IpAddr) -> String {
+/// Rules with this verdict for packets of this host's containers and of the cluster network's members.
+/// A bridge that has the agent's address `here` leads to other hosts.
+pub fn for_containers(here: IpAddr, verdict: &str) -> String {
     let own = devices::with_address(here).and_then(|device| quoted(&device));
-    format!(
-        "meta iifkind \"bridge\"{}",
-        own.map(|it| format!(" iifname != {it}")).unwrap_or_default()
-    )
+    let others = own.map(|it| format!(" iifname != {it}")).unwrap_or_default();
+    format!("meta iifkind \"bridge\"{others} {verdict}\niifname \"{DEVICES}*\" {verdict}")
 }
 
 /// Any agent of the host may have written it, and a saved copy is as good.
@@ -120,6 +119,7 @@ fn write_table(devices: &[(u32, String)], newest: u32) -> io::Result<()> {
                 type filter hook forward priority {FORWARDED}; policy drop
                 ct state established,related accept
                 ct status dnat accept
+                meta mark & {ALLOWED} != 0 accept
                 meta iifkind \"bridge\" iifname != {{ {closed} }} accept
                 meta iifkind \"bridge\" iifname . oifname {{ {pairs} }} accept
                 oifname \"meros*\" accept
@@ -144,10 +144,13 @@ fn is_veth(device: &str) -> bool {
     device.starts_with("veth")
 }
 
-fn may_have_balancer() -> bool {
+fn may_have_other_tables() -> bool {
     let listed = Command::new("nft").args(["list", "tables"]).stdin(Stdio::null()).output();
     !listed.is_ok_and(|it| {
-        it.status.success() && !String::from_utf8_lossy(&it.stdout).contains("meros_services")
+        let tables = String::from_utf8_lossy(&it.stdout);
+        it.status.success()
+            && !tables.contains("meros_services")
+            && !tables.contains(cluster::TABLE)
     })
 }
 

@@ -1,7 +1,8 @@
 //! The devices, routes, addresses and packet rules of an agent's host. Everything here blocks.
 //!
-//! A [`Bridge`] connects containers of one host. `forwarding` keeps the host from becoming a router, and
-//! `firewall` lets our packets through the host's own rules. A [`Table`] is restored when another program removes it.
+//! A [`Bridge`] connects containers of one host, and the [`ClusterNetwork`] those of all hosts.
+//! `forwarding` keeps the host from becoming a router, and `firewall` lets our packets through the host's own rules.
+//! A [`Table`] is restored when another program removes it.
 //! [`order`] has the priority of every chain and the meaning of every mark, also those of other crates.
 //!
 //! It knows nothing of tasks or masters, and creates no namespaces.
@@ -9,6 +10,7 @@
 #![allow(missing_docs, reason = "only the crates of this workspace use it")]
 
 mod bridge;
+mod cluster;
 
 pub mod devices;
 mod firewall;
@@ -19,7 +21,8 @@ mod table_guard;
 mod tools;
 
 pub use bridge::{Access, Bridge, Endpoint, PortMapping};
+pub use cluster::{ClusterNetwork, Config, DEFAULT_TUNNEL_PORT, gateway};
 pub use firewall::Opening;
-pub use forwarding::{from_containers, guard_forwarding, release_forwarding, turn_forwarding_on};
+pub use forwarding::{for_containers, guard_forwarding, release_forwarding, turn_forwarding_on};
 pub use table_guard::{Table, TableGuard};
 pub use tools::{forget_udp_flows, run_nft};

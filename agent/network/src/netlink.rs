@@ -15,13 +15,16 @@ use netlink_packet_route::link::{
     InfoBridgePort, InfoData, InfoKind, InfoPortData, InfoVeth, LinkAttribute, LinkFlags, LinkInfo,
     LinkMessage,
 };
+use netlink_packet_route::neighbour::{
+    NeighbourAddress, NeighbourAttribute, NeighbourMessage, NeighbourState,
+};
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
     RouteType,
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage as Message};
-use netlink_sys::Socket;
 use netlink_sys::protocols::NETLINK_ROUTE;
+use netlink_sys::{Socket, SocketAddr};
 use nix::libc;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
@@ -35,10 +38,11 @@ const ETHERNET_MTU: u32 = 1500;
 pub(crate) struct Netlink(Socket);
 
 /// What we read of a device. The rest isn't parsed, so that no driver's attributes can make that fail.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Link {
     pub(crate) index: u32,
     pub(crate) mtu: u32,
+    pub(crate) is_up: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,6 +80,13 @@ impl Netlink {
         let mut socket = Socket::new(protocol)?;
         socket.bind_auto()?;
         Ok(Self(socket))
+    }
+
+    /// The kernel's announcements of our changes carry it.
+    pub(crate) fn port(&self) -> io::Result<u32> {
+        let mut address = SocketAddr::new(0, 0);
+        self.0.get_address(&mut address)?;
+        Ok(address.port_number())
     }
 
     pub(crate) fn link(&self, name: &str) -> io::Result<Option<Link>> {
@@ -136,6 +147,10 @@ impl Netlink {
         self.change(Message::SetLink(message), 0)
     }
 
+    pub(crate) fn set_mtu(&self, device: u32, mtu: u32) -> io::Result<()> {
+        self.change(Message::SetLink(link(device, [LinkAttribute::Mtu(mtu)])), 0)
+    }
+
     pub(crate) fn delete_link(&self, device: u32) -> io::Result<()> {
         self.delete(Message::DelLink(link(device, [])))
     }
@@ -146,6 +161,25 @@ impl Netlink {
 
     pub(crate) fn add_route(&self, route: Route) -> io::Result<()> {
         self.change(Message::NewRoute(route.message()), PUT)
+    }
+
+    pub(crate) fn delete_route(&self, route: Route) -> io::Result<()> {
+        let mut message = route.message();
+        // Any scope matches.
+        message.header.scope = RouteScope::NoWhere;
+        self.delete(Message::DelRoute(message))
+    }
+
+    /// It is permanent.
+    pub(crate) fn add_neighbour(
+        &self,
+        device: u32,
+        address: Ipv4Addr,
+        hardware: Vec<u8>,
+    ) -> io::Result<()> {
+        let mut message = neighbour_message(device, address);
+        message.attributes.push(NeighbourAttribute::LinkLayerAddress(hardware));
+        self.change(Message::NewNeighbour(message), PUT)
     }
 
     /// Those of IPv4, in all tables.
@@ -234,7 +268,17 @@ impl NetlinkDeserializable for Link {
         let (header, attributes) =
             payload.split_at_checked(size_of::<libc::ifinfomsg>()).ok_or("a short message")?;
         let mtu = NlasIterator::new(attributes).flatten().find(|it| it.kind() == libc::IFLA_MTU);
-        Ok(Self { index: parse_u32(&header[4..8])?, mtu: parse_u32(mtu.ok_or("no MTU")?.value())? })
+        Ok(Self {
+            index: Self::index_in(header).ok_or("no index")?,
+            mtu: parse_u32(mtu.ok_or("no MTU")?.value())?,
+            is_up: parse_u32(&header[8..12])? & LinkFlags::Up.bits() != 0,
+        })
+    }
+}
+
+impl Link {
+    pub(crate) fn index_in(payload: &[u8]) -> Option<u32> {
+        parse_u32(payload.get(4..8)?).ok()
     }
 }
 
@@ -306,7 +350,16 @@ pub(crate) fn messages(mut datagram: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-fn address_message(device: u32, address: Ipv4Net) -> AddressMessage {
+pub(crate) fn neighbour_message(device: u32, address: Ipv4Addr) -> NeighbourMessage {
+    let mut message = NeighbourMessage::default();
+    let header = &mut message.header;
+    (header.family, header.ifindex, header.state) =
+        (AddressFamily::Inet, device, NeighbourState::Permanent);
+    message.attributes.push(NeighbourAttribute::Destination(NeighbourAddress::Inet(address)));
+    message
+}
+
+pub(crate) fn address_message(device: u32, address: Ipv4Net) -> AddressMessage {
     let mut message = AddressMessage::default();
     let header = &mut message.header;
     (header.family, header.index, header.prefix_len) =

@@ -39,3 +39,8 @@ pub const PUBLIC: u32 = 0x0080;
 pub const ALLOWED: u32 = 0x1000;
 /// Packet and connection mark: it goes to a host port of another host's member, through the tunnel.
 pub const TUNNELLED: u32 = 0x0040;
+
+/// The TTL with which members' packets leave the cluster network. Hosts begin with 64, 128 or 255.
+pub const MEMBER_TTL: u8 = 160;
+/// What it can be on arrival.
+pub const MEMBER_TTLS: &str = "129-160";

@@ -31,7 +31,7 @@ const RULE_CHAIN: u16 = 2;
 const HEADER_BYTES: usize = 20;
 const DATAGRAM_BYTES: usize = 16 << 10;
 /// After each restoration, in case the other program restores its own version too.
-const PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const PAUSE: Duration = Duration::from_millis(200);
 
 /// One of our tables. Clones are the same one.
 #[derive(Debug, Clone)]
@@ -106,7 +106,8 @@ impl Table {
     /// Calls `restore`, which may block, whenever the table is no longer intact. That includes the owner's own
     /// removal of it. Does nothing without the right to change rules.
     pub fn guard(self, restore: impl Fn() + Send + Sync + 'static) -> TableGuard {
-        let events = subscribe().inspect_err(|error| debug!(%error, "not watching nftables"));
+        let events = subscribe(SockProtocol::NetlinkNetFilter, GROUP)
+            .inspect_err(|error| debug!(%error, "not watching nftables"));
         let watch = |events| AbortOnDropHandle::new(tokio::spawn(self.watch(events, restore)));
         TableGuard { _watching: events.ok().map(watch) }
     }
@@ -154,11 +155,10 @@ impl Table {
 }
 
 /// tokio has no type for netlink, but reads any socket of datagrams as this one.
-fn subscribe() -> io::Result<UdpSocket> {
+pub(crate) fn subscribe(protocol: SockProtocol, groups: u32) -> io::Result<UdpSocket> {
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
-    let events =
-        socket(AddressFamily::Netlink, SockType::Raw, flags, SockProtocol::NetlinkNetFilter)?;
-    bind(events.as_raw_fd(), &NetlinkAddr::new(0, GROUP))?;
+    let events = socket(AddressFamily::Netlink, SockType::Raw, flags, protocol)?;
+    bind(events.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
     UdpSocket::from_std(events.into())
 }
 

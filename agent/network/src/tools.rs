@@ -45,6 +45,13 @@ pub fn forget_udp_flows(port: u16, backend: Option<SocketAddr>) {
     succeeds(Command::new("conntrack").args(flows.split(' ')));
 }
 
+/// The same for the flows to a port of another host, whatever their clients asked for.
+pub(crate) fn forget_udp_flows_to(target: SocketAddr) {
+    let flows =
+        format!("--delete -p udp --reply-src {} --reply-port-src {}", target.ip(), target.port());
+    succeeds(Command::new("conntrack").args(flows.split(' ')));
+}
+
 pub(crate) fn succeeds(command: &mut Command) -> bool {
     command.stdin(Stdio::null()).output().is_ok_and(|output| output.status.success())
 }

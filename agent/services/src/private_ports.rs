@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use ipnet::Ipv4Net;
 use meros_agent_network::order::PRIVATE_PORTS;
-use meros_agent_network::{Table, TableGuard, from_containers};
+use meros_agent_network::{Table, TableGuard, for_containers};
 use meros_proto::resources::{Range, Ranges};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
@@ -248,7 +248,7 @@ impl Filter {
             table {table} {{
                 chain admit {{
                     iif lo accept
-                    {} accept
+                    {}
                     ip saddr @members accept
                     {clients}drop
                 }}
@@ -257,7 +257,7 @@ impl Filter {
                 }}
             }}
             {ports}{}",
-            from_containers(agent.ip()),
+            for_containers(agent.ip(), "accept"),
             members.unwrap_or_default(),
         )
     }

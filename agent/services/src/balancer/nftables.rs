@@ -11,9 +11,11 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use ipnet::Ipv4Net;
-use meros_agent_network::order::{BALANCED, BALANCER, BALANCER_SOURCES, UNSERVED};
+use meros_agent_network::order::{
+    BALANCED, BALANCER, BALANCER_SOURCES, MEMBER_TTLS, PUBLIC, UNSERVED,
+};
 use meros_agent_network::{
-    Opening, Table, forget_udp_flows, from_containers, release_forwarding, run_nft,
+    Opening, Table, for_containers, forget_udp_flows, release_forwarding, run_nft,
     turn_forwarding_on,
 };
 use meros_services::routes::Protocol;
@@ -261,7 +263,8 @@ impl Nftables {
             );
             if chain.starts_with("ports") {
                 dispatch += &format!(
-                    "{key} @{chain} ip daddr != 127.0.0.0/8 fib daddr type local {mark} goto {chain}\n"
+                    "{key} @{chain} ip daddr != 127.0.0.0/8 fib daddr type local ct mark set ct mark | {} goto {chain}\n",
+                    BALANCED | PUBLIC
                 );
             } else {
                 dispatch += &format!("{key} @{chain} {mark} goto {chain}\n");
@@ -276,10 +279,11 @@ impl Nftables {
         } else {
             String::new()
         };
-        let is_local = from_containers(self.here.ip());
+        let for_local = for_containers(self.here.ip(), "goto dispatch");
         // The client's address is kept wherever the replies pass this host anyway.
         // What is still virtual after NAT has no backend.
         // Other hosts could route the range of named addresses here, and reach what isn't published.
+        // A published port is public, so its backend's host must not see by the TTL that the client is a container.
         format!(
             "add table {table}
             delete table {table}
@@ -293,7 +297,7 @@ impl Nftables {
                 chain incoming {{
                     type nat hook prerouting priority {BALANCER}
                     ip daddr != {range} goto dispatch
-                    {is_local} goto dispatch
+                    {for_local}
                 }}
                 chain own {{ type nat hook output priority {BALANCER}; jump dispatch; }}
                 chain outgoing {{
@@ -307,7 +311,11 @@ impl Nftables {
                     ip daddr {range} goto refuse
                     {reject}
                 }}
-                chain forwarded {{ type filter hook forward priority {UNSERVED}; ct state new jump unserved; }}
+                chain forwarded {{
+                    type filter hook forward priority {UNSERVED}
+                    ct mark & {PUBLIC} != 0 ip ttl {MEMBER_TTLS} ip ttl set 64
+                    ct state new jump unserved
+                }}
                 chain sent {{ type filter hook output priority {UNSERVED}; ct state new jump unserved; }}
             }}\n"
         )

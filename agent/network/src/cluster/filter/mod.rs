@@ -1,0 +1,16 @@
+//! The cluster network's nftables table, as scripts. Pure.
+//!
+//! Start at [`Ruleset`]. The `skeleton` has the chains that depend only on the layout. Each `class` of this host's
+//! members has two chains more, and each group that those name has a set. Names are hashes.
+//!
+//! It allows what `meros_networks::policy::judge` allows. Every packet is judged, by its connection's original
+//! source and real destination, so a right that is removed also ends open connections.
+
+mod ruleset;
+
+mod class;
+mod script;
+mod skeleton;
+
+pub(super) use ruleset::Ruleset;
+pub(super) use skeleton::{GUARDED_CHAIN, Skeleton};

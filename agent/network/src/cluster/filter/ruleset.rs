@@ -1,0 +1,281 @@
+//! What the table should contain for a view. A member's change costs the same however many there are.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
+
+use meros_networks::{Change, Group, View};
+use meros_proto::networks::Peer;
+
+use super::class::{Chains, Class, Set};
+use super::script::{Entry, Item, commands, element};
+use crate::PortMapping;
+use crate::cluster::layout::{Layout, gateway_of};
+use crate::cluster::ledger::Ledger;
+use crate::cluster::links::link_name;
+
+#[derive(Debug)]
+pub(in crate::cluster) struct Ruleset {
+    layout: Layout,
+    ledger: Ledger<Item, String>,
+    members: BTreeMap<Ipv4Addr, Known>,
+    by_group: BTreeMap<Group, BTreeSet<Ipv4Addr>>,
+    /// Those of this host's members, and how many each has.
+    classes: BTreeMap<Class, (Chains, usize)>,
+    /// How many classes refer to each.
+    sets: BTreeMap<Group, BTreeMap<Set, usize>>,
+    peers: BTreeMap<String, Vec<Entry>>,
+    stale_flows: BTreeSet<(u16, Option<SocketAddr>)>,
+}
+
+/// What the table needs of a member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Known {
+    class: Class,
+    place: Place,
+    ports: Vec<PortMapping>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Here,
+    Host(Ipv4Addr),
+}
+
+impl Ruleset {
+    pub(in crate::cluster) fn of(view: &View, layout: &Layout) -> Self {
+        let mut ruleset = Self {
+            layout: layout.clone(),
+            ledger: Ledger::new(),
+            members: BTreeMap::new(),
+            by_group: BTreeMap::new(),
+            classes: BTreeMap::new(),
+            sets: BTreeMap::new(),
+            peers: BTreeMap::new(),
+            stale_flows: BTreeSet::new(),
+        };
+        ruleset.ledger.add([element("gateways", layout.gateway, "")]);
+        view.peers().keys().for_each(|host| ruleset.update_peer(view, host));
+        view.members().keys().for_each(|address| ruleset.update_member(view, *address));
+        ruleset
+    }
+
+    pub(in crate::cluster) fn apply(&mut self, view: &View, changes: &[Change]) {
+        if changes.contains(&Change::Policy) {
+            self.update_classes(view);
+        }
+        for change in changes {
+            match change {
+                Change::Member { address, .. } => self.update_member(view, *address),
+                Change::Peer { host, before } => {
+                    self.update_peer(view, host);
+                    if let (Some(before), Some(now)) = (before, view.peers().get(host))
+                        && address_of(before) != address_of(now)
+                    {
+                        let moved = view.members().iter();
+                        moved
+                            .filter(|(_, it)| it.host.as_ref() == Some(host))
+                            .for_each(|(address, _)| self.update_member(view, *address));
+                    }
+                }
+                Change::Assignment | Change::Policy => {}
+            }
+        }
+    }
+
+    /// The commands for what has changed since the last call. At first that is everything but the skeleton.
+    pub(in crate::cluster) fn take_script(&mut self) -> String {
+        commands(&self.ledger.take_differences())
+    }
+
+    /// UDP host ports that lead elsewhere than before, and with each the other host that has it.
+    pub(in crate::cluster) fn take_stale_flows(&mut self) -> BTreeSet<(u16, Option<SocketAddr>)> {
+        std::mem::take(&mut self.stale_flows)
+    }
+
+    pub(in crate::cluster) fn is_own(&self, address: Ipv4Addr) -> bool {
+        self.members.get(&address).is_some_and(|it| it.place == Place::Here)
+    }
+
+    fn update_peer(&mut self, view: &View, host: &str) {
+        self.ledger.remove(self.peers.remove(host).unwrap_or_default());
+        let Some(peer) = view.peers().get(host) else { return };
+        let gateway = gateway_of(&peer.subnets).filter(|it| self.layout.is_remote((*it).into()));
+        let mut entries = vec![element("peers", address_of(peer), "")];
+        entries.extend(gateway.map(|it| element("gateways", it, "")));
+        self.ledger.add(entries.clone());
+        self.peers.insert(host.to_owned(), entries);
+    }
+
+    fn update_classes(&mut self, view: &View) {
+        for class in Vec::from_iter(self.classes.keys().cloned()) {
+            let (chains, (old, count)) = (class.compile(view), self.classes[&class].clone());
+            if chains != old {
+                // In this order, sets that both refer to keep their elements.
+                self.add_chains(&class, &chains);
+                self.remove_chains(&class, &old);
+                self.classes.insert(class, (chains, count));
+            }
+        }
+    }
+
+    fn update_member(&mut self, view: &View, address: Ipv4Addr) {
+        let new = self.known(view, address);
+        if self.members.get(&address) == new.as_ref() {
+            return;
+        }
+        if let Some(new) = new.as_ref().filter(|it| it.place == Place::Here) {
+            self.join_class(view, &new.class);
+        }
+        if let Some(old) = self.members.remove(&address) {
+            self.ledger.remove(self.entries(address, &old));
+            for group in &old.class.groups {
+                if self
+                    .by_group
+                    .get_mut(group)
+                    .is_some_and(|it| it.remove(&address) && it.is_empty())
+                {
+                    self.by_group.remove(group);
+                }
+            }
+            if old.place == Place::Here {
+                self.leave_class(&old.class);
+            }
+            self.stale_flows.extend(old.udp_ports());
+        }
+        if let Some(new) = new {
+            self.ledger.add(self.entries(address, &new));
+            for group in &new.class.groups {
+                self.by_group.entry(group.clone()).or_default().insert(address);
+            }
+            self.stale_flows.extend(new.udp_ports());
+            self.members.insert(address, new);
+        }
+    }
+
+    /// An address that isn't its host's to give counts as no member.
+    fn known(&self, view: &View, address: Ipv4Addr) -> Option<Known> {
+        let located = view.members().get(&address)?;
+        let place = match &located.host {
+            None if self.layout.is_own(address) => Place::Here,
+            Some(host) if self.layout.is_remote(address.into()) => {
+                Place::Host(address_of(view.peers().get(host)?))
+            }
+            _ => return None,
+        };
+        let port = |number: u32| u16::try_from(number).ok().filter(|it| *it > 0);
+        let ports = located.member.ports.iter().filter_map(|it| {
+            let (host, container) = (port(it.host_port)?, port(it.container_port)?);
+            Some(PortMapping { host, container, udp: it.udp })
+        });
+        Some(Known { class: Class::of(&located.member), place, ports: ports.collect() })
+    }
+
+    fn entries(&self, address: Ipv4Addr, member: &Known) -> Vec<Entry> {
+        let sets = member.class.groups.iter().filter_map(|group| self.sets.get(group)).flatten();
+        let mut entries = Vec::from_iter(sets.flat_map(|(set, _)| member.elements(address, set)));
+        if let Place::Host(host) = member.place {
+            entries.extend(
+                member.ports.iter().map(|it| element("remote_ports", host_port(host, it), "")),
+            );
+        } else {
+            entries.push(element("links", format!("\"{}\" . {address}", link_name(address)), ""));
+            entries.extend(member.class.dispatch(address));
+            for port @ PortMapping { host, container, .. } in &member.ports {
+                let protocol = protocol_of(port);
+                let target = format!("{address} . {container}");
+                entries.push(element("ports", format!("{protocol} . {host}"), target));
+                entries.push(element(
+                    "published",
+                    format!("{address} . {protocol} . {container}"),
+                    "",
+                ));
+            }
+        }
+        entries
+    }
+
+    fn join_class(&mut self, view: &View, class: &Class) {
+        if let Some((_, count)) = self.classes.get_mut(class) {
+            *count += 1;
+        } else {
+            let chains = class.compile(view);
+            self.add_chains(class, &chains);
+            self.classes.insert(class.clone(), (chains, 1));
+        }
+    }
+
+    fn leave_class(&mut self, class: &Class) {
+        let Some((_, count)) = self.classes.get_mut(class) else { return };
+        *count -= 1;
+        if *count == 0
+            && let Some((chains, _)) = self.classes.remove(class)
+        {
+            self.remove_chains(class, &chains);
+        }
+    }
+
+    fn add_chains(&mut self, class: &Class, chains: &Chains) {
+        self.ledger.add(class.entries(chains));
+        for set in &chains.sets {
+            let users =
+                self.sets.entry(set.group.clone()).or_default().entry(set.clone()).or_default();
+            *users += 1;
+            if *users == 1 {
+                self.ledger.add(self.content(set));
+            }
+        }
+    }
+
+    fn remove_chains(&mut self, class: &Class, chains: &Chains) {
+        self.ledger.remove(class.entries(chains));
+        for set in &chains.sets {
+            let Some(of_group) = self.sets.get_mut(&set.group) else { continue };
+            if let Some(users @ 2..) = of_group.get_mut(set) {
+                *users -= 1;
+                continue;
+            }
+            of_group.remove(set);
+            if of_group.is_empty() {
+                self.sets.remove(&set.group);
+            }
+            self.ledger.remove(self.content(set));
+        }
+    }
+
+    fn content(&self, set: &Set) -> Vec<Entry> {
+        let addresses = self.by_group.get(&set.group).into_iter().flatten();
+        addresses.flat_map(|it| self.members[it].elements(*it, set)).chain([set.entry()]).collect()
+    }
+}
+
+impl Known {
+    fn elements(&self, address: Ipv4Addr, set: &Set) -> Vec<Entry> {
+        match (&set.host_ports, self.place) {
+            (None, _) => vec![element(&set.name(), address, "")],
+            (Some(_), Place::Here) => Vec::new(),
+            (Some(wanted), Place::Host(host)) => {
+                let ports = self.ports.iter().filter(|it| wanted.contains(it.container, it.udp));
+                ports.map(|it| element(&set.name(), host_port(host, it), "")).collect()
+            }
+        }
+    }
+
+    fn udp_ports(&self) -> impl Iterator<Item = (u16, Option<SocketAddr>)> {
+        self.ports.iter().filter(|it| it.udp).map(|it| match self.place {
+            Place::Here => (it.host, None),
+            Place::Host(host) => (it.host, Some((host, it.host).into())),
+        })
+    }
+}
+
+fn address_of(peer: &Peer) -> Ipv4Addr {
+    peer.tunnel.as_ref().map_or(0, |it| it.address).into()
+}
+
+fn host_port(host: Ipv4Addr, port: &PortMapping) -> String {
+    format!("{host} . {} . {}", protocol_of(port), port.host)
+}
+
+fn protocol_of(port: &PortMapping) -> &'static str {
+    if port.udp { "udp" } else { "tcp" }
+}

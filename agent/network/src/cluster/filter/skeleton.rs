@@ -1,0 +1,209 @@
+//! The chains that don't depend on members, networks or rules.
+//!
+//! A member may ask for a host port of another host's member, directly or through a virtual address. If it may
+//! reach that member, the connection takes the tunnel and keeps its source, so both hosts judge it. Everything else
+//! that members send out is masqueraded, and gets a TTL that no operating system uses. By that the other host
+//! refuses it, without having to know this host. Source ports wouldn't do: clients behind NAT use all of them.
+
+use std::net::Ipv4Addr;
+
+use super::script::listed;
+use crate::cluster::layout::Layout;
+use crate::cluster::tunnel::VXLAN_ID;
+use crate::cluster::{DEVICES, LINKS, TABLE, TUNNELS};
+use crate::order::{
+    ALLOWED, BALANCED, FORWARDED, HOST_PORTS, LEAVING, MEMBER_SOURCES, MEMBER_TTL, MEMBER_TTLS,
+    OWN_MARK, POLICY, PUBLIC, SOURCE_CHECK, TUNNELLED,
+};
+
+pub(in crate::cluster) const GUARDED_CHAIN: &str = "filter";
+/// What a connection really leads to. nft knows the port's type only after a test of the protocol.
+pub(super) const DESTINATION: &str = "ct reply ip saddr . ct protocol . ct reply proto-src";
+
+pub(in crate::cluster) struct Skeleton<'a> {
+    pub(in crate::cluster) layout: &'a Layout,
+    pub(in crate::cluster) tunnel_port: u16,
+    pub(in crate::cluster) publish_address: Option<Ipv4Addr>,
+}
+
+impl Skeleton<'_> {
+    /// Replaces the table by one without members.
+    pub(in crate::cluster) fn script(&self) -> String {
+        let chains = [self.source_check(), self.judgement(), self.translation(), self.passage()];
+        format!(
+            "add table {TABLE}
+            delete table {TABLE}
+            table {TABLE} {{
+                set links {{ type ifname . ipv4_addr; }}
+                set gateways {{ type ipv4_addr; }}
+                set peers {{ type ipv4_addr; }}
+                set published {{ type ipv4_addr . inet_proto . inet_service; }}
+                set remote_ports {{ type ipv4_addr . inet_proto . inet_service; }}
+                map ports {{ type inet_proto . inet_service : ipv4_addr . inet_service; }}
+                map sources {{ type ipv4_addr : verdict; }}
+                map targets {{ type ipv4_addr : verdict; }}
+                {}
+            }}\n",
+            chains.concat()
+        )
+    }
+
+    /// WireGuard itself checks that a source is its peer's. VXLAN trusts all peers.
+    fn source_check(&self) -> String {
+        let (pools, subnets) = (listed(&self.layout.pools), listed(&self.layout.subnets));
+        let strangers = match self.layout.is_encrypted {
+            true => String::new(),
+            false => format!(
+                "chain received {{
+                    type filter hook input priority {POLICY}
+                    udp dport {} ip saddr != @peers drop
+                }}",
+                self.tunnel_port
+            ),
+        };
+        format!(
+            "chain from_link {{
+                iifname . ip saddr != @links drop
+                ip daddr 127.0.0.0/8 drop
+            }}
+            chain from_tunnel {{
+                ip saddr {subnets} drop
+                ip saddr != {pools} ip saddr != @peers drop
+            }}
+            chain arriving {{
+                type filter hook prerouting priority {SOURCE_CHECK}
+                iifname \"{LINKS}*\" goto from_link
+                iifname \"{TUNNELS}*\" goto from_tunnel
+                ip saddr {pools} iifname != \"lo\" drop
+            }}
+            {strangers}\n"
+        )
+    }
+
+    /// The chain of a member's class ends with a verdict. It jumps to `to_others` or `from_others` for what
+    /// no group allows, which return only for an address outside the pools.
+    fn judgement(&self) -> String {
+        let (pools, subnets) = (listed(&self.layout.pools), listed(&self.layout.subnets));
+        let gateway = self.layout.gateway;
+        let for_protocols =
+            |rule: &str| ["tcp", "udp"].map(|it| format!("ct protocol {it} {rule}")).join("\n");
+        let dns =
+            for_protocols(&format!("ct reply ip saddr {gateway} ct reply proto-src 53 goto allow"));
+        let remote_ports = for_protocols(&format!("{DESTINATION} @remote_ports drop"));
+        let published =
+            for_protocols(&format!("{DESTINATION} @published ct status dnat goto allow"));
+        format!(
+            "chain allow {{ meta mark set meta mark | {ALLOWED} accept; }}
+            chain by_tunnel {{
+                ct status confirmed ct mark & {TUNNELLED} == 0 return
+                iifname != \"{DEVICES}*\" drop
+                ct mark set ct mark | {TUNNELLED} meta mark set meta mark | {TUNNELLED} goto allow
+            }}
+            chain way_out {{
+                ct direction original meta l4proto {{ tcp, udp }} ip ttl set {MEMBER_TTL}
+                goto allow
+            }}
+            chain to_others {{
+                {dns}
+                {remote_ports}
+                ct mark & {TUNNELLED} != 0 drop
+                ct reply ip saddr {pools} ct reply ip saddr != {gateway} drop
+            }}
+            chain from_others {{
+                ct original ip saddr @gateways goto allow
+                ct original ip saddr {pools} drop
+                ct direction reply fib daddr type local goto allow
+                ct direction original ip ttl {MEMBER_TTLS} ct mark & {PUBLIC} == 0 drop
+                ct mark & {BALANCED} != 0 ct status dnat goto allow
+                {published}
+            }}
+            chain without_member {{
+                ct original ip saddr {gateway} goto allow
+                ct reply ip saddr {gateway} ct original ip saddr @gateways goto allow
+                ct original ip saddr {pools} drop
+                ct reply ip saddr {subnets} drop
+                jump from_others
+                drop
+            }}
+            chain judge {{
+                ct original ip saddr vmap @sources
+                ct reply ip saddr vmap @targets
+                goto without_member
+            }}
+            chain judge_link {{
+                ct state related iifname . ct original ip saddr != @links iifname . ct reply ip saddr != @links drop
+                goto judge
+            }}
+            chain judge_tunnel {{
+                ct direction original ip daddr != {subnets} drop
+                ct direction original ip saddr != {pools} drop
+                goto judge
+            }}
+            chain {GUARDED_CHAIN} {{
+                type filter hook prerouting priority {POLICY}
+                iifname \"{LINKS}*\" goto judge_link
+                iifname \"{TUNNELS}*\" goto judge_tunnel
+                ip daddr {pools} iifname != \"lo\" goto judge
+            }}\n"
+        )
+    }
+
+    /// A source is kept unless the answer would then take another way. Translating it to itself ends the NAT.
+    fn translation(&self) -> String {
+        let (pools, gateway) = (listed(&self.layout.pools), self.layout.gateway);
+        let local = match self.publish_address {
+            None => "fib daddr type local".to_owned(),
+            Some(address) => format!("ip daddr {address}"),
+        };
+        let forward = format!("{local} dnat ip to meta l4proto . th dport map @ports");
+        format!(
+            "chain incoming {{
+                type nat hook prerouting priority {HOST_PORTS}
+                ip daddr != 127.0.0.0/8 {forward}
+            }}
+            chain own {{ type nat hook output priority {HOST_PORTS}; {forward}; }}
+            chain from_loopback {{
+                type filter hook output priority {OWN_MARK}
+                ip saddr 127.0.0.0/8 meta l4proto . th dport @ports meta mark set meta mark | {ALLOWED}
+            }}
+            chain inward {{
+                oifname . ip saddr @links snat to {gateway}
+                ip saddr 127.0.0.0/8 snat to {gateway}
+                oifname \"{TUNNELS}*\" ip saddr != {pools} snat to {gateway}
+                oifname \"{TUNNELS}*\" ct mark & {} == {PUBLIC} snat to {gateway}
+                snat to ip saddr
+            }}
+            chain outgoing {{
+                type nat hook postrouting priority {MEMBER_SOURCES}
+                oifname \"{DEVICES}*\" goto inward
+                ip saddr {pools} oifname != \"lo\" masquerade
+            }}\n",
+            PUBLIC | TUNNELLED
+        )
+    }
+
+    /// Masquerading would give a container's own VXLAN packets the address of a peer. The last chain
+    /// keeps the network's packets off the LAN if the routing rules are lost.
+    fn passage(&self) -> String {
+        let pools = listed(&self.layout.pools);
+        let forged = match self.layout.is_encrypted {
+            true => String::new(),
+            false => format!("meta l4proto udp @th,64,64 0x08000000{VXLAN_ID:06x}00 drop"),
+        };
+        let clamp = "tcp option maxseg size set rt mtu";
+        format!(
+            "chain forwarded {{
+                type filter hook forward priority {FORWARDED}
+                tcp flags & syn == syn meta mark & {ALLOWED} != 0 {clamp}
+                {forged}
+            }}
+            chain leaving {{
+                type filter hook postrouting priority {LEAVING}
+                oifname \"{DEVICES}*\" accept
+                oifname \"lo\" accept
+                ip daddr {pools} drop
+                ip saddr {pools} ct direction original drop
+            }}\n"
+        )
+    }
+}

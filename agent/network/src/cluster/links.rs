@@ -1,0 +1,70 @@
+//! The links to this host's members: a veth pair and a route each, without a bridge.
+//!
+//! Both ends know each other's hardware address, so the first packet waits for nothing.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::os::fd::BorrowedFd;
+
+use ipnet::Ipv4Net;
+use netlink_packet_route::link::LinkAttribute;
+
+use super::LINKS;
+use super::routing::{MEMBERS_TABLE, secure_device, turn_on};
+use crate::devices;
+use crate::netlink::{MAIN_TABLE, Netlink, Route, hardware_address};
+
+/// The host's end of every link has the hardware address that belongs to this one.
+const HOST_END: Ipv4Addr = Ipv4Addr::BROADCAST;
+
+pub(super) fn link_name(address: Ipv4Addr) -> String {
+    format!("{LINKS}{:08x}", address.to_bits())
+}
+
+/// The members that have a link, and the index of each.
+pub(super) fn existing() -> io::Result<Vec<(Ipv4Addr, u32)>> {
+    let address = |name: &str| u32::from_str_radix(name.strip_prefix(LINKS)?, 16).ok();
+    let all = devices::all()?.into_iter();
+    Ok(all.filter_map(|(index, name)| Some((address(&name)?.into(), index))).collect())
+}
+
+/// The default route comes last: a container may wait for it.
+pub(super) fn connect(
+    host: &Netlink,
+    (namespace, address): (BorrowedFd<'_>, Ipv4Addr),
+    gateway: Ipv4Addr,
+    mtu: u32,
+) -> io::Result<()> {
+    let (inside, name) = (Netlink::open_in(namespace)?, link_name(address));
+    let own = vec![LinkAttribute::Address(hardware_address(HOST_END))];
+    let outer = host.add_veth(&name, own, (namespace, address), mtu)?;
+    let device = inside.index("eth0")?;
+    inside.set_up(inside.index("lo")?)?;
+    inside.set_up(device)?;
+    complete(host, (address, outer), gateway)?;
+    inside.add_address(device, address.into())?;
+    inside.add_neighbour(device, gateway, hardware_address(HOST_END))?;
+    // The end that was up first sends only once the kernel has noticed its carrier. Asking makes it look.
+    inside.link_at(device)?;
+    let default = Route::new(MAIN_TABLE, Ipv4Net::default(), device);
+    inside.add_route(Route { via: Some(gateway), ..default })
+}
+
+/// Sets up the host's end, or repairs it.
+pub(super) fn complete(
+    host: &Netlink,
+    (address, device): (Ipv4Addr, u32),
+    gateway: Ipv4Addr,
+) -> io::Result<()> {
+    let name = link_name(address);
+    secure_device(&name)?;
+    turn_on(&name, "route_localnet")?;
+    host.set_up(device)?;
+    host.add_neighbour(device, address, hardware_address(address))?;
+    let route = Route::new(MEMBERS_TABLE, address.into(), device);
+    host.add_route(Route { source: Some(gateway), ..route })
+}
+
+pub(super) fn disconnect(host: &Netlink, address: Ipv4Addr) -> io::Result<()> {
+    host.link(&link_name(address))?.map_or(Ok(()), |link| host.delete_link(link.index))
+}

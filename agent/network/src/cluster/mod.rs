@@ -1,0 +1,30 @@
+//! This host's part of the network across hosts.
+//!
+//! Start at [`ClusterNetwork`]. The `layout` says which addresses are the network's. From it and the view, the
+//! pure `filter` and `paths` compute what the kernel should have, and a `ledger` what has changed. `links` lead
+//! to containers, and the `tunnel` to other hosts. The `guard` notices what another program has removed.
+//!
+//! Invariant: a packet is forwarded to or from a member only if the filter has marked it. See `routing`.
+
+mod network;
+
+mod filter;
+mod layout;
+mod ledger;
+mod paths;
+
+mod guard;
+mod links;
+mod routing;
+mod tunnel;
+mod wireguard;
+
+pub use layout::gateway;
+pub use network::{ClusterNetwork, Config, DEFAULT_TUNNEL_PORT};
+
+/// How the names of all our devices begin.
+pub(crate) const DEVICES: &str = "mrs";
+/// The host's end of a member's link. Its address follows.
+const LINKS: &str = "mrsc";
+const TUNNELS: &str = "mrst";
+pub(crate) const TABLE: &str = "ip meros_network";

@@ -1,0 +1,324 @@
+//! Brings the kernel to what a view asks for.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
+use std::os::fd::BorrowedFd;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_networks::{Change, View, net_of};
+use meros_proto::networks::{self, Condition};
+use tracing::{info, warn};
+
+use super::filter::{GUARDED_CHAIN, Ruleset, Skeleton};
+use super::guard::{Expected, Guard};
+use super::layout::{Host, Layout};
+use super::paths::Paths;
+use super::tunnel::{self, OVERHEAD_BYTES, Settings, Tunnel};
+use super::wireguard::Key;
+use super::{DEVICES, TABLE, links, routing};
+use crate::netlink::{Link, Netlink};
+use crate::{Opening, Table, devices, release_forwarding, run_nft, turn_forwarding_on};
+
+pub const DEFAULT_TUNNEL_PORT: u16 = 51871;
+/// The pause before the next attempt to open the tunnel doubles between these.
+const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
+const SILENT_PEERS_NAMED_MAX: usize = 5;
+
+#[derive(Clone)]
+pub struct Config {
+    /// For the private key.
+    pub directory: PathBuf,
+    /// Where other hosts reach this one.
+    pub address: Ipv4Addr,
+    /// The tunnel's UDP port.
+    pub port: u16,
+    /// Where host ports are published. `None`: on all addresses.
+    pub publish_address: Option<Ipv4Addr>,
+    /// Asks for a call of [`ClusterNetwork::reconcile`], from another thread. It must not block.
+    pub on_loss: Arc<dyn Fn() + Send + Sync>,
+}
+
+/// One agent of a host may have it. Dropping it leaves the kernel as it is, so traffic continues.
+pub struct ClusterNetwork {
+    config: Config,
+    key: Key,
+    netlink: Netlink,
+    table: Table,
+    guard: Guard,
+    state: State,
+    /// Pools that overlap the host's routes.
+    overlaps: Vec<String>,
+    /// The pause after the last failed attempt to open the tunnel.
+    retry: Option<Duration>,
+    mtu: u32,
+}
+
+enum State {
+    /// Before the first reconciliation, and after an error.
+    Unknown,
+    /// The host has no subnet that it can use, and the kernel has nothing of ours.
+    Empty,
+    Installed(Box<Installed>),
+}
+
+struct Installed {
+    layout: Layout,
+    ruleset: Ruleset,
+    paths: Paths,
+    /// The error is a sentence for operators.
+    tunnel: Result<Tunnel, String>,
+}
+
+impl ClusterNetwork {
+    /// Loads or makes the key. Changes nothing in the kernel.
+    pub fn open(config: Config) -> io::Result<Self> {
+        let (key, netlink) = (Key::load_or_make(&config.directory)?, Netlink::open()?);
+        let table = Table::new(TABLE.to_owned(), GUARDED_CHAIN);
+        let guard = Guard::start(table.clone(), &netlink, Arc::clone(&config.on_loss))?;
+        let (state, overlaps) = (State::Unknown, Vec::new());
+        Ok(Self { config, key, netlink, table, guard, state, overlaps, retry: None, mtu: 0 })
+    }
+
+    /// Writes the whole state, and deletes the links of addresses that aren't this host's members.
+    ///
+    /// A tunnel that can't be opened is no error: it shows in the [condition](Self::condition), and is tried again.
+    pub fn reconcile(&mut self, view: &View) -> io::Result<()> {
+        let was_installed = matches!(self.state, State::Installed(_));
+        self.state = State::Unknown;
+        let (routes, links) = (self.netlink.routes()?, links::existing()?);
+        let mut in_use = routing::gateways(&self.netlink)?;
+        in_use.extend(links.iter().map(|(address, _)| *address));
+        let host = Host { address: self.config.address, routes: &routes, in_use: &in_use };
+        let (layout, overlaps) = Layout::of(view.assignment(), &host);
+        self.overlaps = overlaps;
+        let pools = Vec::from_iter(view.assignment().pools.iter().filter_map(net_of));
+        self.guard.expect(&self.netlink, Expected { pools: pools.clone(), ..Expected::default() });
+        let Some(layout) = layout else {
+            if !in_use.is_empty() {
+                self.clear()?;
+            }
+            self.state = State::Empty;
+            return Ok(());
+        };
+
+        let ruleset = self.write_table(view, &layout, was_installed)?;
+        routing::set_rules(&self.netlink, Some(&layout))?;
+        routing::set_gateway(&self.netlink, Some(layout.gateway))?;
+        for (address, index) in links {
+            let done = match ruleset.is_own(address) {
+                true => links::complete(&self.netlink, (address, index), layout.gateway),
+                false => self.netlink.delete_link(index),
+            };
+            // Its container may have ended meanwhile.
+            if done.is_err() && self.netlink.link_at(index)?.is_some() {
+                return done;
+            }
+        }
+        turn_forwarding_on()?;
+
+        let uplink = self.uplink()?;
+        let mtu = uplink.map_or_else(|| self.netlink.default_mtu(), |it| Ok(it.mtu))?;
+        self.mtu = mtu.saturating_sub(OVERHEAD_BYTES);
+        let mut paths = Paths::of(view, &layout);
+        let tunnel = self.open_tunnel(&layout, &mut paths);
+        let device =
+            tunnel.as_ref().ok().map(|it| Link { index: it.index, mtu: self.mtu, is_up: true });
+        self.guard.expect(&self.netlink, Expected { pools, tunnel: device, uplink });
+        self.opening().open();
+        self.state = State::Installed(Box::new(Installed { layout, ruleset, paths, tunnel }));
+        Ok(())
+    }
+
+    /// Applies the `changes` that have led to `view`, with at most one nftables transaction.
+    pub fn apply(&mut self, view: &View, changes: &[Change]) -> io::Result<()> {
+        let installed = match &mut self.state {
+            _ if changes.contains(&Change::Assignment) => return self.reconcile(view),
+            State::Unknown => return self.reconcile(view),
+            State::Empty => return Ok(()),
+            State::Installed(installed) => installed,
+        };
+        installed.apply(view, changes, &self.netlink, &mut self.guard).or_else(|error| {
+            info!(%error, "could not update the cluster network; writing it anew");
+            self.state = State::Unknown;
+            self.reconcile(view)
+        })
+    }
+
+    /// Gives a namespace its `eth0`. The address must be a member of this host in the last view.
+    pub fn connect(&self, address: Ipv4Addr, namespace: BorrowedFd<'_>) -> io::Result<()> {
+        let gateway = match &self.state {
+            State::Installed(it) if it.ruleset.is_own(address) => it.layout.gateway,
+            _ => {
+                let message =
+                    format!("this host has no rules for {address}. {}", self.overlaps.join(" "));
+                return Err(io::Error::other(message.trim_end()));
+            }
+        };
+        self.disconnect(address)?;
+        links::connect(&self.netlink, (namespace, address), gateway, self.mtu)
+            .inspect_err(|_| _ = self.disconnect(address))
+    }
+
+    /// There may be no link.
+    pub fn disconnect(&self, address: Ipv4Addr) -> io::Result<()> {
+        links::disconnect(&self.netlink, address)
+    }
+
+    pub fn tunnel(&self) -> networks::Tunnel {
+        networks::Tunnel {
+            address: self.config.address.into(),
+            port: self.config.port.into(),
+            public_key: self.key.public().to_vec().into(),
+        }
+    }
+
+    /// Traffic to each peer pauses until it has learned the new [`tunnel`](Self::tunnel).
+    pub fn rotate_key(&mut self) -> io::Result<()> {
+        self.key = Key::make(&self.config.directory)?;
+        let device = self.working_tunnel().and_then(Tunnel::wireguard);
+        // The new key is the host's now, and the next reconciliation sets it.
+        if device.is_some_and(|mut it| it.set_key(&self.key).is_err()) {
+            (self.config.on_loss)();
+        }
+        Ok(())
+    }
+
+    pub fn key_age(&self) -> Duration {
+        self.key.age()
+    }
+
+    /// Whether containers that start here can reach other hosts. The condition may have problems even so.
+    pub fn has_tunnel(&self) -> bool {
+        self.working_tunnel().is_some()
+    }
+
+    pub fn condition(&self) -> Condition {
+        let mut problems = self.overlaps.clone();
+        if let State::Installed(installed) = &self.state {
+            problems.extend(installed.tunnel.as_ref().err().cloned());
+        }
+        match self.working_tunnel().and_then(Tunnel::wireguard).map(|it| it.silent_peers()) {
+            Some(Ok(silent)) => problems.extend(no_handshake(silent)),
+            Some(Err(error)) => problems.push(format!("WireGuard doesn't answer: {error}.")),
+            None => {}
+        }
+        Condition { problems, mtu: self.mtu }
+    }
+
+    /// Removes everything from the kernel, and ends wireguard-go. The key stays.
+    pub fn remove(mut self) -> io::Result<()> {
+        self.guard.expect(&self.netlink, Expected::default());
+        self.clear()
+    }
+
+    fn write_table(
+        &self,
+        view: &View,
+        layout: &Layout,
+        was_installed: bool,
+    ) -> io::Result<Ruleset> {
+        let Config { port: tunnel_port, publish_address, .. } = self.config;
+        let was_intact = was_installed && self.table.is_intact();
+        let mut ruleset = Ruleset::of(view, layout);
+        let skeleton = Skeleton { layout, tunnel_port, publish_address }.script();
+        self.table.write(&(skeleton + &ruleset.take_script()))?;
+        let stale = ruleset.take_stale_flows();
+        if !was_intact {
+            self.guard.forget_flows(stale);
+        }
+        Ok(ruleset)
+    }
+
+    fn open_tunnel(&mut self, layout: &Layout, paths: &mut Paths) -> Result<Tunnel, String> {
+        let endpoint = SocketAddrV4::new(self.config.address, self.config.port);
+        let settings = Settings { layout, endpoint, key: &self.key, mtu: self.mtu };
+        let tunnel = Tunnel::open(&self.netlink, settings, paths);
+        if let (Err(error), None) = (&tunnel, self.retry) {
+            warn!(%error, "no tunnel to other hosts; trying again");
+        }
+        let longer = self.retry.map_or(RETRY.0, |last| RETRY.1.min(last * 2));
+        self.retry = tunnel.is_err().then_some(longer);
+        self.guard.retry_after(self.retry);
+        if let Some(device) = tunnel.as_ref().ok().and_then(Tunnel::shared_wireguard) {
+            self.guard.repeat_handshakes(device);
+        }
+        tunnel.map_err(|error| format!("There is no tunnel to other hosts: {error}."))
+    }
+
+    fn working_tunnel(&self) -> Option<&Tunnel> {
+        match &self.state {
+            State::Installed(installed) => installed.tunnel.as_ref().ok(),
+            State::Unknown | State::Empty => None,
+        }
+    }
+
+    /// The device with the host's address, unless that is loopback or behind NAT.
+    fn uplink(&self) -> io::Result<Option<Link>> {
+        let name = devices::with_address(IpAddr::V4(self.config.address)).filter(|it| it != "lo");
+        name.map_or(Ok(None), |name| self.netlink.link(&name))
+    }
+
+    fn opening(&self) -> Opening {
+        Opening::for_devices(TABLE, &format!("{DEVICES}+")).with_udp_port(self.config.port)
+    }
+
+    /// The gateway goes last, so that it marks whatever is left.
+    fn clear(&mut self) -> io::Result<()> {
+        (self.state, self.retry) = (State::Unknown, None);
+        self.guard.retry_after(None);
+        for (_, index) in links::existing()? {
+            self.netlink.delete_link(index)?;
+        }
+        tunnel::remove_all(&self.netlink, None)?;
+        routing::set_rules(&self.netlink, None)?;
+        self.table.remove();
+        self.opening().close();
+        routing::set_gateway(&self.netlink, None)?;
+        release_forwarding();
+        Ok(())
+    }
+}
+
+impl Installed {
+    fn apply(
+        &mut self,
+        view: &View,
+        changes: &[Change],
+        netlink: &Netlink,
+        guard: &mut Guard,
+    ) -> io::Result<()> {
+        self.ruleset.apply(view, changes);
+        run_nft(&[], &self.ruleset.take_script())?;
+        guard.forget_flows(self.ruleset.take_stale_flows());
+        let Ok(tunnel) = &self.tunnel else { return Ok(()) };
+        let mut has_changed = false;
+        for change in changes {
+            if let Change::Peer { host, .. } = change {
+                self.paths.update(view, host);
+                has_changed = true;
+            }
+        }
+        if has_changed {
+            tunnel.update(netlink, &mut self.paths)?;
+            tunnel.shared_wireguard().into_iter().for_each(|it| guard.repeat_handshakes(it));
+        }
+        Ok(())
+    }
+}
+
+fn no_handshake(mut silent: Vec<SocketAddrV4>) -> Option<String> {
+    silent.sort();
+    let named = silent.iter().take(SILENT_PEERS_NAMED_MAX).map(SocketAddrV4::to_string);
+    let more = match silent.len().saturating_sub(SILENT_PEERS_NAMED_MAX) {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    (!silent.is_empty()).then(|| {
+        format!(
+            "There is no WireGuard handshake with {}{more}. The host is down, or a firewall blocks that UDP port.",
+            Vec::from_iter(named).join(", ")
+        )
+    })
+}

@@ -1,0 +1,93 @@
+//! What the tunnel needs to reach the peers. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use ipnet::Ipv4Net;
+use meros_networks::{View, net_of};
+use meros_proto::networks::Peer;
+
+use super::layout::{Layout, gateway_of};
+use super::ledger::{Difference, Ledger};
+use super::routing::{HOSTS_TABLE, MEMBERS_TABLE};
+use super::wireguard::{PeerSettings, PublicKey};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Path {
+    /// For VXLAN: the UDP port of the host with this address.
+    Host(Ipv4Addr),
+    /// For VXLAN: the host that has this gateway.
+    Gateway(Ipv4Addr),
+    Key(PublicKey),
+    Route {
+        table: u32,
+        to: Ipv4Net,
+    },
+}
+
+/// The peer that a path leads to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Target {
+    pub(super) endpoint: SocketAddrV4,
+    pub(super) gateway: Ipv4Addr,
+    subnets: Vec<Ipv4Net>,
+}
+
+#[derive(Debug)]
+pub(super) struct Paths {
+    layout: Layout,
+    ledger: Ledger<Path, Target>,
+    by_host: BTreeMap<String, Vec<(Path, Target)>>,
+}
+
+impl Paths {
+    pub(super) fn of(view: &View, layout: &Layout) -> Self {
+        let mut paths =
+            Self { layout: layout.clone(), ledger: Ledger::new(), by_host: BTreeMap::new() };
+        view.peers().keys().for_each(|host| paths.update(view, host));
+        paths
+    }
+
+    pub(super) fn update(&mut self, view: &View, host: &str) {
+        self.ledger.remove(self.by_host.remove(host).unwrap_or_default());
+        if let Some(entries) = view.peers().get(host).and_then(|peer| self.entries(peer)) {
+            self.ledger.add(entries.clone());
+            self.by_host.insert(host.to_owned(), entries);
+        }
+    }
+
+    pub(super) fn take_differences(&mut self) -> Vec<Difference<Path, Target>> {
+        self.ledger.take_differences()
+    }
+
+    pub(super) fn contains(&self, path: Path) -> bool {
+        !self.ledger.values(&path).is_empty()
+    }
+
+    /// An agent that has got a new id shares its key with its old self for a while. The host's own address is
+    /// the source of answers from host ports.
+    pub(super) fn settings(&self, key: PublicKey) -> Option<PeerSettings> {
+        let targets = self.ledger.values(&Path::Key(key));
+        let endpoint = targets.last()?.endpoint;
+        let subnets = targets.iter().flat_map(|it| it.subnets.iter().copied());
+        let sources = BTreeSet::from_iter(subnets.chain([(*endpoint.ip()).into()]));
+        Some(PeerSettings { endpoint, sources })
+    }
+
+    /// A peer that the tunnel can't reach has no routes either.
+    fn entries(&self, peer: &Peer) -> Option<Vec<(Path, Target)>> {
+        let tunnel = peer.tunnel.as_ref().filter(|it| it.address != 0 && it.port != 0)?;
+        let endpoint = SocketAddrV4::new(tunnel.address.into(), tunnel.port.try_into().ok()?);
+        let subnets = peer.subnets.iter().filter_map(net_of);
+        let subnets = Vec::from_iter(subnets.filter(|it| self.layout.is_remote(*it)));
+        let gateway = gateway_of(&peer.subnets)?;
+        let mut paths = match self.layout.is_encrypted {
+            true => vec![Path::Key(tunnel.public_key[..].try_into().ok()?)],
+            false => vec![Path::Host(*endpoint.ip()), Path::Gateway(gateway)],
+        };
+        paths.push(Path::Route { table: HOSTS_TABLE, to: (*endpoint.ip()).into() });
+        paths.extend(subnets.iter().map(|to| Path::Route { table: MEMBERS_TABLE, to: *to }));
+        let target = Target { endpoint, gateway, subnets };
+        Some(paths.into_iter().map(|path| (path, target.clone())).collect())
+    }
+}

@@ -1,0 +1,11 @@
+//! WireGuard: the `kernel`'s, or else the program wireguard-go in `userspace`. Start at [`WireGuard`].
+
+mod device;
+mod key;
+
+mod kernel;
+mod userspace;
+
+pub(super) use device::{PeerSettings, WireGuard, create};
+pub(super) use key::{Key, PublicKey};
+pub(super) use userspace::remove;
