@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meros_proto::ids::{AgentId, ContainerId, ExecutorId};
 use meros_proto::resources::{Resource, Resources};
+use meros_proto::time::Timestamp;
 use meros_proto::v1::TaskState;
 
 use crate::checks::Probe;
@@ -177,6 +178,8 @@ pub struct TaskReport {
     pub container: ContainerId,
     /// What was said of it last; `None` while it is staging.
     pub latest: Option<Arc<Update>>,
+    /// The time of its first status, which a new master has no other way to learn.
+    pub started: Option<Timestamp>,
 }
 
 /// The head of a task's updates.

@@ -152,6 +152,7 @@ impl Agent {
                 spec: task.spec.clone(),
                 container: task.container.clone(),
                 latest: task.updates.said().last().cloned(),
+                started: task.updates.said().first().map(|update| update.status.timestamp),
             })
             .collect();
         let executors = self.executors.iter().map(|(_, executor)| Arc::clone(&executor.spec));

@@ -192,7 +192,7 @@ fn register(host: &Host, registration: &Registration) -> link::Register {
             latest.map(|update| status(host, agent, place_of(&task.spec, &task.container), update));
         let state = status.as_ref().map_or(v1::TaskState::TaskStaging, v1::TaskStatus::state);
         link::TaskReport {
-            started: 0.0,
+            started: task.started.map_or(0.0, |time| time.as_secs_f64()),
             framework_id: task.spec.key.framework.to_string(),
             task: task.spec.encoded.clone(),
             state: state as i32,

@@ -20,6 +20,7 @@ use meros_proto::caller::Caller;
 use meros_proto::ids::{AgentId, ExecutorId, FrameworkId, OfferId, OperationId, StreamId, TaskId};
 use meros_proto::resources::{Resources, Role};
 use meros_proto::subscription::Attempt;
+use meros_proto::time::Timestamp;
 use meros_proto::v1::TaskState;
 
 use crate::agents::DrainOrder;
@@ -429,6 +430,8 @@ pub struct TaskReport {
     pub state: TaskState,
     /// The status update with that state; `None` while staging.
     pub status: Option<Box<StatusReport>>,
+    /// The time of its first status. Agents before 0.3.0 don't report it.
+    pub started: Option<Timestamp>,
     /// The encoded TaskInfo.
     pub raw: Bytes,
 }

@@ -293,6 +293,8 @@ pub struct Task {
     /// The history, oldest first, without `data`. Of consecutive statuses with the same state, only
     /// the last one.
     pub statuses: Vec<Status>,
+    /// The time of its first status, if its agent has reported the task: `statuses` may begin later.
+    pub started: Option<Timestamp>,
     /// The encoded TaskInfo as the framework wrote it.
     pub raw: Bytes,
 }

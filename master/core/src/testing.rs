@@ -183,6 +183,7 @@ pub(crate) fn reported(
         resources: resources(text).allocated_to(&Role::star()),
         state,
         status: None,
+        started: None,
         raw: Bytes::new(),
     }
 }

@@ -10,6 +10,7 @@ use meros_proto::ids::{AgentId, ExecutorId, FrameworkId};
 use meros_proto::link::{self, from_agent};
 use meros_proto::resources::Resources;
 use meros_proto::task_state;
+use meros_proto::time::Timestamp;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding, Wire};
 
@@ -182,7 +183,9 @@ fn task_report(report: link::TaskReport) -> Result<TaskReport, InvalidMessage> {
         false => Some(kind.status(report.status)?),
     };
     let latest = kind.state(report.state)?;
+    let started = (report.started > 0.0).then(|| Timestamp::from_secs_f64(report.started));
     TaskReport::from_proto(framework, &task, &report.task, latest, status)
+        .map(|report| TaskReport { started, ..report })
         .map_err(kind.invalid("task"))
 }
 

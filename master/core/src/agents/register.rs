@@ -370,6 +370,7 @@ impl Master {
             role,
             state: report.state,
             statuses,
+            started: report.started,
             raw: report.raw,
         };
         if registration.was_unreachable && !is_terminal(task.state) {

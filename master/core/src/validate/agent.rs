@@ -135,6 +135,7 @@ impl TaskReport {
             resources: Resources::from_protos(&task.resources)?,
             state: latest,
             status: status.map(Box::new),
+            started: None,
             // Copied, because the whole message with all of the agent's tasks would stay in memory
             // otherwise.
             raw: Bytes::copy_from_slice(raw),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use meros_master_core::{FrameworkView, Snapshot, Status, Task};
 use meros_proto::resources::Resources;
+use meros_proto::time::Timestamp;
 use meros_proto::v1;
 use meros_proto::wire::Wire;
 use serde::Serialize;
@@ -34,6 +35,9 @@ struct Fields<'a> {
     limits: BTreeMap<String, f64>,
     role: &'a str,
     statuses: Statuses<'a>,
+    /// Not in Mesos.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    start_time: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<&'a str>,
     #[serde(skip_serializing_if = "LabelList::is_empty")]
@@ -97,6 +101,7 @@ impl Serialize for TaskObject<'_> {
             limits: limits.into_iter().map(|(name, limit)| (name, limit.value())).collect(),
             role: task.role.as_str(),
             statuses: Statuses(&task.statuses),
+            start_time: task.started.map(Timestamp::as_secs_f64),
             user: shown.command.and_then(user_in_command),
             labels: shown.labels,
             discovery: shown.discovery,
@@ -286,6 +291,7 @@ mod tests {
                 timestamp: status.timestamp,
                 raw: status.kept,
             }],
+            started: None,
             raw: spec.raw,
         }
     }

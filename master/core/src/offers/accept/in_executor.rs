@@ -79,6 +79,7 @@ impl Master {
                 resources,
                 state: TaskState::TaskStaging,
                 statuses: Vec::new(),
+                started: None,
                 // Copied for the same reason as in `launch`.
                 raw: Bytes::copy_from_slice(&spec.raw),
             };

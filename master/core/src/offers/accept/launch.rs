@@ -84,6 +84,7 @@ impl Master {
             resources: resources.clone(),
             state: TaskState::TaskStaging,
             statuses: Vec::new(),
+            started: None,
             // Copied, so that data that lives long isn't scattered in memory among the buffers of
             // calls that were freed since.
             raw: Bytes::copy_from_slice(&spec.raw),
