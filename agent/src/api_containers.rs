@@ -95,6 +95,12 @@ impl ApiContainers {
         lock(&self.all).clone()
     }
 
+    /// When it was launched or, after its end, when it ended: the last write of its file. Blocks.
+    pub(crate) fn changed_at(&self, id: &ContainerId) -> Option<Duration> {
+        let modified = fs::metadata(self.directory.join(file_name(id))).ok()?.modified().ok()?;
+        modified.duration_since(std::time::UNIX_EPOCH).ok()
+    }
+
     /// Returns when it runs, or at once and with false if it exists. The launch goes on if the caller leaves.
     pub(crate) async fn launch(
         self: &Arc<Self>,

@@ -295,14 +295,10 @@ impl Api {
         wanted: call::GetContainers,
     ) -> Vec<get_containers::Container> {
         let Some(access) = &self.access else { return Vec::new() };
-        let mut shown = access.launched.all();
-        shown.retain(|id, container| {
-            let is_standalone = access.launched.get(&id.root()).is_some();
-            let action =
-                if is_standalone { Action::ViewStandaloneContainer } else { Action::ViewContainer };
-            (wanted.show_standalone() || !is_standalone)
+        let mut shown = self.visible_launched(request, access);
+        shown.retain(|id, _| {
+            (wanted.show_standalone() || access.launched.get(&id.root()).is_none())
                 && (wanted.show_nested() || id.parent().is_none())
-                && self.may(request, action, &Object::User(container.record.user()))
         });
         let containerizer = access.containerizer.clone();
         let describe = move |id: ContainerId| {

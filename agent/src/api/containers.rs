@@ -222,7 +222,7 @@ fn measured(
 }
 
 /// `/containers`.
-pub(super) fn list(all: &[(Running, v1::ResourceStatistics)]) -> Value {
+pub(super) fn list(all: &[(Running, v1::ResourceStatistics)], launched: Vec<Value>) -> Value {
     let one = |(one, usage): &(Running, v1::ResourceStatistics)| {
         json!({
             "container_id": one.container.as_str(),
@@ -234,7 +234,7 @@ pub(super) fn list(all: &[(Running, v1::ResourceStatistics)]) -> Value {
             "status": status(one),
         })
     };
-    all.iter().map(one).collect()
+    all.iter().map(one).chain(launched).collect()
 }
 
 /// `/containerizer/debug`: what the containerizer is still at.

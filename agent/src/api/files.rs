@@ -146,7 +146,9 @@ impl Api {
     async fn sandbox(&self, request: &Request, path: &str) -> Result<Files, Answer> {
         let missing = || Answer::empty(StatusCode::NOT_FOUND);
         let sandboxes = self.host.work_dir.join(SANDBOXES);
-        let place = Place::find(path, &sandboxes).ok_or_else(missing)?;
+        let Some(place) = Place::find(path, &sandboxes) else {
+            return self.standalone_sandbox(request, path);
+        };
         let asks = place.is_of_this_agent() || !self.viewer(request).sees_everything();
         let view = if asks { self.view(request).await? } else { View::default() };
         let directory = place.directory(&sandboxes, view.agent.as_ref()).ok_or_else(missing)?;

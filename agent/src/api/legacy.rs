@@ -72,7 +72,8 @@ impl Api {
                     }
                     ["containers"] => {
                         let all = self.containers(request, &view, false).await;
-                        Answer::json(&containers::list(&all), callback)
+                        let launched = self.launched_list(request).await;
+                        Answer::json(&containers::list(&all, launched), callback)
                     }
                     ["monitor", "statistics"] => {
                         let all = self.containers(request, &view, false).await;

@@ -11,6 +11,7 @@ mod container_calls;
 mod containers;
 mod executor;
 mod files;
+mod launched;
 mod legacy;
 mod metrics;
 mod model;
