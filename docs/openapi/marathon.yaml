@@ -283,6 +283,23 @@ paths:
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Group}}}}
         default: {$ref: '#/components/responses/Error'}
+  /v2/members:
+    patch:
+      operationId: patchMembers
+      summary: Change existing apps in part, and replace existing pods, in one deployment
+      parameters:
+      - {$ref: '#/components/parameters/force'}
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                apps: {type: array, items: {$ref: marathon-definitions.yaml#/App}}
+                pods: {type: array, items: {$ref: marathon-definitions.yaml#/Pod}}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Started}}}}
+        default: {$ref: '#/components/responses/Error'}
   /v2/pods:
     get:
       operationId: listPods

@@ -221,6 +221,18 @@ pub(super) async fn preview(api: &Api, request: &Request) -> Result<ChangeDone, 
     from_snapshot(api, request, change).await
 }
 
+/// The partial updates of existing apps, whose faults are named below `/apps`.
+pub(super) fn patches(
+    api: &Api,
+    request: &Request,
+    view: &View,
+    bodies: Vec<AppBody>,
+) -> Result<Vec<PutApp>, ApiError> {
+    let mut wanted = requested(bodies)?;
+    wanted.iter_mut().for_each(|it| it.prefix.insert_str(0, "/apps"));
+    puts(api, request, view, &wanted, Mode::UpdateOnly)
+}
+
 fn requested(bodies: Vec<AppBody>) -> Result<Vec<RequestedApp>, ApiError> {
     limits::definitions(bodies.len())?;
     let wanted: Vec<_> = bodies
@@ -406,8 +418,8 @@ fn rolled_back(
 }
 
 /// Publishes an `api_post_event` for each app.
-fn announce(api: &Api, request: &Request, done: &ChangeDone) {
-    for put in &done.apps {
+pub(super) fn announce(api: &Api, request: &Request, done: &ChangeDone) {
+    for put in done.apps.iter().filter(|put| put.spec.pod.is_none()) {
         let app = AppView::new(&put.spec);
         let body = event_view::api_post(&request.client_ip(), &request.uri, &app);
         api.term.event_hub.publish("api_post_event", api.term.now(), body);

@@ -14,6 +14,13 @@ struct Named {
     id: Option<String>,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Members {
+    apps: Vec<Named>,
+    pods: Vec<Named>,
+}
+
 /// The absolute id of the object in the body, which may be relative to `base`.
 pub(super) fn id_in_body(request: &Request, base: &str) -> Option<String> {
     Some(ids::absolute(&request.peek::<Named>()?.id?, base))
@@ -40,5 +47,15 @@ pub(super) fn check_body(api: &Api, request: &Request) -> Result<(), ApiError> {
     }
     let all: Option<Vec<Named>> = request.peek().or_else(|| Some(vec![request.peek()?]));
     let mut ids = all.into_iter().flatten().filter_map(|named| named.id);
+    ids.try_for_each(|id| check(api, request, &ids::absolute(&id, "/")))
+}
+
+/// The same for a body with lists of apps and pods.
+///
+/// # Errors
+/// 403.
+pub(super) fn check_members(api: &Api, request: &Request) -> Result<(), ApiError> {
+    let Members { apps, pods } = request.peek().unwrap_or_default();
+    let mut ids = apps.into_iter().chain(pods).filter_map(|named| named.id);
     ids.try_for_each(|id| check(api, request, &ids::absolute(&id, "/")))
 }

@@ -19,6 +19,7 @@ mod groups;
 mod info;
 mod kills;
 mod logging;
+mod members;
 pub(crate) mod metrics;
 mod pages;
 mod pods;

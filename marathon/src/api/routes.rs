@@ -13,8 +13,8 @@ use meros_service::http::{ApiError, Reply, Request};
 
 use super::context::Api;
 use super::{
-    apps, changes, deployments, events, groups, hints, ids, info, kills, logging, metrics, pages,
-    pods, preview, queue, revisions, statuses, tasks,
+    apps, changes, deployments, events, groups, hints, ids, info, kills, logging, members, metrics,
+    pages, pods, preview, queue, revisions, statuses, tasks,
 };
 
 impl Handler for Api {
@@ -43,6 +43,7 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         ["metrics", "prometheus"] if get => metrics::prometheus(api, &request).await,
         ["v2", "apps", rest @ ..] => route_apps(api, method, request, rest).await,
         ["v2", "groups", rest @ ..] => route_groups(api, method, request, rest).await,
+        ["v2", "members"] if method == Method::PATCH => members::patch(api, &request).await,
         ["v2", "tasks"] if get => tasks::list(Arc::clone(api), request).await,
         ["v2", "tasks", "delete"] if method == Method::POST => kills::many(api, &request).await,
         ["v2", "deployments"] if get => deployments::list(api, &request).await,
@@ -80,7 +81,7 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         | ["v2", "deployments", _, "resume"]
         | ["metrics", "prometheus"]
         | ["v2", "tasks" | "deployments" | "queue" | "info" | "leader" | "plugins" | "events"]
-        | ["v2", "statuses"]
+        | ["v2", "statuses" | "members"]
         | ["v2", "tasks", "delete"]
         | ["v2", "deployments", _]
         | ["v2", "revisions" | "rollbacks", ..]

@@ -164,9 +164,14 @@ pub(super) async fn preview(api: &Api, request: &Request) -> Result<ChangeDone, 
     .await
 }
 
-/// The pod of the body, with the sizes of its namespace, and a network of its own unless it may have the host's.
 fn read_pod(api: &Api, request: &Request) -> Result<definition::PodBody, ApiError> {
-    let mut body: serde_json::Value = request.json()?;
+    let mut body: Value = request.json()?;
+    fill_from_namespace(api, request, &mut body);
+    read_sized(&body, request.body.len(), &request.warnings, definition::pod)
+}
+
+/// Gives a pod the sizes of its namespace, and a network of its own unless it may have the host's.
+pub(super) fn fill_from_namespace(api: &Api, request: &Request, body: &mut Value) {
     let id = super::ids::absolute(body["id"].as_str().unwrap_or_default(), "/");
     if let Some(namespace) = AppDefaults::for_caller(api, &request.caller).namespace_of(&id) {
         let networks = &mut body["networks"];
@@ -184,7 +189,18 @@ fn read_pod(api: &Api, request: &Request) -> Result<definition::PodBody, ApiErro
             }
         }
     }
-    read_sized(&body, request.body.len(), &request.warnings, definition::pod)
+}
+
+/// The change of a pod that must exist.
+pub(super) fn replacement(
+    api: &Api,
+    request: &Request,
+    view: &View,
+    body: &definition::PodBody,
+) -> Result<PutApp, ApiError> {
+    api.term.gate.check(&request.caller, Action::UpdateRunSpec, &body.id)?;
+    known(view, &body.id)?;
+    requested(api, request, view, body)
 }
 
 fn requested(
@@ -245,12 +261,16 @@ fn announced(
     done: &ChangeDone,
     reply: Reply,
 ) -> Reply {
+    announce(api, request, event);
+    reply.with_header(DEPLOYMENT_ID, done.deployment.as_str())
+}
+
+pub(super) fn announce(api: &Api, request: &Request, event: &'static str) {
     api.term.event_hub.publish(
         event,
         api.term.now(),
         json!({"clientIp": request.client_ip(), "uri": request.uri}),
     );
-    reply.with_header(DEPLOYMENT_ID, done.deployment.as_str())
 }
 
 /// `object` without its absent and empty fields, and with whole numbers written as such.
