@@ -61,13 +61,6 @@ impl ChangeRequest<'_> {
 }
 
 impl Change {
-    /// Reads the app that `wanted` names. A short name needs a confirmation.
-    pub(super) async fn app(&self, wanted: &str) -> Result<Value, Failure> {
-        let app = super::find_app(&Api::marathon(&self.cluster.marathon), wanted).await?;
-        app.confirm(wanted, self.confirmation)?;
-        Ok(app.definition)
-    }
-
     /// Whether the apps run once [`Self::make`] has succeeded.
     pub(crate) fn waits(&self) -> bool {
         !self.no_wait

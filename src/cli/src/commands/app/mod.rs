@@ -32,7 +32,6 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use crate::client::api::Api;
-use crate::cluster::apps::AppState;
 use crate::cluster::statuses::Kind;
 use crate::failure::Failure;
 use change::{Change, ChangeRequest};
@@ -53,7 +52,7 @@ enum Verb {
     /// Create an app from an image or a command
     ///
     /// Options are named as in `docker service create`. Each instance gets 0.1 CPUs and 128 MiB of memory
-    /// unless options say otherwise.
+    /// unless options or its namespace say otherwise.
     #[command(after_long_help = "\
 Examples:
   meros app run --name web --replicas 5 -p 8000:80 nginx
@@ -61,13 +60,15 @@ Examples:
   meros app run --name clock --cmd 'while date; do sleep 1; done'")]
     #[command(visible_alias = "create")]
     Run(Box<run::Flags>),
-    /// Change an app's image, settings or number of instances
+    /// Change the image, settings or number of instances of an app, a pod or all in a group
     ///
     /// Only what is named changes. Instances are replaced unless only their number changes.
     #[command(after_long_help = "\
 Examples:
   meros app update web --image nginx:1.29 --parallelism 2
   meros app update web --env LOG=debug --env-rm TRACE --publish-rm 80
+  meros app update shop --env LOG=debug
+  meros app update clock --container server --memory 64m
   meros app update web -- nginx-debug -g 'daemon off;'")]
     Update(Box<update::Flags>),
     /// Write a commented file with an app
@@ -98,7 +99,7 @@ Examples:
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     match flags.verb {
         Verb::Run(flags) => run::run(*flags).await,
-        Verb::Update(flags) => update::run(*flags).await,
+        Verb::Update(flags) => update::run(Scope::Any, *flags).await,
         Verb::Init(flags) => super::init::run(super::init::Kind::App, &flags),
         Verb::Deploy { files, change } => {
             for (path, apps) in Definitions::read(&files)?.requests() {
@@ -139,13 +140,6 @@ async fn find_app(marathon: &Api, wanted: &str) -> Result<Found, Failure> {
 /// Reads the app whose id is `wanted`, or the only one whose id begins with it.
 async fn read_app(marathon: &Api, wanted: &str) -> Result<Value, Failure> {
     Ok(find_app(marathon, wanted).await?.definition)
-}
-
-/// The same with the app's entry in the launch queue.
-async fn find(marathon: &Api, wanted: &str) -> Result<AppState, Failure> {
-    let app = find_app(marathon, wanted).await?;
-    app.mention(wanted);
-    app.state(marathon).await
 }
 
 /// The path of an app: ids may be given with or without a leading slash.

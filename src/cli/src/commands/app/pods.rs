@@ -1,13 +1,15 @@
 //! `meros pod`: the verbs of `meros app`, for pods only.
 
 use super::found::Scope;
-use super::{list, verbs};
+use super::{list, update, verbs};
 use crate::failure::Failure;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Verb {
     /// List pods; `meros app deploy` creates them
     List(list::Flags),
+    /// Change a pod's settings or number of instances, or one of its containers
+    Update(Box<update::Flags>),
     #[command(flatten)]
     Shared(verbs::Verb),
 }
@@ -15,6 +17,7 @@ pub(crate) enum Verb {
 pub(crate) async fn run(verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::List(flags) => list::run(Scope::Pods, flags).await,
+        Verb::Update(flags) => Box::pin(update::run(Scope::Pods, *flags)).await,
         Verb::Shared(verb) => Box::pin(verbs::run(Scope::Pods, verb)).await,
     }
 }

@@ -3,6 +3,8 @@
 use meros_draft::Draft;
 use meros_draft::json::items;
 use meros_draft::resources::CPUS;
+use meros_namespaces::{Amounts, Namespace};
+use meros_objects::Spec;
 use meros_proto::labels::ENV_PREFIX;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -14,6 +16,7 @@ use super::settings::Settings;
 use super::settings::network::{self, Network, network};
 use super::settings::upgrade::{Order, strategy};
 use crate::client::api::Api;
+use crate::commands::objects::Objects;
 use crate::failure::Failure;
 
 /// A new app.
@@ -48,7 +51,8 @@ pub(super) struct Flags {
 
 /// Creates the app.
 pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
-    let mut draft = define(&flags)?;
+    let sizes = default_task(&flags.change.cluster.master, flags.name.as_deref()).await;
+    let mut draft = define(&flags, &sizes)?;
     let login = flags.settings.apply_login(&mut draft)?;
     let app = draft.definition();
     if flags.dry_run {
@@ -82,8 +86,18 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     })
 }
 
-/// The app that the command line describes.
-fn define(flags: &Flags) -> Result<Draft, Failure> {
+/// The default sizes of the namespace that the app `name` is in. None if the master doesn't tell: it is optional here.
+async fn default_task(master: &str, name: Option<&str>) -> Amounts {
+    let id = absolute_id("/", name.unwrap_or_default());
+    let Some((first, _)) = id.trim_start_matches('/').split_once('/') else {
+        return Amounts::new();
+    };
+    let namespace = Objects::new(master, Namespace::KIND, None).get(first).await;
+    namespace.ok().and_then(|it| it.spec::<Namespace>()).unwrap_or_default().default_task
+}
+
+/// The app that the command line describes. `sizes` are the defaults of its namespace.
+fn define(flags: &Flags, sizes: &Amounts) -> Result<Draft, Failure> {
     let mut draft = Draft::default();
     let (image, arguments) = match flags.image.split_first() {
         Some((image, arguments)) => (Some(image), arguments),
@@ -96,7 +110,11 @@ fn define(flags: &Flags) -> Result<Draft, Failure> {
     };
     draft.set("id", absolute_id("/", &name), "--name");
     draft.set("instances", 1, "--replicas");
-    draft.set("cpus", CPUS, "--cpus");
+    // Marathon's own default is a whole CPU.
+    draft.set("cpus", sizes.get("cpus").copied().unwrap_or(CPUS), "--cpus");
+    if let Some(mem) = sizes.get("mem") {
+        draft.set("mem", *mem, "--memory");
+    }
     if let Some(cmd) = &flags.cmd {
         if !arguments.is_empty() {
             return Err(Failure::new("--cmd and a command after the image exclude each other"));
@@ -162,7 +180,9 @@ mod tests {
     fn defined(line: &str) -> Result<Value, String> {
         let words = meros_draft::words::split(&format!("run {line}"))?;
         let line = Line::try_parse_from(words).map_err(|error| error.to_string())?;
-        define(&line.flags).map(|draft| draft.definition()).map_err(|failure| failure.to_string())
+        define(&line.flags, &Amounts::new())
+            .map(|draft| draft.definition())
+            .map_err(|failure| failure.to_string())
     }
 
     #[test]
