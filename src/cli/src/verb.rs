@@ -58,7 +58,7 @@ pub(crate) enum Verb {
     /// List, show or remove frameworks
     #[command(subcommand)]
     Framework(frameworks::Order),
-    /// Explain the state of an app, pod, group, job, run, task, agent or framework
+    /// Explain the state of an app, job, task, agent or anything else that has a name
     Why(why::Flags),
     /// List roles and their resources
     #[command(subcommand)]

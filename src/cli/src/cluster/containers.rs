@@ -6,6 +6,7 @@ use std::rc::Rc;
 use meros_proto::ids::ContainerId;
 
 use super::agents::{Agents, State};
+use super::container_ids::Located;
 use super::target::Target;
 use super::tasks::{Task, Tasks, app_of, in_task_id};
 use crate::client::api::Api;
@@ -40,6 +41,9 @@ impl Running {
         confirmation: Confirmation,
     ) -> Result<Self, Failure> {
         let tasks = Tasks::of(master).await?.tasks;
+        if let Some(found) = Located::find(master, &tasks, name).await? {
+            return Self::without_task(found, name);
+        }
         let target = Target::find(master, &tasks, name).await;
         let target = target.map_err(|failure| master.noting_hidden_tasks(failure))?;
         let live = Vec::from_iter(tasks.iter().filter(|it| target.contains(it) && !it.has_ended()));
@@ -67,6 +71,19 @@ impl Running {
             confirmation.change_by_short_name(name, &app)?;
         }
         Ok(found)
+    }
+
+    fn without_task(found: Located, name: &str) -> Result<Self, Failure> {
+        if found.has_ended() {
+            return Err(Failure::new(format!("{name} isn't running")));
+        }
+        let agent = found.agent.api().without_timeout().into();
+        Ok(Self {
+            target: Target::Task(name.to_owned()),
+            container: Container { task: name.to_owned(), agent, id: found.id },
+            siblings: Vec::new(),
+            is_one_of_several: false,
+        })
     }
 
     /// The same again, after the container has ended or its agent has failed. The tasks `tried` come last.

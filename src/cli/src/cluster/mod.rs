@@ -3,6 +3,7 @@
 pub(crate) mod agents;
 pub(crate) mod amounts;
 pub(crate) mod apps;
+pub(crate) mod container_ids;
 pub(crate) mod containers;
 pub(crate) mod demand;
 pub(crate) mod deployment;

@@ -28,6 +28,8 @@ pub(crate) struct Task {
     pub(crate) state: String,
     pub(crate) resources: Amounts,
     pub(crate) statuses: Vec<Status>,
+    /// From a master that has learned of the task from its agent, and so lacks the first statuses.
+    pub(crate) start_time: Option<f64>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -63,7 +65,17 @@ impl Task {
 
     /// The time of its first status.
     pub(crate) fn began_at(&self) -> Option<Timestamp> {
-        self.statuses.first().map(Status::at)
+        self.start_time.map(Timestamp::from_secs_f64).or(self.statuses.first().map(Status::at))
+    }
+
+    /// How many tasks came before it in its instance of an app or pod, or in its run of a job. The id tells.
+    pub(crate) fn restarts(&self) -> Option<u64> {
+        let last = || self.id.rsplit('.').next()?.parse::<u64>().ok();
+        match self.id.strip_prefix("ct:") {
+            Some(chronos) => chronos.split(':').nth(1)?.parse().ok(),
+            None if self.id.contains(".instance-") => last()?.checked_sub(1),
+            None => job_of(&self.id).and_then(|_| last()),
+        }
     }
 
     /// The time of its last status.
@@ -143,4 +155,23 @@ pub(crate) fn is_named(task: &str, name: &str) -> bool {
 pub(crate) fn has_ended(state: &str) -> bool {
     use meros_proto::v1::TaskState;
     TaskState::from_str_name(state).is_some_and(meros_proto::task_state::is_terminal)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ids_of_apps_pods_and_jobs_tell_the_restarts() {
+        for (id, restarts) in [
+            ("web.instance-62f37f59-aa._app.1", Some(0)),
+            ("clock.instance-99999999-dd.tick.3", Some(2)),
+            ("daily.report.1700000000000.7.0.4", Some(4)),
+            ("ct:1700000000000:1:backup:9", Some(1)),
+            ("clean_up_202601020304050000a.0", Some(0)),
+            ("spark.17", None),
+        ] {
+            assert_eq!(Task { id: id.to_owned(), ..Task::default() }.restarts(), restarts, "{id}");
+        }
+    }
 }

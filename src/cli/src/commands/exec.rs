@@ -24,7 +24,7 @@ use crate::output::terminal::escape;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
-    /// The task's id or a part of it; an app's id means one of its instances
+    /// The task's id or a part of it, or a container's; an app's id means one of its instances
     task: String,
     /// The program and its arguments
     #[arg(required = true, trailing_var_arg = true)]
@@ -65,7 +65,7 @@ pub(crate) struct Options {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct AttachFlags {
-    /// The task's id or a part of it; an app's id means one of its instances
+    /// The task's id or a part of it, or a container's; an app's id means one of its instances
     task: String,
     #[command(flatten)]
     keys: AttachOptions,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Subcommand;
+use meros_draft::json::items;
 use meros_sdk::http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -10,6 +11,7 @@ use serde_json::{Value, json};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::failure::Failure;
+use crate::output::facts;
 use crate::output::format::Format;
 use crate::output::listing::Listing;
 use crate::output::table::Table;
@@ -106,6 +108,33 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     master.call(Method::POST, &path, Some(&body)).await?;
     outln!("master {} {done}", found.address);
     Ok(())
+}
+
+/// Shows the master that has this whole name. Returns whether there is one.
+pub(crate) async fn show(api: &Api, name: &str, format: Format) -> bool {
+    let all: Value = api.get("/masters").await.unwrap_or_default();
+    let read = |it| Some((it, Master::deserialize(it).ok()?));
+    let all = Vec::from_iter(items(&all["masters"]).filter_map(read));
+    let Some((shown, master)) = all.iter().find(|(_, it)| names_of(it).contains(&name)) else {
+        return false;
+    };
+    if format.is_data() {
+        format.print(shown);
+        return true;
+    }
+    let leader = all.iter().find(|(_, it)| it.role == "leader" && it.id != master.id);
+    facts::print([
+        ("master", master.address.clone()),
+        ("id", master.id.clone()),
+        ("role", master.role.clone()),
+        (
+            "state",
+            if master.active { "up" } else { "silent: it doesn't answer the leader" }.to_owned(),
+        ),
+        ("behind", format!("{} entries of the log", master.lag)),
+        ("leader", leader.map(|(_, it)| it.address.clone()).unwrap_or_default()),
+    ]);
+    true
 }
 
 fn names_of(master: &Master) -> Vec<&str> {

@@ -121,7 +121,7 @@ pub(crate) async fn namespace_of(master: &str, id: &str) -> Result<String, Failu
     }
 }
 
-fn cell(value: &Value) -> String {
+pub(super) fn cell(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),

@@ -159,8 +159,12 @@ impl Runner<'_> {
             state: "TASK_FAILED".to_owned(),
             ..Task::default()
         };
-        let lines =
-            logs::last_lines(&Api::master(&self.change.cluster.master), &task, QUOTED_LINES).await;
+        let lines = logs::last_lines(
+            &Api::master(&self.change.cluster.master),
+            (&task).into(),
+            QUOTED_LINES,
+        )
+        .await;
         // The result matters more than the output.
         lines.unwrap_or_default().iter().flat_map(|line| ["\n  | ", line]).collect()
     }

@@ -4,6 +4,7 @@
 //! `follow` them, agents report writes and the master's `task_feed` reports tasks.
 
 mod choice;
+mod container;
 mod options;
 
 mod follow;
@@ -25,6 +26,7 @@ use self::task_feed::{Change, TaskFeed};
 use self::task_log::{Kind, Selection, TaskLog};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::cluster::container_ids::Located;
 use crate::cluster::containers::ambiguous;
 use crate::cluster::target::Target;
 use crate::cluster::tasks::{Task, Tasks};
@@ -46,7 +48,7 @@ const QUOTED_BYTES_MAX: usize = 300;
 // As in kubectl. For Compose, -p is the project.
 #[command(mut_arg("previous", |arg| arg.short('p')))]
 pub(crate) struct Flags {
-    /// An app, pod, group or job for all its tasks; or a task, or a unique part of its id
+    /// An app, pod, group or job for all its tasks; a task, or a unique part of its id; or a container
     task: String,
     /// Print the output of all running tasks whose id contains the text; with --previous, of all that have ended
     #[arg(short, long)]
@@ -75,6 +77,14 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let Flags { task: name, options, .. } = &flags;
     let master = Api::master(&flags.cluster.master);
     let tasks = Tasks::of(&master).await?.tasks;
+    let mut style = Style { is_joined: flags.stderr, ..options.lines.style() };
+    style.selection.only =
+        flags.stdout.then_some(Kind::Stdout).or(flags.stderr.then_some(Kind::Stderr));
+    if !flags.all
+        && let Some(found) = Located::find(&master, &tasks, name).await?
+    {
+        return container::print(&master, &found, *options, style).await;
+    }
     let found = Target::find(&master, &tasks, name).await;
     let part = Target::Part(name.clone());
     let target = match found.map_err(|it| master.noting_hidden_tasks(it))? {
@@ -90,9 +100,6 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         },
         found => found,
     };
-    let mut style = Style { is_joined: flags.stderr, ..options.lines.style() };
-    style.selection.only =
-        flags.stdout.then_some(Kind::Stdout).or(flags.stderr.then_some(Kind::Stderr));
     let listing = Listing { master: &master, targets: vec![target], options: *options, style };
     let chosen = listing.choose(&tasks);
     if chosen.is_empty() {
@@ -122,21 +129,21 @@ pub(crate) async fn print_services(
 /// The last lines of both streams, to be quoted: long ones are cut, and control characters escaped.
 pub(crate) async fn last_lines(
     master: &Api,
-    task: &Task,
+    source: Source,
     count: usize,
 ) -> Result<Vec<String>, Failure> {
-    let (source, mut lines) = (Source::from(task), Vec::<Vec<u8>>::new());
+    let (id, mut lines) = (&source.key.id, Vec::<Vec<u8>>::new());
     let Some(sandbox) = source.sandbox() else { return Ok(Vec::new()) };
     let read = async {
         let agent = AgentClients::of(master).get(&source).await?;
         let selection = Selection { tail: Some(count as u64), ..Selection::default() };
-        let mut log = TaskLog::open(&task.id, &agent, &sandbox, selection).await?;
+        let mut log = TaskLog::open(id, &agent, &sandbox, selection).await?;
         while let Some(line) = log.next().await? {
             lines.extend(line.is_start.then_some(line.bytes));
         }
         Ok(())
     };
-    let late = |_| Failure::new(format!("the agent of {} doesn't answer", task.id)).unanswered();
+    let late = |_| Failure::new(format!("the agent of {id} doesn't answer")).unanswered();
     tokio::time::timeout(QUOTE_TIMEOUT, Box::pin(read)).await.map_err(late).flatten()?;
     let quote = |line: &Vec<u8>| {
         let start = String::from_utf8_lossy(&line[..line.len().min(QUOTED_BYTES_MAX)]);

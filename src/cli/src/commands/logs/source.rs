@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 
 use crate::client::api::{AgentAddress, Api};
 use crate::cluster::agents::Agents;
+use crate::cluster::container_ids::Located;
 use crate::cluster::containers::container_of;
 use crate::cluster::tasks::Task;
 use crate::failure::Failure;
@@ -31,6 +32,8 @@ pub(crate) struct Source {
     pub(crate) has_ended: bool,
     /// Its files are missing only if the agent has deleted them.
     pub(crate) had_output: bool,
+    /// The sandbox of a container that is no task's own.
+    pub(crate) own_sandbox: Option<String>,
 }
 
 impl From<&Task> for Source {
@@ -42,6 +45,7 @@ impl From<&Task> for Source {
             container: container_of(task),
             has_ended: task.has_ended(),
             had_output: task.has_ended(),
+            own_sandbox: None,
         }
     }
 }
@@ -60,7 +64,20 @@ impl From<&v1::Task> for Source {
             container: task.statuses.iter().find_map(container_in),
             has_ended: task_state::is_terminal(task.state()),
             had_output: false,
+            own_sandbox: None,
             key: TaskKey { framework, id },
+        }
+    }
+}
+
+impl From<&Located> for Source {
+    fn from(found: &Located) -> Self {
+        Self {
+            key: TaskKey { id: found.id.to_string(), ..TaskKey::default() },
+            agent: found.agent.id.clone(),
+            has_ended: found.has_ended(),
+            own_sandbox: Some(found.sandbox()),
+            ..Self::default()
         }
     }
 }
@@ -72,6 +89,9 @@ pub(super) fn container_in(status: &v1::TaskStatus) -> Option<ContainerId> {
 impl Source {
     /// Its path for the agent's API. That of a pod's task is known only once it has a container.
     pub(crate) fn sandbox(&self) -> Option<String> {
+        if self.own_sandbox.is_some() {
+            return self.own_sandbox.clone();
+        }
         let TaskKey { framework, id } = &self.key;
         let nested = match (&self.container, &self.executor) {
             (Some(container), _) => container.nested_path(),

@@ -168,7 +168,7 @@ async fn list(listing: &Listing, quiet: Quiet) -> Result<(), Failure> {
 }
 
 /// What counts towards the quota of each role.
-async fn used(cluster: &Cluster) -> Result<BTreeMap<String, Amounts>, Failure> {
+pub(super) async fn used(cluster: &Cluster) -> Result<BTreeMap<String, Amounts>, Failure> {
     let roles: Value = Api::master(&cluster.master).get("/roles").await?;
     let one = |role: &Value| {
         let amounts = serde_json::from_value(role["quota"]["consumed"].clone());

@@ -1,10 +1,6 @@
 //! `meros task list`, and the lists of the tasks of an app, a job or an agent.
 
-use std::collections::HashMap;
-use std::time::Duration;
-
-use meros_draft::json::{items, text};
-use meros_proto::time::Timestamp;
+use meros_draft::json::items;
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -12,14 +8,11 @@ use crate::client::api::Api;
 use crate::cluster::agents::Agents;
 use crate::cluster::frameworks::Frameworks;
 use crate::cluster::target::Target;
-use crate::cluster::tasks::{ALL, Task, Tasks, app_of, shown_id};
+use crate::cluster::tasks::{ALL, Task, Tasks, shown_id};
 use crate::failure::Failure;
 use crate::output::listing::{Listing, Quiet};
 use crate::output::numbers::{age, number};
 use crate::output::table::Table;
-
-/// The list is useful without Marathon.
-const MARATHON_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
@@ -77,10 +70,6 @@ impl View {
         let tasks = Tasks::of(&master).await?.tasks;
         let tasks =
             Vec::from_iter(tasks.iter().zip(shown(&tasks)).filter(|it| it.1).map(|it| it.0));
-        let launches = match self.quiet.quiet {
-            true => HashMap::new(),
-            false => forgotten_launches(&self.listing.cluster.marathon, &tasks).await,
-        };
         let agents = Agents::of(&master).await?;
         let frameworks = master.get::<Frameworks>("/frameworks").await?.frameworks;
         let mut table = Table::new(&[
@@ -91,6 +80,7 @@ impl View {
             "PORTS",
             "CPUS",
             "MEM(MiB)",
+            "RESTARTS",
             "AGE",
         ])
         .wide(format, &["DISK(MiB)", "AGENT ID"]);
@@ -105,7 +95,8 @@ impl View {
                 ranges(resources.ports.as_deref().unwrap_or_default()),
                 number(resources.cpus),
                 number(resources.mem),
-                launches.get(&task.id).copied().or(task.began_at()).map_or("-".to_owned(), age),
+                task.restarts().map_or("-".to_owned(), |count| count.to_string()),
+                task.began_at().map_or("-".to_owned(), age),
                 number(resources.disk),
                 task.slave_id.clone(),
             ]);
@@ -117,24 +108,6 @@ impl View {
         table.print_unless(self.quiet, &none);
         Ok(())
     }
-}
-
-/// When tasks of apps were launched, if the master doesn't know: a new leader has only their last status.
-async fn forgotten_launches(marathon: &str, tasks: &[&Task]) -> HashMap<String, Timestamp> {
-    let lacks_beginning = |task: &&Task| {
-        task.statuses.first().is_some_and(|it| it.state == "TASK_RUNNING")
-            && !task.has_ended()
-            && app_of(&task.id).is_some()
-    };
-    if !tasks.iter().any(lacks_beginning) {
-        return HashMap::new();
-    }
-    let marathon = Api::marathon(marathon);
-    let answer = tokio::time::timeout(MARATHON_TIMEOUT, marathon.get::<Value>("/v2/tasks")).await;
-    let answer = answer.ok().and_then(Result::ok).unwrap_or_default();
-    let launch =
-        |it: &Value| Some((text(&it["id"]).to_owned(), Timestamp::parse(text(&it["stagedAt"]))?));
-    items(&answer["tasks"]).filter_map(launch).collect()
 }
 
 /// Formats ranges of ports for people: `[31000-31000, 31002-31005]` is `31000, 31002-31005`.

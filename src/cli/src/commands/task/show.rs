@@ -14,6 +14,7 @@ use crate::output::numbers::{age, number};
 use crate::output::terminal::escape;
 
 const NAMED_MAX: usize = 5;
+pub(crate) const QUOTED_LINES: usize = 10;
 
 /// The only running task of `target`, or else the one that ended last. `name` is what the user called it.
 pub(crate) fn only<'a>(
@@ -79,8 +80,7 @@ pub(crate) async fn last_lines(master: &Api, id: &str) -> Vec<String> {
 
 /// An explanation is useful without them.
 async fn quote(master: &Api, task: &Task) -> Vec<String> {
-    const LINES: usize = 10;
-    crate::commands::logs::last_lines(master, task, LINES).await.unwrap_or_default()
+    crate::commands::logs::last_lines(master, task.into(), QUOTED_LINES).await.unwrap_or_default()
 }
 
 pub(crate) fn print_quote(task: &str, lines: &[String]) {

@@ -1,16 +1,19 @@
 //! `meros why`: finds out what kind of thing a name stands for, and has that explained.
 
+mod container;
 pub(crate) mod framework;
+mod objects;
 
 use meros_draft::json::items;
 use meros_sdk::http::StatusCode;
 use serde_json::Value;
 
 use super::app::found::{Found, Scope};
-use super::{agent, app, job, status, task};
+use super::{agent, app, job, masters, status, task};
 use crate::client::addresses::BatchAddress;
 use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents};
+use crate::cluster::container_ids::Located;
 use crate::cluster::deployment::RUNNING;
 use crate::cluster::frameworks;
 use crate::cluster::statuses::Kind;
@@ -22,7 +25,8 @@ use crate::output::terminal::escape;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
-    /// An app, a pod, a group, a job, JOB/RUN, a task, a deployment, an agent or a framework
+    /// An app, a pod, a group, a job, JOB/RUN, a task, a container, a deployment, an agent, a master, a framework, a
+    /// namespace, a secret, a config or a token
     name: String,
     /// The number of a job's run, or a role of a framework
     #[arg(value_name = "RUN|ROLE")]
@@ -72,6 +76,14 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     if detail.is_none() && flags.explain_other(&master, &marathon).await? {
         return Ok(());
     }
+    // A namespace with one app is explained with that.
+    let is_its_group = matches!(&found, Some(Ok(app)) if flags.top_group_of(app).is_some());
+    if detail.is_none()
+        && !is_its_group
+        && objects::run(&listing.cluster, name, listing.format).await
+    {
+        return Ok(());
+    }
     match (found, whole_job) {
         (Some(Ok(found)), _) => flags.explain_app(found).await,
         (_, Some(whole)) => {
@@ -80,8 +92,9 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         }
         (found, None) => {
             known?;
-            let unknown =
-                Failure::new(format!("there is no app, job, task, agent or framework {name}"));
+            let unknown = Failure::new(format!(
+                "there is no app, job, task, agent or other thing named {name}"
+            ));
             Err(match (found, unread_jobs) {
                 (Some(Err(failure)), _) if is_unread(&failure) => {
                     failure.about(&format!("{name} may be an app, but apps can't be read"))
@@ -118,11 +131,22 @@ impl Flags {
         found.mention(&self.name);
         let format = self.listing.format;
         let project = (found.kind == Kind::Group && !format.is_data()).then(|| found.id.clone());
+        let namespace = self.top_group_of(&found).filter(|_| !format.is_data());
         app::why::run(&self.listing.cluster, found, format).await?;
         if let Some(project) = project {
             status::attention::print_jobs_of(&self.batch.api(), &project).await;
         }
+        if let Some(name) = namespace {
+            objects::print_namespace(&self.listing.cluster, name).await;
+        }
         Ok(())
+    }
+
+    /// The name, if it is that of a top-level group, and `found` is that group or in it.
+    fn top_group_of(&self, found: &Found) -> Option<&str> {
+        let (name, mut parts) = (self.name.trim_matches('/'), found.id.split('/').skip(1));
+        (parts.next() == Some(name) && (found.kind == Kind::Group || parts.next().is_some()))
+            .then_some(name)
     }
 
     async fn explain_job(&self, job: &str, run: Option<u64>) -> Result<(), Failure> {
@@ -137,13 +161,16 @@ impl Flags {
         job::report::why(&batch, &Api::master(&self.listing.cluster.master), job, run).await
     }
 
-    /// Shows the agent, deployment or task that has this whole name. Returns whether there is one.
+    /// Shows the agent, master, deployment, task or container that has this whole name. Returns whether there is one.
     async fn explain_other(&self, master: &Api, marathon: &Api) -> Result<bool, Failure> {
         let (name, format) = (&*self.name, self.listing.format);
         let agents = Agents::all(master).await.unwrap_or_default();
         let has_ip = |it: &Agent| it.address().rsplit_once(':').is_some_and(|(ip, _)| ip == name);
         if agents.iter().any(|it| it.names().contains(&name) || has_ip(it)) {
             agent::show::run(&agent::which::find(agents, name)?, &self.listing).await?;
+            return Ok(true);
+        }
+        if masters::show(master, name, format).await {
             return Ok(true);
         }
         let deployments: Value = marathon.get(RUNNING).await.unwrap_or_default();
@@ -162,7 +189,14 @@ impl Flags {
                 task::show::run(master, task::show::only(&tasks, &target, name)?, format).await?;
                 Ok(true)
             }
-            _ => Ok(false),
+            _ if agents.is_empty() => Ok(false),
+            _ => {
+                let Some(found) = Located::find(master, &tasks, name).await? else {
+                    return Ok(false);
+                };
+                container::run(master, &found, &tasks, format).await;
+                Ok(true)
+            }
         }
     }
 }

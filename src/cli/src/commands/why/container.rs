@@ -1,0 +1,52 @@
+//! Explains a container that is no task's own.
+
+use meros_draft::json::text;
+use meros_proto::time::Timestamp;
+use serde_json::json;
+
+use crate::client::api::Api;
+use crate::cluster::container_ids::{Located, tasks_in};
+use crate::cluster::tasks::{Task, shown_id};
+use crate::commands::logs;
+use crate::commands::task::show::{QUOTED_LINES, print_quote};
+use crate::output::facts;
+use crate::output::format::Format;
+use crate::output::numbers::age;
+
+pub(super) async fn run(master: &Api, found: &Located, tasks: &[Task], format: Format) {
+    let Located { agent, id, entry, root } = found;
+    if format.is_data() {
+        let mut shown = entry.clone();
+        shown["agent_id"] = json!(agent.id);
+        return format.print(&shown);
+    }
+    let kind = match (id.parent(), root["executor_id"].as_str()) {
+        (Some(parent), _) => format!("nested in {parent}; nothing restarts it"),
+        (None, Some(executor)) => format!("of the executor {executor}"),
+        (None, None) => "standalone; nothing restarts it".to_owned(),
+    };
+    let end = &entry["termination"];
+    let state = match end["exit_status"].as_i64() {
+        _ if !found.has_ended() => "running".to_owned(),
+        Some(status) if status.trailing_zeros() >= 7 => format!("exited with {}", status >> 8),
+        Some(status) => format!("ended by signal {}", status & 0x7f),
+        None => "ended".to_owned(),
+    };
+    let since =
+        entry["since"].as_f64().map(|it| format!("{} ago", age(Timestamp::from_secs_f64(it))));
+    let tasks = tasks_in(tasks, &id.root()).map(|it| format!("{} {}", shown_id(&it.id), it.state));
+    facts::print([
+        ("container", id.to_string()),
+        ("kind", kind),
+        ("agent", agent.title()),
+        ("user", text(&entry["user"]).to_owned()),
+        ("state", state),
+        (if found.has_ended() { "ended" } else { "started" }, since.unwrap_or_default()),
+        ("message", text(&end["message"]).to_owned()),
+        ("tasks", Vec::from_iter(tasks).join("\n")),
+    ]);
+    if found.has_ended() && end["exit_status"] != 0 {
+        let lines = logs::last_lines(master, found.into(), QUOTED_LINES).await;
+        print_quote(id.as_str(), &lines.unwrap_or_default());
+    }
+}

@@ -1,0 +1,137 @@
+//! Explains namespaces, secrets, configs and tokens. It prints no value.
+
+use meros_draft::json::{items, text};
+use meros_namespaces::Namespace;
+use meros_objects::kinds::secret::{Config, Secret};
+use meros_objects::kinds::token::Token;
+use meros_objects::{DEFAULT_NAMESPACE, Kind, Object, Spec};
+use meros_proto::time::Timestamp;
+use meros_runtime::clock::Clock;
+use meros_secrets::Reference;
+use serde_json::{Value, json};
+
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
+use crate::commands::objects::{Objects, cell};
+use crate::commands::{namespace, quota};
+use crate::output::facts;
+use crate::output::format::Format;
+use crate::output::numbers::age_of;
+
+const KINDS: [Kind; 4] = [Namespace::KIND, Secret::KIND, Config::KIND, Token::KIND];
+
+/// Shows all that are called `NAME` or `NAMESPACE/NAME`, as far as the caller may see them. Returns whether there is one.
+pub(super) async fn run(cluster: &Cluster, wanted: &str, format: Format) -> bool {
+    let (namespace, name) =
+        wanted.split_once('/').map_or((None, wanted), |(own, name)| (Some(own), name));
+    let mut found = Vec::new();
+    for kind in KINDS {
+        let all = all_of(cluster, kind).await.into_iter();
+        let is_meant = |it: &Object| {
+            it.key.name == name && namespace.is_none_or(|own| it.key.namespace == own)
+        };
+        found.extend(all.filter(is_meant).map(|it| (kind, it)));
+    }
+    if format.is_data() && !found.is_empty() {
+        format.print(&found.iter().map(|(_, it)| json!(it)).collect());
+        return true;
+    }
+    for (index, (kind, object)) in found.iter().enumerate() {
+        if index > 0 {
+            outln!();
+        }
+        print(cluster, *kind, object).await;
+    }
+    !found.is_empty()
+}
+
+/// Adds the namespace `name`, if there is one, to the explanation of its apps.
+pub(super) async fn print_namespace(cluster: &Cluster, name: &str) {
+    if let Ok(object) = Objects::new(&cluster.master, Namespace::KIND, None).get(name).await {
+        outln!();
+        print(cluster, Namespace::KIND, &object).await;
+    }
+}
+
+async fn all_of(cluster: &Cluster, kind: Kind) -> Vec<Object> {
+    Objects::new(&cluster.master, kind, None).all().await.unwrap_or_default()
+}
+
+async fn print(cluster: &Cluster, kind: Kind, object: &Object) {
+    facts::print([
+        (kind.name, object.key.name.clone()),
+        ("namespace", object.key.namespace.clone()),
+    ]);
+    if kind.name == Namespace::KIND.name {
+        print_use(cluster, object).await;
+    } else {
+        let shown = json!(object);
+        for (heading, place) in kind.columns {
+            facts::print([(
+                &*heading.to_lowercase(),
+                shown.pointer(place).map(cell).unwrap_or_default(),
+            )]);
+        }
+        facts::print([match kind.name == Token::KIND.name {
+            true => ("state", token_state(object).to_owned()),
+            false => ("used by", users(cluster, object).await),
+        }]);
+    }
+    facts::print([("changed", format!("{} ago", age_of(&object.updated)))]);
+}
+
+async fn print_use(cluster: &Cluster, object: &Object) {
+    let spec: Namespace = object.spec().unwrap_or_default();
+    let used = namespace::used(cluster)
+        .await
+        .unwrap_or_default()
+        .remove(&object.key.name)
+        .unwrap_or_default();
+    let full = spec.quota.iter().filter(|(name, most)| used.get(*name).unwrap_or(&0.0) >= *most);
+    let state = match Vec::from_iter(full.map(|(name, _)| name.as_str())).join(", ") {
+        _ if spec.removing => "being removed".to_owned(),
+        full if full.is_empty() => "active".to_owned(),
+        full => format!("its quota of {full} is used up"),
+    };
+    facts::print([
+        ("state", state),
+        ("used", quota::text(&used)),
+        ("quota", quota::text(&spec.quota)),
+        ("task size", quota::text(&spec.default_task)),
+        ("largest", quota::text(&spec.max_task)),
+        ("privileges", Vec::from_iter(spec.privileges.iter().map(ToString::to_string)).join(", ")),
+    ]);
+}
+
+fn token_state(token: &Object) -> &'static str {
+    match Timestamp::parse(text(&token.status["expires"])) {
+        Some(end) if end <= Clock::start().now().wall => "expired",
+        _ => "valid",
+    }
+}
+
+/// The apps and pods that name a secret or config.
+async fn users(cluster: &Cluster, object: &Object) -> String {
+    let (marathon, key) = (Api::marathon(&cluster.marathon), &object.key);
+    let apps: Value = match marathon.get("/v2/apps").await {
+        Ok(apps) => apps,
+        Err(failure) => return format!("unknown: {}", failure.what()),
+    };
+    let pods: Value = marathon.get("/v2/pods").await.unwrap_or_default();
+    let namespaces = all_of(cluster, Namespace::KIND).await;
+    let is_meant = |entry: &Value| {
+        text(&entry["source"]).parse::<Reference>().is_ok_and(|it| {
+            it.store.kind() == Some(&*key.kind) && it.name_in(&key.namespace) == key.name
+        })
+    };
+    let uses = |app: &&Value| {
+        let group = text(&app["id"]).trim_start_matches('/').split_once('/').map(|it| it.0);
+        let own = group.filter(|name| namespaces.iter().any(|it| it.key.name == *name));
+        own.unwrap_or(DEFAULT_NAMESPACE) == key.namespace
+            && app["secrets"].as_object().is_some_and(|all| all.values().any(is_meant))
+    };
+    let ids = Vec::from_iter(
+        items(&apps["apps"]).chain(items(&pods)).filter(uses).map(|it| text(&it["id"])),
+    );
+    if ids.is_empty() { "no app or pod".to_owned() } else { ids.join("\n") }
+}
