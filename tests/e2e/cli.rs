@@ -91,7 +91,7 @@ async fn tasks_agents_frameworks_and_the_status_are_tables_for_people() {
     let rows = table(printed(&tasks));
     assert_eq!(
         rows[0],
-        ["TASK", "STATE", "FRAMEWORK", "AGENT", "PORTS", "CPUS", "MEM(MiB)", "AGE"]
+        ["TASK", "STATE", "FRAMEWORK", "AGENT", "PORTS", "CPUS", "MEM(MiB)", "RESTARTS", "AGE"]
     );
     let mut shown: Vec<&str> = rows[1..].iter().map(|row| row[0]).collect();
     shown.sort_unstable();

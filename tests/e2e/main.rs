@@ -48,6 +48,7 @@ mod unreachable;
 mod upgrades;
 mod versions;
 
+mod any_name;
 mod any_server;
 mod app_access;
 mod app_definitions;
@@ -59,6 +60,7 @@ mod app_pulls;
 mod app_restarts;
 mod app_rollouts;
 mod app_run;
+mod app_updates;
 mod app_waiting;
 mod cli;
 mod client_habits;

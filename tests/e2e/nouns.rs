@@ -152,7 +152,8 @@ async fn what_keeps_crashing_or_fits_nowhere_needs_attention() {
     run(&dev.home, "agent drain S0").await;
     prints(&dev, "status", &["0 unreachable, 1 drained\n", "127.0.0.1 agent drained"]).await;
     prints(&dev, "why big", &["agent S0 on 127.0.0.1 is drained"]).await;
-    refused(&dev, "why nothing", "there is no app, job, task, agent or framework nothing").await;
+    refused(&dev, "why nothing", "there is no app, job, task, agent or other thing named nothing")
+        .await;
     dev.stop().await;
 }
 

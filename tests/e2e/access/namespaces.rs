@@ -17,6 +17,8 @@ async fn members_stay_within_their_limits_and_leave_nothing_to_a_successor() {
     admin(&home, &master, &format!("namespace create shop --quota cpus:1 --ports 80-90 {limits}"))
         .await;
     let token = admin(&home, &master, "token create ann -n shop --policy admin").await;
+    let why = admin(&home, &master, "why ann --marathon 127.0.0.1:0 --batch 127.0.0.1:0").await;
+    assert!(why.contains("principal  shop/ann") && why.contains("state      valid"), "{why}");
     let bearer = format!("Bearer {token}");
     let quota = r#"{"type":"UPDATE_QUOTA","update_quota":{"quota_configs":[{"role":"shop"}]}}"#;
     let cpus = r#"{"name":"cpus","type":"SCALAR","scalar":{"value":9},"reservations":[{"type":"DYNAMIC","role":"shop","principal":"shop/ann"}]}"#;
