@@ -5,6 +5,7 @@
 mod agent_feed;
 mod call;
 mod claims;
+mod clip;
 mod demand;
 mod event;
 mod extension;
@@ -16,6 +17,7 @@ mod update;
 pub use agent_feed::{AgentChanges, AgentFeed, AgentState, KnownAgent};
 pub use call::{Call, tasks_of};
 pub use claims::{AwaitedClaims, ClaimWrite, Claims, Needed, missing_secret};
+pub use clip::clip;
 pub use demand::{DemandReporter, DemandSource, Qualifying, Waiting};
 pub use event::{MasterEvent, ReplyTo};
 pub use extension::{
