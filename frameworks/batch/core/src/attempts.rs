@@ -8,10 +8,11 @@ use meros_proto::task_state::is_terminal;
 use meros_proto::time::Now;
 use meros_proto::v1::task_status::Reason;
 use meros_proto::v1::{TaskInfo, TaskState};
-use meros_service_core::{Call, TaskUpdate};
+use meros_service_core::{Call, TaskUpdate, clip};
 use rand::RngExt;
 
 use crate::machine::{Batch, Effect, Timer};
+use crate::reserves::{ATTEMPT_BYTES, MESSAGE_BYTES_MAX};
 use crate::run::{Attempt, AttemptState, Place, RunId, RunResult, RunState};
 use crate::secrets::lacked_secret;
 use crate::task_info::task_info;
@@ -28,7 +29,6 @@ const SECRET_DELAY: Millis = 5_000;
 const RECONCILE_EVERY: Millis = 600_000;
 /// A run keeps so many successful attempts, and as many others.
 const ENDED_MAX: usize = 1_000;
-const MESSAGE_CHARS_MAX: usize = 1_000;
 const LAUNCHES_PER_OFFER: usize = 1_000;
 
 impl Batch {
@@ -42,6 +42,9 @@ impl Batch {
         let has_pinned = |id| self.runs[&id].ready_on(&offer.agent.id).is_some();
         let mut matching = self.queue.begin(offer, clock.wall, has_pinned);
         while let Some((id, resources)) = self.queue.next_fit(&mut matching, &mut self.rng) {
+            if !self.admit_launch(id) {
+                continue;
+            }
             let framework = self.framework.as_ref().map(ToString::to_string).unwrap_or_default();
             let place = Place {
                 framework,
@@ -202,7 +205,7 @@ impl Batch {
 
     pub(crate) fn task_ended(&mut self, id: RunId, index: u32, update: &TaskUpdate) {
         self.change_attempt(id, index, |attempt| {
-            attempt.message = update.message.chars().take(MESSAGE_CHARS_MAX).collect();
+            attempt.message = clip(&update.message, MESSAGE_BYTES_MAX).into();
             attempt.reason = update.reason.map(|reason| reason.as_str_name().into());
             attempt.preempted &= update.state == TaskState::TaskKilled;
             if attempt.preempted {
@@ -315,8 +318,10 @@ impl Batch {
     pub(crate) fn close_attempt(&mut self, id: RunId, index: u32, state: AttemptState) -> Attempt {
         let (now, (task, _)) = (self.now(), self.task_of(id, index));
         self.forget_task(id, index, &task);
+        let (run, kind) = (&self.runs[&id], usize::from(state == AttemptState::Succeeded));
+        let (spec, kept) = (Arc::clone(&run.info.spec), run.ended[kind].len());
         // In a full namespace it takes the place of an earlier one.
-        let most = if self.space.is_full(&self.runs[&id].info.spec.id) { 1 } else { ENDED_MAX };
+        let is_added = kept == 0 || (kept < ENDED_MAX && self.find_room(&spec.id, ATTEMPT_BYTES));
         let run = self.run_mut(id);
         let attempt = Attempt {
             state,
@@ -325,11 +330,9 @@ impl Batch {
             ..run.live.remove(&index).unwrap_or_default()
         };
         run.ready.remove(&attempt.ready_key());
-        let ended = &mut run.ended[usize::from(state == AttemptState::Succeeded)];
+        let ended = &mut run.ended[kind];
         ended.push_back(attempt.clone());
-        if ended.len() > most
-            && let Some(oldest) = ended.pop_front()
-        {
+        if !is_added && let Some(oldest) = ended.pop_front() {
             self.changes.remove_attempt(id, &oldest);
         }
         self.changes.put_attempt(id, &attempt);

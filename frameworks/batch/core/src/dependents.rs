@@ -127,13 +127,20 @@ impl Batch {
     fn receive(&mut self, child: &JobSpec, ended: &Ended, is_met: bool, round: &Round) -> Verdict {
         // Chronos knows no rounds: each success counts until the child has run.
         let is_chronos = child.api == Dialect::Chronos;
-        let Some(job) = self.jobs.get_mut(&child.id) else { return Verdict::Wait };
         if is_chronos && (!is_met || child.suspended) {
             return Verdict::Wait;
         }
-        self.changes.mark(Key::JobState(child.id.clone()));
         let known = if is_chronos { Round::default() } else { round.clone() };
-        let arrival = Arrival::new(ended.outcome, is_met, known);
+        let arrival = Arrival::new(ended.outcome, is_met, known.clone());
+        let room = self.admit(&child.id, arrival.bytes_max(&ended.job));
+        let Some(job) = self.jobs.get_mut(&child.id) else { return Verdict::Wait };
+        self.changes.mark(Key::JobState(child.id.clone()));
+        if let Err(refusal) = room {
+            // A skip that isn't on record isn't passed on, or it would take each path through the graph.
+            job.state.arrivals.supersede(&ended.job, &known, &self.open_rounds);
+            self.note_skipped(&child.id, Some((self.now(), refusal.to_string())));
+            return Verdict::Wait;
+        }
         job.state.arrivals.arrive(
             &child.after,
             &ended.job,

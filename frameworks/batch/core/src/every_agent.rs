@@ -10,8 +10,8 @@ use meros_placement::Agent;
 
 use crate::Millis;
 use crate::machine::{Batch, Effect, Timer};
+use crate::reserves::ATTEMPT_BYTES;
 use crate::run::{Attempt, AttemptState, RunId, RunResult};
-use crate::space::{NEW_ROW, RUN_RESERVE};
 
 const LIST_AGAIN: Millis = 15_000;
 
@@ -66,7 +66,7 @@ impl Batch {
             return self.end_early(id, RunResult::Failed, &why);
         }
         let job = self.runs[&id].info.spec.id.clone();
-        let more = (eligible.len() as u64 * NEW_ROW).saturating_sub(RUN_RESERVE);
+        let more = (eligible.len() as u64 - 1) * ATTEMPT_BYTES;
         if let Err(refusal) = self.admit(&job, more) {
             return self.end_early(id, RunResult::Failed, &refusal.to_string());
         }

@@ -10,10 +10,10 @@ use crate::machine::{Batch, Timer};
 use crate::rounds::Arrivals;
 use crate::rows::{Key, job_size};
 use crate::run::{RunId, RunResult};
-use crate::space::{Item, NEW_ROW};
+use crate::space::Item;
 use crate::spec::{JobEvent, JobSpec};
 use crate::timetable::Timetable;
-use crate::{Millis, Refusal, millis, validate};
+use crate::{Millis, Refusal, millis, reserves, validate};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Job {
@@ -108,9 +108,11 @@ impl Batch {
         validate::check_size(&document, "/")?;
         let (now, id) = (self.now(), spec.id.clone());
         if self.space.counts(&id) {
-            let state = if self.jobs.contains_key(&id) { 0 } else { NEW_ROW };
-            let old = self.space.size(&id, &Item::Job(id.clone()));
-            self.admit(&id, (job_size(&spec, &document) + state).saturating_sub(old))?;
+            let none = Arrivals::default();
+            let arrivals = self.jobs.get(&id).map_or(&none, |it| &it.state.arrivals);
+            let new = job_size(&spec, &document) + reserves::of_state(&spec, arrivals);
+            let old = [Item::Job, Item::JobState].map(|it| self.space.size(&id, &it(id.clone())));
+            self.admit(&id, new.saturating_sub(old.iter().sum()))?;
         }
         // A time that is due belongs to the schedule that is replaced.
         if self.jobs.get(&id).is_some_and(|job| {
@@ -120,13 +122,13 @@ impl Batch {
         }
         let job = self.jobs.entry(id.clone()).or_default();
         let skipped = job.state.timetable.edit(&job.spec, &spec, job.active.is_empty(), now);
-        job.state.last_skipped = skipped.or(job.state.last_skipped.take());
         job.state.arrivals.keep_parents(&spec.after);
         for parent in &job.spec.after.jobs {
             self.edges.remove(&(parent.clone(), id.clone()));
         }
         self.edges.extend(spec.after.jobs.iter().map(|parent| (parent.clone(), id.clone())));
         (job.spec, job.document) = (Arc::new(spec), document);
+        self.note_skipped(&id, skipped);
         self.changes.mark(Key::JobState(id.clone()));
         self.definition_changed(&id);
         self.claim_secrets(&id);
@@ -163,8 +165,12 @@ impl Batch {
         let job = self.jobs.remove(id).unwrap_or_default();
         self.avoidance.forget_job(id);
         self.set_claim(id);
-        self.notify(&job.spec, JobEvent::Deleted, None, "");
         job.active.iter().chain(&job.history).for_each(|run| self.forget_run(*run));
+        // The notifications take its room.
+        for item in [Item::Job, Item::JobState] {
+            self.space.set(id, item(id.into()), None);
+        }
+        self.notify(&job.spec, JobEvent::Deleted, None, "");
         for parent in &job.spec.after.jobs {
             self.edges.remove(&(parent.clone(), id.into()));
         }

@@ -35,6 +35,7 @@ mod namespaces;
 pub mod notices;
 mod queue;
 mod reports;
+mod reserves;
 mod roles;
 mod rounds;
 mod runs;

@@ -4,21 +4,24 @@
 use std::collections::BTreeMap;
 
 use meros_namespaces::of_name;
+use meros_service_core::clip;
 use serde::{Deserialize, Serialize};
 
 use crate::Millis;
 use crate::machine::{Batch, Effect, Timer};
-use crate::rows::Key;
+use crate::reserves::NOTE_BYTES_MAX;
+use crate::rows::{Key, notice_size};
 use crate::run::RunId;
+use crate::space::Item;
 use crate::spec::{Dialect, JobEvent, JobSpec};
 
 /// A receiver that is down must neither fill the store nor crowd out those of other jobs.
 const PENDING_MAX: usize = 10_000;
 const PENDING_PER_JOB_MAX: usize = 200;
-/// One namespace leaves half to the others.
-const PENDING_PER_NAMESPACE_MAX: usize = PENDING_MAX / 2;
-/// There a notification counts once more for each so many bytes of its recipient and message.
-const WEIGHT_BYTES: usize = 1 << 10;
+/// Namespaces leave half to `default`.
+const PENDING_FOR_NAMESPACES_MAX: usize = PENDING_MAX / 2;
+/// Each may have so many whatever the others have.
+const PENDING_OF_EACH_NAMESPACE: usize = 4;
 const GIVE_UP_AFTER: Millis = 3_600_000;
 
 pub type NoticeId = u64;
@@ -33,16 +36,6 @@ pub struct Notice {
     pub run: Option<RunId>,
     pub message: String,
     pub at: Millis,
-}
-
-impl Notice {
-    fn weight(&self) -> usize {
-        let address = match &self.to {
-            Recipient::Webhook(it) | Recipient::Mail(it) => it.len(),
-            _ => 0,
-        };
-        1 + (address + self.message.len()) / WEIGHT_BYTES
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -70,7 +63,7 @@ pub enum Undelivered {
 pub(crate) struct Outbox {
     pending: BTreeMap<NoticeId, Notice>,
     per_job: BTreeMap<String, usize>,
-    /// The weights by the namespace that a job would be in, if that exists.
+    /// Their numbers by the namespace that a job would be in, if that exists.
     per_namespace: BTreeMap<String, usize>,
     last: NoticeId,
     chronos_recipients: Vec<Recipient>,
@@ -81,28 +74,38 @@ impl Outbox {
         self.pending.get(&id)
     }
 
+    pub(crate) fn of_namespace(&self, name: &str) -> Vec<NoticeId> {
+        let count = self.per_namespace.get(name).copied().unwrap_or(0);
+        let own = self.pending.values().filter(|it| of_name(&it.job) == name);
+        own.take(count).map(|it| it.id).collect()
+    }
+
     fn has_room(&self, job: &str, is_in_namespace: bool) -> bool {
-        let has_share = |weight: &usize| !is_in_namespace || *weight < PENDING_PER_NAMESPACE_MAX;
+        let has_share = !is_in_namespace
+            || self.pending.len() < PENDING_FOR_NAMESPACES_MAX
+            || self
+                .per_namespace
+                .get(of_name(job))
+                .is_none_or(|it| *it < PENDING_OF_EACH_NAMESPACE);
         self.pending.len() < PENDING_MAX
-            && self.per_namespace.get(of_name(job)).is_none_or(has_share)
+            && has_share
             && self.per_job.get(job).is_none_or(|count| *count < PENDING_PER_JOB_MAX)
     }
 
     fn insert(&mut self, notice: Notice) {
         *self.per_job.entry(notice.job.clone()).or_default() += 1;
-        *self.per_namespace.entry(of_name(&notice.job).into()).or_default() += notice.weight();
+        *self.per_namespace.entry(of_name(&notice.job).into()).or_default() += 1;
         self.last = self.last.max(notice.id);
         self.pending.insert(notice.id, notice);
     }
 
     fn remove(&mut self, id: NoticeId) {
         let Some(notice) = self.pending.remove(&id) else { return };
-        for (counts, key, less) in [
-            (&mut self.per_job, &*notice.job, 1),
-            (&mut self.per_namespace, of_name(&notice.job), notice.weight()),
-        ] {
-            if let Some((key, count)) = counts.remove_entry(key).filter(|it| it.1 > less) {
-                counts.insert(key, count - less);
+        for (counts, key) in
+            [(&mut self.per_job, &*notice.job), (&mut self.per_namespace, of_name(&notice.job))]
+        {
+            if let Some((key, count @ 2..)) = counts.remove_entry(key) {
+                counts.insert(key, count - 1);
             }
         }
     }
@@ -131,12 +134,10 @@ impl Batch {
         }
         for to in recipients {
             if !self.outbox.has_room(&spec.id, self.space.counts(&spec.id)) {
-                return self
-                    .note_undelivered(&spec.id, "too many notifications are waiting".into());
+                return self.note_undelivered(&spec.id, "too many notifications are waiting");
             }
             let (id, at) = (self.outbox.last + 1, self.now());
-            self.changes.mark(Key::Notice(id));
-            self.queue_notice(Notice {
+            let notice = Notice {
                 id,
                 to,
                 job: spec.id.clone(),
@@ -145,7 +146,13 @@ impl Batch {
                 run,
                 message: message.into(),
                 at,
-            });
+            };
+            if self.space.counts(&spec.id) && !self.find_room(&spec.id, notice_size(&notice)) {
+                let why = "its namespace is at the limit store-bytes";
+                return self.note_undelivered(&spec.id, why);
+            }
+            self.changes.mark(Key::Notice(id));
+            self.queue_notice(notice);
         }
     }
 
@@ -169,17 +176,18 @@ impl Batch {
             self.timers.set(Timer::Notice(id), self.now() + age.clamp(1_000, 600_000));
         } else {
             self.outbox.remove(id);
+            self.space.set(&job, Item::Notice(id), None);
             self.changes.mark(Key::Notice(id));
         }
         if let Err(why) = result {
-            self.note_undelivered(&job, why.to_string());
+            self.note_undelivered(&job, &why.to_string());
         }
     }
 
-    fn note_undelivered(&mut self, job: &str, why: String) {
+    fn note_undelivered(&mut self, job: &str, why: &str) {
         let now = self.now();
         if let Some(state) = self.job_state_mut(job) {
-            state.last_undelivered = Some((now, why));
+            state.last_undelivered = Some((now, clip(why, NOTE_BYTES_MAX).into()));
         }
     }
 }

@@ -16,6 +16,10 @@ use crate::spec::{Dependencies, Need};
 const ORIGINS_MAX: usize = 100;
 /// Of one parent, for rounds in which other parents still run.
 const WAITING_MAX: usize = 1_000;
+/// What is stored of an arrival beside its round and its parent's id, at most.
+const ARRIVAL_BYTES: u64 = 96;
+/// The same of an origin.
+const ORIGIN_BYTES: u64 = 24;
 
 /// For each job with several children that a run follows from: the run of that job.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -32,6 +36,11 @@ impl Round {
             let oldest = self.0.iter().min_by_key(|it| it.1).map(|it| it.0.clone());
             self.0.remove(&oldest.unwrap_or_default());
         }
+    }
+
+    /// The most that it takes in a row.
+    pub(crate) fn bytes_max(&self) -> u64 {
+        self.0.keys().map(|job| job.len() as u64 + ORIGIN_BYTES).sum()
     }
 
     fn agrees_with(&self, other: &Self) -> bool {
@@ -101,6 +110,11 @@ impl Arrival {
     pub(crate) fn new(outcome: Outcome, is_met: bool, round: Round) -> Self {
         Self { outcome, is_met, round, is_superseded: false, is_used: false }
     }
+
+    /// The most that it takes in a row.
+    pub(crate) fn bytes_max(&self, parent: &str) -> u64 {
+        ARRIVAL_BYTES + parent.len() as u64 + self.round.bytes_max()
+    }
 }
 
 /// What a dependent job does after an arrival.
@@ -125,6 +139,11 @@ impl Arrivals {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// The most that they take in a row.
+    pub(crate) fn bytes_max(&self) -> u64 {
+        self.0.iter().flat_map(|(parent, all)| all.iter().map(|it| it.bytes_max(parent))).sum()
     }
 
     pub(crate) fn has(&self, parent: &str) -> bool {

@@ -6,7 +6,7 @@
 //! | `framework` | its id |
 //! | `job:ID` | the definition and its document |
 //! | `last-run` | the last run's id |
-//! | `notice:ID` | an undelivered [`Notice`](crate::notices::Notice) |
+//! | `notice:ID` | an undelivered [`Notice`] |
 //! | `run:ID` | a [`RunInfo`] |
 //! | `state:ID` | a [`JobState`](crate::JobState) |
 //! | `task:RUN:INDEX:NUMBER` | an [`Attempt`] |
@@ -24,10 +24,11 @@ use serde_json::value::RawValue;
 
 use crate::jobs::Job;
 use crate::machine::{Batch, Timer};
-use crate::notices::NoticeId;
+use crate::notices::{Notice, NoticeId};
+use crate::reserves;
 use crate::rounds::Arrivals;
 use crate::run::{Attempt, AttemptState, Run, RunId, RunInfo, RunState, Trigger};
-use crate::space::{Item, RUN_RESERVE};
+use crate::space::Item;
 use crate::spec::JobSpec;
 
 /// In format 1 each run's row contained its definition. Format 3 adds rounds and served times.
@@ -96,6 +97,10 @@ fn job_row(id: &str, body: Option<(&JobSpec, &str)>) -> Row {
     row(format!("job:{id}"), body)
 }
 
+fn notice_row(id: NoticeId, notice: Option<&Notice>) -> Row {
+    row(format!("notice:{id}"), notice)
+}
+
 fn size((key, value): &Row) -> Option<u64> {
     value.as_ref().map(|value| (key.len() + value.len()) as u64)
 }
@@ -103,6 +108,15 @@ fn size((key, value): &Row) -> Option<u64> {
 /// The size of the row that a job would have.
 pub(crate) fn job_size(spec: &JobSpec, document: &str) -> u64 {
     size(&job_row(&spec.id, Some((spec, document)))).unwrap_or(0)
+}
+
+/// The most that the row of a run's definition takes.
+pub(crate) fn definition_size(spec: &JobSpec) -> u64 {
+    size(&row(format!("definition:{}", RunId::MAX), Some(spec))).unwrap_or(0)
+}
+
+pub(crate) fn notice_size(notice: &Notice) -> u64 {
+    size(&notice_row(notice.id, Some(notice))).unwrap_or(0)
 }
 
 /// What a value adds to a row.
@@ -115,30 +129,39 @@ impl Batch {
         let Changes { keys, attempts } = std::mem::take(&mut self.changes);
         let mut rows = Vec::with_capacity(keys.len() + attempts.len());
         rows.extend(keys.iter().map(|key| self.counted_row(key)));
-        for (at, attempt) in attempts {
-            let row = attempt_row(at, attempt.as_ref());
-            if let Some(run) = self.runs.get(&at.0) {
-                self.space.set(&run.info.spec.id, Item::Run(at.0, Some((at.1, at.2))), size(&row));
-            }
-            rows.push(row);
-        }
+        rows.extend(attempts.iter().map(|(at, attempt)| attempt_row(*at, attempt.as_ref())));
         rows
     }
 
-    /// Counts all rows of a job for its namespace.
-    pub(crate) fn count_rows_of(&mut self, id: &str) {
-        let job = &self.jobs[id];
-        let mut keys = BTreeSet::from([Key::Job(id.into()), Key::JobState(id.into())]);
-        for run in job.history.iter().chain(&job.active).map(|run| &self.runs[run]) {
-            keys.extend([Key::Run(run.info.id), Key::Definition(run.info.definition)]);
-            for it in run.attempts() {
-                let row = attempt_row((run.info.id, it.index, it.number), Some(it));
-                self.space.set(id, Item::Run(run.info.id, Some((it.index, it.number))), size(&row));
-            }
+    /// Counts all rows of a namespace.
+    pub(crate) fn count_rows_of(&mut self, namespace: &str) {
+        let notices = self.outbox.of_namespace(namespace).into_iter();
+        let (mut keys, mut runs) = (BTreeSet::from_iter(notices.map(Key::Notice)), Vec::new());
+        for job in self.jobs_of(namespace) {
+            keys.extend([Key::Job, Key::JobState].map(|it| it(job.spec.id.clone())));
+            runs.extend(job.history.iter().chain(&job.active));
         }
+        keys.extend(runs.iter().map(|id| Key::Definition(self.runs[id].info.definition)));
+        runs.into_iter().for_each(|id| self.count_run(id));
         for key in &keys {
             self.counted_row(key);
         }
+    }
+
+    /// Counts a run with its attempts: the reserve while it is unfinished, then the rows.
+    pub(crate) fn count_run(&mut self, id: RunId) {
+        let Some(run) = self.runs.get(&id).filter(|it| self.space.counts(&it.info.spec.id)) else {
+            return;
+        };
+        let bytes = match run.info.state {
+            RunState::Ended => {
+                let attempts = run.ended.iter().flatten();
+                let rows = attempts.map(|it| attempt_row((id, it.index, it.number), Some(it)));
+                rows.chain([self.encode(&Key::Run(id))]).filter_map(|it| size(&it)).sum()
+            }
+            _ => reserves::of_run(run),
+        };
+        self.space.set(&run.info.spec.id, Item::Run(id), Some(bytes));
     }
 
     /// Encodes a row, and counts it for its namespace. The rows of a removed run are subtracted at its removal.
@@ -150,17 +173,24 @@ impl Batch {
                 self.space.set(id, Item::Job(id.clone()), size);
             }
             Key::JobState(id) if self.space.counts(id) => {
-                self.space.set(id, Item::JobState(id.clone()), size);
+                let job = self.jobs.get(id);
+                let reserve = job.map(|it| reserves::of_state(&it.spec, &it.state.arrivals));
+                self.space.set(id, Item::JobState(id.clone()), reserve);
             }
             Key::Definition(id) => {
                 if let Some(spec) = self.definitions.get(*id) {
                     self.space.set(&spec.id, Item::Definition(*id), size);
                 }
             }
-            Key::Run(id) if size.is_some() => {
-                let info = &self.runs[id].info;
-                let reserve = if info.state == RunState::Ended { 0 } else { RUN_RESERVE };
-                self.space.set(&info.spec.id, Item::Run(*id, None), size.map(|it| it + reserve));
+            Key::Run(id)
+                if self.runs.get(id).is_some_and(|it| it.info.state != RunState::Ended) =>
+            {
+                self.count_run(*id);
+            }
+            Key::Notice(id) => {
+                if let Some(notice) = self.outbox.get(*id) {
+                    self.space.set(&notice.job, Item::Notice(*id), size);
+                }
             }
             _ => {}
         }
@@ -172,7 +202,7 @@ impl Batch {
             Key::Framework => row(FRAMEWORK_ROW, self.framework.as_ref().map(|id| id.as_str())),
             Key::Job(id) => job_row(id, self.jobs.get(id).map(|job| (&*job.spec, &*job.document))),
             Key::Definition(id) => row(format!("definition:{id}"), self.definitions.get(*id)),
-            Key::Notice(id) => row(format!("notice:{id}"), self.outbox.get(*id)),
+            Key::Notice(id) => notice_row(*id, self.outbox.get(*id)),
             Key::LastRun => row("last-run", Some(self.last_run)),
             Key::Run(id) => row(format!("run:{id}"), self.runs.get(id).map(|run| &run.info)),
             Key::JobState(id) => {

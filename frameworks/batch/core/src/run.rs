@@ -223,6 +223,11 @@ impl Run {
             }
     }
 
+    /// Whether its next launch would add to its unfinished attempts.
+    pub(crate) fn needs_room_to_launch(&self) -> bool {
+        self.ready.is_empty() && !self.live.is_empty()
+    }
+
     /// How many tasks it would launch now.
     pub(crate) fn launchable(&self) -> usize {
         let RunInfo { spec, next_index, .. } = &self.info;

@@ -104,7 +104,7 @@ impl Batch {
             .get(&id)
             .filter(|run| run.wants_offer() && !self.jobs[&run.info.spec.id].spec.suspended)
             .filter(|run| self.absent_secret(&run.info.spec).is_none())
-            .filter(|run| !self.space.hold(run));
+            .filter(|run| !self.space.holds(run));
         match run {
             Some(run) => self.queue.add(&run.info, || self.avoidance.avoided(id)),
             None => self.queue.remove(id),
@@ -152,6 +152,7 @@ impl Batch {
         self.effects.push(event);
         self.timers.cancel(&Timer::StartDeadline(id));
         self.open_rounds.release(&round);
+        self.count_run(id);
         self.move_to_history(&spec.id, id);
         self.release_secrets(&spec);
         let (event, outcome) = match result {

@@ -1,37 +1,37 @@
-//! Bounds what is stored for the jobs of one namespace by its limit `store-bytes`.
+//! Bounds what is stored for the jobs of one namespace by its room: its limit `store-bytes`, or less if the store is
+//! short of space.
 //!
-//! Rows are counted as they are encoded. At the limit the oldest finished runs go, except each job's last one, which
-//! `deleteAfterSeconds` counts from. If that isn't enough, larger definitions and new runs are refused, and unfinished
-//! runs go on without growing.
+//! Each [`Item`] counts for the most that it can take without another admission. At the limit the oldest finished runs
+//! go, except each job's last one, which `deleteAfterSeconds` counts from. If that isn't enough, larger definitions and
+//! new runs are refused, and unfinished runs go on within their reserves.
+//!
+//! Invariant: the rows of a namespace never grow beyond its room.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+use std::sync::Arc;
 
-use meros_namespaces::{Limit, Rules, of_name};
+use meros_namespaces::{Rules, Shares, of_name};
 
 use crate::machine::{Batch, Timer};
+use crate::notices::NoticeId;
+use crate::reserves::ATTEMPT_BYTES;
 use crate::run::{Run, RunId, RunInfo};
 use crate::{Millis, Refusal};
 
-/// An unfinished run counts so much more, for the attempts that it stores even in a full namespace.
-pub(crate) const RUN_RESERVE: u64 = 8 << 10;
-/// About the size of a new row that holds nothing of a user's. It counts until the row is encoded.
-pub(crate) const NEW_ROW: u64 = 300;
+/// What all namespaces have together: three quarters of the journal. The rest is left to `default`.
+const NAMESPACES_BYTES: u64 = 384 << 20;
 /// A namespace far above its limit shrinks in steps, each in a transaction of its own.
 const FREED_PER_ROUND: u64 = 4 << 20;
 
-/// A row that counts.
+/// What counts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Item {
     Job(String),
     JobState(String),
     Definition(RunId),
-    /// With index and number, one of its attempts.
-    Run(RunId, Option<(u32, u32)>),
-}
-
-fn items_of(run: RunId) -> RangeInclusive<Item> {
-    Item::Run(run, None)..=Item::Run(run, Some((u32::MAX, u32::MAX)))
+    /// With its attempts.
+    Run(RunId),
+    Notice(NoticeId),
 }
 
 #[derive(Debug)]
@@ -44,17 +44,13 @@ struct Account {
     promised: u64,
     /// The finished runs that may go, by their ends.
     spare: BTreeSet<(Option<Millis>, RunId)>,
-    /// It is above its limit, and removing runs hasn't helped.
-    is_full: bool,
-    /// The runs that begin no further index while it is full.
+    /// The runs that begin no further index until there is room for an attempt.
     held: BTreeSet<RunId>,
 }
 
 impl Account {
-    /// How far `more` bytes would take it beyond its limit.
-    fn excess(&self, more: u64) -> u64 {
-        let limit = self.rules.spec.limit(Limit::StoreBytes);
-        (self.stored + self.promised + more).saturating_sub(limit)
+    fn used(&self) -> u64 {
+        self.stored + self.promised
     }
 
     fn size(&self, item: &Item) -> u64 {
@@ -71,20 +67,24 @@ impl Account {
 }
 
 /// An account for each namespace. Its methods take a job's id, and ignore jobs outside namespaces.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Space {
     accounts: BTreeMap<String, Account>,
+    shares: Shares,
     /// The namespaces whose accounts have changed in this round.
     changed: BTreeSet<String>,
+}
+
+impl Default for Space {
+    fn default() -> Self {
+        let shares = Shares::new(NAMESPACES_BYTES);
+        Self { accounts: BTreeMap::new(), shares, changed: BTreeSet::new() }
+    }
 }
 
 impl Space {
     pub(crate) fn counts(&self, job: &str) -> bool {
         self.get(job).is_some()
-    }
-
-    pub(crate) fn is_full(&self, job: &str) -> bool {
-        self.get(job).is_some_and(|it| it.is_full)
     }
 
     pub(crate) fn size(&self, job: &str, item: &Item) -> u64 {
@@ -93,51 +93,51 @@ impl Space {
 
     /// Without a size the row is removed.
     pub(crate) fn set(&mut self, job: &str, item: Item, size: Option<u64>) {
-        if let Some(account) = self.change(job) {
-            account.set(item, size);
-        }
+        self.change(job, |account| account.set(item, size));
     }
 
     /// A finished run is no longer the last one of its job.
     pub(crate) fn add_spare(&mut self, run: &RunInfo) {
-        if let Some(account) = self.change(&run.spec.id) {
-            account.spare.insert((run.ended_at, run.id));
-        }
+        self.change(&run.spec.id, |account| account.spare.insert((run.ended_at, run.id)));
     }
 
     pub(crate) fn forget_run(&mut self, run: &RunInfo) {
-        let Some(account) = self.change(&run.spec.id) else { return };
-        account.spare.remove(&(run.ended_at, run.id));
-        account.held.remove(&run.id);
-        let items = Vec::from_iter(account.sizes.range(items_of(run.id)).map(|it| it.0.clone()));
-        items.into_iter().for_each(|item| account.set(item, None));
+        self.change(&run.spec.id, |account| {
+            account.spare.remove(&(run.ended_at, run.id));
+            account.held.remove(&run.id);
+            account.set(Item::Run(run.id), None);
+        });
     }
 
-    /// Whether a run's next launch would add to its unfinished attempts in a full namespace.
+    /// Whether a run's next launch waits for room.
     pub(crate) fn holds(&self, run: &Run) -> bool {
-        run.ready.is_empty() && !run.live.is_empty() && self.is_full(&run.info.spec.id)
+        run.needs_room_to_launch()
+            && self.get(&run.info.spec.id).is_some_and(|it| it.held.contains(&run.info.id))
     }
 
-    /// The same, and such a run is queued again when there is room.
-    pub(crate) fn hold(&mut self, run: &Run) -> bool {
-        let holds = self.holds(run);
-        if holds && let Some(account) = self.change(&run.info.spec.id) {
-            account.held.insert(run.info.id);
-        }
-        holds
+    /// How far `more` bytes would take an account beyond its room.
+    fn excess(&self, account: &Account, more: u64) -> u64 {
+        (account.used() + more).saturating_sub(self.shares.room(&account.rules))
+    }
+
+    /// What is to be freed: for the account to fit, and for held runs to go on.
+    fn wanted(&self, account: &Account) -> u64 {
+        self.excess(account, if account.held.is_empty() { 0 } else { ATTEMPT_BYTES })
     }
 
     fn get(&self, job: &str) -> Option<&Account> {
         self.accounts.get(of_name(job))
     }
 
-    fn change(&mut self, job: &str) -> Option<&mut Account> {
+    fn change<T>(&mut self, job: &str, change: impl FnOnce(&mut Account) -> T) -> Option<T> {
         let name = of_name(job);
         let account = self.accounts.get_mut(name)?;
         if !self.changed.contains(name) {
             self.changed.insert(name.to_owned());
         }
-        Some(account)
+        let result = change(account);
+        self.shares.set(name, Some(account.used()));
+        Some(result)
     }
 }
 
@@ -147,11 +147,19 @@ impl Batch {
         self.space.get(namespace).map_or(0, |it| it.stored)
     }
 
+    /// Gives all namespaces together another part of the store. Comes before the first of them is known.
+    pub fn share_among_namespaces(&mut self, bytes: u64) {
+        self.space.shares = Shares::new(bytes);
+    }
+
     /// Follows a change of a namespace. The jobs that a new one finds are counted once.
     pub(crate) fn set_account(&mut self, name: &str, rules: Option<Rules>) {
-        let Some(rules) = rules else { return drop(self.space.accounts.remove(name)) };
-        if let Some(account) = self.space.change(name) {
-            account.rules = rules;
+        let Some(rules) = rules else {
+            self.space.accounts.remove(name);
+            return self.space.shares.set(name, None);
+        };
+        if self.space.counts(name) {
+            self.space.change(name, |account| account.rules = rules);
             return;
         }
         let earlier = self.jobs_of(name).flat_map(|job| job.history.iter().rev().skip(1));
@@ -161,51 +169,78 @@ impl Batch {
             stored: 0,
             promised: 0,
             spare: earlier.map(|id| (self.runs[id].info.ended_at, *id)).collect(),
-            is_full: false,
             held: BTreeSet::new(),
         };
         self.space.accounts.insert(name.to_owned(), account);
-        for job in Vec::from_iter(self.jobs_of(name).map(|job| job.spec.id.clone())) {
-            self.count_rows_of(&job);
-        }
+        self.space.shares.set(name, Some(0));
+        self.count_rows_of(name);
     }
 
     /// Makes room for `more` bytes of a job. A refusal removes nothing.
     pub(crate) fn admit(&mut self, job: &str, more: u64) -> Result<(), Refusal> {
         let Some(account) = self.space.get(job) else { return Ok(()) };
-        let (runs, freed) = self.oldest_runs(account, account.excess(more).min(more));
-        let before = account.stored + account.promised;
-        let verdict = account.rules.judge_count(Limit::StoreBytes, before, before + more - freed);
+        let (runs, freed) = self.oldest_runs(account, self.space.excess(account, more).min(more));
+        let (before, after) = (account.used(), account.used() + more - freed);
+        let verdict = self.space.shares.judge(&account.rules, before, after);
         verdict.map_err(|why| Refusal::invalid("/", &why))?;
-        runs.into_iter().for_each(|run| self.expire(run));
-        if let Some(account) = self.space.change(job) {
-            account.promised += more;
-        }
+        self.promise(job, more, runs);
         Ok(())
+    }
+
+    /// The same for what follows from an admitted run, which a closed namespace doesn't prevent.
+    pub(crate) fn find_room(&mut self, job: &str, more: u64) -> bool {
+        let Some(account) = self.space.get(job) else { return true };
+        let wanted = self.space.excess(account, more).min(more);
+        let (runs, freed) = self.oldest_runs(account, wanted);
+        if freed >= wanted {
+            self.promise(job, more, runs);
+        }
+        freed >= wanted
+    }
+
+    /// Whether a run may launch its next task. If not, it leaves the queue until there is room.
+    pub(crate) fn admit_launch(&mut self, id: RunId) -> bool {
+        let run = &self.runs[&id];
+        let spec = Arc::clone(&run.info.spec);
+        if !run.needs_room_to_launch() || self.find_room(&spec.id, ATTEMPT_BYTES) {
+            return true;
+        }
+        self.space.change(&spec.id, |account| account.held.insert(id));
+        self.update_queue(id);
+        false
+    }
+
+    fn promise(&mut self, job: &str, more: u64, expired: Vec<RunId>) {
+        expired.into_iter().for_each(|run| self.expire(run));
+        self.space.change(job, |account| account.promised += more);
     }
 
     /// Comes after a round's rows are counted.
     pub(crate) fn review_accounts(&mut self) {
         let now = self.now();
         for name in std::mem::take(&mut self.space.changed) {
-            let Some(account) = self.space.accounts.get_mut(&name) else { continue };
-            account.promised = 0;
-            let is_above = account.excess(0) > 0;
-            if is_above != account.is_full || (is_above && !account.spare.is_empty()) {
+            self.space.change(&name, |account| account.promised = 0);
+            let Some(account) = self.space.get(&name) else { continue };
+            let has_work = match self.space.wanted(account) {
+                0 => !account.held.is_empty(),
+                _ => !account.spare.is_empty(),
+            };
+            if has_work {
                 self.timers.set(Timer::Space(name), now);
             }
         }
+        self.space.changed.clear();
     }
 
-    /// A namespace has passed its limit, in either direction.
+    /// Removes finished runs of a namespace that is short of room, and lets held runs go on.
     pub(crate) fn settle_account(&mut self, name: &str) {
         let Some(account) = self.space.get(name) else { return };
-        let (runs, _) = self.oldest_runs(account, account.excess(0).min(FREED_PER_ROUND));
+        let wanted = self.space.wanted(account);
+        let (runs, freed) = self.oldest_runs(account, wanted.min(FREED_PER_ROUND));
         runs.into_iter().for_each(|run| self.expire(run));
-        let Some(account) = self.space.change(name) else { return };
-        account.is_full = account.excess(0) > 0 && (account.is_full || account.spare.is_empty());
-        if !account.is_full {
-            std::mem::take(&mut account.held).into_iter().for_each(|run| self.update_queue(run));
+        if freed >= wanted {
+            let held = self.space.change(name, |account| std::mem::take(&mut account.held));
+            held.into_iter().flatten().for_each(|run| self.update_queue(run));
         }
     }
 
@@ -217,7 +252,7 @@ impl Batch {
                 break;
             }
             runs.push(id);
-            freed += account.sizes.range(items_of(id)).map(|it| it.1).sum::<u64>();
+            freed += account.size(&Item::Run(id));
             let definition = self.runs[&id].info.definition;
             let count = released.entry(definition).or_insert(0);
             *count += 1;

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use meros_service_core::clip;
+
 use crate::machine::Batch;
+use crate::reserves::{self, NOTE_BYTES_MAX};
 use crate::rounds::Round;
-use crate::rows::size_in_row;
+use crate::rows::definition_size;
 use crate::run::{Parameters, RunId, RunInfo, RunResult, RunState, Trigger};
-use crate::space::{NEW_ROW, RUN_RESERVE};
 use crate::spec::{Dialect, JobEvent, JobSpec, Overlap};
 use crate::timetable::{LATE, Skipped};
 use crate::{Millis, Refusal, validate};
@@ -81,10 +83,10 @@ impl Batch {
     }
 
     pub(crate) fn note_skipped(&mut self, id: &str, skipped: Skipped) {
-        if skipped.is_some()
+        if let Some((time, why)) = skipped
             && let Some(state) = self.job_state_mut(id)
         {
-            state.last_skipped = skipped;
+            state.last_skipped = Some((time, clip(&why, NOTE_BYTES_MAX).into()));
         }
     }
 
@@ -120,10 +122,14 @@ impl Batch {
             }
             _ => {}
         }
+        let round = match cause {
+            Cause::Parents(round) => round,
+            _ => self.latest_round(id),
+        };
         if self.space.counts(id) {
             let definition =
-                self.shared_definition(&spec).map_or_else(|| size_in_row(&spec), |_| 0);
-            self.admit(id, NEW_ROW + RUN_RESERVE + size_in_row(&parameters) + definition)?;
+                self.shared_definition(&spec).map_or_else(|| definition_size(&spec), |_| 0);
+            self.admit(id, reserves::of_new_run(&round, &parameters) + definition)?;
         }
         if overlap == Overlap::Replace {
             for run in self.jobs[id].active.clone().into_iter().rev() {
@@ -132,10 +138,6 @@ impl Batch {
         }
         let may_start = overlap == Overlap::Allow || self.jobs[id].active.is_empty();
         self.last_run += 1;
-        let round = match cause {
-            Cause::Parents(round) => round,
-            _ => self.latest_round(id),
-        };
         self.supersede_outcomes(id, trigger, &round);
         self.add_run(RunInfo {
             id: self.last_run,

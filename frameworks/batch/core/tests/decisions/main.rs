@@ -10,5 +10,6 @@ mod runs;
 mod schedules;
 mod secrets;
 mod space;
+mod space_histories;
 mod triggers;
 mod world;

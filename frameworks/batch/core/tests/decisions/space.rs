@@ -12,16 +12,20 @@ use crate::world::{Crash, World};
 
 const LIMIT: u64 = 100_000;
 
-fn set_limit(world: &mut World, bytes: u64) {
+pub(crate) fn set_limit(world: &mut World, bytes: u64) {
+    put_namespace(world, "shop", bytes);
+}
+
+fn put_namespace(world: &mut World, name: &str, bytes: u64) {
     let spec =
         json!({"privileges": ["host"], "notify": ["@shop"], "limits": {"store-bytes": bytes}});
-    let key = Key::of::<Namespace>("", "shop");
+    let key = Key::of::<Namespace>("", name);
     world.change_object(Event::Put(Arc::new(Object { key, spec, ..Object::default() })));
     world.role = "shop";
     world.pass(1);
 }
 
-fn shop() -> World {
+pub(crate) fn shop() -> World {
     let mut world = World::with(&[]);
     set_limit(&mut world, LIMIT);
     world
@@ -37,7 +41,7 @@ fn start(world: &mut World, job: &str, bytes: usize) -> Result<RunId, Refusal> {
 }
 
 /// Of all jobs, runs and attempts.
-fn stored(world: &World) -> u64 {
+pub(crate) fn stored(world: &World) -> u64 {
     let rows = world.rows.iter().filter(|(key, _)| key.contains(':'));
     rows.map(|(key, value)| (key.len() + value.len()) as u64).sum()
 }
@@ -73,7 +77,7 @@ fn definitions_and_runs_beyond_the_limit_are_refused_also_within_one_round() {
 }
 
 #[test]
-fn the_oldest_runs_make_room_and_the_count_is_that_of_the_rows() {
+fn the_oldest_runs_make_room_and_the_count_is_close_to_that_of_the_rows() {
     let mut world = World::with(&[job("shop.old", 10)]);
     for _ in 0..8 {
         start(&mut world, "shop.old", 20_000).unwrap();
@@ -95,7 +99,8 @@ fn the_oldest_runs_make_room_and_the_count_is_that_of_the_rows() {
             world.round(Some(Crash::AfterEffects));
             world.pass(1);
         }
-        assert_eq!(world.batch.stored_bytes("shop"), stored(&world));
+        let reserved = world.batch.stored_bytes("shop") - stored(&world);
+        assert!((2_000..4_000).contains(&reserved), "for two states: {reserved}");
         assert!(stored(&world) <= LIMIT);
     }
     assert_eq!(world.runs("shop.old").len(), 1);
@@ -108,7 +113,7 @@ fn scheduled_runs_are_skipped_at_the_limit() {
     let job = json!({"id": "shop.a", "overlap": "allow", "task": task, "schedules": schedules});
     world.put(job).unwrap();
     world.pass(15 * 60);
-    assert_eq!(world.runs("shop.a").len(), 11);
+    assert_eq!(world.runs("shop.a").len(), 12);
     let skipped = world.batch.job("shop.a").unwrap().state.last_skipped.clone();
     assert!(skipped.unwrap().1.contains("store-bytes"));
 }
@@ -121,7 +126,7 @@ fn a_run_in_a_full_namespace_goes_on_without_growing() {
     let run = world.start("shop.a");
     for _ in 0..20 {
         world.exit_all(0);
-        assert!(world.batch.stored_bytes("shop") < 20_000);
+        assert!(stored(&world) <= 15_000);
     }
     set_limit(&mut world, 1_000);
     world.exit_all(0);
@@ -136,14 +141,37 @@ fn a_run_in_a_full_namespace_goes_on_without_growing() {
 #[test]
 fn a_namespace_leaves_half_of_the_waiting_notifications_to_others() {
     let mut world = shop();
+    ["shop", "blog"].iter().for_each(|name| put_namespace(&mut world, name, 64 << 20));
     let notify = json!({"on": ["deleted"], "mail": vec!["a@shop"; 32]});
-    let jobs = (0..160).map(|nth| format!("shop.{nth}")).chain(["other".into()]);
+    let jobs = (0..160).map(|nth| format!("shop.{nth}")).chain(["blog.a".into(), "other".into()]);
     for id in jobs {
         world.put(json!({"id": id, "notify": notify})).unwrap();
         world.batch.delete_job(&id, false).unwrap();
         world.round(None);
     }
     world.pass(1);
-    let others = world.notices.iter().filter(|it| it.job == "other").count();
-    assert_eq!((world.notices.len() - others, others), (5_000, 32));
+    let count = |name| world.notices.iter().filter(|it| it.job.starts_with(name)).count();
+    assert_eq!(["shop", "blog", "other"].map(count), [5_000, 4, 32]);
+}
+
+#[test]
+fn full_namespaces_leave_the_others_their_shares_and_stay_within_their_part_of_the_store() {
+    const WHOLE: u64 = 4 << 20;
+    let mut world = World::with(&[]);
+    world.batch.share_among_namespaces(WHOLE);
+    let names = Vec::from_iter((0..8).map(|nth| format!("team{nth}")));
+    names.iter().for_each(|name| put_namespace(&mut world, name, 64 << 20));
+    for name in &names {
+        let mut puts = (0..).map(|nth| world.put(job(&format!("{name}.{nth}"), 20_000)));
+        let why = puts.find_map(Result::err).unwrap().to_string();
+        assert!(why.contains(&format!("the namespace {name} has room for")), "{why}");
+        world.pass(1);
+        assert!(world.batch.stored_bytes(name) > WHOLE / 16 - 25_000, "{name}");
+    }
+    assert!((WHOLE / 2..WHOLE).contains(&stored(&world)));
+    world.put(job("other", 120_000)).unwrap();
+
+    assert!(world.put(job("team7.more", 100_000)).is_err());
+    (0..6).for_each(|nth| world.batch.delete_job(&format!("team0.{nth}"), false).unwrap());
+    world.put(job("team7.more", 100_000)).unwrap();
 }
