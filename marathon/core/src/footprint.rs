@@ -1,88 +1,152 @@
-//! How many bytes are stored for a namespace.
+//! How many bytes are [reserved](crate::reserves) for each namespace.
 //!
 //! Only sizes are remembered, so that nothing is encoded twice. What exists is read from the state each time, and so
 //! a new leader comes to the same count.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
-use std::sync::Arc;
 
-use crate::apps::RunSpec;
+use meros_namespaces::Shares;
+
 use crate::deployment::{DeploymentId, Plan};
-use crate::groups::history::Undo;
-use crate::groups::{Group, Root, at_or_within, within};
+use crate::groups::within;
 use crate::path_id::PathId;
-use crate::records::Record;
+use crate::reserves::{self, Reserve, Sizes};
 use crate::state::Marathon;
 use crate::version::Version;
 use crate::view::VersionsOfApp;
 
-/// What a group takes besides its id and its dependencies.
-const GROUP_BYTES: usize = 80;
+/// The footprints of all namespaces, by their groups.
+#[derive(Debug)]
+pub(crate) struct Footprints {
+    pub(crate) each: BTreeMap<PathId, Footprint>,
+    pub(crate) shares: Shares,
+    /// Those that are new or may have shrunk since `shares` has heard of them.
+    pub(crate) stale: BTreeSet<PathId>,
+}
 
-/// The sizes of what is stored for one top-level group.
+/// What is reserved for one top-level group.
 #[derive(Debug, Default)]
 pub(crate) struct Footprint {
     apps: BTreeMap<PathId, AppSizes>,
-    deployments: BTreeMap<DeploymentId, u64>,
+    deployments: BTreeMap<DeploymentId, PlanSizes>,
     undos: BTreeMap<Version, u64>,
     groups: u64,
 }
 
 #[derive(Debug, Default)]
 struct AppSizes {
-    versions: BTreeMap<Version, u64>,
-    sum: u64,
+    versions: BTreeMap<Version, Sizes>,
+    largest: Sizes,
+    /// For its deployment and its instances.
+    beside: Reserve,
+}
+
+/// What a deployment holds of one top-level group.
+#[derive(Debug)]
+pub(crate) struct PlanSizes {
+    pub(crate) apps: BTreeMap<PathId, Sizes>,
+    pub(crate) groups: u64,
+}
+
+impl Footprints {
+    pub(crate) fn new(whole: u64) -> Self {
+        Self { each: BTreeMap::new(), shares: Shares::new(whole), stale: BTreeSet::new() }
+    }
+
+    /// Follows the creation or the removal of a namespace.
+    pub(crate) fn set_namespace(&mut self, name: &str, exists: bool) {
+        let Ok(top) = PathId::from_safe(name) else { return };
+        if exists {
+            self.each.entry(top.clone()).or_default();
+            self.stale.insert(top);
+        } else {
+            self.each.remove(&top);
+            self.stale.remove(&top);
+            self.shares.set(name, None);
+        }
+    }
+
+    /// Less is reserved for an app than before.
+    pub(crate) fn note_shrinking(&mut self, app: &PathId) {
+        let top = app.segments().next().filter(|_| !self.each.is_empty());
+        let top = top.and_then(|it| PathId::from_safe(it).ok());
+        self.stale.extend(top.filter(|it| self.each.contains_key(it)));
+    }
 }
 
 impl Footprint {
     /// Catches up with what `marathon` has within `top`.
     pub(crate) fn update(&mut self, marathon: &Marathon, top: &PathId) {
-        let mut known = take(&mut self.apps);
-        let apps = within(&marathon.history, top).map(|(app, versions)| {
-            (app.clone(), known.remove(app).unwrap_or_default().updated(versions))
-        });
-        self.apps = apps.collect();
-
-        let known = take(&mut self.deployments);
+        let mut known = take(&mut self.deployments);
         for plan in marathon.deployments.within(top) {
-            let size = known.get(&plan.id).copied().unwrap_or_else(|| of_plan(plan, top));
-            self.deployments.insert(plan.id.clone(), size);
+            let sizes = known.remove(&plan.id).unwrap_or_else(|| PlanSizes::of(plan, top));
+            self.deployments.insert(plan.id.clone(), sizes);
+        }
+
+        let mut known = take(&mut self.apps);
+        for (app, versions) in within(&marathon.history, top) {
+            let lock = marathon.deployments.lock_of(app);
+            let copies = lock.and_then(|id| self.deployments.get(id)?.apps.get(app));
+            let plan = lock.and_then(|id| marathon.deployments.plan(id));
+            let beside = Reserve {
+                largest: copies.copied().unwrap_or_default(),
+                versions: 0,
+                instances: marathon.instances_reserved(app, plan.map(AsRef::as_ref)),
+            };
+            let sizes = known.remove(app).unwrap_or_default().updated(versions);
+            self.apps.insert(app.clone(), AppSizes { beside, ..sizes });
         }
 
         let known = take(&mut self.undos);
         for undo in marathon.root_history.changes() {
-            let size = known.get(&undo.version).copied().unwrap_or_else(|| of_undo(undo, top));
-            self.undos.insert(undo.version, size);
+            let size = known.get(&undo.version).copied();
+            self.undos.insert(undo.version, size.unwrap_or_else(|| reserves::of_undo(undo, top)));
         }
-        self.groups = of_groups(&marathon.root, top);
+        self.groups = reserves::of_groups(&marathon.root, top);
     }
 
     pub(crate) fn total(&self) -> u64 {
-        let copies: u64 = self.deployments.values().chain(self.undos.values()).sum();
-        self.versions() + copies + self.groups
+        self.apps() + self.groups() + self.undos.values().sum::<u64>()
     }
 
-    /// The size of all versions of apps.
-    pub(crate) fn versions(&self) -> u64 {
-        self.apps.values().map(|it| it.sum).sum()
+    /// What is reserved for all apps.
+    pub(crate) fn apps(&self) -> u64 {
+        self.apps.keys().map(|app| self.app(app)).sum()
     }
 
-    pub(crate) fn version(&self, app: &PathId, version: Version) -> u64 {
-        self.apps.get(app).and_then(|it| it.versions.get(&version)).copied().unwrap_or(0)
+    /// The same for one app, with all its versions.
+    pub(crate) fn app(&self, app: &PathId) -> u64 {
+        self.apps.get(app).map_or(0, |it| {
+            let largest = it.largest.max(it.beside.largest);
+            Reserve { largest, versions: it.versions.len(), ..it.beside }.bytes(app)
+        })
     }
 
-    /// The size of the deployments that aren't `replaced`.
-    pub(crate) fn deployments_except(&self, replaced: &[DeploymentId]) -> u64 {
-        let gone: u64 = replaced.iter().filter_map(|id| self.deployments.get(id)).sum();
-        self.deployments.values().sum::<u64>() - gone
+    /// What would be reserved for an app if only the versions `kept` were left.
+    pub(crate) fn app_with(&self, app: &PathId, kept: &BTreeSet<Version>) -> Reserve {
+        let Some(AppSizes { versions, beside, .. }) = self.apps.get(app) else {
+            return Reserve::default();
+        };
+        let sizes = kept.iter().filter_map(|it| versions.get(it).copied());
+        Reserve { largest: sizes.fold(beside.largest, Sizes::max), versions: kept.len(), ..*beside }
+    }
+
+    /// The size of the groups, and of their copies in deployments.
+    pub(crate) fn groups(&self) -> u64 {
+        self.groups + self.groups_in_deployments(&[])
+    }
+
+    pub(crate) fn groups_in_deployments(&self, except: &[DeploymentId]) -> u64 {
+        self.deployments.iter().filter(|it| !except.contains(it.0)).map(|it| it.1.groups).sum()
     }
 
     /// The apps with more than one version, the largest first.
     pub(crate) fn apps_with_history(&self) -> Vec<&PathId> {
-        let mut all = Vec::from_iter(self.apps.iter().filter(|it| it.1.versions.len() > 1));
-        all.sort_by_key(|it| std::cmp::Reverse(it.1.sum));
-        all.into_iter().map(|it| it.0).collect()
+        let all = self.apps.iter().filter(|it| it.1.versions.len() > 1);
+        let mut all = Vec::from_iter(all.map(|it| it.0));
+        all.sort_by_cached_key(|app| std::cmp::Reverse(self.app(app)));
+        all
     }
 
     /// Its part of each earlier version of the root that has one, the oldest first.
@@ -100,38 +164,27 @@ impl AppSizes {
             return self;
         }
         let versions = BTreeMap::from_iter(kept.iter().map(|(version, spec)| {
-            (*version, self.versions.get(version).copied().unwrap_or_else(|| of_spec(spec)))
+            (*version, self.versions.get(version).copied().unwrap_or_else(|| Sizes::of(spec)))
         }));
-        Self { sum: versions.values().sum(), versions }
+        let largest = versions.values().copied().fold(Sizes::default(), Sizes::max);
+        Self { versions, largest, ..self }
     }
 }
 
-pub(crate) fn of_spec(spec: &Arc<RunSpec>) -> u64 {
-    let row = Record::App(Arc::clone(spec)).row();
-    (row.key.len() + row.value.map_or(0, |it| it.len())) as u64
+impl PlanSizes {
+    pub(crate) fn of(plan: &Plan, top: &PathId) -> Self {
+        let apps = within(&plan.affected, top).map(|(app, it)| (app.clone(), Sizes::of_copies(it)));
+        Self { apps: apps.collect(), groups: reserves::of_plans_groups(plan, top) }
+    }
 }
 
-/// The copies that a deployment has of what lies within `top`.
-pub(crate) fn of_plan(plan: &Plan, top: &PathId) -> u64 {
-    let specs = within(&plan.affected, top).flat_map(|(_, it)| it.before.iter().chain(&it.after));
-    let groups = at_or_within(&plan.groups_before, top).map(|(id, it)| of_group(id, Some(it)));
-    let added = plan.added_groups.range(top.first_within()..).take_while(|id| id.is_within(top));
-    specs.map(of_spec).chain(groups).chain(added.map(|id| of_group(id, None))).sum()
-}
-
-pub(crate) fn of_groups(root: &Root, top: &PathId) -> u64 {
-    at_or_within(&root.groups, top).map(|(id, it)| of_group(id, Some(it))).sum()
-}
-
-fn of_undo(undo: &Undo, top: &PathId) -> u64 {
-    let (apps, groups) = undo.contents();
-    let apps =
-        within(apps, top).map(|(id, it)| it.as_ref().map_or(id.as_str().len() as u64, of_spec));
-    apps.chain(at_or_within(groups, top).map(|(id, it)| of_group(id, it.as_ref()))).sum()
-}
-
-fn of_group(id: &PathId, group: Option<&Group>) -> u64 {
-    let ids = group.into_iter().flat_map(|it| &it.dependencies).chain([id]);
-    // Each has two quotes and a separator.
-    (GROUP_BYTES + ids.map(|it| it.as_str().len() + 3).sum::<usize>()) as u64
+impl Marathon {
+    /// The instances that an app has, or can get while `plan` runs or by its undo.
+    pub(crate) fn instances_reserved(&self, app: &PathId, plan: Option<&Plan>) -> u64 {
+        let change = plan.and_then(|it| it.affected.get(app));
+        let copies = change.into_iter().flat_map(|it| it.before.iter().chain(&it.after));
+        let wanted = copies.chain(self.root.apps.get(app));
+        let wanted = wanted.map(|it| reserves::instances_of(it, self.agents.present()));
+        wanted.fold(self.instances.tally(app, ..).all as u64, u64::max)
+    }
 }

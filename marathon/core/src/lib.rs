@@ -47,6 +47,7 @@ pub mod launch_queue;
 pub mod offers;
 mod rebalancing;
 pub mod reconciler;
+mod reserves;
 mod secrets;
 mod tasks;
 pub mod volumes;

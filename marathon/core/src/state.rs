@@ -17,7 +17,7 @@ use crate::connection::Connection;
 use crate::deployment::running::Deployments;
 use crate::events::{Event, EventKind};
 use crate::eviction_requests::EvictionRequests;
-use crate::footprint::Footprint;
+use crate::footprint::Footprints;
 use crate::groups::Root;
 use crate::groups::history::RootHistory;
 use crate::health::announce::Announced;
@@ -56,8 +56,7 @@ pub struct Marathon {
     pub(crate) root: Arc<Root>,
     pub(crate) root_history: Arc<RootHistory>,
     pub(crate) history: Arc<BTreeMap<PathId, VersionsOfApp>>,
-    /// By the group of a namespace, from its first change on.
-    pub(crate) footprints: BTreeMap<PathId, Footprint>,
+    pub(crate) footprints: Footprints,
     pub(crate) failures: Arc<BTreeMap<PathId, Arc<TaskFailure>>>,
     pub(crate) restarts: Restarts,
     pub(crate) deployments: Deployments,
@@ -108,6 +107,7 @@ impl Generators {
 impl Marathon {
     /// A Marathon that has never run anything.
     pub(crate) fn new(config: Config, seed: u64, started: Timestamp) -> Self {
+        let footprints = Footprints::new(config.namespaces_bytes);
         Self {
             queue: LaunchQueue::new(config.launch_tokens),
             secrets: SecretUse::new(&config.framework_name),
@@ -117,7 +117,7 @@ impl Marathon {
             versions: Versions::default(),
             root: Arc::default(),
             history: Arc::default(),
-            footprints: BTreeMap::new(),
+            footprints,
             failures: Arc::default(),
             restarts: Restarts::default(),
             deployments: Deployments::default(),
@@ -216,15 +216,20 @@ impl Marathon {
     /// The earlier versions of an app that nothing runs and no rollback needs, the oldest first.
     pub(crate) fn spare_versions(&self, app: &PathId) -> Vec<Version> {
         let Some(history) = self.history.get(app) else { return Vec::new() };
-        let Some(last) = history.values().next_back() else { return Vec::new() };
+        let mut in_use = self.versions_for_rollbacks(app);
+        in_use.extend(self.instances.versions(app));
+        history.keys().filter(|version| !in_use.contains(version)).copied().collect()
+    }
+
+    /// The last version of an app, and those that it can be rolled back to by default.
+    pub(crate) fn versions_for_rollbacks(&self, app: &PathId) -> BTreeSet<Version> {
+        let Some(history) = self.history.get(app) else { return BTreeSet::new() };
+        let Some(last) = history.values().next_back() else { return BTreeSet::new() };
         let revisions = self.reconciler.of(app);
         let earlier = history::list(history, revisions);
         let previous = history::rollback_target(&earlier).filter(|_| self.config.max_versions > 1);
-        let needed =
-            revisions.other_stable(last).into_iter().chain(previous.map(|it| it.spec.version));
-        let in_use: BTreeSet<Version> =
-            self.instances.versions(app).chain(needed).chain([last.version]).collect();
-        history.keys().filter(|version| !in_use.contains(version)).copied().collect()
+        let others = [revisions.other_stable(last), previous.map(|it| it.spec.version)];
+        others.into_iter().flatten().chain([last.version]).collect()
     }
 
     /// Drops some of an app's [spare versions](Self::spare_versions).
@@ -249,6 +254,7 @@ impl Marathon {
             Arc::make_mut(&mut self.failures).remove(app);
             out.persist(Record::FailureGone(app.clone()));
         }
+        self.footprints.note_shrinking(app);
         self.restarts.forget(app);
         self.forget_delay(app);
         self.queue.forget(app);

@@ -333,7 +333,8 @@ impl Marathon {
         replaced.extend(undone.cloned());
         let resent = self.find_resent(&draft);
         self.take_over(&mut plan, &draft.root, &resent, &replaced);
-        self.judge_space(space::Change { draft: &draft, plan: &plan, replaced: &replaced })?;
+        let admitted =
+            self.judge_space(space::Change { draft: &draft, plan: &plan, replaced: &replaced })?;
         self.require_claims(now, &draft)?;
 
         let cancelled = replaced.into_iter().map(|id| (id, CANCELLED.into()));
@@ -361,7 +362,7 @@ impl Marathon {
         let event = EventKind::GroupChangeSuccess { group: group.clone(), version };
         self.publish(now, event, out);
         self.start_deployment(now, Arc::clone(&plan), &old, out);
-        self.free_space(&plan, out);
+        self.free_space(&plan, &admitted, out);
         Ok(done)
     }
 

@@ -80,14 +80,13 @@ impl Marathon {
         Ok(())
     }
 
-    /// Tells the launch queue which roles need agents that confine tasks, and forgets the sizes of removed namespaces.
+    /// Tells the launch queue which roles need agents that confine tasks, and has the sizes of namespaces counted.
     pub(crate) fn namespaces_changed(&mut self, changed: &[Key]) {
         for key in changed.iter().filter(|it| it.kind == Namespace::KIND.name) {
             let confines = self.objects.table().rules(&key.name).is_some_and(|it| it.confines());
             self.queue.set_confined(&key.name, confines);
-            if !self.objects.table().has_namespace(&key.name) {
-                self.footprints.retain(|top, _| top.segments().next() != Some(&*key.name));
-            }
+            let exists = self.objects.table().rules(&key.name).is_some();
+            self.footprints.set_namespace(&key.name, exists);
         }
     }
 

@@ -1,26 +1,27 @@
-//! Keeps what is stored for a namespace within its limit `store-bytes`.
+//! Keeps what is [reserved](crate::reserves) for a namespace within its room: its limit `store-bytes`, or less if the
+//! store is short of space.
 //!
-//! A change is taken if it fits once all history is gone that nothing needs. Afterwards as much of that is dropped as
-//! is necessary. A change that brings nothing new, such as scaling down or a rollback, may exceed the limit. It never
-//! makes an app's largest definition larger, and the versions that it can pile up are bounded.
+//! A change is taken if it fits once all history is gone that nothing needs, or if it reserves no more than before.
+//! Afterwards as much of that history is dropped as is necessary.
+//!
+//! Invariant: what is reserved for a namespace doesn't grow beyond its room.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use std::sync::Arc;
 
-use meros_namespaces::{Limit, Rules};
+use meros_namespaces::Rules;
 
 use super::Draft;
-use crate::apps::RunSpec;
 use crate::deployment::{DeploymentId, Plan};
-use crate::footprint::{self, Footprint};
-use crate::groups::{at_or_within, within};
+use crate::footprint::{Footprint, PlanSizes};
+use crate::instances::Instance;
 use crate::output::{ChangeError, Violation};
 use crate::path_id::PathId;
 use crate::records::Record;
+use crate::reserves::{self, Reserve};
 use crate::state::{Marathon, Out};
-
-/// Beyond twice the limit, an app that needs more versions than this can only be suspended or removed.
-const VERSIONS_BEYOND_LIMIT_MAX: usize = 4;
+use crate::version::Version;
 
 /// A stamped draft, with its complete plan and the deployments that this replaces.
 #[derive(Clone, Copy)]
@@ -30,27 +31,43 @@ pub(super) struct Change<'a> {
     pub(super) replaced: &'a [DeploymentId],
 }
 
+/// The versions of the changed apps for which there is room in any case.
+pub(super) type Admitted = BTreeMap<PathId, BTreeSet<Version>>;
+
 impl Marathon {
     /// Refuses a change for which one of its namespaces has no room.
-    pub(super) fn judge_space(&mut self, change: Change<'_>) -> Result<(), ChangeError> {
-        for (top, rules) in self.namespaces_of(change.plan) {
-            let footprint = self.take_footprint(&top);
-            let verdict = self.judge_footprint(change, &top, &rules, &footprint);
-            self.footprints.insert(top, footprint);
+    pub(super) fn judge_space(&mut self, change: Change<'_>) -> Result<Admitted, ChangeError> {
+        let (namespaces, mut admitted) = (self.namespaces_of(change.plan), Admitted::new());
+        if namespaces.is_empty() {
+            return Ok(admitted);
+        }
+        self.footprints.stale.extend(namespaces.iter().map(|it| it.0.clone()));
+        take(&mut self.footprints.stale).iter().for_each(|top| self.update_footprint(top));
+        for (top, rules) in namespaces {
+            let verdict = self.judge_footprint(change, &top, &rules, &mut admitted);
             verdict.map_err(|why| ChangeError::Invalid(vec![Violation::new("/", &*why)]))?;
         }
-        Ok(())
+        Ok(admitted)
     }
 
-    /// Drops history of the namespaces that `plan` has changed, until they are within their limits.
-    pub(super) fn free_space(&mut self, plan: &Plan, out: &mut Out) {
+    /// Drops history of the namespaces that `plan` has changed, until they are within their room.
+    pub(super) fn free_space(&mut self, plan: &Plan, admitted: &Admitted, out: &mut Out) {
         for (top, rules) in self.namespaces_of(plan) {
-            let footprint = self.take_footprint(&top);
-            let excess = footprint.total().saturating_sub(rules.spec.limit(Limit::StoreBytes));
-            if excess > 0 {
-                self.drop_history(&footprint, excess, out);
+            let room = self.footprints.shares.room(&rules);
+            // The change may have made a spare version the target of a rollback. That goes only if it must.
+            for admitted in [None, Some(admitted)] {
+                self.update_footprint(&top);
+                let footprint = self.footprints.each.remove(&top).unwrap_or_default();
+                let excess = footprint.total().saturating_sub(room);
+                let left = self.drop_history(&footprint, excess, admitted, out);
+                self.footprints.each.insert(top.clone(), footprint);
+                if excess > 0 {
+                    self.footprints.stale.insert(top.clone());
+                }
+                if left == 0 {
+                    break;
+                }
             }
-            self.footprints.insert(top, footprint);
         }
     }
 
@@ -64,10 +81,12 @@ impl Marathon {
         found.collect()
     }
 
-    fn take_footprint(&mut self, top: &PathId) -> Footprint {
-        let mut footprint = self.footprints.remove(top).unwrap_or_default();
+    fn update_footprint(&mut self, top: &PathId) {
+        let mut footprint = self.footprints.each.remove(top).unwrap_or_default();
         footprint.update(self, top);
-        footprint
+        let name = top.segments().next().unwrap_or_default();
+        self.footprints.shares.set(name, Some(footprint.total()));
+        self.footprints.each.insert(top.clone(), footprint);
     }
 
     fn judge_footprint(
@@ -75,79 +94,125 @@ impl Marathon {
         Change { draft, plan, replaced }: Change<'_>,
         top: &PathId,
         rules: &Rules,
-        footprint: &Footprint,
+        admitted: &mut Admitted,
     ) -> Result<(), String> {
-        let most = rules.spec.limit(Limit::StoreBytes);
-        let after = within(&plan.affected, top).filter_map(|it| it.1.after.as_ref());
-        let new = after.filter(|it| it.version == draft.root.version);
-        let new = Vec::from_iter(new.map(|it| (it, footprint::of_spec(it))));
-        let mut versions = footprint.versions() + new.iter().map(|it| it.1).sum::<u64>();
-        let others = footprint.deployments_except(replaced)
-            + footprint::of_plan(plan, top)
-            + footprint::of_groups(&draft.root, top);
-        if versions + others <= most {
+        let (footprint, new) = (&self.footprints.each[top], PlanSizes::of(plan, top));
+        let mut after = footprint.apps()
+            + footprint.groups_in_deployments(replaced)
+            + new.groups
+            + reserves::of_groups(&draft.root, top);
+        for (app, copies) in &new.apps {
+            let mut kept = self.versions_to_keep(app);
+            let largest = footprint.app_with(app, &kept).largest.max(*copies);
+            let next = draft.root.apps.get(app).filter(|it| it.version == draft.root.version);
+            let current = self.root.apps.get(app);
+            let scaled =
+                current.filter(|it| next.is_some_and(|next| next.revision() == it.revision()));
+            kept.retain(|version| scaled.is_none_or(|it| it.version != *version));
+            kept.extend(next.map(|it| it.version));
+            // An update leaves room for its rollback.
+            let is_update = next.is_some() && scaled.is_none() && !draft.is_restore;
+            let versions = kept.len() + usize::from(is_update);
+            let instances = self.instances_reserved(app, Some(plan));
+            after =
+                after + Reserve { largest, versions, instances }.bytes(app) - footprint.app(app);
+            admitted.insert(app.clone(), kept);
+        }
+        let (before, shares) = (footprint.apps() + footprint.groups(), &self.footprints.shares);
+        let most = shares.room(rules).max(before);
+        if after <= most {
             return Ok(());
         }
-        for app in footprint.apps_with_history() {
-            let spare = self.spare_versions(app).into_iter();
-            versions -= spare.map(|it| footprint.version(app, it)).sum::<u64>();
-            if versions + others <= most {
+        for app in footprint.apps_with_history().into_iter().filter(|it| !new.apps.contains_key(it))
+        {
+            let least = footprint.app_with(app, &self.versions_to_keep(app));
+            after -= footprint.app(app) - least.bytes(app);
+            if after <= most {
                 return Ok(());
             }
         }
-
-        let is_undo = draft.undoes.is_some();
-        let keeps_groups = at_or_within(&draft.root.groups, top)
-            .all(|(id, new)| self.root.groups.get(id).is_some_and(|it| it.has_settings_of(new)));
-        let may_exceed = |&(spec, size): &(&Arc<RunSpec>, u64)| {
-            let current = self.root.apps.get(&spec.id);
-            let is_smaller = current.is_some_and(|it| size < footprint.version(&it.id, it.version));
-            let suspends = spec.instances == 0 && current.is_some_and(|it| it.instances > 0);
-            let needed = || {
-                let kept = self.history.get(&spec.id).map_or(0, |it| it.len());
-                kept - self.spare_versions(&spec.id).len()
-            };
-            (is_undo || is_smaller || self.repeats_definition(spec, draft.is_restore))
-                && (suspends || versions / 2 <= most || needed() <= VERSIONS_BEYOND_LIMIT_MAX)
-        };
-        match (is_undo || keeps_groups) && new.iter().all(may_exceed) {
-            true => Ok(()),
-            false => rules.judge_count(Limit::StoreBytes, 0, versions + others),
-        }
+        shares.judge(rules, before, after)
     }
 
-    /// Whether `spec` is defined like a kept version, whatever the values of its secrets, and isn't just scaled up.
-    fn repeats_definition(&self, spec: &RunSpec, is_restore: bool) -> bool {
-        let is_alike = |other: &Arc<RunSpec>| {
-            !spec.eviction_rules_differ(other) && !spec.differs_beyond_values(other)
-        };
-        match self.root.apps.get(&spec.id).filter(|it| is_alike(it)) {
-            Some(current) => is_restore || spec.instances <= current.instances,
-            None => self.history.get(&spec.id).is_some_and(|all| all.values().any(is_alike)),
-        }
+    /// What an app can't do without: what rollbacks need, and the last version of each revision that has instances.
+    fn versions_to_keep(&self, app: &PathId) -> BTreeSet<Version> {
+        let running = self.instances.versions(app).map(|it| self.last_of_revision(app, it));
+        running.chain(self.versions_for_rollbacks(app)).collect()
     }
 
-    /// Earlier versions of the root go last, because all namespaces share them.
-    fn drop_history(&mut self, footprint: &Footprint, mut excess: u64, out: &mut Out) {
-        let mut is_in_excess = |size: u64| {
-            let before = excess;
-            excess = excess.saturating_sub(size);
-            before > 0
-        };
+    fn last_of_revision(&self, app: &PathId, version: Version) -> Version {
+        let later = self.history.get(app).into_iter().flat_map(|all| all.range(version..));
+        later.take_while(|it| it.1.revision() <= version).last().map_or(version, |it| *it.0)
+    }
+
+    /// Returns what is left of `excess`. Earlier versions of the root go last, because all namespaces share them.
+    fn drop_history(
+        &mut self,
+        footprint: &Footprint,
+        mut excess: u64,
+        admitted: Option<&Admitted>,
+        out: &mut Out,
+    ) -> u64 {
+        if excess == 0 {
+            return 0;
+        }
         for app in footprint.apps_with_history() {
-            if !is_in_excess(0) {
-                return;
+            let mut needed = self.versions_to_keep(app);
+            if let Some(admitted) = admitted.and_then(|it| it.get(app)) {
+                let running = self.instances.versions(app).map(|it| self.last_of_revision(app, it));
+                let running = BTreeSet::from_iter(running);
+                needed.retain(|it| admitted.contains(it) || running.contains(it));
             }
-            let mut spare = self.spare_versions(app);
-            spare.retain(|it| is_in_excess(footprint.version(app, *it)));
-            if !spare.is_empty() {
-                self.drop_versions(app, &spare, out);
+            excess = excess.saturating_sub(self.shrink(footprint, app, &needed, excess, out));
+            if excess == 0 {
+                return 0;
             }
         }
-        if let Some((last, _)) = footprint.undos().take_while(|it| is_in_excess(it.1)).last() {
+        let mut last = None;
+        for (version, size) in footprint.undos() {
+            if excess > 0 {
+                (last, excess) = (Some(version), excess.saturating_sub(size));
+            }
+        }
+        if let Some(last) = last {
             for version in Arc::make_mut(&mut self.root_history).drop_through(last) {
                 out.persist(Record::UndoGone(version));
             }
         }
+        excess
+    }
+
+    /// Drops the oldest versions of an app that aren't `needed`, as far as that helps to free `wanted` bytes. Their
+    /// instances get the last version of their revision, which only scaling has made different. Returns what is freed.
+    fn shrink(
+        &mut self,
+        footprint: &Footprint,
+        app: &PathId,
+        needed: &BTreeSet<Version>,
+        wanted: u64,
+        out: &mut Out,
+    ) -> u64 {
+        let history = Arc::clone(&self.history[app]);
+        let freed = |kept: &_| footprint.app(app) - footprint.app_with(app, kept).bytes(app);
+        let (mut kept, mut dropped) = (BTreeSet::from_iter(history.keys().copied()), Vec::new());
+        let wanted = wanted.min(freed(needed));
+        for version in history.keys().filter(|it| !needed.contains(it)) {
+            if freed(&kept) >= wanted {
+                break;
+            }
+            kept.remove(version);
+            dropped.push(*version);
+        }
+        if dropped.is_empty() {
+            return 0;
+        }
+        let moved = self.instances.of(app).filter(|it| dropped.contains(&it.spec.version));
+        let moved = moved.filter_map(|it| {
+            let spec = Arc::clone(history.get(&self.last_of_revision(app, it.spec.version))?);
+            Some(Arc::new(Instance { spec, ..Instance::clone(it) }))
+        });
+        Vec::from_iter(moved).into_iter().for_each(|instance| self.save(instance, out));
+        self.drop_versions(app, &dropped, out);
+        freed(&kept)
     }
 }

@@ -215,6 +215,7 @@ impl Marathon {
     fn end_deployment(&mut self, id: &DeploymentId, out: &mut Out) -> Option<DeploymentView> {
         let view = self.deployments.remove(id)?;
         out.persist(Record::DeploymentGone(id.clone()));
+        view.plan.affected.keys().for_each(|app| self.footprints.note_shrinking(app));
         self.dirty.extend(view.plan.affected.keys().cloned());
         self.resume_new_values();
         Some(view)

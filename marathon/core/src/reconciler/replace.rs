@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meros_proto::extension::call::Message;
 use meros_proto::time::Now;
+use meros_service_core::clip;
 
 use super::allowance::Allowance;
 use super::capacity::{Bounds, Situation};
@@ -15,6 +16,7 @@ use crate::apps::{Rollout, RunSpec};
 use crate::health::{self, Verdict};
 use crate::instances::{Condition, Instance, InstanceId};
 use crate::output::{Call, Effect};
+use crate::reserves::NOTE_BYTES_MAX;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
 
@@ -52,7 +54,8 @@ impl Marathon {
                 }
                 let census = self.census(target);
                 let counts = (census.old.counted, census.new.counted);
-                self.reconciler.change(&target.id, |it| it.fail(why.clone(), counts));
+                let note = clip(&why, NOTE_BYTES_MAX).to_owned();
+                self.reconciler.change(&target.id, |it| it.fail(note, counts));
                 self.mark(&target.id);
                 Outcome::Failed(why)
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use meros_proto::ids::{AgentId, IdError, TaskId};
 use meros_proto::time::Timestamp;
+use meros_service_core::clip;
 use serde::{Deserialize, Serialize};
 
 use crate::instances::{
@@ -11,6 +12,7 @@ use crate::instances::{
     Reservation, Task,
 };
 use crate::reconciler::{Leaving, Reason};
+use crate::reserves::NOTE_BYTES_MAX;
 use crate::version::Version;
 
 /// An instance with the version of its definition.
@@ -165,7 +167,7 @@ impl TaskBody {
             condition: it.condition,
             since: it.since.as_nanos(),
             healthy: it.healthy,
-            message: it.message.clone(),
+            message: clip(&it.message, NOTE_BYTES_MAX).into(),
         };
         Self {
             condition: task.condition,

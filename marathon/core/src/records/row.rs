@@ -19,6 +19,7 @@ use std::sync::Arc;
 use meros_proto::ids::{AgentId, FrameworkId, TaskId};
 use meros_proto::time::Timestamp;
 use meros_proto::v1::TaskState;
+use meros_service_core::clip;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +36,7 @@ use crate::instances::restarts::RestartsOfApp;
 use crate::instances::{Instance, InstanceId};
 use crate::path_id::{PathId, PathIdError};
 use crate::reconciler::Revisions;
+use crate::reserves::FAILURE_BYTES_MAX;
 use crate::version::Version;
 use crate::view::TaskFailure;
 use crate::volumes::Release;
@@ -295,7 +297,7 @@ impl FailureBody {
         Self {
             task: failure.task.to_string(),
             state: failure.state.as_str_name().into(),
-            message: failure.message.clone(),
+            message: clip(&failure.message, FAILURE_BYTES_MAX).into(),
             host: failure.host.clone(),
             agent: failure.agent.to_string(),
             version: failure.version,

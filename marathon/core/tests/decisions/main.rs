@@ -35,6 +35,7 @@ mod services;
 mod serving;
 mod simulation;
 mod space;
+mod space_histories;
 mod spread;
 mod templates;
 mod unreachable;

@@ -15,16 +15,20 @@ const LIMIT: usize = 200_000;
 /// About the size of a definition.
 const SIZE: usize = 20_000;
 
-fn shop() -> World {
+pub(crate) fn shop() -> World {
     let mut world = World::with(1, 3, |config| config.role = "shop".into());
     world.master.role = "shop";
     set_limit(&mut world, LIMIT);
     world
 }
 
-fn set_limit(world: &mut World, bytes: usize) {
+pub(crate) fn set_limit(world: &mut World, bytes: usize) {
+    put_namespace(world, "shop", bytes);
+}
+
+fn put_namespace(world: &mut World, name: &str, bytes: usize) {
     let spec = serde_json::json!({"privileges": ["host"], "limits": {"store-bytes": bytes}});
-    world.objects.put(Object { key: Key::of::<Namespace>("", "shop"), spec, ..Object::default() });
+    world.objects.put(Object { key: Key::of::<Namespace>("", name), spec, ..Object::default() });
     world.run_for(Duration::from_secs(1));
 }
 
@@ -34,10 +38,8 @@ fn large(name: &str, instances: u32) -> RunSpec {
     spec
 }
 
-/// The size of all rows but those of instances.
 fn stored(world: &World) -> usize {
-    let rows = world.store.iter().filter(|it| !it.0.starts_with("instance:"));
-    rows.map(|(key, value)| key.len() + value.len()).sum()
+    world.store.iter().map(|(key, value)| key.len() + value.len()).sum()
 }
 
 #[track_caller]
@@ -46,11 +48,11 @@ fn deploy(world: &mut World, change: RootChange) {
     world.run_until_deployed();
 }
 
-fn scale(name: &str, instances: u32) -> RootChange {
+pub(crate) fn scale(name: &str, instances: u32) -> RootChange {
     RootChange::ScaleApp { app: id(name), instances }
 }
 
-fn restore(spec: RunSpec) -> RootChange {
+pub(crate) fn restore(spec: RunSpec) -> RootChange {
     RootChange::RestoreApp(PutApp { spec: spec.into(), expect: Expect::Any })
 }
 
@@ -67,7 +69,7 @@ fn old_versions_make_room_and_other_apps_keep_theirs() {
     let mut world = shop();
     for nth in 0..20 {
         world.put(changed(large("/shop/a", 1), nth)).unwrap();
-        assert!(stored(&world) < LIMIT + SIZE / 2, "{} after {nth}", stored(&world));
+        assert!(stored(&world) <= LIMIT, "{} after {nth}", stored(&world));
         world.run_until_deployed();
     }
     for nth in 0..20 {
@@ -83,6 +85,7 @@ fn old_versions_make_room_and_other_apps_keep_theirs() {
 #[test]
 fn a_full_namespace_takes_no_more_until_an_app_is_removed() {
     let mut world = shop();
+    set_limit(&mut world, 8 * 7 * SIZE);
     for nth in 0..8 {
         deploy(&mut world, put(large(&format!("/shop/a{nth}"), 0)));
     }
@@ -104,7 +107,7 @@ fn beyond_the_limit_apps_shrink_and_roll_back_without_piling_up() {
     deploy(&mut world, put(revision(0)));
     deploy(&mut world, put(revision(1)));
     set_limit(&mut world, 100);
-    refusal(world.put(revision(2)));
+    refusal(world.put(revision(1_000)));
     refusal(world.change(scale("/shop/a", 13), false));
 
     for nth in 0..10 {
@@ -124,14 +127,46 @@ fn beyond_the_limit_apps_shrink_and_roll_back_without_piling_up() {
 }
 
 #[test]
-fn far_beyond_the_limit_an_app_that_runs_many_versions_can_still_be_suspended() {
+fn at_the_limit_the_instances_of_a_revision_share_its_last_version_and_keep_running() {
     let mut world = shop();
-    for instances in 1..=6 {
+    for instances in 1..=12 {
         deploy(&mut world, put(large("/shop/a", instances)));
+        assert!(stored(&world) <= LIMIT);
     }
-    set_limit(&mut world, 5 * SIZE);
-    deploy(&mut world, scale("/shop/a", 5));
     set_limit(&mut world, SIZE);
-    refusal(world.change(scale("/shop/a", 4), false));
-    deploy(&mut world, scale("/shop/a", 0));
+    deploy(&mut world, scale("/shop/a", 11));
+    world.restart();
+    assert!(world.view().versions[&id("/shop/a")].len() <= 4);
+    assert_eq!((world.running("/shop/a").len(), world.master.launched.len()), (11, 12));
+}
+
+#[test]
+fn full_namespaces_leave_the_others_their_shares_and_stay_within_their_part_of_the_store() {
+    const WHOLE: usize = 4 << 20;
+    let mut world = World::with(1, 1, |config| config.namespaces_bytes = WHOLE as u64);
+    let names = ["a", "b", "c", "d"];
+    names.iter().for_each(|name| put_namespace(&mut world, name, 64 << 20));
+    let fill = |world: &mut World, name: &str| {
+        (0..).find_map(|nth| {
+            let spec = RunSpec { role: name.into(), ..large(&format!("/{name}/{nth}"), 0) };
+            let why = format!("{:?}", world.put(spec).err()?);
+            assert!(why.contains(&format!("the namespace {name} has room for")), "{why}");
+            Some(nth)
+        })
+    };
+    let mut counts = Vec::new();
+    for name in names {
+        counts.extend(fill(&mut world, name));
+        world.restart();
+        world.run_for(Duration::from_secs(1));
+    }
+    // A share is an eighth of the whole, and an app takes 6.5 times `SIZE`.
+    assert!(counts[0] > 10 && counts.iter().all(|it| *it >= 3), "{counts:?}");
+    assert!(counts.iter().sum::<usize>() * 6 * SIZE < WHOLE, "{counts:?}");
+    deploy(&mut world, put(RunSpec { role: "*".into(), ..large("/other", 0) }));
+
+    for nth in 0..2 {
+        deploy(&mut world, RootChange::DeleteApp(id(&format!("/a/{nth}"))));
+    }
+    assert!(fill(&mut world, "d") > Some(counts[3]), "it gets what another gives up");
 }
