@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::database_transfer;
 use super::state_machine::StoreStateMachine;
-use super::worker::{Shared, WorkerInput};
+use super::worker::{GroupSizes, Shared, WorkerInput};
 use crate::log::raft::{Node, RaftStatus};
 
 /// Memory limit for waiting calls, in KiB.
@@ -54,10 +54,15 @@ impl StoreHandle {
     pub(super) async fn stores_of(
         &self,
         namespace: &str,
-    ) -> Result<Vec<(Arc<str>, u64)>, tonic::Status> {
+        history_bytes: u64,
+    ) -> Result<GroupSizes, tonic::Status> {
         let (reply, answer) = oneshot::channel();
         // If the store has stopped, the reply is dropped.
-        let _ = self.inputs.send(WorkerInput::Sizes { group: namespace.to_owned(), reply });
+        let _ = self.inputs.send(WorkerInput::Sizes {
+            group: namespace.to_owned(),
+            history_bytes,
+            reply,
+        });
         answer.await.map_err(|_| tonic::Status::unavailable("the store has stopped"))
     }
 

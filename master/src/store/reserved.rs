@@ -136,7 +136,7 @@ impl ReservedRows {
 
     /// The names and sizes of a namespace's stores in this replica.
     pub(crate) async fn stores_of(&self, namespace: &str) -> Result<Vec<(Arc<str>, u64)>, Status> {
-        self.store.stores_of(namespace).await
+        Ok(self.store.stores_of(namespace, u64::MAX).await?.stores)
     }
 
     /// Deletes the rows that this replica has in a store of a namespace that is being removed.

@@ -102,12 +102,18 @@ impl StateStore for StoreService {
             return commit(&self.handle, None, request.into_inner()).await.map(Response::new);
         }
         let principal = self.authorize(&request, &request.get_ref().namespace)?;
-        let _turn = match !is_reserved && self.guard.is_confined(grpc_caller(request.extensions())?)
-        {
-            true => Some(self.allowances.admit(&self.handle, request.get_ref()).await?),
-            false => None,
-        };
-        commit(&self.handle, principal, request.into_inner()).await.map(Response::new)
+        if is_reserved || !self.guard.is_confined(grpc_caller(request.extensions())?) {
+            return commit(&self.handle, principal, request.into_inner()).await.map(Response::new);
+        }
+        let turn = self.allowances.admit(&self.handle, request.get_ref()).await?;
+        let (handle, request) = (self.handle.clone(), request.into_inner());
+        // The turn lasts until the transaction is applied, also if the client hangs up.
+        let committing = tokio::spawn(async move {
+            let result = commit(&handle, principal, request).await;
+            drop(turn);
+            result
+        });
+        committing.await.map_err(|error| Status::internal(error.to_string()))?.map(Response::new)
     }
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
@@ -289,7 +295,7 @@ fn status_of(refused: Refused) -> Status {
     }
 }
 
-fn unavailable_status(handle: &StoreHandle, why: &StoreUnavailable) -> Status {
+pub(super) fn unavailable_status(handle: &StoreHandle, why: &StoreUnavailable) -> Status {
     match why {
         StoreUnavailable::Busy => Status::unavailable(why.to_string()),
         StoreUnavailable::NotLeader => redirect(handle),

@@ -41,10 +41,11 @@ pub(super) enum WorkerInput {
         lease: LeaseId,
         reply: Reply<Duration>,
     },
-    /// Requests the names and sizes of the stores that belong to a namespace of the cluster.
+    /// Measures the stores that belong to a namespace of the cluster.
     Sizes {
         group: String,
-        reply: oneshot::Sender<Vec<(Arc<str>, u64)>>,
+        history_bytes: u64,
+        reply: oneshot::Sender<GroupSizes>,
     },
     /// Committed entries.
     Committed(Vec<Committed>),
@@ -55,6 +56,14 @@ pub(super) enum WorkerInput {
     /// Make everything durable that was committed.
     Sync(SyncSender<()>),
     Stop,
+}
+
+/// The stores of a namespace of the cluster.
+pub(super) struct GroupSizes {
+    /// Their names and sizes.
+    pub(super) stores: Vec<(Arc<str>, u64)>,
+    /// What brings their histories within the bytes that were asked for.
+    pub(super) compactions: Vec<Op>,
 }
 
 /// Dropped without an answer if this master doesn't lead.
@@ -206,8 +215,10 @@ impl StoreWorker {
                     let _ = reply.send(ttl);
                 }
             }
-            WorkerInput::Sizes { group, reply } => {
-                drop(reply.send(self.replica.state().sizes_below(&group)));
+            WorkerInput::Sizes { group, history_bytes, reply } => {
+                let state = self.replica.state();
+                let compactions = state.compactions_below(&group, history_bytes);
+                drop(reply.send(GroupSizes { stores: state.sizes_below(&group), compactions }));
             }
             WorkerInput::Committed(committed) => self.apply(committed)?,
             WorkerInput::StatusChanged(status) => self.status_changed(&status),
@@ -316,6 +327,7 @@ impl LeaderState {
                 }
             }
             Op::End { lease, .. } | Op::Expire { lease } => self.deadlines.end(*lease),
+            Op::Compact { .. } => {}
         }
     }
 

@@ -37,6 +37,7 @@ mod namespace;
 mod state;
 
 mod deadlines;
+mod groups;
 mod limits;
 mod record;
 mod recover;

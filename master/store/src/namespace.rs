@@ -26,6 +26,8 @@ pub(crate) struct Namespace {
     pub(crate) history: VecDeque<Transaction>,
     /// Size of the versions that are only in the history.
     pub(crate) history_bytes: u64,
+    /// The transactions in the history, and the rows that each has changed.
+    pub(crate) history_entries: u64,
     /// The last transaction removed from the history. The state after it is still readable.
     pub(crate) compacted: u64,
     /// Revisions of readable transactions by their client's transaction id, to detect repeated
@@ -134,26 +136,31 @@ impl Namespace {
 
     pub(crate) fn add_transaction(&mut self, transaction: Transaction) {
         self.history_bytes += transaction.bytes_before();
+        self.history_entries += transaction.entries();
         if transaction.id != 0 {
             self.revisions_by_id.insert(transaction.id, transaction.revision);
         }
         self.history.push_back(transaction);
     }
 
-    /// Removes the oldest transactions until the history is within its limits. Returns whether any
-    /// were removed.
+    /// Removes the oldest transactions until the history is within its limits and begins after the revision
+    /// `through`. Returns whether any were removed.
     pub(crate) fn compact(
         &mut self,
         name: &Arc<str>,
         limits: &Limits,
+        through: u64,
         writes: &mut Vec<Write>,
     ) -> bool {
         let mut any = false;
         while self.history.len() > 1
-            && (self.history.len() > limits.history || self.history_bytes > limits.history_bytes)
+            && (self.history.len() > limits.history
+                || self.history_bytes > limits.history_bytes
+                || self.history[0].revision <= through)
         {
             let Some(transaction) = self.history.pop_front() else { break };
             self.history_bytes -= transaction.bytes_before();
+            self.history_entries -= transaction.entries();
             self.compacted = transaction.revision;
             self.revisions_by_id.remove(&transaction.id);
             any = true;
@@ -176,7 +183,11 @@ impl Namespace {
 }
 
 impl Transaction {
-    fn bytes_before(&self) -> u64 {
+    pub(crate) fn entries(&self) -> u64 {
+        1 + self.changed.len() as u64
+    }
+
+    pub(crate) fn bytes_before(&self) -> u64 {
         self.changed.iter().filter_map(|changed| changed.before).map(|(_, bytes)| bytes).sum()
     }
 }

@@ -22,6 +22,12 @@ pub enum Op {
     Expire {
         lease: LeaseId,
     },
+    /// Removes the transactions of a namespace up to a revision from its history, except the last one. Releases before
+    /// 0.3.0 can't read it.
+    Compact {
+        namespace: Arc<str>,
+        through: u64,
+    },
 }
 
 /// A transaction: changes in one namespace, applied all or none.

@@ -10,8 +10,10 @@ use prost::Message;
 
 use crate::{Change, Commit, LeaseId, LeaseMode, Op, Precondition, Refused};
 
-/// The only record type so far.
+/// Transactions, and the ends of leases.
 const ENTRY: RecordKind = RecordKind { number: 1, version: 1 };
+/// The revision in 8 bytes, the lowest first, and the namespace.
+const COMPACT: RecordKind = RecordKind { number: 2, version: 1 };
 
 impl Commit {
     /// Converts a request of `principal`.
@@ -92,7 +94,7 @@ fn change_to(change: &Change) -> wire::Change {
 
 impl Record for Op {
     fn kind(&self) -> RecordKind {
-        ENTRY
+        if matches!(self, Self::Compact { .. }) { COMPACT } else { ENTRY }
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
@@ -106,6 +108,9 @@ impl Record for Op {
                 (principal.as_ref(), entry::Operation::End(end))
             }
             Self::Expire { lease } => (None, entry::Operation::Expire(lease.0)),
+            Self::Compact { namespace, through } => {
+                return out.extend(through.to_le_bytes().into_iter().chain(namespace.bytes()));
+            }
         };
         let principal = principal.map(ToString::to_string);
         let entry = wire::Entry { principal, operation: Some(operation) };
@@ -113,10 +118,16 @@ impl Record for Op {
     }
 
     fn decode(kind: RecordKind, body: &[u8]) -> Result<Self, BadRecord> {
+        let bad = |why: String| BadRecord::Body { kind, why };
+        if kind == COMPACT {
+            let (through, name) =
+                body.split_first_chunk().ok_or_else(|| bad("it is cut".into()))?;
+            let namespace = str::from_utf8(name).map_err(|error| bad(error.to_string()))?.into();
+            return Ok(Self::Compact { namespace, through: u64::from_le_bytes(*through) });
+        }
         if kind != ENTRY {
             return Err(BadRecord::Unknown(kind));
         }
-        let bad = |why: String| BadRecord::Body { kind, why };
         let entry = wire::Entry::decode(body).map_err(|error| bad(error.to_string()))?;
         let principal = entry.principal.map(Arc::from);
         match entry.operation.ok_or_else(|| bad("it does nothing".to_owned()))? {

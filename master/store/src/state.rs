@@ -1,16 +1,12 @@
 //! The store's state.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::lease::Lease;
 use crate::namespace::{Namespace, NewRow, NewRows, Usage};
 use crate::{Change, Commit, LeaseId, LeaseMode, Limits, Op, Refused, Write};
-
-/// About what a row takes in memory.
-const ROW_BYTES_MIN: u64 = 128;
 
 /// All namespaces and leases, without the values of rows. Only [`State::apply`] changes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -45,6 +41,10 @@ impl State {
                 }
             }
             Op::Expire { lease } => Ok(self.end(*lease, writes)),
+            Op::Compact { namespace, through } => {
+                self.compact(namespace, *through, writes);
+                Ok(self.revision)
+            }
         }
     }
 
@@ -61,14 +61,13 @@ impl State {
         for lease in self.leases.keys().copied().collect::<Vec<_>>() {
             self.end(lease, writes);
         }
-        let no_history = Limits { history: 1, ..self.limits.clone() };
         for (name, namespace) in &mut self.namespaces {
             // Two empty transactions: the history keeps the last, and begins after the first.
             for _ in 0..2 {
                 self.revision += 1;
                 namespace.change(name, (self.revision, 0), NewRows::new(), writes);
             }
-            namespace.compact(name, &no_history, writes);
+            namespace.compact(name, &self.limits, self.revision, writes);
             writes.push(namespace_write(name, namespace));
         }
         self.usage = Usage::of(self.namespaces.values());
@@ -103,18 +102,6 @@ impl State {
     /// The last revision; 0: none.
     pub fn revision(&self) -> u64 {
         self.revision
-    }
-
-    /// The names and sizes of the namespaces called `group`, `group.…` or `group/…`. Small rows count for
-    /// the memory that they take.
-    pub fn sizes_below(&self, group: &str) -> Vec<(Arc<str>, u64)> {
-        // These two separators are the characters before `0`.
-        let (first, end) = (format!("{group}."), format!("{group}0"));
-        let below =
-            self.namespaces.range::<str, _>((Bound::Included(&*first), Bound::Excluded(&*end)));
-        let all = self.namespaces.get_key_value(group).into_iter().chain(below);
-        all.map(|(name, it)| (Arc::clone(name), it.bytes.max(it.rows.len() as u64 * ROW_BYTES_MIN)))
-            .collect()
     }
 
     /// The size of all namespaces together.
@@ -238,11 +225,20 @@ impl State {
         self.revision += 1;
         let before = namespace.usage();
         namespace.change(name, (self.revision, id), new_rows, writes);
-        if namespace.compact(name, &self.limits, writes) {
+        if namespace.compact(name, &self.limits, 0, writes) {
             writes.push(namespace_write(name, namespace));
         }
         self.usage = self.usage.replacing(before, namespace.usage());
         self.revision
+    }
+
+    fn compact(&mut self, name: &Arc<str>, through: u64, writes: &mut Vec<Write>) {
+        let Some(namespace) = self.namespaces.get_mut(name) else { return };
+        let before = namespace.usage();
+        if namespace.compact(name, &self.limits, through, writes) {
+            writes.push(namespace_write(name, namespace));
+        }
+        self.usage = self.usage.replacing(before, namespace.usage());
     }
 }
 

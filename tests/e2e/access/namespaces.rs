@@ -94,6 +94,30 @@ async fn members_stay_within_their_limits_and_leave_nothing_to_a_successor() {
 }
 
 #[tokio::test]
+async fn the_history_of_a_members_stores_stays_within_their_limit() {
+    const VALUE: u32 = 50_000;
+    let home = Home::new();
+    let master = start(&home, "master", "master", "--init").await;
+    admin(&home, &master, "namespace create shop --limit store-bytes:500000").await;
+    let secret = admin(&home, &master, "token create ann -n shop --policy admin").await;
+    let bearer = asserted(&assertions(&home, "master"), Audience::Master, "cluster-admin");
+    let credential = Credential { principal: "shop/ann".into(), secret };
+    let stores = ["shop.a", "shop.b"].map(|name| {
+        Masters::new(&[master.address()], name, Some(&credential)).expect("an address")
+    });
+    for nth in 0..40 {
+        let put = Transaction::new().put("key", vec![nth; VALUE as usize]);
+        stores[usize::from(nth % 2)].commit(put).await.expect("it fits");
+    }
+    let row = stores[1].get("key").await.expect("it may read").0;
+    assert_eq!(row.expect("it exists").value[0], 39);
+    let metrics = send(&master.api, &bearer, "GET /metrics/snapshot", "").await.1;
+    let metrics: Value = serde_json::from_str(&metrics).expect("it is JSON");
+    let history = metrics["state_store/history_size_bytes"].as_f64().expect("it is a number");
+    assert!((f64::from(5 * VALUE)..f64::from(12 * VALUE)).contains(&history), "{history}");
+}
+
+#[tokio::test]
 async fn a_members_job_runs_in_its_namespace_from_the_first_moment() {
     let home = Home::new();
     let mut master = start(&home, "master", "master", "--init").await;

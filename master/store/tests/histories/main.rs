@@ -7,11 +7,13 @@ mod random;
 use std::time::Duration;
 
 use disk::Disk;
-use meros_master_store::{Limits, Op, Refused, State};
-use meros_proto::record::Record;
+use meros_master_store::{
+    Change, Commit, LeaseMode, Limits, Op, Precondition, Refused, State, StoredRecord,
+};
+use meros_proto::record::{Record, RecordKind};
 use model::Model;
-use rand::SeedableRng;
 use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 
 /// So small that all limits are reached often.
 fn limits() -> Limits {
@@ -82,5 +84,55 @@ fn an_operation_reads_back_as_it_was_written() {
         let mut bytes = Vec::new();
         op.encode(&mut bytes);
         assert_eq!(Op::decode(op.kind(), &bytes).expect("it was written just now"), op);
+    }
+}
+
+#[test]
+fn a_compaction_keeps_its_stored_form() {
+    let op = Op::decode(RecordKind { number: 2, version: 1 }, b"\x02\x01\0\0\0\0\0\0shop.a");
+    assert_eq!(op.expect("it is known"), Op::Compact { namespace: "shop.a".into(), through: 258 });
+}
+
+#[test]
+fn compactions_keep_the_versions_on_disk_within_the_bytes_of_their_group() {
+    const MOST: usize = 50_000;
+    const VALUE_MAX: usize = 1 << 11;
+    const NAMES: [&str; 4] = ["shop", "shop.a", "shop/b", "shopping"];
+    for seed in 0..5 {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let (mut state, mut disk) = (State::new(Limits::default()), Disk::default());
+        let mut sizes = [0, 0];
+        for step in 0..1_500 {
+            let change = Change::Put {
+                key: "k".into(),
+                value: vec![0; VALUE_MAX >> rng.random_range(0..4)].into(),
+                precondition: Precondition::Any,
+                leased: false,
+            };
+            let (namespace, changes) = (NAMES[rng.random_range(0..4)].into(), vec![change]);
+            let commit = Commit {
+                namespace,
+                principal: None,
+                id: 0,
+                lease_mode: LeaseMode::Nothing,
+                changes,
+            };
+            for op in
+                state.compactions_below("shop", MOST as u64).into_iter().chain([Op::Commit(commit)])
+            {
+                let mut writes = Vec::new();
+                state.apply(&op, &mut writes).expect("it fits");
+                disk.write(writes);
+            }
+            sizes = [0, 0];
+            for record in disk.kept() {
+                if let StoredRecord::Row { namespace, value: Some(bytes), .. } = record {
+                    sizes[usize::from(&*namespace == "shopping")] += bytes;
+                }
+            }
+            // Three current rows, and what the last transaction has replaced.
+            assert!(sizes[0] <= MOST + 4 * VALUE_MAX, "seed={seed} step={step}: {sizes:?}");
+        }
+        assert!(sizes[0] > MOST / 2 && sizes[1] > 5 * MOST, "seed={seed}: {sizes:?}");
     }
 }

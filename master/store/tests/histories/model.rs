@@ -31,11 +31,19 @@ pub(crate) struct Model {
     pub(crate) all: Vec<CompletedTransaction>,
     owners: BTreeMap<String, Option<String>>,
     pub(crate) leases: BTreeMap<LeaseId, String>,
+    /// The revisions that were removed on request.
+    compacted: BTreeSet<u64>,
 }
 
 impl Model {
     pub(crate) fn new(limits: Limits) -> Self {
-        Self { limits, all: Vec::new(), owners: BTreeMap::new(), leases: BTreeMap::new() }
+        Self {
+            limits,
+            all: Vec::new(),
+            owners: BTreeMap::new(),
+            leases: BTreeMap::new(),
+            compacted: BTreeSet::new(),
+        }
     }
 
     pub(crate) fn revision(&self) -> u64 {
@@ -62,6 +70,7 @@ impl Model {
         for end in 1..=of.len() {
             while end - first > 1
                 && (end - first > self.limits.history
+                    || self.compacted.contains(&of[first].revision)
                     || of[first..end].iter().map(|done| done.replaced).sum::<u64>()
                         > self.limits.history_bytes)
             {
@@ -82,6 +91,12 @@ impl Model {
                 Ok(self.end(*lease))
             }
             Op::Expire { lease } => Ok(self.end(*lease)),
+            Op::Compact { namespace, through } => {
+                let earlier = self.readable(namespace).into_iter().rev().skip(1);
+                let gone = Vec::from_iter(earlier.map(|it| it.revision).filter(|it| it <= through));
+                self.compacted.extend(gone);
+                Ok(self.revision())
+            }
         }
     }
 

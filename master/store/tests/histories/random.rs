@@ -14,6 +14,10 @@ pub(crate) fn op(rng: &mut StdRng, model: &Model) -> Op {
     match rng.random_range(0..50) {
         0 => Op::Expire { lease: lease(rng, model) },
         1 => Op::End { namespace: name(rng), principal: principal(rng), lease: lease(rng, model) },
+        2 => {
+            let through = (model.revision() + 1).saturating_sub(rng.random_range(0..6));
+            Op::Compact { namespace: name(rng), through }
+        }
         _ => Op::Commit(commit(rng, model)),
     }
 }
