@@ -9,8 +9,8 @@ use crate::commands::container;
 use crate::commands::join_token;
 use crate::commands::{
     agent, app, auth, compose, cp, debug, events, exec, frameworks, job, logs, maintenance,
-    marathon, masters, namespace, port_forward, priorities, quota, roles, secret, services, status,
-    task, token, top, version, weights, why,
+    marathon, masters, namespace, network, port_forward, priorities, quota, roles, secret,
+    services, status, task, token, top, version, weights, why,
 };
 use crate::failure::{Failure, carry_out};
 use crate::output::watch;
@@ -43,6 +43,9 @@ pub(crate) enum Verb {
     /// List virtual addresses, published ports and service ports
     #[command(subcommand)]
     Service(services::Order),
+    /// List, create or remove networks across hosts, their rules and pools; explain a connection
+    #[command(subcommand)]
+    Network(network::Order),
     // These three go below the roles of the same names.
     #[command(subcommand)]
     Agent(agent::Verb),
@@ -140,6 +143,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Task(verb) => task::run(verb).await,
         Verb::Container(verb) => container::run(verb).await,
         Verb::Service(order) => services::run(order).await,
+        Verb::Network(order) => network::run(order).await,
         Verb::Agent(verb) => agent::run(verb).await,
         Verb::Master(order) => masters::run(order).await,
         Verb::Marathon(verb) => marathon::run(verb).await,

@@ -22,6 +22,7 @@ pub(crate) mod maintenance;
 pub(crate) mod marathon;
 pub(crate) mod masters;
 pub(crate) mod namespace;
+pub(crate) mod network;
 mod objects;
 pub(crate) mod port_forward;
 pub(crate) mod priorities;

@@ -5,12 +5,33 @@ use meros_objects::{DEFAULT_NAMESPACE, Kind, Object, Spec};
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
+use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::client::credential::Credential;
 use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::listing::Quiet;
 use crate::output::numbers::age_of;
 use crate::output::table::Table;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Place {
+    /// Its namespace [default: that of your token, or default]
+    #[arg(long, short = 'n', value_name = "NAME")]
+    namespace: Option<String>,
+    #[command(flatten)]
+    pub(super) cluster: Cluster,
+}
+
+impl Place {
+    pub(super) fn namespace(&self) -> &str {
+        self.namespace.as_deref().or(Credential::namespace()).unwrap_or(DEFAULT_NAMESPACE)
+    }
+
+    pub(super) fn objects(&self, kind: Kind) -> Objects {
+        Objects::new(&self.cluster.master, kind, Some(self.namespace().to_owned()))
+    }
+}
 
 /// The objects of one kind, in one namespace if it has any.
 pub(crate) struct Objects {

@@ -10,13 +10,12 @@ use base64::prelude::BASE64_STANDARD;
 use clap::{Args, Subcommand};
 use meros_objects::kinds::keyring::{self, Keyring};
 use meros_objects::kinds::secret::{Config, Secret, Versions};
-use meros_objects::{DEFAULT_NAMESPACE, Kind, Spec};
+use meros_objects::{Kind, Spec};
 use meros_secrets::{Reference, VALUE_BYTES_MAX};
 use serde_json::{Value, json};
 
-use super::objects::Objects;
+use super::objects::{Objects, Place};
 use crate::client::addresses::Cluster;
-use crate::client::credential::Credential;
 use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::listing::{Listing, Quiet};
@@ -99,24 +98,7 @@ pub(crate) struct NewValue {
     place: Place,
 }
 
-#[derive(Debug, Args)]
-pub(crate) struct Place {
-    /// Its namespace [default: that of your token, or default]
-    #[arg(long, short = 'n', value_name = "NAME")]
-    namespace: Option<String>,
-    #[command(flatten)]
-    cluster: Cluster,
-}
-
 impl Place {
-    fn namespace(&self) -> &str {
-        self.namespace.as_deref().or(Credential::namespace()).unwrap_or(DEFAULT_NAMESPACE)
-    }
-
-    fn objects(&self, kind: Kind) -> Objects {
-        Objects::new(&self.cluster.master, kind, Some(self.namespace().to_owned()))
-    }
-
     /// A path means the same object as in a task's reference.
     fn name(&self, given: &str) -> String {
         let reference =

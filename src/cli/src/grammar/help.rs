@@ -20,7 +20,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "container",
         ],
     ),
-    ("Settings of workloads", &["secret", "config"]),
+    ("Settings of workloads", &["secret", "config", "network"]),
     ("Set-up", &["init", "join", "join-token", "leave"]),
     ("Cluster", &["dev", "master", "agent", "marathon", "batch", "maintenance", "doctor", "debug"]),
     ("Sharing resources", &["namespace", "framework", "role", "quota", "weight", "priority"]),

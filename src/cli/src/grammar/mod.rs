@@ -25,6 +25,7 @@ const NOUNS: &[(&str, &[&str])] = &[
     ("task", &["tasks"]),
     ("container", &["containers"]),
     ("service", &["services"]),
+    ("network", &["networks"]),
     ("agent", &["agents", "node", "nodes"]),
     ("master", &["masters"]),
     ("namespace", &["namespaces", "ns"]),
@@ -154,6 +155,9 @@ fn other_names(noun: &str) -> Option<&'static [&'static str]> {
 }
 
 fn with_verb_aliases(mut noun: Command) -> Command {
+    if noun.get_name() == "network" {
+        noun = noun.mut_subcommands(with_verb_aliases);
+    }
     for (verb, shown, hidden) in VERB_ALIASES {
         let is_free = |name: &&str| noun.find_subcommand(name).is_none();
         let shown = Some(*shown).filter(is_free);

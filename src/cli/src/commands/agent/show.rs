@@ -8,6 +8,7 @@ use super::drain::Waits;
 use super::{list, volumes};
 use crate::client::api::{Api, releases};
 use crate::cluster::agents::{Agent, State};
+use crate::commands::network::Hosts;
 use crate::commands::task::list::View;
 use crate::failure::Failure;
 use crate::output::facts;
@@ -48,6 +49,7 @@ pub(crate) async fn run(agent: &Agent, listing: &Listing) -> Result<(), Failure>
         ("domain", domain),
         ("attributes", list::attributes(agent)),
     ]);
+    facts::print(Hosts::read(&master).await.unwrap_or_default().facts(agent));
     facts::print(agent.reserved_resources.iter().map(|(role, held)| {
         let [cpus, mem, disk] = [held.cpus, held.mem, held.disk].map(number);
         ("reserved", format!("for {role}: {cpus} cpus, {mem} MiB memory, {disk} MiB disk"))

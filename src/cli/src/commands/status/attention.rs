@@ -13,6 +13,7 @@ use crate::cluster::agents::Agent;
 use crate::cluster::frameworks;
 use crate::cluster::statuses::Status;
 use crate::commands::job;
+use crate::commands::network::Hosts;
 use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::numbers::ago;
@@ -74,6 +75,8 @@ pub(super) async fn find(
         findings.take("jobs", all_jobs(batch).await, frameworks::runs(&summary, frameworks::BATCH));
     let mut all = Vec::from_iter(items(&masters["masters"]).filter_map(of_master));
     all.extend(agents.iter().filter_map(of_agent));
+    // Mesos and earlier releases have no networks.
+    all.extend(findings.take("networks", Hosts::read(master).await, false).problems(agents));
     all.extend(items(&summary["frameworks"]).filter_map(of_framework));
     all.extend(apps.iter().filter_map(of_app));
     all.extend(jobs.iter().filter_map(of_job));

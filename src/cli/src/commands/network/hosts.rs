@@ -1,0 +1,96 @@
+//! The agents that take part in networks: for `meros network hosts`, `status` and `agent show`.
+
+use meros_web::attention::Problem;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::OFF;
+use crate::client::api::Api;
+use crate::cluster::agents::{Agent, State};
+use crate::failure::Failure;
+use crate::output::listing::Listing;
+use crate::output::table::Table;
+
+#[derive(Debug, Default, Deserialize)]
+pub(crate) struct Hosts {
+    pub(super) enabled: bool,
+    hosts: Vec<Host>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Host {
+    agent: String,
+    address: Option<String>,
+    subnets: Vec<String>,
+    connected: bool,
+    mtu: u32,
+    members: usize,
+    problems: Vec<String>,
+    shortage: Option<String>,
+}
+
+impl Hosts {
+    pub(crate) async fn read(master: &Api) -> Result<Self, Failure> {
+        master.get("/networks?summary=true").await
+    }
+
+    /// The lines of `agent show`.
+    pub(crate) fn facts(&self, agent: &Agent) -> Vec<(&'static str, String)> {
+        let Some(host) = self.hosts.iter().find(|it| it.agent == agent.id) else {
+            return Vec::new();
+        };
+        let problems = host.problems().map(|it| ("network", it.to_owned()));
+        [("subnets", host.subnets.join(", "))].into_iter().chain(problems).collect()
+    }
+
+    /// An agent that is absent has a problem of its own.
+    pub(crate) fn problems(&self, agents: &[Agent]) -> Vec<Problem> {
+        let problems = self.hosts.iter().filter_map(|host| {
+            let detail = Vec::from_iter(host.problems()).join("; ");
+            let agent =
+                agents.iter().take_while(|_| !detail.is_empty()).find(|it| it.id == host.agent)?;
+            let state = match (host.connected, &host.shortage) {
+                (false, _) if agent.state() != State::Active => return None,
+                (false, _) => "disconnected",
+                (true, Some(_)) => "no subnet",
+                (true, None) => "failing",
+            };
+            Some(Problem {
+                kind: "network",
+                name: agent.hostname.clone(),
+                state: state.into(),
+                detail,
+            })
+        });
+        problems.collect()
+    }
+}
+
+impl Host {
+    fn problems(&self) -> impl Iterator<Item = &str> {
+        let outage = "the agent isn't connected to the cluster's networks, and learns of no change";
+        let own = self.shortage.iter().chain(&self.problems).map(String::as_str);
+        (!self.connected).then_some(outage).into_iter().chain(own)
+    }
+}
+
+pub(super) async fn list(listing: &Listing) -> Result<(), Failure> {
+    let Hosts { enabled, hosts } = Hosts::read(&Api::master(&listing.cluster.master)).await?;
+    if listing.format.is_data() {
+        listing.format.print(&json!(hosts));
+        return Ok(());
+    }
+    let mut table = Table::new(&["AGENT", "TUNNEL", "SUBNETS", "MTU", "MEMBERS", "PROBLEMS"]);
+    for host in &hosts {
+        table.row(vec![
+            host.agent.clone(),
+            host.address.clone().unwrap_or_default(),
+            host.subnets.join(", "),
+            host.mtu.to_string(),
+            host.members.to_string(),
+            Vec::from_iter(host.problems()).join("; "),
+        ]);
+    }
+    table.print(if enabled { "no agent runs with --cluster-network" } else { OFF });
+    Ok(())
+}

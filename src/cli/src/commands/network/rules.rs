@@ -1,0 +1,99 @@
+//! `meros network rule`.
+
+use std::net::Ipv4Addr;
+
+use clap::Subcommand;
+use meros_objects::Spec;
+use meros_objects::kinds::network_rule::{Effect, NetworkRule, Selector};
+use serde_json::json;
+
+use super::Selection;
+use crate::commands::objects::{Objects, Place};
+use crate::failure::Failure;
+use crate::output::table::Table;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Order {
+    /// List the rules
+    List(Selection),
+    /// Create a rule. A PARTY is a NETWORK, NAMESPACE/NETWORK, /APP, job:JOB, an address or a CIDR
+    Create {
+        /// Its name
+        name: String,
+        /// Who connects
+        #[arg(long, required = true, value_delimiter = ',', value_name = "PARTY")]
+        from: Vec<String>,
+        /// Networks and apps of the rule's namespace; with --limit-out, addresses
+        #[arg(
+            long,
+            required_unless_present = "limit_out",
+            value_delimiter = ',',
+            value_name = "PARTY"
+        )]
+        to: Vec<String>,
+        /// Only this port, as in 80, 8000-8099 or 53/udp [default: all]
+        #[arg(long = "port", short = 'p', value_delimiter = ',', value_name = "PORT")]
+        ports: Vec<String>,
+        /// Let --from connect out only to --to, and to what other such rules name
+        #[arg(long)]
+        limit_out: bool,
+        #[command(flatten)]
+        place: Place,
+    },
+    /// Remove rules
+    Remove {
+        /// Their names
+        #[arg(required = true)]
+        names: Vec<String>,
+        #[command(flatten)]
+        place: Place,
+    },
+}
+
+pub(super) async fn run(order: Order) -> Result<(), Failure> {
+    match order {
+        Order::List(selection) => list(selection).await,
+        Order::Create { name, from, to, ports, limit_out, place } => {
+            let effect = if limit_out { Effect::LimitOut } else { Effect::Allow };
+            let rule = NetworkRule { effect, from: selector(from), to: selector(to), ports };
+            let created = place.objects(NetworkRule::KIND).create(&name, json!(rule)).await?;
+            outln!("{} is created", created.key);
+            Ok(())
+        }
+        Order::Remove { names, place } => place.objects(NetworkRule::KIND).remove(&names).await,
+    }
+}
+
+async fn list(Selection { namespace, listing, quiet }: Selection) -> Result<(), Failure> {
+    let rules = Objects::new(&listing.cluster.master, NetworkRule::KIND, namespace).all().await?;
+    if listing.format.is_data() {
+        listing.format.print(&json!(rules));
+        return Ok(());
+    }
+    let mut table = Table::new(&["NAME", "NAMESPACE", "EFFECT", "FROM", "TO", "PORTS"]);
+    for object in rules {
+        let NetworkRule { from, to, ports, .. } = object.spec().unwrap_or_default();
+        let [from, to] = [from, to].map(|it| Vec::from_iter(it.entries().cloned()).join(", "));
+        let ports = if ports.is_empty() { "all".to_owned() } else { ports.join(", ") };
+        let effect = meros_draft::json::text(&object.spec["effect"]).to_owned();
+        table.row(vec![object.key.name, object.key.namespace, effect, from, to, ports]);
+    }
+    table.print_unless(quiet, "no rules: only the members of a network reach each other");
+    Ok(())
+}
+
+/// What looks like an address is never taken for a network, so that a mistake in it is refused.
+fn selector(parties: Vec<String>) -> Selector {
+    let mut selector = Selector::default();
+    for party in parties {
+        let is_numeric = party.chars().all(|it| it.is_ascii_digit() || "./".contains(it));
+        match party.strip_prefix("job:") {
+            Some(job) => selector.apps.push(job.to_owned()),
+            None if party.starts_with('/') => selector.apps.push(party),
+            None if party.parse::<Ipv4Addr>().is_ok() => selector.cidrs.push(party + "/32"),
+            None if is_numeric && party.contains('.') => selector.cidrs.push(party),
+            None => selector.networks.push(party),
+        }
+    }
+    selector
+}

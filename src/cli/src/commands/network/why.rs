@@ -1,0 +1,51 @@
+//! `meros network why`.
+
+use meros_draft::json::{items, text};
+use serde_json::Value;
+
+use crate::client::api::Api;
+use crate::client::session::encoded;
+use crate::failure::Failure;
+use crate::output::listing::Listing;
+use crate::output::terminal::escape;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    /// The id of the app, job or task that connects, or its address
+    from: String,
+    /// What it connects to
+    to: String,
+    /// As in 80 or 53/udp
+    port: String,
+    #[command(flatten)]
+    listing: Listing,
+}
+
+pub(super) async fn run(Flags { from, to, port, listing }: Flags) -> Result<(), Failure> {
+    let [from, to, port_query] = [&from, &to, &port].map(|it| encoded(it));
+    let path = format!("/networks/why?from={from}&to={to}&port={port_query}");
+    let answer: Value = Api::master(&listing.cluster.master).get(&path).await?;
+    if listing.format.is_data() {
+        listing.format.print(&answer);
+        return Ok(());
+    }
+    for verdict in items(&answer["verdicts"]) {
+        let may = if verdict["allowed"] == true { "may" } else { "may not" };
+        let (from, to, reason) =
+            (party(&verdict["from"]), party(&verdict["to"]), &verdict["reason"]);
+        outln!("{}", escape(&format!("{from} {may} connect to {to} on {port}: {}", text(reason))));
+    }
+    for it in items(&answer["problems"]) {
+        outln!("{}", escape(&format!("agent {}: {}", text(&it["agent"]), text(&it["problem"]))));
+    }
+    Ok(())
+}
+
+fn party(party: &Value) -> String {
+    let name =
+        ["app", "task", "address"].map(|it| text(&party[it])).into_iter().find(|it| !it.is_empty());
+    match Vec::from_iter(items(&party["networks"]).map(text)).join(", ") {
+        networks if networks.is_empty() => name.unwrap_or_default().to_owned(),
+        networks => format!("{} (in {networks})", name.unwrap_or_default()),
+    }
+}
