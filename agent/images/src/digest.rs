@@ -7,6 +7,7 @@ use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
 const PREFIX: &str = "sha256:";
+const TAR_BLOCK_BYTES: u64 = 512;
 
 /// `sha256:` and 64 hexadecimal digits, so it is safe in paths and URLs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -58,12 +59,12 @@ impl fmt::Display for Digest {
     }
 }
 
-/// Hashes what is read through it.
-pub(crate) struct HashingReader<R>(R, Context);
+/// Hashes and counts what is read through it.
+pub(crate) struct HashingReader<R>(R, Context, u64);
 
 impl<R: Read> HashingReader<R> {
     pub(crate) fn new(reader: R) -> Self {
-        Self(reader, Context::new(&SHA256))
+        Self(reader, Context::new(&SHA256), 0)
     }
 
     /// Reads the rest, and compares.
@@ -71,12 +72,25 @@ impl<R: Read> HashingReader<R> {
         io::copy(&mut self, &mut io::sink())?;
         expected.verify(&Digest::from_hash(self.1.finish()))
     }
+
+    /// The same for a layer that isn't unpacked, and so hasn't shown to be an archive.
+    ///
+    /// A chain id is the digest of a short text of two digests. As a lowest layer, that text would get the id of
+    /// another image's layer, and so its files.
+    pub(crate) fn verify_layer(mut self, diff_id: &Digest) -> io::Result<()> {
+        io::copy(&mut self, &mut io::sink())?;
+        if (1..TAR_BLOCK_BYTES).contains(&self.2) {
+            return Err(io::Error::other("it is not a tar archive"));
+        }
+        self.verify(diff_id)
+    }
 }
 
 impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.0.read(buffer)?;
         self.1.update(&buffer[..length]);
+        self.2 += length as u64;
         Ok(length)
     }
 }

@@ -1,7 +1,8 @@
 //! Container images for the agent: pulls them, verifies them, and keeps their layers unpacked.
 //!
 //! Start at [`Store`]. `pull` reads a `manifest` and its layers from a `registry` or an `archive`, and
-//! `layer` turns each of them into a directory. Nothing here mounts anything or starts a process.
+//! `layer` turns each of them into a directory. An [`Exporter`] pulls for a runtime that has its own store.
+//! Nothing here mounts anything or starts a process.
 //!
 //! Images are untrusted. Invariants: a layer has its final name only after it was verified and synced,
 //! and no link of an image is followed out of it.
@@ -9,6 +10,7 @@
 mod settings;
 mod store;
 
+mod export;
 mod image;
 mod pull;
 
@@ -33,6 +35,7 @@ mod test_images;
 
 pub use credentials::{Credentials, Keychain, Login, RegistryAuth};
 pub use digest::Digest;
+pub use export::{Contents, Export, Exporter};
 pub use image::{Image, ImageUser, find_user};
 pub use layer::{LayerFormat, unpack_layer};
 pub use manifest::{Healthcheck, ProcessConfig};

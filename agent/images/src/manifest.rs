@@ -186,6 +186,13 @@ impl ImageConfig {
         Ok(config)
     }
 
+    pub(crate) fn check_layer_count(&self, of_manifest: usize) -> io::Result<()> {
+        if self.rootfs.diff_ids.len() == of_manifest {
+            return Ok(());
+        }
+        Err(io::Error::other("its manifest and configuration differ in the number of layers"))
+    }
+
     /// Identifies each layer together with those below it, on which its unpacked form depends.
     pub(crate) fn chain_ids(&self) -> Vec<Digest> {
         let mut chain: Vec<Digest> = Vec::new();

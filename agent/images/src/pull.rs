@@ -26,7 +26,7 @@ use crate::settings::{Settings, Source};
 use crate::store::PullRequest;
 
 /// As in Docker.
-const PARALLEL_DOWNLOADS: usize = 3;
+pub(crate) const PARALLEL_DOWNLOADS: usize = 3;
 
 pub(crate) const LAYERS: &str = "layers";
 /// Kept across restarts, so that downloads resume.
@@ -142,11 +142,7 @@ impl Puller {
         let parsed = ImageConfig::parse(config)?;
         selection.check(&parsed)?;
         let diff_ids = parsed.rootfs.diff_ids.clone();
-        if diff_ids.len() != layer_count {
-            return Err(io::Error::other(
-                "its manifest and configuration differ in the number of layers",
-            ));
-        }
+        parsed.check_layer_count(layer_count)?;
         let image = Image::new(Digest::of(config), parsed, &self.directory.join(LAYERS));
         let mut missing = Vec::new();
         for (index, layer) in image.layers.iter().enumerate() {
@@ -205,7 +201,7 @@ impl Puller {
             let staged = tempfile::tempdir_in(self.directory.join(STAGING))?;
             let mut tar = HashingReader::new(budget.reader(decompress::reader(open(index)?)?));
             if image.layers[index].exists() {
-                return tar.verify(&diff_ids[index]);
+                return tar.verify_layer(&diff_ids[index]);
             }
             let (root, lower) = (staged.path(), &image.layers[..index]);
             Unpacker::new(root, lower, self.format, budget).unpack(&mut tar)?;
@@ -228,7 +224,7 @@ impl Puller {
 }
 
 /// Removes the download, so that a corrupt one isn't resumed.
-fn take_verified(download: &Path, blob: &Descriptor) -> io::Result<File> {
+pub(crate) fn take_verified(download: &Path, blob: &Descriptor) -> io::Result<File> {
     let (checked, file) = (File::open(download)?, File::open(download)?);
     fs::remove_file(download)?;
     HashingReader::new(checked).verify(&blob.digest).map(|()| file)

@@ -60,7 +60,7 @@ pub struct PullRequest {
 
 impl PullRequest {
     /// Its key in `names.json`.
-    fn key(&self) -> String {
+    pub(crate) fn key(&self) -> String {
         let name = self.name.canonical();
         self.platform.iter().fold(name, |name, platform| format!("{name} {platform}"))
     }

@@ -2,8 +2,8 @@
 
 use super::servers::{Call, Message, Registry};
 use super::{assert_contains, id_of, pull, store};
-use crate::test_images::request;
-use crate::{InsecureRegistries, PullRequest};
+use crate::test_images::{Layer, request};
+use crate::{Digest, InsecureRegistries, PullRequest};
 
 fn confined(name: &str) -> PullRequest {
     PullRequest { is_confined: true, ..request(name) }
@@ -38,6 +38,21 @@ async fn a_digest_alone_gives_no_layer_or_configuration_of_another_repository() 
     owner.take();
     assert_eq!(id_of(&store, &confined(&name)).await, "private");
     assert_eq!(owner.take_lines(), ["HEAD /v2/a/manifests/latest"]);
+}
+
+#[tokio::test]
+async fn the_text_behind_a_chain_id_gives_no_layer_of_another_repository() {
+    let Some(registry) = Registry::start() else { return };
+    let layers = ["base", "private"].map(|id| Layer::default().file("id", id));
+    let text = format!("{} {}", Digest::of(&layers[0].0), Digest::of(&layers[1].0));
+    registry.push_layers("a", "latest", &layers, "");
+    registry.push_layers("b", "latest", &[Layer(text.into_bytes())], "");
+    let front = registry.front(Call::forward);
+    let hosts = [front.host.clone()];
+    let store = store(|it| it.insecure_registries = InsecureRegistries::new(&hosts));
+    assert_eq!(pull(&store, &format!("{}/a", front.host)).await, "private");
+    let refusal = id_of(&store, &confined(&format!("{}/b", front.host))).await;
+    assert_contains(&refusal, "not a tar archive");
 }
 
 #[tokio::test]

@@ -88,7 +88,17 @@ impl Registry {
     ) -> Value {
         let large = sizes.iter().map(|size| Layer::default().file("large", vec![7; *size]));
         let layers = Vec::from_iter(large.chain([Layer::default().file("id", id)]));
-        let mut config = config_of(&layers);
+        self.push_layers(repository, id, &layers, architecture)
+    }
+
+    pub(super) fn push_layers(
+        &self,
+        repository: &str,
+        tag: &str,
+        layers: &[Layer],
+        architecture: &str,
+    ) -> Value {
+        let mut config = config_of(layers);
         config["architecture"] = architecture.into();
         let blob = |kind: &str, bytes: &[u8]| {
             let upload = self.send(format!("POST /v2/{repository}/blobs/uploads/"), "", b"");
@@ -103,7 +113,7 @@ impl Registry {
         };
         let layers = Value::from_iter(layers.iter().map(|layer| blob("layer.v1.tar", &layer.0)));
         let config = blob("config.v1+json", config.to_string().as_bytes());
-        self.put(repository, id, MANIFEST, &json!({"config": config, "layers": layers}))
+        self.put(repository, tag, MANIFEST, &json!({"config": config, "layers": layers}))
     }
 
     pub(super) fn push_index(&self, repository: &str, entries: &[Value]) {
