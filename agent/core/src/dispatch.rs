@@ -246,6 +246,7 @@ impl Core for Agent {
                     self.tell_use(out);
                 }
             }
+            Input::DockerInventory(entries) => self.set_docker_inventory(entries, out),
             Input::LauncherLost { reason } => self.launcher_lost(now, reason, out),
             Input::Disk(room) => self.room_changed(room, out),
             Input::Lend(revocable) => self.lend(revocable, out),

@@ -121,6 +121,8 @@ pub enum ToMaster {
         disk_full: bool,
         /// Its Docker daemon doesn't answer.
         docker_down: bool,
+        /// What that daemon has.
+        docker_inventory: Vec<String>,
     },
     /// It is alive.
     Pong {
@@ -167,6 +169,8 @@ pub struct Registration {
     pub disk_full: bool,
     /// Its Docker daemon doesn't answer.
     pub docker_down: bool,
+    /// What that daemon has.
+    pub docker_inventory: Vec<String>,
 }
 
 /// A task as it stands.

@@ -76,6 +76,8 @@ pub enum Input {
         /// Whether it answers now.
         is_available: bool,
     },
+    /// What the Docker daemon has now, as entries of the agent's list of runtimes.
+    DockerInventory(Vec<String>),
     /// The built-in runtime can neither start nor watch containers any more.
     LauncherLost {
         /// What is known of it.

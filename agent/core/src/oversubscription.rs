@@ -33,13 +33,21 @@ impl Agent {
         self.tell_use(out);
     }
 
+    pub(crate) fn set_docker_inventory(&mut self, entries: Vec<String>, out: &mut Out) {
+        if entries != self.runtimes.docker_inventory {
+            self.runtimes.docker_inventory = entries;
+            self.tell_use(out);
+        }
+    }
+
     /// Tells the master what has changed of what the agent is good for.
     pub(crate) fn tell_use(&self, out: &mut Out) {
         // A registration that is under way said what held before it.
         if let Some(session) = self.link.session() {
             let (revocable, disk_full) = (self.lent.clone(), self.room == Room::Reserve);
             let docker_down = self.runtimes.is_down(RuntimeKind::Docker);
-            let message = ToMaster::Lending { revocable, disk_full, docker_down };
+            let docker_inventory = self.runtimes.docker_inventory.clone();
+            let message = ToMaster::Lending { revocable, disk_full, docker_down, docker_inventory };
             out.effect(Effect::ToMaster { session, message });
         }
     }

@@ -15,6 +15,8 @@ pub(crate) struct Runtimes {
     without_namespaces: Option<String>,
     /// Those whose daemon doesn't answer.
     down: BTreeSet<RuntimeKind>,
+    /// What the Docker daemon has. It is only passed on to the master.
+    pub(crate) docker_inventory: Vec<String>,
 }
 
 impl Runtimes {
@@ -25,6 +27,7 @@ impl Runtimes {
             capabilities: kinds.iter().map(|kind| (*kind, initially(*kind))).collect(),
             without_namespaces,
             down: BTreeSet::new(),
+            docker_inventory: Vec::new(),
         }
     }
 

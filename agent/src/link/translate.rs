@@ -38,9 +38,8 @@ pub fn to_master(host: &Host, message: ToMaster) -> link::FromAgent {
             from_agent::Message::OperationUpdate(end.to_message(Some(&agent)))
         }
         ToMaster::Update(update) => from_agent::Message::Update(status_update(host, &update)),
-        ToMaster::Lending { revocable, disk_full, docker_down } => {
+        ToMaster::Lending { revocable, disk_full, docker_down, docker_inventory } => {
             let resources = revocable.to_encoded();
-            let docker_inventory = Vec::new();
             let lending = link::Lending { resources, disk_full, docker_down, docker_inventory };
             from_agent::Message::Lending(lending)
         }
@@ -225,7 +224,7 @@ fn register(host: &Host, registration: &Registration) -> link::Register {
         operations: registration.operations.iter().map(|end| end.to_message(agent)).collect(),
         disk_full: registration.disk_full,
         docker_down: registration.docker_down,
-        docker_inventory: Vec::new(),
+        docker_inventory: registration.docker_inventory.clone(),
     }
 }
 

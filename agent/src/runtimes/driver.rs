@@ -68,8 +68,20 @@ impl Driver {
             }
             std::future::pending::<()>().await;
         };
+        let (inventory, inputs) = (self.runtime.inventory(), self.inputs.clone());
+        let report_inventory = async move {
+            if let Some(mut inventory) = inventory {
+                inventory.mark_changed();
+                while inventory.changed().await.is_ok() {
+                    let entries = inventory.borrow_and_update().clone();
+                    let _ = inputs.send(Input::DockerInventory(entries));
+                }
+            }
+            std::future::pending::<()>().await;
+        };
         tokio::select! {
             () = self.obey(expected) => {}
+            () = report_inventory => {}
             () = report_availability => {}
         }
     }

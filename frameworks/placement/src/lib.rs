@@ -11,6 +11,7 @@
 mod agent;
 mod condition;
 mod constraint;
+mod daemon;
 mod failures;
 mod offer;
 mod pattern;

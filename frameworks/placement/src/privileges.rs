@@ -59,6 +59,9 @@ fn has_host_network(docker: &DockerInfo) -> bool {
     named.map_or(docker.network() == Network::Host, |it| it.value() == "host")
 }
 
-fn values<'a>(docker: &'a DockerInfo, key: &'static str) -> impl Iterator<Item = &'a str> {
+pub(crate) fn values<'a>(
+    docker: &'a DockerInfo,
+    key: &'static str,
+) -> impl Iterator<Item = &'a str> {
     docker.parameters.iter().filter(move |it| it.key() == key).map(v1::Parameter::value)
 }

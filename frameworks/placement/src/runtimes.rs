@@ -13,6 +13,7 @@ use meros_proto::versions::DOCKER_DOWN;
 use meros_proto::{docker_options, labels, v1};
 use meros_secrets::{WITHOUT_SECRETS, places};
 
+use crate::daemon::{DaemonNeeds, Inventory};
 use crate::privileges;
 
 const ROOT: &str = "root";
@@ -40,6 +41,7 @@ pub struct Runtimes {
     networks: Option<Vec<String>>,
     /// Both runtimes can join networks of any name.
     has_cluster_network: bool,
+    inventory: Inventory,
     /// What Docker containers may not have.
     forbidden: Vec<String>,
     /// The options that the built-in runtime keeps from other users than root.
@@ -60,6 +62,7 @@ pub struct RuntimeNeeds {
     built_in_refusal: Option<String>,
     /// Why a Docker daemon can't.
     daemon_refusal: Option<String>,
+    of_daemon: DaemonNeeds,
     /// The cgroup controllers that its options need in the built-in runtime.
     controllers: BTreeSet<&'static str>,
     networks: Vec<String>,
@@ -92,6 +95,7 @@ impl Runtimes {
             networks: list("networks="),
             has_cluster_network: has(CLUSTER_NETWORK),
             forbidden: list("forbids=").unwrap_or_default(),
+            inventory: Inventory::parse(entries),
             root_only: list("root-only=").unwrap_or_default(),
             default_user: None,
         })
@@ -183,7 +187,8 @@ impl RuntimeNeeds {
             let forbidden = || privileges::refusal(&self.privileges, &runtimes.forbidden);
             let is_of_cluster = self.networks.iter().any(|it| it == DEFAULT_NETWORK);
             let network = || self.cluster_network_refusal(runtimes, is_of_cluster);
-            return self.daemon_refusal.clone().or_else(forbidden).or_else(network);
+            let lack = || self.of_daemon.refusal(&runtimes.inventory, runtimes.has_cluster_network);
+            return self.daemon_refusal.clone().or_else(forbidden).or_else(network).or_else(lack);
         }
         if !self.is_docker && !runtimes.has_built_in {
             return Some("it isn't a Docker container, and the agent runs only those".to_owned());
@@ -259,6 +264,7 @@ impl RuntimeNeeds {
             daemon_refusal: invalid_name,
             networks: named_networks(info),
             privileges: docker.map(|it| privileges::of(info, it)).unwrap_or_default(),
+            of_daemon: docker.map(|it| DaemonNeeds::of(info, it)).unwrap_or_default(),
             has_namespaces: docker.is_some()
                 || image.is_some()
                 || places::of_container(info).next().is_some()

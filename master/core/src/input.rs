@@ -79,6 +79,8 @@ pub enum Input {
         disk_full: bool,
         /// Its Docker daemon doesn't answer.
         docker_down: bool,
+        /// What that daemon has.
+        docker_inventory: Vec<String>,
     },
     /// An agent's answer to a ping.
     AgentPong {

@@ -214,8 +214,14 @@ impl Core for Master {
             Input::AgentUpdate { link, framework, status, latest_state } => {
                 self.update(now, link, &framework, *status, latest_state, out);
             }
-            Input::AgentOversubscription { link, revocable, disk_full, docker_down } => {
-                self.note_docker(link, docker_down);
+            Input::AgentOversubscription {
+                link,
+                revocable,
+                disk_full,
+                docker_down,
+                docker_inventory,
+            } => {
+                self.note_docker(link, docker_down, docker_inventory);
                 self.update_oversubscription(now, link, &revocable, disk_full, out);
             }
             Input::AgentPong { link, sequence } => self.pong(now, link, sequence, out),

@@ -112,6 +112,8 @@ pub struct AgentSpec {
     pub disk_full: bool,
     /// Its Docker daemon doesn't answer. It is offered, since other tasks can run there.
     pub docker_down: bool,
+    /// What that daemon has, as further entries of `runtimes`.
+    pub docker_inventory: Vec<String>,
     /// The agent answers requests to fetch ahead of a launch.
     pub fetches_ahead: bool,
     /// What the agent says of its container runtimes, for the feed of agents.

@@ -85,6 +85,7 @@ pub fn parse(
                     revocable,
                     disk_full: lending.disk_full,
                     docker_down: lending.docker_down,
+                    docker_inventory: bounded(lending.docker_inventory),
                 },
                 urgent: false,
                 counter: Counter::Lendings,
@@ -139,6 +140,12 @@ pub fn parse(
     }
 }
 
+/// Leaves out a list that is too long: cut off, it would rule the agent out for the wrong tasks.
+fn bounded(inventory: Vec<String>) -> Vec<String> {
+    let fits = |it: &String| it.len() <= meros_proto::versions::RUNTIME_FEATURE_CHARS_MAX;
+    inventory.into_iter().filter(fits).take(super::RUNTIME_FEATURES_MAX).collect()
+}
+
 fn registration(
     register: link::Register,
     link: LinkRef,
@@ -153,8 +160,12 @@ fn registration(
     let spec =
         AgentSpec::from_proto(&info, &register.pid, &register.version, register.capabilities);
     let spec = spec.map_err(kind.invalid("agent_info"))?;
-    let spec =
-        AgentSpec { disk_full: register.disk_full, docker_down: register.docker_down, ..spec };
+    let spec = AgentSpec {
+        disk_full: register.disk_full,
+        docker_down: register.docker_down,
+        docker_inventory: bounded(register.docker_inventory),
+        ..spec
+    };
     let resources = Resources::from_encoded(&register.resources);
     let tasks = register.tasks.into_iter().map(task_report);
     let frameworks = register.frameworks.into_iter().map(framework_report);

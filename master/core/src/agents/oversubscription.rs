@@ -41,13 +41,16 @@ impl Master {
         }
     }
 
-    /// Tells frameworks whether an agent's Docker daemon is down.
-    pub(crate) fn note_docker(&mut self, link: LinkRef, is_down: bool) {
-        let changed = self.agents.on_link(link).filter(|(_, it)| it.spec.docker_down != is_down);
+    /// Tells frameworks whether an agent's Docker daemon is down, and what it has.
+    pub(crate) fn note_docker(&mut self, link: LinkRef, is_down: bool, inventory: Vec<String>) {
+        let changed = self.agents.on_link(link).filter(|(_, it)| {
+            it.spec.docker_down != is_down || it.spec.docker_inventory != inventory
+        });
         if let Some(index) = changed.map(|(index, _)| index)
             && let Some(agent) = self.agents.get_mut(index)
         {
-            Arc::make_mut(&mut agent.spec).docker_down = is_down;
+            let spec = Arc::make_mut(&mut agent.spec);
+            (spec.docker_down, spec.docker_inventory) = (is_down, inventory);
             self.agent_feed.mark(&agent.id);
         }
     }

@@ -114,5 +114,6 @@ fn entry(id: &AgentId, agents: &Agents, registry: &State) -> extension::Agent {
     };
     let mut runtimes = agent.map(|agent| agent.spec.runtimes.clone()).unwrap_or_default();
     runtimes.extend(agent.filter(|it| it.spec.docker_down).map(|_| DOCKER_DOWN.to_owned()));
+    runtimes.extend(agent.iter().flat_map(|it| &it.spec.docker_inventory).cloned());
     extension::Agent { id: id.to_string(), state: state.into(), agent_info, runtimes }
 }

@@ -34,6 +34,7 @@ fn send(cluster: &mut Cluster, agent: &TestAgent, lends: &str, disk_full: bool) 
         revocable: lent(lends),
         disk_full,
         docker_down: false,
+        docker_inventory: Vec::new(),
     })
 }
 

@@ -297,6 +297,7 @@ impl History {
             revocable,
             disk_full,
             docker_down: !disk_full,
+            docker_inventory: Vec::new(),
         })
     }
 

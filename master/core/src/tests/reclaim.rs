@@ -55,6 +55,7 @@ fn lend(cluster: &mut Cluster, agent: &TestAgent) {
         revocable: lent,
         disk_full: false,
         docker_down: false,
+        docker_inventory: Vec::new(),
     });
 }
 

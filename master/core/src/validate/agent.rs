@@ -57,6 +57,7 @@ impl AgentSpec {
             unlabelled: None,
             disk_full: false,
             docker_down: false,
+            docker_inventory: Vec::new(),
             fetches_ahead: false,
             runtimes: Vec::new(),
             holder: None,
