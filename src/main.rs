@@ -184,7 +184,8 @@ fn main() -> ExitCode {
             role::run(flags.role, log, &notes, plugins, run)
         }
         Verb::Agent(agent) => {
-            let AgentLine { mut flags, docker, node_role } = *agent;
+            let AgentLine { mut flags, mut docker, node_role } = *agent;
+            docker.registries = flags.role.containers.image_settings();
             let credentials =
                 flags.role.containers.read_credentials(docker.docker_config.as_deref());
             let log = flags.log.open("agent");

@@ -178,8 +178,6 @@ pub(crate) struct LaunchSettings {
     /// How long one that is back waits for them.
     pub(crate) reregistration_timeout: Duration,
     pub(crate) resolver: Resolver,
-    /// The registries that the operator has named, which confined tasks may use wherever they are.
-    pub(crate) registries: Vec<String>,
     /// What was prepared for each container.
     pub(crate) additions: AllAdditions,
 }
@@ -314,7 +312,6 @@ impl Config {
             reregistration_timeout: self.executor_reregistration,
             additions: AllAdditions::default(),
             resolver: self.resolver.clone(),
-            registries: self.containers.insecure_registries.clone(),
         }
     }
 

@@ -96,7 +96,8 @@ pub(crate) fn run(flags: Flags) -> ExitCode {
 /// # Errors
 /// An app needs Docker and there is none: Marathon would try to start it forever.
 fn container_runtimes(apps: &Definitions) -> Result<Vec<Arc<dyn RuntimeFactory>>, Failure> {
-    let docker = docker_flags()?;
+    let mut docker = docker_flags()?;
+    docker.registries = cluster::flags::<meros_agent::containerizer::Flags>(&[])?.image_settings();
     // Naming a socket that doesn't exist is the only way to do without the host's daemon here.
     let runtimes = containerizers::factories(None, &docker).map_err(Failure::new)?;
     let has_docker = runtimes.iter().any(|it| it.kind() == RuntimeKind::Docker && !it.is_standby());

@@ -157,7 +157,8 @@ impl Flags {
         self.isolation.iter().any(|it| it.trim() == name)
     }
 
-    pub(super) fn image_settings(&self) -> meros_images::Settings {
+    /// Where images come from, and how much room they may take.
+    pub fn image_settings(&self) -> meros_images::Settings {
         let (defaults, gc) = (meros_images::Settings::default(), self.image_gc_config.as_ref());
         meros_images::Settings {
             default_source: self.docker_registry.clone(),

@@ -24,9 +24,6 @@ pub(crate) fn prepare(
     launch: &Launch,
 ) -> Result<ContainerLaunch, String> {
     let mut spec = command::launch_spec(host, settings, launch)?;
-    if let Some(docker) = spec.info.iter().flat_map(|it| &it.docker).find(|_| spec.is_confined) {
-        check_registry(docker.image(), &settings.registries)?;
-    }
     let docker = spec.info.as_mut().and_then(|it| it.docker.as_mut());
     if let Some((docker, most)) = docker.zip(meros_namespaces::processes_max(&spec.labels)) {
         // The task's own is lower, and replaces it.
@@ -100,27 +97,6 @@ pub(crate) fn prepare_executor(
         kill_grace: launch.executor.shutdown_grace.unwrap_or(settings.shutdown_grace),
         is_confined: spec.is_confined,
     })
-}
-
-/// Keeps a confined task from a registry that only the host reaches. What the daemon does then, the agent can't see.
-fn check_registry(image: &str, named: &[String]) -> Result<(), String> {
-    use std::net::ToSocketAddrs;
-
-    let image = meros_images::ImageName::parse(image)?;
-    let registry = image.registry();
-    let is_named =
-        |it: &String| it.trim().trim_end_matches('/').rsplit('/').next() == Some(registry);
-    if image.is_of_default_registry() || named.iter().any(is_named) {
-        return Ok(());
-    }
-    let found = registry.to_socket_addrs().or_else(|_| format!("{registry}:443").to_socket_addrs());
-    match found.into_iter().flatten().find(|it| meros_namespaces::is_host_local(it.ip())) {
-        Some(address) => Err(format!(
-            "a task of a namespace can't pull from {}, unless the agent's --insecure-registries names the registry",
-            address.ip()
-        )),
-        None => Ok(()),
-    }
 }
 
 /// Without nftables, an agent on loopback has Docker listen only there for private ports.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use meros_plugin_api::container_runtime::{Event, EventSink};
+use meros_plugin_api::container_runtime::{Event, EventSink, RuntimeHost};
 use meros_proto::containers::ContainerEvent;
 use tokio::sync::Semaphore;
 
@@ -35,15 +35,15 @@ impl Context {
     pub(crate) fn new(
         daemon: Arc<Daemon>,
         settings: Settings,
-        instance: String,
+        host: RuntimeHost,
         removals: Removals,
         events: EventSink,
     ) -> Self {
         Self {
             daemon,
+            pulls: Pulls::new(&host.work_dir, settings.registries.clone()),
             settings,
-            instance,
-            pulls: Pulls::default(),
+            instance: host.instance,
             gpus: Gpus::default(),
             removals,
             starts: Semaphore::new(STARTS_MAX),

@@ -62,6 +62,10 @@ pub struct Flags {
     #[arg(long, env = "MEROS_DOCKER_DAEMON_TIMEOUT", value_name = "DURATION", default_value = "1mins",
           value_parser = spans::parse)]
     pub docker_daemon_timeout: Duration,
+
+    /// The agent's settings for registries, with which it pulls the images of confined tasks for the daemon.
+    #[arg(skip)]
+    pub registries: meros_images::Settings,
 }
 
 /// Something that the operator can forbid to containers.
@@ -101,7 +105,10 @@ impl Flags {
         let keychain = config.map_err(|reason| format!("--docker-config: {reason}"))?;
         Ok(Settings {
             socket: self.socket(),
-            keychain: keychain.unwrap_or_default(),
+            registries: meros_images::Settings {
+                keychain: keychain.unwrap_or_default(),
+                ..self.registries.clone()
+            },
             stop_timeout: self.docker_stop_timeout,
             remove_delay: self.docker_remove_delay,
             kill_orphans: self.docker_kill_orphans,
@@ -144,7 +151,7 @@ impl fmt::Debug for Flags {
             .field("docker_mesos_image", &self.docker_mesos_image)
             .field("docker_forbid", &self.docker_forbid)
             .field("docker_daemon_timeout", &self.docker_daemon_timeout)
-            .finish()
+            .finish_non_exhaustive()
     }
 }
 

@@ -3,30 +3,69 @@
 use std::path::Path;
 
 use meros_images::{Credentials, ImageName};
+use meros_plugin_api::container_runtime::ContainerLaunch;
 use meros_proto::v1;
 
 use crate::context::Context;
 use crate::options;
-use crate::request::{Draft, Pull};
+use crate::pulls::Key;
+use crate::request::{Draft, Pull, Request};
 
-/// A task may have a pull secret, or have fetched its credentials into its `sandbox`. The error is for the user.
+/// Has the daemon pull the image of a task that isn't confined. The error is for the user.
 pub(crate) async fn pull(
     context: &Context,
     (image, platform): (&ImageName, &str),
     info: &v1::ContainerInfo,
     sandbox: &Path,
 ) -> Result<(), String> {
+    let (image, platform) = (image.clone(), platform.to_owned());
+    let key = Key { image, platform, credentials: None, is_confined: false };
+    pull_with_credentials(context, key, info, sandbox).await.map(drop)
+}
+
+/// Returns the name under which the daemon has the image of a confined task. The error is for the user.
+pub(crate) async fn get_confined(
+    context: &Context,
+    request: &Request,
+    launch: &ContainerLaunch,
+) -> Result<String, String> {
+    let (image, platform) = (request.image.clone(), request.platform.clone());
+    let key = Key { image, platform, credentials: None, is_confined: true };
+    // The master forces the pull, unless the namespace may use any image that the host has.
+    if request.pull != Pull::Always {
+        let own = key.request().map_err(|it| it.to_string())?;
+        let last = context.pulls.confined.last_pulled(&own).await;
+        let plain = key.platform.is_empty().then(|| key.image.to_string());
+        for name in last.into_iter().chain(plain) {
+            if context.daemon.until_answered(|| context.daemon.image_layers(&name)).await.is_ok() {
+                return Ok(name);
+            }
+        }
+    }
+    if request.pull == Pull::Never {
+        return Ok(key.image.to_string());
+    }
+    pull_with_credentials(context, key, &launch.info, &launch.sandbox).await
+}
+
+/// A task may have a pull secret, or have fetched its credentials into its `sandbox`.
+async fn pull_with_credentials(
+    context: &Context,
+    key: Key,
+    info: &v1::ContainerInfo,
+    sandbox: &Path,
+) -> Result<String, String> {
     let of_secret = Credentials::of_container(info)?;
-    let (own, hint) =
+    let (credentials, hint) =
         match of_secret.map_or_else(|| Credentials::from_sandbox(sandbox), |it| Ok(Some(it))) {
             Ok(own) => (own, String::new()),
             // The image may be public.
             Err(hint) => (None, format!(" ({hint})")),
         };
-    let key = (image.clone(), platform.to_owned(), own);
-    let pull = || context.pulls.pull(&context.daemon, &context.settings.keychain, key.clone());
+    let key = Key { credentials, ..key };
+    let pull = || context.pulls.pull(&context.daemon, key.clone());
     let pulled = context.daemon.until_answered(pull).await;
-    pulled.map_err(|refusal| format!("Failed to pull the image '{image}': {refusal}{hint}"))
+    pulled.map_err(|refusal| format!("Failed to pull the image '{}': {refusal}{hint}", key.image))
 }
 
 /// Pulls the image if a launch would.
@@ -44,8 +83,9 @@ pub(crate) async fn pull_ahead(
     options::apply(&mut draft, &docker.parameters)?;
     let get = async {
         if draft.pull != Pull::Always {
-            match daemon.until_answered(|| daemon.find_image(&image)).await {
-                Ok(()) => return Ok(()),
+            let name = image.to_string();
+            match daemon.until_answered(|| daemon.image_layers(&name)).await {
+                Ok(_) => return Ok(()),
                 Err(refusal) if refusal.is_not_found() && draft.pull == Pull::Missing => {}
                 Err(refusal) => {
                     return Err(format!("Failed to find the image '{image}': {refusal}"));

@@ -5,6 +5,7 @@
 //! that survives the daemon's restarts (`daemon`). `docs/docker.md` describes it all for operators.
 
 mod capabilities;
+mod confined;
 mod container;
 mod context;
 mod daemon;

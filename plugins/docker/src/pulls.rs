@@ -3,24 +3,38 @@
 //! Registries count pulls, and an app's tasks tend to start together.
 
 use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bollard::models::CreateImageInfo;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, WeakShared};
-use meros_images::{Credentials, ImageName, Keychain};
+use meros_images::{Credentials, ImageName, Keychain, PullRequest};
 use meros_plugin_api::pulls::{self, Progress};
 
-use crate::daemon::{Daemon, Failure};
+use crate::confined::ConfinedImages;
+use crate::daemon::{Daemon, Failure, Refusal};
 
-/// An image, its platform, and the task's own credentials.
-pub(crate) type Key = (ImageName, String, Option<Credentials>);
-type Pull = BoxFuture<'static, Result<(), Failure>>;
+/// What the containers that share a pull have in common.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Key {
+    pub(crate) image: ImageName,
+    /// Empty for the host's.
+    pub(crate) platform: String,
+    /// The task's own.
+    pub(crate) credentials: Option<Credentials>,
+    pub(crate) is_confined: bool,
+}
+
+/// Gives the image's name at the daemon.
+type Pull = BoxFuture<'static, Result<String, Failure>>;
 
 /// The pulls that are under way. One ends when nobody waits for it any more.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Pulls {
     shared: Mutex<HashMap<Key, WeakShared<Pull>>>,
+    keychain: Keychain,
+    pub(crate) confined: Arc<ConfinedImages>,
     pub(crate) reports: pulls::Pulls,
 }
 
@@ -37,8 +51,31 @@ struct Layer {
     is_retried: bool,
 }
 
+impl Key {
+    /// The same for the agent's own client.
+    pub(crate) fn request(&self) -> Result<PullRequest, Refusal> {
+        let platform = Some(&self.platform).filter(|it| !it.is_empty()).map(|it| it.parse());
+        Ok(PullRequest {
+            name: self.image.clone(),
+            platform: platform.transpose().map_err(|why: String| Refusal::new(400, why))?,
+            credentials: self.credentials.clone(),
+            force: true,
+            is_confined: self.is_confined,
+        })
+    }
+}
+
 impl Pulls {
-    pub(crate) fn pull(&self, daemon: &Arc<Daemon>, keychain: &Keychain, key: Key) -> Shared<Pull> {
+    pub(crate) fn new(work_dir: &Path, registries: meros_images::Settings) -> Self {
+        Self {
+            shared: Mutex::default(),
+            keychain: registries.keychain.clone(),
+            confined: Arc::new(ConfinedImages::new(work_dir, registries)),
+            reports: pulls::Pulls::default(),
+        }
+    }
+
+    pub(crate) fn pull(&self, daemon: &Arc<Daemon>, key: Key) -> Shared<Pull> {
         let mut pulls = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
         let under_way = pulls.get(&key).and_then(WeakShared::upgrade);
         // One that has ended gives its old result to those who still wait, and to nobody else.
@@ -46,8 +83,15 @@ impl Pulls {
             return pull;
         }
         pulls.retain(|_, pull| pull.upgrade().is_some());
-        let report = self.reports.begin(key.0.to_string());
-        let pull = pull(Arc::clone(daemon), keychain.clone(), key.clone(), report).boxed().shared();
+        let report = self.reports.begin(key.image.to_string());
+        let (daemon, own) = (Arc::clone(daemon), key.clone());
+        let pull = if key.is_confined {
+            let confined = Arc::clone(&self.confined);
+            async move { confined.pull(&daemon, &own.request()?, report).await }.boxed()
+        } else {
+            pull(daemon, self.keychain.clone(), own, report).boxed()
+        };
+        let pull = pull.shared();
         if let Some(weak) = pull.downgrade() {
             pulls.insert(key, weak);
         }
@@ -58,10 +102,10 @@ impl Pulls {
 async fn pull(
     daemon: Arc<Daemon>,
     keychain: Keychain,
-    (image, platform, own): Key,
+    Key { image, platform, credentials, .. }: Key,
     report: pulls::Pull,
-) -> Result<(), Failure> {
-    let login = keychain.find(own.as_ref(), image.registry(), &image.repository()).await;
+) -> Result<String, Failure> {
+    let login = keychain.find(credentials.as_ref(), image.registry(), &image.repository()).await;
     let mut layers = Layers::default();
     let note = |message| {
         layers.note(message);
@@ -71,7 +115,7 @@ async fn pull(
     if let Err(Failure::Refused(refusal)) = &mut pulled {
         refusal.message = [vec![refusal.to_string()], login.problems].concat().join("; ");
     }
-    pulled
+    pulled.map(|()| image.to_string())
 }
 
 impl Layers {

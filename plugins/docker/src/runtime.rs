@@ -101,7 +101,7 @@ impl Runtime {
         };
         let background =
             vec![handle.spawn(removing).abort_handle(), handle.spawn(watching).abort_handle()];
-        let context = Arc::new(Context::new(daemon, settings, host.instance, removals, events));
+        let context = Arc::new(Context::new(daemon, settings, host, removals, events));
         Self { context, containers: Arc::default(), background, handle }
     }
 
@@ -237,6 +237,10 @@ impl ContainerRuntime for Runtime {
 
     fn availability(&self) -> Option<watch::Receiver<bool>> {
         Some(self.context.daemon.availability())
+    }
+
+    fn inventory(&self) -> Option<watch::Receiver<Vec<String>>> {
+        Some(self.context.daemon.inventory())
     }
 
     fn update(&self, id: ContainerId, limits: Limits) {

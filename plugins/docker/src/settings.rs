@@ -3,15 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use meros_images::Keychain;
-
 use crate::flags::Forbidden;
 
 /// What holds for all containers of an agent.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) socket: PathBuf,
-    pub(crate) keychain: Keychain,
+    /// Credentials for all pulls, and the rest for those of confined tasks.
+    pub(crate) registries: meros_images::Settings,
     /// The least time from SIGTERM to SIGKILL.
     pub(crate) stop_timeout: Duration,
     /// How long ended containers are kept.

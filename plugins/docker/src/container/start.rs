@@ -53,7 +53,11 @@ impl Container {
         may_exist: &AtomicBool,
     ) -> Result<(Conversation, SemaphorePermit<'_>), String> {
         let daemon = &self.context.daemon;
-        let request = self.translate(launch).await?;
+        let mut request = self.translate(launch).await?;
+        if launch.is_confined {
+            request.body.image = Some(images::get_confined(&self.context, &request, launch).await?);
+            request.pull = Pull::Never;
+        }
         let mut pull = request.pull;
         let mut permit = self.permit().await;
         loop {

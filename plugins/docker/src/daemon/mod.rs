@@ -5,6 +5,8 @@
 
 mod access;
 mod failure;
+mod inventory;
+mod legacy_plugins;
 mod presence;
 mod requests;
 mod streams;
@@ -33,6 +35,8 @@ pub(crate) struct Daemon {
     client: OnceLock<Docker>,
     /// What the daemon has; `None` while it is away.
     info: watch::Sender<Option<DaemonInfo>>,
+    /// Entries for the agent's list of runtimes.
+    inventory: watch::Sender<Vec<String>>,
     last_answer: Mutex<Instant>,
     /// False from a failed attempt to reach it until the next answer.
     is_available: watch::Sender<bool>,
@@ -48,6 +52,7 @@ impl Daemon {
             limit,
             client: OnceLock::new(),
             info,
+            inventory: watch::Sender::default(),
             last_answer: Mutex::new(Instant::now()),
             is_available: watch::Sender::new(true),
             doubt: Notify::new(),

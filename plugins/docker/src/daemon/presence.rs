@@ -18,6 +18,8 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(2);
 pub(crate) struct DaemonInfo {
     pub(crate) facts: DaemonFacts,
     pub(crate) has_gpus: bool,
+    /// The URLs of its mirrors of Docker Hub.
+    pub(crate) mirrors: Vec<String>,
 }
 
 impl Daemon {
@@ -37,7 +39,9 @@ impl Daemon {
                     tokio::select! {
                         () = self.follow_events(&on_change) => {}
                         () = self.hangs() => {}
+                        () = self.keep_inventory() => {}
                     }
+                    self.set_inventory(Vec::new());
                     self.info.send_replace(None);
                     if since.elapsed() > BACK_OFF_MAX {
                         pause = BACK_OFF_MIN;
@@ -88,7 +92,8 @@ impl Daemon {
             || info.discovered_devices.is_some_and(|devices| !devices.is_empty());
         let log_driver = info.logging_driver.unwrap_or_default();
         let has_selinux = info.security_options.iter().flatten().any(|it| it == "name=selinux");
-        Ok(DaemonInfo { facts: DaemonFacts { api, log_driver, has_selinux }, has_gpus })
+        let mirrors = info.registry_config.and_then(|it| it.mirrors).unwrap_or_default();
+        Ok(DaemonInfo { facts: DaemonFacts { api, log_driver, has_selinux }, has_gpus, mirrors })
     }
 
     /// What the daemon has, as soon as it is there.

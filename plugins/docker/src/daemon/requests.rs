@@ -12,14 +12,16 @@ use bollard::models::{
 };
 use bollard::query_parameters::{
     CreateContainerOptions, CreateImageOptions, DownloadFromContainerOptions, EventsOptions,
-    KillContainerOptions, ListContainersOptions, LogsOptions, RemoveContainerOptions,
-    ResizeContainerTTYOptions, StatsOptions, StopContainerOptions, WaitContainerOptions,
+    ImportImageOptions, KillContainerOptions, ListContainersOptions, LogsOptions,
+    RemoveContainerOptions, RemoveImageOptions, ResizeContainerTTYOptions, StatsOptions,
+    StopContainerOptions, WaitContainerOptions,
 };
-use futures_util::stream::{BoxStream, StreamExt};
+use futures_util::stream::{self, BoxStream, StreamExt};
 use futures_util::{Stream, TryStreamExt};
 use meros_images::ImageName;
 use meros_images::RegistryAuth;
 use meros_plugin_api::container_runtime::{Output, TerminalSize};
+use tokio::io::AsyncReadExt;
 
 use super::streams::check_name;
 use super::{Conversation, Daemon, Failure, Frames};
@@ -29,6 +31,7 @@ use crate::request::Request;
 /// A pull may be silent for so long, while it unpacks a large layer for example.
 const PULL_SILENCE_MAX: Duration = Duration::from_secs(600);
 const ARCHIVE_BYTES_MAX: usize = 1 << 20;
+const LOAD_PIECE_BYTES: usize = 256 << 10;
 
 impl Daemon {
     /// Creating, starting and removing may have to wait for drivers of volumes and networks.
@@ -96,11 +99,36 @@ impl Daemon {
         self.ask(self.long_limit(), download).await
     }
 
-    /// Is refused if the daemon lacks the image.
-    pub(crate) async fn find_image(&self, image: &ImageName) -> Result<(), Failure> {
-        let name = &image.to_string();
-        self.ask(self.limit, |docker| async move { docker.inspect_image(name).await.map(drop) })
-            .await
+    /// The diff ids of an image. Is refused if the daemon lacks it.
+    pub(crate) async fn image_layers(&self, name: &str) -> Result<Vec<String>, Failure> {
+        let image = self.ask(self.limit, |docker| async move { docker.inspect_image(name).await });
+        Ok(image.await?.root_fs.and_then(|it| it.layers).unwrap_or_default())
+    }
+
+    pub(crate) async fn remove_image(&self, name: &str) -> Result<(), Failure> {
+        let remove = |docker: bollard::Docker| async move {
+            docker.remove_image(name, None::<RemoveImageOptions>, None).await
+        };
+        self.ask(self.long_limit(), remove).await.map(drop)
+    }
+
+    /// Loads an archive in the format of `docker save`.
+    pub(crate) async fn load(&self, archive: std::fs::File) -> Result<(), Failure> {
+        let pieces = stream::try_unfold(tokio::fs::File::from_std(archive), |mut file| async {
+            let mut piece = Vec::with_capacity(LOAD_PIECE_BYTES);
+            let length = file.read_buf(&mut piece).await?;
+            Ok((length > 0).then(|| (piece.into(), file)))
+        });
+        let (options, body) = (ImportImageOptions::default(), bollard::body_try_stream(pieces));
+        let mut progress = self.client()?.import_image(options, body, None).boxed();
+        loop {
+            match tokio::time::timeout(PULL_SILENCE_MAX, progress.next()).await {
+                Ok(Some(Ok(_))) => self.note_answer(),
+                Ok(Some(Err(error))) => return Err(error.into()),
+                Ok(None) => return Ok(()),
+                Err(_) => return Err(Failure::NoAnswer("the load makes no progress".to_owned())),
+            }
+        }
     }
 
     /// All containers of an agent.
