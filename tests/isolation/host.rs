@@ -128,9 +128,11 @@ impl Host {
             true => "",
             false => " --resources cpus:40;mem:8000;disk:4000;ports:[21000-21999]",
         };
+        let runtimes =
+            if flags.contains(&"--containerizers") { "" } else { " --containerizers mesos" };
         let own = format!(
             "agent --master 127.0.0.1 --work-dir {} --advertise-ip 127.0.0.1 --hostname 127.0.0.1 --anonymous-exec \
-             --containerizers mesos --kill-delay 0secs --recovery-timeout 20secs{resources}",
+             --kill-delay 0secs --recovery-timeout 20secs{runtimes}{resources}",
             home.join("agent")
         );
         let line: Vec<String> = [program, &Vec::from_iter(own.split(' ')), flags]

@@ -30,6 +30,7 @@ mod app_run;
 mod apps;
 mod bad_images;
 mod confinement;
+mod docker;
 mod doctor;
 mod faults;
 mod files;

@@ -17,7 +17,7 @@ use crate::registry::{LOGIN, REGISTRY, Registry};
 use crate::wait::until;
 
 /// A server that only the host reaches.
-const INTERNAL: &str = "127.0.0.1:7001";
+pub(crate) const INTERNAL: &str = "127.0.0.1:7001";
 
 fn app(id: &str, cmd: &str) -> Value {
     let container = json!({"type": "MESOS", "docker": {"image": "busybox"}});
@@ -25,7 +25,7 @@ fn app(id: &str, cmd: &str) -> Value {
 }
 
 /// Answers every request alike, and counts them.
-fn serve(address: &str, head: String) -> Arc<AtomicUsize> {
+pub(crate) fn serve(address: &str, head: String) -> Arc<AtomicUsize> {
     let (listener, count) =
         (TcpListener::bind(address).expect("the network is ours"), Arc::default());
     let counted: Arc<AtomicUsize> = Arc::clone(&count);
@@ -43,7 +43,7 @@ fn serve(address: &str, head: String) -> Arc<AtomicUsize> {
 }
 
 /// Creates a namespace, and waits until Marathon knows it.
-async fn create(host: &Host, marathon: &Api, name: &str, spec: Value) {
+pub(crate) async fn create(host: &Host, marathon: &Api, name: &str, spec: Value) {
     host.master
         .api
         .put(&format!("/objects/namespaces/{name}"), &json!({"spec": spec}))
@@ -68,7 +68,7 @@ fn pod(id: &str, image: &Value) -> Value {
 }
 
 /// The message with which the first task of an app fails.
-async fn failure(marathon: &Api, app: &Value) -> String {
+pub(crate) async fn failure(marathon: &Api, app: &Value) -> String {
     marathon.post("/v2/apps", app).await.expect(201);
     let path = format!("/v2/apps{}", text(&app["id"]));
     until("a failure", async || {
