@@ -194,7 +194,7 @@ fn admit_task(
     let mut task: v1::TaskInfo =
         wire::decode(Encoding::Protobuf, &spec.raw).map_err(|error| error.to_string())?;
     rules.judge(&task, framework)?;
-    if rules.bound_limits(&mut task) {
+    if rules.bound_limits(&mut task) | rules.mark_namespace(&mut task) {
         spec.raw = Bytes::from(wire::encode(Encoding::Protobuf, &task));
     }
     if !rules.confines() {

@@ -20,7 +20,7 @@ pub use confinement::{
 };
 pub use judge::{Rules, Violation};
 pub use names::{exact_name, framework_name, of_name};
-pub use networks::{CLUSTER_NETWORK, may_join_host_network, may_name_cluster_network};
+pub use networks::{CLUSTER_NETWORK, may_join_host_network, may_name_cluster_network, of_task};
 pub use shares::Shares;
 pub use spec::{Amounts, Limit, Namespace, Ports, Privilege};
 

@@ -13,6 +13,8 @@ use crate::{CONFINED_LABEL, Rules};
 pub const CLUSTER_NETWORK: &str = "cluster-network";
 /// Of a confined task, once for each network of hosts that it may join.
 const GRANTED_LABEL: &str = "MEROS_CONFINED_NETWORK";
+/// Of an unconfined task that names a network: its role is a namespace's, which an agent can't know otherwise.
+const NAMESPACE_LABEL: &str = "MEROS_NAMESPACE";
 const NAME_BYTES_MAX: usize = 63;
 
 /// Whether `name` means a host's own network for a task with these labels, if the host has one of that name.
@@ -20,6 +22,14 @@ pub fn may_join_host_network(labels: &[v1::Label], name: &str) -> bool {
     name == DEFAULT_BRIDGE
         || labels.iter().all(|it| it.key() != CONFINED_LABEL)
         || labels.iter().any(|it| it.key() == GRANTED_LABEL && it.value() == name)
+}
+
+/// The namespace whose networks a task with these labels and this role means. `None`: it is in none.
+pub fn of_task<'a>(labels: &[v1::Label], role: &'a str) -> Option<&'a str> {
+    let top = role.split('/').next()?;
+    let mut marks =
+        labels.iter().filter(|it| [CONFINED_LABEL, NAMESPACE_LABEL].contains(&it.key()));
+    marks.any(|it| it.value() == top).then_some(top)
 }
 
 /// Whether a cluster network can have this name. None has one that is a network mode of Docker's.
@@ -40,6 +50,16 @@ impl Rules {
                 self.name
             )
         })
+    }
+
+    /// Marks a task for [`of_task`], unless [`Rules::confine`] does. Returns whether it has changed.
+    pub fn mark_namespace(&self, task: &mut v1::TaskInfo) -> bool {
+        let is_needed = !self.confines() && names(task).any(|it| it != DEFAULT_BRIDGE);
+        if is_needed {
+            let (key, value) = (Some(NAMESPACE_LABEL.into()), Some(self.name.clone()));
+            task.labels.get_or_insert_default().labels.push(v1::Label { key, value });
+        }
+        is_needed
     }
 
     pub(crate) fn grants_network(&self, name: &str) -> bool {
