@@ -3,6 +3,8 @@
 //! Starts the program, passes all signals on to it, reaps orphans, and exits with the program's status, which is
 //! 128 and the number for a signal. It has to run in any image and to cost a few pages of memory, so it is static
 //! and has no C library. `build.rs` compiles it.
+//!
+//! As `/dev/await-network` it instead waits until its network namespace has a default route, and becomes the program.
 
 #![no_std]
 #![no_main]
@@ -12,10 +14,14 @@ use core::arch::{asm, global_asm};
 
 #[cfg(target_arch = "x86_64")]
 mod call {
+    pub const READ: usize = 0;
     pub const WRITE: usize = 1;
     pub const SIGPROCMASK: usize = 14;
     pub const IOCTL: usize = 16;
     pub const GETPID: usize = 39;
+    pub const SOCKET: usize = 41;
+    pub const CONNECT: usize = 42;
+    pub const BIND: usize = 49;
     pub const CLONE: usize = 56;
     pub const EXECVE: usize = 59;
     pub const EXIT: usize = 60;
@@ -28,6 +34,7 @@ mod call {
 #[cfg(target_arch = "aarch64")]
 mod call {
     pub const IOCTL: usize = 29;
+    pub const READ: usize = 63;
     pub const WRITE: usize = 64;
     pub const EXIT: usize = 93;
     pub const KILL: usize = 129;
@@ -35,6 +42,9 @@ mod call {
     pub const SIGTIMEDWAIT: usize = 137;
     pub const SETPGID: usize = 154;
     pub const GETPID: usize = 172;
+    pub const SOCKET: usize = 198;
+    pub const BIND: usize = 200;
+    pub const CONNECT: usize = 203;
     pub const CLONE: usize = 220;
     pub const EXECVE: usize = 221;
     pub const WAIT: usize = 260;
@@ -48,6 +58,13 @@ const WNOHANG: usize = 1;
 const ENOENT: isize = -2;
 const ENOTDIR: isize = -20;
 const PATH_MAX: usize = 4096;
+const AF_INET: u16 = 2;
+const AF_NETLINK: u16 = 16;
+/// `SOCK_DGRAM | SOCK_CLOEXEC`.
+const DATAGRAMS: usize = 2 | 0x80000;
+const RTMGRP_IPV4_ROUTE: u32 = 0x40;
+const ENETUNREACH: isize = -101;
+const GATE: &[u8] = b"/dev/await-network";
 
 /// A text that ends with NUL. It is null at the end of a list.
 type Text = *const u8;
@@ -64,9 +81,18 @@ unsafe extern "C" fn main(stack: *const usize) -> ! {
         if *stack < 2 {
             fail(c"usage: init PROGRAM [ARGUMENT...]".as_ptr().cast(), 2);
         }
+        let (argv, env) = (stack.add(2).cast(), stack.add(*stack + 2).cast());
+        let name = bytes(*stack.add(1).cast());
+        if name.len() == GATE.len() && name.iter().zip(GATE).all(|(a, b)| a == b) {
+            await_route();
+            execute(argv, env);
+        }
         block(u64::MAX);
         match syscall(call::CLONE, [SIGCHLD, 0, 0, 0]) {
-            0 => execute(stack.add(2).cast(), stack.add(*stack + 2).cast()),
+            0 => {
+                lead_group();
+                execute(argv, env)
+            }
             child @ 1.. => supervise(child),
             _ => fail(*stack.add(2).cast(), 126),
         }
@@ -93,15 +119,49 @@ unsafe fn supervise(child: isize) -> ! {
     }
 }
 
-/// As `execvp` does.
-unsafe fn execute(argv: *const Text, env: *const Text) -> ! {
-    // SAFETY: both lists end with null. `path` has room for each byte and the NUL.
+/// Connecting a UDP socket sends nothing: it only looks a route up.
+unsafe fn await_route() {
+    #[repr(C)]
+    struct Address(u16, u16, [u8; 4], u32, u32);
+    static CHANGES: Address = Address(AF_NETLINK, 0, [0; 4], RTMGRP_IPV4_ROUTE, 0);
+    // Reserved for documentation, so only a default route covers it.
+    static ELSEWHERE: Address = Address(AF_INET, 9_u16.to_be(), [192, 0, 2, 1], 0, 0);
+    let (size, mut byte) = (size_of::<Address>(), 0_u8);
+    // SAFETY: the calls read the addresses and write `byte`.
     unsafe {
-        // With a group of its own, it gets a terminal's signals only once.
+        let changes = syscall(call::SOCKET, [AF_NETLINK.into(), DATAGRAMS, 0, 0]) as usize;
+        let probe = syscall(call::SOCKET, [AF_INET.into(), DATAGRAMS, 0, 0]) as usize;
+        let mut result = syscall(call::BIND, [changes, &raw const CHANGES as usize, size, 0]);
+        if result == 0 {
+            loop {
+                result = syscall(call::CONNECT, [probe, &raw const ELSEWHERE as usize, size, 0]);
+                if result != ENETUNREACH {
+                    break;
+                }
+                syscall(call::READ, [changes, &raw mut byte as usize, 1, 0]);
+            }
+        }
+        if result != 0 {
+            fail(c"can't wait for the network: sockets are forbidden".as_ptr().cast(), 125);
+        }
+    }
+}
+
+/// With a group of its own, the program gets a terminal's signals only once.
+unsafe fn lead_group() {
+    // SAFETY: the call reads `group`.
+    unsafe {
         syscall(call::SETPGID, [0; 4]);
         let group = syscall(call::GETPID, [0; 4]) as i32;
         syscall(call::IOCTL, [0, TIOCSPGRP, &raw const group as usize, 0]);
         block(0);
+    }
+}
+
+/// As `execvp` does.
+unsafe fn execute(argv: *const Text, env: *const Text) -> ! {
+    // SAFETY: both lists end with null. `path` has room for each byte and the NUL.
+    unsafe {
         let (name, mut code) = (bytes(*argv), 127);
         let directories = if name.iter().any(|byte| *byte == b'/') { &[] } else { search_path(env) };
         let mut path = core::mem::MaybeUninit::<[u8; PATH_MAX]>::uninit();
