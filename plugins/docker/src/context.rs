@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use meros_plugin_api::cluster_networks::ClusterNetworks;
 use meros_plugin_api::container_runtime::{Event, EventSink, RuntimeHost};
 use meros_proto::containers::ContainerEvent;
 use tokio::sync::Semaphore;
@@ -23,6 +24,7 @@ pub(crate) struct Context {
     pub(crate) settings: Settings,
     /// The agent among those of the host.
     pub(crate) instance: String,
+    pub(crate) networks: Option<Arc<dyn ClusterNetworks>>,
     pub(crate) pulls: Pulls,
     pub(crate) gpus: Gpus,
     pub(crate) removals: Removals,
@@ -44,6 +46,7 @@ impl Context {
             pulls: Pulls::new(&host.work_dir, settings.registries.clone()),
             settings,
             instance: host.instance,
+            networks: host.networks,
             gpus: Gpus::default(),
             removals,
             starts: Semaphore::new(STARTS_MAX),

@@ -8,6 +8,7 @@
 //!
 //! Once a start was asked for, only the daemon can say what became of it: the container is watched until it does.
 
+mod cluster_network;
 mod observed;
 mod recover;
 mod start;
@@ -69,12 +70,13 @@ impl Container {
         output::create(&launch.sandbox).await;
         match self.start(&launch).await {
             Ok(output) => self.run(&launch.sandbox, Some(output)).await,
-            Err(message) => {
-                self.context.gpus.release(&self.id);
-                self.context
-                    .report(ContainerEvent::LaunchFailed { container: self.id.clone(), message });
-            }
+            Err(message) => self.fail(message),
         }
+    }
+
+    fn fail(&self, message: String) {
+        self.context.gpus.release(&self.id);
+        self.context.report(ContainerEvent::LaunchFailed { container: self.id.clone(), message });
     }
 
     /// Reports that it runs, and follows it.
@@ -82,6 +84,14 @@ impl Container {
         let mut signal = None;
         if let Ok(found) = self.inspect().await {
             if let Observed::Running { pid, addresses } = Observed::of(&found) {
+                let addresses = match self.connect(pid, addresses).await {
+                    Ok(addresses) => addresses,
+                    Err(message) => {
+                        drop(output);
+                        self.clean_up(self.context.settings.daemon_timeout).await;
+                        return self.fail(message);
+                    }
+                };
                 self.note_check(&found);
                 self.context.report(ContainerEvent::Started {
                     container: self.id.clone(),

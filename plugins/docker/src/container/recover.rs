@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use meros_plugin_api::container_runtime::NOT_FOUND;
 use meros_proto::containers::{ContainerEvent, Recovered};
 use tokio::sync::oneshot;
+use tracing::warn;
 
 use super::{Container, Observed, stop_signal};
 use crate::labels;
@@ -45,6 +46,16 @@ impl Container {
                 self.answer(answer, Some(Recovered::LaunchFailed { message }));
             }
             Observed::Running { pid, addresses } => {
+                // The earlier life may have left it at the gate. If it has just ended, its status is kept.
+                let addresses = match self.connect(pid, addresses).await {
+                    Ok(addresses) => addresses,
+                    Err(why) => {
+                        if self.context.daemon.kill(&self.name, "KILL").await.is_ok() {
+                            warn!(name = self.name, why, "ended a container without a network");
+                        }
+                        Vec::new()
+                    }
+                };
                 self.note_check(&found);
                 self.answer(answer, Some(Recovered::Running { pid, addresses }));
                 self.follow(&sandbox, None, stop_signal(found)).await;

@@ -53,6 +53,8 @@ impl Container {
         may_exist: &AtomicBool,
     ) -> Result<(Conversation, SemaphorePermit<'_>), String> {
         let daemon = &self.context.daemon;
+        let (launch, is_member) = self.join(launch).await?;
+        let launch = &*launch;
         let mut request = self.translate(launch).await?;
         if launch.is_confined {
             request.body.image = Some(images::get_confined(&self.context, &request, launch).await?);
@@ -74,7 +76,7 @@ impl Container {
                 pull = Pull::Never;
             }
             may_exist.store(true, Ordering::Relaxed);
-            match daemon.until_answered(|| daemon.create(&request)).await {
+            match self.make(&request, is_member).await {
                 Ok(()) => break,
                 Err(refusal) if pull == Pull::Missing && is_image_missing(&refusal) => {
                     pull = Pull::Always;
@@ -158,7 +160,7 @@ impl Container {
     }
 
     /// Removes what there may be of the container.
-    async fn clean_up(&self, limit: Duration) {
+    pub(super) async fn clean_up(&self, limit: Duration) {
         let daemon = &self.context.daemon;
         if tokio::time::timeout(limit, remove(Arc::clone(daemon), self.name.clone())).await.is_err()
         {

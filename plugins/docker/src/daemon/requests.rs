@@ -8,7 +8,7 @@ use bollard::errors::Error;
 use bollard::exec::{CreateExecOptions, ResizeExecOptions};
 use bollard::models::{
     ContainerInspectResponse, ContainerStatsResponse, ContainerSummary, ContainerUpdateBody,
-    EndpointSettings, EventMessage, ExecInspectResponse, NetworkConnectRequest,
+    EndpointSettings, EventMessage, ExecInspectResponse, ImageConfig, NetworkConnectRequest,
 };
 use bollard::query_parameters::{
     CreateContainerOptions, CreateImageOptions, DownloadFromContainerOptions, EventsOptions,
@@ -68,6 +68,17 @@ impl Daemon {
             docker.connect_network(network, request).await
         })
         .await
+    }
+
+    pub(crate) async fn network_names(&self) -> Result<Vec<String>, Failure> {
+        let all = self.ask(self.limit, |docker| async move { docker.list_networks(None).await });
+        Ok(all.await?.into_iter().filter_map(|it| it.name).collect())
+    }
+
+    /// Is refused if the daemon lacks the image.
+    pub(crate) async fn image_config(&self, name: &str) -> Result<ImageConfig, Failure> {
+        let found = self.ask(self.limit, |docker| async move { docker.inspect_image(name).await });
+        Ok(found.await?.config.unwrap_or_default())
     }
 
     pub(crate) async fn start(&self, name: &str) -> Result<(), Failure> {
