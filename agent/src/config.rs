@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use meros_agent_services::Resolver;
@@ -24,6 +25,7 @@ pub use crate::flag_value::ConfigError;
 use crate::flag_value::{bad, span, value_or_file};
 use crate::flags::Flags;
 pub use crate::flags::Recover;
+use crate::networks::DaemonNetworks;
 pub use crate::oversubscription::settings::{
     Settings as OversubscriptionSettings, Source as OversubscriptionSource,
 };
@@ -108,6 +110,8 @@ pub struct Config {
     pub containers: crate::containerizer::Flags,
     /// DNS and load balancing.
     pub services: meros_agent_services::Flags,
+    /// The cluster's networks.
+    pub networks: crate::networks::Flags,
     /// Agents of one process that share it have one DNS server and load balancer.
     pub resolver: Resolver,
     /// Ports that are never published; `None`: all that the agent offers.
@@ -180,6 +184,8 @@ pub(crate) struct LaunchSettings {
     pub(crate) resolver: Resolver,
     /// What was prepared for each container.
     pub(crate) additions: AllAdditions,
+    /// `None`: the agent has no part in the cluster's networks.
+    pub(crate) networks: Option<Arc<DaemonNetworks>>,
 }
 
 impl LaunchSettings {
@@ -258,6 +264,7 @@ impl TryFrom<Flags> for Config {
             quota: flags.quota.try_into()?,
             containers: flags.containers,
             services: flags.services,
+            networks: flags.networks,
             resolver: Resolver::default(),
             unpublished_ports: None,
             task_logs: flags.task_logs,
@@ -311,6 +318,7 @@ impl Config {
             recovery_timeout: self.recovery_timeout,
             reregistration_timeout: self.executor_reregistration,
             additions: AllAdditions::default(),
+            networks: None,
             resolver: self.resolver.clone(),
         }
     }

@@ -23,6 +23,7 @@ use crate::executor::{command, launch};
 use crate::health::CheckerHandle;
 use crate::host::Host;
 use crate::link::{LinkHandle, Order};
+use crate::networks::Networks;
 use crate::prepare::{Job, Preparations};
 use crate::runtimes::Router;
 use crate::sandbox::volumes;
@@ -88,7 +89,13 @@ impl Performer {
             Effect::Check(probe) => self.checker.check(probe),
             Effect::Forget(container) => {
                 self.preparations.release(&container);
+                self.settings.networks.iter().for_each(|it| it.release(&container));
                 self.router.forget(container);
+            }
+            Effect::Readiness { container, is_ready } => {
+                if let Some(it) = &self.settings.networks {
+                    it.networks.set_ready(container, is_ready);
+                }
             }
             // Here, not behind a queue: the launches that follow count on it. It is just renaming.
             Effect::CreateVolume { volume, mark } => {
@@ -142,6 +149,7 @@ pub(crate) async fn observe(
     mut told: mpsc::UnboundedReceiver<Input>,
     containerizer: Containerizer,
     checker: CheckerHandle,
+    networks: Option<Networks>,
     inbox: Inbox<Input>,
 ) {
     loop {
@@ -153,7 +161,7 @@ pub(crate) async fn observe(
                 },
                 None => return,
             },
-            Some(input) = told.recv() => input,
+            Some(input) = told.recv() => as_member(input, networks.as_ref()),
         };
         let facts = match &input {
             Input::Container(id, ContainerEvent::Started { .. }) => facts_of(&containerizer, id),
@@ -167,10 +175,23 @@ pub(crate) async fn observe(
     }
 }
 
+/// Other runtimes don't say whose an address is.
+fn as_member(input: Input, networks: Option<&Networks>) -> Input {
+    if let Input::Container(id, ContainerEvent::Connected { .. }) = &input
+        && let Some(address) = networks.and_then(|it| it.address_of(id))
+    {
+        return Input::Container(id.clone(), ContainerEvent::Joined { address: address.into() });
+    }
+    input
+}
+
 /// What the core learns of a container of the built-in runtime before its start: its address and its image's check.
 pub(crate) fn facts_of(containerizer: &Containerizer, id: &ContainerId) -> Vec<Input> {
     let Some(live) = containerizer.get(id) else { return Vec::new() };
-    let address = live.address().map(|it| ContainerEvent::Connected { addresses: vec![it] });
+    let address = live.address().map(|address| match live.is_member() {
+        true => ContainerEvent::Joined { address },
+        false => ContainerEvent::Connected { addresses: vec![address] },
+    });
     let check = live.image_check().map(|it| ContainerEvent::ImageCheck(Box::new(it)));
     address.into_iter().chain(check).map(|event| Input::Container(id.clone(), event)).collect()
 }

@@ -84,6 +84,9 @@ pub enum RunError {
     /// The directories of persistent volumes can't be made.
     #[error("make the directories of persistent volumes: {0}")]
     Volumes(io::Error),
+    /// The host can't take part in the cluster's networks.
+    #[error("--cluster-network: {0}")]
+    Networks(io::Error),
     /// Nothing can start containers.
     #[error("start the containerizer: {0}")]
     Containerizer(#[from] StartError),

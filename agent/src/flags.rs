@@ -187,6 +187,10 @@ pub struct Flags {
     #[command(flatten)]
     pub services: meros_agent_services::Flags,
 
+    /// The cluster's networks.
+    #[command(flatten)]
+    pub networks: crate::networks::Flags,
+
     /// Rotation of tasks' output.
     #[command(flatten)]
     pub task_logs: crate::sandbox::logs::Flags,

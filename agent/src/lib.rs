@@ -37,6 +37,7 @@ mod executor;
 mod fetch_ahead;
 mod fetcher;
 mod health;
+pub mod networks;
 mod oversubscription;
 mod prepare;
 pub mod resources;

@@ -36,6 +36,12 @@ pub(crate) const RUNTIMES: &str = "runtimes-v1";
 /// The file in it with the endpoints for DNS and load balancing.
 pub(crate) const ENDPOINTS: &str = "endpoints";
 
+/// The directory in it with this host's part of the cluster's networks.
+pub(crate) const NETWORK: &str = "network";
+
+/// The file in it with the program that Docker's containers wait in until they have their network.
+pub(crate) const GATE: &str = "await-network";
+
 /// The directory in it with files that were fetched ahead of a launch.
 pub(crate) const FETCHED_AHEAD: &str = "fetched-ahead";
 

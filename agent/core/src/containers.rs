@@ -50,6 +50,7 @@ impl Agent {
                     task.network = Some(Network::new(&task.spec, addresses));
                 }
             }
+            (Some(key), ContainerEvent::Joined { address }) => self.joined(&key, address, out),
             (Some(key), ContainerEvent::ImageCheck(check)) => {
                 self.tasks.get_mut(&key).into_iter().for_each(|task| task.adopt_check(&check));
             }
@@ -64,6 +65,7 @@ impl Agent {
             (
                 None,
                 ContainerEvent::Connected { .. }
+                | ContainerEvent::Joined { .. }
                 | ContainerEvent::ImageCheck(_)
                 | ContainerEvent::Lost,
             )

@@ -73,6 +73,13 @@ pub enum Effect {
     /// The end of a container is on record, or was never asked for: its runtime need not keep it, and what
     /// was prepared for it is released.
     Forget(ContainerId),
+    /// Whether the tasks of a member of the cluster's networks run and are healthy. It may be no news.
+    Readiness {
+        /// The container of a task or of its executor.
+        container: ContainerId,
+        /// Whether they do.
+        is_ready: bool,
+    },
     /// Make the directory of a volume, empty whatever was there. Before the launches behind it.
     CreateVolume {
         /// Which.

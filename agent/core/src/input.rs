@@ -225,6 +225,11 @@ pub enum ContainerEvent {
         /// Its addresses.
         addresses: Vec<IpAddr>,
     },
+    /// The same for its address in the cluster's networks.
+    Joined {
+        /// That address.
+        address: IpAddr,
+    },
     /// Its image has a health check. Comes before `Started`.
     ImageCheck(Box<meros_proto::image_check::ImageCheck>),
     /// It runs.

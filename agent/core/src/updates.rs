@@ -137,6 +137,7 @@ impl Agent {
     /// The same for what has its uuid already: an executor names its updates itself.
     pub(crate) fn report_update(&mut self, now: Now, key: &TaskKey, update: Update, out: &mut Out) {
         let Some(task) = self.tasks.get_mut(key).filter(|task| !task.silent) else { return };
+        task.share_address(&self.executors);
         let status = task.with_network(task.with_check(update.status));
         let update = Arc::new(Update { status, ..update });
         if task.recorded {
@@ -148,6 +149,7 @@ impl Agent {
             info(out, format!("task {key}: {}: {message}", update.status.state.as_str_name()));
         }
         task.updates.push(update);
+        self.say_readiness(key, out);
         self.forward(now, key, out);
     }
 

@@ -14,6 +14,7 @@ use meros_agent_core::view::{TaskView, View};
 use meros_plugin_api::authz::Action;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
+use meros_proto::labels::CLUSTER_NETWORK;
 use meros_proto::resources::{Resources, Scalar};
 use meros_proto::v1;
 use meros_proto::v1::agent::response::{GetContainers, get_containers};
@@ -24,7 +25,7 @@ use serde_json::{Value, json};
 use super::model::executor_name;
 use super::viewer::user_of_task;
 use super::{Api, Request};
-use crate::containerizer::Cgroups;
+use crate::containerizer::{Cgroups, measure_network};
 use crate::executor::id::executor_of;
 use crate::host::Host;
 use crate::link::translate::{place_of, status as full_status};
@@ -205,6 +206,11 @@ fn measured(
             _ => reported.remove(&one.container),
         };
         let mut usage = usage.unwrap_or_default();
+        let mut labels = one.networks.iter().flat_map(|it| &it.labels).flat_map(|it| &it.labels);
+        // A daemon counts only the devices that it has made.
+        if one.runtime != RuntimeKind::Mesos && labels.any(|it| it.key() == CLUSTER_NETWORK) {
+            measure_network(&mut usage, one.pid);
+        }
         usage.timestamp = Some(Clock::start().now().wall.as_secs_f64());
         usage.cpus_limit = Some(one.resources.cpus().as_f64());
         usage.cpus_soft_limit = usage.cpus_limit;

@@ -42,6 +42,8 @@ pub struct ContainerizerConfig {
     pub publish_address: Ipv4Addr,
     /// The agent's DNS server.
     pub resolver: Resolver,
+    /// `None`: containers can join only networks of the host.
+    pub networks: Option<crate::networks::Networks>,
     /// Whether `disk/xfs` sets limits.
     pub enforce_disk_quota: bool,
 }
@@ -63,6 +65,7 @@ impl ContainerizerConfig {
             sandbox_directory: "/mnt/mesos/sandbox".into(),
             publish_address: Ipv4Addr::UNSPECIFIED,
             resolver: Resolver::default(),
+            networks: None,
             enforce_disk_quota: false,
         }
     }

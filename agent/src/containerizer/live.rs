@@ -62,6 +62,11 @@ impl LiveContainer {
         self.state()?.address.map(IpAddr::from)
     }
 
+    /// Its address is in the cluster's networks.
+    pub(crate) fn is_member(&self) -> bool {
+        self.state().is_some_and(|state| !state.networks.is_empty())
+    }
+
     pub(crate) fn has_image(&self) -> bool {
         self.state().is_some_and(|state| state.has_image)
     }

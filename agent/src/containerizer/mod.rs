@@ -63,7 +63,10 @@ pub use event::{ContainerEvent, Found, WaitStatus};
 pub use flags::{Flags, ImageGcConfig};
 pub use handle::Containerizer;
 pub(crate) use isolators::subordinate_ids::in_user_namespace;
-pub(crate) use isolators::{Cgroups, PortProxy, Privileges, fd_path};
+pub(crate) use isolators::{
+    Cgroups, InitProgram, PortProxy, Privileges, default_hostname, fd_path, measure_network,
+};
 pub(crate) use layout::lay_out;
 pub(crate) use live::lock;
+pub(crate) use request::wish_of;
 pub use spec::{LaunchSpec, Nesting};

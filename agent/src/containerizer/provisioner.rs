@@ -12,7 +12,7 @@ use meros_images::{Image, tree};
 use meros_launcher::setup::{Setup, SetupStep};
 use meros_launcher::wire::Hello;
 use meros_launcher::wire::Start;
-use meros_proto::containers::{Limits, SEE_DOCTOR};
+use meros_proto::containers::{DEFAULT_BRIDGE, Limits, SEE_DOCTOR};
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
 use rustix::fs::OFlags;
@@ -23,13 +23,15 @@ use super::config::{ContainerizerConfig, StartError};
 use super::images::Images;
 use super::isolators::{
     self, Cgroups, Container, INIT_PATH, Isolator, Plan, Privileges, Sharing, c_text,
+    default_hostname,
 };
 use super::live::{LiveContainer, LiveContainers, Provision};
 use super::process_user::{Mapping, Users};
-use super::request::Request;
+use super::request::{Network, Request};
 use super::spec::{LaunchSpec, Nesting};
 use super::state::State;
 use super::{command, entrypoint, layout, program};
+use crate::networks::{Attachment, Wish};
 use crate::sandbox::paths;
 
 /// So many isolated containers are prepared at a time.
@@ -84,19 +86,47 @@ impl Provisioner {
         self.has_first_launcher.store(hello.version == "0.1.0", Ordering::Relaxed);
     }
 
-    pub(super) async fn pull_and_prepare(self: Arc<Self>, launch: Launch) -> Result<Start, String> {
+    pub(super) async fn pull_and_prepare(
+        self: Arc<Self>,
+        mut launch: Launch,
+    ) -> Result<Start, String> {
         let pull = async {
             let mut images = Vec::new();
             for image in launch.request.images().filter(|_| launch.spec.exec().is_none()) {
                 images.push(self.images.get(image, &launch.spec).await?);
             }
-            Ok::<_, String>((images, self.slots.acquire().await))
+            let attachment = self.attach(&launch).await?;
+            Ok::<_, String>((images, attachment, self.slots.acquire().await))
         };
-        let (images, _slot) =
+        let (images, attachment, _slot) =
             launch.live.killed.run_until_cancelled(pull).await.ok_or("it was killed")??;
+        if let Some(attachment) = attachment {
+            launch.request.network = Network::Cluster(attachment);
+        }
         let provisioner = Arc::clone(&self);
         let prepare = move || provisioner.prepare(&launch, images, &mut Users::default());
         tokio::task::spawn_blocking(prepare).await.map_err(|error| error.to_string())?
+    }
+
+    /// Has a container admitted to the cluster's networks, if it means those.
+    async fn attach(&self, launch: &Launch) -> Result<Option<Attachment>, String> {
+        let Launch { spec, request, .. } = launch;
+        let applicant = spec.applicant.as_deref().filter(|_| spec.exec().is_none());
+        let (Some(networks), Some(applicant), Some(wish)) =
+            (&self.config.networks, applicant, request.network.wish())
+        else {
+            return Ok(None);
+        };
+        let default = (!request.shares_hostname).then(|| default_hostname(&spec.container));
+        let hostname = request.hostname.as_deref().or(default).map(str::to_owned);
+        let bridges = &self.config.flags.container_networks;
+        let host_has = |name: &str| name == DEFAULT_BRIDGE || bridges.iter().any(|it| it.0 == name);
+        // Before its host ports are forwarded.
+        let (private_ports, ports) =
+            (self.config.resolver.private_ports().clone(), spec.ports.clone());
+        let closing = tokio::task::spawn_blocking(move || private_ports.close_for_launch(&ports));
+        closing.await.map_err(|error| error.to_string())??;
+        networks.attach(&spec.container, (applicant, Wish { hostname, ..wish }), host_has).await
     }
 
     /// `images` are those of [`Request::images`]. The error is for the user.

@@ -2,10 +2,12 @@
 
 use std::ffi::CString;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use meros_plugin_api::container_runtime::ExecCommand;
 use meros_proto::{containers::Limits, ids::ContainerId, resources::Ranges, v1};
 
+use crate::networks::Applicant;
 use crate::prepare::AddedFile;
 use crate::sandbox::volumes::VolumeLink;
 
@@ -40,6 +42,8 @@ pub struct LaunchSpec {
     pub user: Option<String>,
     /// It belongs to a namespace that has no right to the host.
     pub is_confined: bool,
+    /// Without it, `info` can name only networks of the host.
+    pub applicant: Option<Arc<Applicant>>,
 }
 
 /// How a container relates to others.
@@ -88,6 +92,7 @@ impl LaunchSpec {
             limits: Limits::default(),
             user: None,
             is_confined: false,
+            applicant: None,
         }
     }
 

@@ -28,6 +28,12 @@ pub(crate) struct State {
     pub(super) address: Option<Ipv4Addr>,
     /// The network, if the address is its own.
     pub(super) bridge: Option<String>,
+    /// The cluster's networks that it or its parent is in, each as `NAMESPACE/NAME`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) networks: Vec<String>,
+    /// The host's address in those.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) gateway: Option<Ipv4Addr>,
     pub(super) ports: Vec<PortMapping>,
     /// The agent forwards `ports`, not the kernel.
     pub(super) is_proxied: bool,

@@ -14,6 +14,7 @@ use super::{limits, names};
 use crate::config::{LaunchSettings, Overhead};
 use crate::containerizer::{LaunchSpec, Nesting};
 use crate::host::Host;
+use crate::networks::Applicant;
 use crate::sandbox::{paths, volumes};
 
 /// What the containerizer needs to know to start a task: a command by itself, or one in the container of
@@ -68,6 +69,7 @@ pub(crate) fn launch_spec(
         container: launch.container.clone(),
         user: settings.user_of(&command, &framework, is_confined),
         is_confined,
+        applicant: Applicant::of_task(&task, &launch.task.resources),
         env,
         volumes,
         files: additions.files(),

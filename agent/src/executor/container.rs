@@ -32,6 +32,7 @@ pub(crate) fn prepare(
     }
     let is_closed = settings.resolver.private_ports().close_for_launch(&spec.ports)?;
     lay_out(&spec)?;
+    settings.networks.iter().for_each(|it| it.announce(&spec));
     let info: v1::TaskInfo =
         wire::decode(Encoding::Protobuf, &launch.task.encoded).map_err(|it| it.to_string())?;
     let volumes = mounts(spec.volumes, spec.files);
@@ -73,6 +74,7 @@ pub(crate) fn prepare_executor(
     let spec = launch::launch_spec(host, settings, launch).map_err(|it| it.to_string())?;
     let is_closed = settings.resolver.private_ports().close_for_launch(&spec.ports)?;
     lay_out(&spec)?;
+    settings.networks.iter().for_each(|it| it.announce(&spec));
     let key = &launch.executor.key;
     let mut env = environment::of_executor_in_container(settings, &spec);
     env.extend(token.map(|token| (environment::TOKEN.to_owned(), token)));

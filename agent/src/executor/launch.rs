@@ -19,6 +19,7 @@ use super::{limits, names};
 use crate::config::LaunchSettings;
 use crate::containerizer::{LaunchSpec, Nesting, Privileges};
 use crate::host::Host;
+use crate::networks::Applicant;
 use crate::sandbox::access::{TaskAccess, Way};
 use crate::sandbox::{paths, volumes};
 
@@ -42,6 +43,8 @@ pub(crate) fn launch_spec(
     let additions = settings.additions.of(container);
     info.command.iter_mut().for_each(|command| additions.complete_command(command));
     info.container.iter_mut().for_each(|info| additions.complete_container(info));
+    let infos = tasks.iter().filter_map(|it| wire::decode(Encoding::Protobuf, &it.encoded).ok());
+    let applicant = Applicant::of_executor(&info, resources, infos);
     let key = &executor.key;
     let sandbox = paths::run_dir(&host.work_dir, agent, &key.framework, &key.executor, container);
     let context = LaunchContext {
@@ -75,6 +78,7 @@ pub(crate) fn launch_spec(
         container: container.clone(),
         user: settings.user_of(&command, &framework_info, is_confined),
         is_confined,
+        applicant,
         env,
         limits: limits::of_executor(resources, tasks, settings.cfs_quota),
         command,

@@ -6,6 +6,7 @@ use std::sync::Once;
 
 use meros_agent_services::Resolver;
 use meros_proto::v1;
+use meros_proto::v1::container_info::DockerInfo;
 use meros_proto::v1::container_info::docker_info::Network;
 use meros_services::{labels, names};
 use tracing::info;
@@ -57,7 +58,14 @@ pub(super) fn with_resolver(
         Network::Bridge | Network::User => resolver.on_docker_bridge().or_else(say_no_bridge),
         Network::None => None,
     };
-    let Some(server) = server else { return info };
+    if let Some(server) = server {
+        add_resolver(docker, server, domains);
+    }
+    info
+}
+
+/// Blocks.
+pub(crate) fn add_resolver(docker: &mut DockerInfo, server: Ipv4Addr, domains: &[String]) {
     // Docker drops the host's search domains once it is given any.
     let has_own = docker.parameters.iter().any(|parameter| parameter.key() == "dns-search");
     let of_host =
@@ -67,7 +75,6 @@ pub(super) fn with_resolver(
     docker.parameters.extend(
         added.map(|(key, value)| v1::Parameter { key: Some(key.into()), value: Some(value) }),
     );
-    info
 }
 
 fn say_no_bridge() -> Option<Ipv4Addr> {

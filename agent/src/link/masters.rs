@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use tokio::sync::watch;
 use tracing::warn;
 
+use super::Registration;
+
 /// The masters that an agent can go to, and whose turn it is.
 #[derive(Debug, Default)]
 pub struct Masters {
@@ -29,6 +31,7 @@ pub struct Masters {
     /// What a master has said since this process started.
     members: watch::Sender<Vec<String>>,
     losses: watch::Sender<String>,
+    registration: watch::Sender<Option<Registration>>,
 }
 
 impl Masters {
@@ -88,6 +91,15 @@ impl Masters {
 
     pub(super) fn report_replaced(&self, master: &str) {
         self.losses.send_replace(master.to_owned());
+    }
+
+    /// With whom the agent is registered, now and from now on.
+    pub(crate) fn registration(&self) -> watch::Receiver<Option<Registration>> {
+        self.registration.subscribe()
+    }
+
+    pub(super) fn set_registration(&self, registration: Option<Registration>) {
+        self.registration.send_replace(registration);
     }
 
     /// The master that was lost.

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use meros_agent_core::Input;
 use meros_agent_core::effect::ToMaster;
+use meros_proto::ids::AgentId;
 use meros_proto::link;
 use meros_proto::versions::FETCH_AHEAD;
 use meros_runtime::tls::enrol::REVOKED;
@@ -51,6 +52,13 @@ pub(crate) enum Order {
     Fetched(link::Fetched),
     /// Ask for a secret, over any stream.
     Secret(link::SecretRequest),
+}
+
+/// The master that has taken the agent in, and under which id.
+#[derive(Debug, Clone)]
+pub(crate) struct Registration {
+    pub(crate) master: String,
+    pub(crate) agent: AgentId,
 }
 
 /// The way to the link. Never blocks.
@@ -220,6 +228,7 @@ impl Link {
                 session.lost("another master leads".to_owned())
             }
         };
+        masters.set_registration(None);
         if inbox.send(Input::LinkDown { session: number }).await.is_err() {
             return Ended::Asked;
         }

@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
-use super::{Dialling, Masters, Order, translate};
+use super::{Dialling, Masters, Order, Registration, translate};
 use crate::fetch_ahead::FetchAhead;
 use crate::host::Host;
 use crate::mailbox::Mailbox;
@@ -88,8 +88,10 @@ pub(super) struct Session {
     leaving: bool,
     /// Why the master won't have this agent now.
     refusal: Option<String>,
-    /// With the address of this master, which puts the agent's id into its certificate.
-    membership: Option<(Membership, String)>,
+    /// The master's address.
+    master: String,
+    /// The master puts the agent's id into its certificate.
+    membership: Option<Membership>,
     fetch_ahead: Option<Arc<FetchAhead>>,
     pub(super) secrets: Option<Arc<SecretClient>>,
 }
@@ -108,8 +110,8 @@ impl Session {
         match timeout(HELLO_WITHIN, Self::greet(channel, number, lost, fetch_ahead, features)).await
         {
             Ok(greeted) => {
-                let membership = dialling.membership.clone().map(|it| (it, master.to_owned()));
-                Ok(Self { membership, ..greeted? })
+                let (master, membership) = (master.to_owned(), dialling.membership.clone());
+                Ok(Self { master, membership, ..greeted? })
             }
             Err(_) => Err(format!("no greeting within {HELLO_WITHIN:?}").into()),
         }
@@ -157,6 +159,7 @@ impl Session {
                     registered: false,
                     leaving: false,
                     refusal: None,
+                    master: String::new(),
                     membership: None,
                     fetch_ahead,
                     secrets: None,
@@ -225,7 +228,7 @@ impl Session {
                         }
                     }
                     Ok(Some(message)) => {
-                        if let Err(ended) = self.hear(inbox, message).await {
+                        if let Err(ended) = self.hear(inbox, masters, message).await {
                             return ended;
                         }
                     }
@@ -244,7 +247,12 @@ impl Session {
         Ended::Asked
     }
 
-    async fn hear(&mut self, inbox: &Mailbox, message: link::FromMaster) -> Result<(), Ended> {
+    async fn hear(
+        &mut self,
+        inbox: &Mailbox,
+        masters: &Masters,
+        message: link::FromMaster,
+    ) -> Result<(), Ended> {
         let message = match translate::from_master(message) {
             Ok(Some(message)) => message,
             Ok(None) => return Ok(()),
@@ -257,11 +265,13 @@ impl Session {
                 self.registered = true;
                 self.secrets.iter().for_each(|it| it.repeat_requests());
                 // Before any task starts, so that clients can verify the agent of each task.
-                if let Some(((membership, master), name)) =
+                let master = self.master.clone();
+                if let Some((membership, name)) =
                     self.membership.clone().zip(agent_name(agent.as_str()))
                 {
                     membership.name_agent(name, &master).await;
                 }
+                masters.set_registration(Some(Registration { master, agent: agent.clone() }));
             }
             // The master ends the stream at once, which says less than this.
             FromMaster::Refused { reason, .. } => self.refusal = Some(reason.clone()),

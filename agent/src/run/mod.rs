@@ -1,6 +1,7 @@
 //! The agent from start to end: what is opened, in which order, and closed in the opposite one.
 
 mod end;
+mod networks;
 mod recovery;
 mod serving;
 mod upkeep;
@@ -33,7 +34,7 @@ use self::upkeep::Upkeep;
 use crate::api::tokenless::Tokenless;
 use crate::api::{Api, ContainerAccess};
 use crate::api_containers::ApiContainers;
-use crate::config::{Config, OnShutdown, Recover};
+use crate::config::{Config, LaunchSettings, OnShutdown, Recover};
 use crate::containerizer::{Containerizer, ContainerizerConfig, Privileges};
 use crate::effects::{self, Performer};
 use crate::error::RunError;
@@ -43,6 +44,7 @@ use crate::fetcher::Fetches;
 use crate::health::Checker;
 use crate::link::{Dialling, Link, Masters};
 use crate::log::AgentLog;
+use crate::networks::{Leader, Networks};
 use crate::prepare::secrets::{Folder, SecretClient, Secrets};
 use crate::prepare::{Hook, Preparer};
 use crate::runtimes::{Router, Runtimes, Standby};
@@ -129,6 +131,7 @@ async fn run_role(
         true => Masters::kept_in(config.masters.clone(), file.clone()),
         false => Masters::new(config.masters.clone()),
     };
+    let (opened, networks) = networks::open(&config, &host, bound.address)?.unzip();
     // Before the containerizer, whose bridges need the DNS server.
     let agent = AgentContext {
         address: host.address,
@@ -143,8 +146,11 @@ async fn run_role(
     };
     let services = meros_agent_services::start(config.services.clone(), agent).await;
 
+    let leader =
+        Leader { registration: masters.registration(), identities: membership.identities() };
+    let own = networks.as_ref().map(|it| it.networks.clone());
     let (containerizer, mut found, events) =
-        Containerizer::start(containers(&config, &work_dir, bound.address)).await?;
+        Containerizer::start(containers(&config, &work_dir, bound.address, own.clone())).await?;
     for factory in standby.needed(&found) {
         core.add_runtime(factory.kind());
         built_in_kinds.retain(|it| *it != factory.kind());
@@ -177,11 +183,12 @@ async fn run_role(
         &plugins,
         &containerizer,
     ));
-    let settings = Arc::new(config.launch_settings(socket));
+    let settings = LaunchSettings { networks: networks.clone(), ..config.launch_settings(socket) };
+    let settings = Arc::new(settings);
     let agent = RuntimeHost {
         instance: containerizer.instance().to_owned(),
         work_dir: work_dir.path().to_owned(),
-        networks: None,
+        networks: networks.clone().map(|it| it as _),
     };
     let factories = &plugins.container_runtimes;
     let started = Runtimes::start(factories, &agent, (&host, &settings), &tell);
@@ -209,6 +216,7 @@ async fn run_role(
     let existing = recovery::existing(&found, &expected);
     let (preparer, preparations) =
         Preparer::new(hooks, settings.additions.clone(), |it| existing.contains(it), tell.clone());
+    let opened = opened.map(|it| it.keeping_only(|it| existing.contains(it)));
     drop(existing);
     let link_done = CancellationToken::new();
     let link = link.fetching(FetchAhead::new(
@@ -273,11 +281,15 @@ async fn run_role(
         told,
         containerizer.clone(),
         checker_handle,
+        own,
         inbox.clone(),
     ));
     let mut upkeep = Upkeep::default();
     upkeep.spawn("health checks", |done| checker.run(done));
     upkeep.spawn("preparation", |done| preparer.run(done));
+    if let Some(opened) = opened {
+        upkeep.spawn("networks", |done| opened.run(leader, done));
+    }
     upkeep.spawn("oversubscription", |done| {
         oversubscription::run(config.oversubscription.clone(), inbox.clone(), done)
     });
@@ -323,6 +335,9 @@ async fn run_role(
         End::Kept | End::Failed(_) => containerizer.detach().await,
     }
     drop(containerizer);
+    if let Some(it) = networks {
+        it.networks.clone().close(matches!(end, End::Stopped(_))).await;
+    }
     if let Some(services) = services {
         services.stop(matches!(end, End::Stopped(_))).await;
     }
@@ -340,7 +355,12 @@ async fn run_role(
     }
 }
 
-fn containers(config: &Config, work_dir: &WorkDir, bound: SocketAddr) -> ContainerizerConfig {
+fn containers(
+    config: &Config,
+    work_dir: &WorkDir,
+    bound: SocketAddr,
+    networks: Option<Networks>,
+) -> ContainerizerConfig {
     ContainerizerConfig {
         launcher_args: config.launcher.args.clone(),
         recovery_timeout: config.recovery_timeout,
@@ -351,6 +371,7 @@ fn containers(config: &Config, work_dir: &WorkDir, bound: SocketAddr) -> Contain
         enforce_disk_quota: config.quota.enforced,
         publish_address: publish_address(bound),
         resolver: config.resolver.clone(),
+        networks,
         ..ContainerizerConfig::new(
             work_dir.path().to_owned(),
             config.launcher.exe.clone(),

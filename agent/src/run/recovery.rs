@@ -65,6 +65,7 @@ pub(super) fn runtime_features(
         (kinds.contains(&RuntimeKind::Mesos), "commands"),
         (runs_images(), "images"),
         (kinds.contains(&RuntimeKind::Docker), "docker"),
+        (config.networks.cluster_network, meros_namespaces::CLUSTER_NETWORK),
         (config.switch_user || !is_root, meros_namespaces::CONFINES),
         (config.containers.userns_remap.is_some() || !is_root, meros_namespaces::MAPS_ROOT),
     ];

@@ -72,6 +72,8 @@ impl Performer {
             Effect::Check(probe) => self.ask(pretend::Order::Look(member, Box::new(probe))),
             // A pretended container is gone with its end.
             Effect::Forget(_) => {}
+            // They join no network.
+            Effect::Readiness { .. } => {}
             // Pretended tasks write nothing.
             Effect::CreateVolume { .. } | Effect::DestroyVolume(_) => {}
             Effect::Reply(reply, view) => reply.send(*view),

@@ -54,7 +54,7 @@ impl Process {
     }
 
     /// Its namespace of a kind such as `user`, unless that is the agent's.
-    pub(super) fn own_namespace(&self, kind: &str) -> io::Result<Option<File>> {
+    pub(crate) fn own_namespace(&self, kind: &str) -> io::Result<Option<File>> {
         // The kernel may lack the kind.
         let Ok(ours) = fs::metadata(format!("/proc/self/ns/{kind}")) else { return Ok(None) };
         let namespace = File::open(self.path(&format!("ns/{kind}")))?;
@@ -69,7 +69,7 @@ impl Process {
         Ok(value.unwrap_or_default().split_whitespace().map(str::to_owned).collect())
     }
 
-    pub(super) fn read(&self, name: &str) -> io::Result<String> {
+    pub(crate) fn read(&self, name: &str) -> io::Result<String> {
         self.checked(String::from_utf8_lossy(&fs::read(self.path(name))?).into_owned())
     }
 

@@ -44,8 +44,10 @@ impl RunningTask<'_> {
         let own = addresses.filter(|it| !endpoint.host_addresses.iter().any(|host| host == it));
         let own = own.filter(|it| it.parse::<std::net::IpAddr>().is_ok());
         endpoint.container_addresses = own.map(str::to_owned).collect();
+        endpoint.container_addresses.dedup();
         let has_container = !endpoint.container_addresses.is_empty();
-        endpoint.host_local_network = has_container && self.is_on_default_bridge();
+        endpoint.host_local_network =
+            has_container && (self.is_on_default_bridge() || self.is_in_cluster_network());
 
         let numbers = self.ports.numbers().filter_map(|number| u16::try_from(number).ok());
         endpoint.resource_ports = numbers.take(PORTS_MAX).map(u32::from).collect();
@@ -146,6 +148,11 @@ impl RunningTask<'_> {
         }
     }
 
+    /// Hosts without a member of its networks have no route to it.
+    fn is_in_cluster_network(&self) -> bool {
+        self.networks().any(|it| label(&it.labels, meros_proto::labels::CLUSTER_NETWORK).is_some())
+    }
+
     fn containers(&self) -> impl Iterator<Item = &v1::ContainerInfo> + Clone {
         let of_executor = self.info.executor.iter().flat_map(|it| it.container.as_deref());
         self.info.container.as_deref().into_iter().chain(of_executor)
@@ -216,6 +223,18 @@ mod tests {
             let port = &endpoint.ports[0];
             assert_eq!((port.host_port, port.container_port), expected, "{number}");
             assert_eq!(endpoint.host_local_network, address != "192.0.2.1");
+        }
+    }
+
+    #[test]
+    fn other_hosts_reach_a_member_of_the_clusters_networks_by_its_host_ports() {
+        let info = json!({"container": {"docker": {"network": "USER"}}});
+        for (key, is_local) in [(meros_proto::labels::CLUSTER_NETWORK, true), ("other", false)] {
+            let network = json!({"name": "a", "labels": labels(key, "true"), "ip_addresses": [{"ip_address": "10.0.0.2"}]});
+            let status = json!({"container_status": {"network_infos": [network, network]}});
+            let endpoint = endpoint(&info, &status, None);
+            assert_eq!(endpoint.container_addresses, ["10.0.0.2"]);
+            assert_eq!(endpoint.host_local_network, is_local);
         }
     }
 

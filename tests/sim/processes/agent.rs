@@ -414,6 +414,8 @@ impl AgentProcess {
                 }
                 self.launcher.forget(&container);
             }
+            // Its containers join no network.
+            Effect::Readiness { .. } => {}
             Effect::CreateVolume { .. } => kernel.counts.add("a volume was created"),
             Effect::DestroyVolume(_) => kernel.counts.add("a volume was destroyed"),
             Effect::Reply(reply, view) => reply.send(*view),

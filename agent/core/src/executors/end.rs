@@ -121,6 +121,7 @@ impl Agent {
             ContainerEvent::Prepared => self.executor_prepared(now, key, out),
             // Executors are reached by no address: they call the agent.
             ContainerEvent::Connected { .. } | ContainerEvent::ImageCheck(_) => {}
+            ContainerEvent::Joined { address } => executor.address = Some(address),
             ContainerEvent::Started { pid } => self.executor_started(now, key, pid, out),
             ContainerEvent::UpdateFailed { message } => {
                 warn(out, format!("executor {key} can't have what its tasks need: {message}"));

@@ -58,6 +58,8 @@ pub(crate) struct Executor {
     pub(crate) stage: Stage,
     /// Its container's first process, once that runs.
     pub(crate) pid: Option<u32>,
+    /// Its container's in the cluster's networks.
+    pub(crate) address: Option<std::net::IpAddr>,
     /// Over which a custom one hears events, while it does.
     pub(crate) stream: Option<u64>,
     /// Its live tasks.
@@ -112,6 +114,7 @@ impl Executor {
             container,
             stage,
             pid: None,
+            address: None,
             stream: None,
             tasks: BTreeSet::new(),
             queue: Vec::new(),

@@ -7,8 +7,11 @@ use meros_agent_core::executors::talk::ToExecutor as Event;
 use meros_agent_core::exit::Exit;
 use meros_agent_core::input::{ContainerEvent, Found, FromMaster, Input, Room};
 use meros_agent_core::task::TaskKey;
+use meros_proto::containers::{Capabilities, Feature, RuntimeKind};
+use meros_proto::v1;
 use meros_proto::v1::TaskState::*;
 use meros_proto::v1::task_status::Reason;
+use meros_proto::wire::{self, Encoding};
 
 use crate::bench::{Bench, SECOND};
 use crate::executor::{custom, executor_key, executor_tasks, order_with, said, uuid};
@@ -38,6 +41,39 @@ fn a_task_waits_for_its_executor_and_is_what_that_says_it_is() {
     let heard = bench.acknowledge_all();
     let heard: Vec<_> = heard.iter().map(|u| (u.update.status.state, u.update.uuid)).collect();
     assert_eq!(heard, [(TaskRunning, uuid(1)), (TaskFinished, uuid(2))]);
+}
+
+#[test]
+fn an_executor_in_the_clusters_networks_gives_its_tasks_its_address_and_is_ready_with_them() {
+    let mut bench = Bench::registered();
+    let named = |name: &str| v1::NetworkInfo { name: Some(name.to_owned()), ..Default::default() };
+    let info = v1::ContainerInfo {
+        r#type: Some(v1::container_info::Type::Mesos.into()),
+        network_infos: vec![named("a"), named("b")],
+        ..Default::default()
+    };
+    let capabilities = Capabilities([Feature::Networks].into());
+    bench.tell(Input::Capabilities { runtime: RuntimeKind::Mesos, capabilities });
+    let executor = v1::ExecutorInfo { container: Some(Box::new(info)), ..custom() };
+    bench.run_in(executor, &["a"], false, false);
+    let container = bench.launched_executor();
+    let joined = ContainerEvent::Joined { address: [10, 0, 0, 2].into() };
+    bench.tell(Input::Container(container.clone(), joined));
+    bench.start(&container);
+    assert_eq!(bench.subscribe(1, &[], &[]), Ok(()));
+    for (number, state) in [(1, TaskStarting), (2, TaskRunning), (3, TaskFinished)] {
+        bench.say(said("a", state, number)).expect("it is subscribed");
+        let more = bench.acknowledge_all().remove(0).update.status.more.clone().expect("a network");
+        let status: v1::TaskStatus = wire::decode(Encoding::Protobuf, &more).expect("a status");
+        let networks = status.container_status.expect("a container").network_infos;
+        let shown = networks.iter().map(|it| (it.name(), it.ip_addresses[0].ip_address()));
+        assert_eq!(Vec::from_iter(shown), [("a", "10.0.0.2"), ("b", "10.0.0.2")]);
+        let ready = bench.effects().into_iter().rev().find_map(|it| match it {
+            Effect::Readiness { container: own, is_ready } if own == container => Some(is_ready),
+            _ => None,
+        });
+        assert_eq!(ready, Some(state == TaskRunning), "{state:?}");
+    }
 }
 
 #[test]

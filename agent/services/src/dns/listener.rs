@@ -1,7 +1,7 @@
 //! DNS over UDP and TCP on one address.
 
 use std::collections::HashMap;
-use std::net::UdpSocket;
+use std::net::{IpAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,6 +13,7 @@ use ipnet::Ipv4Net;
 use nix::sys::socket::{MsgFlags, Shutdown, SockaddrIn, recvfrom, sendto, shutdown};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -33,6 +34,8 @@ const ROTATIONS_MAX: usize = 16;
 pub(super) struct Server {
     pub(super) zones: Zones,
     forwarder: Forwarder,
+    /// This host's in the cluster's networks.
+    pub(super) subnets: watch::Sender<Vec<Ipv4Net>>,
 }
 
 /// A blocking socket with a thread of its own. In the runtime, each datagram would also wake an idle worker.
@@ -60,7 +63,12 @@ struct Rotations {
 
 impl Server {
     pub(super) fn new(zones: Zones, forwarder: Forwarder) -> Self {
-        Self { zones, forwarder }
+        Self { zones, forwarder, subnets: watch::Sender::default() }
+    }
+
+    fn answers(&self, clients: &mut LocalClients, client: IpAddr) -> bool {
+        let is_member = |it: &Ipv4Net| ipnet::IpNet::from(*it).contains(&client);
+        self.subnets.borrow().iter().any(is_member) || clients.contains(client)
     }
 
     async fn respond(&self, query: &Message, bytes: &[u8], transport: Transport) -> Vec<u8> {
@@ -116,7 +124,7 @@ fn serve_udp(server: &Arc<Server>, udp: &Arc<Datagrams>, own: Ipv4Net) {
     while let Some((length, client)) = udp.receive(&mut buffer) {
         let bytes = &buffer[..length];
         let send = |response: &[u8]| udp.send(response, client);
-        let is_allowed = clients.contains(client.ip().into());
+        let is_allowed = server.answers(&mut clients, client.ip().into());
         cache.expire(server.zones.generation());
         if is_allowed && let Some(response) = cache.get(bytes) {
             send(response);
@@ -152,7 +160,7 @@ async fn serve_tcp(server: &Arc<Server>, listener: TcpListener, own: Ipv4Net) {
         tokio::select! {
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, client)) => _ = connections.spawn(converse(Arc::clone(server), stream, clients.contains(client.ip()))),
+                Ok((stream, client)) => _ = connections.spawn(converse(Arc::clone(server), stream, server.answers(&mut clients, client.ip()))),
                 Err(_) => sleep(ACCEPT_PAUSE).await,
             },
         }

@@ -65,6 +65,12 @@ impl Resolver {
         sockets.for_tasks(gateway.addr())
     }
 
+    /// The same for the members of the cluster's networks, which are in this host's `subnets`.
+    pub fn on_cluster_network(&self, gateway: Ipv4Addr, subnets: Vec<Ipv4Net>) -> Option<Ipv4Addr> {
+        self.lock().as_ref()?.server.subnets.send_replace(subnets);
+        self.on_bridge(gateway.into())
+    }
+
     /// The same for Docker's bridge.
     pub fn on_docker_bridge(&self) -> Option<Ipv4Addr> {
         let name = self.lock().as_ref()?.flags.docker_bridge.clone();

@@ -16,11 +16,11 @@ use crate::containerizer::live::lock;
 pub(crate) const INIT_PATH: &str = "/dev/init";
 
 #[derive(Debug, Default)]
-pub(super) struct Init {
+pub(crate) struct InitProgram {
     is_installed: Mutex<bool>,
 }
 
-impl Isolator for Init {
+impl Isolator for InitProgram {
     fn prepare(&self, container: &Container<'_>, plan: &mut Plan) -> Result<(), String> {
         // As in Docker, a shared PID namespace keeps the first process that it has.
         if !container.request.init || plan.setup.new_namespaces & libc::CLONE_NEWPID == 0 {
@@ -36,9 +36,9 @@ impl Isolator for Init {
     }
 }
 
-impl Init {
+impl InitProgram {
     /// Running containers keep the file of an earlier agent.
-    fn install(&self, file: &Path) -> io::Result<()> {
+    pub(crate) fn install(&self, file: &Path) -> io::Result<()> {
         let mut is_installed = lock(&self.is_installed);
         if INIT_PROGRAM.is_empty() {
             return Err(io::Error::other("it exists only for amd64 and arm64"));

@@ -24,7 +24,7 @@ pub(crate) fn all(
         Box::new(ipc::Ipc),
         Box::new(name_files::NameFiles),
         Box::new(kernel_settings::KernelSettings),
-        Box::new(init::Init::default()),
+        Box::new(init::InitProgram::default()),
         Box::new(devices::Devices::default()),
         Box::new(stdio::Stdio),
         Box::new(volumes::Volumes),

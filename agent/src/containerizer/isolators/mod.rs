@@ -33,10 +33,12 @@ mod stdio;
 
 pub(crate) use cgroups::{Cgroups, Outcome, Remains, Sharing};
 pub(super) use init::INIT_PATH;
+pub(crate) use init::InitProgram;
 pub(crate) use isolator::fd_path;
 pub(super) use isolator::{Container, Isolator, Plan, c_text};
 pub(super) use list::all;
+pub(crate) use name_files::default_hostname;
 pub(super) use name_files::hostname_of;
-pub(crate) use network::PortProxy;
+pub(crate) use network::{PortProxy, measure as measure_network};
 pub(crate) use privileges::Privileges;
 pub(super) use stdio::{open_terminal, resize_terminal};

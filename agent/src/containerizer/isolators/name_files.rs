@@ -8,6 +8,7 @@ use std::{fs, io};
 
 use meros_images::small_file;
 use meros_launcher::setup::{Missing, MountSource, SetupStep};
+use meros_proto::ids::ContainerId;
 
 use super::isolator::{Container, Isolator, Plan, c_text};
 use crate::containerizer::request::Network;
@@ -81,9 +82,14 @@ pub(crate) fn hostname_of(container: &Container<'_>) -> String {
 
 fn own_hostname<'a>(container: &Container<'a>) -> Option<&'a str> {
     let request = container.request;
-    let id = container.spec.container.as_str().rsplit('.').next().map(|id| &id[..id.len().min(63)]);
     let needs_one = request.network != Network::Inherited && !request.shares_hostname;
-    request.hostname.as_deref().or(id.filter(|_| needs_one))
+    request.hostname.as_deref().or(needs_one.then(|| default_hostname(&container.spec.container)))
+}
+
+/// Of a container with a network of its own.
+pub(crate) fn default_hostname(container: &ContainerId) -> &str {
+    let id = container.as_str().rsplit('.').next().unwrap_or_default();
+    &id[..id.len().min(63)]
 }
 
 fn own_file(directory: Option<&Path>, name: &str) -> Option<PathBuf> {

@@ -3,14 +3,15 @@
 use meros_images::{Credentials, ImageName, PullRequest};
 use meros_plugin_api::container_runtime::TerminalSize;
 use meros_proto::containers::DEFAULT_BRIDGE;
-use meros_proto::v1;
 use meros_proto::v1::container_info::docker_info::Network as DockerNetwork;
 use meros_proto::v1::container_info::{DockerInfo, Type};
 use meros_proto::v1::linux_info::IpcMode;
+use meros_proto::{networks, v1};
 
 use super::types::{Network, PortMapping, Request, VolumeSource};
 use super::{options, volumes};
 use crate::containerizer::spec::LaunchSpec;
+use crate::networks::Wish;
 
 const VOLUMES_MAX: usize = 256;
 const PORTS_MAX: usize = 1024;
@@ -91,6 +92,29 @@ impl Request {
     }
 }
 
+impl Network {
+    /// `None` if it names no network.
+    pub(crate) fn wish(&self) -> Option<Wish> {
+        let Self::Named { names, address, ports } = self else { return None };
+        let port = |it: &PortMapping| networks::PortMapping {
+            host_port: it.host.into(),
+            container_port: it.container.into(),
+            udp: it.udp,
+        };
+        let ports = ports.iter().map(port).collect();
+        Some(Wish { networks: names.clone(), address: *address, ports, hostname: None })
+    }
+}
+
+/// The networks and ports of a container that another runtime starts. The rest of it isn't checked.
+///
+/// # Errors
+/// For the user.
+pub(crate) fn wish_of(spec: &LaunchSpec) -> Result<Wish, String> {
+    let read = spec.info.as_ref().map(|info| network(info, info.docker.as_ref(), spec));
+    Ok(read.transpose()?.and_then(|it| it.wish()).unwrap_or_default())
+}
+
 /// The images of a container and of its volumes. The rest of `info` isn't checked.
 ///
 /// # Errors
@@ -141,13 +165,12 @@ fn network(
     docker: Option<&DockerInfo>,
     spec: &LaunchSpec,
 ) -> Result<Network, String> {
-    let mut asked =
-        info.network_infos.iter().filter(|it| it.name.is_some() || !it.port_mappings.is_empty());
-    let (first, second) = (asked.next(), asked.next());
+    let asked =
+        || info.network_infos.iter().filter(|it| it.name.is_some() || !it.port_mappings.is_empty());
     let of_docker = docker.iter().flat_map(|it| &it.port_mappings);
     let mut mappings: Vec<_> =
         of_docker.map(|it| (it.host_port(), it.container_port(), it.protocol())).collect();
-    let name = match (docker.map(DockerInfo::network), first) {
+    let mut names = match (docker.map(DockerInfo::network), asked().next()) {
         (Some(DockerNetwork::Host | DockerNetwork::None), _) if !mappings.is_empty() => {
             return Err(
                 "Port mappings are only supported for bridge and user-defined networks".to_owned()
@@ -155,14 +178,15 @@ fn network(
         }
         (Some(DockerNetwork::Host), _) | (None, None) => return Ok(Network::Inherited),
         (Some(DockerNetwork::None), _) => return Ok(Network::LoopbackOnly),
-        _ if second.is_some() => return Err("a container can join only one network".to_owned()),
-        (Some(DockerNetwork::Bridge), _) => None,
-        _ => first.and_then(|it| it.name.as_deref()),
+        (Some(DockerNetwork::Bridge), _) => asked().map(|_| DEFAULT_BRIDGE).collect(),
+        _ => Vec::from_iter(asked().map(|it| it.name.as_deref().unwrap_or(DEFAULT_BRIDGE))),
     };
+    if names.is_empty() {
+        names.push(DEFAULT_BRIDGE);
+    }
     if mappings.is_empty() {
         mappings.extend(
-            first
-                .iter()
+            asked()
                 .flat_map(|it| &it.port_mappings)
                 .map(|it| (it.host_port(), it.container_port(), it.protocol())),
         );
@@ -170,10 +194,9 @@ fn network(
     if mappings.len() > PORTS_MAX {
         return Err(format!("a container can publish at most {PORTS_MAX} ports"));
     }
-    let address =
-        first.iter().flat_map(|it| &it.ip_addresses).find_map(|it| it.ip_address.as_ref());
-    Ok(Network::Bridge {
-        name: name.unwrap_or(DEFAULT_BRIDGE).to_owned(),
+    let address = asked().flat_map(|it| &it.ip_addresses).find_map(|it| it.ip_address.as_ref());
+    Ok(Network::Named {
+        names: names.into_iter().map(str::to_owned).collect(),
         address: address
             .map(|it| it.parse().map_err(|_| format!("{it:?} is not an IPv4 address")))
             .transpose()?,

@@ -8,5 +8,6 @@ mod types;
 mod volumes;
 
 pub(super) use info::images_of;
+pub(crate) use info::wish_of;
 pub(super) use types::{IoLimit, Network, PortMapping, Request, Volume, VolumeSource};
 pub(super) use volumes::shared_directories;

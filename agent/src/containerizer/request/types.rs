@@ -8,6 +8,8 @@ use meros_images::PullRequest;
 use meros_plugin_api::container_runtime::TerminalSize;
 use meros_proto::v1;
 
+use crate::networks::Attachment;
+
 #[derive(Debug, Default)]
 pub(crate) struct Request {
     /// Of type DOCKER, whose command and volumes follow other rules.
@@ -64,11 +66,13 @@ pub(crate) enum Network {
     #[default]
     Inherited,
     LoopbackOnly,
-    Bridge {
-        name: String,
+    /// A network of the host, or those of the cluster before it is admitted to them.
+    Named {
+        names: Vec<String>,
         address: Option<Ipv4Addr>,
         ports: Vec<PortMapping>,
     },
+    Cluster(Attachment),
 }
 
 #[derive(Debug)]

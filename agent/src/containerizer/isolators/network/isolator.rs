@@ -20,6 +20,7 @@ use crate::containerizer::isolators::privileges::Privileges;
 use crate::containerizer::live::{LiveContainer, lock};
 use crate::containerizer::request::{Network, PortMapping};
 use crate::containerizer::state::State;
+use crate::networks::Attachment;
 
 #[derive(Debug)]
 pub(crate) struct Networks {
@@ -86,6 +87,25 @@ impl Networks {
         self.proxy(container.live, &plan.state)
     }
 
+    /// The agent releases the address, since both runtimes have members.
+    fn connect_member(
+        &self,
+        container: &Container<'_>,
+        plan: &mut Plan,
+        Attachment { place, networks }: &Attachment,
+    ) -> io::Result<()> {
+        let cluster = container.config.networks.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        let namespace = namespace::create()?;
+        cluster.connect(place.address, namespace.as_fd())?;
+        let namespace = plan.pass(namespace);
+        plan.setup.steps.push(SetupStep::EnterNetwork(namespace));
+        plan.state.namespaces |= libc::CLONE_NEWNET;
+        plan.state.networks.clone_from(networks);
+        (plan.state.address, plan.state.gateway) = (Some(place.address), Some(place.gateway));
+        (plan.gateway, plan.name_server) = (Some(place.gateway), place.name_server);
+        Ok(())
+    }
+
     fn proxy(&self, live: &Arc<LiveContainer>, state: &State) -> io::Result<()> {
         for PortMapping { host, container, udp } in state.ports.iter().filter(|_| state.is_proxied)
         {
@@ -113,7 +133,12 @@ impl Isolator for Networks {
                 plan.state.address = container.parent.and_then(|(_, parent)| parent.address);
                 let of_parent =
                     container.parent.and_then(|(_, it)| self.bridges.get(it.bridge.as_ref()?));
-                plan.gateway = of_parent.and_then(|it| Some(lock(it).gateway()?.addr()));
+                if let Some((_, parent)) = container.parent {
+                    plan.state.networks.clone_from(&parent.networks);
+                    plan.state.gateway = parent.gateway;
+                }
+                let of_bridge = of_parent.and_then(|it| Some(lock(it).gateway()?.addr()));
+                plan.gateway = of_bridge.or(plan.state.gateway);
                 let is_on_host = plan.state.namespaces & libc::CLONE_NEWNET == 0;
                 if is_on_host && container.spec.exec().is_none() {
                     self.resolver.private_ports().close_for_launch(&container.spec.ports)?;
@@ -121,7 +146,15 @@ impl Isolator for Networks {
                 return Ok(());
             }
             Network::LoopbackOnly => plan.create_namespace(libc::CLONE_NEWNET),
-            Network::Bridge { name, address, ports } => {
+            Network::Cluster(attachment) => {
+                self.connect_member(container, plan, attachment).map_err(|error| {
+                    format!("join the network {}: {error}", attachment.networks.join(", "))
+                })?;
+            }
+            Network::Named { names, address, ports } => {
+                let [name] = &names[..] else {
+                    return Err("a container can join only one network of its host".to_owned());
+                };
                 plan.state.ports.clone_from(ports);
                 self.connect(container, plan, name, *address)
                     .map_err(|error| format!("join the network {name:?}: {error}"))?;

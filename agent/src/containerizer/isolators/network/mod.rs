@@ -13,4 +13,4 @@ mod statistics;
 
 pub(super) use isolator::Networks;
 pub(crate) use proxy::PortProxy;
-pub(super) use statistics::measure;
+pub(crate) use statistics::measure;

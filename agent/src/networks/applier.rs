@@ -1,0 +1,248 @@
+//! Carries the ledger's batches out. What arrives during one is the next one's input.
+
+use std::collections::HashMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_agent_network::gateway;
+use meros_agent_services::Resolver;
+use meros_networks::{Change, View, net_of};
+use meros_proto::ids::ContainerId;
+use meros_proto::networks::{Condition, Member, Report};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::handle::{Place, Shared};
+use super::journal::Journal;
+use super::ledger::{Batch, Ledger};
+use super::stream::Event;
+use crate::containerizer::lock;
+
+const BATCH_MAX: usize = 256;
+/// Between attempts after an error of the kernel or the disk.
+const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(3);
+/// Examining the host asks for all of its peers, so not each batch does. The leader's heartbeat ensures a later one.
+const CONDITION_INTERVAL: Duration = Duration::from_secs(1);
+
+type Answer = oneshot::Sender<Result<Place, String>>;
+
+#[derive(Debug)]
+pub(super) enum Order {
+    Attach(ContainerId, Box<Member>, Answer),
+    Release(ContainerId),
+    SetReady(ContainerId, bool),
+    /// Another program has changed what we put into the kernel.
+    Repair,
+}
+
+/// All its methods but `run` block.
+pub(super) struct Applier {
+    pub(super) ledger: Ledger,
+    journal: Journal,
+    shared: Arc<Shared>,
+    resolver: Resolver,
+    key_rotation: Duration,
+    reports: Option<mpsc::UnboundedSender<Report>>,
+    answers: HashMap<ContainerId, Answer>,
+    /// What the leader was told last.
+    condition: Condition,
+    examined: Instant,
+    name_server: Option<Ipv4Addr>,
+    needs_repair: bool,
+    /// Why the last batch failed.
+    problem: Option<String>,
+    pause: Duration,
+}
+
+impl Applier {
+    pub(super) fn new(
+        (journal, ledger): (Journal, Ledger),
+        shared: Arc<Shared>,
+        resolver: Resolver,
+        key_rotation: Duration,
+    ) -> Self {
+        Self {
+            ledger,
+            journal,
+            shared,
+            resolver,
+            key_rotation,
+            reports: None,
+            answers: HashMap::new(),
+            condition: Condition::default(),
+            examined: Instant::now(),
+            name_server: None,
+            needs_repair: true,
+            problem: None,
+            pause: RETRY_MIN,
+        }
+    }
+
+    /// Works until `done`.
+    pub(super) async fn run(
+        mut self: Box<Self>,
+        mut ordered: mpsc::UnboundedReceiver<Order>,
+        mut heard: mpsc::Receiver<Event>,
+        done: CancellationToken,
+    ) {
+        let (mut orders, mut events) = (Vec::new(), Vec::new());
+        loop {
+            let batch = (std::mem::take(&mut orders), std::mem::take(&mut events));
+            let step = spawn_blocking(move || (self.step(batch.0, batch.1), self));
+            // An error is a panic, which was printed. Starts fail from then on.
+            let Ok((wait, applier)) = step.await else { return };
+            self = applier;
+            let due = wait.and_then(|it| Instant::now().checked_add(it));
+            tokio::select! {
+                1.. = ordered.recv_many(&mut orders, BATCH_MAX) => {}
+                1.. = heard.recv_many(&mut events, BATCH_MAX) => {}
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+                () = done.cancelled() => return,
+            }
+            orders.extend(std::iter::from_fn(|| ordered.try_recv().ok()).take(BATCH_MAX));
+            events.extend(std::iter::from_fn(|| heard.try_recv().ok()).take(BATCH_MAX));
+        }
+    }
+
+    /// Returns the time after which it is to be called even without input.
+    fn step(&mut self, orders: Vec<Order>, events: Vec<Event>) -> Option<Duration> {
+        orders.into_iter().for_each(|it| self.take_order(it));
+        events.into_iter().for_each(|it| self.take_event(it));
+        let (mut report, shared) = (Report::default(), Arc::clone(&self.shared));
+        let rotated = self.describe_host(&mut report);
+        let mut batch = self.ledger.take_batch(report);
+        let outcome = self.carry_out(&mut batch);
+        let failure = outcome.as_ref().err().cloned().or_else(|| self.missing_tunnel(&batch));
+        self.note_problem(outcome.and(rotated).err());
+        self.publish(&batch.changes);
+        for (container, why) in batch.refusals {
+            warn!(container, why, "the master doesn't admit a running container to its networks");
+        }
+        let gateway = gateway(self.ledger.view().assignment()).unwrap_or(Ipv4Addr::UNSPECIFIED);
+        for (container, address) in batch.answers {
+            let address = address.and_then(|it| failure.clone().map_or(Ok(it), Err));
+            let place =
+                address.map(|address| Place { address, gateway, name_server: self.name_server });
+            // Fails if the start was given up.
+            self.answers.remove(&container).map(|it| it.send(place));
+        }
+        match &self.problem {
+            Some(_) => Some(self.pause),
+            None if !self.ledger.is_current() => None,
+            None => {
+                shared.with_kernel(|it| Ok(self.key_rotation.saturating_sub(it.key_age()))).ok()
+            }
+        }
+    }
+
+    fn take_order(&mut self, order: Order) {
+        match order {
+            Order::Attach(container, member, answer) => {
+                self.answers.insert(container.clone(), answer);
+                self.ledger.attach(container, *member);
+            }
+            Order::Release(container) => {
+                self.answers.remove(&container);
+                self.ledger.release(&container);
+            }
+            Order::SetReady(container, is_ready) => self.ledger.set_ready(&container, is_ready),
+            Order::Repair => self.needs_repair = true,
+        }
+    }
+
+    fn take_event(&mut self, event: Event) {
+        match event {
+            Event::Opened(host, reports) => {
+                self.reports = Some(reports);
+                self.ledger.open(host);
+            }
+            Event::Update(update) => {
+                self.ledger.take_update(*update);
+                if self.ledger.is_current() && lock(&self.shared.outage).take().is_some() {
+                    info!("joined the cluster's networks");
+                }
+            }
+            Event::Closed(why) => {
+                self.reports = None;
+                self.ledger.close();
+                if lock(&self.shared.outage).replace(why.clone()).as_ref() != Some(&why) {
+                    info!(why, "no news of the cluster's networks; keeping their last state");
+                }
+            }
+        }
+    }
+
+    /// Replaces the key only while a leader can tell the other hosts.
+    fn describe_host(&mut self, report: &mut Report) -> Result<(), String> {
+        let described = self.shared.with_kernel(|kernel| {
+            let is_due = self.ledger.is_current() && kernel.key_age() >= self.key_rotation;
+            let rotated = if is_due { kernel.rotate_key() } else { Ok(()) };
+            report.tunnel = (is_due || self.ledger.starts_over()).then(|| kernel.tunnel());
+            if self.ledger.starts_over() || self.examined.elapsed() >= CONDITION_INTERVAL {
+                let mut condition = kernel.condition();
+                condition.problems.extend(self.problem.clone());
+                if condition != self.condition || self.ledger.starts_over() {
+                    report.condition = Some(condition.clone());
+                }
+                (self.condition, self.examined) = (condition, Instant::now());
+            }
+            rotated
+        });
+        described.map_err(|error| format!("replace the tunnel's key: {error}"))
+    }
+
+    /// Rights are withdrawn even if the journal can't be written.
+    fn carry_out(&mut self, batch: &mut Batch) -> Result<(), String> {
+        let recorded = self.journal.append(&batch.entry, || self.ledger.snapshot());
+        let view = self.ledger.view();
+        let applied = self.shared.with_kernel(|kernel| {
+            let disconnected = batch.released.iter().try_for_each(|it| kernel.disconnect(*it));
+            if let Some((reports, report)) = self.reports.as_ref().zip(batch.report.take()) {
+                // The stream has ended, and the next one begins with everything.
+                let _ = reports.send(report);
+            }
+            disconnected.and(match self.needs_repair {
+                true => kernel.reconcile(view),
+                false if batch.changes.is_empty() => Ok(()),
+                false => kernel.apply(view, &batch.changes),
+            })
+        });
+        self.needs_repair = applied.is_err();
+        applied.map_err(|error| format!("set up this host's network: {error}"))?;
+        recorded.map_err(|error| format!("record this host's network: {error}"))
+    }
+
+    /// Why the batch's starts couldn't reach the members on other hosts. A lone host needs no tunnel.
+    fn missing_tunnel(&self, batch: &Batch) -> Option<String> {
+        let is_needed = !batch.answers.is_empty() && !self.ledger.view().peers().is_empty();
+        let problems = self.shared.with_kernel(|kernel| {
+            Ok((is_needed && !kernel.has_tunnel()).then(|| kernel.condition().problems.join(" ")))
+        });
+        problems.ok().flatten()
+    }
+
+    fn note_problem(&mut self, problem: Option<String>) {
+        if let Some(error) = problem.as_ref().filter(|_| problem != self.problem) {
+            warn!(error, "the cluster's networks are not up to date here; trying again");
+        }
+        self.pause = if problem.is_some() { (self.pause * 2).min(RETRY_MAX) } else { RETRY_MIN };
+        self.problem = problem;
+    }
+
+    /// Passes the view on to the DNS server.
+    fn publish(&mut self, changes: &[Change]) {
+        let view: &View = self.ledger.view();
+        // The gateway is on the host only after a reconciliation.
+        if let Some(gateway) = gateway(view.assignment())
+            && (changes.contains(&Change::Assignment) || self.name_server.is_none())
+        {
+            let subnets = view.assignment().subnets.iter().filter_map(net_of).collect();
+            self.name_server = self.resolver.on_cluster_network(gateway, subnets);
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! This host's part of the cluster's networks: addresses for its containers, and their rules in the kernel.
+//!
+//! Start at [`Networks`], which both runtimes ask to admit an [`Applicant`]. The `ledger` decides, the `applier` takes
+//! each batch of its decisions to the `journal`, the leader's `stream` and the kernel. `daemon` adapts that to Docker.
+//!
+//! Invariant: a container gets its link only after the leader has acknowledged it, and after all that the leader
+//! sent before is in the journal and in the kernel. A restarted agent therefore never knows less than a running
+//! container relies on.
+
+mod applicant;
+mod flags;
+mod handle;
+
+mod applier;
+mod journal;
+mod ledger;
+mod stream;
+
+mod daemon;
+
+pub use applicant::Applicant;
+pub(crate) use applicant::Wish;
+pub(crate) use daemon::DaemonNetworks;
+pub use flags::Flags;
+pub use handle::Networks;
+pub(crate) use handle::{Attachment, Opened};
+pub(crate) use stream::Leader;
