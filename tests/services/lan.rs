@@ -196,6 +196,11 @@ impl Lan {
 
     /// Checks that agents that leave take their rules along, and logged no other warnings than these.
     pub(crate) async fn stop(self, allowed: &[&str]) {
+        self.stop_checking(allowed, || {}).await;
+    }
+
+    /// The same with a further check of what they have left.
+    pub(crate) async fn stop_checking(self, allowed: &[&str], check: impl FnOnce()) {
         self.marathon.api.send(Method::DELETE, "/v2/groups?force=true", "").await.expect(200);
         for agent in self.agents {
             agent.role.stop_allowing(&[AWAY, allowed].concat()).await;
@@ -203,6 +208,7 @@ impl Lan {
         for host in &self.hosts {
             assert_eq!(host.shell("nft list ruleset | grep -e meros -e accept$ || true"), "");
         }
+        check();
     }
 }
 
@@ -282,6 +288,16 @@ impl Host {
         self.shell(&format!("ip address add {subnet}.1/24 dev {device}; ip link set {device} up"));
         other.shell(&format!("ip link set eth0 up; ip address add {subnet}.2/24 dev eth0; ip route add default via {subnet}.1"));
         other
+    }
+
+    /// A container's network.
+    pub(crate) fn of_process(address: Ipv4Addr, pid: u64) -> Self {
+        Self { address, namespace: format!("/proc/{pid}/ns/net") }
+    }
+
+    /// Kills the process that [`Host::of_process`] was given.
+    pub(crate) fn kill_process(&self) {
+        shell(&format!("kill -KILL {}", self.namespace.split('/').nth(2).expect("a number")));
     }
 
     /// Runs `work` on a thread in this host's network.

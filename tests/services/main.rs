@@ -24,6 +24,7 @@ mod wait;
 
 mod clients;
 mod lan;
+mod members;
 mod upstream;
 
 mod balancing;
@@ -32,5 +33,7 @@ mod dead_host;
 mod faults;
 mod forwarding;
 mod names;
+mod networks;
+mod networks_faults;
 mod private_ports;
 mod taken_ports;

@@ -1,0 +1,107 @@
+//! The cluster's networks while agents, masters and rules are lost.
+
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::cluster::registered;
+use crate::http::list;
+use crate::lan::{HUB, Plan};
+use crate::members::{self, app, member, run};
+use crate::wait::until;
+
+const NETWORKS: [(&str, bool); 2] = [("front", false), ("back", false)];
+
+#[tokio::test]
+async fn traffic_and_isolation_outlast_agents_masters_and_a_flush() {
+    let Some(mut lan) = members::start(Plan { agents: 2, ..Plan::default() }, &NETWORKS).await
+    else {
+        return;
+    };
+    let [near, far] = &lan.hosts.clone()[..] else { unreachable!() };
+    let web = run(&lan, &app("/web", near, &["front"])).await;
+    let api = run(&lan, &app("/api", far, &["front", "back"])).await;
+    let db = run(&lan, &app("/db", near, &["back"])).await;
+    let mut brief = app("/brief", near, &["front"]);
+    brief["labels"] = json!({"MEROS_RESTART": "never"});
+    let brief = run(&lan, &brief).await;
+    let check = async || {
+        web.reaches(&api, 81).await;
+        api.reaches(&db, 81).await;
+        assert!(!web.connects(db.at(81)));
+    };
+    near.shell("nft flush ruleset");
+    check().await;
+
+    let (meros, second) = (env!("CARGO_BIN_EXE_meros"), lan.home.join("second"));
+    let line = format!(
+        "{meros} agent --master {HUB}:5050 --ip {} --port 0 --no-dns --load-balancer none",
+        near.address
+    );
+    let refusal = near.shell(&format!("! {line} --work-dir {second} --cluster-network 2>&1"));
+    assert!(refusal.contains("another agent of this host"), "{refusal}");
+
+    lan.masters[0].kill().await;
+    lan.agents[0].kill().await;
+    check().await;
+    near.shell("nft flush ruleset");
+    assert!(!web.connects(db.at(81)) && !web.connects(api.at(81)), "no rules, no traffic");
+    brief.network.kill_process();
+    lan.agents[0].start_again(&lan.home).await;
+    check().await;
+
+    lan.masters[0].start_again(&lan.home).await;
+    registered(&lan.masters[0].role.api, 2).await;
+    until("the members that are left", async || {
+        let shown = lan.leader().await.get("/networks").await;
+        let mut apps =
+            Vec::from_iter(list(&shown["members"]).iter().map(|it| it["app"].to_string()));
+        apps.sort();
+        if apps.concat() == r#""/api""/db""/web""# { Ok(()) } else { Err(shown) }
+    })
+    .await;
+    let late = run(&lan, &app("/late", near, &["back"])).await;
+    assert!(late.network.address > brief.network.address, "addresses are reused last");
+    late.reaches(&api, 80).await;
+    check().await;
+    members::stop(lan, &["master", "is no task's"]).await;
+}
+
+#[tokio::test]
+async fn members_start_under_a_new_leader_and_a_removed_agent_is_shut_out() {
+    let agent_flags = "--cluster-network-key-rotation 2secs";
+    let plan = Plan { agents: 2, has_standbys: true, agent_flags, ..Plan::default() };
+    let Some(mut lan) = members::start(plan, &NETWORKS).await else { return };
+    let [near, far] = &lan.hosts.clone()[..] else { unreachable!() };
+    let web = run(&lan, &app("/web", near, &["front"])).await;
+    let leader = lan.leader().await.address;
+    lan.masters.iter_mut().find(|it| it.role.api.address == leader).unwrap().kill().await;
+    let api = run(&lan, &app("/api", far, &["front"])).await;
+    web.reaches(&api, 80).await;
+
+    let key =
+        || far.shell(&format!("od -x {}/wireguard.key", lan.home.join("host-2-agent/network")));
+    let first = key();
+    until("another key", async || if key() == first { Err("the same") } else { Ok(()) }).await;
+    api.reaches(&web, 80).await;
+
+    let agent = member(&lan, "/api").await["agent"].clone();
+    lan.agents[1].role.process.signal(Signal::STOP);
+    let call =
+        json!({"type": "MARK_AGENT_GONE", "mark_agent_gone": {"agent_id": {"value": agent}}});
+    assert!(lan.leader().await.post("/api/v1", &call).await.status < 300);
+    until("the loss of its routes", async || {
+        let subnet =
+            format!("{}/26", std::net::Ipv4Addr::from_bits(api.network.address.to_bits() & !63));
+        let routes = near.shell("ip route show table all");
+        if routes.contains(&subnet) { Err(routes) } else { Ok(()) }
+    })
+    .await;
+    api.loses(web.at(80)).await;
+    api.reaches(&api, 80).await;
+
+    // It learns of its removal, and leaves.
+    let mut removed = lan.agents.remove(1);
+    removed.role.process.signal(Signal::CONT);
+    removed.role.process.ended().await;
+    members::stop(lan, &["master"]).await;
+}
