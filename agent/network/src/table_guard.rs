@@ -112,6 +112,27 @@ impl Table {
         TableGuard { _watching: events.ok().map(watch) }
     }
 
+    /// Calls `changed` after a rule of the chain was added or deleted, by anyone. It must not block.
+    pub(crate) fn observe(self, changed: impl Fn() + Send + 'static) -> io::Result<TableGuard> {
+        let events = subscribe(SockProtocol::NetlinkNetFilter, GROUP)?;
+        let observe = async move {
+            let mut datagram = vec![0; DATAGRAM_BYTES];
+            loop {
+                match events.recv(&mut datagram).await {
+                    Ok(length) if self.is_named_in(&datagram[..length]) => {
+                        // A firewall loads its rules in many steps.
+                        tokio::time::sleep(PAUSE).await;
+                        while events.try_recv(&mut datagram).is_ok() {}
+                        changed();
+                    }
+                    Err(error) if error.raw_os_error() != Some(nix::libc::ENOBUFS) => return,
+                    _ => {}
+                }
+            }
+        };
+        Ok(TableGuard { _watching: Some(AbortOnDropHandle::new(tokio::spawn(observe))) })
+    }
+
     async fn watch(self, events: UdpSocket, restore: impl Fn() + Send + Sync + 'static) {
         let (shared, mut datagram) = (Arc::new((self, restore)), vec![0; DATAGRAM_BYTES]);
         loop {

@@ -40,7 +40,7 @@ pub(super) struct Guard {
     expected: Arc<Mutex<Expected>>,
     retry: Option<AbortOnDropHandle<()>>,
     handshakes: Option<AbortOnDropHandle<()>>,
-    _table: TableGuard,
+    _tables: [TableGuard; 2],
     _running: oneshot::Sender<()>,
 }
 
@@ -77,10 +77,12 @@ impl Guard {
             netlink: Netlink::open()?,
         };
         runtime.spawn(watcher.run(events, Arc::clone(&on_loss)));
-        let of_table = Arc::clone(&on_loss);
-        let _table = table.guard(move || of_table());
+        let (of_table, of_firewall) = (Arc::clone(&on_loss), Arc::clone(&on_loss));
+        // Where iptables keeps the rules that let our packets pass.
+        let firewall = Table::new("ip filter".to_owned(), "FORWARD");
+        let _tables = [table.guard(move || of_table()), firewall.observe(move || of_firewall())?];
         drop(entered);
-        Ok(Self { runtime, on_loss, expected, retry: None, handshakes: None, _table, _running })
+        Ok(Self { runtime, on_loss, expected, retry: None, handshakes: None, _tables, _running })
     }
 
     /// Calls back at once if a device has changed meanwhile.

@@ -1,6 +1,6 @@
 //! The device that leads to other hosts, WireGuard or VXLAN, and the routes through it.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddrV4, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fs, io};
@@ -53,10 +53,15 @@ impl Tunnel {
         };
         remove_all(netlink, Some(&name))?;
         if netlink.link(&name)?.is_none() {
-            // wireguard-go would only log it.
-            UdpSocket::bind((Ipv4Addr::UNSPECIFIED, endpoint.port())).map_err(|error| {
-                io::Error::other(format!("listen on UDP port {}: {error}", endpoint.port()))
-            })?;
+            // The wireguard-go of a deleted device may still have the port and the socket.
+            wireguard::remove(&name, || Ok(()))?;
+            // A new one would only log that the port is taken.
+            if is_taken(endpoint.port()) {
+                return Err(io::Error::other(format!(
+                    "another program has UDP port {}",
+                    endpoint.port()
+                )));
+            }
             match layout.is_encrypted {
                 true => wireguard::create(netlink, &name)?,
                 false => create_vxlan(netlink, &name, endpoint)?,
@@ -181,6 +186,13 @@ impl Tunnel {
     }
 }
 
+/// A repetition that is under way must not add a peer that a successor has removed.
+impl Drop for Tunnel {
+    fn drop(&mut self) {
+        self.wireguard().iter_mut().for_each(|it| it.stop_repeating());
+    }
+}
+
 /// Returns once their ports are free.
 pub(super) fn remove_all(netlink: &Netlink, except: Option<&str>) -> io::Result<()> {
     let all = devices::all()?.into_iter();
@@ -195,6 +207,17 @@ pub(super) fn remove_all(netlink: &Netlink, except: Option<&str>) -> io::Result<
 /// All network namespaces of a machine share the directory of wireguard-go's sockets.
 fn wireguard_name() -> io::Result<String> {
     Ok(format!("{TUNNELS}w{:08x}", fs::metadata("/proc/thread-self/ns/net")?.ino() as u32))
+}
+
+/// A socket that tried the port could live on in a child that another thread is starting.
+fn is_taken(port: u16) -> bool {
+    let suffix = format!(":{port:04X}");
+    let has_it =
+        |line: &str| line.split_whitespace().nth(1).is_some_and(|it| it.ends_with(&suffix));
+    ["udp", "udp6"].iter().any(|file| {
+        fs::read_to_string(format!("/proc/thread-self/net/{file}"))
+            .is_ok_and(|it| it.lines().any(has_it))
+    })
 }
 
 fn create_vxlan(netlink: &Netlink, name: &str, endpoint: SocketAddrV4) -> io::Result<()> {

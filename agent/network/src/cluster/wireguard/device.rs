@@ -137,6 +137,10 @@ impl WireGuard {
         !self.pending.is_empty()
     }
 
+    pub(in crate::cluster) fn stop_repeating(&mut self) {
+        self.pending.clear();
+    }
+
     /// Does nothing until a peer's time has come. Of two hosts, the one with the greater key waits longer.
     pub(in crate::cluster) fn repeat_handshakes(&mut self) -> io::Result<()> {
         let is_due = |(key, done): &(&PublicKey, &u32)| {

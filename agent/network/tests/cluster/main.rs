@@ -1,0 +1,11 @@
+//! Networks in the kernel: two hosts and a LAN, each a network namespace of the test. Needs root.
+
+mod lab;
+mod namespace;
+mod traffic;
+
+mod bridge;
+mod faults;
+mod ports;
+mod tunnel;
+mod verdicts;

@@ -1,0 +1,106 @@
+//! What is between the hosts.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Command, Stdio};
+
+use meros_agent_network::DEFAULT_TUNNEL_PORT;
+
+use crate::lab::{Lab, OUTSIDE, at};
+use crate::namespace::{PATIENCE, until};
+use crate::traffic::{Client, check};
+
+/// With a member on each host.
+fn pair() -> Option<Lab> {
+    let mut lab = Lab::new()?;
+    [at(0, 2), at(1, 2)].into_iter().for_each(|it| _ = lab.add(it, "red"));
+    Some(lab)
+}
+
+/// Whether packets between the hosts show what the members send.
+fn shows_payload(lab: &Lab) -> bool {
+    let mut command = Command::new("tcpdump");
+    command.args("-i host0 -Z root --immediate-mode -n -A -c 20 ip and greater 80".split(' '));
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut capture = lab.lan.enter(|| command.spawn().unwrap());
+    let mut said = BufReader::new(capture.stderr.take().unwrap()).lines();
+    assert!(said.any(|line| line.unwrap().contains("listening on")));
+    let clients = lab.clients(at(0, 2), at(1, 2), 80);
+    check(&clients, []);
+    String::from_utf8_lossy(&capture.wait_with_output().unwrap().stdout).contains("TOKN")
+}
+
+#[test]
+fn a_capture_has_no_payload_unless_encryption_is_off() {
+    let Some(mut lab) = pair() else { return };
+    for unencrypted in [true, false] {
+        lab.unencrypted = unencrypted;
+        lab.publish();
+        assert_eq!(shows_payload(&lab), unencrypted);
+    }
+}
+
+#[test]
+fn a_connection_survives_a_restart_of_the_agent_and_a_new_key() {
+    let Some(mut lab) = pair() else { return };
+    lab.publish();
+    let clients = lab.clients(at(0, 2), at(1, 2), 80);
+    check(&clients, []);
+    let host = &mut lab.hosts[0];
+    let (devices, first) = (host.namespace.shell("ip link"), host.with(|it, _| it.tunnel()));
+    host.network = None;
+    check(&clients, []);
+    host.start();
+    host.with(|network, view| network.reconcile(view).unwrap());
+    assert_eq!(
+        (host.namespace.shell("ip link"), host.with(|it, _| it.tunnel())),
+        (devices, first.clone())
+    );
+    let key = std::fs::metadata(host.directory.path().join("network/wireguard.key")).unwrap();
+    assert_eq!(key.permissions().mode() & 0o777, 0o600);
+
+    host.with(|network, _| network.rotate_key().unwrap());
+    assert_ne!(host.with(|it, _| it.tunnel()), first);
+    // The peer knows only the old key.
+    check(&lab.clients(at(0, 2), OUTSIDE[0], 80), &clients);
+    lab.publish();
+    check(&clients, []);
+}
+
+#[test]
+fn a_taken_port_and_a_blocked_one_are_reported_until_they_work() {
+    let Some(mut lab) = pair() else { return };
+    let taken =
+        lab.hosts[0].namespace.enter(|| UdpSocket::bind(("0.0.0.0", DEFAULT_TUNNEL_PORT)).unwrap());
+    lab.publish();
+    let client = Client::new(lab.container(at(0, 2)), (at(1, 2), 80), true);
+    check(&lab.clients(at(0, 2), at(0, 2), 80), [&client]);
+    assert!(lab.hosts[0].problems().contains("another program has UDP port 51871"));
+    until("the other host notices", || {
+        lab.hosts[1].problems().contains("handshake with 192.0.2.1:51871")
+    });
+    drop(taken);
+    lab.hosts[0].repair("there is a tunnel", |it| it.with(|network, _| network.has_tunnel()));
+    check([&client], []);
+    assert_eq!(lab.hosts.each_mut().map(|it| it.problems()), ["", ""]);
+}
+
+#[test]
+fn large_transfers_pass_after_the_mtu_of_the_hosts_has_shrunk() {
+    const BYTES: usize = 300_000;
+    let Some(mut lab) = pair() else { return };
+    lab.publish();
+    assert!(lab.container(at(0, 2)).shell("ip link show eth0").contains("mtu 1440"));
+    for host in &mut lab.hosts {
+        host.disturb("ip link set eth0 mtu 1300");
+        host.repair("the MTU follows", |it| it.with(|network, _| network.condition().mtu) == 1240);
+    }
+    let listener = lab.container(at(1, 2)).enter(|| TcpListener::bind("0.0.0.0:81").unwrap());
+    let mut sender = lab.container(at(0, 2)).enter(|| TcpStream::connect((at(1, 2), 81)).unwrap());
+    let (mut receiver, _) = listener.accept().unwrap();
+    receiver.set_read_timeout(Some(PATIENCE)).unwrap();
+    let sending = std::thread::spawn(move || sender.write_all(&vec![7; BYTES]).unwrap());
+    assert_eq!(receiver.read_to_end(&mut Vec::new()).unwrap(), BYTES);
+    sending.join().unwrap();
+}
