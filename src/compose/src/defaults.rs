@@ -6,10 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use meros_draft::json::text;
-use meros_proto::labels::{COMPOSE_DEFAULTS, COMPOSE_SERVICE};
+use meros_draft::json::{items, text};
+use meros_draft::networks::{DEFAULT, names};
+use meros_proto::labels::{COMPOSE_DEFAULTS, COMPOSE_SERVICE, DNS_SEARCH};
 use serde_json::Value;
 
+use crate::networks::Fabric;
 use crate::node::Node;
 use crate::project::Project;
 use crate::report::Checked;
@@ -35,6 +37,8 @@ pub(crate) enum Defaults {
 pub struct Deployed {
     /// The project's apps, by service.
     apps: BTreeMap<String, Defaults>,
+    /// What the project keeps until it is taken down. `None`: it has no service in a network; it gets bridges.
+    pub fabric: Option<Fabric>,
     /// Whether the cluster has a batch framework.
     pub runs_jobs: bool,
     /// Whether it can store configs for the project.
@@ -57,6 +61,7 @@ impl Default for Deployed {
     fn default() -> Self {
         Self {
             apps: BTreeMap::new(),
+            fabric: None,
             runs_jobs: true,
             stores_configs: true,
             embedding: BTreeSet::new(),
@@ -76,6 +81,11 @@ impl Deployed {
             .clone()
             .filter(embeds)
             .map(|it| text(&it["labels"][COMPOSE_SERVICE]).to_owned());
+        // `meros app update` may have moved a single service, and `up` undoes that.
+        let fabrics = Vec::from_iter(members.clone().filter_map(fabric_of));
+        let bridged = fabrics.iter().filter(|it| **it == Fabric::Bridges).count();
+        let most =
+            if 2 * bridged >= fabrics.len() { Fabric::Bridges } else { Fabric::ClusterNetworks };
         let apps = members.filter(|it| it.get("task").is_none());
         let entry = |app: &Value| {
             let defaults = Defaults::named(text(&app["labels"][COMPOSE_DEFAULTS]));
@@ -84,6 +94,7 @@ impl Deployed {
         Self {
             apps: apps.filter_map(entry).collect(),
             embedding: embedding.collect(),
+            fabric: (!fabrics.is_empty()).then_some(most),
             ..Self::default()
         }
     }
@@ -138,6 +149,26 @@ impl Defaults {
             Self::Swarm => Some("swarm"),
             Self::Marathon => None,
         }
+    }
+}
+
+/// `None`: the app or job has its host's network, or none.
+fn fabric_of(member: &Value) -> Option<Fabric> {
+    let of_job = &member["task"]["docker"];
+    let mut parameters = items(&member["container"]["docker"]["parameters"]);
+    // Other networks come from `meros app update`.
+    let groups = text(&member["labels"][DNS_SEARCH]).split(',');
+    let is_own = |name: &str| {
+        name == DEFAULT || groups.clone().any(|it| it.rsplit('/').next() == Some(name))
+    };
+    match (text(&member["networks"][0]["mode"]), text(&of_job["network"])) {
+        _ if parameters.any(|it| it["key"] == "network" && it["value"] == "none") => None,
+        ("container/bridge", _) | (_, "bridge") => Some(Fabric::Bridges),
+        ("container", _) => {
+            names(&member["networks"]).any(is_own).then_some(Fabric::ClusterNetworks)
+        }
+        (_, "" | "host" | "none") if of_job["networks"].is_null() => None,
+        _ => Some(Fabric::ClusterNetworks),
     }
 }
 

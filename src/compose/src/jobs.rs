@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use crate::defaults::Deployed;
 use crate::names::{COMPLETED, referred_to};
+use crate::networks::Attachment;
 use crate::node::Node;
 use crate::project::Project;
 use crate::report::Checked;
@@ -148,8 +149,13 @@ fn report_differences(service: &mut Service<'_>) -> Checked {
 
 fn task(service: &mut Service<'_>, app: &Value) -> Checked<Value> {
     let (node, mut docker) = (service.node, app["container"]["docker"].clone());
-    let network = node.text_at("network_mode")?.filter(|it| matches!(*it, "host" | "none"));
-    docker["network"] = network.unwrap_or("bridge").into();
+    let networks = match &service.names.attachment {
+        Attachment::Bridge => vec!["bridge".to_owned()],
+        Attachment::Host => vec!["host".to_owned()],
+        Attachment::None => vec!["none".to_owned()],
+        Attachment::Cluster(all) => all.keys().cloned().collect(),
+    };
+    meros_draft::networks::set_of_job(&mut docker, &networks);
     docker["volumes"] = items(&app["container"]["volumes"]).cloned().collect();
     let (constraints, others): (Vec<_>, Vec<_>) =
         items(&app["constraints"]).partition(|it| matches!(text(&it[1]), "IS" | "LIKE" | "UNLIKE"));

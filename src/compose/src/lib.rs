@@ -41,6 +41,7 @@ pub use defaults::Deployed;
 pub use hooks::is_step_of;
 pub use jobs::{Job, Kind, job_prefix};
 pub use names::group_id;
+pub use networks::{Fabric, Network, Networks};
 pub use order::{Step, Work};
 pub use project::{Project, ProjectFlags, Sources};
 pub use report::Report;

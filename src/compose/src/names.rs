@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::defaults::{Defaults, KEPT};
 use crate::jobs::Kind;
-use crate::networks;
+use crate::networks::{self, Attachment, Fabric};
 use crate::node::Node;
 use crate::project::Project;
 use crate::report::{Checked, Report};
@@ -75,7 +75,8 @@ pub(crate) struct ServiceNames {
     pub(crate) segment: String,
     /// The groups in which it looks up names.
     pub(crate) networks: BTreeSet<String>,
-    /// Its names in these, as `/GROUP/NAME`.
+    pub(crate) attachment: Attachment,
+    /// Its names in its groups, as `/GROUP/NAME`.
     pub(crate) aliases: BTreeSet<String>,
     /// `NAME[:ALIAS]` of the apps that it links to.
     pub(crate) links: BTreeSet<String>,
@@ -119,14 +120,19 @@ pub(crate) struct Names<'a>(pub(crate) BTreeMap<&'a str, ServiceNames>);
 
 impl<'a> Names<'a> {
     /// Leaves out services whose names are invalid.
-    pub(crate) fn of(project: &Project, members: &[Member<'a>], report: &mut Report) -> Self {
+    pub(crate) fn of(
+        project: &Project,
+        members: &[Member<'a>],
+        fabric: Fabric,
+        report: &mut Report,
+    ) -> Self {
         let mut names = Self::default();
         for member in members {
             report.check(names.add(member));
         }
         let valid = Vec::from_iter(members.iter().filter(|it| names.0.contains_key(it.name)));
         for member in &valid {
-            let joined = names.join_networks(project, member, report);
+            let joined = names.join_networks(project, member, fabric, report);
             report.check(joined);
         }
         for Member { name, node, .. } in &valid {
@@ -163,13 +169,16 @@ impl<'a> Names<'a> {
         &mut self,
         project: &Project,
         &Member { name, node, defaults, .. }: &Member<'_>,
+        fabric: Fabric,
         report: &mut Report,
     ) -> Checked {
         let own = self.service(name);
         let hostname = node
             .text_at("hostname")?
             .filter(|it| defaults != Defaults::Marathon && own.is_valid(it));
-        for (network, aliases) in networks::joined(project, node, report)? {
+        let (groups, attachment) = networks::joined(project, node, fabric, report)?;
+        own.attachment = attachment;
+        for (network, aliases) in groups {
             if let Some(hostname) = hostname {
                 own.add_alias(&network, hostname, node, report);
             }

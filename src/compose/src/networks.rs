@@ -1,77 +1,156 @@
-//! Networks as scopes of names. Each is a group in DNS; the containers stay on their agents' bridges.
+//! A project's networks. Each is a group in DNS, and in a cluster with a pool also a cluster network.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use meros_draft::networks::DEFAULT;
 use meros_services::names::is_valid;
 
 use crate::names::Names;
 use crate::node::Node;
 use crate::project::Project;
 use crate::report::{Checked, Report};
-use crate::storage::docker_name;
+use crate::storage::{docker_name, is_external};
 
 const MEMBER_KEYS_IGNORED: &str = "ipv4_address ipv6_address link_local_ips mac_address priority \
     gw_priority driver_opts interface_name";
 
-/// The groups of a service's networks, each with the aliases that it has there. A service with a
-/// `network_mode` is in the project's group, or with `none` in none.
+/// What connects a project's services.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fabric {
+    /// Containers are on their agents' bridges, and other hosts reach only their declared ports.
+    Bridges,
+    ClusterNetworks,
+}
+
+/// A cluster network that services join.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Network {
+    /// The project doesn't create it.
+    pub is_external: bool,
+    pub is_internal: bool,
+}
+
+/// By their names in the cluster.
+pub type Networks = BTreeMap<String, Network>;
+
+/// How a service's containers are connected.
+#[derive(Debug, Default)]
+pub(crate) enum Attachment {
+    #[default]
+    Bridge,
+    Host,
+    None,
+    Cluster(Networks),
+}
+
+/// The groups in which a service has names, each with the aliases that it has there.
+type Groups<'a> = Vec<(String, &'a [Node])>;
+
+/// A service with a `network_mode` is in the project's group, or with `none` in none.
 pub(crate) fn joined<'a>(
     project: &Project,
     service: &'a Node,
+    fabric: Fabric,
     report: &mut Report,
-) -> Checked<Vec<(String, &'a [Node])>> {
-    match service.text_at("network_mode")? {
-        None | Some("default") => {}
-        Some("none") => return Ok(Vec::new()),
-        Some(_) => return Ok(vec![(project.id.clone(), &[])]),
+) -> Checked<(Groups<'a>, Attachment)> {
+    let mode = service.word_at("network_mode", &["bridge", "host", "none", "default"])?;
+    if let Some(mode) = mode.filter(|it| *it != "default") {
+        return Ok(of_mode(project, mode, fabric));
     }
-    let mut all = Vec::new();
+    let mut members = Vec::new();
     for (key, member) in service.entries_at("networks")? {
         report.keys(member, "aliases", MEMBER_KEYS_IGNORED)?;
-        all.push((group(project, key, member, report)?, member.items_at("aliases")?));
+        members.push((key.as_str(), member, member.items_at("aliases")?));
     }
-    if all.is_empty() {
-        all.push((group(project, "default", service, report)?, &[]));
+    if members.is_empty() {
+        members.push(("default", service, &[]));
     }
-    Ok(all)
+    let (mut groups, mut networks) = (Vec::new(), Networks::new());
+    for &(key, at, aliases) in &members {
+        let (name, network) = define(project, key, at, fabric, report)?;
+        // A namespace owns only the names below its own.
+        let group = project.namespace().into_iter().chain([&*name]).flat_map(|it| ["/", it]);
+        groups.push((group.collect(), aliases));
+        // Stack files have no `network_mode`, and name Docker's own networks instead.
+        match (&*name, fabric) {
+            (_, Fabric::Bridges) => {}
+            ("host" | "none", _) if members.len() == 1 => {
+                return Ok(of_mode(project, &name, fabric));
+            }
+            ("host" | "none", _) => {
+                return Err(
+                    at.message(format_args!("{name} can't be combined with another network"))
+                );
+            }
+            ("bridge" | DEFAULT, _) if network.is_internal => {
+                return Err(at.message(format_args!("the network {name} can't be internal")));
+            }
+            ("bridge" | DEFAULT, _) => networks.extend(default()),
+            _ => drop(networks.insert(name, network)),
+        }
+    }
+    Ok((
+        groups,
+        if networks.is_empty() { Attachment::Bridge } else { Attachment::Cluster(networks) },
+    ))
+}
+
+fn of_mode(project: &Project, mode: &str, fabric: Fabric) -> (Groups<'static>, Attachment) {
+    let attachment = match (mode, fabric) {
+        ("none", _) => return (Vec::new(), Attachment::None),
+        ("host", _) => Attachment::Host,
+        (_, Fabric::Bridges) => Attachment::Bridge,
+        (_, Fabric::ClusterNetworks) => Attachment::Cluster(default()),
+    };
+    (vec![(project.id.clone(), &[])], attachment)
+}
+
+/// The counterpart of Docker's bridge, which all containers without a network of their own share.
+fn default() -> Networks {
+    [(DEFAULT.to_owned(), Network { is_external: true, is_internal: false })].into()
 }
 
 /// Has Docker's name for the network, so that projects share the same networks as there.
-fn group(project: &Project, key: &str, at: &Node, report: &mut Report) -> Checked<String> {
-    let network = project.root.get("networks").and_then(|all| all.entry(key));
-    match network {
-        Some(network) => check(network, report)?,
-        None if key == "default" => {}
+fn define(
+    project: &Project,
+    key: &str,
+    at: &Node,
+    fabric: Fabric,
+    report: &mut Report,
+) -> Checked<(String, Network)> {
+    let node = project.root.get("networks").and_then(|all| all.entry(key));
+    let network = match node {
+        Some(node) => read(node, fabric, report)?,
+        None if key == "default" => Network::default(),
         None => return Err(at.message("isn't defined in the top-level 'networks'")),
-    }
-    let (name, at) = (docker_name(project, key, network)?, network.unwrap_or(at));
+    };
+    let (name, at) = (docker_name(project, key, node)?, node.unwrap_or(at));
     let label = name.to_ascii_lowercase().replace('.', "-");
     match is_valid(&label) {
-        // A namespace owns only the names below its own.
-        true => {
-            Ok(project.namespace().into_iter().chain([&*label]).flat_map(|it| ["/", it]).collect())
-        }
+        true => Ok((label, network)),
         false => Err(at.message(format_args!(
             "the network {name:?} needs a 'name' of at most 63 letters, digits, -, _ or ."
         ))),
     }
 }
 
-fn check(network: &Node, report: &mut Report) -> Checked {
+fn read(node: &Node, fabric: Fabric, report: &mut Report) -> Checked<Network> {
     let known = "name driver external internal attachable labels";
-    report.keys(network, known, "ipam driver_opts enable_ipv4 enable_ipv6")?;
-    if network.is_on("internal")? {
-        report.warn(network, "isn't internal: its containers can reach other networks");
+    report.keys(node, known, "ipam driver_opts enable_ipv4 enable_ipv6")?;
+    let is_internal = node.is_on("internal")?;
+    if is_internal && fabric == Fabric::Bridges {
+        report.warn(node, "isn't internal: its containers can reach other networks");
     }
-    if let Some(driver) =
-        network.text_at("driver")?.filter(|it| !matches!(*it, "bridge" | "overlay"))
+    if let Some(driver) = node.text_at("driver")?.filter(|it| !matches!(*it, "bridge" | "overlay"))
     {
-        report.warn(
-            network,
-            format_args!("the driver {driver} is ignored: containers use their agent's bridge"),
-        );
+        let instead = match fabric {
+            Fabric::Bridges => "containers use their agent's bridge",
+            Fabric::ClusterNetworks => "it is a network of the cluster",
+        };
+        report.warn(node, format_args!("the driver {driver} is ignored: {instead}"));
     }
-    Ok(())
+    let is_external = fabric == Fabric::ClusterNetworks && is_external(node)?;
+    Ok(Network { is_external, is_internal })
 }
 
 pub(crate) fn warn_of_separation(project: &Project, names: &Names<'_>, report: &mut Report) {

@@ -5,9 +5,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 
 use meros_draft::json::items;
+use meros_draft::networks;
 use meros_draft::ports::{OFFERED, published};
 use serde_json::json;
 
+use crate::networks::Attachment;
 use crate::node::Node;
 use crate::report::Checked;
 use crate::service::Service;
@@ -24,14 +26,8 @@ struct Port<'a> {
     mode: &'a str,
     /// Hosts outside the cluster must not reach it.
     is_private: bool,
-}
-
-fn mode(service: &Service<'_>) -> Checked<Option<&'static str>> {
-    service.node.word_at("network_mode", &["bridge", "host", "none", "default"])
-}
-
-pub(crate) fn check_mode(service: &mut Service<'_>) -> Checked {
-    mode(service).map(drop)
+    /// Only other services need it.
+    is_for_services: bool,
 }
 
 /// The ports that services name for the agents, apart from ranges to choose one from.
@@ -54,8 +50,8 @@ fn range(text: &str) -> Option<RangeInclusive<u16>> {
 }
 
 pub(crate) fn map(service: &mut Service<'_>) -> Checked {
-    let (node, mode) = (service.node, mode(service)?);
-    if mode == Some("host") {
+    let (node, attachment) = (service.node, &service.names.attachment);
+    if let Attachment::Host = attachment {
         service.set("networks", json!([{"mode": "host"}]), node);
         service.set("portDefinitions", json!([]), node);
         for ports in ["ports", "expose"].iter().filter_map(|key| node.get(key)) {
@@ -63,9 +59,13 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
         }
         return Ok(());
     }
-    service.set("networks", json!([{"mode": "container/bridge"}]), node);
+    let joined = match attachment {
+        Attachment::Cluster(all) => all.keys().map(|it| networks::named(it)).collect(),
+        _ => json!([{"mode": "container/bridge"}]),
+    };
+    service.set("networks", joined, node.get("networks").unwrap_or(node));
     service.container()["portMappings"] = json!([]);
-    if mode == Some("none") {
+    if let Attachment::None = attachment {
         service.parameter("network", "none");
         for ports in ["ports", "expose"].iter().filter_map(|key| node.get(key)) {
             service.report.warn(ports, "is ignored: the service has no network");
@@ -77,14 +77,14 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
         service.report.check(added);
     }
     for item in node.items_at("expose")? {
-        let port = Port { is_private: true, ..short(item.text()?) };
+        let port = Port { is_private: true, is_for_services: true, ..short(item.text()?) };
         if !port.published.is_empty() {
             return Err(item.message("takes only the container's port; 'ports' publishes one"));
         }
         add(service, item, &port)?;
     }
-    set_virtual_addresses(service)?;
-    Ok(())
+    networks::assign_ports(&mut service.draft, &node.place());
+    set_virtual_addresses(service)
 }
 
 fn publish(service: &mut Service<'_>, item: &Node) -> Checked {
@@ -119,7 +119,7 @@ fn publish(service: &mut Service<'_>, item: &Node) -> Checked {
         service
             .report
             .warn(item, format_args!("isn't published, because {why}; other services reach it"));
-        port.published = "";
+        (port.published, port.is_for_services) = ("", true);
     } else if port.is_private && address != Ipv4Addr::LOCALHOST {
         service.report.warn(item, format_args!("is published on 127.0.0.1 instead of {address}"));
     }
@@ -138,7 +138,15 @@ fn short(text: &str) -> Port<'_> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     let mut parts = ports.rsplitn(3, ':');
     let [target, published, address] = [(); 3].map(|()| parts.next().unwrap_or_default());
-    Port { address, published, target, protocol, mode: "ingress", is_private: false }
+    Port {
+        address,
+        published,
+        target,
+        protocol,
+        mode: "ingress",
+        is_private: false,
+        is_for_services: false,
+    }
 }
 
 fn long<'a>(service: &mut Service<'_>, item: &'a Node) -> Checked<Port<'a>> {
@@ -150,6 +158,7 @@ fn long<'a>(service: &mut Service<'_>, item: &'a Node) -> Checked<Port<'a>> {
         protocol: item.text_at("protocol")?.unwrap_or("tcp"),
         mode: item.text_at("mode")?.unwrap_or("ingress"),
         is_private: false,
+        is_for_services: false,
     })
 }
 
@@ -166,14 +175,23 @@ fn add(service: &mut Service<'_>, item: &Node, port: &Port<'_>) -> Checked {
         text.push_str(&format!(",published={}", port.published));
     }
     let ports = published(&text).map(|it| if port.is_private { it.private() } else { it });
-    let added = ports.and_then(|it| it.add_mappings(&mut service.draft, &item.place()));
-    added.map_err(|why| item.message(why))
+    let ports = ports.map_err(|why| item.message(why))?;
+    if port.is_for_services && in_cluster_networks(service) {
+        return Ok(());
+    }
+    ports.add_mappings(&mut service.draft, &item.place()).map_err(|why| item.message(why))
+}
+
+/// There the other services reach all its ports, without a port of the agent or a virtual address.
+fn in_cluster_networks(service: &Service<'_>) -> bool {
+    matches!(service.names.attachment, Attachment::Cluster(_))
 }
 
 /// Each port has `VIP_0` already.
 fn set_virtual_addresses(service: &mut Service<'_>) -> Checked {
     let Service { node, names, .. } = *service;
-    let has_addresses = node.word_at("deploy.endpoint_mode", &["vip", "dnsrr"])? != Some("dnsrr");
+    let has_addresses = node.word_at("deploy.endpoint_mode", &["vip", "dnsrr"])? != Some("dnsrr")
+        && !in_cluster_networks(service);
     for mapping in service.container()["portMappings"].as_array_mut().into_iter().flatten() {
         let port = mapping["containerPort"].clone();
         let Some(labels) = mapping["labels"].as_object_mut() else { continue };

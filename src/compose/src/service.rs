@@ -70,7 +70,7 @@ impl Service<'_> {
         ];
         let own: &[Step] = match self.kind {
             Kind::App => &[health::map, ports::map, restart::map, deploy::updates],
-            Kind::Job | Kind::LikelyJob => &[ports::check_mode],
+            Kind::Job | Kind::LikelyJob => &[],
         };
         for step in common.iter().chain(own).chain(&[expand_templates as Step]) {
             let result = step(self);

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::defaults::{Defaults, Deployed, Usual};
 use crate::jobs::{self, Job, Kind, Kinds};
 use crate::names::{Member, Names};
+use crate::networks::{Attachment, Fabric, Networks};
 use crate::node::Node;
 use crate::order::{self, Step};
 use crate::project::Project;
@@ -43,6 +44,8 @@ pub struct Stack {
     pub steps: Vec<Step>,
     /// What has to be stored before them.
     pub values: Values,
+    /// The cluster networks that they join.
+    pub networks: Networks,
     /// The names of the files' other services.
     pub others: BTreeSet<String>,
 }
@@ -70,7 +73,8 @@ impl Stack {
     ) -> Checked {
         let all = services(project, report)?;
         let mut members = active(project, selection, deployed)?;
-        let names = Names::of(project, &members, report);
+        let fabric = deployed.fabric.unwrap_or(Fabric::Bridges);
+        let names = Names::of(project, &members, fabric, report);
         members.retain(|member| names.0.contains_key(member.name));
         let selected = selected(selection, &names);
         self.others.extend(
@@ -111,7 +115,14 @@ impl Stack {
         members.retain(|member| selected.contains(member.name));
         members.sort_by_key(|member| member.kind != Kind::App);
         check_ports(&Vec::from_iter(members.iter().zip(&self.apps)), &names, report);
-        networks::warn_of_separation(project, &names, report);
+        if fabric == Fabric::Bridges {
+            networks::warn_of_separation(project, &names, report);
+        }
+        for member in &members {
+            if let Attachment::Cluster(joined) = &names.0[member.name].attachment {
+                self.networks.extend(joined.clone());
+            }
+        }
         self.steps = steps(&members, self.apps.len(), &names)?;
         Ok(())
     }
@@ -258,7 +269,10 @@ fn check_ports(apps: &[(&Member<'_>, &Draft)], names: &Names<'_>, report: &mut R
     for (Member { name, node, .. }, app) in apps {
         let (id, mappings) = (text(app.get("id")), &app.get("container")["portMappings"]);
         let own = &names.0[name];
-        if !app.has_host_network() && !own.networks.is_empty() && items(mappings).len() == 0 {
+        if matches!(own.attachment, Attachment::Bridge)
+            && !own.networks.is_empty()
+            && items(mappings).len() == 0
+        {
             let why = "declares no port and so is reachable only on its own host";
             // Stack files rarely have `depends_on`, since Swarm ignores it.
             let may_serve = names.0.len() > 1 && own.needs.is_empty();

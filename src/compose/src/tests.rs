@@ -4,6 +4,7 @@ mod defaults;
 mod files;
 mod jobs;
 mod mapping;
+mod networks;
 mod search;
 
 use std::fs;

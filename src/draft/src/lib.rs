@@ -13,6 +13,7 @@ pub mod constraints;
 pub mod fields;
 pub mod health;
 pub mod mounts;
+pub mod networks;
 pub mod ports;
 pub mod resources;
 pub mod restarts;

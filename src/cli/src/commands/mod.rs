@@ -16,6 +16,7 @@ mod identity_provider;
 mod init;
 pub(crate) mod job;
 pub(crate) mod join_token;
+mod joining;
 pub mod login;
 pub(crate) mod logs;
 pub(crate) mod maintenance;

@@ -2,6 +2,7 @@
 
 use meros_draft::Draft;
 use meros_draft::json::items;
+use meros_draft::networks::{self, DEFAULT};
 use meros_draft::resources::CPUS;
 use meros_namespaces::{Amounts, Namespace};
 use meros_objects::Spec;
@@ -16,6 +17,7 @@ use super::settings::Settings;
 use super::settings::network::{self, Network, network};
 use super::settings::upgrade::{Order, strategy};
 use crate::client::api::Api;
+use crate::commands::joining;
 use crate::commands::objects::Objects;
 use crate::failure::Failure;
 
@@ -30,7 +32,7 @@ pub(super) struct Flags {
     /// Shell command to run; without an image it runs on the agents themselves
     #[arg(long, value_name = "COMMAND")]
     cmd: Option<String>,
-    /// Network of the containers: bridge, host, none, or a name; also name=NETWORK,alias=NAME [default: bridge]
+    /// Join a network, also as name=NETWORK,alias=NAME; or bridge, host or none [default: the network `default` if the cluster has a pool, else bridge]
     #[arg(long, value_name = "NETWORK", value_parser = network)]
     network: Vec<Network>,
     /// Print the app's JSON for Marathon, and create nothing
@@ -54,17 +56,22 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     let sizes = default_task(&flags.change.cluster.master, flags.name.as_deref()).await;
     let mut draft = define(&flags, &sizes)?;
     let login = flags.settings.apply_login(&mut draft)?;
+    let master = &flags.change.cluster.master;
+    if flags.network.is_empty() && draft.has_image() && joining::has_pool(master).await? {
+        draft.set("networks", vec![networks::named(DEFAULT)], "--network");
+    }
     let app = draft.definition();
     if flags.dry_run {
         flags.change.format.print(&app);
         return Ok(());
     }
+    let id = app["id"].as_str().unwrap_or_default().to_owned();
+    joining::check(master, &id, &network::needed(&flags.network)).await?;
     if let Some(login) = login {
-        login.store(&flags.change.cluster.master).await?;
+        login.store(master).await?;
     }
     // Marathon gives an app without this field a port that the user didn't ask for.
     let has_ports = !app["portDefinitions"].is_null() || !draft.has_host_network();
-    let id = app["id"].as_str().unwrap_or_default().to_owned();
     let request = ChangeRequest {
         path: "/v2/apps".to_owned(),
         name_field: &|path| draft.option(path),
@@ -128,6 +135,7 @@ fn define(flags: &Flags, sizes: &Amounts) -> Result<Draft, Failure> {
     network::set(&mut draft, &flags.network)?;
     flags.settings.apply(&mut draft, Some(arguments).filter(|it| !it.is_empty()))?;
     network::check_ports(&draft)?;
+    networks::assign_ports(&mut draft, "--network");
     keep_image_variables(&mut draft);
     if draft.get("upgradeStrategy").is_null() && has_fixed_port(&draft) {
         // A new instance can't take the port before the old one has left it.
@@ -309,6 +317,12 @@ mod tests {
             ("--health-retries 0 x", "/labels/MEROS_IMAGE_HEALTHCHECK", json!("kill=false")),
             ("--no-healthcheck x", "/labels/MEROS_IMAGE_HEALTHCHECK", Value::Null),
             ("--network name=blue,alias=a,alias=b x", "/labels/MEROS_DNS_ALIASES", json!("a,b")),
+            ("--network a --network b --network a x", "/networks/1/name", json!("b")),
+            (
+                "--network a --network b -p 80 x",
+                "/container/portMappings/0/networkNames",
+                json!(["a"]),
+            ),
             ("--endpoint-mode dnsrr -p 80 x", "/container/portMappings/0/labels", json!({})),
             ("--placement-pref spread=node.labels.a x", "/constraints", json!([["a", "GROUP_BY"]])),
             ("--replicas-max-per-node 0 x", "/constraints", Value::Null),
@@ -373,7 +387,7 @@ mod tests {
             ("--reserve-memory 2g --limit-memory 1g x", "greater than the limit"),
             ("--cpus 1 --reserve-cpu 1 --limit-cpu 1 x", "exclude each other"),
             ("--network none -p 80 x", "no ports to publish"),
-            ("--network a --network b x", "a container is in one network"),
+            ("--network a --network host x", "host can't be combined with another network"),
             ("--no-healthcheck --health-retries 2 x", "needs --health-cmd"),
             ("-p 80 --health-http / --health-start-interval 1s x", "needs --health-cmd"),
             ("Nginx", "'Nginx' is not a valid image name"),

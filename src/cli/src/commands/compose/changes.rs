@@ -97,12 +97,12 @@ pub(super) async fn down(
     Err(unread.about(&format!("the jobs of {} weren't removed", running.id)))
 }
 
-/// Removes the project's secrets and configs, except those of services that are only suspended.
+/// Removes the project's networks, and its secrets and configs except those of services that are only suspended.
 async fn remove_values(running: &Running, flags: &ChangeFlags) -> Result<(), Failure> {
     let master = &flags.change.cluster.master;
     let mut own = match values::of_project(master, &running.id).await {
         // Its user may have no access to the masters.
-        Err(_) if !running.uses_secrets() => return Ok(()),
+        Err(_) if !running.uses_secrets() && !running.uses_networks() => return Ok(()),
         own => own?,
     };
     let kept =

@@ -8,6 +8,7 @@ mod changes;
 mod exec;
 mod inspect;
 mod jobs;
+mod networks;
 mod open_ports;
 mod projects;
 mod running;
@@ -146,7 +147,7 @@ pub(crate) async fn run(Flags { mut shared, verb }: Flags) -> Result<(), Failure
             let running = Running::read(&flags.change.cluster, &batch, &project.id).await;
             // Mistakes in the files are reported also if the cluster is out of reach.
             let deployed = match &running {
-                Ok(running) => running.deployed(&flags.change.cluster, &project).await,
+                Ok(running) => running.deployed(&flags.change.cluster, &project).await?,
                 Err(_) => Deployed::default(),
             };
             let stack = shared.stack(&project, &selection, &deployed, report)?;

@@ -3,7 +3,7 @@
 //! Only those with the label [`COMPOSE_SERVICE`] belong to it. A cluster needs no batch framework for projects
 //! without jobs.
 
-use meros_compose::{Deployed, Project, is_step_of, job_prefix};
+use meros_compose::{Deployed, Fabric, Project, is_step_of, job_prefix};
 use meros_draft::json::{items, text};
 use meros_proto::labels::COMPOSE_SERVICE;
 use meros_proto::spelling::suggestion;
@@ -15,6 +15,7 @@ use crate::client::api::Api;
 use crate::cluster::frameworks;
 use crate::cluster::tasks::{Tasks, job_of};
 use crate::commands::job::run_path;
+use crate::commands::joining::has_pool;
 use crate::failure::Failure;
 
 pub(super) struct Running {
@@ -110,7 +111,11 @@ impl Running {
         Ok(tasks.into_iter().map(|[_, id]| id).collect())
     }
 
-    pub(super) async fn deployed(&self, cluster: &Cluster, project: &Project) -> Deployed {
+    pub(super) async fn deployed(
+        &self,
+        cluster: &Cluster,
+        project: &Project,
+    ) -> Result<Deployed, Failure> {
         let mut deployed = Deployed::of(self.apps().chain(self.jobs.own()));
         // An ACL may hide it from those who can deploy.
         let info: Value =
@@ -124,7 +129,15 @@ impl Running {
             || has_secrets
                 && project.has_configs()
                 && super::values::can_store(&cluster.master, &self.id).await;
-        deployed
+        if deployed.fabric.is_none() && has_pool(&cluster.master).await? {
+            deployed.fabric = Some(Fabric::ClusterNetworks);
+        }
+        Ok(deployed)
+    }
+
+    /// Whether its services are in cluster networks.
+    pub(super) fn uses_networks(&self) -> bool {
+        Deployed::of(self.apps().chain(self.jobs.own())).fabric == Some(Fabric::ClusterNetworks)
     }
 
     /// Whether a service refers to secrets or configs of the cluster.

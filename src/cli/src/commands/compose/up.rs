@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::changes::{ChangeFlags, Removal};
 use super::jobs::{Runner, Wait};
+use super::networks::Pending;
 use super::open_ports;
 use super::running::{Running, read_group, service_of};
 use super::values::Stored;
@@ -81,9 +82,12 @@ pub(super) async fn run(
     }
     check_owners(&marathon, &stack, &before).await?;
     let removals = removals(&stack, &before, up.prune, &flags);
+    let networks = Pending::read(&flags.change.cluster.master, &stack).await?;
     let mut values = Stored::read(&flags.change.cluster.master, &mut stack).await?;
     let mut checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;
+    networks.changes().filter(|_| !flags.change.format.is_data()).for_each(|line| outln!("{line}"));
     if !flags.dry_run {
+        networks.store(&flags.change.cluster.master).await?;
         let stored = values.store(&mut stack).await?;
         stored.iter().filter(|_| !flags.change.format.is_data()).for_each(|line| outln!("{line}"));
         if !stored.is_empty() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use meros_compose::Stack;
+use meros_objects::kinds::network::Network;
 use meros_objects::kinds::secret::{Config, Secret, Versions};
 use meros_objects::{Kind, Object, Spec};
 use meros_sdk::http::StatusCode;
@@ -16,7 +17,7 @@ use crate::commands::objects::{Objects, namespace_of};
 use crate::failure::Failure;
 
 /// The label of an object that names its project's group.
-const PROJECT: &str = "MEROS_COMPOSE_PROJECT";
+pub(super) const PROJECT: &str = "MEROS_COMPOSE_PROJECT";
 /// Frameworks release their claims just after the last task has ended.
 const RELEASE_WAIT_MAX: Duration = Duration::from_secs(10);
 const RELEASE_LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -96,12 +97,18 @@ pub(super) async fn can_store(master: &str, id: &str) -> bool {
     Objects::new(master, Config::KIND, Some(namespace)).all().await.is_ok()
 }
 
-/// Those of the project `id`. Masters without objects have none.
+/// Those of the project `id`, and its networks. Masters without objects have none.
 pub(super) async fn of_project(master: &str, id: &str) -> Result<Vec<(Kind, Object)>, Failure> {
     let (namespace, mut own) = (namespace_of(master, id).await?, Vec::new());
-    for kind in [Secret::KIND, Config::KIND] {
+    for kind in [Secret::KIND, Config::KIND, Network::KIND] {
         let all = match Objects::new(master, kind, Some(namespace.clone())).all().await {
             Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Vec::new(),
+            // ACLs from before networks don't allow them, and then `up` has created none.
+            Err(failure)
+                if failure.has_status(StatusCode::FORBIDDEN) && kind.name == Network::KIND.name =>
+            {
+                Vec::new()
+            }
             all => all?,
         };
         let is_own = |it: &Object| it.labels.get(PROJECT).is_some_and(|it| it == id);

@@ -70,6 +70,9 @@ struct Settings {
     /// Run in a container of this Docker image
     #[arg(long, value_parser = meros_draft::words::image)]
     image: Option<String>,
+    /// Join a network; or bridge, host or none [default: host, or bridge where a namespace forbids that]
+    #[arg(long, value_name = "NETWORK", requires = "image")]
+    network: Vec<String>,
     /// Set a variable
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<(String, String)>,
@@ -165,6 +168,9 @@ async fn create(
     let login = settings.with_registry_auth.then(|| Login::find(&job, settings.image.as_deref()));
     let login = login.transpose()?.flatten();
     settings.secret.extend(login.as_ref().map(Login::attachment).transpose()?);
+    let names = settings.network.iter().map(String::as_str);
+    let names = Vec::from_iter(names.filter(|it| meros_namespaces::may_name_cluster_network(it)));
+    crate::commands::joining::check(master_address, &job, &names).await?;
     let definition = definition(settings, command)?;
     if let Some(login) = login {
         login.store(master_address).await?;
@@ -172,6 +178,7 @@ async fn create(
     crate::commands::priorities::warn_of_unknown(&Api::master(master_address), &definition).await;
     let option = |path: &str| match path {
         "/id" => Some("--name".to_owned()),
+        _ if path.starts_with("/task/docker/network") => Some("--network".to_owned()),
         _ => path.starts_with("/schedules").then(|| "--cron".to_owned()),
     };
     let stored = batch.call(Method::PUT, &job_path(&job), Some(&definition)).await;
@@ -205,6 +212,7 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
         "docker": settings.image.map(|image| json!({"image": image})),
         "timeLimitSeconds": settings.time_limit.map(|limit| limit.as_secs_f64()),
     });
+    meros_draft::networks::set_of_job(&mut task["docker"], &settings.network);
     secrets::move_to_task(&app.definition(), &mut task);
     if let [path, args @ ..] = command
         && (path.starts_with("./") || path.starts_with("../"))

@@ -33,7 +33,7 @@ pub(crate) struct Settings {
     /// The priority classes that its tasks may have, separated by commas
     #[arg(long, value_name = "NAMES", value_parser = list::<String>)]
     priority_classes: Option<BTreeSet<String>>,
-    /// The container networks that its tasks may join, beside the default bridge
+    /// The agents' own networks that its tasks may join, beside the default bridge
     #[arg(long, value_name = "NAMES", value_parser = list::<String>)]
     networks: Option<BTreeSet<String>>,
     /// The ports that it may publish, as in 443,8000-8099

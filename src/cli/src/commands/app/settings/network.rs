@@ -1,12 +1,16 @@
-//! `--network`, `--network-add` and `--network-rm`. A container is in one network.
+//! `--network`, `--network-add` and `--network-rm`.
 
-use meros_draft::json::text;
+use meros_draft::json::{items, text};
+use meros_draft::networks::{named, names};
 use meros_draft::{Draft, Mistake};
 use meros_proto::docker_values::fields;
 use meros_proto::labels::DNS_ALIASES;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
+
+/// Not networks, but ways to run without a named one.
+const MODES: [&str; 3] = ["bridge", "host", "none"];
 
 /// A network to join, and further names of the app.
 #[derive(Debug, Clone)]
@@ -28,10 +32,14 @@ pub(crate) fn network(text: &str) -> Result<Network, String> {
     Ok(Network { name: name.ok_or("name=NETWORK is missing")?, aliases })
 }
 
-/// Chooses the network of a new app.
+/// The names among `given` that the cluster or an agent has to have.
+pub(crate) fn needed(given: &[Network]) -> Vec<&str> {
+    given.iter().map(|it| &*it.name).filter(|it| !MODES.contains(it)).collect()
+}
+
+/// Chooses the networks of a new app.
 pub(crate) fn set(draft: &mut Draft, given: &[Network]) -> Result<(), Failure> {
-    let network = only(given, "--network")?;
-    match (network.map(|it| &*it.name), draft.has_image()) {
+    match (given.first().map(|it| &*it.name), draft.has_image()) {
         // Without these fields Marathon would take a port for the app, which it didn't ask for.
         (Some("host"), _) => draft.set("portDefinitions", json!([]), "--publish"),
         (_, true) => draft.edit("container", "IMAGE")["portMappings"] = json!([]),
@@ -42,40 +50,41 @@ pub(crate) fn set(draft: &mut Draft, given: &[Network]) -> Result<(), Failure> {
         }
         (None, false) => return Ok(()),
     }
-    join(draft, network, "--network")
+    join(draft, Vec::new(), given, "--network")
 }
 
-/// Moves an app to another network. One that leaves its network and joins none is on the bridge.
+/// An app that joins its first network leaves the bridge, and one that leaves its last is on the bridge.
 pub(crate) fn change(
     draft: &mut Draft,
     removed: &[String],
     added: &[Network],
 ) -> Result<(), Failure> {
-    let network = only(added, "--network-add")?;
-    let option = match (network, removed) {
-        (None, []) => return Ok(()),
-        (None, _) => "--network-rm",
-        (Some(_), _) => "--network-add",
+    let option = match (added, removed) {
+        ([], []) => return Ok(()),
+        ([], _) => "--network-rm",
+        _ => "--network-add",
     };
-    if draft.has_host_network() || network.is_some_and(|it| it.name == "host") {
+    if draft.has_host_network() || added.iter().any(|it| it.name == "host") {
         return Err(Failure::new(format!("{option}: ports differ in the host's network")).hint(
             "change `networks` and the ports in a file, with `meros app export` and `apply`",
         ));
     }
     let was_cut_off = draft.remove_parameters("network", |it| it == "none", option);
-    let before = match text(&draft.get("networks")[0]["name"]) {
-        _ if was_cut_off => "none",
-        "" => "bridge",
-        name => name,
+    let before = match Vec::from_iter(names(draft.get("networks"))) {
+        _ if was_cut_off => vec!["none"],
+        all if all.is_empty() => vec!["bridge"],
+        all => all,
     };
-    if let Some(other) = removed.iter().find(|name| *name != before) {
+    if let Some(other) = removed.iter().find(|name| !before.contains(&name.as_str())) {
         return Err(Mistake::absent(&format!("--network-rm {other}")).into());
     }
-    if removed.is_empty() && before != "bridge" && network.is_some_and(|it| it.name != before) {
-        return Err(Failure::new(format!("{option}: a container is in one network"))
-            .hint(format!("add --network-rm {before}")));
+    if was_cut_off && removed.is_empty() && added.iter().any(|it| it.name != "none") {
+        return Err(alone("none", option).hint("add --network-rm none"));
     }
-    join(draft, network, option)
+    let stays =
+        |it: &&Value| it["name"].as_str().is_some_and(|name| removed.iter().all(|it| it != name));
+    let kept = items(draft.get("networks")).filter(stays).cloned().collect();
+    join(draft, kept, added, option)
 }
 
 /// Refuses published ports without a network.
@@ -89,27 +98,44 @@ pub(crate) fn check_ports(draft: &Draft) -> Result<(), Failure> {
     }
 }
 
-fn only<'a>(given: &'a [Network], option: &str) -> Result<Option<&'a Network>, Failure> {
-    match given {
-        [] | [_] => Ok(given.first()),
-        _ => Err(Failure::new(format!("{option}: a container is in one network")).hint(
-            "apps in different networks reach each other by their names and published ports",
-        )),
-    }
+fn alone(mode: &str, option: &str) -> Failure {
+    Failure::new(format!("{option}: {mode} can't be combined with another network"))
 }
 
-fn join(draft: &mut Draft, network: Option<&Network>, option: &str) -> Result<(), Failure> {
-    let name = network.map_or("bridge", |it| &it.name);
-    let entry: Value = match name {
-        "host" => json!({ "mode": "host" }),
-        "bridge" | "none" => json!({ "mode": "container/bridge" }),
-        name => json!({ "mode": "container", "name": name }),
-    };
-    draft.set("networks", vec![entry], option);
-    if name == "none" {
-        draft.set_parameter("network", name, option)?;
+/// `all` are the entries of `networks` that stay.
+fn join(
+    draft: &mut Draft,
+    mut all: Vec<Value>,
+    given: &[Network],
+    option: &str,
+) -> Result<(), Failure> {
+    let mode = given.iter().map(|it| &*it.name).find(|it| MODES.contains(it));
+    if let Some(mode) = mode.filter(|_| all.len() + given.len() > 1) {
+        return Err(all.first().iter().fold(alone(mode, option), |failure, kept| {
+            failure.hint(format!("add --network-rm {}", text(&kept["name"])))
+        }));
     }
-    if let Some(Network { aliases, .. }) = network.filter(|it| !it.aliases.is_empty()) {
+    for name in needed(given) {
+        if all.iter().all(|it| it["name"] != name) {
+            all.push(named(name));
+        }
+    }
+    if all.is_empty() {
+        all.push(json!({ "mode": if mode == Some("host") { "host" } else { "container/bridge" } }));
+    }
+    let keeps_aliases = all.len() > 1;
+    draft.set("networks", all, option);
+    if mode == Some("none") {
+        draft.set_parameter("network", "none", option)?;
+    }
+    if given.iter().any(|it| !it.aliases.is_empty()) {
+        let before = text(&draft.get("labels")[DNS_ALIASES]).split_terminator(',');
+        let mut aliases = Vec::from_iter(before.filter(|_| keeps_aliases).map(str::to_owned));
+        for alias in given.iter().flat_map(|it| &it.aliases) {
+            if !aliases.contains(alias) {
+                aliases.push(alias.clone());
+            }
+        }
         draft.set_label(DNS_ALIASES, Some(&aliases.join(",")), option);
     }
     Ok(())

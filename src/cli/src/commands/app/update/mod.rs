@@ -41,7 +41,7 @@ pub(crate) struct Flags {
     /// Arguments for the image's entry point in one text, in place of all earlier ones
     #[arg(long, value_name = "COMMAND", value_parser = command, allow_hyphen_values = true, conflicts_with_all = ["cmd", "command"])]
     args: Option<Command>,
-    /// Move the containers to another network
+    /// Join a network, also as name=NETWORK,alias=NAME
     #[arg(long, value_name = "NETWORK", value_parser = network)]
     network_add: Vec<Network>,
     /// Return to the previous revision, as `meros app rollback` does
@@ -88,7 +88,7 @@ struct Removals {
     /// Remove a config, likewise
     #[arg(long, help_heading = "Removing", value_name = "NAME|PATH")]
     config_rm: Vec<String>,
-    /// Leave a network; without --network-add, for the bridge
+    /// Leave a network; after the last one, the containers are on the bridge
     #[arg(long, help_heading = "Removing", value_name = "NETWORK")]
     network_rm: Vec<String>,
     /// Reserve no GPUs
@@ -198,6 +198,8 @@ pub(super) async fn run(scope: Scope, flags: Flags) -> Result<(), Failure> {
         flags.change.format.print(&request.body.unwrap_or_default());
         return Ok(());
     }
+    let joined = network::needed(&flags.network_add);
+    crate::commands::joining::check(&flags.change.cluster.master, &found.id, &joined).await?;
     for login in edits.iter().filter_map(|it| it.login.as_ref()) {
         login.store(&flags.change.cluster.master).await?;
     }
@@ -280,6 +282,7 @@ impl Flags {
         let in_one_text = self.args.as_ref().map(|Command(words)| &words[..]);
         let arguments = in_one_text.or(Some(&self.command[..]).filter(|it| !it.is_empty()));
         self.settings.apply(draft, arguments)?;
+        meros_draft::networks::assign_ports(draft, "--network-add");
         if !self.network_add.is_empty() {
             network::check_ports(draft)?;
         }

@@ -114,6 +114,18 @@ fn an_update_keeps_what_belongs_to_other_options() {
             "/rollout",
             json!({"delay": "9secs"}),
         ),
+        ("--network-add a; --network-add b", "/networks/1/name", json!("b")),
+        ("--network-add a; --network-rm a", "/networks", json!([{"mode": "container/bridge"}])),
+        (
+            "--network-add name=a,alias=x; --network-add name=b,alias=y",
+            "/labels/MEROS_DNS_ALIASES",
+            json!("x,y"),
+        ),
+        (
+            "--network-add a --network-add b --network-add c -p 80; --network-rm a",
+            "/container/portMappings/0/networkNames",
+            json!(["b"]),
+        ),
         ("--network-add a; --network-rm a --network-add b", "/networks/0/name", json!("b")),
         (
             "-p 53 -p 53/udp; --publish-rm 8053:53/tcp",
@@ -124,7 +136,7 @@ fn an_update_keeps_what_belongs_to_other_options() {
         let app = updated(web(), lines).expect(lines);
         assert_eq!(app.pointer(path).cloned().unwrap_or_default(), wanted, "{lines}");
     }
-    let error = updated(web(), "--network-add a; --network-add b").expect_err("two networks");
+    let error = updated(web(), "--network-add a; --network-add bridge").expect_err("a mode");
     assert!(error.contains("add --network-rm a"), "{error}");
 }
 
