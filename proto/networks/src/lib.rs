@@ -6,6 +6,10 @@
 //! Invariant: both hosts judge each connection, and a container starts only after the leader has acknowledged it.
 //! Of two containers, the later one's host therefore knows the truth about both addresses. So a reused address
 //! has none of its last owner's rights, even on a host whose agent is down.
+//!
+//! The exception: a leader can't tell the truth about a host that hasn't joined it, and copies keep what they had of that
+//! host, so that its traffic continues. If then each of two hosts has missed the reuse of an address of the other, both
+//! judge these two containers by their former owners until the absent one joins.
 
 #![allow(missing_docs, reason = "only the crates of this workspace use it")]
 

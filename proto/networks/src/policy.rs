@@ -101,3 +101,80 @@ fn has_port(rule: &Rule, Connection { port, is_udp, .. }: Connection<'_>) -> boo
             .iter()
             .any(|it| it.udp == is_udp && (it.first..=it.last).contains(&port.into()))
 }
+
+#[cfg(test)]
+mod tests {
+    use meros_proto::networks::PortRange;
+
+    use super::*;
+    use crate::prefix_of;
+
+    /// `NAMESPACE APP NETWORK...`
+    fn member(text: &str) -> Member {
+        let mut words = text.split(' ').map(str::to_owned);
+        let (namespace, app) = (words.next().unwrap(), words.next().unwrap());
+        let networks = words.map(|it| format!("{namespace}/{it}")).collect();
+        Member { namespace, app, networks, ..Member::default() }
+    }
+
+    fn selector(text: &str) -> Option<Selector> {
+        Some(match text.parse() {
+            Ok(net) => Selector { prefixes: vec![prefix_of(net)], ..Selector::default() },
+            _ if text.contains(':') => Selector { apps: vec![text.into()], ..Selector::default() },
+            _ => Selector { networks: vec![text.into()], ..Selector::default() },
+        })
+    }
+
+    fn verdict(from: &str, to: &str, port: u16, is_udp: bool) -> Verdict {
+        let networks = ["shop/front", "shop/back", "shop/closed", "default/front"]
+            .map(|name| Network { name: name.to_owned(), internal: name == "shop/back" });
+        let rules = [
+            ("sql", Effect::Allow, "shop:/web", "shop/back", Some(5_432)),
+            ("office", Effect::Allow, "192.0.2.0/24", "shop/front", None),
+            ("out", Effect::LimitOut, "shop/closed", "128.0.0.0/1", Some(443)),
+        ];
+        let rules = rules.map(|(name, effect, from, to, port)| Rule {
+            name: name.to_owned(),
+            effect: effect.into(),
+            from: selector(from),
+            to: selector(to),
+            ports: Vec::from_iter(port.map(|it| PortRange { first: it, last: it + 1, udp: false })),
+        });
+        let parties = [from, to].map(|it| (it, it.contains(' ').then(|| member(it))));
+        let [from, to] = parties.each_ref().map(|(text, member)| match member {
+            Some(member) => Party::Member(member),
+            None => Party::Outside(text.parse().unwrap()),
+        });
+        let network = |name: &str| networks.iter().find(|it| it.name == name);
+        judge(Connection { from, to, port, is_udp }, network, rules.iter())
+    }
+
+    #[test]
+    fn networks_and_rules_decide() {
+        use Verdict::{AllowedBy, CommonNetwork, Internal, LimitedBy, LinkLocal};
+        use Verdict::{NoCommonNetwork, OpenWayOut};
+        let (web, db) = ("shop /web front", "shop /db back");
+        for (from, to, port, expected) in [
+            ("shop /a front back", db, 1, CommonNetwork("shop/back".into())),
+            ("shop /a removed", "shop /b removed", 1, NoCommonNetwork),
+            (web, "default /web front", 1, NoCommonNetwork),
+            (web, db, 5_433, AllowedBy("sql".into())),
+            (web, db, 5_434, NoCommonNetwork),
+            (db, web, 5_432, NoCommonNetwork),
+            ("default /web front", db, 5_432, NoCommonNetwork),
+            ("192.0.2.1", web, 1, AllowedBy("office".into())),
+            ("198.51.100.1", web, 1, NoCommonNetwork),
+            (web, "192.0.2.1", 1, OpenWayOut),
+            (db, "192.0.2.1", 1, Internal),
+            ("shop /a removed", "192.0.2.1", 1, Internal),
+            ("shop /a back front", "192.0.2.1", 1, OpenWayOut),
+            ("shop /a closed", "192.0.2.1", 443, AllowedBy("out".into())),
+            ("shop /a closed front", "192.0.2.1", 80, LimitedBy(vec!["out".into()])),
+            ("shop /a closed", "169.254.0.1", 443, LinkLocal),
+            ("default /a front", "169.254.0.1", 443, OpenWayOut),
+        ] {
+            assert_eq!(verdict(from, to, port, false), expected, "{from} -> {to}:{port}");
+        }
+        assert_eq!(verdict(web, db, 5_432, true), NoCommonNetwork);
+    }
+}

@@ -180,3 +180,72 @@ fn merge<T: PartialEq + Clone>(
     }
     is_changed
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(address: u32, task: &str) -> Member {
+        Member { address, task: task.to_owned(), ..Member::default() }
+    }
+
+    fn peer(host: &str, members: &[Member]) -> PeerUpdate {
+        let (host, members) = (host.to_owned(), members.to_vec());
+        PeerUpdate { host, peer: Some(Peer::default()), members, ..PeerUpdate::default() }
+    }
+
+    fn apply(view: &mut View, peer: PeerUpdate) -> Vec<Change> {
+        let mut changes = Vec::new();
+        view.apply(Update { peers: vec![peer], ..Update::default() }, &mut changes);
+        changes
+    }
+
+    fn tasks(view: &View) -> String {
+        view.members().values().map(|it| &*it.member.task).collect()
+    }
+
+    #[test]
+    fn a_reset_reports_only_the_differences() {
+        let mut view = View::default();
+        apply(&mut view, peer("h", &[member(1, "a"), member(2, "b"), member(3, "c")]));
+        let reset = PeerUpdate { reset: true, ..peer("h", &[member(1, "a"), member(3, "d")]) };
+        let changes = [(2, "b"), (3, "c")].map(|(address, task)| Change::Member {
+            address: address.into(),
+            before: Some(Located { host: Some("h".to_owned()), member: member(address, task) }),
+        });
+        assert_eq!(apply(&mut view, reset.clone()), changes);
+        assert_eq!((apply(&mut view, reset), &*tasks(&view)), (Vec::new(), "ad"));
+    }
+
+    #[test]
+    fn the_former_owner_of_an_address_cannot_remove_it() {
+        let mut view = View::default();
+        apply(&mut view, peer("old", &[member(1, "a"), member(2, "b"), member(3, "c")]));
+        apply(&mut view, peer("new", &[member(1, "x")]));
+        view.put_own(member(2, "y"), &mut Vec::new());
+        view.remove_own(3.into(), &mut Vec::new());
+        apply(&mut view, PeerUpdate { removed: vec![1, 2], ..peer("old", &[]) });
+        assert_eq!(tasks(&view), "xyc");
+        apply(&mut view, PeerUpdate { gone: true, ..peer("old", &[member(4, "d")]) });
+        assert_eq!((&*tasks(&view), view.peers().len()), ("xy", 1));
+    }
+
+    #[test]
+    fn a_saved_view_has_everything_but_the_own_members() {
+        let network = |name: &str| Network { name: name.to_owned(), internal: false };
+        let (mut view, mut changes) = (View::default(), Vec::new());
+        let update = Update {
+            assignment: Some(Assignment { unencrypted: true, ..Assignment::default() }),
+            reset: true,
+            networks: vec![network("b")],
+            rules: vec![Rule::default()],
+            peers: vec![peer("h", &[member(1, "a")])],
+            ..Update::default()
+        };
+        view.apply(Update { networks: vec![network("a")], ..Update::default() }, &mut Vec::new());
+        view.apply(update.clone(), &mut Vec::new());
+        view.apply(update.clone(), &mut changes);
+        view.put_own(member(2, "own"), &mut Vec::new());
+        assert_eq!((view.to_update(), changes), (Update { reset: false, ..update }, Vec::new()));
+    }
+}

@@ -9,6 +9,8 @@ mod audience;
 mod pending;
 mod policies;
 mod streams;
+#[cfg(test)]
+mod tests;
 mod updates;
 
 use std::collections::{BTreeMap, BTreeSet};
