@@ -46,21 +46,23 @@ impl Networks {
         objects: Objects,
         masters: Node<Registry>,
         term: u64,
-        first_pool: Option<NetworkPool>,
+        mut first_pool: Option<NetworkPool>,
     ) -> (Arc<Self>, impl Future<Output = ()>) {
         let (orders, inbox) = mpsc::channel(ORDERS_MAX);
         let (review, lease_turn, since) = (Notify::new(), Mutex::new(()), Instant::now());
         let networks = Arc::new(Self { orders, objects, masters, review, since, term, lease_turn });
         let own = Arc::clone(&networks);
         (networks, async move {
-            // Without the subnets of the last leader, running members would be refused.
-            while own.objects.catch_up().await.is_err() {
-                sleep(RETRY_PAUSE).await;
+            // While masters of earlier releases are members there are no objects, and nothing to wait for.
+            if own.objects.check_cluster_version().await.is_ok() {
+                // Without the subnets of the last leader, running members would be refused.
+                while own.objects.catch_up().await.is_err() {
+                    sleep(RETRY_PAUSE).await;
+                }
+                subnets::create_first_pool(&own.objects, first_pool.take()).await;
             }
-            if let Some(pool) = first_pool {
-                subnets::create_first_pool(&own.objects, &pool).await;
-            }
-            tokio::join!(own.run(inbox), subnets::run(&own));
+            let after_upgrade = subnets::create_first_pool(&own.objects, first_pool);
+            tokio::join!(own.run(inbox), subnets::run(&own), after_upgrade);
         })
     }
 

@@ -22,7 +22,9 @@ const HOSTS_AT_ONCE: usize = 50;
 const FIRST_POOL: &str = "default";
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-pub(super) async fn create_first_pool(objects: &Objects, pool: &NetworkPool) {
+pub(super) async fn create_first_pool(objects: &Objects, pool: Option<NetworkPool>) {
+    let Some(pool) = pool else { return };
+    objects.until_supported().await;
     let key = Key::of::<NetworkPool>("", FIRST_POOL);
     loop {
         let created = objects.change(|transaction| {

@@ -96,6 +96,13 @@ impl Objects {
         .await
     }
 
+    /// Waits until all masters have a release with objects, or this one stops.
+    pub(crate) async fn until_supported(&self) {
+        if let Ok(mut version) = self.registry.read_state(Registry::version) {
+            let _ = version.wait_for(|it| *it >= Some(CLUSTER_VERSION_MIN)).await;
+        }
+    }
+
     /// A new master answers requests a moment before its cluster is founded: this waits for that.
     pub(crate) async fn check_cluster_version(&self) -> Result<(), ObjectError> {
         let version = self.registry.read_state(Registry::version);
