@@ -22,7 +22,7 @@ use crate::process::{Ended, Process};
 use crate::wait::until;
 
 /// A master, with expiring tokens for servers and agents.
-async fn master(home: &Home, more: &[&str]) -> (Role, [String; 2]) {
+pub(crate) async fn master(home: &Home, more: &[&str]) -> (Role, [String; 2]) {
     let line = [&["--init", "--work-dir", "master"], more].concat();
     let master = Role::start(home, "master", &line).await;
     let tokens = ask(home, &master, &["master", "tokens", "--ttl", "1h", "--json"]).await;
@@ -30,7 +30,7 @@ async fn master(home: &Home, more: &[&str]) -> (Role, [String; 2]) {
     (master, ["master", "agent"].map(|party| text(&tokens[party]).to_owned()))
 }
 
-async fn agent(home: &Home, name: &str, more: &[&str]) -> Role {
+pub(crate) async fn agent(home: &Home, name: &str, more: &[&str]) -> Role {
     let line = ["--work-dir", &home.join(name), "--hostname", "127.0.0.1"];
     let line = [&line[..], &["--recovery-timeout", RECOVERY_TIMEOUT], more].concat();
     Role::start(home, "agent", &[&line[..], &["--resources", "cpus:1;mem:256"]].concat()).await
@@ -46,13 +46,13 @@ async fn ask(home: &Home, master: &Role, line: &[&str]) -> Ended {
     ended
 }
 
-fn identity(home: &Home, host: &str) -> Identity {
+pub(crate) fn identity(home: &Home, host: &str) -> Identity {
     let path = home.join(&format!("{host}/identity.pem"));
     Identity::load(Path::new(&path)).expect("it is valid").expect("the host has joined")
 }
 
 /// Waits until an agent's certificate has its id, and returns that.
-async fn id_of(home: &Home, host: &str) -> String {
+pub(crate) async fn id_of(home: &Home, host: &str) -> String {
     until("a certificate with an id", async || {
         let name = identity(home, host).certificate().agent_name().ok_or("it has none")?;
         Ok::<_, &str>(name.replace(".agent.meros", ""))

@@ -85,6 +85,7 @@ mod extension;
 mod framework;
 mod marathons;
 mod masters;
+mod networks;
 mod reconcile;
 mod releases;
 mod secret_apps;

@@ -228,6 +228,7 @@ const TEST_ARROWS: &[(&str, &[&str])] = &[
         "meros",
         &[
             "meros-images",
+            "meros-networks",
             "meros-objects",
             "meros-batch-core",
             "meros-service-core",

@@ -33,6 +33,7 @@ mod operators;
 mod schedule;
 mod trace;
 
+mod networks;
 mod scenarios;
 mod seeds;
 
