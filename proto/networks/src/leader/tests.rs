@@ -49,8 +49,12 @@ fn only_running_members_may_be_in_a_network_that_does_not_exist() {
         (Member { hostname: "a".repeat(1 << 14), ..running }, "more than 16384 bytes"),
     ] {
         leader.report(&stream, Report { members: vec![member], ..Report::default() }).unwrap();
-        let found = String::from_iter(take(&mut leader, &stream).refusals.into_iter().map(|it| it.reason));
-        assert!(found.contains(reason) && found.is_empty() == reason.is_empty(), "{reason}: {found}");
+        let found =
+            String::from_iter(take(&mut leader, &stream).refusals.into_iter().map(|it| it.reason));
+        assert!(
+            found.contains(reason) && found.is_empty() == reason.is_empty(),
+            "{reason}: {found}"
+        );
         assert_eq!(leader.hosts()["1"].members().len(), usize::from(reason.is_empty()));
     }
 }
@@ -76,7 +80,10 @@ fn a_host_that_returns_with_a_new_id_replaces_the_old_one() {
     assert_eq!(take(&mut leader, &peer).peers[0].members.len(), 1);
     leader.join(Report { tunnel: first(1, "").tunnel, ..first(3, "n/a") }).unwrap();
     let peers = take(&mut leader, &peer).peers;
-    assert_eq!(Vec::from_iter(peers.iter().map(|it| (&*it.host, it.gone))), [("1", true), ("3", false)]);
+    assert_eq!(
+        Vec::from_iter(peers.iter().map(|it| (&*it.host, it.gone))),
+        [("1", true), ("3", false)]
+    );
 }
 
 #[test]
