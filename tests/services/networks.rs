@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::containers::prints;
 use crate::http::{list, text};
-use crate::lan::{HUB, Lan, Plan};
+use crate::lan::{HUB, Host, Lan, Plan};
 use crate::marathon::{deployed, healthy};
 use crate::members::{self, SERVE, app, find, gets, member, put, resolve, run, usage};
 use crate::process::Process;
@@ -17,6 +17,13 @@ fn published(mut app: Value) -> Value {
     let labels = json!({"VIP_0": format!("{}:80", text(&app["id"]))});
     app["container"]["portMappings"] =
         json!([{"containerPort": 80, "hostPort": 0, "labels": labels}]);
+    app
+}
+
+/// In its namespace's network `default`. It names its role, since Marathon may not know a new namespace yet.
+fn tenant(id: &str, host: &Host) -> Value {
+    let mut app = app(id, host, &["default"]);
+    app["role"] = id.split('/').nth(1).into();
     app
 }
 
@@ -144,14 +151,14 @@ async fn a_pod_a_command_and_a_tenant_are_members_of_their_namespaces_networks()
     is_ready("/command", false).await;
 
     put(&lan, "namespaces/shop", json!({"privileges": ["cached-images"]})).await;
-    let web = run(&lan, &app("/shop/web", near, &["default"])).await;
-    let db = run(&lan, &app("/shop/db", far, &["default"])).await;
+    let web = run(&lan, &tenant("/shop/web", near)).await;
+    let db = run(&lan, &tenant("/shop/db", far)).await;
     web.reaches(&db, 81).await;
     assert_eq!(member(&lan, "/shop/db").await["networks"], json!(["shop/default"]));
     assert!(!web.connects(pod.at(80)) && !web.connects(command.at(80)) && !pod.connects(db.at(80)));
 
     put(&lan, "namespaces/ops", json!({"privileges": ["host"]})).await;
-    let tool = run(&lan, &app("/ops/tool", near, &["default"])).await;
+    let tool = run(&lan, &tenant("/ops/tool", near)).await;
     assert_eq!(member(&lan, "/ops/tool").await["networks"], json!(["ops/default"]));
     assert!(!tool.connects(pod.at(80)));
     members::stop(lan, &[]).await;
