@@ -8,7 +8,7 @@ pub const SOURCE_CHECK: i32 = -300;
 pub const PRIVATE_PORTS: i32 = -150;
 /// Output: marks the host's own packets before NAT routes them anew.
 pub const OWN_MARK: i32 = -150;
-/// Prerouting and output, NAT: the addresses of services in the cluster network.
+/// Prerouting, NAT: the addresses of services in the cluster network.
 pub const SERVICE_ADDRESSES: i32 = -120;
 /// Prerouting and output, NAT: virtual addresses, and ports that are published on every agent.
 pub const BALANCER: i32 = -110;

@@ -1,7 +1,7 @@
 //! The host's programs for packet rules: `nft`, and `conntrack` where it exists.
 
 use std::io::{self, Write};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Command, Stdio};
 
 /// Runs a script as one transaction.
@@ -49,6 +49,13 @@ pub fn forget_udp_flows(port: u16, backend: Option<SocketAddr>) {
 pub(crate) fn forget_udp_flows_to(target: SocketAddr) {
     let flows =
         format!("--delete -p udp --reply-src {} --reply-port-src {}", target.ip(), target.port());
+    succeeds(Command::new("conntrack").args(flows.split(' ')));
+}
+
+/// The same for the flows to a service's address: all of them, or those that went to a `member`.
+pub(crate) fn forget_udp_flows_through(service: Ipv4Addr, member: Option<Ipv4Addr>) {
+    let member = member.map(|it| format!(" --reply-src {it}")).unwrap_or_default();
+    let flows = format!("--delete -p udp --orig-dst {service}{member}");
     succeeds(Command::new("conntrack").args(flows.split(' ')));
 }
 

@@ -1,8 +1,8 @@
 //! Notices that another program has changed what is ours, and does what can wait. It has a thread of its own.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use super::routing::{HOSTS_TABLE, MEMBERS_TABLE, Rule, gateway_in};
 use super::wireguard::WireGuard;
 use crate::netlink::{Link, MAIN_TABLE, Netlink, Route, messages};
 use crate::table_guard::{PAUSE, subscribe};
-use crate::tools::{forget_udp_flows, forget_udp_flows_to};
+use crate::tools::{forget_udp_flows, forget_udp_flows_through, forget_udp_flows_to};
 use crate::{Table, TableGuard};
 
 const GROUPS: i32 =
@@ -114,6 +114,21 @@ impl Guard {
             // From the guard's thread, so that the blocking one is in the host's namespace.
             self.runtime.spawn(async move {
                 let _ = spawn_blocking(move || flows.into_iter().for_each(forget)).await;
+            });
+        }
+    }
+
+    /// With one call for each service: if it has lost several members, its other flows move too.
+    pub(super) fn forget_service_flows(&self, departed: BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>>) {
+        let forget = |(service, members): (_, BTreeSet<_>)| {
+            forget_udp_flows_through(
+                service,
+                members.first().copied().filter(|_| members.len() == 1),
+            );
+        };
+        if !departed.is_empty() {
+            self.runtime.spawn(async move {
+                let _ = spawn_blocking(move || departed.into_iter().for_each(forget)).await;
             });
         }
     }

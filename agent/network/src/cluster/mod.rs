@@ -19,6 +19,7 @@ mod routing;
 mod tunnel;
 mod wireguard;
 
+pub use filter::{Backend, ServiceTable};
 pub use layout::gateway;
 pub use network::{ClusterNetwork, Config, DEFAULT_TUNNEL_PORT};
 

@@ -11,7 +11,7 @@ use meros_networks::{Change, View, net_of};
 use meros_proto::networks::{self, Condition};
 use tracing::{info, warn};
 
-use super::filter::{GUARDED_CHAIN, Ruleset, Skeleton};
+use super::filter::{GUARDED_CHAIN, Ruleset, ServiceTable, Skeleton};
 use super::guard::{Expected, Guard};
 use super::layout::{Host, Layout};
 use super::paths::Paths;
@@ -48,6 +48,7 @@ pub struct ClusterNetwork {
     table: Table,
     guard: Guard,
     state: State,
+    services: ServiceTable,
     /// Pools that overlap the host's routes.
     overlaps: Vec<String>,
     /// The pause after the last failed attempt to open the tunnel.
@@ -78,7 +79,23 @@ impl ClusterNetwork {
         let table = Table::new(TABLE.to_owned(), GUARDED_CHAIN);
         let guard = Guard::start(table.clone(), &netlink, Arc::clone(&config.on_loss))?;
         let (state, overlaps) = (State::Unknown, Vec::new());
-        Ok(Self { config, key, netlink, table, guard, state, overlaps, retry: None, mtu: 0 })
+        let services = ServiceTable::new();
+        Ok(Self {
+            config,
+            key,
+            netlink,
+            table,
+            guard,
+            state,
+            services,
+            overlaps,
+            retry: None,
+            mtu: 0,
+        })
+    }
+
+    pub fn services(&mut self) -> &mut ServiceTable {
+        &mut self.services
     }
 
     /// Writes the whole state, and deletes the links of addresses that aren't this host's members.
@@ -139,11 +156,13 @@ impl ClusterNetwork {
             State::Empty => return Ok(()),
             State::Installed(installed) => installed,
         };
-        installed.apply(view, changes, &self.netlink, &mut self.guard).or_else(|error| {
-            info!(%error, "could not update the cluster network; writing it anew");
-            self.state = State::Unknown;
-            self.reconcile(view)
-        })
+        installed.apply(view, changes, &mut self.services, &self.netlink, &mut self.guard).or_else(
+            |error| {
+                info!(%error, "could not update the cluster network; writing it anew");
+                self.state = State::Unknown;
+                self.reconcile(view)
+            },
+        )
     }
 
     /// Gives a namespace its `eth0`. The address must be a member of this host in the last view.
@@ -214,7 +233,7 @@ impl ClusterNetwork {
     }
 
     fn write_table(
-        &self,
+        &mut self,
         view: &View,
         layout: &Layout,
         was_installed: bool,
@@ -223,7 +242,9 @@ impl ClusterNetwork {
         let was_intact = was_installed && self.table.is_intact();
         let mut ruleset = Ruleset::of(view, layout);
         let skeleton = Skeleton { layout, tunnel_port, publish_address }.script();
-        self.table.write(&(skeleton + &ruleset.take_script()))?;
+        let services = self.services.whole_script(layout.gateway);
+        self.table.write(&(skeleton + &ruleset.take_script() + &services))?;
+        self.guard.forget_service_flows(self.services.take_departed());
         let stale = ruleset.take_stale_flows();
         if !was_intact {
             self.guard.forget_flows(stale);
@@ -286,11 +307,13 @@ impl Installed {
         &mut self,
         view: &View,
         changes: &[Change],
+        services: &mut ServiceTable,
         netlink: &Netlink,
         guard: &mut Guard,
     ) -> io::Result<()> {
         self.ruleset.apply(view, changes);
-        run_nft(&[], &self.ruleset.take_script())?;
+        run_nft(&[], &(self.ruleset.take_script() + &services.take_script()))?;
+        guard.forget_service_flows(services.take_departed());
         guard.forget_flows(self.ruleset.take_stale_flows());
         let Ok(tunnel) = &self.tunnel else { return Ok(()) };
         let mut has_changed = false;

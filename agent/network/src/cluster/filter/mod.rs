@@ -1,7 +1,8 @@
 //! The cluster network's nftables table, as scripts. Pure.
 //!
 //! Start at [`Ruleset`]. The `skeleton` has the chains that depend only on the layout. Each `class` of this host's
-//! members has two chains more, and each group that those name has a set. Names are hashes.
+//! members has two chains more, and each group that those name has a set. Names are hashes. `services` translates
+//! the addresses of services.
 //!
 //! It allows what `meros_networks::policy::judge` allows. Every packet is judged, by its connection's original
 //! source and real destination, so a right that is removed also ends open connections.
@@ -10,7 +11,9 @@ mod ruleset;
 
 mod class;
 mod script;
+mod services;
 mod skeleton;
 
 pub(super) use ruleset::Ruleset;
+pub use services::{Backend, ServiceTable};
 pub(super) use skeleton::{GUARDED_CHAIN, Skeleton};
