@@ -8,17 +8,18 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use meros_proto::services::Update;
 use meros_proto::services::endpoint::Readiness;
+use meros_proto::services::{Endpoint, Update};
 use meros_services::records::{self, Data};
 use meros_services::{Change, NameHash, Table, names, routes};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::checkpoint::Checkpoint;
+use crate::members::Sight;
 
 /// More don't fit into a DNS message.
-const ENDPOINTS_MAX: usize = 4_000;
+pub(crate) const ENDPOINTS_MAX: usize = 4_000;
 /// The name of all agents. Its answer is complete, because it says who may use private ports.
 pub(crate) const AGENTS: &str = "slave.mesos.";
 /// How long a lookup waits for the master. Resolvers give up after 5 s.
@@ -54,6 +55,10 @@ pub(crate) struct Answer {
     pub(crate) addresses: BTreeSet<IpAddr>,
     /// The addresses of each target and port.
     pub(crate) services: BTreeMap<(String, u16), BTreeSet<IpAddr>>,
+    /// The answer to a reverse lookup.
+    pub(crate) pointer: Option<String>,
+    /// The name exists even without records (RFC 8020).
+    pub(crate) has_children: bool,
     is_virtual: bool,
 }
 
@@ -80,7 +85,9 @@ impl Directory {
             return Some(Arc::clone(answer));
         }
         // Every agent has all tasks behind a virtual address.
-        let answer = state.answer(name, self.here).filter(|it| is_watched || it.is_virtual)?;
+        let answer = state
+            .answer(name, self.here, |_| Sight::Plain)
+            .filter(|it| is_watched || it.is_virtual)?;
         let answer = Arc::new(answer);
         state.answers.insert(hash, (name.to_owned(), Arc::clone(&answer)));
         Some(answer)
@@ -100,11 +107,16 @@ impl Directory {
             if is_outage || timeout_at(deadline, generation.changed()).await.is_err() {
                 return self
                     .lock()
-                    .answer(name, self.here)
+                    .answer(name, self.here, |_| Sight::Plain)
                     .filter(|it| !it.is_empty())
                     .map(Arc::new);
             }
         }
+    }
+
+    /// The answer from the endpoints that are at hand and that a client sees. It isn't cached.
+    pub(crate) fn seen(&self, name: &str, sight: impl Fn(&Endpoint) -> Sight) -> Option<Answer> {
+        self.lock().answer(name, self.here, sight)
     }
 
     pub(crate) fn virtual_address(&self, service: &str) -> Option<Ipv4Addr> {
@@ -191,12 +203,22 @@ impl Directory {
 
 impl State {
     /// `None`: the name has a virtual address that isn't served yet.
-    fn answer(&self, name: &str, here: IpAddr) -> Option<Answer> {
+    fn answer(
+        &self,
+        name: &str,
+        here: IpAddr,
+        sight: impl Fn(&Endpoint) -> Sight,
+    ) -> Option<Answer> {
         let (mut answer, mut virtual_addresses) = (Answer::default(), BTreeSet::new());
         let (mut instances, most) =
             (Vec::new(), if name == AGENTS { usize::MAX } else { ENDPOINTS_MAX });
         for entry in self.table.named(NameHash::of(name)).take(most) {
             let endpoint = entry.endpoint();
+            let member = match sight(&endpoint) {
+                Sight::Hidden => continue,
+                Sight::Plain => None,
+                Sight::Member(address) => Some(vec![IpAddr::from(address)]),
+            };
             let all = records::of(&endpoint);
             for record in all.iter().filter(|record| record.name == name) {
                 match &record.data {
@@ -216,8 +238,8 @@ impl State {
                         virtual_addresses.insert(IpAddr::from(*self.addresses.get(service)?));
                     }
                     Data::Instance if endpoint.readiness() == Readiness::Ready => {
-                        let addresses =
-                            Vec::from_iter(records::instance_addresses(&endpoint, here));
+                        let plain = || records::instance_addresses(&endpoint, here).collect();
+                        let addresses = member.clone().unwrap_or_else(plain);
                         instances.push((addresses, routes::is_suspect(&endpoint, here)));
                     }
                     Data::Virtual(_) | Data::Instance => {}
@@ -239,17 +261,28 @@ impl State {
 
 impl Answer {
     pub(crate) fn of_address(address: IpAddr) -> Self {
-        Self { addresses: [address].into(), ..Self::default() }
+        Self::of_addresses([address])
+    }
+
+    pub(crate) fn of_addresses(addresses: impl IntoIterator<Item = IpAddr>) -> Self {
+        Self { addresses: addresses.into_iter().collect(), ..Self::default() }
+    }
+
+    pub(crate) fn of_pointer(pointer: Option<String>) -> Self {
+        Self { pointer, ..Self::default() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.addresses.is_empty() && self.services.is_empty()
+        self.addresses.is_empty()
+            && self.services.is_empty()
+            && self.pointer.is_none()
+            && !self.has_children
     }
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use meros_proto::services::{Endpoint, Port, VirtualAddress};
+    use meros_proto::services::{Port, VirtualAddress};
 
     use super::*;
 

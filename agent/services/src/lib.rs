@@ -3,6 +3,7 @@
 //! Start at [`start`]. A `subscription` receives endpoints from a master: those with routes, and
 //! those whose names were asked for. They go into the `directory`, from which `dns` answers, and to
 //! the `balancer`. A `checkpoint` carries them over a restart. The `heartbeat` goes the other way.
+//! `members` has the names in the cluster's networks.
 //! `private_ports` keeps other hosts from what isn't published.
 //!
 //! Of the agent's own tasks it knows only the private ports, so it also serves while the agent isn't registered.
@@ -19,10 +20,12 @@ mod subscription;
 
 mod balancer;
 mod dns;
+mod members;
 
 mod private_ports;
 
 pub use dns::{Resolver, respond_from_sample};
 pub use flags::Flags;
+pub use members::MemberNames;
 pub use private_ports::PrivatePorts;
 pub use run::{AgentContext, Services, start};

@@ -110,14 +110,18 @@ fn names_network(container: Option<&v1::ContainerInfo>) -> bool {
     container.iter().flat_map(|it| &it.network_infos).any(|it| it.name.is_some())
 }
 
-/// `web` and `web.shop` for the service `/shop/web`, and its aliases. One in a group keeps that: `next.front`.
+/// `web.shop` for the service `/shop/web`, and then its aliases with their groups: `www.shop`, `next.front`.
 fn names_of(task: &v1::TaskInfo) -> Vec<String> {
     let name = task.discovery.as_ref().map(|it| it.name()).filter(|it| !it.is_empty());
     let full = names::of_path(name.unwrap_or(task.name()));
-    let short = full.split('.').next().unwrap_or_default().to_owned();
+    let group = full.split_once('.').map_or("", |it| it.1);
     let aliases = task.labels.as_ref().and_then(|it| label(&it.labels, labels::ALIASES));
     let aliases = aliases.and_then(|it| labels::aliases(it).ok()).unwrap_or_default();
-    [short, full].into_iter().chain(aliases.iter().map(|it| names::of_path(it))).collect()
+    let whole = |alias: &String| match alias.starts_with('/') {
+        true => names::of_path(alias),
+        false => names::of_path(&format!("{alias}.{group}")),
+    };
+    std::iter::once(full.clone()).chain(aliases.iter().map(whole)).collect()
 }
 
 fn label<'a>(labels: &'a [v1::Label], key: &str) -> Option<&'a str> {
@@ -152,7 +156,7 @@ mod tests {
     #[test]
     fn a_member_has_the_names_and_the_app_of_its_task() {
         let member = &applicant("*", &[(labels::ALIASES, "WWW,/front/next,web")]).member;
-        assert_eq!(member.names, ["web", "web.shop", "www", "next.front"]);
+        assert_eq!(member.names, ["web.shop", "www.shop", "next.front"]);
         assert_eq!((&*member.namespace, &*member.app), ("default", "/shop/web"));
         assert_eq!(applicant("*", &[(meros_proto::labels::APP, "a.b")]).member.app, "a.b");
     }

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_agent_network::gateway;
-use meros_agent_services::Resolver;
-use meros_networks::{Change, View, net_of};
+use meros_agent_services::MemberNames;
 use meros_proto::ids::ContainerId;
 use meros_proto::networks::{Condition, Member, Report};
 use tokio::sync::{mpsc, oneshot};
@@ -45,14 +44,13 @@ pub(super) struct Applier {
     pub(super) ledger: Ledger,
     journal: Journal,
     shared: Arc<Shared>,
-    resolver: Resolver,
+    names: MemberNames,
     key_rotation: Duration,
     reports: Option<mpsc::UnboundedSender<Report>>,
     answers: HashMap<ContainerId, Answer>,
     /// What the leader was told last.
     condition: Condition,
     examined: Instant,
-    name_server: Option<Ipv4Addr>,
     needs_repair: bool,
     /// Why the last batch failed.
     problem: Option<String>,
@@ -63,20 +61,19 @@ impl Applier {
     pub(super) fn new(
         (journal, ledger): (Journal, Ledger),
         shared: Arc<Shared>,
-        resolver: Resolver,
+        names: MemberNames,
         key_rotation: Duration,
     ) -> Self {
         Self {
             ledger,
             journal,
             shared,
-            resolver,
+            names,
             key_rotation,
             reports: None,
             answers: HashMap::new(),
             condition: Condition::default(),
             examined: Instant::now(),
-            name_server: None,
             needs_repair: true,
             problem: None,
             pause: RETRY_MIN,
@@ -119,15 +116,18 @@ impl Applier {
         let outcome = self.carry_out(&mut batch);
         let failure = outcome.as_ref().err().cloned().or_else(|| self.missing_tunnel(&batch));
         self.note_problem(outcome.and(rotated).err());
-        self.publish(&batch.changes);
+        self.names.publish(self.ledger.view(), &batch.changes, !self.needs_repair);
         for (container, why) in batch.refusals {
             warn!(container, why, "the master doesn't admit a running container to its networks");
         }
         let gateway = gateway(self.ledger.view().assignment()).unwrap_or(Ipv4Addr::UNSPECIFIED);
         for (container, address) in batch.answers {
             let address = address.and_then(|it| failure.clone().map_or(Ok(it), Err));
-            let place =
-                address.map(|address| Place { address, gateway, name_server: self.name_server });
+            let place = address.map(|address| Place {
+                address,
+                gateway,
+                name_server: self.names.name_server(),
+            });
             // Fails if the start was given up.
             self.answers.remove(&container).map(|it| it.send(place));
         }
@@ -206,6 +206,7 @@ impl Applier {
                 // The stream has ended, and the next one begins with everything.
                 let _ = reports.send(report);
             }
+            self.names.route(view, &batch.changes, kernel.services());
             disconnected.and(match self.needs_repair {
                 true => kernel.reconcile(view),
                 false if batch.changes.is_empty() => Ok(()),
@@ -232,17 +233,5 @@ impl Applier {
         }
         self.pause = if problem.is_some() { (self.pause * 2).min(RETRY_MAX) } else { RETRY_MIN };
         self.problem = problem;
-    }
-
-    /// Passes the view on to the DNS server.
-    fn publish(&mut self, changes: &[Change]) {
-        let view: &View = self.ledger.view();
-        // The gateway is on the host only after a reconciliation.
-        if let Some(gateway) = gateway(view.assignment())
-            && (changes.contains(&Change::Assignment) || self.name_server.is_none())
-        {
-            let subnets = view.assignment().subnets.iter().filter_map(net_of).collect();
-            self.name_server = self.resolver.on_cluster_network(gateway, subnets);
-        }
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use std::{fmt, fs, io};
 
 use meros_agent_network::{ClusterNetwork, Config};
-use meros_agent_services::Resolver;
+use meros_agent_services::MemberNames;
 use meros_proto::ids::ContainerId;
 use meros_runtime::private;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -84,7 +84,7 @@ impl Opened {
         flags: &Flags,
         directory: &Path,
         (address, publish_address): (std::net::IpAddr, Ipv4Addr),
-        resolver: &Resolver,
+        names: MemberNames,
     ) -> io::Result<Option<Self>> {
         if !flags.cluster_network && !directory.exists() {
             return Ok(None);
@@ -125,8 +125,7 @@ impl Opened {
             return shared.remove().map(|()| None);
         }
         let rotation = flags.cluster_network_key_rotation;
-        let applier =
-            Applier::new((journal, ledger), Arc::clone(&shared), resolver.clone(), rotation);
+        let applier = Applier::new((journal, ledger), Arc::clone(&shared), names, rotation);
         Ok(Some(Self { networks: Networks(shared), applier: Box::new(applier), orders }))
     }
 

@@ -5,37 +5,41 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ipnet::Ipv4Net;
 use meros_services::names;
 
-pub(super) struct VirtualAddresses {
+/// The addresses that are taken on this host, by the balancer and by the services in the cluster's networks.
+pub(crate) type Used = Arc<Mutex<BTreeSet<Ipv4Addr>>>;
+
+pub(crate) struct VirtualAddresses {
     range: Ipv4Net,
     by_name: BTreeMap<String, Ipv4Addr>,
-    used: BTreeSet<Ipv4Addr>,
+    used: Used,
     /// What an earlier agent assigned. Clients may still use it.
     preferred: BTreeMap<String, Ipv4Addr>,
 }
 
 impl VirtualAddresses {
-    pub(super) fn new(range: Ipv4Net) -> Self {
-        Self { range, by_name: BTreeMap::new(), used: BTreeSet::new(), preferred: BTreeMap::new() }
+    pub(crate) fn new(range: Ipv4Net, used: Used) -> Self {
+        Self { range, by_name: BTreeMap::new(), used, preferred: BTreeMap::new() }
     }
 
-    pub(super) fn range(&self) -> Ipv4Net {
+    pub(crate) fn range(&self) -> Ipv4Net {
         self.range
     }
 
-    pub(super) fn prefer(&mut self, addresses: BTreeMap<String, Ipv4Addr>) {
+    pub(crate) fn prefer(&mut self, addresses: BTreeMap<String, Ipv4Addr>) {
         self.preferred = addresses;
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<Ipv4Addr> {
+    pub(crate) fn get(&self, name: &str) -> Option<Ipv4Addr> {
         self.by_name.get(name).copied()
     }
 
     /// The name's address, and whether it is new; `None` if the range is used up.
-    pub(super) fn assign(&mut self, name: &str) -> Option<(Ipv4Addr, bool)> {
+    pub(crate) fn assign(&mut self, name: &str) -> Option<(Ipv4Addr, bool)> {
         if let Some(address) = self.get(name) {
             return Some((address, false));
         }
@@ -45,15 +49,24 @@ impl VirtualAddresses {
         let start = (names::digest(name) % u64::from(count)) as u32;
         let hashed = (0..count).map(|step| Ipv4Addr::from_bits(first + (start + step) % count));
         let preferred = self.preferred.remove(name).filter(|it| self.range.contains(it));
-        let address = preferred.into_iter().chain(hashed).find(|it| !self.used.contains(it))?;
-        self.used.insert(address);
+        let address = preferred.into_iter().chain(hashed).find(|it| self.used().insert(*it))?;
         self.by_name.insert(name.to_owned(), address);
         Some((address, true))
     }
 
     /// Whether it had an address.
-    pub(super) fn release(&mut self, name: &str) -> bool {
-        self.by_name.remove(name).is_some_and(|address| self.used.remove(&address))
+    pub(crate) fn release(&mut self, name: &str) -> bool {
+        self.by_name.remove(name).is_some_and(|address| self.used().remove(&address))
+    }
+
+    fn used(&self) -> MutexGuard<'_, BTreeSet<Ipv4Addr>> {
+        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for VirtualAddresses {
+    fn drop(&mut self) {
+        self.by_name.values().for_each(|address| _ = self.used().remove(address));
     }
 }
 
@@ -65,12 +78,13 @@ mod tests {
     fn colliding_names_get_different_addresses_and_keep_them_across_a_restart() {
         let range = "240.0.0.0/29".parse().unwrap();
         let names = ["a", "b", "c", "d", "e", "f"];
-        let mut first = VirtualAddresses::new(range);
+        let mut first = VirtualAddresses::new(range, Used::default());
         let given = BTreeSet::from_iter(names.map(|name| first.assign(name).unwrap().0));
         assert_eq!(given, range.hosts().collect());
         assert_eq!(first.assign("g"), None);
+        assert_eq!(VirtualAddresses::new(range, Arc::clone(&first.used)).assign("g"), None);
 
-        let mut second = VirtualAddresses::new(range);
+        let mut second = VirtualAddresses::new(range, Used::default());
         second.prefer(first.by_name.clone());
         for name in names.into_iter().rev() {
             assert_eq!(second.assign(name).map(|it| it.0), first.get(name), "{name}");

@@ -63,7 +63,7 @@ impl Balancer {
         let range = if kernel.is_some() { flags.virtual_ip_range } else { PROXY_RANGE };
         Self {
             routes: Routes::new(agent.address.ip(), flags.service_port_groups.clone()),
-            addresses: VirtualAddresses::new(range),
+            addresses: VirtualAddresses::new(range, agent.resolver.used_addresses()),
             kernel,
             proxies: BTreeMap::new(),
             failed: BTreeMap::new(),

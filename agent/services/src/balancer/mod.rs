@@ -7,7 +7,7 @@
 
 mod frontends;
 
-mod addresses;
+pub(crate) mod addresses;
 mod pool;
 pub(crate) mod probes;
 mod routes;

@@ -1,7 +1,7 @@
 //! DNS over UDP and TCP on one address.
 
 use std::collections::HashMap;
-use std::net::{IpAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,13 +13,14 @@ use ipnet::Ipv4Net;
 use nix::sys::socket::{MsgFlags, Shutdown, SockaddrIn, recvfrom, sendto, shutdown};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::devices::LocalClients;
 use super::forwarder::{Forwarder, Transport, read_message, write_message};
 use super::zones::{self, Zones};
+use crate::directory::Answer;
+use crate::members::Members;
 
 /// Queries on one address that wait for a master or an upstream server.
 const WAITING_MAX: usize = 1_024;
@@ -34,8 +35,16 @@ const ROTATIONS_MAX: usize = 16;
 pub(super) struct Server {
     pub(super) zones: Zones,
     forwarder: Forwarder,
-    /// This host's in the cluster's networks.
-    pub(super) subnets: watch::Sender<Vec<Ipv4Net>>,
+    members: Members,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Asker {
+    /// Is refused.
+    Stranger,
+    Local,
+    /// Has an address of the cluster's networks.
+    Member(Ipv4Addr),
 }
 
 /// A blocking socket with a thread of its own. In the runtime, each datagram would also wake an idle worker.
@@ -62,20 +71,48 @@ struct Rotations {
 }
 
 impl Server {
-    pub(super) fn new(zones: Zones, forwarder: Forwarder) -> Self {
-        Self { zones, forwarder, subnets: watch::Sender::default() }
+    pub(super) fn new(zones: Zones, forwarder: Forwarder, members: Members) -> Self {
+        Self { zones, forwarder, members }
     }
 
-    fn answers(&self, clients: &mut LocalClients, client: IpAddr) -> bool {
-        let is_member = |it: &Ipv4Net| ipnet::IpNet::from(*it).contains(&client);
-        self.subnets.borrow().iter().any(is_member) || clients.contains(client)
+    fn asker(&self, clients: &mut LocalClients, client: IpAddr) -> Asker {
+        match client {
+            IpAddr::V4(it) if self.members.read().is_for_members(it) => Asker::Member(it),
+            _ if clients.contains(client) => Asker::Local,
+            _ => Asker::Stranger,
+        }
     }
 
-    async fn respond(&self, query: &Message, bytes: &[u8], transport: Transport) -> Vec<u8> {
+    /// The response to a member that asks for another.
+    fn respond_at_once(
+        &self,
+        asker: Asker,
+        query: &Message,
+        transport: Transport,
+    ) -> Option<Vec<u8>> {
+        let Asker::Member(address) = asker else { return None };
+        let name = zones::name_of(query);
+        let name = self.zones.own_name(&name).unwrap_or(name);
+        let Some(answer) = self.members.read().client(address).map(|it| it.find(&name)) else {
+            return Some(zones::error(query, ResponseCode::Refused));
+        };
+        Some(self.zones.respond(query, &answer?, rand::random::<u16>().into(), transport))
+    }
+
+    async fn respond(
+        &self,
+        asker: Asker,
+        query: &Message,
+        bytes: &[u8],
+        transport: Transport,
+    ) -> Vec<u8> {
         let name = zones::name_of(query);
         let response = match self.zones.own_name(&name) {
             Some(own) => {
-                let answer = self.zones.look_up(&own).await;
+                let answer = match (self.zones.look_up(&own).await, asker) {
+                    (answer, Asker::Member(address)) => self.narrow(address, &own, answer),
+                    (answer, _) => answer,
+                };
                 answer.map(|it| {
                     self.zones.respond(query, &it, rand::random::<u16>().into(), transport)
                 })
@@ -83,6 +120,24 @@ impl Server {
             None => self.forwarder.forward(&name, bytes, transport).await,
         };
         response.unwrap_or_else(|| zones::error(query, ResponseCode::ServFail))
+    }
+
+    /// What a member gets in place of the directory's answer.
+    fn narrow(
+        &self,
+        member: Ipv4Addr,
+        own: &str,
+        answer: Option<Arc<Answer>>,
+    ) -> Option<Arc<Answer>> {
+        let index = self.members.read();
+        let client = index.client(member)?;
+        // Without a master, a failure would end musl's search before it gets to a name that is known here.
+        if answer.is_none() && !client.finds_later(own) {
+            return None;
+        }
+        let mut answer = self.zones.seen(own, |it| client.sight(it))?;
+        answer.has_children = client.has_children(own);
+        Some(Arc::new(answer))
     }
 
     /// Each rotation of the response, if the answer is at hand and has few records.
@@ -124,20 +179,28 @@ fn serve_udp(server: &Arc<Server>, udp: &Arc<Datagrams>, own: Ipv4Net) {
     while let Some((length, client)) = udp.receive(&mut buffer) {
         let bytes = &buffer[..length];
         let send = |response: &[u8]| udp.send(response, client);
-        let is_allowed = server.answers(&mut clients, client.ip().into());
+        let asker = server.asker(&mut clients, client.ip().into());
         cache.expire(server.zones.generation());
-        if is_allowed && let Some(response) = cache.get(bytes) {
+        if asker == Asker::Local
+            && let Some(response) = cache.get(bytes)
+        {
             send(response);
             continue;
         }
-        let query = match zones::parse(bytes, is_allowed) {
+        let query = match zones::parse(bytes, asker != Asker::Stranger) {
             Ok(query) => query,
             Err(refusal) => {
                 refusal.inspect(|it| send(it));
                 continue;
             }
         };
-        if let Some(rotations) = server.rotations(&query) {
+        if let Some(response) = server.respond_at_once(asker, &query, Transport::Udp) {
+            send(&response);
+            continue;
+        }
+        if asker == Asker::Local
+            && let Some(rotations) = server.rotations(&query)
+        {
             cache.insert(bytes, rotations);
             cache.get(bytes).inspect(|it| send(it));
             continue;
@@ -149,7 +212,7 @@ fn serve_udp(server: &Arc<Server>, udp: &Arc<Datagrams>, own: Ipv4Net) {
         }
         let (server, udp, bytes) = (Arc::clone(server), Arc::clone(udp), bytes.to_vec());
         waiting.spawn(async move {
-            udp.send(&server.respond(&query, &bytes, Transport::Udp).await, client);
+            udp.send(&server.respond(asker, &query, &bytes, Transport::Udp).await, client);
         });
     }
 }
@@ -160,19 +223,23 @@ async fn serve_tcp(server: &Arc<Server>, listener: TcpListener, own: Ipv4Net) {
         tokio::select! {
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, client)) => _ = connections.spawn(converse(Arc::clone(server), stream, server.answers(&mut clients, client.ip()))),
+                Ok((stream, client)) => _ = connections.spawn(converse(Arc::clone(server), stream, server.asker(&mut clients, client.ip()))),
                 Err(_) => sleep(ACCEPT_PAUSE).await,
             },
         }
     }
 }
 
-async fn converse(server: Arc<Server>, mut stream: TcpStream, is_allowed: bool) -> io::Result<()> {
+async fn converse(server: Arc<Server>, mut stream: TcpStream, asker: Asker) -> io::Result<()> {
+    let is_allowed = asker != Asker::Stranger;
     stream.set_nodelay(true)?;
     loop {
         let bytes = timeout(IDLE_TIMEOUT, read_message(&mut stream)).await??;
         let response = match zones::parse(&bytes, is_allowed) {
-            Ok(query) => server.respond(&query, &bytes, Transport::Tcp).await,
+            Ok(query) => match server.respond_at_once(asker, &query, Transport::Tcp) {
+                Some(response) => response,
+                None => server.respond(asker, &query, &bytes, Transport::Tcp).await,
+            },
             Err(refusal) => refusal.ok_or(io::ErrorKind::InvalidData)?,
         };
         timeout(IDLE_TIMEOUT, write_message(&mut stream, &response)).await??;

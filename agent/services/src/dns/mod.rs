@@ -1,7 +1,8 @@
 //! The DNS server, and the HTTP API of mesos-dns.
 //!
 //! The [`Resolver`] opens a `listener` on loopback and on each bridge's gateway. Queries for our
-//! `zones` are answered from the directory, and all others go to the `forwarder`.
+//! `zones` are answered from the directory, and all others go to the `forwarder`. The members of the
+//! cluster's networks get the names of other members first, and only a part of the directory.
 
 mod resolver;
 

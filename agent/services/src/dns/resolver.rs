@@ -15,8 +15,10 @@ use super::forwarder::Forwarder;
 use super::http_api::HttpApi;
 use super::listener::{self, Server};
 use super::zones::Zones;
+use crate::balancer::addresses::Used;
 use crate::directory::Directory;
 use crate::flags::{DnsForTasks, Flags};
+use crate::members::Members;
 use crate::private_ports::PrivatePorts;
 use crate::run::AgentContext;
 use crate::subscription::Masters;
@@ -35,6 +37,8 @@ struct Shared {
     directory: Mutex<Option<Arc<Directory>>>,
     sockets: Mutex<Option<Sockets>>,
     private_ports: PrivatePorts,
+    members: Members,
+    used_addresses: Used,
 }
 
 struct Sockets {
@@ -65,12 +69,6 @@ impl Resolver {
         sockets.for_tasks(gateway.addr())
     }
 
-    /// The same for the members of the cluster's networks, which are in this host's `subnets`.
-    pub fn on_cluster_network(&self, gateway: Ipv4Addr, subnets: Vec<Ipv4Net>) -> Option<Ipv4Addr> {
-        self.lock().as_ref()?.server.subnets.send_replace(subnets);
-        self.on_bridge(gateway.into())
-    }
-
     /// The same for Docker's bridge.
     pub fn on_docker_bridge(&self) -> Option<Ipv4Addr> {
         let name = self.lock().as_ref()?.flags.docker_bridge.clone();
@@ -98,6 +96,14 @@ impl Resolver {
     /// Those of all agents that share it.
     pub fn private_ports(&self) -> &PrivatePorts {
         &self.0.private_ports
+    }
+
+    pub(crate) fn members(&self) -> &Members {
+        &self.0.members
+    }
+
+    pub(crate) fn used_addresses(&self) -> Used {
+        Arc::clone(&self.0.used_addresses)
     }
 
     /// Whether the caller is the first of the agents that share it.
@@ -138,7 +144,8 @@ pub(crate) async fn start(
         return info!(port, "no DNS server: its port is offered to frameworks");
     }
     let zones = Zones::new(&flags, directory);
-    let server = Arc::new(Server::new(zones, Forwarder::new(&flags)));
+    let server =
+        Arc::new(Server::new(zones, Forwarder::new(&flags), agent.resolver.members().clone()));
     let (runtime, addresses) = (Handle::current(), BTreeSet::new());
     let mut sockets = Sockets { server, flags, port, addresses, runtime, stopping };
     let loopback = Ipv4Net::new_assert(address, 8);

@@ -5,14 +5,16 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use hickory_proto::op::{Edns, Header, Message, MessageType, Metadata, OpCode, ResponseCode};
-use hickory_proto::rr::rdata::{NS, SOA, SRV};
+use hickory_proto::rr::rdata::{NS, PTR, SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinEncodable, BinEncoder};
+use meros_proto::services::Endpoint;
 use meros_services::names::{DCOS_ZONE, MESOS_ZONE, SERVICE_ZONE, below};
 
 use super::forwarder::Transport;
 use crate::directory::{Answer, Directory};
 use crate::flags::Flags;
+use crate::members::Sight;
 
 const NAME_SERVER: &str = "ns1.mesos.";
 /// Where DC/OS repeats the zone of mesos-dns.
@@ -107,6 +109,14 @@ impl Zones {
         }
     }
 
+    /// The answer that remains of what is at hand, for a client that sees only a part.
+    pub(super) fn seen(&self, own: &str, sight: impl Fn(&Endpoint) -> Sight) -> Option<Answer> {
+        match own {
+            NAME_SERVER => Some(Answer::of_address(self.address.into())),
+            _ => self.directory.seen(own, sight),
+        }
+    }
+
     pub(super) fn generation(&self) -> u64 {
         self.directory.generation()
     }
@@ -151,6 +161,9 @@ impl Zones {
             }
             response.add_answer(record(name, RData::SRV(SRV::new(0, 1, *port, target))));
         }
+        let pointer = answer.pointer.as_ref().filter(|_| is_asked(RecordType::PTR));
+        let pointer = pointer.and_then(|it| labelled(it));
+        response.add_answers(pointer.map(|it| record(name, RData::PTR(PTR(it)))));
 
         let is_missing = response.answers.is_empty()
             && ![RecordType::SRV, RecordType::SOA, RecordType::NS].contains(&kind);
@@ -182,8 +195,12 @@ impl Zones {
     }
 
     fn wire_name(&self, own: &str) -> Option<Name> {
-        Name::from_labels(self.public_name(own).split_terminator('.').map(str::as_bytes)).ok()
+        labelled(&self.public_name(own))
     }
+}
+
+fn labelled(name: &str) -> Option<Name> {
+    Name::from_labels(name.split_terminator('.').map(str::as_bytes)).ok()
 }
 
 fn rotated<T>(

@@ -1,0 +1,109 @@
+//! Gives services their addresses, and passes the view on to the DNS server.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::Ipv4Addr;
+
+use ipnet::Ipv4Net;
+use meros_agent_network::{Backend, ServiceTable, gateway};
+use meros_networks::{Change, View};
+
+use super::index::Index;
+use super::service::Service;
+use crate::balancer::addresses::VirtualAddresses;
+use crate::dns::Resolver;
+
+/// For each batch of changes, call [`route`](Self::route), apply them to the kernel, and call
+/// [`publish`](Self::publish). The first batch has the whole view. Both may block.
+pub struct MemberNames {
+    resolver: Resolver,
+    addresses: VirtualAddresses,
+    /// Those that have an address, with the number of their members.
+    services: HashMap<Service, usize>,
+    members: HashMap<Ipv4Addr, Service>,
+    /// Changes of addresses that the kernel may not have yet.
+    unconfirmed: BTreeMap<Service, Option<Ipv4Addr>>,
+    is_recovered: bool,
+    name_server: Option<Ipv4Addr>,
+}
+
+impl MemberNames {
+    /// Services get addresses of `range` that the load balancer doesn't use.
+    pub fn new(resolver: Resolver, range: Ipv4Net) -> Self {
+        Self {
+            addresses: VirtualAddresses::new(range, resolver.used_addresses()),
+            resolver,
+            services: HashMap::new(),
+            members: HashMap::new(),
+            unconfirmed: BTreeMap::new(),
+            is_recovered: false,
+            name_server: None,
+        }
+    }
+
+    /// The DNS server for members; `None` leaves them the host's.
+    pub fn name_server(&self) -> Option<Ipv4Addr> {
+        self.name_server
+    }
+
+    pub fn route(&mut self, view: &View, changes: &[Change], table: &mut ServiceTable) {
+        if !std::mem::replace(&mut self.is_recovered, true) {
+            *self.resolver.members().write() = Index::default();
+            let former = table.take_over(self.addresses.range()).into_iter();
+            self.addresses.prefer(former.map(|(id, address)| (id.to_string(), address)).collect());
+        }
+        // Leaving comes last, so that a service keeps its address when its only member is replaced.
+        let mut left = Vec::new();
+        for change in changes {
+            let Change::Member { address, .. } = change else { continue };
+            left.extend(self.members.remove(address));
+            let member = view.members().get(address).map(|it| &it.member);
+            let backend = member.filter(|it| !it.names.is_empty()).and_then(|member| {
+                let service = Service::of(member);
+                let (id, is_ready) = (service.id(), member.ready);
+                Some(Backend { service: self.join(*address, service)?, id, is_ready })
+            });
+            table.set(*address, backend);
+        }
+        left.into_iter().for_each(|it| self.leave(it));
+    }
+
+    /// A first packet that finds no rule is refused, so DNS has an address only once it `is_in_kernel`.
+    pub fn publish(&mut self, view: &View, changes: &[Change], is_in_kernel: bool) {
+        let mut index = self.resolver.members().write();
+        index.apply(view, changes);
+        for (service, address) in &self.unconfirmed {
+            index.set_address(service, address.filter(|_| is_in_kernel));
+        }
+        drop(index);
+        if is_in_kernel {
+            self.unconfirmed.clear();
+        }
+        // The gateway is on the host only after a reconciliation.
+        if let Some(gateway) = gateway(view.assignment())
+            && (changes.contains(&Change::Assignment) || self.name_server.is_none())
+        {
+            self.name_server = self.resolver.on_bridge(gateway.into());
+        }
+    }
+
+    /// `None` if the range is used up. The service's name then has the addresses of its members.
+    fn join(&mut self, member: Ipv4Addr, service: Service) -> Option<Ipv4Addr> {
+        let (address, is_new) = self.addresses.assign(&service.id().to_string())?;
+        if is_new {
+            self.unconfirmed.insert(service.clone(), Some(address));
+        }
+        *self.services.entry(service.clone()).or_default() += 1;
+        self.members.insert(member, service);
+        Some(address)
+    }
+
+    fn leave(&mut self, service: Service) {
+        if let Some(count @ 2..) = self.services.get_mut(&service) {
+            *count -= 1;
+            return;
+        }
+        self.services.remove(&service);
+        self.addresses.release(&service.id().to_string());
+        self.unconfirmed.insert(service, None);
+    }
+}
