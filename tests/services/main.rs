@@ -35,5 +35,6 @@ mod forwarding;
 mod names;
 mod networks;
 mod networks_faults;
+mod networks_names;
 mod private_ports;
 mod taken_ports;

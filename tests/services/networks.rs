@@ -59,7 +59,7 @@ async fn only_members_of_a_common_network_or_a_rule_reach_each_other() {
     for (target, host) in [(&cache, near), (&db, far)] {
         let host_port = (host.address, target.host_ports[0]).into();
         gets(&lan.strangers[0], host_port, &target.app).await;
-        let name = format!("{}.marathon.meros.internal", &target.app[1..]);
+        let name = format!("{}.marathon.l4lb.thisdcos.directory", &target.app[1..]);
         let virtual_address = (resolve(&lan, "/cache", &name).await, 80).into();
         for way in [host_port, virtual_address] {
             gets(&cache.network, way, &target.app).await;
