@@ -102,7 +102,7 @@ async fn a_member_finds_what_it_may_reach_on_every_port_and_nothing_else() {
     put(&lan, "network-rules/debug", rule).await;
     prints(&lan, "/shop/web", "get db:81", "/db").await;
     assert!(!web.connects((service_address(&web, "db.").await, 80).into()));
-    lan.leader().await.delete("/objects/network-rules/debug").await.expect(200);
+    lan.leader().await.delete("/objects/network-rules/debug").await.expect(204);
     hears(&web, "db.marathon.meros.internal.", A, NXDomain, &[]).await;
     members::stop(lan, &[]).await;
 }
