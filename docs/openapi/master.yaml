@@ -213,6 +213,7 @@ paths:
       summary: List the hosts of networks, and the members that the caller may view
       parameters:
       - {name: summary, in: query, schema: {type: boolean}, description: Leave out the members}
+      - {name: onAgents, in: query, schema: {type: string}, description: The name of a network to look for among those of agents}
       responses:
         '200':
           description: OK
@@ -223,6 +224,7 @@ paths:
                 required: [enabled, encrypted, pools, hosts]
                 properties:
                   enabled: {type: boolean, description: The cluster has a pool}
+                  onAgents: {type: boolean, description: An agent has a network of its own with the name in the query}
                   encrypted: {type: boolean}
                   pools: {type: array, items: {type: string}}
                   hosts:

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_master_core::{Answer, Input};
 use meros_networks::leader::{Host, HostId, Leader};
 use meros_objects::Spec;
 use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
@@ -34,11 +35,30 @@ pub(crate) async fn answer(api: &Api, path: &str, request: Request) -> Result<Re
     let text = match is_why {
         true => why_network::answer(api, picture, &request.query).await?.to_string(),
         false => {
-            let render = move || picture.render(is_summary, is_encrypted).to_string();
+            let on_agents = match request.query.filled("onAgents") {
+                Some(name) => Some(is_on_agents(api, name).await?),
+                None => None,
+            };
+            let render = move || {
+                let mut answer = picture.render(is_summary, is_encrypted);
+                on_agents.into_iter().for_each(|it| answer["onAgents"] = it.into());
+                answer.to_string()
+            };
             views::run_at_low_priority(render).await.ok_or_else(|| unavailable("it is stopping"))?
         }
     };
     Ok(json(&request, text.into_bytes()))
+}
+
+/// Whether an agent lists `name` among the networks of its own, such as bridges and those of its daemon.
+async fn is_on_agents(api: &Api, name: &str) -> Result<bool, Rejection> {
+    let Answer::View(snapshot) = api.ask(false, |reply| Input::View { reply }).await? else {
+        return Err(unavailable("it is busy"));
+    };
+    let specs = snapshot.agents.iter().map(|it| &it.spec);
+    let entries = specs.flat_map(|it| it.runtimes.iter().chain(&it.docker_inventory));
+    let lists = entries.filter_map(|it| it.split_once('=')).filter(|it| it.0.ends_with("networks"));
+    Ok(lists.flat_map(|it| it.1.split(',')).any(|it| it == name))
 }
 
 pub(super) fn unavailable(why: &str) -> Rejection {
