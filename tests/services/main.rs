@@ -28,6 +28,7 @@ mod members;
 mod upstream;
 
 mod balancing;
+mod compose_networks;
 mod containers;
 mod dead_host;
 mod faults;

@@ -24,10 +24,14 @@ pub(crate) struct Container {
     pub(crate) host_ports: Vec<u16>,
 }
 
+pub(crate) fn has_tools() -> bool {
+    let has = "command -v tcpdump && { command -v wireguard-go || test -d /sys/module/wireguard; }";
+    std::process::Command::new("sh").args(["-c", has]).output().unwrap().status.success()
+}
+
 /// With a pool, and with these networks. `None` skips the test.
 pub(crate) async fn start(plan: Plan<'_>, networks: &[(&str, bool)]) -> Option<Lan> {
-    let has = "command -v tcpdump && { command -v wireguard-go || test -d /sys/module/wireguard; }";
-    if !std::process::Command::new("sh").args(["-c", has]).output().unwrap().status.success() {
+    if !has_tools() {
         eprintln!("skipped: needs tcpdump, and WireGuard or wireguard-go");
         return None;
     }
