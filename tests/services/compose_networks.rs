@@ -65,13 +65,12 @@ async fn services_without_declared_ports_reach_only_those_of_their_networks() {
     services["front"]["ports"] = json!(["8000:80"]);
     let shop = project(&lan, "shop", services, json!({"public": null, "data": {"internal": true}}));
     succeeds(&lan, &format!("{shop} up")).await;
-    let [redis, db] = [member(&lan, "/shop/redis").await, member(&lan, "/shop/db").await]
-        .map(|it| it["address"].as_str().unwrap().to_owned());
-    let ping = format!("echo PING | nc -w 3 {redis} 6379");
+    let db = member(&lan, "/shop/db").await["address"].as_str().unwrap().to_owned();
+    let ping = "echo PING | nc -w 3 redis 6379";
     let open = format!("nc -w 2 {db} 5432 -e true 2>/dev/null && echo open || echo closed");
-    let query = format!("psql -h {db} -U postgres -Atc \"select 6 * 7\"");
+    let query = "psql -h tasks.db -U postgres -Atc \"select 6 * 7\"";
     prints(&lan, "/shop/worker", &format!("{ping}; {query}; {open}"), "+PONG 42 open").await;
-    prints(&lan, "/shop/front", &ping, "+PONG").await;
+    prints(&lan, "/shop/front", ping, "+PONG").await;
     let output = lan.cli(&format!("exec /shop/front -- sh -c '{open}'")).await;
     assert_eq!(output, "closed");
     let published =

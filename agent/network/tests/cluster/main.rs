@@ -7,5 +7,6 @@ mod traffic;
 mod bridge;
 mod faults;
 mod ports;
+mod services;
 mod tunnel;
 mod verdicts;
