@@ -38,7 +38,9 @@ impl Network {
         let mut networks = Vec::from_iter(asked_for(task).filter(|it| it.name.is_some()));
         for network in &mut networks {
             let label = label(labels::CLUSTER_NETWORK, "true".to_owned());
-            network.labels.get_or_insert_default().labels.push(label);
+            let all = &mut network.labels.get_or_insert_default().labels;
+            all.retain(|it| it.key != label.key);
+            all.push(label);
         }
         let addresses = vec![address];
         Self { status: status(task, networks, &addresses), addresses, is_of_cluster: true }

@@ -17,8 +17,6 @@ use crate::daemon::{DaemonNeeds, Inventory};
 use crate::privileges;
 
 const ROOT: &str = "root";
-/// The cluster network that each namespace has. A Docker daemon would take the name for its bridge.
-const DEFAULT_NETWORK: &str = "default";
 
 /// What an agent says of its runtimes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,6 +64,8 @@ pub struct RuntimeNeeds {
     /// The cgroup controllers that its options need in the built-in runtime.
     controllers: BTreeSet<&'static str>,
     networks: Vec<String>,
+    /// A label says that its network is the cluster's. A Docker daemon would take `default` for its bridge.
+    means_cluster_network: bool,
     /// What it has of the things that an operator can forbid to Docker containers.
     privileges: BTreeSet<&'static str>,
     /// Its options that may need root, each with the user that its task names.
@@ -185,8 +185,7 @@ impl RuntimeNeeds {
         }
         if self.is_docker && runtimes.has_daemon {
             let forbidden = || privileges::refusal(&self.privileges, &runtimes.forbidden);
-            let is_of_cluster = self.networks.iter().any(|it| it == DEFAULT_NETWORK);
-            let network = || self.cluster_network_refusal(runtimes, is_of_cluster);
+            let network = || self.cluster_network_refusal(runtimes, self.means_cluster_network);
             let lack = || self.of_daemon.refusal(&runtimes.inventory, runtimes.has_cluster_network);
             return self.daemon_refusal.clone().or_else(forbidden).or_else(network).or_else(lack);
         }
@@ -263,6 +262,9 @@ impl RuntimeNeeds {
             built_in_refusal: invalid_name.clone(),
             daemon_refusal: invalid_name,
             networks: named_networks(info),
+            means_cluster_network: (info.network_infos.iter())
+                .flat_map(|it| it.labels.iter().flat_map(|all| &all.labels))
+                .any(|it| it.key() == labels::CLUSTER_NETWORK),
             privileges: docker.map(|it| privileges::of(info, it)).unwrap_or_default(),
             of_daemon: docker.map(|it| DaemonNeeds::of(info, it)).unwrap_or_default(),
             has_namespaces: docker.is_some()
@@ -476,13 +478,22 @@ mod tests {
             "commands images networks=red,blue",
             "docker",
         ];
-        for (names, expected) in
-            [("blue", "yyyy"), ("green", "yy.y"), ("default", "yy.."), ("red blue", "yy..")]
-        {
+        for (names, label, expected) in [
+            ("blue", "other", "yyyy"),
+            ("green", "other", "yy.y"),
+            ("default", "other", "yy.y"),
+            ("default", labels::CLUSTER_NETWORK, "yy.."),
+            ("red blue", "other", "yy.."),
+        ] {
             let mut info = docker(&[]);
             let user = v1::container_info::docker_info::Network::User;
             info.docker.get_or_insert_default().set_network(user);
-            let named = |it: &str| v1::NetworkInfo { name: Some(it.into()), ..Default::default() };
+            let label = v1::Label { key: Some(label.into()), value: None };
+            let named = |it: &str| v1::NetworkInfo {
+                name: Some(it.into()),
+                labels: Some(v1::Labels { labels: vec![label.clone()] }),
+                ..Default::default()
+            };
             info.network_infos = names.split(' ').map(named).collect();
             let needs = RuntimeNeeds::of(Some(&info), &BTreeMap::new());
             let fits = agents.iter().map(|agent| {

@@ -8,6 +8,13 @@ use crate::json::{items, text};
 /// The cluster network that each namespace has.
 pub const DEFAULT: &str = "default";
 
+/// The entry of `networks` for the cluster's [`DEFAULT`]. Its label keeps the app off a Docker daemon's bridge.
+pub fn cluster_default() -> Value {
+    let mut entry = named(DEFAULT);
+    entry["labels"] = json!({ meros_proto::labels::CLUSTER_NETWORK: "true" });
+    entry
+}
+
 /// An entry of `networks`.
 pub fn named(name: &str) -> Value {
     json!({ "mode": "container", "name": name })

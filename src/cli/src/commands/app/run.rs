@@ -2,7 +2,7 @@
 
 use meros_draft::Draft;
 use meros_draft::json::items;
-use meros_draft::networks::{self, DEFAULT};
+use meros_draft::networks;
 use meros_draft::resources::CPUS;
 use meros_namespaces::{Amounts, Namespace};
 use meros_objects::Spec;
@@ -58,7 +58,7 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     let login = flags.settings.apply_login(&mut draft)?;
     let master = &flags.change.cluster.master;
     if flags.network.is_empty() && draft.has_image() && joining::has_pool(master).await? {
-        draft.set("networks", vec![networks::named(DEFAULT)], "--network");
+        draft.set("networks", vec![networks::cluster_default()], "--network");
     }
     let app = draft.definition();
     if flags.dry_run {
