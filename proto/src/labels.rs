@@ -89,7 +89,7 @@ labels! {
 
     /// Of a task in a named network: the id of its app, pod or job, by which rules select it.
     APP = "MEROS_APP", [];
-    /// Of NetworkInfo in a status: its address is in the cluster's networks, and only their members reach it.
+    /// Of NetworkInfo: the network is, or has to be, one of the cluster's. Only its members reach the address.
     CLUSTER_NETWORK = "MEROS_CLUSTER_NETWORK", [];
     /// Of DiscoveryInfo: the task isn't ready until its framework says so.
     REPORTS_READINESS = "MEROS_REPORTS_READINESS", [];

@@ -64,6 +64,11 @@ pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config
         anonymous_exec: false,
         guard: Default::default(),
         services: without_services(),
+        networks: meros_agent::networks::Flags {
+            cluster_network: false,
+            cluster_network_port: 1,
+            cluster_network_key_rotation: Duration::MAX,
+        },
         resolver: Default::default(),
         unpublished_ports: None,
         task_logs: Default::default(),
