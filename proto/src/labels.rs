@@ -45,8 +45,6 @@ labels! {
     PUBLISH = "MEROS_PUBLISH", [App];
     /// Of a port: the same, but only on each agent's 127.0.0.1.
     PUBLISH_LOCAL = "MEROS_PUBLISH_LOCAL", [App];
-    /// Of a port: with `true`, it is published only by agents with a ready task, which sees the client's address.
-    PUBLISH_DIRECT = "MEROS_PUBLISH_DIRECT", [App];
     /// Of a port: with `true`, only the cluster's hosts reach the port that the task has of its agent.
     PRIVATE = "MEROS_PRIVATE", [App];
     /// Of a port: the port that leads to it from the agents that serve one of its groups.
