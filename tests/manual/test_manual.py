@@ -160,6 +160,7 @@ class Manual(unittest.TestCase):
         api.each("createPod putPod", {"id": "/pod", "containers": [container]})
         api.each("preview createApp putApp patchApp", app)
         api.each("putApps patchApps", [app])
+        api("patchMembers", {"apps": [app], "pods": [{"id": "/pod", "containers": [container]}]})
         meros("app", "restart", "g/app", "--force")
         api.names["deployment"] = api("createApp", {**app, "id": "/big", "cpus": 99})["deployments"][0]["id"]
         for kind in ("App", "Group", "Pod"):
@@ -220,6 +221,8 @@ class Manual(unittest.TestCase):
         api("removePriorityClass", query="name=high")
         api("putObject", {"version": 0, "spec": {"description": "a"}})
         api.each("getObject listObjects removeObject")
+        # No task is in a network.
+        api("explainConnection", query="from=/a&to=/b&port=80", refused=404)
         api("whoami")
         self.assertTrue(api("canI", query="right=view_apps")["allowed"])
         api("backUp", query="format=2")
