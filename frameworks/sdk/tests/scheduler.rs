@@ -1,5 +1,6 @@
 //! Schedulers and commands with a fake master on a real socket.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,11 @@ use tokio::task::JoinHandle;
 
 const RUN: [TaskState; 3] =
     [TaskState::TaskStarting, TaskState::TaskRunning, TaskState::TaskFinished];
+
+/// The master repeats an update whose acknowledgement is on its way, and then gets a second one.
+fn acknowledged_updates(master: &FakeMaster) -> usize {
+    BTreeSet::from_iter(master.calls().into_iter().filter_map(|it| it.acknowledge?.uuid)).len()
+}
 
 /// A handler that launches one task per offer and logs its calls. Can fail at an update.
 struct Lines {
@@ -104,7 +110,7 @@ async fn a_command_runs_and_its_framework_is_torn_down() {
     assert_eq!(command.value(), "echo hi");
     assert_eq!(master.open_offers(), 0, "what wasn't used was declined");
     assert_eq!(master.count(call::Type::Suppress), 1, "nothing is wanted any more");
-    assert_eq!(master.count(call::Type::Acknowledge), 3);
+    assert_eq!(acknowledged_updates(&master), 3);
     assert_eq!(master.count(call::Type::Teardown), 1);
 }
 
