@@ -375,9 +375,16 @@ fn containers(
         ..ContainerizerConfig::new(
             work_dir.path().to_owned(),
             config.launcher.exe.clone(),
-            format!("agent-{}", bound.port()),
+            name_on_host(bound),
         )
     }
+}
+
+/// Agents in containers of one host can have the same port and the same paths, and may see each other's processes.
+/// Under one name, each would end the other's tasks as its own leftovers.
+fn name_on_host(bound: SocketAddr) -> String {
+    let network = rustix::fs::stat("/proc/thread-self/ns/net").map_or(0, |it| it.st_ino);
+    format!("agent-{}-{network:x}", bound.port())
 }
 
 /// An agent on loopback is for trying things out, and publishes nothing to other hosts.
