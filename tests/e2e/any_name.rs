@@ -94,6 +94,11 @@ async fn why_explains_masters_namespaces_secrets_and_configs() {
     let config = "config db\nnamespace default\nversion 1\nused by no app or pod\n";
     assert!(!prints(&dev, "why db", &[secret, config]).await.contains("hunter2"));
     assert!(!prints(&dev, "why shop/db", &[secret]).await.contains("config"));
+    prints(&dev, "why default", &["namespace default\nstate active"]).await;
+    prints(&dev, "network create back -n shop", &[]).await;
+    assert!(
+        !prints(&dev, "why back", &["network back\nnamespace shop\n"]).await.contains("used by")
+    );
     let master = &dev.master.get("/masters").await["masters"][0];
     for name in [text(&master["id"]), text(&master["address"])] {
         prints(&dev, &format!("why {name}"), &["role leader\nstate up"]).await;

@@ -1,7 +1,10 @@
-//! Explains namespaces, secrets, configs and tokens. It prints no value.
+//! Explains namespaces, secrets, configs, tokens, and networks with their rules and pools. It prints no value.
 
 use meros_draft::json::{items, text};
 use meros_namespaces::Namespace;
+use meros_objects::kinds::network::Network;
+use meros_objects::kinds::network_pool::NetworkPool;
+use meros_objects::kinds::network_rule::NetworkRule;
 use meros_objects::kinds::secret::{Config, Secret};
 use meros_objects::kinds::token::Token;
 use meros_objects::{DEFAULT_NAMESPACE, Kind, Object, Spec};
@@ -18,7 +21,15 @@ use crate::output::facts;
 use crate::output::format::Format;
 use crate::output::numbers::age_of;
 
-const KINDS: [Kind; 4] = [Namespace::KIND, Secret::KIND, Config::KIND, Token::KIND];
+const KINDS: [Kind; 7] = [
+    Namespace::KIND,
+    Secret::KIND,
+    Config::KIND,
+    Token::KIND,
+    Network::KIND,
+    NetworkRule::KIND,
+    NetworkPool::KIND,
+];
 
 /// Shows all that are called `NAME` or `NAMESPACE/NAME`, as far as the caller may see them. Returns whether there is one.
 pub(super) async fn run(cluster: &Cluster, wanted: &str, format: Format) -> bool {
@@ -31,6 +42,10 @@ pub(super) async fn run(cluster: &Cluster, wanted: &str, format: Format) -> bool
             it.key.name == name && namespace.is_none_or(|own| it.key.namespace == own)
         };
         found.extend(all.filter(is_meant).map(|it| (kind, it)));
+    }
+    if wanted == DEFAULT_NAMESPACE && found.is_empty() {
+        print_default(format);
+        return true;
     }
     if format.is_data() && !found.is_empty() {
         format.print(&found.iter().map(|(_, it)| json!(it)).collect());
@@ -53,6 +68,18 @@ pub(super) async fn print_namespace(cluster: &Cluster, name: &str) {
     }
 }
 
+/// This namespace is no object.
+fn print_default(format: Format) {
+    let kind = Namespace::KIND.name;
+    match format.is_data() {
+        true => format.print(&json!([{ "kind": kind, "name": DEFAULT_NAMESPACE }])),
+        false => facts::print([
+            (kind, DEFAULT_NAMESPACE.to_owned()),
+            ("state", "active; it has all that is in no other namespace, and no limits".to_owned()),
+        ]),
+    }
+}
+
 async fn all_of(cluster: &Cluster, kind: Kind) -> Vec<Object> {
     Objects::new(&cluster.master, kind, None).all().await.unwrap_or_default()
 }
@@ -72,10 +99,11 @@ async fn print(cluster: &Cluster, kind: Kind, object: &Object) {
                 shown.pointer(place).map(cell).unwrap_or_default(),
             )]);
         }
-        facts::print([match kind.name == Token::KIND.name {
-            true => ("state", token_state(object).to_owned()),
-            false => ("used by", users(cluster, object).await),
-        }]);
+        if kind.name == Token::KIND.name {
+            facts::print([("state", token_state(object).to_owned())]);
+        } else if [Secret::KIND.name, Config::KIND.name].contains(&kind.name) {
+            facts::print([("used by", users(cluster, object).await)]);
+        }
     }
     facts::print([("changed", format!("{} ago", age_of(&object.updated)))]);
 }
