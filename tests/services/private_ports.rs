@@ -150,7 +150,7 @@ async fn an_agent_without_nft_starts_only_the_tasks_whose_private_ports_it_can_c
     lan.agents[0].kill().await;
     lan.agents[0].start_again_with(&lan.home, "--private-port-clients 0.0.0.0/0").await;
     is_open(&stranger, host_port(&lan, "/on-host").await).await;
-    shell("umount $(command -v nft)");
+    shell("umount --lazy $(command -v nft)");
     lan.stop(&["overlayfs", "nft", "private port"]).await;
 }
 
