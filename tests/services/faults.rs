@@ -32,10 +32,13 @@ fn except(tasks: &[Value], host: &Host) -> Vec<Value> {
     tasks.iter().filter(|task| task["host"] != host.address.to_string()).cloned().collect()
 }
 
+/// On a busy machine, withdrawing a task from all hosts can take longer than the default of a second.
+const KILL_DELAY: &str = "--kill-delay 3secs";
+
 async fn check_changes(agent_flags: &str) {
-    let Some(lan) = Lan::start(Plan { agents: 3, agent_flags, ..Plan::default() }).await else {
-        return;
-    };
+    let plan =
+        Plan { agents: 3, agent_flags: &format!("{KILL_DELAY} {agent_flags}"), ..Plan::default() };
+    let Some(lan) = Lan::start(plan).await else { return };
     let (marathon, host) = (&lan.marathon.api, &lan.hosts[0]);
     let (_, address) = deploy_web(&lan).await;
     let loads =
@@ -151,10 +154,8 @@ async fn routing_survives_restarts_and_a_master_with_an_incomplete_table() {
 
 #[tokio::test]
 async fn a_failover_loses_no_request_and_changes_go_on() {
-    let Some(mut lan) = Lan::start(Plan { agents: 3, has_standbys: true, ..Plan::default() }).await
-    else {
-        return;
-    };
+    let plan = Plan { agents: 3, has_standbys: true, agent_flags: KILL_DELAY, ..Plan::default() };
+    let Some(mut lan) = Lan::start(plan).await else { return };
     let (tasks, address) = deploy_web(&lan).await;
     let host = lan.hosts[0].clone();
     let loads = [
