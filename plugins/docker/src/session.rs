@@ -133,9 +133,13 @@ async fn carry(
 }
 
 /// Whether the first output of a command is the daemon's reason for not starting it.
+///
+/// The daemon records a refusal before it sends the reason, but a process's id possibly after its output.
 async fn is_refusal(text: &[u8], daemon: &Daemon, id: &str) -> bool {
     ["OCI runtime", "unable to find "].iter().any(|it| text.starts_with(it.as_bytes()))
-        && daemon.inspect_exec(id).await.is_ok_and(|it| it.pid.unwrap_or(0) == 0)
+        && daemon.inspect_exec(id).await.is_ok_and(|it| {
+            it.pid.unwrap_or(0) == 0 && it.running != Some(true) && it.exit_code != Some(0)
+        })
 }
 
 /// Ends the process's input when the sender is dropped.
