@@ -50,6 +50,11 @@ impl Agent {
                     task.network = Some(Network::new(&task.spec, addresses));
                 }
             }
+            (Some(key), ContainerEvent::Attached { networks }) => {
+                if let Some(task) = self.tasks.get_mut(&key) {
+                    task.network = Some(Network::of_cni(&task.spec, &networks));
+                }
+            }
             (Some(key), ContainerEvent::Joined { address }) => self.joined(&key, address, out),
             (Some(key), ContainerEvent::ImageCheck(check)) => {
                 self.tasks.get_mut(&key).into_iter().for_each(|task| task.adopt_check(&check));
@@ -65,6 +70,7 @@ impl Agent {
             (
                 None,
                 ContainerEvent::Connected { .. }
+                | ContainerEvent::Attached { .. }
                 | ContainerEvent::Joined { .. }
                 | ContainerEvent::ImageCheck(_)
                 | ContainerEvent::Lost,

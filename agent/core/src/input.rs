@@ -225,6 +225,11 @@ pub enum ContainerEvent {
         /// Its addresses.
         addresses: Vec<IpAddr>,
     },
+    /// The same for its CNI networks.
+    Attached {
+        /// Its addresses in each, in the order in which it names them.
+        networks: Vec<Vec<IpAddr>>,
+    },
     /// The same for its address in the cluster's networks.
     Joined {
         /// That address.

@@ -30,12 +30,22 @@ impl Network {
     /// As Mesos reports it: the first network that the task asked for, with the addresses that it got.
     pub(crate) fn new(task: &TaskSpec, addresses: Vec<IpAddr>) -> Self {
         let first = asked_for(task).next().unwrap_or_default();
-        Self { status: status(task, vec![first], &addresses), addresses, is_of_cluster: false }
+        let networks = vec![with_addresses(first, &addresses)];
+        Self { status: status(task, networks, &addresses), addresses, is_of_cluster: false }
+    }
+
+    /// A container has addresses of its own in each CNI network that it names.
+    pub(crate) fn of_cni(task: &TaskSpec, of_each: &[Vec<IpAddr>]) -> Self {
+        let named = asked_for(task).filter(|it| it.name.is_some());
+        let networks = named.zip(of_each).map(|(info, own)| with_addresses(info, own)).collect();
+        let addresses = of_each.concat();
+        Self { status: status(task, networks, &addresses), addresses, is_of_cluster: false }
     }
 
     /// A container has one address in all the cluster's networks that it names.
     fn of_cluster(task: &TaskSpec, address: IpAddr) -> Self {
-        let mut networks = Vec::from_iter(asked_for(task).filter(|it| it.name.is_some()));
+        let named = asked_for(task).filter(|it| it.name.is_some());
+        let mut networks = Vec::from_iter(named.map(|it| with_addresses(it, &[address])));
         for network in &mut networks {
             let label = label(labels::CLUSTER_NETWORK, "true".to_owned());
             let all = &mut network.labels.get_or_insert_default().labels;
@@ -58,14 +68,15 @@ fn asked_for(task: &TaskSpec) -> impl Iterator<Item = v1::NetworkInfo> {
     containers.flat_map(|container| container.network_infos)
 }
 
-fn status(task: &TaskSpec, mut network_infos: Vec<v1::NetworkInfo>, addresses: &[IpAddr]) -> Bytes {
+fn with_addresses(info: v1::NetworkInfo, addresses: &[IpAddr]) -> v1::NetworkInfo {
     let address = |address: &IpAddr| v1::network_info::IpAddress {
         ip_address: Some(address.to_string()),
-        ..Default::default()
+        protocol: address.is_ipv6().then_some(v1::network_info::Protocol::IPv6 as i32),
     };
-    for network in &mut network_infos {
-        network.ip_addresses = addresses.iter().map(address).collect();
-    }
+    v1::NetworkInfo { ip_addresses: addresses.iter().map(address).collect(), ..info }
+}
+
+fn status(task: &TaskSpec, network_infos: Vec<v1::NetworkInfo>, addresses: &[IpAddr]) -> Bytes {
     let first = addresses.first().filter(|_| task.needs.runtime == RuntimeKind::Docker);
     let status = v1::TaskStatus {
         // Required.

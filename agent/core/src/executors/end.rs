@@ -120,7 +120,9 @@ impl Agent {
         match event {
             ContainerEvent::Prepared => self.executor_prepared(now, key, out),
             // Executors are reached by no address: they call the agent.
-            ContainerEvent::Connected { .. } | ContainerEvent::ImageCheck(_) => {}
+            ContainerEvent::Connected { .. }
+            | ContainerEvent::Attached { .. }
+            | ContainerEvent::ImageCheck(_) => {}
             ContainerEvent::Joined { address } => executor.address = Some(address),
             ContainerEvent::Started { pid } => self.executor_started(now, key, pid, out),
             ContainerEvent::UpdateFailed { message } => {
