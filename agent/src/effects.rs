@@ -192,6 +192,10 @@ pub(crate) fn facts_of(containerizer: &Containerizer, id: &ContainerId) -> Vec<I
         true => ContainerEvent::Joined { address },
         false => ContainerEvent::Connected { addresses: vec![address] },
     });
+    let address = match live.cni_addresses() {
+        [] => address,
+        networks => Some(ContainerEvent::Attached { networks: networks.to_vec() }),
+    };
     let check = live.image_check().map(|it| ContainerEvent::ImageCheck(Box::new(it)));
     address.into_iter().chain(check).map(|event| Input::Container(id.clone(), event)).collect()
 }

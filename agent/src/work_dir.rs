@@ -39,6 +39,9 @@ pub(crate) const ENDPOINTS: &str = "endpoints";
 /// The directory in it with this host's part of the cluster's networks.
 pub(crate) const NETWORK: &str = "network";
 
+/// The directory in it with the attachments of containers to CNI networks.
+pub(crate) const CNI: &str = "cni-v1";
+
 /// The file in it with the program that Docker's containers wait in until they have their network.
 pub(crate) const GATE: &str = "await-network";
 

@@ -7,7 +7,7 @@ use crate::mesos_flags::{Flag, LOG, flag, renamed};
 const BASIC: &str = "HTTP basic is the built-in authentication";
 const NO_MODULES: &str = "modules of Mesos can't be loaded";
 const NO_APPC: &str = "Appc images are not supported";
-const BRIDGES: &str = "networks are IPv4 bridges, without CNI or traffic control";
+const BRIDGES: &str = "the built-in networks have IPv4, and no traffic control";
 const NO_PERF: &str = "perf isn't sampled";
 const NO_PROVIDERS: &str = "there are no resource providers yet";
 
@@ -171,10 +171,10 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("minimum_ingress_rate_limit", Value, Idle(BRIDGES)),
     flag("modules", Value, Refused(NO_MODULES)),
     flag("modules_dir", Value, Refused(NO_MODULES)),
-    flag("network_cni_config_dir", Value, Idle(BRIDGES)),
-    flag("network_cni_metrics", Switch, Idle(BRIDGES)),
-    flag("network_cni_plugins_dir", Value, Idle(BRIDGES)),
-    flag("network_cni_root_dir_persist", Switch, Idle(BRIDGES)),
+    flag("network_cni_config_dir", Value, Built),
+    flag("network_cni_metrics", Switch, Idle("the traffic of containers is always counted")),
+    flag("network_cni_plugins_dir", Value, Built),
+    flag("network_cni_root_dir_persist", Switch, Idle("attachments always outlast a reboot")),
     flag("network_enable_rate_statistics", Switch, Idle(BRIDGES)),
     flag("network_enable_snmp_statistics", Switch, Idle(BRIDGES)),
     flag("network_enable_socket_statistics_details", Switch, Idle(BRIDGES)),

@@ -79,6 +79,10 @@ pub struct Flags {
     #[arg(long, env = "MEROS_ROUTED_NETWORKS", value_name = "NAME[,...]", value_delimiter = ',')]
     pub routed_networks: Option<Vec<String>>,
 
+    /// Networks of CNI plugins.
+    #[command(flatten)]
+    pub cni: super::CniFlags,
+
     /// Run images in a user namespace, in which ids 0 to 65535 are the host's from this one on.
     #[arg(long, env = "MEROS_USERNS_REMAP", value_name = "ID", value_parser = clap::value_parser!(u32).range(65_536..4_000_000_000))]
     pub userns_remap: Option<u32>,

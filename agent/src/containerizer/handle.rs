@@ -149,6 +149,11 @@ impl Containerizer {
         self.cgroups.instance()
     }
 
+    /// The CNI networks that containers can join.
+    pub(crate) fn cni_networks(&self) -> impl Iterator<Item = &str> {
+        self.provisioner.cni.names()
+    }
+
     /// What can't be isolated on this host, one line each.
     pub fn isolation_notices(&self) -> &[String] {
         &self.notices

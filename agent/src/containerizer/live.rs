@@ -62,6 +62,11 @@ impl LiveContainer {
         self.state()?.address.map(IpAddr::from)
     }
 
+    /// For each of its CNI networks.
+    pub(crate) fn cni_addresses(&self) -> &[Vec<IpAddr>] {
+        self.state().map_or(&[], |state| &state.cni_addresses)
+    }
+
     /// Its address is in the cluster's networks.
     pub(crate) fn is_member(&self) -> bool {
         self.state().is_some_and(|state| !state.networks.is_empty())
@@ -101,7 +106,7 @@ impl LiveContainer {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct LiveContainers(Arc<Mutex<HashMap<ContainerId, Arc<LiveContainer>>>>);
+pub(crate) struct LiveContainers(Arc<Mutex<HashMap<ContainerId, Arc<LiveContainer>>>>);
 
 impl LiveContainers {
     pub(super) fn get(&self, id: &ContainerId) -> Option<Arc<LiveContainer>> {

@@ -4,7 +4,7 @@
 //! state of every `container`: `launching` prepares sandboxes and orders starts, `launcher_events` takes in what
 //! the launcher process says, which is the parent of the tasks. The `provisioner` makes the
 //! order from a `request`: it gets `images`, chooses the `process_user` and the `command`, and asks all
-//! `isolators`. `session` connects users to a running container.
+//! `isolators`, after `cni` has run its plugins. `session` connects users to a running container.
 //!
 //! Agent and launcher die and come back one without the other. `adopt` is what an agent finds when it
 //! starts, `reconnect` what it does when its launcher dies, `survivors` finds tasks that no launcher
@@ -42,6 +42,7 @@ mod orphan;
 mod orphans;
 
 mod cleaner;
+mod cni;
 mod command;
 mod entrypoint;
 mod images;
@@ -58,6 +59,7 @@ mod session;
 
 mod isolators;
 
+pub use cni::{CniFlags, CniReport};
 pub use config::{ContainerizerConfig, StartError};
 pub use event::{ContainerEvent, Found, WaitStatus};
 pub use flags::{Flags, ImageGcConfig};

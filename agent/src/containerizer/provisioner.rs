@@ -19,6 +19,7 @@ use rustix::fs::OFlags;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
+use super::cni::Cni;
 use super::config::{ContainerizerConfig, StartError};
 use super::images::Images;
 use super::isolators::{
@@ -31,7 +32,7 @@ use super::request::{Network, Request};
 use super::spec::{LaunchSpec, Nesting};
 use super::state::State;
 use super::{command, entrypoint, layout, program};
-use crate::networks::{Attachment, Wish};
+use crate::networks::Wish;
 use crate::sandbox::paths;
 
 /// So many isolated containers are prepared at a time.
@@ -42,6 +43,7 @@ const DISCARD_OUTPUT: [&str; 3] = ["/bin/sh", "-c", r#"exec "$0" "$@" >/dev/null
 #[derive(Debug)]
 pub(super) struct Provisioner {
     pub(super) images: Arc<Images>,
+    pub(super) cni: Arc<Cni>,
     pub(super) live: LiveContainers,
     /// The launcher knows no setups: it is of 0.1.0, and could not be upgraded so far.
     pub(super) has_first_launcher: AtomicBool,
@@ -71,6 +73,7 @@ impl Provisioner {
         created.map_err(|source| StartError::WorkDir { path: directory.clone(), source })?;
         Ok(Self {
             images: Images::new(&config, cgroups.instance()),
+            cni: Cni::new(&config),
             live: LiveContainers::default(),
             has_first_launcher: AtomicBool::new(false),
             isolators: isolators::all(&config, cgroups.instance())
@@ -95,22 +98,29 @@ impl Provisioner {
             for image in launch.request.images().filter(|_| launch.spec.exec().is_none()) {
                 images.push(self.images.get(image, &launch.spec).await?);
             }
-            let attachment = self.attach(&launch).await?;
-            Ok::<_, String>((images, attachment, self.slots.acquire().await))
+            let joined = self.attach(&launch).await?;
+            Ok::<_, String>((images, joined, self.slots.acquire().await))
         };
-        let (images, attachment, _slot) =
+        let (images, joined, _slot) =
             launch.live.killed.run_until_cancelled(pull).await.ok_or("it was killed")??;
-        if let Some(attachment) = attachment {
-            launch.request.network = Network::Cluster(attachment);
+        if let Some(network) = joined {
+            launch.request.set_network(network);
         }
         let provisioner = Arc::clone(&self);
         let prepare = move || provisioner.prepare(&launch, images, &mut Users::default());
         tokio::task::spawn_blocking(prepare).await.map_err(|error| error.to_string())?
     }
 
-    /// Has a container admitted to the cluster's networks, if it means those.
-    async fn attach(&self, launch: &Launch) -> Result<Option<Attachment>, String> {
-        let Launch { spec, request, .. } = launch;
+    /// Joins the networks of CNI or of the cluster, if the container means those.
+    async fn attach(&self, launch: &Launch) -> Result<Option<Network>, String> {
+        let Launch { spec, request, live } = launch;
+        if let Network::Named { names, ports, .. } = &request.network
+            && spec.exec().is_none()
+            && names.iter().any(|it| self.cni.is_meant(spec, it))
+        {
+            self.close_private_ports(spec).await?;
+            return Ok(Some(Network::Cni(self.cni.attach((spec, live), names, ports).await?)));
+        }
         let applicant = spec.applicant.as_deref().filter(|_| spec.exec().is_none());
         let (Some(networks), Some(applicant), Some(wish)) =
             (&self.config.networks, applicant, request.network.wish())
@@ -121,12 +131,18 @@ impl Provisioner {
         let hostname = request.hostname.as_deref().or(default).map(str::to_owned);
         let bridges = &self.config.flags.container_networks;
         let host_has = |name: &str| name == DEFAULT_BRIDGE || bridges.iter().any(|it| it.0 == name);
-        // Before its host ports are forwarded.
+        self.close_private_ports(spec).await?;
+        let wish = Wish { hostname, ..wish };
+        let attachment = networks.attach(&spec.container, (applicant, wish), host_has).await?;
+        Ok(attachment.map(Network::Cluster))
+    }
+
+    /// Call it before the container's host ports are forwarded.
+    async fn close_private_ports(&self, spec: &LaunchSpec) -> Result<(), String> {
         let (private_ports, ports) =
             (self.config.resolver.private_ports().clone(), spec.ports.clone());
         let closing = tokio::task::spawn_blocking(move || private_ports.close_for_launch(&ports));
-        closing.await.map_err(|error| error.to_string())??;
-        networks.attach(&spec.container, (applicant, Wish { hostname, ..wish }), host_has).await
+        closing.await.map_err(|error| error.to_string())?.map(drop)
     }
 
     /// `images` are those of [`Request::images`]. The error is for the user.
@@ -281,6 +297,7 @@ impl Provisioner {
             );
         }
         self.isolators.iter().for_each(|isolator| isolator.recover(&kept));
+        self.cni.recover(&self.live);
         ended
     }
 
@@ -300,6 +317,7 @@ impl Provisioner {
     }
 
     pub(super) fn shut_down(&self) {
+        self.cni.shut_down();
         self.isolators.iter().for_each(|isolator| isolator.shut_down());
     }
 }

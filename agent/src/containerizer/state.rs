@@ -2,7 +2,7 @@
 //!
 //! It is written before the start and not synced: no container outlives the host's page cache.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -31,7 +31,10 @@ pub(crate) struct State {
     /// The cluster's networks that it or its parent is in, each as `NAMESPACE/NAME`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) networks: Vec<String>,
-    /// The host's address in those.
+    /// For each CNI network that it or its parent is in.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) cni_addresses: Vec<Vec<IpAddr>>,
+    /// The host's address in either.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) gateway: Option<Ipv4Addr>,
     pub(super) ports: Vec<PortMapping>,

@@ -70,6 +70,11 @@ impl Applicant {
         Arc::new(Self { member, labels })
     }
 
+    /// Whether its namespace lets it use a bridge or a CNI network of this name.
+    pub(crate) fn may_join_host_network(&self, name: &str) -> bool {
+        meros_namespaces::may_join_host_network(&self.labels, name)
+    }
+
     /// The member to admit, with the address that it asks for or 0. `None`: the name means a network of the host.
     ///
     /// # Errors
@@ -79,9 +84,7 @@ impl Applicant {
         wish: Wish,
         host_has: impl Fn(&str) -> bool,
     ) -> Result<Option<Member>, String> {
-        let is_of_host = |name: &&String| {
-            host_has(name) && meros_namespaces::may_join_host_network(&self.labels, name)
-        };
+        let is_of_host = |name: &&String| host_has(name) && self.may_join_host_network(name);
         if let Some(name) = wish.networks.iter().find(is_of_host) {
             let why =
                 format!("{name:?} is a network of this host: a container in it can join no other");

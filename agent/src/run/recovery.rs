@@ -76,6 +76,8 @@ pub(super) fn runtime_features(
     let lacking =
         ["cpu", "hugetlb", "io", "pids"].into_iter().filter(|it| cgroups.version(it).is_none());
     let networks = config.containers.container_networks.iter().map(|(name, _)| name.as_str());
+    let cni_networks = Vec::from_iter(containerizer.cni_networks());
+    let networks = networks.chain(cni_networks.iter().copied());
     let forbidden = plugins.container_runtimes.iter().flat_map(|it| it.forbidden());
     let lists = [
         format!("lacks={}", Vec::from_iter(lacking).join(",")),
@@ -83,8 +85,10 @@ pub(super) fn runtime_features(
         format!("root-only={}", Vec::from_iter(root_options(config)).join(",")),
         format!("forbids={}", Vec::from_iter(forbidden).join(",")),
     ];
+    let cni =
+        (!cni_networks.is_empty()).then(|| format!("cni-networks={}", cni_networks.join(",")));
     // A list that the master has cut would rule the agent out for the wrong tasks.
-    let lists = lists.into_iter().filter(|it| it.len() <= RUNTIME_FEATURE_CHARS_MAX);
+    let lists = lists.into_iter().chain(cni).filter(|it| it.len() <= RUNTIME_FEATURE_CHARS_MAX);
     let all = has.chain(architecture).chain(obstacle).chain(lists);
     all.map(|it| format!("{RUNTIME_PREFIX}{it}")).collect()
 }

@@ -39,6 +39,8 @@ pub(super) use isolator::{Container, Isolator, Plan, c_text};
 pub(super) use list::all;
 pub(crate) use name_files::default_hostname;
 pub(super) use name_files::hostname_of;
-pub(crate) use network::{PortProxy, measure as measure_network};
+pub(crate) use network::{
+    PortProxy, create_namespace as create_network_namespace, measure as measure_network,
+};
 pub(crate) use privileges::Privileges;
 pub(super) use stdio::{open_terminal, resize_terminal};

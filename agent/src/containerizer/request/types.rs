@@ -8,6 +8,7 @@ use meros_images::PullRequest;
 use meros_plugin_api::container_runtime::TerminalSize;
 use meros_proto::v1;
 
+use crate::containerizer::cni::Connection;
 use crate::networks::Attachment;
 
 #[derive(Debug, Default)]
@@ -66,13 +67,14 @@ pub(crate) enum Network {
     #[default]
     Inherited,
     LoopbackOnly,
-    /// A network of the host, or those of the cluster before it is admitted to them.
+    /// A bridge of the host, or networks of CNI or the cluster before it has joined them.
     Named {
         names: Vec<String>,
         address: Option<Ipv4Addr>,
         ports: Vec<PortMapping>,
     },
     Cluster(Attachment),
+    Cni(Connection),
 }
 
 #[derive(Debug)]
@@ -109,6 +111,16 @@ pub(crate) enum IoLimit {
 }
 
 impl Request {
+    /// The container's own options for `resolv.conf` win over those of plugins.
+    pub(crate) fn set_network(&mut self, network: Network) {
+        if let Network::Cni(connection) = &network {
+            let mut lines = connection.resolver.clone();
+            lines.retain(|line| self.resolver.iter().all(|own| own.0 != line.0));
+            self.resolver.append(&mut lines);
+        }
+        self.network = network;
+    }
+
     /// The root file system first, then those of volumes in their order.
     pub(crate) fn images(&self) -> impl Iterator<Item = &PullRequest> {
         self.image.iter().chain(self.volumes.iter().filter_map(|volume| match &volume.source {

@@ -1,8 +1,9 @@
 //! Connects containers to the networks of this agent.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex};
 
@@ -14,6 +15,7 @@ use tracing::warn;
 
 use super::namespace;
 use super::proxy::PortProxy;
+use crate::containerizer::cni::Connection;
 use crate::containerizer::config::ContainerizerConfig;
 use crate::containerizer::isolators::isolator::{Container, Isolator, Plan};
 use crate::containerizer::isolators::privileges::Privileges;
@@ -57,10 +59,8 @@ impl Networks {
         name: &str,
         wanted: Option<Ipv4Addr>,
     ) -> io::Result<()> {
-        let bridge = self
-            .bridges
-            .get(name)
-            .ok_or_else(|| io::Error::other("it isn't in this agent's --container-networks"))?;
+        let unknown = "it isn't in this agent's --container-networks or --network-cni-config-dir";
+        let bridge = self.bridges.get(name).ok_or_else(|| io::Error::other(unknown))?;
         if Privileges::get() == Privileges::Root {
             let mut bridge = lock(bridge);
             let endpoint = bridge.allocate(wanted)?;
@@ -106,6 +106,26 @@ impl Networks {
         Ok(())
     }
 
+    fn enter_cni(
+        &self,
+        container: &Container<'_>,
+        plan: &mut Plan,
+        connection: &Connection,
+    ) -> io::Result<()> {
+        let namespace = plan.pass(File::open(&connection.namespace)?.into());
+        plan.setup.steps.push(SetupStep::EnterNetwork(namespace));
+        plan.state.namespaces |= libc::CLONE_NEWNET;
+        plan.state.cni_addresses.clone_from(&connection.addresses);
+        plan.state.address = connection.addresses.iter().flatten().find_map(|it| match it {
+            IpAddr::V4(address) => Some(*address),
+            IpAddr::V6(_) => None,
+        });
+        plan.state.gateway = connection.gateway;
+        (plan.gateway, plan.name_server) = (connection.gateway, connection.name_server);
+        (plan.state.ports, plan.state.is_proxied) = (connection.unmapped_ports.clone(), true);
+        self.proxy(container.live, &plan.state)
+    }
+
     fn proxy(&self, live: &Arc<LiveContainer>, state: &State) -> io::Result<()> {
         for PortMapping { host, container, udp } in state.ports.iter().filter(|_| state.is_proxied)
         {
@@ -135,6 +155,7 @@ impl Isolator for Networks {
                     container.parent.and_then(|(_, it)| self.bridges.get(it.bridge.as_ref()?));
                 if let Some((_, parent)) = container.parent {
                     plan.state.networks.clone_from(&parent.networks);
+                    plan.state.cni_addresses.clone_from(&parent.cni_addresses);
                     plan.state.gateway = parent.gateway;
                 }
                 let of_bridge = of_parent.and_then(|it| Some(lock(it).gateway()?.addr()));
@@ -150,6 +171,10 @@ impl Isolator for Networks {
                 self.connect_member(container, plan, attachment).map_err(|error| {
                     format!("join the network {}: {error}", attachment.networks.join(", "))
                 })?;
+            }
+            Network::Cni(connection) => {
+                self.enter_cni(container, plan, connection)
+                    .map_err(|error| format!("join its CNI networks: {error}"))?;
             }
             Network::Named { names, address, ports } => {
                 let [name] = &names[..] else {
