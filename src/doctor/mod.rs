@@ -3,6 +3,7 @@
 //! It judges for the user who runs it, and needs no cluster. `containers` asks the probes of the agent's start.
 
 mod clock;
+mod cni;
 mod containers;
 mod network;
 mod ports;
@@ -22,6 +23,8 @@ pub(crate) struct Flags {
     /// Only print an AppArmor profile that lets this program create user namespaces
     #[arg(long, conflicts_with = "port")]
     apparmor_profile: bool,
+    #[command(flatten)]
+    cni: cni::Flags,
 }
 
 /// The result of a check. Warnings and problems have the cause and the remedy.
@@ -53,6 +56,7 @@ pub(crate) fn run(flags: &Flags) -> ExitCode {
         ("nftables", network::nftables()),
         ("firewall", network::firewalls()),
         ("ports", ports::check(&flags.port)),
+        ("cni", cni::check(&flags.cni)),
         ("clock", vec![clock::check()]),
     ];
     let mut problems = 0;

@@ -15,6 +15,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use meros_agent::Inventory;
+use meros_agent::containerizer::CniFlags;
 use meros_cli::Failure;
 use meros_runtime::tls::identity::Identity;
 use meros_runtime::{text_file, whole_file};
@@ -136,6 +137,17 @@ pub(super) fn all_own_settings() -> Result<BTreeMap<Role, Settings>, Failure> {
 /// What the role's process gets.
 pub(super) fn settings(role: Role) -> Result<Settings, Failure> {
     Ok(operators_settings(role)?.under(&own_settings(role)?))
+}
+
+/// The agent's directories of CNI and its work directory. The defaults, if its settings can't be read.
+pub(crate) fn agents_cni_settings() -> (CniFlags, PathBuf) {
+    let settings = settings(Role::Agent).unwrap_or_default();
+    let flags = CniFlags {
+        network_cni_config_dir: settings.get("NETWORK_CNI_CONFIG_DIR").map(PathBuf::from),
+        network_cni_plugins_dir: settings.get("NETWORK_CNI_PLUGINS_DIR").map(str::to_owned),
+        ..CniFlags::default()
+    };
+    (flags, settings.work_dir(Role::Agent))
 }
 
 fn read_settings(path: &Path) -> Result<Settings, Failure> {

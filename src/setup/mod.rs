@@ -23,6 +23,7 @@ mod systemd;
 mod users;
 
 pub(crate) use flags::{Init, Join, Leave};
+pub(crate) use host::agents_cni_settings;
 pub(crate) use leave::leave;
 pub(crate) use start::{init, join};
 pub(crate) use supervisor::enter_if_supervised;
