@@ -3,6 +3,7 @@
 //! An agent is ruled out only where a launch is certain to fail. One that has said nothing is never ruled out.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use meros_namespaces::{Abilities, CLUSTER_NETWORK};
 use meros_proto::containers::{DEFAULT_BRIDGE, RuntimeKind};
@@ -37,6 +38,10 @@ pub struct Runtimes {
     lacking: Vec<String>,
     /// The built-in runtime's, if the agent has named them.
     networks: Option<Vec<String>>,
+    /// Those of them that are CNI's.
+    cni_networks: Vec<String>,
+    /// The CNI networks of all agents. Such a name doesn't mean a network of the cluster.
+    all_cni_networks: Arc<BTreeSet<String>>,
     /// Both runtimes can join networks of any name.
     has_cluster_network: bool,
     inventory: Inventory,
@@ -66,6 +71,8 @@ pub struct RuntimeNeeds {
     networks: Vec<String>,
     /// A label says that its network is the cluster's. A Docker daemon would take `default` for its bridge.
     means_cluster_network: bool,
+    /// The networks of hosts that its namespace may use, if that confines it.
+    granted_networks: BTreeSet<String>,
     /// What it has of the things that an operator can forbid to Docker containers.
     privileges: BTreeSet<&'static str>,
     /// Its options that may need root, each with the user that its task names.
@@ -93,6 +100,8 @@ impl Runtimes {
             obstacle: value("obstacle="),
             lacking: list("lacks=").unwrap_or_default(),
             networks: list("networks="),
+            cni_networks: list("cni-networks=").unwrap_or_default(),
+            all_cni_networks: Arc::default(),
             has_cluster_network: has(CLUSTER_NETWORK),
             forbidden: list("forbids=").unwrap_or_default(),
             inventory: Inventory::parse(entries),
@@ -104,6 +113,16 @@ impl Runtimes {
     /// As images name it.
     pub fn architecture(&self) -> Option<&str> {
         self.architecture.as_deref()
+    }
+
+    /// The agent's own.
+    pub fn cni_networks(&self) -> &[String] {
+        &self.cni_networks
+    }
+
+    /// Names the CNI networks of all agents.
+    pub fn set_all_cni_networks(&mut self, all: &Arc<BTreeSet<String>>) {
+        self.all_cni_networks = Arc::clone(all);
     }
 
     /// Names the framework's user, as which tasks run that have none of their own.
@@ -154,6 +173,12 @@ impl RuntimeNeeds {
         Self { is_confined, ..self }
     }
 
+    /// The same for a task whose namespace may use these networks of hosts.
+    #[must_use]
+    pub fn granted(self, networks: Option<&BTreeSet<String>>) -> Self {
+        Self { granted_networks: networks.cloned().unwrap_or_default(), ..self }
+    }
+
     /// Those of two tasks of a group.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
@@ -186,7 +211,9 @@ impl RuntimeNeeds {
         if self.is_docker && runtimes.has_daemon {
             let forbidden = || privileges::refusal(&self.privileges, &runtimes.forbidden);
             let network = || self.cluster_network_refusal(runtimes, self.means_cluster_network);
-            let lack = || self.of_daemon.refusal(&runtimes.inventory, runtimes.has_cluster_network);
+            let may_be_of_cluster =
+                runtimes.has_cluster_network && self.cni_network(runtimes).is_none();
+            let lack = || self.of_daemon.refusal(&runtimes.inventory, may_be_of_cluster);
             return self.daemon_refusal.clone().or_else(forbidden).or_else(network).or_else(lack);
         }
         if !self.is_docker && !runtimes.has_built_in {
@@ -231,8 +258,30 @@ impl RuntimeNeeds {
                 "it needs the cgroup controller {name}, which the agent can't use"
             ));
         }
+        if self.cni_network(runtimes).is_some() {
+            return self.cni_refusal(runtimes);
+        }
         let first = self.networks.first().zip(runtimes.networks.as_ref());
-        self.cluster_network_refusal(runtimes, first.is_some_and(|(it, known)| !known.contains(it)))
+        let is_unknown = first
+            .is_some_and(|(it, known)| !known.contains(it) || runtimes.cni_networks.contains(it));
+        self.cluster_network_refusal(runtimes, is_unknown)
+    }
+
+    /// The first of its names that means a CNI network.
+    fn cni_network(&self, runtimes: &Runtimes) -> Option<&String> {
+        let mut names = self.networks.iter().filter(|_| !self.means_cluster_network);
+        names.find(|it| {
+            (runtimes.all_cni_networks.contains(*it) || runtimes.cni_networks.contains(*it))
+                && (!self.is_confined || self.granted_networks.contains(*it))
+        })
+    }
+
+    /// A single network may also be a bridge of the agent.
+    fn cni_refusal(&self, runtimes: &Runtimes) -> Option<String> {
+        let all = runtimes.networks.as_ref()?;
+        let known = if self.networks.len() == 1 { all } else { &runtimes.cni_networks };
+        let name = self.networks.iter().find(|it| !known.contains(*it))?;
+        Some(format!("the agent has no CNI network '{name:.60}'"))
     }
 
     /// `is_unknown`: the runtime has no network of its own with the task's name.
@@ -503,6 +552,42 @@ mod tests {
                 refusal.map_or('y', |_| '.')
             });
             assert_eq!(String::from_iter(fits), expected, "{names}");
+        }
+    }
+
+    #[test]
+    fn a_cni_network_of_any_agent_needs_an_agent_that_has_it() {
+        let agents = [
+            "commands images networks=red,blue cni-networks=red,blue",
+            "commands images networks=blue",
+            "commands images networks= cluster-network",
+            "docker docker-networks=bridge cluster-network",
+        ];
+        let all = Arc::new(BTreeSet::from(["red", "blue"].map(str::to_owned)));
+        let only_blue = BTreeSet::from(["blue".to_owned()]);
+        for (names, granted, expected) in [
+            ("blue", None, "yy.."),
+            ("red blue", None, "y..."),
+            ("red green", None, "...."),
+            ("green", None, "..yy"),
+            ("blue", Some(&only_blue), "yy.."),
+            ("red", Some(&only_blue), "..yy"),
+        ] {
+            let mut info = docker(&[]);
+            let user = v1::container_info::docker_info::Network::User;
+            info.docker.get_or_insert_default().set_network(user);
+            let named = |it: &str| v1::NetworkInfo { name: Some(it.into()), ..Default::default() };
+            info.network_infos = names.split(' ').map(named).collect();
+            let needs = RuntimeNeeds::of(Some(&info), &BTreeMap::new());
+            let needs = needs.confined(granted.is_some()).granted(granted);
+            let fits = agents.iter().map(|agent| {
+                let abilities = [meros_namespaces::CONFINES, meros_namespaces::MAPS_ROOT];
+                let entries = Vec::from_iter(agent.split(' ').chain(abilities).map(str::to_owned));
+                let mut agent = Runtimes::parse(&entries).expect("it has said something");
+                agent.set_all_cni_networks(&all);
+                needs.refusal(&agent).map_or('y', |_| '.')
+            });
+            assert_eq!(String::from_iter(fits), expected, "{names} {granted:?}");
         }
     }
 

@@ -44,9 +44,9 @@ impl Batch {
         let mut names = BTreeSet::new();
         for key in changed.iter().filter(|it| it.kind == Namespace::KIND.name) {
             let rules = self.objects.table().rules(&key.name);
-            let confines = rules.as_ref().map(Rules::confines);
+            let is_news = self.queue.roles.set_namespace(&key.name, rules.as_ref());
             self.set_account(&key.name, rules);
-            names.extend(self.queue.roles.set_namespace(&key.name, confines).then_some(&*key.name));
+            names.extend(is_news.then_some(&*key.name));
         }
         let jobs = names.into_iter().flat_map(|name| self.jobs_of(name));
         for run in Vec::from_iter(jobs.flat_map(|job| job.active.iter().copied())) {

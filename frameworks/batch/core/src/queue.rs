@@ -114,7 +114,8 @@ impl LaunchQueue {
 
     /// What a job's tasks need of an agent's runtimes.
     pub(crate) fn runtime_needs(&self, spec: &JobSpec) -> RuntimeNeeds {
-        runtime_needs(spec).confined(self.roles.confines(&spec.id))
+        let needs = runtime_needs(spec).confined(self.roles.confines(&spec.id));
+        needs.granted(self.roles.granted_networks(&spec.id))
     }
 
     pub(crate) fn subscribed(&mut self, region: Option<String>) {

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meros_namespaces::of_name;
+use meros_namespaces::{Rules, of_name};
 use meros_service_core::Call;
 
 /// Beyond so many, roles without waiting runs are given up when another is needed.
@@ -13,8 +13,8 @@ const ROLES_KEPT: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct Roles {
     own: String,
-    /// Each namespace, with whether its tasks are confined.
-    namespaces: BTreeMap<String, bool>,
+    /// Each namespace, with the networks of hosts that it may use if its tasks are confined.
+    namespaces: BTreeMap<String, Option<BTreeSet<String>>>,
     /// The number of the launch queue's classes in each role that has any.
     wanted: BTreeMap<String, usize>,
     subscribed: BTreeSet<String>,
@@ -37,7 +37,11 @@ impl Roles {
     }
 
     pub(crate) fn confines(&self, job: &str) -> bool {
-        self.namespaces.get(of_name(job)) == Some(&true)
+        self.granted_networks(job).is_some()
+    }
+
+    pub(crate) fn granted_networks(&self, job: &str) -> Option<&BTreeSet<String>> {
+        self.namespaces.get(of_name(job))?.as_ref()
     }
 
     /// Whether a task of `role` may use an offer. Masters of Mesos before 1.3 don't say whose it is.
@@ -45,13 +49,13 @@ impl Roles {
         role == offered || role == self.own && offered == "*"
     }
 
-    /// Sets whether a namespace confines its tasks; `None` removes it. Returns whether that is news.
-    pub(crate) fn set_namespace(&mut self, name: &str, confines: Option<bool>) -> bool {
-        confines
-            != match confines {
-                Some(confines) => self.namespaces.insert(name.to_owned(), confines),
-                None => self.namespaces.remove(name),
-            }
+    /// Sets how a namespace confines its tasks; `None` removes it. Returns whether that is news.
+    pub(crate) fn set_namespace(&mut self, name: &str, rules: Option<&Rules>) -> bool {
+        let before = match rules.map(|it| it.confines().then(|| it.spec.networks.clone())) {
+            Some(networks) => self.namespaces.insert(name.to_owned(), networks),
+            None => self.namespaces.remove(name),
+        };
+        before.as_ref() != self.namespaces.get(name)
     }
 
     pub(crate) fn want(&mut self, role: &str) {

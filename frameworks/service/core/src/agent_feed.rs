@@ -64,11 +64,29 @@ pub struct AgentFeed {
     /// How many agents have the same runtimes. Unreachable and gone ones aren't counted.
     runtimes: BTreeMap<Option<Arc<Runtimes>>, usize>,
     has_new_runtimes: bool,
+    /// Of all agents. The runtimes of each have it.
+    cni_networks: Arc<BTreeSet<String>>,
 }
 
 impl AgentFeed {
     /// Takes an event in. Returns the agents that were added, changed or removed.
     pub fn apply(&mut self, changes: AgentChanges) -> Vec<AgentId> {
+        let mut changed = self.take_in(changes);
+        let names = self.runtimes.keys().flatten().flat_map(|it| it.cni_networks());
+        let names = BTreeSet::from_iter(names.cloned());
+        // Only when the first agent with a network comes, or the last one goes.
+        if names != *self.cni_networks {
+            (self.cni_networks, self.has_new_runtimes) = (Arc::new(names), true);
+            for (id, known) in self.agents.clone() {
+                changed.extend(self.set(id, Some(known)));
+            }
+            changed.sort();
+            changed.dedup();
+        }
+        changed
+    }
+
+    fn take_in(&mut self, changes: AgentChanges) -> Vec<AgentId> {
         if changes.begins_snapshot {
             self.snapshot = Some(BTreeMap::new());
         }
@@ -147,7 +165,10 @@ impl AgentFeed {
         std::mem::take(&mut self.has_new_runtimes)
     }
 
-    fn set(&mut self, id: AgentId, known: Option<KnownAgent>) -> Option<AgentId> {
+    fn set(&mut self, id: AgentId, mut known: Option<KnownAgent>) -> Option<AgentId> {
+        if let Some(runtimes) = known.as_mut().and_then(|it| it.agent.as_mut()?.runtimes.as_mut()) {
+            Arc::make_mut(runtimes).set_all_cni_networks(&self.cni_networks);
+        }
         if self.agents.get(&id) == known.as_ref() {
             return None;
         }
@@ -226,6 +247,34 @@ mod tests {
         let agents = agents.iter().map(|(id, it)| (AgentId::parse(id).unwrap(), it.map(known)));
         let changes = AgentChanges { agents: agents.collect(), begins_snapshot, ends_snapshot };
         feed.apply(changes).iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn all_agents_know_a_cni_network_for_as_long_as_one_has_it() {
+        let change = |id: &str, entries: Option<&str>| {
+            let id = AgentId::parse(id).unwrap();
+            let known = entries.map(|it| {
+                let entries = Vec::from_iter(it.split(' ').map(str::to_owned));
+                let runtimes = Runtimes::parse(&entries).map(Arc::new);
+                let agent = Some(Agent { runtimes, ..Agent::new(id.clone(), "host", &[], None) });
+                KnownAgent { state: Active, agent, total: Resources::new() }
+            });
+            AgentChanges { agents: vec![(id, known)], ..AgentChanges::default() }
+        };
+        let network = v1::NetworkInfo { name: Some("blue".into()), ..Default::default() };
+        let info = v1::ContainerInfo { network_infos: vec![network], ..Default::default() };
+        let needs = RuntimeNeeds::of(Some(&info), &BTreeMap::new());
+        let plain = Some("commands images networks= cluster-network");
+        let mut feed = AgentFeed::default();
+        feed.apply(change("a", plain));
+        assert!(feed.refusals(&needs).is_empty());
+        let with_cni = change("b", Some("commands images networks=blue cni-networks=blue"));
+        assert_eq!(feed.apply(with_cni).len(), 2);
+        let refusal = "the agent has no CNI network 'blue'".to_owned();
+        assert_eq!(feed.refusals(&needs), BTreeMap::from([(refusal, 1)]));
+        assert!(feed.apply(change("a", plain)).is_empty());
+        assert_eq!(feed.apply(change("b", None)).len(), 2);
+        assert!(feed.refusals(&needs).is_empty());
     }
 
     #[test]

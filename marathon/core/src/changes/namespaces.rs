@@ -83,8 +83,8 @@ impl Marathon {
     /// Tells the launch queue which roles need agents that confine tasks, and has the sizes of namespaces counted.
     pub(crate) fn namespaces_changed(&mut self, changed: &[Key]) {
         for key in changed.iter().filter(|it| it.kind == Namespace::KIND.name) {
-            let confines = self.objects.table().rules(&key.name).is_some_and(|it| it.confines());
-            self.queue.set_confined(&key.name, confines);
+            let confining = self.objects.table().rules(&key.name).filter(|it| it.confines());
+            self.queue.set_confined(&key.name, confining.map(|it| it.spec.networks));
             let exists = self.objects.table().rules(&key.name).is_some();
             self.footprints.set_namespace(&key.name, exists);
         }

@@ -25,8 +25,8 @@ pub(crate) struct LaunchQueue {
     stats: BTreeMap<PathId, (Timestamp, Arc<OfferStats>)>,
     rules: BTreeMap<PathId, (Version, Arc<Rules>)>,
     avoids_old_until: BTreeMap<PathId, Mono>,
-    /// The roles of the namespaces that confine their tasks.
-    confined_roles: BTreeSet<String>,
+    /// The roles of the namespaces that confine their tasks, each with the networks of hosts that it may use.
+    confined_roles: BTreeMap<String, BTreeSet<String>>,
     tokens: LaunchTokens,
 }
 
@@ -37,7 +37,7 @@ impl LaunchQueue {
             stats: BTreeMap::new(),
             rules: BTreeMap::new(),
             avoids_old_until: BTreeMap::new(),
-            confined_roles: BTreeSet::new(),
+            confined_roles: BTreeMap::new(),
             tokens: LaunchTokens::new(tokens),
         }
     }
@@ -65,21 +65,23 @@ impl LaunchQueue {
             _ => {
                 let needs =
                     crate::tasks::runtime_needs(spec).confined(self.is_confined(&spec.role));
+                let needs = needs.granted(self.confined_roles.get(&spec.role));
                 Arc::new(Rules::of(&spec.constraints).needing(needs))
             }
         }
     }
 
     pub(crate) fn is_confined(&self, role: &str) -> bool {
-        self.confined_roles.contains(role)
+        self.confined_roles.contains_key(role)
     }
 
-    pub(crate) fn set_confined(&mut self, role: &str, is_confined: bool) {
-        let has_changed = match is_confined {
-            true => self.confined_roles.insert(role.to_owned()),
-            false => self.confined_roles.remove(role),
+    /// `networks` is `None` for a role that isn't confined.
+    pub(crate) fn set_confined(&mut self, role: &str, networks: Option<BTreeSet<String>>) {
+        let before = match networks {
+            Some(networks) => self.confined_roles.insert(role.to_owned(), networks),
+            None => self.confined_roles.remove(role),
         };
-        if has_changed {
+        if before.as_ref() != self.confined_roles.get(role) {
             self.rules.retain(|id, _| id.segments().next() != Some(role));
         }
     }
