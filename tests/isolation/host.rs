@@ -262,7 +262,9 @@ impl Host {
         leaks::until_idle(&self.home, self.agent.process.pid(), &cgroups).await;
         self.frameworks.clear();
         self.agent
-            .stop_allowing(&[AWAY, &["overlayfs", "no NAT", "another platform"]].concat())
+            .stop_allowing(
+                &[AWAY, &["overlayfs", "no NAT", "another platform", "CNI network"]].concat(),
+            )
             .await;
         drop(self.master);
         shell(&format!("! mountpoint -q {0} || umount {0}", self.home.join("agent")));

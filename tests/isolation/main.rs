@@ -29,6 +29,7 @@ mod access;
 mod app_run;
 mod apps;
 mod bad_images;
+mod cni;
 mod confinement;
 mod docker;
 mod doctor;
