@@ -112,6 +112,8 @@ pub struct Config {
     pub services: meros_agent_services::Flags,
     /// The cluster's networks.
     pub networks: crate::networks::Flags,
+    /// Set for agents of one process that have one part in those networks.
+    pub shared_networks: Option<crate::networks::SharedNetworks>,
     /// Agents of one process that share it have one DNS server and load balancer.
     pub resolver: Resolver,
     /// Ports that are never published; `None`: all that the agent offers.
@@ -265,6 +267,7 @@ impl TryFrom<Flags> for Config {
             containers: flags.containers,
             services: flags.services,
             networks: flags.networks,
+            shared_networks: None,
             resolver: Resolver::default(),
             unpublished_ports: None,
             task_logs: flags.task_logs,

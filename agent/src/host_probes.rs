@@ -4,6 +4,8 @@
 
 use std::path::PathBuf;
 
+use meros_agent_network::Survey;
+
 use crate::containerizer::{Cgroups, ContainerizerConfig, Privileges};
 
 /// Why the built-in runtime can't run images.
@@ -32,4 +34,39 @@ pub fn cgroup_notices() -> Vec<String> {
 pub fn nftables() -> std::io::Result<()> {
     let chain = "chain probe { type nat hook postrouting priority 100; masquerade; }";
     meros_agent_network::run_nft(&["--check"], &format!("table ip meros-probe {{ {chain}; }}\n"))
+}
+
+/// Whether an agent could have `--cluster-network`.
+///
+/// # Errors
+/// What is missing.
+pub fn cluster_network() -> Result<(), String> {
+    if Privileges::get() != Privileges::Root {
+        return Err("they need root, and the right to create namespaces".to_owned());
+    }
+    nftables().map_err(|error| format!("they need the package nftables ({error})"))
+}
+
+/// Names the WireGuard that an agent would use.
+///
+/// # Errors
+/// There is none.
+pub fn wireguard() -> Result<&'static str, &'static str> {
+    meros_agent_network::find_wireguard().ok_or(
+        "the kernel has no WireGuard, so containers reach no other host: install the package \
+         wireguard-go",
+    )
+}
+
+/// A pool that overlaps nothing on this host: `wanted`, or any. A text that is no range is left to the master's check.
+///
+/// # Errors
+/// What is in the way.
+pub fn network_pool(wanted: Option<&str>) -> Result<String, String> {
+    let survey = Survey::take().map_err(|error| format!("read this host's routes: {error}"))?;
+    let Some(wanted) = wanted else {
+        let none = "this host routes all ranges that a pool has by default";
+        return survey.free_pool().map(|it| it.to_string()).ok_or_else(|| none.to_owned());
+    };
+    wanted.parse().ok().and_then(|it| survey.conflict(it)).map_or(Ok(wanted.to_owned()), Err)
 }

@@ -19,6 +19,8 @@ pub struct Inventory {
     pub tasks: usize,
     /// The number of persistent volumes.
     pub volumes: usize,
+    /// Whether the host's kernel may have its part of the cluster's networks.
+    pub has_networks: bool,
 }
 
 impl Inventory {
@@ -49,6 +51,7 @@ impl Inventory {
                 _ => {}
             }
         }
-        Ok(Self { tasks: live.len(), ..inventory })
+        let has_networks = work_dir.join(work_dir::NETWORK).exists();
+        Ok(Self { tasks: live.len(), has_networks, ..inventory })
     }
 }

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use super::claim::HostReport;
 use super::handle::{Place, Shared};
 use super::journal::Journal;
 use super::ledger::{Batch, Ledger};
@@ -55,6 +56,9 @@ pub(super) struct Applier {
     /// Why the last batch failed.
     problem: Option<String>,
     pause: Duration,
+    /// What `meros doctor` reads.
+    published: HostReport,
+    agent: String,
 }
 
 impl Applier {
@@ -77,6 +81,8 @@ impl Applier {
             needs_repair: true,
             problem: None,
             pause: RETRY_MIN,
+            published: HostReport::default(),
+            agent: String::new(),
         }
     }
 
@@ -117,6 +123,7 @@ impl Applier {
         let failure = outcome.as_ref().err().cloned().or_else(|| self.missing_tunnel(&batch));
         self.note_problem(outcome.and(rotated).err());
         self.names.publish(self.ledger.view(), &batch.changes, !self.needs_repair);
+        self.publish_report();
         for (container, why) in batch.refusals {
             warn!(container, why, "the master doesn't admit a running container to its networks");
         }
@@ -159,6 +166,7 @@ impl Applier {
         match event {
             Event::Opened(host, reports) => {
                 self.reports = Some(reports);
+                self.agent.clone_from(&host);
                 self.ledger.open(host);
             }
             Event::Update(update) => {
@@ -225,6 +233,20 @@ impl Applier {
             Ok((is_needed && !kernel.has_tunnel()).then(|| kernel.condition().problems.join(" ")))
         });
         problems.ok().flatten()
+    }
+
+    fn publish_report(&mut self) {
+        let shortage = Some(&self.ledger.view().assignment().shortage).filter(|it| !it.is_empty());
+        let report = HostReport {
+            agent: self.agent.clone(),
+            outage: lock(&self.shared.outage).clone(),
+            problems: shortage.into_iter().chain(&self.condition.problems).cloned().collect(),
+            ..HostReport::default()
+        };
+        if report != self.published {
+            self.shared.claim.publish(report.clone());
+            self.published = report;
+        }
     }
 
     fn note_problem(&mut self, problem: Option<String>) {

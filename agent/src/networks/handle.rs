@@ -1,19 +1,17 @@
 //! Opens the host's part of the networks, and leads the runtimes to it.
 
 use std::collections::HashMap;
-use std::fs::{File, TryLockError};
 use std::net::Ipv4Addr;
 use std::os::fd::BorrowedFd;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fmt, fs, io};
 
+use ipnet::Ipv4Net;
 use meros_agent_network::{ClusterNetwork, Config};
 use meros_agent_services::MemberNames;
 use meros_proto::ids::ContainerId;
-use meros_runtime::private;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
@@ -21,9 +19,11 @@ use tracing::warn;
 
 use super::applicant::{Applicant, Wish};
 use super::applier::{Applier, Order};
+use super::claim::Claim;
 use super::flags::Flags;
 use super::journal::Journal;
 use super::ledger::Ledger;
+use super::shared::SharedNetworks;
 use super::stream::{Leader, NO_LEADER};
 use crate::containerizer::{Privileges, lock};
 
@@ -31,6 +31,8 @@ use crate::containerizer::{Privileges, lock};
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(30);
 const EVENTS_MAX: usize = 256;
 const JOURNAL: &str = "journal";
+/// Where agents that share the network have their host ports. DNS and virtual addresses are further up.
+const SHARING_AGENTS: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 25);
 
 /// The way to this host's part of the cluster's networks. Clones lead to the same one.
 #[derive(Debug, Clone)]
@@ -40,7 +42,7 @@ pub(super) struct Shared {
     /// Without `--cluster-network`, only the members of an earlier agent are kept connected.
     admits: bool,
     directory: PathBuf,
-    claim: (PathBuf, File),
+    pub(super) claim: Claim,
     /// `None` once the agent has stopped.
     kernel: Mutex<Option<ClusterNetwork>>,
     orders: mpsc::UnboundedSender<Order>,
@@ -81,7 +83,7 @@ impl Opened {
     /// # Errors
     /// For the operator.
     pub(crate) fn open(
-        flags: &Flags,
+        (flags, sharing): (&Flags, Option<&SharedNetworks>),
         directory: &Path,
         (address, publish_address): (std::net::IpAddr, Ipv4Addr),
         names: MemberNames,
@@ -97,7 +99,7 @@ impl Opened {
                 "the agent needs root, and the right to create namespaces",
             ));
         }
-        let claim = claim_host()?;
+        let claim = sharing.and_then(SharedNetworks::take_claim).map_or_else(Claim::take, Ok)?;
         let (journal, entries) = Journal::open(&directory.join(JOURNAL))?;
         let ledger = Ledger::recover(entries);
         let (sender, orders) = mpsc::unbounded_channel();
@@ -106,7 +108,10 @@ impl Opened {
             directory: directory.to_owned(),
             address,
             port: flags.cluster_network_port,
-            publish_address: Some(publish_address).filter(|it| !it.is_unspecified()),
+            publish_address: match sharing {
+                Some(_) => Some(SHARING_AGENTS),
+                None => (!publish_address.is_unspecified()).then(|| publish_address.into()),
+            },
             // Fails only while the agent stops.
             on_loss: Arc::new(move || drop(repairs.send(Order::Repair))),
         })?;
@@ -123,6 +128,10 @@ impl Opened {
         });
         if !flags.cluster_network && ledger.addresses().is_empty() {
             return shared.remove().map(|()| None);
+        }
+        if let Some(sharing) = sharing {
+            let members = ledger.addresses().keys().cloned().collect();
+            sharing.share(Networks(Arc::clone(&shared)), members);
         }
         let rotation = flags.cluster_network_key_rotation;
         let applier = Applier::new((journal, ledger), Arc::clone(&shared), names, rotation);
@@ -235,24 +244,11 @@ impl Shared {
     /// The directory goes last: it makes the next agent try again.
     fn remove(&self) -> io::Result<()> {
         lock(&self.kernel).take().map_or(Ok(()), ClusterNetwork::remove)?;
-        // What is left of it harms nobody.
-        let _ = fs::remove_file(&self.claim.0);
+        self.claim.release();
         fs::remove_dir_all(&self.directory).or_else(|error| match error.kind() {
             io::ErrorKind::NotFound => Ok(()),
             _ => Err(error),
         })
-    }
-}
-
-/// Two agents would remove each other's links. A host is a network namespace here.
-fn claim_host() -> io::Result<(PathBuf, File)> {
-    let namespace = fs::metadata("/proc/thread-self/ns/net")?.ino();
-    let path = PathBuf::from(format!("/run/meros-network-{namespace}.lock"));
-    let file = private::options().write(true).create(true).open(&path)?;
-    match file.try_lock() {
-        Ok(()) => Ok((path, file)),
-        Err(TryLockError::WouldBlock) => Err(io::Error::other("another agent of this host has it")),
-        Err(TryLockError::Error(error)) => Err(error),
     }
 }
 

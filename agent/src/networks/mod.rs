@@ -8,8 +8,10 @@
 //! container relies on.
 
 mod applicant;
+mod claim;
 mod flags;
 mod handle;
+mod shared;
 
 mod applier;
 mod journal;
@@ -20,8 +22,10 @@ mod daemon;
 
 pub use applicant::Applicant;
 pub(crate) use applicant::Wish;
+pub use claim::HostReport;
 pub(crate) use daemon::DaemonNetworks;
 pub use flags::Flags;
 pub use handle::Networks;
 pub(crate) use handle::{Attachment, Opened};
+pub use shared::SharedNetworks;
 pub(crate) use stream::Leader;

@@ -131,7 +131,8 @@ async fn run_role(
         true => Masters::kept_in(config.masters.clone(), file.clone()),
         false => Masters::new(config.masters.clone()),
     };
-    let (opened, networks) = networks::open(&config, &host, bound.address)?.unzip();
+    let (opened, networks) = networks::open(&config, &host, bound.address)?;
+    let runs_networks = opened.is_some();
     // Before the containerizer, whose bridges need the DNS server.
     let agent = AgentContext {
         address: host.address,
@@ -216,7 +217,13 @@ async fn run_role(
     let existing = recovery::existing(&found, &expected);
     let (preparer, preparations) =
         Preparer::new(hooks, settings.additions.clone(), |it| existing.contains(it), tell.clone());
-    let opened = opened.map(|it| it.keeping_only(|it| existing.contains(it)));
+    let opened = match &config.shared_networks {
+        Some(shared) => {
+            shared.keep(&existing);
+            opened
+        }
+        None => opened.map(|it| it.keeping_only(|it| existing.contains(it))),
+    };
     drop(existing);
     let link_done = CancellationToken::new();
     let link = link.fetching(FetchAhead::new(
@@ -335,7 +342,7 @@ async fn run_role(
         End::Kept | End::Failed(_) => containerizer.detach().await,
     }
     drop(containerizer);
-    if let Some(it) = networks {
+    if let Some(it) = networks.filter(|_| runs_networks) {
         it.networks.clone().close(matches!(end, End::Stopped(_))).await;
     }
     if let Some(services) = services {

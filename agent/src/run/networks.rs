@@ -9,20 +9,25 @@ use super::publish_address;
 use crate::config::Config;
 use crate::error::RunError;
 use crate::host::Host;
-use crate::networks::{DaemonNetworks, Opened};
+use crate::networks::{DaemonNetworks, Opened, SharedNetworks};
 use crate::work_dir::{GATE, NETWORK};
 
-/// `None` if the agent has no part in them.
+/// What the agent has to run, and the way to it. One that uses another agent's part has only the way.
 pub(super) fn open(
     config: &Config,
     host: &Host,
     bound: SocketAddr,
-) -> Result<Option<(Opened, Arc<DaemonNetworks>)>, RunError> {
-    let (directory, addresses) =
-        (host.work_dir.join(NETWORK), (host.address.ip(), publish_address(bound)));
-    let names = MemberNames::new(config.resolver.clone(), config.services.virtual_ip_range);
-    let opened = Opened::open(&config.networks, &directory, addresses, names);
-    let Some(opened) = opened.map_err(RunError::Networks)? else { return Ok(None) };
-    let for_daemon = DaemonNetworks::new(opened.networks.clone(), host.work_dir.join(GATE));
-    Ok(Some((opened, Arc::new(for_daemon.map_err(RunError::Networks)?))))
+) -> Result<(Option<Opened>, Option<Arc<DaemonNetworks>>), RunError> {
+    let shared = config.shared_networks.as_ref();
+    let (mut opened, mut networks) = (None, shared.and_then(SharedNetworks::opened));
+    if networks.is_none() {
+        let (directory, addresses) =
+            (host.work_dir.join(NETWORK), (host.address.ip(), publish_address(bound)));
+        let names = MemberNames::new(config.resolver.clone(), config.services.virtual_ip_range);
+        opened = Opened::open((&config.networks, shared), &directory, addresses, names)
+            .map_err(RunError::Networks)?;
+        networks = opened.as_ref().map(|it| it.networks.clone());
+    }
+    let for_daemon = networks.map(|it| DaemonNetworks::new(it, host.work_dir.join(GATE)));
+    Ok((opened, for_daemon.transpose().map_err(RunError::Networks)?.map(Arc::new)))
 }

@@ -16,12 +16,15 @@ mod paths;
 mod guard;
 mod links;
 mod routing;
+mod survey;
 mod tunnel;
 mod wireguard;
 
 pub use filter::{Backend, ServiceTable};
 pub use layout::gateway;
 pub use network::{ClusterNetwork, Config, DEFAULT_TUNNEL_PORT};
+pub use survey::Survey;
+pub use wireguard::find_wireguard;
 
 /// How the names of all our devices begin.
 pub(crate) const DEVICES: &str = "mrs";

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ipnet::Ipv4Net;
 use meros_networks::{Change, View, net_of};
 use meros_proto::networks::{self, Condition};
 use tracing::{info, warn};
@@ -35,7 +36,7 @@ pub struct Config {
     /// The tunnel's UDP port.
     pub port: u16,
     /// Where host ports are published. `None`: on all addresses.
-    pub publish_address: Option<Ipv4Addr>,
+    pub publish_address: Option<Ipv4Net>,
     /// Asks for a call of [`ClusterNetwork::reconcile`], from another thread. It must not block.
     pub on_loss: Arc<dyn Fn() + Send + Sync>,
 }
@@ -215,7 +216,9 @@ impl ClusterNetwork {
 
     pub fn condition(&self) -> Condition {
         let mut problems = self.overlaps.clone();
-        if let State::Installed(installed) = &self.state {
+        if let State::Installed(installed) = &self.state
+            && !self.config.address.is_loopback()
+        {
             problems.extend(installed.tunnel.as_ref().err().cloned());
         }
         match self.working_tunnel().and_then(Tunnel::wireguard).map(|it| it.silent_peers()) {
@@ -253,6 +256,9 @@ impl ClusterNetwork {
     }
 
     fn open_tunnel(&mut self, layout: &Layout, paths: &mut Paths) -> Result<Tunnel, String> {
+        if self.config.address.is_loopback() {
+            return Err("No other host reaches a loopback address.".to_owned());
+        }
         let endpoint = SocketAddrV4::new(self.config.address, self.config.port);
         let settings = Settings { layout, endpoint, key: &self.key, mtu: self.mtu };
         let tunnel = Tunnel::open(&self.netlink, settings, paths);
@@ -282,7 +288,11 @@ impl ClusterNetwork {
     }
 
     fn opening(&self) -> Opening {
-        Opening::for_devices(TABLE, &format!("{DEVICES}+")).with_udp_port(self.config.port)
+        let opening = Opening::for_devices(TABLE, &format!("{DEVICES}+"));
+        match self.config.address.is_loopback() {
+            true => opening,
+            false => opening.with_udp_port(self.config.port),
+        }
     }
 
     /// The gateway goes last, so that it marks whatever is left.

@@ -5,7 +5,7 @@
 //! that members send out is masqueraded, and gets a TTL that no operating system uses. By that the other host
 //! refuses it, without having to know this host. Source ports wouldn't do: clients behind NAT use all of them.
 
-use std::net::Ipv4Addr;
+use ipnet::Ipv4Net;
 
 use super::script::listed;
 use crate::cluster::layout::Layout;
@@ -23,7 +23,7 @@ pub(super) const DESTINATION: &str = "ct reply ip saddr . ct protocol . ct reply
 pub(in crate::cluster) struct Skeleton<'a> {
     pub(in crate::cluster) layout: &'a Layout,
     pub(in crate::cluster) tunnel_port: u16,
-    pub(in crate::cluster) publish_address: Option<Ipv4Addr>,
+    pub(in crate::cluster) publish_address: Option<Ipv4Net>,
 }
 
 impl Skeleton<'_> {

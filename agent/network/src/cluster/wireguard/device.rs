@@ -65,6 +65,14 @@ pub(super) struct PeerStatus {
     pub(super) handshake_seconds: u64,
 }
 
+/// Names the implementation that a tunnel would have.
+pub fn find_wireguard() -> Option<&'static str> {
+    match kernel::exists() {
+        true => Some("the kernel's WireGuard"),
+        false => userspace::exists().then_some("wireguard-go"),
+    }
+}
+
 pub(in crate::cluster) fn create(netlink: &Netlink, name: &str) -> io::Result<()> {
     match netlink.add_link(name, (InfoKind::Wireguard, None), Vec::new()) {
         Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => userspace::start(name),

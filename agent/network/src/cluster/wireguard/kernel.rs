@@ -23,6 +23,11 @@ struct Family {
     id: u16,
 }
 
+/// Asking has the kernel load its module.
+pub(super) fn exists() -> bool {
+    Family::open().is_ok()
+}
+
 /// One request for each, since an attribute has at most 64 KiB.
 pub(super) fn set(device: &str, settings: &[Setting<'_>]) -> io::Result<()> {
     let family = Family::open()?;

@@ -6,6 +6,7 @@ mod key;
 mod kernel;
 mod userspace;
 
+pub use device::find_wireguard;
 pub(super) use device::{PeerSettings, WireGuard, create};
 pub(super) use key::{Key, PublicKey};
 pub(super) use userspace::remove;

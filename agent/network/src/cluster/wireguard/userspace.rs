@@ -16,6 +16,10 @@ use super::key::PublicKey;
 const SOCKETS: &str = "/var/run/wireguard";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
+pub(super) fn exists() -> bool {
+    crate::tools::succeeds(Command::new("wireguard-go").arg("--version"))
+}
+
 /// The program makes the device and the socket, and then leaves a daemon behind.
 pub(super) fn start(device: &str) -> io::Result<()> {
     let mut command = Command::new("wireguard-go");
