@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::networks::Networks;
 use super::{Flags, ports};
 
 /// The ports that the agents offer, from the top down. The first agent gets the default range of a real one.
@@ -35,6 +36,7 @@ pub(super) struct Plan {
     container_runtimes: Vec<Arc<dyn RuntimeFactory>>,
     /// More words of Marathon's command line.
     marathon_words: Vec<String>,
+    pub(super) networks: Networks,
     /// Removed at the end.
     temporary: Option<TempDir>,
 }
@@ -51,6 +53,7 @@ impl Plan {
         let batch_port = (!flags.no_batch)
             .then(|| ports::choose("batch", requested, meros_batch::PORT))
             .transpose()?;
+        let networks = Networks::choose(&flags.networks, flags.agents)?;
         let (work_dir, temporary) = match flags.work_dir {
             Some(dir) => (dir, None),
             None => {
@@ -75,6 +78,7 @@ impl Plan {
             batch_port,
             container_runtimes,
             marathon_words: flags.marathon.words,
+            networks,
             temporary,
         })
     }
@@ -211,12 +215,16 @@ impl Group {
 }
 
 async fn start_master(plan: &Plan, group: &mut Group) -> Result<SocketAddr, Failure> {
-    let flags = flags::<meros_master::Flags>(&[
+    let mut given = vec![
         ("--ip", "127.0.0.1".to_owned()),
         ("--hostname", "127.0.0.1".to_owned()),
         ("--port", plan.master_port.to_string()),
         ("--work-dir", text(&plan.work_dir.join("master"))),
-    ])?;
+    ];
+    if let Networks::On { pool, .. } = &plan.networks {
+        given.push(("--network-pool", pool.clone()));
+    }
+    let flags = flags::<meros_master::Flags>(&given)?;
     let config = meros_master::Config::try_from(flags).map_err(not_started)?;
     let bound =
         group.start("master".to_owned(), config, Plugins::default(), meros_master::run).await?;
@@ -276,6 +284,11 @@ async fn start_agents(
         config.anonymous_exec = true;
         // One DNS server and load balancer serve all agents. The well-known ports are for it, too.
         config.resolver = resolver.clone();
+        config.shared_networks = match &plan.networks {
+            Networks::On { shared, .. } => Some(shared.clone()),
+            Networks::Off(_) => None,
+        };
+        config.networks.cluster_network = config.shared_networks.is_some();
         config.unpublished_ports = Ranges::from_pairs([(
             PORTS.end.saturating_sub(agents * ports_each).into(),
             u64::from(PORTS.end) - 1,

@@ -5,6 +5,7 @@
 
 mod cluster;
 mod marathon_flags;
+mod networks;
 mod ports;
 mod report;
 
@@ -21,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{EXIT_NOT_STARTED, containerizers, file_limit, signal, telemetry};
 use cluster::{Cluster, Plan};
 use marathon_flags::MarathonFlags;
+use networks::Networks;
 
 /// Arguments of `meros dev`.
 #[derive(Debug, clap::Args)]
@@ -47,6 +49,8 @@ pub(crate) struct Flags {
     /// Don't start the batch framework
     #[arg(long, conflicts_with = "batch_port")]
     no_batch: bool,
+    #[command(flatten)]
+    networks: networks::Flags,
     #[command(flatten)]
     marathon: MarathonFlags,
 }
@@ -78,7 +82,7 @@ pub(crate) fn run(flags: Flags) -> ExitCode {
             Ok(cluster) => cluster,
             Err(failure) => return fail(EXIT_NOT_STARTED, failure),
         };
-        let served = serve(&mut cluster, apps, &shutdown).await;
+        let served = serve(&mut cluster, &plan.networks, apps, &shutdown).await;
         outln!("\nstopping: tasks are being ended");
         let stopped = cluster.stop().await;
         match served.and(stopped) {
@@ -119,12 +123,14 @@ pub(crate) fn docker_flags() -> Result<meros_docker::Flags, Failure> {
 /// Prints the addresses, deploys the apps, and waits for the signal.
 async fn serve(
     cluster: &mut Cluster,
+    networks: &Networks,
     apps: Definitions,
     shutdown: &CancellationToken,
 ) -> Result<(), Failure> {
-    report::addresses(cluster);
     let marathon = Api::marathon(&cluster.marathon.to_string());
     let master = cluster.master.to_string();
+    let networks = networks.describe(&Api::master(&master)).await?;
+    report::addresses(cluster, &networks);
     if apps.is_empty() {
         let stored: serde_json::Value = marathon.get("/v2/apps").await?;
         report::how_to_submit(cluster, stored["apps"].as_array().map_or(0, Vec::len));

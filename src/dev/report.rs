@@ -5,8 +5,8 @@ use serde::Deserialize;
 
 use super::cluster::Cluster;
 
-/// Prints the addresses of all roles.
-pub(super) fn addresses(cluster: &Cluster) {
+/// Prints the addresses of all roles, and those of the networks.
+pub(super) fn addresses(cluster: &Cluster, networks: &str) {
     outln!("web UI    http://{}", cluster.master);
     outln!("master    http://{}", cluster.master);
     outln!("marathon  http://{}", cluster.marathon);
@@ -16,7 +16,7 @@ pub(super) fn addresses(cluster: &Cluster) {
     if let Some(batch) = cluster.batch {
         outln!("batch     http://{batch}");
     }
-    outln!();
+    outln!("networks  {networks}\n");
 }
 
 /// Prints how to deploy apps, when none were given.

@@ -3,6 +3,7 @@
 //! It judges for the user who runs it, and needs no cluster. `containers` asks the probes of the agent's start.
 
 mod clock;
+mod cluster_network;
 mod cni;
 mod containers;
 mod network;
@@ -20,6 +21,9 @@ pub(crate) struct Flags {
     /// Also check that this TCP port is free
     #[arg(short, long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     port: Vec<u16>,
+    /// Also show the network problems that this master knows [default: this host's, after `init` or `join`]
+    #[arg(long, value_name = "HOST:PORT")]
+    master: Option<String>,
     /// Only print an AppArmor profile that lets this program create user namespaces
     #[arg(long, conflicts_with = "port")]
     apparmor_profile: bool,
@@ -33,7 +37,7 @@ enum Finding {
     Fine(String),
     /// Meros runs, with a limitation.
     Warning(String),
-    /// A role or every image fails.
+    /// A role, every image, or traffic in networks fails.
     Problem(String),
 }
 
@@ -55,6 +59,7 @@ pub(crate) fn run(flags: &Flags) -> ExitCode {
         ("docker", vec![docker.finding]),
         ("nftables", network::nftables()),
         ("firewall", network::firewalls()),
+        ("networks", cluster_network::check(flags.master.as_deref())),
         ("ports", ports::check(&flags.port)),
         ("cni", cni::check(&flags.cni)),
         ("clock", vec![clock::check()]),

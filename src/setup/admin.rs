@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::host;
 use super::role::Role;
 
+const POOLS: &str = "/objects/network-pools";
 const TOKENS: &str = "/objects/tokens";
 
 pub(super) struct Admin {
@@ -51,6 +52,11 @@ impl Masters {
     pub(super) fn at(&self, address: SocketAddr) -> Option<&Master> {
         self.masters.iter().find(|it| it.address == address.to_string())
     }
+}
+
+/// The API of this host's master, with its key. `None` unless `init` or `join` has made the host a server.
+pub(crate) fn own_master() -> Option<Api> {
+    Some(host::roles().contains(&Role::Master).then(Admin::of_own_master)?.ok()?.api)
 }
 
 impl Admin {
@@ -131,6 +137,17 @@ impl Admin {
             Err(failure) if !failure.has_status(StatusCode::NOT_FOUND) => Err(failure),
             _ => Ok(()),
         }
+    }
+
+    /// Creates the pool `default` if the cluster has none. Returns the ranges of all pools.
+    pub(super) async fn offer_pool(&self, cidr: &str) -> Result<Vec<String>, Failure> {
+        let all: Vec<Value> = self.api.get(POOLS).await?;
+        if all.is_empty() {
+            let body = json!({"version": 0, "spec": {"cidr": cidr}});
+            self.api.call(Method::PUT, &format!("{POOLS}/default"), Some(&body)).await?;
+            return Ok(vec![cidr.to_owned()]);
+        }
+        Ok(all.iter().filter_map(|it| it["spec"]["cidr"].as_str()).map(str::to_owned).collect())
     }
 
     pub(super) async fn has_framework(&self, name: &str) -> Result<bool, Failure> {

@@ -61,7 +61,14 @@ pub(super) struct Options {
     /// How long to wait for each step
     #[arg(long, value_name = "TIME", default_value = "90secs", value_parser = spans::parse)]
     pub(super) timeout: Duration,
+    /// Keep this host's agent out of the networks across hosts. A new cluster then gets no pool for them
+    #[arg(long, conflicts_with = "network_pool")]
+    pub(super) no_networks: bool,
 
+    /// The addresses of containers in networks [default for a new cluster: 10.200.0.0/16, or the next range
+    /// without a route]
+    #[arg(long, value_name = "CIDR", value_parser = clap::builder::NonEmptyStringValueParser::new(), help_heading = SERVERS)]
+    pub(super) network_pool: Option<String>,
     /// Run no agent, and so no tasks
     #[arg(long, help_heading = SERVERS)]
     pub(super) no_agent: bool,

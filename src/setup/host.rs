@@ -187,13 +187,13 @@ pub(super) fn change(role: Role, edit: impl FnOnce(&mut Settings)) -> Result<(),
     write_settings(&own_file(role), &after)
 }
 
-/// Removes `--init`, with which a master that has lost its disk would begin another cluster. The running one can stay.
-pub(super) fn end_initialization() -> Result<(), Failure> {
+/// Removes a setting that the master needs only once. The running one can stay.
+pub(super) fn drop_from_master(name: &str) -> Result<(), Failure> {
     let mut own = own_settings(Role::Master)?;
-    if own.get("INIT").is_none() {
+    if own.get(name).is_none() {
         return Ok(());
     }
-    own.remove("INIT");
+    own.remove(name);
     write_settings(&own_file(Role::Master), &own)
 }
 

@@ -249,7 +249,7 @@ async fn stop(roles: &[Role], services: Option<&Services>) -> Result<(), Failure
     }
     let has_agent = roles.contains(&Role::Agent)
         && host::has_state(&host::settings(Role::Agent)?.work_dir(Role::Agent));
-    if has_agent && inventory().await.is_ok_and(|it| it.tasks > 0) {
+    if has_agent && inventory().await.is_ok_and(|it| it.tasks > 0 || it.has_networks) {
         let program = std::env::current_exe().map_err(at("/proc/self/exe"))?;
         let mut command = supervisor::role_command(&program, Role::Agent)?;
         let status = command.arg("--recover=cleanup").status().await.map_err(at(&program))?;

@@ -22,6 +22,7 @@ mod supervisor;
 mod systemd;
 mod users;
 
+pub(crate) use admin::own_master;
 pub(crate) use flags::{Init, Join, Leave};
 pub(crate) use host::agents_cni_settings;
 pub(crate) use leave::leave;

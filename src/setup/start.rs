@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use std::{env, fs};
 
+use meros_agent::host_probes;
 use meros_cli::{Failure, JoinTokens, errln, outln};
 use meros_master::backup::RecoveryKey;
 use meros_runtime::tls::certificate::agent_name;
@@ -20,6 +21,7 @@ use tokio::net::TcpStream;
 use super::admin::Admin;
 use super::flags::{Init, Join, Options};
 use super::host::{self, Mark, at};
+use super::plan::networks::{self, Abilities, POOL};
 use super::plan::{self, Found, Request};
 use super::role::{self, Role, Settings};
 use super::services::{Services, require};
@@ -136,7 +138,16 @@ impl Start<'_> {
         let (invitation, options) = (self.invitation, self.options);
         let request =
             Request { invitation, options, route_address, is_ready: Mark::Ready.is_set() };
-        let all = plan::plan(&request, &found)?;
+        let mut all = plan::plan(&request, &found)?;
+        let wanted = options.network_pool.as_deref();
+        let abilities = Abilities {
+            agent: host_probes::cluster_network(),
+            wireguard: host_probes::wireguard(),
+            // A later boot must not fail for a route that has come since. The agent reports that.
+            pool: (backup.is_none() && !(request.is_ready && options.foreground))
+                .then(|| host_probes::network_pool(wanted)),
+        };
+        let warnings = networks::add(&request, &found, abilities, &mut all)?;
         if let Some(invitation) = invitation {
             self.check_invitation(invitation).await?;
         }
@@ -160,6 +171,7 @@ impl Start<'_> {
             restore(backup, &master.work_dir(Role::Master))?;
         }
         host::store(&all)?;
+        warnings.iter().for_each(|warning| errln!("warning: {warning}"));
         if matches!(self.services, Services::Systemd) {
             systemd::prepare(&host::roles())?;
         }
@@ -243,6 +255,9 @@ impl Start<'_> {
         for role in &others {
             self.until(*role, async || check(*role, admin.as_ref()).await).await?;
         }
+        if let Some(admin) = admin.as_ref().filter(|_| roles.contains(&Role::Master)) {
+            self.create_pool(admin).await?;
+        }
         Mark::Ready.set()?;
         match &admin {
             Some(admin) if reports && self.invitation.is_none() => self.welcome(admin).await?,
@@ -278,8 +293,21 @@ impl Start<'_> {
             Ok(())
         };
         self.until(Role::Master, is_up).await?;
-        host::end_initialization()?;
+        // With it, a master that has lost its disk would begin another cluster.
+        host::drop_from_master("INIT")?;
         Ok(admin)
+    }
+
+    /// Only once, so that a pool that an administrator removes stays away.
+    async fn create_pool(&self, admin: &Admin) -> Result<(), Failure> {
+        let (own, asked) =
+            (host::own_settings(Role::Master)?, self.options.network_pool.as_deref());
+        let Some(wanted) = asked.or(own.get(POOL)) else { return Ok(()) };
+        let pools = self.until(Role::Master, async || admin.offer_pool(wanted).await).await?;
+        host::drop_from_master(POOL)?;
+        let refusal = format!("--network-pool: the cluster has {} already", pools.join(" and "));
+        require(asked.is_none() || pools.iter().any(|it| it == wanted), &refusal)
+            .map_err(|it| it.hint("leave the option out; `meros network pool add` adds another"))
     }
 
     /// Stores the administrator's context, and prints what the first user needs.

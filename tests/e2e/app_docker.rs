@@ -41,6 +41,7 @@ pub(crate) async fn with_docker() -> Option<Dev> {
     let home = Home::new();
     let line = [
         "dev",
+        "--no-networks",
         "--agents",
         "1",
         "--master-port",

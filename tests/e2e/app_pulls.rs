@@ -76,7 +76,8 @@ async fn check_pull(home: Home, socket: &str) {
     let write =
         |login: &str| home.write("docker.json", json!({"auths": {&registry: {"auth": login}}}));
     let (config, docker) = (write("YW5uOm9sZA=="), format!("unix://{socket}"));
-    let line = ["dev", "--agents", "1", "--master-port", "0", "--marathon-port", "0"];
+    let line =
+        ["dev", "--no-networks", "--agents", "1", "--master-port", "0", "--marathon-port", "0"];
     let mut process = Process::start_with(
         &home,
         &line,

@@ -28,14 +28,15 @@ pub(crate) struct Dev {
 }
 
 impl Dev {
-    /// Starts `meros dev` on free ports, and waits until all roles listen.
+    /// Starts `meros dev` on free ports, and waits until all roles listen. It has no networks, which
+    /// would change the routes of this machine.
     pub(crate) async fn start(arguments: &[&str]) -> Self {
         Self::start_in(Home::new(), arguments).await
     }
 
     /// The same in a directory that may have been used before.
     pub(crate) async fn start_in(home: Home, arguments: &[&str]) -> Self {
-        let ports = ["dev", "--master-port", "0", "--marathon-port", "0"];
+        let ports = ["dev", "--no-networks", "--master-port", "0", "--marathon-port", "0"];
         // Most tests count frameworks and offers.
         let batch: &[&str] =
             if arguments.contains(&"--batch-port") { &[] } else { &["--no-batch"] };

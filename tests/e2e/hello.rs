@@ -137,8 +137,17 @@ async fn a_second_ctrl_c_ends_dev_at_once_and_its_tasks_soon_after() {
 async fn an_app_that_is_refused_ends_dev_with_the_reason() {
     let home = Home::new();
     let file = home.write("app.json", json!({"id": "/no-command", "cpus": 0.1}));
-    let arguments =
-        ["dev", "--master-port", "0", "--marathon-port", "0", "--agents", "1", file.as_str()];
+    let arguments = [
+        "dev",
+        "--no-networks",
+        "--master-port",
+        "0",
+        "--marathon-port",
+        "0",
+        "--agents",
+        "1",
+        file.as_str(),
+    ];
     let ended = Process::run(&home, &arguments).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     let reason = &ended.stderr;

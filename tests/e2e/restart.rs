@@ -58,7 +58,7 @@ async fn a_directory_is_used_by_one_cluster_at_a_time() {
     let work_dir = home.join("cluster");
     let arguments = ["--agents", "1", "--work-dir", &work_dir];
     let dev = Dev::start_in(home, &arguments).await;
-    let ports = ["dev", "--master-port", "0", "--marathon-port", "0"];
+    let ports = ["dev", "--no-networks", "--master-port", "0", "--marathon-port", "0"];
     let second = Process::run(&dev.home, &[&ports[..], &arguments].concat()).await;
     assert_eq!(second.code, Some(3), "{second:?}");
     let error = second.stderr.lines().last().unwrap_or_default();

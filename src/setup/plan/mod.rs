@@ -3,6 +3,8 @@
 //! A role that has run before is *converted*: it gets what a secure cluster needs, and keeps its ports, addresses and
 //! names. Defaults are chosen only once, so that later runs change only what their options name.
 
+pub(super) mod networks;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 

@@ -36,7 +36,14 @@ fn after(mut host: Host, line: &str) -> Result<Host, String> {
         route_address: [10, 0, 0, 1].into(),
         is_ready: host.values().any(|it| it.own.is_some()),
     };
-    for (role, own) in plan(&request, &host).map_err(|it| it.to_string())? {
+    let mut all = plan(&request, &host).map_err(|it| it.to_string())?;
+    let abilities = networks::Abilities {
+        agent: host[&Role::Agent].operators.get("LACKS").map_or(Ok(()), |it| Err(it.to_owned())),
+        wireguard: Ok("wireguard-go"),
+        pool: Some(Ok("10.200.0.0/16".to_owned())),
+    };
+    networks::add(&request, &host, abilities, &mut all).map_err(|it| it.to_string())?;
+    for (role, own) in all {
         let found = host.get_mut(&role).expect("all roles");
         (found.own, found.ran_as, found.has_certificate) = (Some(own), Some("meros".into()), true);
     }
@@ -86,6 +93,33 @@ fn a_converted_role_keeps_its_ports_names_and_user() {
 }
 
 #[test]
+fn only_new_roles_get_networks_unless_they_are_asked_for() {
+    let (new, old) = (host(PACKAGE, &[], false), host(PACKAGE, &Role::ALL, false));
+    let (lacking, default) = (host("MEROS_LACKS=nft", &[], false), Some("10.200.0.0/16"));
+    for (before, lines, pool, joins) in [
+        (&new, "init", default, true),
+        (&new, "init --no-agent", default, false),
+        (&new, "init --network-pool 10.9.0.0/16", Some("10.9.0.0/16"), true),
+        (&new, "init --no-networks;init", None, false),
+        (&new, "init --advertise fd00::1", None, false),
+        (&new, "master", None, true),
+        (&new, "agent", None, true),
+        (&new, "agent;agent --no-networks;agent", None, false),
+        (&new, "agent --agent-flag cluster-network=", None, false),
+        (&lacking, "init", None, false),
+        (&lacking, "agent", None, false),
+        (&old, "init", None, false),
+        (&old, "init;init --network-pool 10.9.0.0/16", None, true),
+        (&host(PACKAGE, &[Role::Agent], false), "agent", None, false),
+    ] {
+        let host = lines.split(';').try_fold(before.clone(), after).expect(lines);
+        assert_eq!(setting(&host, Role::Master, "NETWORK_POOL").as_deref(), pool, "{lines}");
+        assert_eq!(setting(&host, Role::Agent, "CLUSTER_NETWORK").is_some(), joins, "{lines}");
+    }
+    assert!(after(lacking, "init --network-pool 10.9.0.0/16").expect_err("no nft").contains("nft"));
+}
+
+#[test]
 fn a_later_run_changes_only_what_it_names() {
     let line = "master --advertise 10.0.0.2 --tls-names a,b --agent-flag --attributes=rack:r1 --master-flag tls=prefer";
     let first = after(host(PACKAGE, &[], false), line).expect("valid");
@@ -112,6 +146,8 @@ fn what_would_harm_the_host_or_have_no_effect_is_refused() {
         (&host(PACKAGE, &Role::ALL, false), "master", "the master of another cluster"),
         (&new, "agent --no-agent", "needs the token for servers"),
         (&new, "agent --tls-names a", "tls-names is for the master"),
+        (&new, "init --network-pool 10.9.0.1/16", "begins at 10.9.0.0/16"),
+        (&new, "agent --network-pool 10.9.0.0/16", "runs no master"),
         (&new, "init --agent-flag colour=red", "no such flag"),
         (&new, "init --master-flag port=high", "port: its value is invalid"),
         (&new, "init --master-flag access=files", "decide that"),
