@@ -8,28 +8,54 @@ use serde_json::Value;
 
 use super::objects::{Objects, namespace_of};
 use crate::client::api::Api;
+use crate::client::credential::Credential;
 use crate::client::session::encoded;
 use crate::failure::Failure;
 
 const SUMMARY: &str = "/networks?summary=true";
+const SUBJECT: &str = "the cluster's networks";
 
-/// Whether the cluster has a pool of addresses. A user who works with the frameworks alone sees none.
-pub(crate) async fn has_pool(master: &str) -> Result<bool, Failure> {
-    let is_closed = |failure: &Failure| {
-        let statuses = [StatusCode::NOT_FOUND, StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
-        !failure.is_answer() || statuses.iter().any(|it| failure.has_status(*it))
-    };
-    match Api::master(master).get::<Value>(SUMMARY).await {
-        Ok(summary) => Ok(summary["enabled"] == true),
-        Err(failure) if is_closed(&failure) => Ok(false),
-        Err(failure) => Err(failure.about("the cluster's networks")),
+/// Whether a new app or project joins networks. It keeps that choice, so no failure is silent.
+///
+/// With a token or a key the masters must answer. Other users may work with the frameworks alone, and get a warning.
+pub(crate) async fn is_default(master: &str) -> Result<bool, Failure> {
+    let needs_master =
+        matches!(Credential::chosen(), Some(Credential::Token(_) | Credential::Key(_)));
+    match has_pool(master).await {
+        Err(failure) if is_closed(&failure) && !needs_master => {
+            errln!(
+                "warning: no master says whether the cluster has networks, so containers get \
+                 their agent's bridge: {}",
+                failure.what()
+            );
+            Ok(false)
+        }
+        answer => answer.map_err(|it| it.about(SUBJECT)),
     }
+}
+
+/// A master of 0.2.0 has no such path.
+async fn has_pool(master: &str) -> Result<bool, Failure> {
+    match Api::master(master).get::<Value>(SUMMARY).await {
+        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Ok(false),
+        summary => Ok(summary?["enabled"] == true),
+    }
+}
+
+fn is_closed(failure: &Failure) -> bool {
+    let statuses = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
+    !failure.is_answer() || statuses.iter().any(|it| failure.has_status(*it))
 }
 
 /// With a pool, refuses a name that is neither a network in the namespace of the app or job `id`, nor an agent's.
 pub(crate) async fn check(master: &str, id: &str, names: &[&str]) -> Result<(), Failure> {
-    if names.iter().all(|it| *it == DEFAULT) || !has_pool(master).await? {
+    if names.iter().all(|it| *it == DEFAULT) {
         return Ok(());
+    }
+    match has_pool(master).await {
+        Ok(true) => {}
+        Err(failure) if !is_closed(&failure) => return Err(failure.about(SUBJECT)),
+        _ => return Ok(()),
     }
     let namespace = namespace_of(master, id).await?;
     let networks = Objects::new(master, Network::KIND, Some(namespace.clone())).all().await?;

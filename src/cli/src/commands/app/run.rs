@@ -57,7 +57,7 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     let mut draft = define(&flags, &sizes)?;
     let login = flags.settings.apply_login(&mut draft)?;
     let master = &flags.change.cluster.master;
-    if flags.network.is_empty() && draft.has_image() && joining::has_pool(master).await? {
+    if flags.network.is_empty() && draft.has_image() && joining::is_default(master).await? {
         draft.set("networks", vec![networks::cluster_default()], "--network");
     }
     let app = draft.definition();

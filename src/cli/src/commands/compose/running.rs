@@ -15,7 +15,7 @@ use crate::client::api::Api;
 use crate::cluster::frameworks;
 use crate::cluster::tasks::{Tasks, job_of};
 use crate::commands::job::run_path;
-use crate::commands::joining::has_pool;
+use crate::commands::joining;
 use crate::failure::Failure;
 
 pub(super) struct Running {
@@ -129,7 +129,7 @@ impl Running {
             || has_secrets
                 && project.has_configs()
                 && super::values::can_store(&cluster.master, &self.id).await;
-        if deployed.fabric.is_none() && has_pool(&cluster.master).await? {
+        if deployed.fabric.is_none() && joining::is_default(&cluster.master).await? {
             deployed.fabric = Some(Fabric::ClusterNetworks);
         }
         Ok(deployed)
