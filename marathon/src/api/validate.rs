@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use meros_marathon_core::apps::{RestartPolicy, RunSpec, UnreachableStrategy};
 use meros_marathon_core::health::{CheckKind, CheckPort, HealthCheckKind};
 use meros_proto::image_check::CheckSettings;
-use meros_proto::labels::{IMAGE_HEALTHCHECK, TEMPLATES};
+use meros_proto::labels::{CLUSTER_NETWORK, IMAGE_HEALTHCHECK, TEMPLATES};
 use meros_proto::placeholders::Field;
 use meros_service::json::Faults;
 
@@ -133,6 +133,7 @@ pub(crate) fn tasks(app: &RunSpec, faults: &mut Faults) {
     health_checks(app, faults);
     check(app, faults);
     readiness_checks(app, faults);
+    checks_of_members(app, faults);
 }
 
 fn command(app: &RunSpec, faults: &mut Faults) {
@@ -286,6 +287,31 @@ fn health_checks(app: &RunSpec, faults: &mut Faults) {
     }
     if app.health_checks.iter().filter(|check| is_asked_by_agent(&check.kind)).count() > 1 {
         faults.add("/", "AppDefinition can contain at most one Mesos health check");
+    }
+}
+
+/// Marathon's host has no route into the cluster's networks. One name without the label may be an agent's network.
+fn checks_of_members(app: &RunSpec, faults: &mut Faults) {
+    let networks = app.networking.containers();
+    if networks.len() < 2 && !networks.iter().any(|it| it.labels.contains_key(CLUSTER_NETWORK)) {
+        return;
+    }
+    let why = "Marathon reaches a member of the cluster's networks only at a port with a hostPort";
+    for (index, check) in app.health_checks.iter().enumerate() {
+        let is_reached = match port_of(&check.kind) {
+            Some(CheckPort::Index(at)) => app.needs_host_ports().nth(at as usize) != Some(false),
+            _ => false,
+        };
+        if check.kind.is_run_here() && !is_reached {
+            let remedy = "name one with portIndex, or use MESOS_HTTP or MESOS_TCP";
+            faults.add(&format!("/healthChecks({index})"), format!("{why}: {remedy}"));
+        }
+    }
+    for (index, check) in app.readiness_checks.iter().enumerate() {
+        let mut ports = app.port_names().zip(app.needs_host_ports());
+        if ports.any(|it| it == (Some(&*check.port_name), false)) {
+            faults.add(&format!("/readinessChecks({index})/portName"), why);
+        }
     }
 }
 

@@ -271,6 +271,16 @@ fn networks_and_ports_that_contradict_each_other_are_refused() {
              container network is defined",
         ),
         (
+            json!({
+                "networks": named(&["blue", "green"]),
+                "container": {"portMappings": [{"containerPort": 80}]},
+                "healthChecks": [{"protocol": "TCP", "portIndex": 0}],
+            }),
+            "/healthChecks(0)",
+            "Marathon reaches a member of the cluster's networks only at a port with a hostPort: \
+             name one with portIndex, or use MESOS_HTTP or MESOS_TCP",
+        ),
+        (
             json!({"networks": [{"mode": "host"}], "container": {"docker": {"network": "HOST"}}}),
             "/",
             "must not specify both container.docker.network and networks",
