@@ -137,7 +137,8 @@ async fn dev_and_what_commands_save_from_it_are_private() {
     for file in ["agent.log", "backup", "bundle.tar.gz", "contexts.json", "rows.redb"] {
         assert!(found.contains(file), "no {file} in {found}");
     }
-    assert_eq!(readable("65534", &saved), "");
+    // A program that Docker containers in networks run, as any user.
+    assert_eq!(readable("65534", &saved), "await-network");
     assert_eq!(dev.terminated().await.code, Some(0));
 }
 

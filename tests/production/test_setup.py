@@ -45,7 +45,9 @@ def sleepers(host):
     return host.run("grep -lsa '^sleep.99999' /proc/[0-9]*/cmdline || :").split()
 
 
-class Setup(unittest.TestCase):
+class Hosts(unittest.TestCase):
+    """Three empty hosts for each test."""
+
     def setUp(self):
         folder = Path(tempfile.mkdtemp(prefix="meros-setup-"))
         if not os.environ.get("MEROS_KEEP"):
@@ -68,6 +70,8 @@ class Setup(unittest.TestCase):
         with self.assertRaisesRegex(AssertionError, f"(?s)error: .*{why}"):
             meros(host, line)
 
+
+class Setup(Hosts):
     def assert_has_left(self, host):
         left = host.run("find /etc/meros/cluster* /var/lib/meros/[abm]*/* 2>/dev/null || :")
         self.assertEqual((left, sleepers(host)), ("", []))
@@ -193,6 +197,7 @@ class Setup(unittest.TestCase):
             wait_until_ready(two)
 
             self.assertEqual(sorted(one.children(SETUP)), ["marathon", "master"])
+            self.assertEqual(meros(one, "network pool ls --quiet") + two.run("grep -r NETWORK /etc/meros || :"), "")
             self.assertEqual(one.run("curl -sk -o /dev/null -w '%{http_code}' https://localhost:8081/v2/apps"), "401")
             ids = json.loads(eventually(two, "sed -n 2p /run/shared/subscriptions | grep ."))
             other = json.dumps(ids | {"executor_id": {"value": "other"}, "type": "SUBSCRIBE", "subscribe": {}})

@@ -31,6 +31,7 @@ mod balancing;
 mod compose_networks;
 mod containers;
 mod dead_host;
+mod dev_networks;
 mod faults;
 mod forwarding;
 mod names;
