@@ -7,6 +7,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use meros_networks::{Barrier, View};
 use meros_proto::networks::{Member, Update};
 use meros_runtime::whole_file;
 use prost::Message;
@@ -31,6 +32,23 @@ pub(super) struct Entry {
     /// The address that was handed out last. 0: as before.
     #[prost(fixed32, tag = "5")]
     pub(super) last: u32,
+    /// `None`: as before.
+    #[prost(message, optional, tag = "6")]
+    pub(super) barriers: Option<Barriers>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Barriers {
+    #[prost(message, repeated, tag = "1")]
+    all: Vec<StoredBarrier>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct StoredBarrier {
+    #[prost(string, repeated, tag = "1")]
+    hosts: Vec<String>,
+    #[prost(fixed32, repeated, tag = "2")]
+    members: Vec<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -46,6 +64,24 @@ pub(super) struct Journal {
     path: PathBuf,
     /// With the bytes that may still be appended. `None`: the file must be rewritten first.
     open: Option<(File, usize)>,
+}
+
+impl Barriers {
+    pub(super) fn of(view: &View) -> Self {
+        let stored = |barrier: &Barrier| StoredBarrier {
+            hosts: barrier.hosts.iter().cloned().collect(),
+            members: barrier.members.iter().map(|it| it.to_bits()).collect(),
+        };
+        Self { all: view.barriers().map(stored).collect() }
+    }
+
+    pub(super) fn restore(&self, view: &mut View) {
+        let barrier = |stored: &StoredBarrier| Barrier {
+            hosts: stored.hosts.iter().cloned().collect(),
+            members: stored.members.iter().map(|it| (*it).into()).collect(),
+        };
+        view.restore_barriers(self.all.iter().map(barrier).collect());
+    }
 }
 
 impl Journal {

@@ -10,7 +10,7 @@ use meros_networks::{Change, View, net_of};
 use meros_proto::ids::ContainerId;
 use meros_proto::networks::{Member, Report, Update};
 
-use super::journal::{Entry, Own};
+use super::journal::{Barriers, Entry, Own};
 
 /// Another subnet is asked for when less than this part of one is free.
 const RESERVE_DIVISOR: usize = 4;
@@ -33,6 +33,8 @@ pub(super) struct Ledger {
     refused: BTreeSet<Ipv4Addr>,
     /// Own members that have changed in this batch.
     dirty: BTreeSet<Ipv4Addr>,
+    /// Those of the view, as the journal has them.
+    barriers: Barriers,
     stream: Option<Stream>,
     batch: Batch,
 }
@@ -63,11 +65,12 @@ pub(super) struct Batch {
 impl Ledger {
     pub(super) fn recover(entries: Vec<Entry>) -> Self {
         let mut ledger = Self::default();
-        for Entry { updates, members, removed, last, .. } in entries {
+        for Entry { updates, members, removed, last, barriers, .. } in entries {
             updates.into_iter().for_each(|it| ledger.view.apply(it, &mut Vec::new()));
             removed.into_iter().for_each(|it| drop(ledger.own.remove(&it.into())));
             ledger.own.extend(members.into_iter().map(|it| (it.member.address.into(), it)));
             ledger.last = if last == 0 { ledger.last } else { last };
+            barriers.into_iter().for_each(|it| ledger.barriers = it);
         }
         ledger.own.retain(|address, own| {
             let container = ContainerId::parse(&own.container);
@@ -79,6 +82,7 @@ impl Ledger {
         for own in ledger.own.values() {
             ledger.view.put_own(own.member.clone(), &mut ledger.batch.changes);
         }
+        ledger.barriers.restore(&mut ledger.view);
         ledger
     }
 
@@ -172,6 +176,10 @@ impl Ledger {
                 None => self.batch.entry.removed.push(address.into()),
             }
         }
+        let barriers = Barriers::of(&self.view);
+        if barriers != self.barriers {
+            (self.batch.entry.barriers, self.barriers) = (Some(barriers.clone()), barriers);
+        }
         let (mut batch, wanted) = (std::mem::take(&mut self.batch), self.subnets_wanted());
         let Some(stream) = &mut self.stream else { return batch };
         if stream.sent == 0 {
@@ -204,6 +212,7 @@ impl Ledger {
         entry.updates.push(self.view.to_update());
         entry.members.extend(self.own.values().cloned());
         entry.last = self.last;
+        entry.barriers = Some(Barriers::of(&self.view));
         entry
     }
 

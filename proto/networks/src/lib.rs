@@ -7,17 +7,18 @@
 //! Of two containers, the later one's host therefore knows the truth about both addresses. So a reused address
 //! has none of its last owner's rights, even on a host whose agent is down.
 //!
-//! The exception: a leader can't tell the truth about a host that hasn't joined it, and copies keep what they had of that
-//! host, so that its traffic continues. If then each of two hosts has missed the reuse of an address of the other, both
-//! judge these two containers by their former owners until the absent one joins.
+//! A leader knows nothing of a host that hasn't joined it. Views keep what they had of that host, so that its traffic
+//! continues, and a [`Barrier`] keeps the members that start meanwhile apart from it.
 
 #![allow(missing_docs, reason = "only the crates of this workspace use it")]
 
+mod barrier;
 mod group;
 pub mod leader;
 pub mod policy;
 mod view;
 
+pub use barrier::Barrier;
 pub use group::Group;
 pub use view::{Change, Located, View};
 

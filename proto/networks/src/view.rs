@@ -5,6 +5,8 @@ use std::net::Ipv4Addr;
 
 use meros_proto::networks::{Assignment, Member, Network, Peer, PeerUpdate, Rule, Update};
 
+use crate::barrier::{Barrier, Barriers};
+
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct View {
     assignment: Assignment,
@@ -14,6 +16,7 @@ pub struct View {
     members: BTreeMap<Ipv4Addr, Located>,
     /// The members of each peer.
     by_host: BTreeMap<String, BTreeSet<Ipv4Addr>>,
+    barriers: Barriers,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -29,6 +32,7 @@ pub enum Change {
     Assignment,
     /// Networks or rules.
     Policy,
+    /// Also when it has left a barrier.
     Peer {
         host: String,
         before: Option<Peer>,
@@ -60,12 +64,27 @@ impl View {
         &self.members
     }
 
-    /// Adds or changes a member of this host.
+    /// Those that have members. They change only together with a peer or a member.
+    pub fn barriers(&self) -> impl Iterator<Item = &Barrier> {
+        self.barriers.0.iter().filter(|it| !it.members.is_empty())
+    }
+
+    /// Completes a view that was read from disk, after its own members.
+    pub fn restore_barriers(&mut self, barriers: Vec<Barrier>) {
+        self.barriers = Barriers(barriers);
+    }
+
+    /// Adds a member of this host that the leader has just admitted, or changes one.
     pub fn put_own(&mut self, member: Member, changes: &mut Vec<Change>) {
+        let address = member.address.into();
+        if self.members.get(&address).is_none_or(|it| it.host.is_some()) {
+            self.barriers.add_member(address);
+        }
         self.put(Located { host: None, member }, changes);
     }
 
     pub fn remove_own(&mut self, address: Ipv4Addr, changes: &mut Vec<Change>) {
+        self.barriers.remove_member(address);
         self.remove(None, address, changes);
     }
 
@@ -80,6 +99,9 @@ impl View {
             | merge(&mut self.rules, update.reset, rules, &update.removed_rules)
         {
             changes.push(Change::Policy);
+        }
+        if update.reset {
+            self.barriers.begin(self.peers.keys());
         }
         update.peers.into_iter().for_each(|peer| self.apply_peer(peer, changes));
     }
@@ -114,7 +136,8 @@ impl View {
             Some(peer) => self.peers.insert(host.clone(), peer),
             None => self.peers.get(&host).cloned(),
         };
-        if before.as_ref() != self.peers.get(&host) {
+        let was_apart = (gone || reset) && self.barriers.confirm(&host);
+        if was_apart || before.as_ref() != self.peers.get(&host) {
             changes.push(Change::Peer { host: host.clone(), before });
         }
         if self.peers.contains_key(&host) {

@@ -1,6 +1,7 @@
 //! The truth about all containers, without any index.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 use meros_networks::policy::{Connection, Party, judge};
 use meros_networks::{Located, prefix_of};
@@ -20,15 +21,13 @@ pub(super) fn check_rights(world: &World) -> Result<usize, String> {
             continue;
         }
         let allowing = [from.0, to.0].into_iter().filter(|it| host_allows(it, from, to)).count();
-        let sides = [(from.1, to.0), (to.1, from.0)];
-        let sides = sides.map(|(member, other)| (&world.admissions[&member.task], other));
-        let (later, other) = sides.into_iter().max_by_key(|it| it.0.order).expect("there are two");
+        let admissions = [from.1, to.1].map(|it| &world.admissions[&it.task]);
+        let later = admissions.into_iter().max_by_key(|it| it.order).expect("there are two");
         if allowing == 0 || world.policies[later.policy..].iter().any(|it| allows(it, from.1, to.1))
         {
             continue;
         }
-        // The exception that the crate states.
-        if allowing == 2 && !later.unheard.contains(&*other.id) {
+        if allowing == 2 {
             return Err(format!("both hosts let {:?} connect to {:?}", from.1, to.1));
         }
         inherited_by_one += 1;
@@ -64,6 +63,9 @@ pub(super) fn check_views(world: &World) -> Result<(), String> {
             view.rules(),
             &view.assignment().subnets,
         );
+        if let Some(barrier) = view.barriers().next() {
+            return Err(format!("{} still has {barrier:?}", host.id));
+        }
         if found != expected {
             return Err(format!("{} has {found:#?}\ninstead of {expected:#?}", host.id));
         }
@@ -79,6 +81,11 @@ fn host_allows(host: &Host, from: (&Host, &Member), to: (&Host, &Member)) -> boo
         (*found.host.as_ref().unwrap_or(&host.id) == owner.id)
             .then_some(Party::Member(&found.member))
     };
+    let (own, other) = if from.0.id == host.id { (from.1, to.0) } else { (to.1, from.0) };
+    let own = Ipv4Addr::from(own.address);
+    if view.barriers().any(|it| it.members.contains(&own) && it.hosts.contains(&other.id)) {
+        return false;
+    }
     party(from).zip(party(to)).is_some_and(|(from, to)| {
         let connection = Connection { from, to, port: 80, is_udp: false };
         judge(connection, |name| view.networks().get(name), view.rules().values()).allows()

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
 
-use meros_networks::leader::{HostId, Leader, Stream};
+use meros_networks::leader::{Leader, Stream};
 use meros_networks::{Ipv4Net, View, net_of};
 use meros_proto::networks::rule::Effect;
 use meros_proto::networks::{Member, Network, Report, Rule, Selector, Tunnel, Update};
@@ -47,8 +47,6 @@ pub(super) struct Admission {
     pub(super) order: u64,
     /// An index into the history of policies.
     pub(super) policy: usize,
-    /// The hosts that hadn't joined that leader.
-    pub(super) unheard: BTreeSet<HostId>,
 }
 
 pub(super) struct World {
@@ -198,9 +196,10 @@ impl World {
     /// The agent reads its view from disk.
     fn restart(&mut self, index: usize) {
         let host = &mut self.hosts[index];
-        let saved = std::mem::take(&mut host.view).to_update();
-        host.view.apply(saved, &mut Vec::new());
+        let saved = std::mem::take(&mut host.view);
+        host.view.apply(saved.to_update(), &mut Vec::new());
         host.running.values().for_each(|it| host.view.put_own(it.clone(), &mut Vec::new()));
+        host.view.restore_barriers(saved.barriers().cloned().collect());
         host.waiting.clear();
         host.is_down = false;
     }
@@ -259,10 +258,8 @@ impl World {
         };
         let Some(report) = link.reports.pop_front() else { return self.assign_subnets() };
         for member in report.members.iter().filter(|it| host.waiting.contains_key(&it.address)) {
-            let unheard = self.leader.hosts().iter().filter(|it| it.1.tunnel().is_none());
-            let (unheard, policy) =
-                (unheard.map(|it| it.0.clone()).collect(), self.policies.len() - 1);
-            self.admissions.insert(member.task.clone(), Admission { order, policy, unheard });
+            let policy = self.policies.len() - 1;
+            self.admissions.insert(member.task.clone(), Admission { order, policy });
         }
         match &link.stream {
             Some(stream) => self.leader.report(stream, report).expect("it is valid"),

@@ -12,7 +12,7 @@ use meros_networks::{Change, View, net_of};
 use meros_proto::networks::{self, Condition};
 use tracing::{info, warn};
 
-use super::filter::{GUARDED_CHAIN, Ruleset, ServiceTable, Skeleton};
+use super::filter::{Barriers, GUARDED_CHAIN, Ruleset, ServiceTable, Skeleton};
 use super::guard::{Expected, Guard};
 use super::layout::{Host, Layout};
 use super::paths::Paths;
@@ -68,6 +68,7 @@ enum State {
 struct Installed {
     layout: Layout,
     ruleset: Ruleset,
+    barriers: Barriers,
     paths: Paths,
     /// The error is a sentence for operators.
     tunnel: Result<Tunnel, String>,
@@ -121,7 +122,7 @@ impl ClusterNetwork {
             return Ok(());
         };
 
-        let ruleset = self.write_table(view, &layout, was_installed)?;
+        let (ruleset, barriers) = self.write_table(view, &layout, was_installed)?;
         routing::set_rules(&self.netlink, Some(&layout))?;
         routing::set_gateway(&self.netlink, Some(layout.gateway))?;
         for (address, index) in links {
@@ -145,7 +146,8 @@ impl ClusterNetwork {
             tunnel.as_ref().ok().map(|it| Link { index: it.index, mtu: self.mtu, is_up: true });
         self.guard.expect(&self.netlink, Expected { pools, tunnel: device, uplink });
         self.opening().open();
-        self.state = State::Installed(Box::new(Installed { layout, ruleset, paths, tunnel }));
+        self.state =
+            State::Installed(Box::new(Installed { layout, ruleset, barriers, paths, tunnel }));
         Ok(())
     }
 
@@ -240,19 +242,21 @@ impl ClusterNetwork {
         view: &View,
         layout: &Layout,
         was_installed: bool,
-    ) -> io::Result<Ruleset> {
+    ) -> io::Result<(Ruleset, Barriers)> {
         let Config { port: tunnel_port, publish_address, .. } = self.config;
         let was_intact = was_installed && self.table.is_intact();
         let mut ruleset = Ruleset::of(view, layout);
         let skeleton = Skeleton { layout, tunnel_port, publish_address }.script();
         let services = self.services.whole_script(layout.gateway);
-        self.table.write(&(skeleton + &ruleset.take_script() + &services))?;
+        let mut barriers = Barriers::default();
+        self.table
+            .write(&(skeleton + &ruleset.take_script() + &barriers.update(view) + &services))?;
         self.guard.forget_service_flows(self.services.take_departed());
         let stale = ruleset.take_stale_flows();
         if !was_intact {
             self.guard.forget_flows(stale);
         }
-        Ok(ruleset)
+        Ok((ruleset, barriers))
     }
 
     fn open_tunnel(&mut self, layout: &Layout, paths: &mut Paths) -> Result<Tunnel, String> {
@@ -322,7 +326,8 @@ impl Installed {
         guard: &mut Guard,
     ) -> io::Result<()> {
         self.ruleset.apply(view, changes);
-        run_nft(&[], &(self.ruleset.take_script() + &services.take_script()))?;
+        let script = self.ruleset.take_script() + &self.barriers.update(view);
+        run_nft(&[], &(script + &services.take_script()))?;
         guard.forget_service_flows(services.take_departed());
         guard.forget_flows(self.ruleset.take_stale_flows());
         let Ok(tunnel) = &self.tunnel else { return Ok(()) };

@@ -2,6 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use meros_proto::networks::Network;
+
 use crate::lab::{Lab, OUTSIDE, at};
 use crate::namespace::until;
 use crate::traffic::{Client, check};
@@ -63,6 +65,42 @@ fn either_host_alone_ends_the_open_connections_of_a_removed_right() {
     lab.add(changed, "blue");
     lab.publish();
     check(&control, open.iter().flatten());
+}
+
+#[test]
+fn two_reused_addresses_inherit_no_rights_although_each_host_has_missed_one() {
+    let Some(mut lab) = Lab::new() else { return };
+    let (kept, reused) = ([at(0, 2), at(1, 2)], [at(0, 3), at(1, 3)]);
+    // The second host's new member is green, and the first one's blue. Each host takes the other's for such a one.
+    lab.networks.push(Network { name: "default/green".to_owned(), internal: false });
+    kept.into_iter().for_each(|it| _ = lab.add(it, "red"));
+    lab.add(reused[0], "green");
+    lab.add(reused[1], "blue");
+    lab.publish();
+    let agent = lab.hosts[0].network.take();
+    lab.stop(reused[1]);
+    lab.publish();
+    lab.add(reused[1], "green");
+    lab.publish();
+
+    // The first agent returns to a new leader, which the second hasn't joined.
+    lab.hosts[0].network = agent;
+    let agent = lab.hosts[1].network.take();
+    lab.unheard = Some(1);
+    lab.stop(reused[0]);
+    lab.publish();
+    lab.add(reused[0], "blue");
+    lab.publish();
+    let control = lab.clients(kept[0], kept[1], 80);
+    let new = [lab.clients(reused[0], reused[1], 80), lab.clients(reused[1], reused[0], 80)];
+    check(&control, new.iter().flatten());
+    lab.hosts[0].with(|network, view| network.reconcile(view).unwrap());
+    check(&control, new.iter().flatten());
+
+    (lab.hosts[1].network, lab.unheard) = (agent, None);
+    lab.add(reused[1], "blue");
+    lab.publish();
+    check(&lab.clients(reused[0], reused[1], 80), []);
 }
 
 #[test]

@@ -28,6 +28,8 @@ pub(crate) struct Lab {
     pub(crate) rules: Vec<Rule>,
     pub(crate) members: BTreeMap<Ipv4Addr, Member>,
     pub(crate) unencrypted: bool,
+    /// A host that hasn't joined the leader, which therefore sends nothing of it.
+    pub(crate) unheard: Option<usize>,
     containers: BTreeMap<Ipv4Addr, (Namespace, [Server; 2])>,
     _servers: Vec<Server>,
 }
@@ -80,6 +82,7 @@ impl Lab {
             rules,
             members,
             unencrypted: false,
+            unheard: None,
             containers,
             _servers,
         })
@@ -108,7 +111,7 @@ impl Lab {
                 self.members.iter().filter(move |it| host_of(*it.0) == host).map(|it| it.1.clone())
             };
             let tunnel = self.hosts[other].network.as_ref().map(ClusterNetwork::tunnel);
-            let update = Update {
+            let mut update = Update {
                 assignment: Some(Assignment {
                     pools: vec![prefix_of(Ipv4Net::new_assert(at(0, 0), 16))],
                     subnets: subnets(own),
@@ -127,6 +130,7 @@ impl Lab {
                 }],
                 ..Update::default()
             };
+            update.peers.retain(|_| self.unheard != Some(other));
             let (host, mut changes) = (&mut self.hosts[own], Vec::new());
             if host.network.is_some() {
                 host.view.apply(update, &mut changes);

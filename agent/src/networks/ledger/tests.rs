@@ -1,5 +1,5 @@
 use meros_networks::prefix_of;
-use meros_proto::networks::{Assignment, Refusal};
+use meros_proto::networks::{Assignment, Peer, PeerUpdate, Refusal};
 
 use super::super::journal::Journal;
 use super::*;
@@ -77,6 +77,40 @@ fn an_address_is_reused_last_also_after_a_restart() {
     ledger.open("host".into());
     round(&mut ledger, Update::default());
     assert_eq!(["c", "d", "e", "f"].map(|it| start(&mut ledger, it)), [4, 5, 6, 2].map(address));
+}
+
+#[test]
+fn only_new_members_are_kept_from_an_unconfirmed_host_also_after_a_restart() {
+    let peer = |host: &str| {
+        let (host, peer) = (host.to_owned(), Some(Peer::default()));
+        PeerUpdate { host, peer, reset: true, ..PeerUpdate::default() }
+    };
+    let rejoin = |ledger: &mut Ledger, peers: Vec<PeerUpdate>| {
+        ledger.open("host".into());
+        round(ledger, Update { reset: true, peers, ..Update::default() }).1.entry
+    };
+    let barriers = |ledger: &Ledger| {
+        Vec::from_iter(
+            ledger.view().barriers().map(|it| format!("{:?} {:?}", it.hosts, it.members)),
+        )
+    };
+    let mut ledger = joined();
+    rejoin(&mut ledger, vec![peer("x"), peer("y")]);
+    start(&mut ledger, "old");
+    rejoin(&mut ledger, vec![peer("y")]);
+    ledger.attach(id("new"), Member::default());
+    let sequence = batch(&mut ledger).report.unwrap().sequence;
+    let mut entries = vec![ledger.snapshot()];
+    ledger.take_update(Update { acknowledged: sequence, ..Update::default() });
+    entries.push(batch(&mut ledger).entry);
+
+    let mut ledger = Ledger::recover(entries);
+    assert_eq!(barriers(&ledger), [r#"{"x"} {10.0.0.3}"#]);
+    rejoin(&mut ledger, Vec::new());
+    start(&mut ledger, "last");
+    assert_eq!(barriers(&ledger), [r#"{"x"} {10.0.0.3, 10.0.0.4}"#, r#"{"y"} {10.0.0.4}"#]);
+    let entries = vec![ledger.snapshot(), rejoin(&mut ledger, vec![peer("x")])];
+    assert_eq!(barriers(&Ledger::recover(entries)), [r#"{"y"} {10.0.0.4}"#]);
 }
 
 #[test]

@@ -2,18 +2,20 @@
 //!
 //! Start at [`Ruleset`]. The `skeleton` has the chains that depend only on the layout. Each `class` of this host's
 //! members has two chains more, and each group that those name has a set. Names are hashes. `services` translates
-//! the addresses of services.
+//! the addresses of services, and `barriers` keeps new members from hosts that the leader hasn't confirmed.
 //!
 //! It allows what `meros_networks::policy::judge` allows. Every packet is judged, by its connection's original
 //! source and real destination, so a right that is removed also ends open connections.
 
 mod ruleset;
 
+mod barriers;
 mod class;
 mod script;
 mod services;
 mod skeleton;
 
+pub(super) use barriers::Barriers;
 pub(super) use ruleset::Ruleset;
 pub use services::{Backend, ServiceTable};
 pub(super) use skeleton::{GUARDED_CHAIN, Skeleton};
