@@ -39,6 +39,12 @@ impl Opening {
         self
     }
 
+    /// firewalld trusts the devices already.
+    pub(crate) fn with_icmp(mut self, devices: &str) -> Self {
+        self.rules.push(format!("INPUT -i {devices} -p icmp"));
+        self
+    }
+
     /// Adds what is missing.
     pub fn open(&self) {
         for rule in self.rules.iter().filter(|rule| !self.iptables("--check", rule)) {

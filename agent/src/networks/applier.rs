@@ -26,7 +26,7 @@ const BATCH_MAX: usize = 256;
 /// Between attempts after an error of the kernel or the disk.
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(3);
-/// Examining the host asks for all of its peers, so not each batch does. The leader's heartbeat ensures a later one.
+/// Examining the host asks for all of its peers, so not each batch does.
 const CONDITION_INTERVAL: Duration = Duration::from_secs(1);
 
 type Answer = oneshot::Sender<Result<Place, String>>;
@@ -94,6 +94,7 @@ impl Applier {
         done: CancellationToken,
     ) {
         let (mut orders, mut events) = (Vec::new(), Vec::new());
+        let Ok(probed) = self.shared.with_kernel(|it| Ok(it.condition_changes())) else { return };
         loop {
             let batch = (std::mem::take(&mut orders), std::mem::take(&mut events));
             let step = spawn_blocking(move || (self.step(batch.0, batch.1), self));
@@ -105,6 +106,7 @@ impl Applier {
                 1.. = ordered.recv_many(&mut orders, BATCH_MAX) => {}
                 1.. = heard.recv_many(&mut events, BATCH_MAX) => {}
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+                () = probed.notified() => {}
                 () = done.cancelled() => return,
             }
             orders.extend(std::iter::from_fn(|| ordered.try_recv().ok()).take(BATCH_MAX));
@@ -117,8 +119,11 @@ impl Applier {
         orders.into_iter().for_each(|it| self.take_order(it));
         events.into_iter().for_each(|it| self.take_event(it));
         let (mut report, shared) = (Report::default(), Arc::clone(&self.shared));
+        let examined = self.examined;
         let rotated = self.describe_host(&mut report);
         let mut batch = self.ledger.take_batch(report);
+        let is_examined =
+            self.examined > examined && !self.needs_repair && batch.changes.is_empty();
         let outcome = self.carry_out(&mut batch);
         let failure = outcome.as_ref().err().cloned().or_else(|| self.missing_tunnel(&batch));
         self.note_problem(outcome.and(rotated).err());
@@ -142,7 +147,9 @@ impl Applier {
             Some(_) => Some(self.pause),
             None if !self.ledger.is_current() => None,
             None => {
-                shared.with_kernel(|it| Ok(self.key_rotation.saturating_sub(it.key_age()))).ok()
+                let age = shared.with_kernel(|it| Ok(it.key_age())).ok()?;
+                let wait = self.key_rotation.saturating_sub(age);
+                Some(if is_examined { wait } else { wait.min(CONDITION_INTERVAL) })
             }
         }
     }

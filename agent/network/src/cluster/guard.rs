@@ -40,6 +40,7 @@ pub(super) struct Guard {
     expected: Arc<Mutex<Expected>>,
     retry: Option<AbortOnDropHandle<()>>,
     handshakes: Option<AbortOnDropHandle<()>>,
+    probing: Option<AbortOnDropHandle<()>>,
     _tables: [TableGuard; 2],
     _running: oneshot::Sender<()>,
 }
@@ -82,7 +83,16 @@ impl Guard {
         let firewall = Table::new("ip filter".to_owned(), "FORWARD");
         let _tables = [table.guard(move || of_table()), firewall.observe(move || of_firewall())?];
         drop(entered);
-        Ok(Self { runtime, on_loss, expected, retry: None, handshakes: None, _tables, _running })
+        Ok(Self {
+            runtime,
+            on_loss,
+            expected,
+            retry: None,
+            handshakes: None,
+            probing: None,
+            _tables,
+            _running,
+        })
     }
 
     /// Calls back at once if a device has changed meanwhile.
@@ -102,6 +112,11 @@ impl Guard {
     pub(super) fn repeat_handshakes(&mut self, device: &Arc<Mutex<WireGuard>>) {
         let repeating = repeat_handshakes(Arc::downgrade(device), Arc::clone(&self.on_loss));
         self.handshakes = Some(AbortOnDropHandle::new(self.runtime.spawn(repeating)));
+    }
+
+    /// Replaces the earlier probing. `None` ends it.
+    pub(super) fn probe(&mut self, probing: Option<impl Future<Output = ()> + Send + 'static>) {
+        self.probing = probing.map(|it| AbortOnDropHandle::new(self.runtime.spawn(it)));
     }
 
     /// Each call reads the kernel's whole table of connections, and no start must wait for that.

@@ -2,7 +2,8 @@
 //!
 //! Start at [`ClusterNetwork`]. The `layout` says which addresses are the network's. From it and the view, the
 //! pure `filter` and `paths` compute what the kernel should have, and a `ledger` what has changed. `links` lead
-//! to containers, and the `tunnel` to other hosts. The `guard` notices what another program has removed.
+//! to containers, and the `tunnel` to other hosts. The `guard` notices what another program has removed,
+//! and `probes` what is lost between hosts.
 //!
 //! Invariant: a packet is forwarded to or from a member only if the filter has marked it. See `routing`.
 
@@ -12,9 +13,11 @@ mod filter;
 mod layout;
 mod ledger;
 mod paths;
+mod problems;
 
 mod guard;
 mod links;
+mod probes;
 mod routing;
 mod survey;
 mod tunnel;

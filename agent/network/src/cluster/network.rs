@@ -1,5 +1,6 @@
 //! Brings the kernel to what a view asks for.
 
+use std::cell::LazyCell;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::os::fd::BorrowedFd;
@@ -10,22 +11,23 @@ use std::time::Duration;
 use ipnet::Ipv4Net;
 use meros_networks::{Change, View, net_of};
 use meros_proto::networks::{self, Condition};
+use tokio::sync::Notify;
 use tracing::{info, warn};
 
 use super::filter::{Barriers, GUARDED_CHAIN, Ruleset, ServiceTable, Skeleton};
 use super::guard::{Expected, Guard};
 use super::layout::{Host, Layout};
 use super::paths::Paths;
+use super::probes::Probes;
 use super::tunnel::{self, OVERHEAD_BYTES, Settings, Tunnel};
 use super::wireguard::Key;
-use super::{DEVICES, TABLE, links, routing};
+use super::{DEVICES, TABLE, TUNNELS, links, problems, routing};
 use crate::netlink::{Link, Netlink};
 use crate::{Opening, Table, devices, release_forwarding, run_nft, turn_forwarding_on};
 
 pub const DEFAULT_TUNNEL_PORT: u16 = 51871;
 /// The pause before the next attempt to open the tunnel doubles between these.
 const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
-const SILENT_PEERS_NAMED_MAX: usize = 5;
 
 #[derive(Clone)]
 pub struct Config {
@@ -48,6 +50,7 @@ pub struct ClusterNetwork {
     netlink: Netlink,
     table: Table,
     guard: Guard,
+    probes: Probes,
     state: State,
     services: ServiceTable,
     /// Pools that overlap the host's routes.
@@ -88,6 +91,7 @@ impl ClusterNetwork {
             netlink,
             table,
             guard,
+            probes: Probes::default(),
             state,
             services,
             overlaps,
@@ -146,6 +150,7 @@ impl ClusterNetwork {
             tunnel.as_ref().ok().map(|it| Link { index: it.index, mtu: self.mtu, is_up: true });
         self.guard.expect(&self.netlink, Expected { pools, tunnel: device, uplink });
         self.opening().open();
+        self.probe(tunnel.is_ok().then_some(layout.gateway));
         self.state =
             State::Installed(Box::new(Installed { layout, ruleset, barriers, paths, tunnel }));
         Ok(())
@@ -221,14 +226,14 @@ impl ClusterNetwork {
         if let State::Installed(installed) = &self.state
             && !self.config.address.is_loopback()
         {
-            problems.extend(installed.tunnel.as_ref().err().cloned());
-        }
-        match self.working_tunnel().and_then(Tunnel::wireguard).map(|it| it.silent_peers()) {
-            Some(Ok(silent)) => problems.extend(no_handshake(silent)),
-            Some(Err(error)) => problems.push(format!("WireGuard doesn't answer: {error}.")),
-            None => {}
+            problems.extend(installed.problems(&self.probes, self.mtu));
         }
         Condition { problems, mtu: self.mtu }
+    }
+
+    /// Is notified when probes have changed the [condition](Self::condition).
+    pub fn condition_changes(&self) -> Arc<Notify> {
+        Arc::clone(&self.probes.changes)
     }
 
     /// Removes everything from the kernel, and ends wireguard-go. The key stays.
@@ -278,6 +283,14 @@ impl ClusterNetwork {
         tunnel.map_err(|error| format!("There is no tunnel to other hosts: {error}."))
     }
 
+    /// Probes from this gateway. Without one it stops, and forgets the faults.
+    fn probe(&mut self, gateway: Option<Ipv4Addr>) {
+        self.guard.probe(gateway.map(|it| self.probes.clone().run(it, self.mtu)));
+        if gateway.is_none() {
+            self.probes.clear();
+        }
+    }
+
     fn working_tunnel(&self) -> Option<&Tunnel> {
         match &self.state {
             State::Installed(installed) => installed.tunnel.as_ref().ok(),
@@ -295,7 +308,7 @@ impl ClusterNetwork {
         let opening = Opening::for_devices(TABLE, &format!("{DEVICES}+"));
         match self.config.address.is_loopback() {
             true => opening,
-            false => opening.with_udp_port(self.config.port),
+            false => opening.with_udp_port(self.config.port).with_icmp(&format!("{TUNNELS}+")),
         }
     }
 
@@ -303,6 +316,7 @@ impl ClusterNetwork {
     fn clear(&mut self) -> io::Result<()> {
         (self.state, self.retry) = (State::Unknown, None);
         self.guard.retry_after(None);
+        self.probe(None);
         for (_, index) in links::existing()? {
             self.netlink.delete_link(index)?;
         }
@@ -317,6 +331,19 @@ impl ClusterNetwork {
 }
 
 impl Installed {
+    fn problems(&self, probes: &Probes, mtu: u32) -> Vec<String> {
+        let silent = match &self.tunnel {
+            Ok(tunnel) => tunnel.wireguard().map_or(Ok(Vec::new()), |it| it.silent_peers()),
+            Err(problem) => return vec![problem.clone()],
+        };
+        let endpoints = LazyCell::new(|| self.paths.endpoints());
+        let faults = probes.faults(|gateway| (*endpoints).get(&gateway).copied());
+        match silent {
+            Ok(silent) => problems::describe(silent.into_iter().collect(), &faults, mtu).collect(),
+            Err(error) => vec![format!("WireGuard doesn't answer: {error}.")],
+        }
+    }
+
     fn apply(
         &mut self,
         view: &View,
@@ -344,19 +371,4 @@ impl Installed {
         }
         Ok(())
     }
-}
-
-fn no_handshake(mut silent: Vec<SocketAddrV4>) -> Option<String> {
-    silent.sort();
-    let named = silent.iter().take(SILENT_PEERS_NAMED_MAX).map(SocketAddrV4::to_string);
-    let more = match silent.len().saturating_sub(SILENT_PEERS_NAMED_MAX) {
-        0 => String::new(),
-        count => format!(" and {count} more"),
-    };
-    (!silent.is_empty()).then(|| {
-        format!(
-            "There is no WireGuard handshake with {}{more}. The host is down, or a firewall blocks that UDP port.",
-            Vec::from_iter(named).join(", ")
-        )
-    })
 }

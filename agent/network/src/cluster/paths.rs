@@ -64,6 +64,12 @@ impl Paths {
         !self.ledger.values(&path).is_empty()
     }
 
+    /// The endpoint of each peer, by its gateway.
+    pub(super) fn endpoints(&self) -> BTreeMap<Ipv4Addr, SocketAddrV4> {
+        let targets = self.by_host.values().filter_map(|it| it.first());
+        targets.map(|(_, it)| (it.gateway, it.endpoint)).collect()
+    }
+
     /// An agent that has got a new id shares its key with its old self for a while. The host's own address is
     /// the source of answers from host ports.
     pub(super) fn settings(&self, key: PublicKey) -> Option<PeerSettings> {

@@ -119,7 +119,8 @@ impl Tunnel {
             Path::Gateway(it) => netlink.add_neighbour(self.index, it, hardware_address(host)),
             Path::Key(_) => Ok(()),
             Path::Route { table, to } => netlink.add_route(Route {
-                via: self.wireguard.is_none().then_some(target.gateway),
+                // WireGuard needs none, but the probes know a peer by it.
+                via: Some(target.gateway),
                 source: Some(self.gateway),
                 ..Route::new(table, to, self.index)
             }),

@@ -83,7 +83,48 @@ fn a_taken_port_and_a_blocked_one_are_reported_until_they_work() {
     drop(taken);
     lab.hosts[0].repair("there is a tunnel", |it| it.with(|network, _| network.has_tunnel()));
     check([&client], []);
-    assert_eq!(lab.hosts.each_mut().map(|it| it.problems()), ["", ""]);
+    until("no problem is left", || lab.hosts.each_mut().map(|it| it.problems()) == ["", ""]);
+}
+
+/// The hosts' firewalls drop all that the agent hasn't opened, and the second host's agent is down.
+fn faults_of_the_path_are_reported_until_they_end(unencrypted: bool) {
+    let Some(mut lab) = pair() else { return };
+    lab.hosts.iter().for_each(|it| _ = it.namespace.shell("iptables -P INPUT DROP"));
+    lab.unencrypted = unencrypted;
+    lab.publish();
+    lab.hosts[1].network = None;
+    let block =
+        "nft 'add table ip test; add chain ip test in { type filter hook input priority 0; }
+        add rule ip test in udp dport 51871 drop'";
+    let (lan, path) = (lab.lan.path(), lab.hosts[1].namespace.path());
+    for (place, fault, repair, expected) in [
+        (path, block, "nft delete table ip test", "no answer from 192.0.2.2:51871"),
+        (
+            lan,
+            "ip link set host1 mtu 1400",
+            "ip link set host1 mtu 1500",
+            "black hole on the way to 192.0.2.2:51871",
+        ),
+    ] {
+        let run = |lab: &Lab, script| lab.lan.shell(&format!("nsenter --net={place} {script}"));
+        let client = Client::new(lab.container(at(0, 2)), (at(1, 2), 80), true);
+        check([&client], []);
+        run(&lab, fault);
+        until(expected, || lab.hosts[0].problems().contains(expected));
+        drop(client);
+        run(&lab, repair);
+        until("the report ends without traffic", || lab.hosts[0].problems().is_empty());
+    }
+}
+
+#[test]
+fn a_port_that_becomes_blocked_and_a_black_hole_are_reported_with_wireguard() {
+    faults_of_the_path_are_reported_until_they_end(false);
+}
+
+#[test]
+fn a_port_that_becomes_blocked_and_a_black_hole_are_reported_with_vxlan() {
+    faults_of_the_path_are_reported_until_they_end(true);
 }
 
 #[test]

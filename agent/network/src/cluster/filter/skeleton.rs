@@ -9,6 +9,7 @@ use ipnet::Ipv4Net;
 
 use super::script::listed;
 use crate::cluster::layout::Layout;
+use crate::cluster::probes::TRIED_SET;
 use crate::cluster::tunnel::VXLAN_ID;
 use crate::cluster::{DEVICES, LINKS, TABLE, TUNNELS};
 use crate::order::{
@@ -37,6 +38,7 @@ impl Skeleton<'_> {
                 set links {{ type ifname . ipv4_addr; }}
                 set gateways {{ type ipv4_addr; }}
                 set peers {{ type ipv4_addr; }}
+                set {TRIED_SET} {{ type ipv4_addr; flags dynamic, timeout; timeout 3s; size 8192; }}
                 set published {{ type ipv4_addr . inet_proto . inet_service; }}
                 set remote_ports {{ type ipv4_addr . inet_proto . inet_service; }}
                 map ports {{ type inet_proto . inet_service : ipv4_addr . inet_service; }}
@@ -196,6 +198,7 @@ impl Skeleton<'_> {
                 type filter hook forward priority {FORWARDED}
                 tcp flags & syn == syn meta mark & {ALLOWED} != 0 {clamp}
                 {forged}
+                oifname \"{TUNNELS}*\" add @{TRIED_SET} {{ rt ip nexthop }}
             }}
             chain leaving {{
                 type filter hook postrouting priority {LEAVING}

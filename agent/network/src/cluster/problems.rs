@@ -1,0 +1,47 @@
+//! Describes the faults between this host and others, for operators. Pure.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddrV4;
+
+use super::probes::Fault;
+use super::tunnel::OVERHEAD_BYTES;
+
+const HOSTS_NAMED_MAX: usize = 5;
+const DOWN_OR_BLOCKED: &str = "The host is down, or a firewall blocks that UDP port.";
+
+/// One sentence for each cause. `mtu` is the tunnel's.
+pub(super) fn describe(
+    without_handshake: BTreeSet<SocketAddrV4>,
+    faults: &[(SocketAddrV4, Fault)],
+    mtu: u32,
+) -> impl Iterator<Item = String> {
+    let with = |fault| {
+        let all = faults.iter().filter(|it| it.1 == fault && !without_handshake.contains(&it.0));
+        named(&all.map(|it| it.0).collect())
+    };
+    let black_hole = |hosts| {
+        format!(
+            "There is an MTU black hole on the way to {hosts}: small packets pass, but those of {} bytes are lost. \
+             Lower the MTU of the hosts' devices to that of the path.",
+            mtu + OVERHEAD_BYTES
+        )
+    };
+    let problems = [
+        named(&without_handshake).map(|hosts| {
+            format!("There is no WireGuard handshake with {hosts}. {DOWN_OR_BLOCKED}")
+        }),
+        with(Fault::Silent)
+            .map(|hosts| format!("The tunnel gets no answer from {hosts}. {DOWN_OR_BLOCKED}")),
+        with(Fault::BlackHole).map(black_hole),
+    ];
+    problems.into_iter().flatten()
+}
+
+fn named(hosts: &BTreeSet<SocketAddrV4>) -> Option<String> {
+    let first = Vec::from_iter(hosts.iter().take(HOSTS_NAMED_MAX).map(ToString::to_string));
+    match hosts.len() {
+        0 => None,
+        1..=HOSTS_NAMED_MAX => Some(first.join(", ")),
+        count => Some(format!("{} and {} more", first.join(", "), count - HOSTS_NAMED_MAX)),
+    }
+}
