@@ -247,6 +247,7 @@ impl Core for Agent {
                 }
             }
             Input::DockerInventory(entries) => self.set_docker_inventory(entries, out),
+            Input::NetworkOutage(entry) => self.set_network_outage(entry, out),
             Input::LauncherLost { reason } => self.launcher_lost(now, reason, out),
             Input::Disk(room) => self.room_changed(room, out),
             Input::Lend(revocable) => self.lend(revocable, out),

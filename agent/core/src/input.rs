@@ -78,6 +78,8 @@ pub enum Input {
     },
     /// What the Docker daemon has now, as entries of the agent's list of runtimes.
     DockerInventory(Vec<String>),
+    /// The entry of that list that says why no container can join the cluster's networks. `None`: they can again.
+    NetworkOutage(Option<String>),
     /// The built-in runtime can neither start nor watch containers any more.
     LauncherLost {
         /// What is known of it.

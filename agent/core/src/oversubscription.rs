@@ -40,13 +40,20 @@ impl Agent {
         }
     }
 
+    pub(crate) fn set_network_outage(&mut self, entry: Option<String>, out: &mut Out) {
+        if entry != self.runtimes.network_outage {
+            self.runtimes.network_outage = entry;
+            self.tell_use(out);
+        }
+    }
+
     /// Tells the master what has changed of what the agent is good for.
     pub(crate) fn tell_use(&self, out: &mut Out) {
         // A registration that is under way said what held before it.
         if let Some(session) = self.link.session() {
             let (revocable, disk_full) = (self.lent.clone(), self.room == Room::Reserve);
             let docker_down = self.runtimes.is_down(RuntimeKind::Docker);
-            let docker_inventory = self.runtimes.docker_inventory.clone();
+            let docker_inventory = self.runtimes.changing_entries();
             let message = ToMaster::Lending { revocable, disk_full, docker_down, docker_inventory };
             out.effect(Effect::ToMaster { session, message });
         }

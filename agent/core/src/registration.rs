@@ -170,7 +170,7 @@ impl Agent {
             operations: self.operations.values().map(Ended::end).collect(),
             disk_full: self.room == Room::Reserve,
             docker_down: self.runtimes.is_down(RuntimeKind::Docker),
-            docker_inventory: self.runtimes.docker_inventory.clone(),
+            docker_inventory: self.runtimes.changing_entries(),
         }
     }
 }

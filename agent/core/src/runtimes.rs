@@ -17,6 +17,8 @@ pub(crate) struct Runtimes {
     down: BTreeSet<RuntimeKind>,
     /// What the Docker daemon has. It is only passed on to the master.
     pub(crate) docker_inventory: Vec<String>,
+    /// The entry for an outage of the cluster's networks. It is only passed on, too.
+    pub(crate) network_outage: Option<String>,
 }
 
 impl Runtimes {
@@ -28,7 +30,13 @@ impl Runtimes {
             without_namespaces,
             down: BTreeSet::new(),
             docker_inventory: Vec::new(),
+            network_outage: None,
         }
+    }
+
+    /// The entries of the agent's list of runtimes that change while it runs. The link has one field for them.
+    pub(crate) fn changing_entries(&self) -> Vec<String> {
+        self.network_outage.iter().chain(&self.docker_inventory).cloned().collect()
     }
 
     pub(crate) fn add(&mut self, kind: RuntimeKind) {

@@ -19,6 +19,7 @@ use super::claim::HostReport;
 use super::handle::{Place, Shared};
 use super::journal::Journal;
 use super::ledger::{Batch, Ledger};
+use super::obstacle::Obstacle;
 use super::stream::Event;
 use crate::containerizer::lock;
 
@@ -43,6 +44,7 @@ pub(super) enum Order {
 /// All its methods but `run` block.
 pub(super) struct Applier {
     pub(super) ledger: Ledger,
+    pub(super) obstacle: Obstacle,
     journal: Journal,
     shared: Arc<Shared>,
     names: MemberNames,
@@ -70,6 +72,7 @@ impl Applier {
     ) -> Self {
         Self {
             ledger,
+            obstacle: Obstacle::default(),
             journal,
             shared,
             names,
@@ -126,6 +129,11 @@ impl Applier {
             self.examined > examined && !self.needs_repair && batch.changes.is_empty();
         let outcome = self.carry_out(&mut batch);
         let failure = outcome.as_ref().err().cloned().or_else(|| self.missing_tunnel(&batch));
+        // Fails only while the agent stops.
+        let _ = shared.with_kernel(|kernel| {
+            self.obstacle.review(&self.ledger, kernel, outcome.as_ref().err().map(String::as_str));
+            Ok(())
+        });
         self.note_problem(outcome.and(rotated).err());
         self.names.publish(self.ledger.view(), &batch.changes, !self.needs_repair);
         self.publish_report();
@@ -181,6 +189,10 @@ impl Applier {
                 if self.ledger.is_current() && lock(&self.shared.outage).take().is_some() {
                     info!("joined the cluster's networks");
                 }
+            }
+            Event::Refused(why) => {
+                self.ledger.close();
+                self.obstacle.refusal = Some(why);
             }
             Event::Closed(why) => {
                 self.reports = None;

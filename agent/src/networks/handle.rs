@@ -9,9 +9,11 @@ use std::time::Duration;
 use std::{fmt, fs, io};
 
 use ipnet::Ipv4Net;
+use meros_agent_core::Input;
 use meros_agent_network::{ClusterNetwork, Config};
 use meros_agent_services::MemberNames;
 use meros_proto::ids::ContainerId;
+use meros_runtime::inbox::Inbox;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
@@ -147,11 +149,23 @@ impl Opened {
     }
 
     /// Works until `done`.
-    pub(crate) async fn run(self, leader: Leader, done: CancellationToken) {
+    pub(crate) async fn run(self, leader: Leader, core: Inbox<Input>, done: CancellationToken) {
+        let mut obstacle = self.applier.obstacle.subscribe();
+        let reporting = async move {
+            while obstacle.changed().await.is_ok() {
+                let why = obstacle.borrow_and_update().clone();
+                // Fails only while the agent stops.
+                let _ = core.send(Input::NetworkOutage(why)).await;
+            }
+        };
         let (events, heard) = mpsc::channel(EVENTS_MAX);
         let following = leader.follow(events, Arc::clone(&self.networks.0.hurry));
         let applying = self.applier.run(self.orders, heard, done.clone());
-        tokio::join!(done.run_until_cancelled(following), applying);
+        tokio::join!(
+            done.run_until_cancelled(following),
+            done.run_until_cancelled(reporting),
+            applying
+        );
     }
 }
 

@@ -99,6 +99,12 @@ impl Ledger {
         self.stream.as_ref().is_some_and(|it| it.acknowledged > 0)
     }
 
+    /// Why a start would get no address.
+    pub(super) fn shortage(&self) -> Option<String> {
+        let shortage = &self.view.assignment().shortage;
+        (!shortage.is_empty() && self.free_address(None).is_none()).then(|| no_address(shortage))
+    }
+
     /// The answer is in a later batch. `member` has the address that it asks for, or 0.
     pub(super) fn attach(&mut self, container: ContainerId, member: Member) {
         self.unplaced.push((container, member));
@@ -241,7 +247,7 @@ impl Ledger {
                     let subnets = Vec::from_iter(self.subnets().map(|it| it.to_string()));
                     format!("{wanted} is in use or not in this host's {}", subnets.join(", "))
                 }
-                (None, None) if is_exhausted => format!("no address is free: {shortage}"),
+                (None, None) if is_exhausted => no_address(&shortage),
                 (None, None) => {
                     self.unplaced.push((container, member));
                     continue;
@@ -269,6 +275,10 @@ impl Ledger {
     fn subnets(&self) -> impl Iterator<Item = Ipv4Net> {
         self.view.assignment().subnets.iter().filter_map(net_of)
     }
+}
+
+fn no_address(shortage: &str) -> String {
+    format!("no address is free: {shortage}")
 }
 
 #[cfg(test)]

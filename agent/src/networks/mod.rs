@@ -2,6 +2,7 @@
 //!
 //! Start at [`Networks`], which both runtimes ask to admit an [`Applicant`]. The `ledger` decides, the `applier` takes
 //! each batch of its decisions to the `journal`, the leader's `stream` and the kernel. `daemon` adapts that to Docker.
+//! While there is an `obstacle`, frameworks start members on other agents.
 //!
 //! Invariant: a container gets its link only after the leader has acknowledged it, and after all that the leader
 //! sent before is in the journal and in the kernel. A restarted agent therefore never knows less than a running
@@ -16,6 +17,7 @@ mod shared;
 mod applier;
 mod journal;
 mod ledger;
+mod obstacle;
 mod stream;
 
 mod daemon;

@@ -38,6 +38,8 @@ pub(super) enum Event {
     Update(Box<Update>),
     /// With the reason.
     Closed(String),
+    /// Precedes that if the leader doesn't let this host join.
+    Refused(String),
 }
 
 impl Leader {
@@ -74,6 +76,10 @@ async fn stay(
             Code::Unimplemented => "the leading master is of a release without them".to_owned(),
             _ => status.message().to_owned(),
         };
+        if status.code() == Code::FailedPrecondition {
+            // The next send fails too.
+            let _ = events.send(Event::Refused(why.clone())).await;
+        }
         if events.send(Event::Closed(why)).await.is_err() {
             return;
         }

@@ -295,7 +295,7 @@ async fn run_role(
     upkeep.spawn("health checks", |done| checker.run(done));
     upkeep.spawn("preparation", |done| preparer.run(done));
     if let Some(opened) = opened {
-        upkeep.spawn("networks", |done| opened.run(leader, done));
+        upkeep.spawn("networks", |done| opened.run(leader, inbox.clone(), done));
     }
     upkeep.spawn("oversubscription", |done| {
         oversubscription::run(config.oversubscription.clone(), inbox.clone(), done)

@@ -100,6 +100,11 @@ impl DaemonNeeds {
         Self { named: named.collect(), user_network: user_network.filter(|_| is_user) }
     }
 
+    /// Whether the name in its `NetworkInfo` is sure to be none of the daemon's.
+    pub(crate) fn lacks_network(&self, inventory: &Inventory) -> bool {
+        self.user_network.as_ref().is_some_and(|it| inventory.lacks(Kind::Network, it))
+    }
+
     /// Why a daemon with this inventory can't run the container.
     pub(crate) fn refusal(
         &self,

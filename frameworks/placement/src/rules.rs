@@ -57,7 +57,7 @@ impl Rules {
     }
 
     /// Why they can't at the moment. The agent keeps its tasks, and those that need this agent wait for it.
-    pub fn outage(&self, agent: &Agent) -> Option<&'static str> {
+    pub fn outage<'a>(&self, agent: &'a Agent) -> Option<&'a str> {
         self.needs.outage(agent.runtimes.as_ref()?)
     }
 

@@ -44,6 +44,8 @@ pub struct Runtimes {
     all_cni_networks: Arc<BTreeSet<String>>,
     /// Both runtimes can join networks of any name.
     has_cluster_network: bool,
+    /// Why they can't at the moment.
+    network_outage: Option<String>,
     inventory: Inventory,
     /// What Docker containers may not have.
     forbidden: Vec<String>,
@@ -103,6 +105,7 @@ impl Runtimes {
             cni_networks: list("cni-networks=").unwrap_or_default(),
             all_cni_networks: Arc::default(),
             has_cluster_network: has(CLUSTER_NETWORK),
+            network_outage: value("network-outage="),
             forbidden: list("forbids=").unwrap_or_default(),
             inventory: Inventory::parse(entries),
             root_only: list("root-only=").unwrap_or_default(),
@@ -238,8 +241,25 @@ impl RuntimeNeeds {
     }
 
     /// Why an agent that can run the task shouldn't get it at the moment.
-    pub fn outage(&self, runtimes: &Runtimes) -> Option<&'static str> {
-        (self.is_docker && runtimes.is_daemon_down).then_some("Docker doesn't answer there")
+    pub fn outage<'a>(&self, runtimes: &'a Runtimes) -> Option<&'a str> {
+        let of_network = runtimes.network_outage.as_deref().filter(|_| self.is_member(runtimes));
+        (self.is_docker && runtimes.is_daemon_down)
+            .then_some("Docker doesn't answer there")
+            .or(of_network)
+    }
+
+    /// Whether the task is sure to join the cluster's networks on this agent.
+    fn is_member(&self, runtimes: &Runtimes) -> bool {
+        match &self.networks[..] {
+            [] => false,
+            _ if self.cni_network(runtimes).is_some() => false,
+            [_] if self.is_docker && runtimes.has_daemon => {
+                self.means_cluster_network || self.of_daemon.lacks_network(&runtimes.inventory)
+            }
+            [name] if runtimes.cni_networks.contains(name) => true,
+            [name] => runtimes.networks.as_ref().is_some_and(|known| !known.contains(name)),
+            _ => true,
+        }
     }
 
     fn missing_right(&self, runtimes: &Runtimes) -> Option<String> {
@@ -516,6 +536,29 @@ mod tests {
             let needs = RuntimeNeeds::of(Some(&container), &BTreeMap::new());
             let fits = agents.iter().map(|it| needs.refusal(it).map_or('y', |_| '.'));
             assert_eq!(String::from_iter(fits), expected, "{container:?}");
+        }
+    }
+
+    #[test]
+    fn an_outage_of_the_cluster_network_holds_back_only_its_members() {
+        for (agent, names, is_held_back) in [
+            ("images networks=red", "", false),
+            ("images networks=red", "red", false),
+            ("images networks=red", "green", true),
+            ("docker docker-networks=red", "red", false),
+            ("docker docker-networks=red", "green", true),
+            ("docker", "green", false),
+            ("docker", "green yellow", true),
+        ] {
+            let mut info = docker(&[]);
+            let user = v1::container_info::docker_info::Network::User;
+            info.docker.get_or_insert_default().set_network(user);
+            let named = |it: &str| v1::NetworkInfo { name: Some(it.into()), ..Default::default() };
+            info.network_infos = names.split_whitespace().map(named).collect();
+            let needs = RuntimeNeeds::of(Some(&info), &BTreeMap::new());
+            let entries = agent.split(' ').chain(["cluster-network", "network-outage=full"]);
+            let runtimes = Runtimes::parse(&Vec::from_iter(entries.map(str::to_owned))).unwrap();
+            assert_eq!(needs.outage(&runtimes), is_held_back.then_some("full"), "{agent}: {names}");
         }
     }
 

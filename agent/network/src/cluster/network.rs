@@ -221,6 +221,19 @@ impl ClusterNetwork {
         self.working_tunnel().is_some()
     }
 
+    /// Why the host can use none of its subnets.
+    pub fn overlap(&self) -> Option<&str> {
+        self.overlaps.first().filter(|_| matches!(self.state, State::Empty)).map(String::as_str)
+    }
+
+    /// Why the tunnel couldn't be opened.
+    pub fn tunnel_problem(&self) -> Option<&str> {
+        match &self.state {
+            State::Installed(installed) => installed.tunnel.as_ref().err().map(String::as_str),
+            State::Unknown | State::Empty => None,
+        }
+    }
+
     pub fn condition(&self) -> Condition {
         let mut problems = self.overlaps.clone();
         if let State::Installed(installed) = &self.state

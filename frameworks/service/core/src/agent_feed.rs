@@ -144,7 +144,7 @@ impl AgentFeed {
     }
 
     /// The same for the agents that can, but not at the moment.
-    pub fn outages(&self, needs: &RuntimeNeeds) -> BTreeMap<&'static str, usize> {
+    pub fn outages(&self, needs: &RuntimeNeeds) -> BTreeMap<&str, usize> {
         let mut outages = BTreeMap::new();
         for (runtimes, count) in &self.runtimes {
             let able = runtimes.as_ref().filter(|it| needs.refusal(it).is_none());
