@@ -38,5 +38,6 @@ mod names;
 mod networks;
 mod networks_faults;
 mod networks_names;
+mod networks_why;
 mod private_ports;
 mod taken_ports;

@@ -49,13 +49,23 @@ fn is_closed(failure: &Failure) -> bool {
 
 /// With a pool, refuses a name that is neither a network in the namespace of the app or job `id`, nor an agent's.
 pub(crate) async fn check(master: &str, id: &str, names: &[&str]) -> Result<(), Failure> {
+    let found = first_missing(master, id, names).await?;
+    found.map_or(Ok(()), |(name, namespace)| Err(missing(&name, &namespace)))
+}
+
+/// The name that [`check`] refuses, with the namespace.
+pub(crate) async fn first_missing(
+    master: &str,
+    id: &str,
+    names: &[&str],
+) -> Result<Option<(String, String)>, Failure> {
     if names.iter().all(|it| *it == DEFAULT) {
-        return Ok(());
+        return Ok(None);
     }
     match has_pool(master).await {
         Ok(true) => {}
         Err(failure) if !is_closed(&failure) => return Err(failure.about(SUBJECT)),
-        _ => return Ok(()),
+        _ => return Ok(None),
     }
     let namespace = namespace_of(master, id).await?;
     let networks = Objects::new(master, Network::KIND, Some(namespace.clone())).all().await?;
@@ -64,10 +74,10 @@ pub(crate) async fn check(master: &str, id: &str, names: &[&str]) -> Result<(), 
         if networks.iter().all(|it| it.key.name != *name)
             && Api::master(master).get::<Value>(&of_agents).await?["onAgents"] != true
         {
-            return Err(missing(name, &namespace));
+            return Ok(Some(((*name).to_owned(), namespace)));
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 pub(crate) fn missing(name: &str, namespace: &str) -> Failure {

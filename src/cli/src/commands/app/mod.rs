@@ -23,6 +23,7 @@ mod update;
 mod verbs;
 mod versions;
 pub(crate) mod why;
+mod why_networks;
 
 use std::path::PathBuf;
 

@@ -55,6 +55,7 @@ async fn explain(
 ) -> Result<(), Failure> {
     let (master, is_pod) = (Api::master(&cluster.master), found.kind == Kind::Pod);
     let status = Status::of(marathon, &found.id).await?;
+    let networks = found.definition["networks"].clone();
     let state = found.state(marathon).await?;
     let AppState { app, queued } = &state;
     let has_ports = is_pod
@@ -69,6 +70,7 @@ async fn explain(
         }
         false => Vec::new(),
     };
+    let network_problems = super::why_networks::problems(&cluster.master, &networks, app).await;
     let holds = holds(&master, marathon, state.id()).await;
     let absent = absent_agents(&master, &state).await;
     let starting = items(&app["tasks"])
@@ -87,6 +89,7 @@ async fn explain(
             "reasons": state.reasons(),
             "progress": app["progress"],
             "portProblems": port_problems,
+            "networkProblems": network_problems,
             "demand": holds,
             "delay": queued["delay"],
             "blockers": queued["blockers"],
@@ -128,7 +131,7 @@ async fn explain(
         && failure["timestamp"].as_str() >= status.last_restart["at"].as_str();
     let reasons =
         reasons.chain(pulls).chain(restarts).chain(is_cause.then(|| state.last_failure()));
-    for reason in reasons.chain(absent).chain(port_problems).chain(holds) {
+    for reason in reasons.chain(absent).chain(port_problems).chain(network_problems).chain(holds) {
         outln!("  {}", escape(&reason));
     }
     if queued["delay"]["overdue"] == false {

@@ -1,5 +1,7 @@
 //! The agents that take part in networks: for `meros network hosts`, `status` and `agent show`.
 
+use std::collections::BTreeSet;
+
 use meros_web::attention::Problem;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -41,6 +43,25 @@ impl Hosts {
         };
         let problems = host.problems().map(|it| ("network", it.to_owned()));
         [("subnets", host.subnets.join(", "))].into_iter().chain(problems).collect()
+    }
+
+    /// The problems of these agents' hosts, and those of other hosts that name one of their tunnels.
+    pub(crate) fn problems_around(&self, agents: &BTreeSet<&str>) -> Vec<String> {
+        let is_own = |host: &Host| host.members > 0 && agents.contains(&*host.agent);
+        let own = self.hosts.iter().filter(|it| is_own(it));
+        let tunnels = BTreeSet::from_iter(own.filter_map(|it| it.address.as_deref()));
+        let names_tunnel = |problem: &str| {
+            problem.split(' ').any(|it| tunnels.contains(it.trim_end_matches([',', '.', ':'])))
+        };
+        let mut lines = Vec::new();
+        for host in &self.hosts {
+            let problems = host.problems.iter().filter(|it| is_own(host) || names_tunnel(it));
+            let name = host.address.as_deref().and_then(|it| it.split(':').next());
+            lines.extend(
+                problems.map(|it| format!("network of {}: {it}", name.unwrap_or(&host.agent))),
+            );
+        }
+        lines
     }
 
     /// An agent that is absent has a problem of its own.
