@@ -184,6 +184,7 @@ impl Ruleset {
                 let protocol = protocol_of(port);
                 let target = format!("{address} . {container}");
                 entries.push(element("ports", format!("{protocol} . {host}"), target));
+                entries.push(element("own_ports", format!("{protocol} . {host}"), ""));
                 entries.push(element(
                     "published",
                     format!("{address} . {protocol} . {container}"),

@@ -42,6 +42,7 @@ impl Skeleton<'_> {
                 set published {{ type ipv4_addr . inet_proto . inet_service; }}
                 set remote_ports {{ type ipv4_addr . inet_proto . inet_service; }}
                 map ports {{ type inet_proto . inet_service : ipv4_addr . inet_service; }}
+                set own_ports {{ type inet_proto . inet_service; }}
                 map sources {{ type ipv4_addr : verdict; }}
                 map targets {{ type ipv4_addr : verdict; }}
                 {}
@@ -151,6 +152,8 @@ impl Skeleton<'_> {
     }
 
     /// A source is kept unless the answer would then take another way. Translating it to itself ends the NAT.
+    ///
+    /// `own_ports` has the keys of `ports`, because Linux 6.1 can't use a map as a set.
     fn translation(&self) -> String {
         let (pools, gateway) = (listed(&self.layout.pools), self.layout.gateway);
         let local = match self.publish_address {
@@ -166,7 +169,7 @@ impl Skeleton<'_> {
             chain own {{ type nat hook output priority {HOST_PORTS}; {forward}; }}
             chain from_loopback {{
                 type filter hook output priority {OWN_MARK}
-                ip saddr 127.0.0.0/8 meta l4proto . th dport @ports meta mark set meta mark | {ALLOWED}
+                ip saddr 127.0.0.0/8 meta l4proto . th dport @own_ports meta mark set meta mark | {ALLOWED}
             }}
             chain inward {{
                 oifname . ip saddr @links snat to {gateway}
