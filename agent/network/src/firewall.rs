@@ -2,6 +2,7 @@
 //! own, which no rule in ours can overrule. Our own tables still decide what passes.
 
 use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tracing::warn;
 
@@ -9,6 +10,7 @@ use crate::order::BALANCED;
 use crate::tools::succeeds;
 
 /// Rules for iptables and settings for firewalld. A program that the host lacks is left out.
+/// Clones are the same one.
 #[derive(Debug, Clone)]
 pub struct Opening {
     /// The comment of each rule.
@@ -17,12 +19,19 @@ pub struct Opening {
     rules: Vec<String>,
     /// Each is a zone's option, and what follows `--add-` and `--remove-`.
     settings: Vec<(Option<&'static str>, String)>,
+    /// Is locked while a firewall is changed.
+    is_open: Arc<Mutex<bool>>,
 }
 
 impl Opening {
     pub fn for_balancer(table: &str) -> Self {
         let rule = format!("FORWARD -m connmark --mark {BALANCED:#x}/{BALANCED:#x}");
-        Self { owner: table.to_owned(), rules: vec![rule], settings: Vec::new() }
+        Self {
+            owner: table.to_owned(),
+            rules: vec![rule],
+            settings: Vec::new(),
+            is_open: Arc::default(),
+        }
     }
 
     /// What containers send and receive, and their DNS queries. A final `+` stands for any text.
@@ -30,7 +39,12 @@ impl Opening {
         let forwarded = ["-i", "-o"].map(|way| format!("FORWARD {way} {devices}"));
         let dns = ["udp", "tcp"].map(|it| format!("INPUT -i {devices} -p {it} --dport 53"));
         let settings = vec![(Some("--zone=trusted"), format!("interface={devices}"))];
-        Self { owner: owner.to_owned(), rules: [forwarded, dns].concat(), settings }
+        Self {
+            owner: owner.to_owned(),
+            rules: [forwarded, dns].concat(),
+            settings,
+            is_open: Arc::default(),
+        }
     }
 
     pub(crate) fn with_udp_port(mut self, port: u16) -> Self {
@@ -47,17 +61,42 @@ impl Opening {
 
     /// Adds what is missing.
     pub fn open(&self) {
-        for rule in self.rules.iter().filter(|rule| !self.iptables("--check", rule)) {
-            self.iptables("--insert", rule);
-        }
-        if !self.firewalld("add") {
-            warn!(owner = self.owner, "firewalld refused our devices, and may block containers");
+        let mut is_open = self.lock();
+        self.add(!*is_open);
+        *is_open = true;
+    }
+
+    /// The same after a firewall has changed, unless this is closed.
+    pub(crate) fn restore(&self, has_firewalld_changed: bool) {
+        let is_open = self.lock();
+        if *is_open {
+            self.add(has_firewalld_changed);
         }
     }
 
     pub fn close(&self) {
+        let mut is_open = self.lock();
+        *is_open = false;
         self.rules.iter().for_each(|rule| _ = self.iptables("--delete", rule));
         self.firewalld("remove");
+    }
+
+    /// firewalld takes seconds, so it is asked only if it may lack something. If it uses iptables, it flushes our
+    /// rules when it starts.
+    fn add(&self, may_firewalld_lack_it: bool) {
+        let missing = self.rules.iter().filter(|rule| !self.iptables("--check", rule));
+        let inserted = missing.filter(|rule| self.iptables("--insert", rule)).count();
+        // It may have stopped during the first attempt.
+        if (may_firewalld_lack_it || inserted > 0)
+            && !self.firewalld("add")
+            && !self.firewalld("add")
+        {
+            warn!(owner = self.owner, "firewalld refused our devices, and may block containers");
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, bool> {
+        self.is_open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn iptables(&self, verb: &str, rule: &str) -> bool {
@@ -76,8 +115,8 @@ impl Opening {
             return true;
         }
         let mut is_done = true;
-        for (zone, setting) in &self.settings {
-            for scope in [None, Some("--permanent")] {
+        for scope in [None, Some("--permanent")] {
+            for (zone, setting) in &self.settings {
                 is_done &=
                     succeeds(command().args(scope).args(zone).arg(format!("--{verb}-{setting}")));
             }

@@ -19,7 +19,7 @@ use tokio::task::spawn_blocking;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
-use crate::run_nft;
+use crate::{Opening, run_nft};
 
 /// The bit of `NFNLGRP_NFTABLES`.
 const GROUP: u32 = 1 << 6;
@@ -42,6 +42,8 @@ pub struct Table {
     chain: &'static str,
     /// `None` until it is written, and where nft has no JSON. Is locked while nft runs.
     handle: Arc<Mutex<Option<u64>>>,
+    /// What its packets need of the host's firewall.
+    opening: Option<Opening>,
 }
 
 impl fmt::Display for Table {
@@ -53,12 +55,27 @@ impl fmt::Display for Table {
 /// Dropping it ends the watch.
 #[derive(Debug)]
 pub struct TableGuard {
-    _watching: Option<AbortOnDropHandle<()>>,
+    _watching: Vec<AbortOnDropHandle<()>>,
 }
 
 impl Table {
     pub fn new(name: String, chain: &'static str) -> Self {
-        Self { name, chain, handle: Arc::default() }
+        Self { name, chain, handle: Arc::default(), opening: None }
+    }
+
+    /// Its guard also restores the opening, between [`Self::open_firewall`] and [`Self::close_firewall`].
+    pub fn with_opening(self, opening: Opening) -> Self {
+        Self { opening: Some(opening), ..self }
+    }
+
+    /// Blocks.
+    pub fn open_firewall(&self) {
+        self.opening.iter().for_each(Opening::open);
+    }
+
+    /// Blocks.
+    pub fn close_firewall(&self) {
+        self.opening.iter().for_each(Opening::close);
     }
 
     /// Runs a script that may create the table. Blocks.
@@ -106,31 +123,16 @@ impl Table {
     /// Calls `restore`, which may block, whenever the table is no longer intact. That includes the owner's own
     /// removal of it. Does nothing without the right to change rules.
     pub fn guard(self, restore: impl Fn() + Send + Sync + 'static) -> TableGuard {
-        let events = subscribe(SockProtocol::NetlinkNetFilter, GROUP)
-            .inspect_err(|error| debug!(%error, "not watching nftables"));
-        let watch = |events| AbortOnDropHandle::new(tokio::spawn(self.watch(events, restore)));
-        TableGuard { _watching: events.ok().map(watch) }
-    }
-
-    /// Calls `changed` after a rule of the chain was added or deleted, by anyone. It must not block.
-    pub(crate) fn observe(self, changed: impl Fn() + Send + 'static) -> io::Result<TableGuard> {
-        let events = subscribe(SockProtocol::NetlinkNetFilter, GROUP)?;
-        let observe = async move {
-            let mut datagram = vec![0; DATAGRAM_BYTES];
-            loop {
-                match events.recv(&mut datagram).await {
-                    Ok(length) if self.is_named_in(&datagram[..length]) => {
-                        // A firewall loads its rules in many steps.
-                        tokio::time::sleep(PAUSE).await;
-                        while events.try_recv(&mut datagram).is_ok() {}
-                        changed();
-                    }
-                    Err(error) if error.raw_os_error() != Some(nix::libc::ENOBUFS) => return,
-                    _ => {}
-                }
-            }
+        let events = || {
+            let events = subscribe(SockProtocol::NetlinkNetFilter, GROUP);
+            events.inspect_err(|error| debug!(%error, "not watching nftables")).ok()
         };
-        Ok(TableGuard { _watching: Some(AbortOnDropHandle::new(tokio::spawn(observe))) })
+        let opening = self.opening.clone();
+        let tasks = [
+            opening.and_then(|opening| Some(tokio::spawn(watch_firewalls(events()?, opening)))),
+            events().map(|events| tokio::spawn(self.watch(events, restore))),
+        ];
+        TableGuard { _watching: tasks.into_iter().flatten().map(AbortOnDropHandle::new).collect() }
     }
 
     async fn watch(self, events: UdpSocket, restore: impl Fn() + Send + Sync + 'static) {
@@ -172,6 +174,34 @@ impl Table {
                 && has(message, RULE_TABLE, table)
                 && has(message, RULE_CHAIN, self.chain)
         })
+    }
+}
+
+/// Restores an opening after iptables or firewalld has changed a chain that could drop its packets.
+async fn watch_firewalls(events: UdpSocket, opening: Opening) {
+    let iptables = ["FORWARD", "INPUT"].map(|chain| Table::new("ip filter".to_owned(), chain));
+    let firewalld = Table::new("inet firewalld".to_owned(), "filter_FORWARD");
+    let mut datagram = vec![0; DATAGRAM_BYTES];
+    // `None` if it concerns no firewall, otherwise whether it concerns firewalld.
+    let read = |received: io::Result<usize>, datagram: &[u8]| match received {
+        Ok(length) if firewalld.is_named_in(&datagram[..length]) => Ok(Some(true)),
+        Ok(length) => {
+            Ok(iptables.iter().any(|it| it.is_named_in(&datagram[..length])).then_some(false))
+        }
+        Err(error) if error.raw_os_error() == Some(nix::libc::ENOBUFS) => Ok(Some(true)),
+        Err(error) => Err(error),
+    };
+    while let Ok(change) = read(events.recv(&mut datagram).await, &datagram) {
+        let Some(mut is_of_firewalld) = change else { continue };
+        // A firewall loads its rules in many steps.
+        tokio::time::sleep(PAUSE).await;
+        let next = |datagram: &mut [u8]| recv(events.as_raw_fd(), datagram, MsgFlags::empty());
+        while let Ok(change) = read(next(&mut datagram).map_err(io::Error::from), &datagram) {
+            is_of_firewalld |= change == Some(true);
+        }
+        let opening = opening.clone();
+        // An error is a panic, which was printed.
+        let _ = spawn_blocking(move || opening.restore(is_of_firewalld)).await;
     }
 }
 

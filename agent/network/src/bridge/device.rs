@@ -122,7 +122,7 @@ impl Bridge {
         let Ok(index) = nix::net::if_::if_nametoindex(&*self.name) else { return Ok(()) };
         (self.device, self.nat) = (None, None);
         self.table.remove();
-        Nat::opening(&self.name).close();
+        self.table.close_firewall();
         Netlink::open()?.delete_link(index)?;
         release_forwarding();
         Ok(())

@@ -35,7 +35,6 @@ pub struct Access {
 #[derive(Debug)]
 pub(super) struct Nat {
     table: Table,
-    opening: Opening,
     /// Replaces the table by one without ports.
     skeleton: String,
     /// The map. A port may be given to a new container before the old one is released.
@@ -85,7 +84,7 @@ impl Nat {
         );
         let ports =
             published.iter().flat_map(|(address, ports)| elements(*address, ports)).collect();
-        let nat = Self { table, opening: Self::opening(bridge), skeleton, ports };
+        let nat = Self { table, skeleton, ports };
         nat.write()?;
         // For ports on 127.0.0.1. The chain `guard` keeps containers from using it to reach the host's loopback.
         fs::write(format!("/proc/sys/net/ipv4/conf/{bridge}/route_localnet"), "1")?;
@@ -95,17 +94,14 @@ impl Nat {
 
     pub(super) fn table(bridge: &str) -> Table {
         Table::new(format!("ip {bridge}"), "guard")
-    }
-
-    pub(super) fn opening(bridge: &str) -> Opening {
-        Opening::for_devices(bridge, bridge)
+            .with_opening(Opening::for_devices(bridge, bridge))
     }
 
     /// Replaces the table in one transaction.
     pub(super) fn write(&self) -> io::Result<()> {
         let additions = self.ports.iter().map(|(key, target)| self.addition(*key, *target));
         self.table.write(&(self.skeleton.clone() + &String::from_iter(additions)))?;
-        self.opening.open();
+        self.table.open_firewall();
         redirect_flows(self.ports.keys().copied());
         Ok(())
     }

@@ -41,7 +41,7 @@ pub(super) struct Guard {
     retry: Option<AbortOnDropHandle<()>>,
     handshakes: Option<AbortOnDropHandle<()>>,
     probing: Option<AbortOnDropHandle<()>>,
-    _tables: [TableGuard; 2],
+    _table: TableGuard,
     _running: oneshot::Sender<()>,
 }
 
@@ -78,10 +78,8 @@ impl Guard {
             netlink: Netlink::open()?,
         };
         runtime.spawn(watcher.run(events, Arc::clone(&on_loss)));
-        let (of_table, of_firewall) = (Arc::clone(&on_loss), Arc::clone(&on_loss));
-        // Where iptables keeps the rules that let our packets pass.
-        let firewall = Table::new("ip filter".to_owned(), "FORWARD");
-        let _tables = [table.guard(move || of_table()), firewall.observe(move || of_firewall())?];
+        let of_table = Arc::clone(&on_loss);
+        let _table = table.guard(move || of_table());
         drop(entered);
         Ok(Self {
             runtime,
@@ -90,7 +88,7 @@ impl Guard {
             retry: None,
             handshakes: None,
             probing: None,
-            _tables,
+            _table,
             _running,
         })
     }

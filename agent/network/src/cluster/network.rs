@@ -81,7 +81,11 @@ impl ClusterNetwork {
     /// Loads or makes the key. Changes nothing in the kernel.
     pub fn open(config: Config) -> io::Result<Self> {
         let (key, netlink) = (Key::load_or_make(&config.directory)?, Netlink::open()?);
-        let table = Table::new(TABLE.to_owned(), GUARDED_CHAIN);
+        let mut opening = Opening::for_devices(TABLE, &format!("{DEVICES}+"));
+        if !config.address.is_loopback() {
+            opening = opening.with_udp_port(config.port).with_icmp(&format!("{TUNNELS}+"));
+        }
+        let table = Table::new(TABLE.to_owned(), GUARDED_CHAIN).with_opening(opening);
         let guard = Guard::start(table.clone(), &netlink, Arc::clone(&config.on_loss))?;
         let (state, overlaps) = (State::Unknown, Vec::new());
         let services = ServiceTable::new();
@@ -149,7 +153,7 @@ impl ClusterNetwork {
         let device =
             tunnel.as_ref().ok().map(|it| Link { index: it.index, mtu: self.mtu, is_up: true });
         self.guard.expect(&self.netlink, Expected { pools, tunnel: device, uplink });
-        self.opening().open();
+        self.table.open_firewall();
         self.probe(tunnel.is_ok().then_some(layout.gateway));
         self.state =
             State::Installed(Box::new(Installed { layout, ruleset, barriers, paths, tunnel }));
@@ -317,14 +321,6 @@ impl ClusterNetwork {
         name.map_or(Ok(None), |name| self.netlink.link(&name))
     }
 
-    fn opening(&self) -> Opening {
-        let opening = Opening::for_devices(TABLE, &format!("{DEVICES}+"));
-        match self.config.address.is_loopback() {
-            true => opening,
-            false => opening.with_udp_port(self.config.port).with_icmp(&format!("{TUNNELS}+")),
-        }
-    }
-
     /// The gateway goes last, so that it marks whatever is left.
     fn clear(&mut self) -> io::Result<()> {
         (self.state, self.retry) = (State::Unknown, None);
@@ -336,7 +332,7 @@ impl ClusterNetwork {
         tunnel::remove_all(&self.netlink, None)?;
         routing::set_rules(&self.netlink, None)?;
         self.table.remove();
-        self.opening().close();
+        self.table.close_firewall();
         routing::set_gateway(&self.netlink, None)?;
         release_forwarding();
         Ok(())

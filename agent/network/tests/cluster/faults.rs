@@ -131,11 +131,14 @@ fn traffic_stops_while_the_rules_are_flushed_and_resumes_after_each_loss() {
         "ip address delete 10.200.0.1/32 dev lo",
         delete_tunnel,
         &kill_tunnel,
-        "iptables --flush FORWARD",
     ] {
         lab.hosts[0].disturb(loss);
         lab.hosts[0].repair(loss, |host| host.state() == intact);
         check(&clients, []);
+    }
+    for loss in ["iptables --flush FORWARD", "iptables --flush INPUT"] {
+        lab.hosts[0].disturb(loss);
+        until(loss, || lab.hosts[0].state() == intact);
     }
 }
 

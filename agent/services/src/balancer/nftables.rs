@@ -67,8 +67,10 @@ type Elements = BTreeMap<(String, String), Option<String>>;
 impl Nftables {
     /// The table is named after the agent's port, so that a successor replaces it.
     pub(super) fn new(here: SocketAddr, range: Ipv4Net) -> Self {
+        let name = format!("ip meros_services_{}", here.port());
+        let opening = Opening::for_balancer(&name);
         Self {
-            table: Table::new(format!("ip meros_services_{}", here.port()), "own"),
+            table: Table::new(name, "own").with_opening(opening),
             here,
             range,
             pools: BTreeMap::new(),
@@ -101,7 +103,7 @@ impl Nftables {
 
     pub(super) fn remove(&self) {
         if self.table.remove() {
-            self.opening().close();
+            self.table.close_firewall();
             release_forwarding();
         }
     }
@@ -170,10 +172,6 @@ impl Nftables {
         }
     }
 
-    fn opening(&self) -> Opening {
-        Opening::for_balancer(&self.table.to_string())
-    }
-
     fn replace(&self) -> Status {
         if self.pools.is_empty() {
             if self.status != Status::Absent {
@@ -184,7 +182,7 @@ impl Nftables {
         let all = self.pools.keys().map(|destination| (*destination, None)).collect();
         let script = self.skeleton() + &self.changes(&all, &self.rules.keys().cloned().collect());
         match self.table.write(&script).and_then(|()| {
-            self.opening().open();
+            self.table.open_firewall();
             turn_forwarding_on()
         }) {
             Ok(()) => {
