@@ -21,6 +21,8 @@ use crate::wait::until;
 pub(crate) const HUB: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
 /// Where agents forward other names to. A test may listen there.
 pub(crate) const UPSTREAM: (Ipv4Addr, u16) = (HUB, 5_300);
+/// The agents' D-Bus. Each network namespace has its own, so no agent reaches this machine's firewalld.
+pub(crate) const BUS: &str = "unix:abstract=test-bus";
 
 pub(crate) struct Lan {
     pub(crate) marathon: Role,
@@ -56,6 +58,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) has_standbys: bool,
     /// The first agent's host runs a Docker daemon.
     pub(crate) has_docker: bool,
+    /// That daemon uses iptables, as it does by default.
+    pub(crate) has_docker_rules: bool,
     /// How many further hosts have no agent.
     pub(crate) strangers: u8,
     pub(crate) master_flags: &'a str,
@@ -113,14 +117,16 @@ impl Lan {
             .await;
         }
         let mut agents = Vec::new();
-        let docker = plan.has_docker.then(|| DockerDaemon::start(&home, &hosts[0]));
+        let docker =
+            plan.has_docker.then(|| DockerDaemon::start(&home, &hosts[0], plan.has_docker_rules));
         for Host { address, namespace } in &hosts {
             let runtimes = match docker.is_some() && agents.is_empty() {
                 true => format!("--docker-socket {}", home.join("docker/docker.sock")),
                 false => "--containerizers mesos".to_owned(),
             };
             let line = format!(
-                "nsenter --net={namespace} {meros} agent {way_in} --ip {address} --hostname {address} \
+                "env DBUS_SYSTEM_BUS_ADDRESS={BUS} \
+                 nsenter --net={namespace} {meros} agent {way_in} --ip {address} --hostname {address} \
                  --work-dir {namespace}-agent {runtimes} --anonymous-exec --no-cgroups --recovery-timeout 1mins \
                  --resources cpus:40;mem:8000;disk:4000;ports:[21000-21999] --dns-upstream {}:{} {}",
                 UPSTREAM.0, UPSTREAM.1, plan.agent_flags
@@ -206,7 +212,9 @@ impl Lan {
             agent.role.stop_allowing(&[AWAY, allowed].concat()).await;
         }
         for host in &self.hosts {
-            assert_eq!(host.shell("nft list ruleset | grep -e meros -e accept$ || true"), "");
+            // Each of our iptables rules names its table in a comment.
+            let rules = "nft list ruleset; ! command -v iptables || iptables --wait --list-rules";
+            assert_eq!(host.shell(&format!("{{ {rules}; }} | grep meros || true")), "");
         }
         check();
     }
@@ -234,9 +242,10 @@ impl Member {
 }
 
 impl DockerDaemon {
-    fn start(home: &Home, host: &Host) -> Self {
+    fn start(home: &Home, host: &Host, has_rules: bool) -> Self {
         let command = format!(
-            "MEROS_TEST_DOCKER_DIR={} MEROS_TEST_DOCKER_BRIDGE=docker0 {}/tests/docker/daemon",
+            "DBUS_SYSTEM_BUS_ADDRESS={BUS} MEROS_TEST_DOCKER_RULES={has_rules} \
+             MEROS_TEST_DOCKER_DIR={} MEROS_TEST_DOCKER_BRIDGE=docker0 {}/tests/docker/daemon",
             home.join("docker"),
             env!("CARGO_MANIFEST_DIR")
         );

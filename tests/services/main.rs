@@ -24,6 +24,7 @@ mod wait;
 
 mod clients;
 mod lan;
+mod leaks;
 mod members;
 mod upstream;
 
@@ -33,10 +34,12 @@ mod containers;
 mod dead_host;
 mod dev_networks;
 mod faults;
+mod firewalls;
 mod forwarding;
 mod names;
 mod networks;
 mod networks_faults;
+mod networks_leaks;
 mod networks_names;
 mod networks_why;
 mod private_ports;

@@ -7,7 +7,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::http::{list, text};
-use crate::lan::{Host, Lan, Plan};
+use crate::lan::{Host, Lan, Plan, shell};
+use crate::leaks::assert_no_network;
 use crate::marathon::deploy;
 use crate::wait::until;
 
@@ -25,23 +26,27 @@ pub(crate) struct Container {
 }
 
 pub(crate) fn has_tools() -> bool {
-    let has = "command -v tcpdump && { command -v wireguard-go || test -d /sys/module/wireguard; }";
+    let has = "command -v tcpdump && command -v wg && { command -v wireguard-go || test -d /sys/module/wireguard; }";
     std::process::Command::new("sh").args(["-c", has]).output().unwrap().status.success()
 }
 
 /// With a pool, and with these networks. `None` skips the test.
 pub(crate) async fn start(plan: Plan<'_>, networks: &[(&str, bool)]) -> Option<Lan> {
-    if !has_tools() {
-        eprintln!("skipped: needs tcpdump, and WireGuard or wireguard-go");
-        return None;
-    }
     let master_flags = &format!("--network-pool 10.200.0.0/16 {}", plan.master_flags);
-    let agent_flags = &format!("--cluster-network {}", plan.agent_flags);
-    let lan = Lan::start(Plan { master_flags, agent_flags, ..plan }).await?;
+    let lan = start_without_pool(Plan { master_flags, ..plan }).await?;
     for (name, internal) in networks {
         put(&lan, &format!("networks/{name}"), json!({"internal": internal})).await;
     }
     Some(lan)
+}
+
+pub(crate) async fn start_without_pool(plan: Plan<'_>) -> Option<Lan> {
+    if !has_tools() {
+        eprintln!("skipped: needs tcpdump, wg, and WireGuard or wireguard-go");
+        return None;
+    }
+    let agent_flags = &format!("--cluster-network {}", plan.agent_flags);
+    Lan::start(Plan { agent_flags, ..plan }).await
 }
 
 pub(crate) async fn put(lan: &Lan, path: &str, spec: Value) {
@@ -67,6 +72,20 @@ pub(crate) async fn run(lan: &Lan, app: &Value) -> Container {
     let container = Container { host_ports, ..find(lan, text(&app["id"])).await };
     assert_eq!(task["ipAddresses"][0]["ipAddress"], container.network.address.to_string());
     container
+}
+
+/// The same for an app on its host's bridge.
+pub(crate) async fn bridged(lan: &Lan, app: &Value) -> Container {
+    let task = deploy(&lan.marathon.api, app).await.remove(0);
+    let pid = until(&format!("the process of {}", app["id"]), async || {
+        let shown = usage(lan, &json!({"task": task["id"]})).await;
+        shown["status"]["executor_pid"].as_u64().ok_or(shown)
+    })
+    .await;
+    let address = text(&task["ipAddresses"][0]["ipAddress"]).parse().unwrap();
+    let ports = list(&task["ports"]).iter().map(|it| it.as_u64().unwrap().try_into().unwrap());
+    let (app, network) = (text(&app["id"]).to_owned(), Host::of_process(address, pid));
+    Container { app, network, host_ports: ports.collect() }
 }
 
 /// The running container of an app or pod.
@@ -148,15 +167,10 @@ pub(crate) async fn gets(from: &Host, to: SocketAddr, expected: &str) {
 /// Checks that the agents take all of their networks along.
 pub(crate) async fn stop(lan: Lan, allowed: &[&str]) {
     let (hosts, work_dirs) = (lan.hosts.clone(), lan.home.path().to_owned());
-    let rules =
-        "ip rule | grep -v -e 'all lookup local$' -e 'all lookup main$' -e 'all lookup default$'";
-    let left = format!(
-        "{{ ip -o link | grep -v -e ' lo:' -e ' eth0@' -e docker0 -e ' br-'; ip route show table all | grep 10.200; {rules}; \
-         ls -d {}/*-agent/network; }} 2>/dev/null || true",
-        work_dirs.display()
-    );
     lan.stop_checking(&[&WARNINGS, allowed].concat(), || {
-        hosts.iter().for_each(|host| assert_eq!(host.shell(&left), "", "on {}", host.address));
+        hosts.iter().for_each(assert_no_network);
+        let keys = format!("ls -d {}/*-agent/network 2>/dev/null || true", work_dirs.display());
+        assert_eq!(shell(&keys), "");
     })
     .await;
 }

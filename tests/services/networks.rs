@@ -13,10 +13,11 @@ use crate::process::Process;
 use crate::wait::until;
 
 /// Gives the port 80 a host port and a virtual address.
-fn published(mut app: Value) -> Value {
+pub(crate) fn published(mut app: Value) -> Value {
     let labels = json!({"VIP_0": format!("{}:80", text(&app["id"]))});
     app["container"]["portMappings"] =
         json!([{"containerPort": 80, "hostPort": 0, "labels": labels}]);
+    app["container"]["portMappings"][0]["networkNames"] = json!([app["networks"][0]["name"]]);
     app
 }
 
@@ -180,7 +181,6 @@ async fn dockers_containers_are_members_from_their_first_instruction() {
     let mut api = published(app("/api", docker, &["front", "back"]));
     api["cmd"] = format!("grep -c 00000000 /proc/net/route > /tmp/routes; {SERVE}").into();
     api["container"]["docker"]["parameters"] = json!([{"key": "hostname", "value": "gopher"}]);
-    api["container"]["portMappings"][0]["networkNames"] = json!(["front"]);
     let api = run(&lan, &api).await;
     let web = run(&lan, &app("/web", docker, &["front"])).await;
     for (from, to) in [(&api, &db), (&db, &api), (&web, &api)] {

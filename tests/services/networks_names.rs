@@ -17,7 +17,7 @@ use crate::wait::until;
 
 const NETWORKS: [(&str, bool); 2] = [("front", false), ("back", true)];
 
-fn gateway(of: &Container) -> Ipv4Addr {
+pub(crate) fn gateway(of: &Container) -> Ipv4Addr {
     let route = of.network.shell("ip route show default");
     route.split_whitespace().find_map(|it| it.parse().ok()).expect("a default route")
 }
@@ -40,7 +40,7 @@ async fn hears(
     .await;
 }
 
-async fn service_address(client: &Container, name: &str) -> Ipv4Addr {
+pub(crate) async fn service_address(client: &Container, name: &str) -> Ipv4Addr {
     let server = (gateway(client), 53);
     until(&format!("the address of the service {name}"), async || {
         let answer = client.network.run(|| resolve(server, name, A));
