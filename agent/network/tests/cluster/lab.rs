@@ -56,11 +56,11 @@ pub(crate) fn host_of(address: Ipv4Addr) -> usize {
 impl Lab {
     /// `None`, with a message, if this machine can't run it.
     pub(crate) fn new() -> Option<Self> {
-        let tools = "for it in nft ip iptables conntrack tcpdump wireguard-go; do command -v $it; done; test -w /dev/net/tun";
+        let tools = "for it in nft ip iptables conntrack tcpdump wg wireguard-go; do command -v $it; done; test -w /dev/net/tun";
         let has_tools = Command::new("sh").args(["-ec", tools]).output().unwrap().status.success();
         let Some(lan) = Namespace::new().filter(|_| has_tools) else {
             eprintln!(
-                "skipped: needs root, nft, ip, iptables, conntrack, tcpdump and wireguard-go"
+                "skipped: needs root, nft, ip, iptables, conntrack, tcpdump, wg and wireguard-go"
             );
             return None;
         };

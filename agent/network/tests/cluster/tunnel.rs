@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
 use meros_agent_network::DEFAULT_TUNNEL_PORT;
+use meros_proto::networks::{PeerUpdate, Update};
 
 use crate::lab::{Lab, OUTSIDE, at};
 use crate::namespace::{PATIENCE, until};
@@ -144,4 +145,24 @@ fn large_transfers_pass_after_the_mtu_of_the_hosts_has_shrunk() {
     let sending = std::thread::spawn(move || sender.write_all(&vec![7; BYTES]).unwrap());
     assert_eq!(receiver.read_to_end(&mut Vec::new()).unwrap(), BYTES);
     sending.join().unwrap();
+}
+
+#[test]
+fn the_kernels_wireguard_is_preferred_and_a_removed_peer_is_shut_out() {
+    let Some(mut lab) = pair() else { return };
+    lab.publish();
+    let has_it = lab.lan.shell("ip link add probe type wireguard && echo yes || true") == "yes";
+    let (host, clients) = (&lab.hosts[0].namespace, lab.clients(at(1, 2), at(0, 2), 80));
+    assert_eq!(host.shell("ip link show type wireguard").contains("mrstw"), has_it);
+    check(&clients, []);
+    let peers = "wg show $(ls /proc/sys/net/ipv4/conf | grep mrst) allowed-ips";
+    assert!(host.shell(peers).contains("10.200.1.0/24"));
+
+    // The other host keeps its peer, and goes on sending.
+    let gone = PeerUpdate { host: "1".to_owned(), gone: true, ..PeerUpdate::default() };
+    let (host, mut changes) = (&mut lab.hosts[0], Vec::new());
+    host.view.apply(Update { peers: vec![gone], ..Update::default() }, &mut changes);
+    host.with(|network, view| network.apply(view, &changes).unwrap());
+    assert_eq!(host.namespace.shell(peers), "");
+    check(&lab.clients(at(1, 2), OUTSIDE[0], 80), &clients);
 }
