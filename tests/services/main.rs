@@ -36,6 +36,7 @@ mod dev_networks;
 mod faults;
 mod firewalls;
 mod forwarding;
+mod hairpins;
 mod names;
 mod networks;
 mod networks_faults;
