@@ -89,7 +89,8 @@ fn an_operation_reads_back_as_it_was_written() {
 
 #[test]
 fn a_compaction_keeps_its_stored_form() {
-    let op = Op::decode(RecordKind { number: 2, version: 1 }, b"\x02\x01\0\0\0\0\0\0shop.a");
+    let sample = include_bytes!("../../../../tests/formats/0.3.0/store-compaction");
+    let op = Op::decode(RecordKind { number: 2, version: 1 }, sample);
     assert_eq!(op.expect("it is known"), Op::Compact { namespace: "shop.a".into(), through: 258 });
 }
 
