@@ -92,7 +92,6 @@ fn core(flags: &Flags) -> CoreConfig {
         gpu_scheduling: flags.gpu_scheduling_behavior,
         suppress_offers: !flags.disable_suppress_offers,
         max_versions: flags.max_versions,
-        namespaces_bytes: meros_marathon_core::config::NAMESPACES_BYTES,
     }
 }
 

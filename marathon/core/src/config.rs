@@ -3,9 +3,6 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// Three quarters of what the masters store for one framework. The rest is left to `default`.
-pub const NAMESPACES_BYTES: u64 = 768 << 20;
-
 /// Settings that stay the same while the process runs.
 #[derive(Debug, Clone)]
 pub struct Config {
@@ -66,8 +63,6 @@ pub struct Config {
     pub kill_retry: Duration,
     /// How many versions of an app are kept (`--zk_max_versions`).
     pub max_versions: usize,
-    /// How much of the store all namespaces have together.
-    pub namespaces_bytes: u64,
 }
 
 /// The resources that apps without `acceptedResourceRoles` may use.
@@ -122,7 +117,6 @@ impl Default for Config {
             max_kills: 100,
             kill_retry: Duration::from_secs(30),
             max_versions: 50,
-            namespaces_bytes: NAMESPACES_BYTES,
         }
     }
 }

@@ -6,6 +6,7 @@ use meros_proto::time::{Mono, Now};
 use crate::connection::Master;
 use crate::input::{Input, MasterEvent};
 use crate::output::{Answer, Effect};
+use crate::path_id::PathId;
 use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
@@ -50,9 +51,12 @@ impl Core for Marathon {
             Input::Master(MasterEvent::Disconnected) => self.disconnected(now, out),
             Input::Master(MasterEvent::Extension(event)) => self.extension_event(now, event, out),
             Input::Master(MasterEvent::Objects(event)) => {
+                if !self.objects.is_known() {
+                    self.footprints.relieved.insert(PathId::root());
+                }
                 let changed = self.objects.apply(&event);
                 self.secrets_changed(now, &event, &changed);
-                self.namespaces_changed(&changed);
+                self.namespaces_changed(&changed, out);
             }
             Input::Master(MasterEvent::Offers(mut offers)) => {
                 offers.iter_mut().for_each(|offer| self.agents.complete(&mut offer.agent));
@@ -125,7 +129,10 @@ impl Marathon {
     /// Compares every app that something happened to with what is wanted of it, until nothing is
     /// left to do.
     fn settle(&mut self, now: Now, out: &mut Out) {
+        self.trim_crowded(out);
+        self.wake_relieved();
         while let Some(app) = self.dirty.pop_first() {
+            self.footprints.waiting.remove(&app);
             self.expire_vacancies(now, &app);
             self.review(now, &app, out);
             self.stop_without_replacement(now, &app, out);
@@ -134,6 +141,8 @@ impl Marathon {
             self.review_secrets(now, &app, out);
             if self.dirty.is_empty() {
                 self.dirty = self.reconciler.take_woken();
+                self.trim_crowded(out);
+                self.wake_relieved();
             }
         }
         self.save_revisions(out);
@@ -144,5 +153,8 @@ impl Marathon {
         self.timers.set(Timer::ScaleCheck, now.mono + self.config.scale_check_every);
         let apps = self.root.apps.keys().chain(self.instances.by_app().keys());
         self.dirty.extend(apps.cloned());
+        for top in Vec::from_iter(self.footprints.each.keys().cloned()) {
+            self.footprints.note_shrinking_within(top);
+        }
     }
 }

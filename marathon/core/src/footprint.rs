@@ -6,8 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use meros_namespaces::Shares;
-
 use crate::deployment::{DeploymentId, Plan};
 use crate::groups::within;
 use crate::path_id::PathId;
@@ -17,12 +15,15 @@ use crate::version::Version;
 use crate::view::VersionsOfApp;
 
 /// The footprints of all namespaces, by their groups.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Footprints {
     pub(crate) each: BTreeMap<PathId, Footprint>,
-    pub(crate) shares: Shares,
-    /// Those that are new or may have shrunk since `shares` has heard of them.
-    pub(crate) stale: BTreeSet<PathId>,
+    /// How many instances each app lacks for want of space.
+    pub(crate) waiting: BTreeMap<PathId, usize>,
+    /// The namespaces that may have space for those now.
+    pub(crate) relieved: BTreeSet<PathId>,
+    /// Those that have to drop history before the batch ends.
+    pub(crate) crowded: BTreeSet<PathId>,
 }
 
 /// What is reserved for one top-level group.
@@ -32,6 +33,19 @@ pub(crate) struct Footprint {
     deployments: BTreeMap<DeploymentId, PlanSizes>,
     undos: BTreeMap<Version, u64>,
     groups: u64,
+    pub(crate) margin: Margin,
+}
+
+/// The bytes that a namespace has left at least, so that few launches have to count.
+#[derive(Debug, Default)]
+pub(crate) struct Margin {
+    pub(crate) free: u64,
+    /// With what dropping history would free.
+    pub(crate) spare: u64,
+    /// Nothing has shrunk since the count.
+    pub(crate) is_exact: bool,
+    /// An instance has found no space since its apps were last woken.
+    pub(crate) has_refused: bool,
 }
 
 #[derive(Debug, Default)]
@@ -50,34 +64,41 @@ pub(crate) struct PlanSizes {
 }
 
 impl Footprints {
-    pub(crate) fn new(whole: u64) -> Self {
-        Self { each: BTreeMap::new(), shares: Shares::new(whole), stale: BTreeSet::new() }
-    }
-
     /// Follows the creation or the removal of a namespace.
     pub(crate) fn set_namespace(&mut self, name: &str, exists: bool) {
         let Ok(top) = PathId::from_safe(name) else { return };
         if exists {
-            self.each.entry(top.clone()).or_default();
-            self.stale.insert(top);
+            self.each.entry(top.clone()).or_default().forget_margin();
         } else {
             self.each.remove(&top);
-            self.stale.remove(&top);
-            self.shares.set(name, None);
         }
+        self.relieved.insert(top);
     }
 
-    /// Less is reserved for an app than before.
+    /// The group of the namespace that an app is in.
+    pub(crate) fn top_of(&self, app: &PathId) -> Option<PathId> {
+        let top = app.segments().next().filter(|_| !self.each.is_empty())?;
+        PathId::from_safe(top).ok().filter(|it| it != app && self.each.contains_key(it))
+    }
+
+    /// Less may be reserved for an app than before.
     pub(crate) fn note_shrinking(&mut self, app: &PathId) {
-        let top = app.segments().next().filter(|_| !self.each.is_empty());
-        let top = top.and_then(|it| PathId::from_safe(it).ok());
-        self.stale.extend(top.filter(|it| self.each.contains_key(it)));
+        self.top_of(app).into_iter().for_each(|top| self.note_shrinking_within(top));
+    }
+
+    pub(crate) fn note_shrinking_within(&mut self, top: PathId) {
+        let Some(Footprint { margin, .. }) = self.each.get_mut(&top) else { return };
+        margin.is_exact = false;
+        if take(&mut margin.has_refused) {
+            self.relieved.insert(top);
+        }
     }
 }
 
 impl Footprint {
     /// Catches up with what `marathon` has within `top`.
     pub(crate) fn update(&mut self, marathon: &Marathon, top: &PathId) {
+        self.forget_margin();
         let mut known = take(&mut self.deployments);
         for plan in marathon.deployments.within(top) {
             let sizes = known.remove(&plan.id).unwrap_or_else(|| PlanSizes::of(plan, top));
@@ -99,11 +120,20 @@ impl Footprint {
         }
 
         let known = take(&mut self.undos);
-        for undo in marathon.root_history.changes() {
+        for undo in marathon.root_history.changes(Some(top)) {
             let size = known.get(&undo.version).copied();
             self.undos.insert(undo.version, size.unwrap_or_else(|| reserves::of_undo(undo, top)));
         }
         self.groups = reserves::of_groups(&marathon.root, top);
+    }
+
+    fn forget_margin(&mut self) {
+        self.margin = Margin { has_refused: self.margin.has_refused, ..Margin::default() };
+    }
+
+    /// What each instance of an app counts.
+    pub(crate) fn instance(&self, app: &PathId) -> Option<u64> {
+        self.apps.get(app).map(|it| it.largest.max(it.beside.largest).instance)
     }
 
     pub(crate) fn total(&self) -> u64 {
@@ -149,9 +179,9 @@ impl Footprint {
         all
     }
 
-    /// Its part of each earlier version of the root that has one, the oldest first.
-    pub(crate) fn undos(&self) -> impl Iterator<Item = (Version, u64)> {
-        self.undos.iter().map(|(version, size)| (*version, *size)).filter(|it| it.1 > 0)
+    /// The sizes of the changes in its history, the oldest first.
+    pub(crate) fn undos(&self) -> impl Iterator<Item = u64> {
+        self.undos.values().copied()
     }
 }
 
@@ -179,12 +209,17 @@ impl PlanSizes {
 }
 
 impl Marathon {
-    /// The instances that an app has, or can get while `plan` runs or by its undo.
+    /// The instances that an app has or keeps places for, or can get while `plan` runs or by its undo.
     pub(crate) fn instances_reserved(&self, app: &PathId, plan: Option<&Plan>) -> u64 {
+        let placed = self.instances.tally(app, ..).all + self.vacancies.vacated(app);
+        self.instances_admitted(app, plan).max(placed as u64)
+    }
+
+    /// Those that the changes of an app have made room for.
+    pub(crate) fn instances_admitted(&self, app: &PathId, plan: Option<&Plan>) -> u64 {
         let change = plan.and_then(|it| it.affected.get(app));
         let copies = change.into_iter().flat_map(|it| it.before.iter().chain(&it.after));
         let wanted = copies.chain(self.root.apps.get(app));
-        let wanted = wanted.map(|it| reserves::instances_of(it, self.agents.present()));
-        wanted.fold(self.instances.tally(app, ..).all as u64, u64::max)
+        wanted.map(|it| reserves::instances_of(it)).max().unwrap_or(0)
     }
 }

@@ -79,6 +79,11 @@ impl Root {
         added
     }
 
+    /// The version of the last change within a group. The group `/` doesn't record those of namespaces.
+    pub fn version_of(&self, group: &PathId) -> Option<Version> {
+        if group.is_root() { Some(self.version) } else { Some(self.groups.get(group)?.version) }
+    }
+
     /// The apps somewhere within a group.
     pub fn apps_within(&self, group: &PathId) -> impl Iterator<Item = &Arc<RunSpec>> + use<'_> {
         let group = group.clone();

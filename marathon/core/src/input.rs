@@ -149,7 +149,7 @@ impl PutGroup {
     pub fn of(root: &Root, id: PathId) -> Self {
         let groups = root.groups_within(&id).chain(root.groups.get_key_value(&id));
         Self {
-            seen: root.groups.get(&id).map(|group| group.version),
+            seen: root.version_of(&id),
             groups: groups.map(|(id, group)| (id.clone(), group.clone())).collect(),
             apps: root.apps_within(&id).map(|app| (app.id.clone(), Arc::clone(app))).collect(),
             id,

@@ -50,8 +50,8 @@ pub enum Record {
     Release(InstanceId, Option<Release>),
     /// What a change of the root replaced.
     Undo(Arc<Undo>),
-    /// The change to this version is no longer kept.
-    UndoGone(Version),
+    /// That is no longer kept.
+    UndoGone(Arc<Undo>),
     /// A running deployment.
     Deployment(Arc<Plan>),
     /// A deployment has ended.

@@ -10,7 +10,7 @@ use meros_task::Secret;
 use crate::apps::RunSpec;
 use crate::deployment::{Affected, Plan};
 use crate::groups::history::Undo;
-use crate::groups::{Group, Root, at_or_within, within};
+use crate::groups::{Group, Root, at_or_within};
 use crate::path_id::PathId;
 use crate::records::Record;
 
@@ -41,7 +41,7 @@ const UNDO_BYTES: u64 = 320;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Sizes {
     definition: u64,
-    instance: u64,
+    pub(crate) instance: u64,
 }
 
 /// What decides the reserve of an app.
@@ -102,10 +102,11 @@ impl Reserve {
 }
 
 /// The instances that an app can have during an update: old and new ones, and one more where the strategy leaves no room.
-pub(crate) fn instances_of(spec: &RunSpec, agents: usize) -> u64 {
+/// Those of a global app are admitted one by one, since agents join without a change.
+pub(crate) fn instances_of(spec: &RunSpec) -> u64 {
     match spec.instances {
         0 => 0,
-        _ if spec.global => 2 * agents as u64 + 1,
+        _ if spec.global => 0,
         wanted => 2 * u64::from(wanted) + 1,
     }
 }
@@ -121,15 +122,12 @@ pub(crate) fn of_groups(root: &Root, top: &PathId) -> u64 {
     at_or_within(&root.groups, top).map(|(id, it)| of_group(id, Some(it))).sum()
 }
 
-/// The part of `top` in an earlier version of the root.
+/// A change in the history of the namespace whose group is `top`.
 pub(crate) fn of_undo(undo: &Undo, top: &PathId) -> u64 {
     let (apps, groups) = undo.contents();
-    let apps =
-        within(apps, top).map(|(id, it)| it.as_ref().map_or_else(|| of_group(id, None), of_row));
-    match apps.chain(at_or_within(groups, top).map(|(id, it)| of_group(id, it.as_ref()))).sum() {
-        0 => 0,
-        own => own + UNDO_BYTES,
-    }
+    let apps = apps.iter().map(|(id, it)| it.as_ref().map_or_else(|| of_group(id, None), of_row));
+    let own: u64 = apps.chain(groups.iter().map(|(id, it)| of_group(id, it.as_ref()))).sum();
+    own + UNDO_BYTES + 2 * top.as_str().len() as u64
 }
 
 fn of_row(spec: &Arc<RunSpec>) -> u64 {

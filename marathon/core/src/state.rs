@@ -107,7 +107,6 @@ impl Generators {
 impl Marathon {
     /// A Marathon that has never run anything.
     pub(crate) fn new(config: Config, seed: u64, started: Timestamp) -> Self {
-        let footprints = Footprints::new(config.namespaces_bytes);
         Self {
             queue: LaunchQueue::new(config.launch_tokens),
             secrets: SecretUse::new(&config.framework_name),
@@ -117,7 +116,7 @@ impl Marathon {
             versions: Versions::default(),
             root: Arc::default(),
             history: Arc::default(),
-            footprints,
+            footprints: Footprints::default(),
             failures: Arc::default(),
             restarts: Restarts::default(),
             deployments: Deployments::default(),

@@ -1,6 +1,12 @@
 //! The routes that all kinds of objects share.
 
+use std::collections::BTreeMap;
+
 use futures_util::future::join_all;
+use meros_objects::kinds::network::Network;
+use meros_objects::kinds::network_rule::{Effect, NetworkRule};
+use meros_objects::subnets::Ledger;
+use meros_objects::{Event, Object, Spec, Table};
 use meros_proto::state::GetRequest;
 use meros_proto::state::state_store_client::StateStoreClient;
 use serde_json::{Value, json};
@@ -45,6 +51,30 @@ async fn a_change_needs_the_expected_version_and_survives_a_crash() {
 }
 
 #[tokio::test]
+async fn the_shares_of_namespaces_never_add_up_to_more_than_the_store_has() {
+    let master = TestMaster::start().await;
+    let limit = |name: &str, mib: u64| json!({"spec": {"limits": {name: mib << 20}}});
+    for (name, body, status) in [
+        ("a", limit("store-bytes", 750), 201),
+        ("b", json!({}), 201),
+        ("c", json!({}), 409),
+        ("c", limit("store-bytes", 2), 201),
+        ("b", limit("secret-bytes", 17), 409),
+        ("a", limit("store-bytes", 751), 409),
+        ("a", limit("store-bytes", 749), 200),
+        ("c", limit("store-bytes", 3), 200),
+    ] {
+        let answer = put(&master, name, body).await;
+        assert_eq!(answer.status, status, "{name}: {}", answer.text());
+    }
+    let why = put(&master, "d", json!({})).await.text().to_string();
+    assert!(why.contains("needs 16777216 bytes") && why.contains("leave 0 of"), "{why}");
+    http::send(master.address, "DELETE", "/objects/namespaces/b", &[], b"").await;
+    assert_eq!(put(&master, "d", json!({})).await.status, 201);
+    master.stop().await;
+}
+
+#[tokio::test]
 async fn a_watch_has_all_objects_and_then_each_change() {
     let master = TestMaster::start().await;
     let first = put(&master, "a", json!({})).await.json();
@@ -74,4 +104,24 @@ async fn frameworks_cannot_reach_the_rows_of_objects() {
     let refusal = StateStoreClient::new(channel).get(request).await.expect_err("it is refused");
     assert_eq!(refusal.code(), tonic::Code::PermissionDenied);
     master.stop().await;
+}
+
+#[test]
+fn stored_networks_rules_pools_and_subnets_are_found_again() {
+    let sample = include_str!("../../../tests/formats/0.3.0/network-objects.json");
+    let rows: BTreeMap<String, Object> = serde_json::from_str(sample).expect("objects");
+    let mut table = Table::default();
+    table.apply(&Event::All(rows.into_values().map(Into::into).collect()));
+    assert!(table.spec::<Network>("shop", "back").expect("a network").internal);
+    let rule = table.spec::<NetworkRule>("shop", "db").expect("a rule");
+    assert_eq!((rule.validate(), rule.effect), (Ok(()), Effect::Allow));
+    assert_eq!((rule.from.entries().count(), rule.to.networks.len(), rule.ports.len()), (3, 1, 1));
+
+    // The first host keeps its subnet, and the released one isn't reused yet.
+    let mut ledger = Ledger::new(&table);
+    assert_eq!((ledger.assign("a1", 1), ledger.assign("a2", 1)), (Ok(()), Ok(())));
+    let (changed, _) = ledger.finish();
+    assert_eq!(Vec::from_iter(changed.iter().map(|it| &it.key.name)), ["main", "a2"]);
+    assert_eq!(changed[0].status["assigned"], 2);
+    assert_eq!(changed[1].spec["subnets"], json!(["10.200.0.128/26"]));
 }

@@ -12,7 +12,6 @@ mod judge;
 mod names;
 mod networks;
 mod options;
-mod shares;
 
 pub use confinement::{
     Abilities, CONFINED_LABEL, CONFINES, MAPS_ROOT, is_confined, is_host_local, may_be_confined,
@@ -21,7 +20,6 @@ pub use confinement::{
 pub use judge::{Rules, Violation};
 pub use names::{exact_name, framework_name, of_name};
 pub use networks::{CLUSTER_NETWORK, may_join_host_network, may_name_cluster_network, of_task};
-pub use shares::Shares;
 pub use spec::{Amounts, Limit, Namespace, Ports, Privilege};
 
 #[cfg(test)]

@@ -217,11 +217,11 @@ impl Namespace {
             Limit::Frameworks => 20,
             Limit::HostPorts => 500,
             Limit::Processes => 8_192,
-            Limit::SecretBytes => 16 << 20,
+            Limit::SecretBytes => self.limit(Limit::StoreBytes),
             Limit::Networks | Limit::NetworkRules => 200,
             Limit::Tokens => 100,
             Limit::Stores => 4,
-            Limit::StoreBytes => 64 << 20,
+            Limit::StoreBytes => 16 << 20,
         })
     }
 

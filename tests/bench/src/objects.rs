@@ -85,7 +85,8 @@ pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> an
 
 async fn fill(flags: &Flags, admin: &Caller, report: &mut Report) -> anyhow::Result<()> {
     let mut times = [Vec::new(), Vec::new()];
-    let body = json!({"spec": {"quota": {"cpus": 8}, "limits": {"secrets": flags.secrets}}});
+    let limits = json!({"secrets": flags.secrets, "store-bytes": 640 << 10});
+    let body = json!({"spec": {"quota": {"cpus": 8}, "limits": limits}});
     for number in 0..flags.namespaces {
         times[0]
             .push(admin.time(Method::PUT, &format!("/objects/namespaces/n{number}"), &body).await?);

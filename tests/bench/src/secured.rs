@@ -51,8 +51,8 @@ pub(crate) fn admin(cluster: &Cluster) -> Caller {
 
 /// Creates the namespace [`TEAM`], whose tasks need no image.
 pub(crate) async fn add_team(cluster: &Cluster) -> anyhow::Result<()> {
-    let (path, body) =
-        (format!("/objects/namespaces/{TEAM}"), json!({"spec": {"privileges": ["host"]}}));
+    let path = format!("/objects/namespaces/{TEAM}");
+    let body = json!({"spec": {"privileges": ["host"], "limits": {"store-bytes": 64 << 20}}});
     admin(cluster).call(Method::PUT, &path, &body).await.map(drop)
 }
 

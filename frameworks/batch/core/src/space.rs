@@ -1,5 +1,5 @@
-//! Bounds what is stored for the jobs of one namespace by its room: its limit `store-bytes`, or less if the store is
-//! short of space.
+//! Bounds what is stored for the jobs of one namespace by its room: half of its limit `store-bytes`. The masters keep
+//! the sum of those limits so low that all rooms fit into the journal.
 //!
 //! Each [`Item`] counts for the most that it can take without another admission. At the limit the oldest finished runs
 //! go, except each job's last one, which `deleteAfterSeconds` counts from. If that isn't enough, larger definitions and
@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meros_namespaces::{Rules, Shares, of_name};
+use meros_namespaces::{Limit, Rules, of_name};
 
 use crate::machine::{Batch, Timer};
 use crate::notices::NoticeId;
@@ -18,8 +18,6 @@ use crate::reserves::ATTEMPT_BYTES;
 use crate::run::{Run, RunId, RunInfo};
 use crate::{Millis, Refusal};
 
-/// What all namespaces have together: three quarters of the journal. The rest is left to `default`.
-const NAMESPACES_BYTES: u64 = 384 << 20;
 /// A namespace far above its limit shrinks in steps, each in a transaction of its own.
 const FREED_PER_ROUND: u64 = 4 << 20;
 
@@ -53,6 +51,36 @@ impl Account {
         self.stored + self.promised
     }
 
+    fn room(&self) -> u64 {
+        self.rules.spec.limit(Limit::StoreBytes) / 2
+    }
+
+    /// How far `more` bytes would take it beyond its room.
+    fn excess(&self, more: u64) -> u64 {
+        (self.used() + more).saturating_sub(self.room())
+    }
+
+    /// What is to be freed: for it to fit, and for held runs to go on.
+    fn wanted(&self) -> u64 {
+        self.excess(if self.held.is_empty() { 0 } else { ATTEMPT_BYTES })
+    }
+
+    /// What is above its room may stay or shrink.
+    fn judge(&self, after: u64) -> Result<(), String> {
+        if after <= self.used() {
+            return Ok(());
+        }
+        self.rules.judge_open()?;
+        let (name, limit) = (&self.rules.name, self.rules.spec.limit(Limit::StoreBytes));
+        match after <= self.room() {
+            true => Ok(()),
+            false => Err(format!(
+                "the namespace {name} has the limit store-bytes:{limit}, of which its jobs get half, \
+                 and this would make {after}"
+            )),
+        }
+    }
+
     fn size(&self, item: &Item) -> u64 {
         self.sizes.get(item).copied().unwrap_or(0)
     }
@@ -67,19 +95,11 @@ impl Account {
 }
 
 /// An account for each namespace. Its methods take a job's id, and ignore jobs outside namespaces.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Space {
     accounts: BTreeMap<String, Account>,
-    shares: Shares,
     /// The namespaces whose accounts have changed in this round.
     changed: BTreeSet<String>,
-}
-
-impl Default for Space {
-    fn default() -> Self {
-        let shares = Shares::new(NAMESPACES_BYTES);
-        Self { accounts: BTreeMap::new(), shares, changed: BTreeSet::new() }
-    }
 }
 
 impl Space {
@@ -115,16 +135,6 @@ impl Space {
             && self.get(&run.info.spec.id).is_some_and(|it| it.held.contains(&run.info.id))
     }
 
-    /// How far `more` bytes would take an account beyond its room.
-    fn excess(&self, account: &Account, more: u64) -> u64 {
-        (account.used() + more).saturating_sub(self.shares.room(&account.rules))
-    }
-
-    /// What is to be freed: for the account to fit, and for held runs to go on.
-    fn wanted(&self, account: &Account) -> u64 {
-        self.excess(account, if account.held.is_empty() { 0 } else { ATTEMPT_BYTES })
-    }
-
     fn get(&self, job: &str) -> Option<&Account> {
         self.accounts.get(of_name(job))
     }
@@ -135,9 +145,7 @@ impl Space {
         if !self.changed.contains(name) {
             self.changed.insert(name.to_owned());
         }
-        let result = change(account);
-        self.shares.set(name, Some(account.used()));
-        Some(result)
+        Some(change(account))
     }
 }
 
@@ -147,16 +155,11 @@ impl Batch {
         self.space.get(namespace).map_or(0, |it| it.stored)
     }
 
-    /// Gives all namespaces together another part of the store. Comes before the first of them is known.
-    pub fn share_among_namespaces(&mut self, bytes: u64) {
-        self.space.shares = Shares::new(bytes);
-    }
-
     /// Follows a change of a namespace. The jobs that a new one finds are counted once.
     pub(crate) fn set_account(&mut self, name: &str, rules: Option<Rules>) {
         let Some(rules) = rules else {
             self.space.accounts.remove(name);
-            return self.space.shares.set(name, None);
+            return;
         };
         if self.space.counts(name) {
             self.space.change(name, |account| account.rules = rules);
@@ -172,16 +175,14 @@ impl Batch {
             held: BTreeSet::new(),
         };
         self.space.accounts.insert(name.to_owned(), account);
-        self.space.shares.set(name, Some(0));
         self.count_rows_of(name);
     }
 
     /// Makes room for `more` bytes of a job. A refusal removes nothing.
     pub(crate) fn admit(&mut self, job: &str, more: u64) -> Result<(), Refusal> {
         let Some(account) = self.space.get(job) else { return Ok(()) };
-        let (runs, freed) = self.oldest_runs(account, self.space.excess(account, more).min(more));
-        let (before, after) = (account.used(), account.used() + more - freed);
-        let verdict = self.space.shares.judge(&account.rules, before, after);
+        let (runs, freed) = self.oldest_runs(account, account.excess(more).min(more));
+        let verdict = account.judge(account.used() + more - freed);
         verdict.map_err(|why| Refusal::invalid("/", &why))?;
         self.promise(job, more, runs);
         Ok(())
@@ -190,7 +191,7 @@ impl Batch {
     /// The same for what follows from an admitted run, which a closed namespace doesn't prevent.
     pub(crate) fn find_room(&mut self, job: &str, more: u64) -> bool {
         let Some(account) = self.space.get(job) else { return true };
-        let wanted = self.space.excess(account, more).min(more);
+        let wanted = account.excess(more).min(more);
         let (runs, freed) = self.oldest_runs(account, wanted);
         if freed >= wanted {
             self.promise(job, more, runs);
@@ -221,7 +222,7 @@ impl Batch {
         for name in std::mem::take(&mut self.space.changed) {
             self.space.change(&name, |account| account.promised = 0);
             let Some(account) = self.space.get(&name) else { continue };
-            let has_work = match self.space.wanted(account) {
+            let has_work = match account.wanted() {
                 0 => !account.held.is_empty(),
                 _ => !account.spare.is_empty(),
             };
@@ -235,7 +236,7 @@ impl Batch {
     /// Removes finished runs of a namespace that is short of room, and lets held runs go on.
     pub(crate) fn settle_account(&mut self, name: &str) {
         let Some(account) = self.space.get(name) else { return };
-        let wanted = self.space.wanted(account);
+        let wanted = account.wanted();
         let (runs, freed) = self.oldest_runs(account, wanted.min(FREED_PER_ROUND));
         runs.into_iter().for_each(|run| self.expire(run));
         if freed >= wanted {

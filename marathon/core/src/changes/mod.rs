@@ -26,6 +26,7 @@ use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::version::Version;
 
+mod launches;
 mod namespaces;
 mod rebalance;
 mod revisions;
@@ -140,7 +141,7 @@ impl Draft {
     }
 
     fn put_group(&mut self, put: &PutGroup) -> Result<(), ChangeError> {
-        if self.root.groups.get(&put.id).map(|group| group.version) != put.seen {
+        if self.root.version_of(&put.id) != put.seen {
             return Err(ChangeError::Raced(put.id.clone()));
         }
         self.dry_run = put.dry_run;
@@ -367,11 +368,11 @@ impl Marathon {
     }
 
     /// Puts a root in the place of the present one, on record. Returns the earlier one.
-    fn make_root(&mut self, root: Root, out: &mut Out) -> Arc<Root> {
+    fn make_root(&mut self, mut root: Root, out: &mut Out) -> Arc<Root> {
+        let undos = self.undos_of(&mut root);
         let old = std::mem::replace(&mut self.root, Arc::new(root));
         let new = Arc::clone(&self.root);
-        let undo = Arc::new(Undo::between(&old, &new));
-        for id in undo.apps() {
+        for id in undos.iter().flat_map(|it| it.apps()) {
             self.connection.demand.touch(id);
             match new.apps.get(id) {
                 Some(spec) => {
@@ -381,14 +382,32 @@ impl Marathon {
                 None => out.persist(Record::CurrentGone(id.clone())),
             }
         }
-        out.persist(Record::Undo(Arc::clone(&undo)));
-        for version in Arc::make_mut(&mut self.root_history)
-            .push(undo, self.config.max_versions.saturating_sub(1))
-        {
-            out.persist(Record::UndoGone(version));
+        for undo in undos {
+            out.persist(Record::Undo(Arc::clone(&undo)));
+            let most = self.config.max_versions.saturating_sub(1);
+            let dropped = Arc::make_mut(&mut self.root_history).push(undo, most);
+            out.records.extend(dropped.into_iter().map(Record::UndoGone));
         }
         out.persist(Record::Root(new));
         old
+    }
+
+    /// What `new` replaces, for each history. The group `/` keeps its version unless `default` changes.
+    fn undos_of(&self, new: &mut Root) -> Vec<Arc<Undo>> {
+        let namespaces = &self.footprints.each;
+        let mut undos = Undo::between(&self.root, new, |top| namespaces.contains_key(top));
+        // A request that changes nothing makes a version too, unless it could be a member's.
+        if namespaces.is_empty() {
+            undos.entry(None).or_insert_with(|| Undo::empty(&self.root, new, None));
+        }
+        match undos.get_mut(&None) {
+            Some(undo) => undo.add_root_group(&self.root),
+            None => {
+                let kept = self.root.groups.get_key_value(&PathId::root());
+                new.groups.extend(kept.map(|(id, group)| (id.clone(), group.clone())));
+            }
+        }
+        undos.into_values().map(Arc::new).collect()
     }
 }
 

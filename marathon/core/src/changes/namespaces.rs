@@ -17,7 +17,8 @@ use crate::groups::Root;
 use crate::health::{CheckPort, HealthCheckKind};
 use crate::output::{ChangeError, Violation};
 use crate::path_id::PathId;
-use crate::state::Marathon;
+use crate::records::Record;
+use crate::state::{Marathon, Out};
 use crate::tasks::preview;
 
 /// The most service ports of one namespace. All take them from one range.
@@ -81,12 +82,25 @@ impl Marathon {
     }
 
     /// Tells the launch queue which roles need agents that confine tasks, and has the sizes of namespaces counted.
-    pub(crate) fn namespaces_changed(&mut self, changed: &[Key]) {
+    pub(crate) fn namespaces_changed(&mut self, changed: &[Key], out: &mut Out) {
         for key in changed.iter().filter(|it| it.kind == Namespace::KIND.name) {
             let confining = self.objects.table().rules(&key.name).filter(|it| it.confines());
             self.queue.set_confined(&key.name, confining.map(|it| it.spec.networks));
             let exists = self.objects.table().rules(&key.name).is_some();
             self.footprints.set_namespace(&key.name, exists);
+        }
+        if changed.iter().any(|it| it.kind == Namespace::KIND.name) {
+            self.drop_histories_of_removed(out);
+        }
+    }
+
+    /// The next namespace of that name must not see them.
+    fn drop_histories_of_removed(&mut self, out: &mut Out) {
+        let exists = |top: &PathId| top.segments().all(|it| self.objects.table().has_namespace(it));
+        let removed = self.root_history.namespaces().filter(|top| !exists(top));
+        for top in Vec::from_iter(removed.cloned()) {
+            let dropped = Arc::make_mut(&mut self.root_history).drop_oldest(&top, usize::MAX);
+            out.records.extend(dropped.into_iter().map(Record::UndoGone));
         }
     }
 

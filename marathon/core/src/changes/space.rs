@@ -1,5 +1,4 @@
-//! Keeps what is [reserved](crate::reserves) for a namespace within its room: its limit `store-bytes`, or less if the
-//! store is short of space.
+//! Keeps what is [reserved](crate::reserves) for a namespace within its room: its limit `store-bytes`.
 //!
 //! A change is taken if it fits once all history is gone that nothing needs, or if it reserves no more than before.
 //! Afterwards as much of that history is dropped as is necessary.
@@ -7,10 +6,9 @@
 //! Invariant: what is reserved for a namespace doesn't grow beyond its room.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::take;
 use std::sync::Arc;
 
-use meros_namespaces::Rules;
+use meros_namespaces::{Limit, Rules};
 
 use super::Draft;
 use crate::deployment::{DeploymentId, Plan};
@@ -38,12 +36,8 @@ impl Marathon {
     /// Refuses a change for which one of its namespaces has no room.
     pub(super) fn judge_space(&mut self, change: Change<'_>) -> Result<Admitted, ChangeError> {
         let (namespaces, mut admitted) = (self.namespaces_of(change.plan), Admitted::new());
-        if namespaces.is_empty() {
-            return Ok(admitted);
-        }
-        self.footprints.stale.extend(namespaces.iter().map(|it| it.0.clone()));
-        take(&mut self.footprints.stale).iter().for_each(|top| self.update_footprint(top));
         for (top, rules) in namespaces {
+            self.update_footprint(&top);
             let verdict = self.judge_footprint(change, &top, &rules, &mut admitted);
             verdict.map_err(|why| ChangeError::Invalid(vec![Violation::new("/", &*why)]))?;
         }
@@ -53,22 +47,36 @@ impl Marathon {
     /// Drops history of the namespaces that `plan` has changed, until they are within their room.
     pub(super) fn free_space(&mut self, plan: &Plan, admitted: &Admitted, out: &mut Out) {
         for (top, rules) in self.namespaces_of(plan) {
-            let room = self.footprints.shares.room(&rules);
             // The change may have made a spare version the target of a rollback. That goes only if it must.
-            for admitted in [None, Some(admitted)] {
-                self.update_footprint(&top);
-                let footprint = self.footprints.each.remove(&top).unwrap_or_default();
-                let excess = footprint.total().saturating_sub(room);
-                let left = self.drop_history(&footprint, excess, admitted, out);
-                self.footprints.each.insert(top.clone(), footprint);
-                if excess > 0 {
-                    self.footprints.stale.insert(top.clone());
-                }
-                if left == 0 {
-                    break;
-                }
+            if self.trim_history(&top, &rules, None, out) > 0 {
+                self.trim_history(&top, &rules, Some(admitted), out);
             }
+            self.footprints.note_shrinking_within(top);
         }
+    }
+
+    /// Returns by how much the namespace is still beyond its room.
+    pub(super) fn trim_history(
+        &mut self,
+        top: &PathId,
+        rules: &Rules,
+        admitted: Option<&Admitted>,
+        out: &mut Out,
+    ) -> u64 {
+        self.update_footprint(top);
+        let footprint = self.footprints.each.remove(top).unwrap_or_default();
+        let excess = footprint.total().saturating_sub(rules.spec.limit(Limit::StoreBytes));
+        let left = self.drop_history(top, &footprint, excess, admitted, out);
+        self.footprints.each.insert(top.clone(), footprint);
+        left
+    }
+
+    /// What would be reserved if all history were gone that nothing needs.
+    pub(super) fn without_history(&self, footprint: &Footprint) -> u64 {
+        let spare = footprint.apps_with_history().into_iter().map(|app| {
+            footprint.app(app) - footprint.app_with(app, &self.versions_to_keep(app)).bytes(app)
+        });
+        footprint.apps() + footprint.groups() - spare.sum::<u64>()
     }
 
     fn namespaces_of(&self, plan: &Plan) -> Vec<(PathId, Rules)> {
@@ -81,11 +89,9 @@ impl Marathon {
         found.collect()
     }
 
-    fn update_footprint(&mut self, top: &PathId) {
+    pub(super) fn update_footprint(&mut self, top: &PathId) {
         let mut footprint = self.footprints.each.remove(top).unwrap_or_default();
         footprint.update(self, top);
-        let name = top.segments().next().unwrap_or_default();
-        self.footprints.shares.set(name, Some(footprint.total()));
         self.footprints.each.insert(top.clone(), footprint);
     }
 
@@ -118,8 +124,8 @@ impl Marathon {
                 after + Reserve { largest, versions, instances }.bytes(app) - footprint.app(app);
             admitted.insert(app.clone(), kept);
         }
-        let (before, shares) = (footprint.apps() + footprint.groups(), &self.footprints.shares);
-        let most = shares.room(rules).max(before);
+        let before = footprint.apps() + footprint.groups();
+        let most = rules.spec.limit(Limit::StoreBytes).max(before);
         if after <= most {
             return Ok(());
         }
@@ -131,7 +137,7 @@ impl Marathon {
                 return Ok(());
             }
         }
-        shares.judge(rules, before, after)
+        rules.judge_count(Limit::StoreBytes, before, after)
     }
 
     /// What an app can't do without: what rollbacks need, and the last version of each revision that has instances.
@@ -145,9 +151,10 @@ impl Marathon {
         later.take_while(|it| it.1.revision() <= version).last().map_or(version, |it| *it.0)
     }
 
-    /// Returns what is left of `excess`. Earlier versions of the root go last, because all namespaces share them.
+    /// Returns what is left of `excess`. Earlier versions of groups go last.
     fn drop_history(
         &mut self,
+        top: &PathId,
         footprint: &Footprint,
         mut excess: u64,
         admitted: Option<&Admitted>,
@@ -168,17 +175,14 @@ impl Marathon {
                 return 0;
             }
         }
-        let mut last = None;
-        for (version, size) in footprint.undos() {
+        let mut count = 0;
+        for size in footprint.undos() {
             if excess > 0 {
-                (last, excess) = (Some(version), excess.saturating_sub(size));
+                (count, excess) = (count + 1, excess.saturating_sub(size));
             }
         }
-        if let Some(last) = last {
-            for version in Arc::make_mut(&mut self.root_history).drop_through(last) {
-                out.persist(Record::UndoGone(version));
-            }
-        }
+        let dropped = Arc::make_mut(&mut self.root_history).drop_oldest(top, count);
+        out.records.extend(dropped.into_iter().map(Record::UndoGone));
         excess
     }
 

@@ -35,7 +35,7 @@ impl Marathon {
         } else {
             count
         };
-        for _ in 0..count {
+        for _ in 0..self.admit_instances(spec, count) {
             let instance = Instance { slot: slots.next(), ..self.new_instance(now, spec) };
             self.store(now, &Arc::new(instance), out);
         }
@@ -199,6 +199,7 @@ impl Marathon {
     pub(crate) fn expunge(&mut self, now: Now, id: &InstanceId, out: &mut Out) {
         self.mark(id.app());
         let Some(instance) = self.instances.remove(id) else { return };
+        self.footprints.note_shrinking(id.app());
         if let Some(agent) = &instance.ended_on {
             self.vacate(now, &instance, agent);
         }

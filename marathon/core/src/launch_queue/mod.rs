@@ -69,7 +69,7 @@ impl Marathon {
             .instances
             .all_waiting()
             .iter()
-            .map(|(id, waiting)| (id, waiting.values().map(BTreeSet::len).sum()));
+            .map(|(id, waiting)| (id, waiting.values().map(BTreeSet::len).sum::<usize>()));
         let item = |(id, count)| {
             let app = self.root.apps.get(id).or_else(|| self.waiting_specs(id).next())?;
             let (since, stats) = self.queue.stats(id).unwrap_or((now.wall, Arc::default()));
@@ -83,7 +83,12 @@ impl Marathon {
                 stats,
             })
         };
-        waiting.chain(self.vacancies.counts()).filter_map(item).collect()
+        let unstored = self.footprints.waiting.iter().map(|(id, count)| (id, *count));
+        let mut counts = BTreeMap::<&PathId, usize>::new();
+        for (id, count) in waiting.chain(unstored).chain(self.vacancies.counts()) {
+            *counts.entry(id).or_default() += count;
+        }
+        counts.into_iter().filter_map(item).collect()
     }
 
     /// The definitions of an app that want offers. A global app always does: agents may join.

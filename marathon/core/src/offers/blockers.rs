@@ -40,6 +40,8 @@ pub enum Blocker {
     Absent(PathId),
     /// A secret or config is missing, as this says.
     Secret(String),
+    /// Its namespace has no space in the store for another instance.
+    Space,
     /// The runtimes of some agents can't run its tasks.
     Unsupported {
         /// For people.
@@ -86,6 +88,9 @@ impl fmt::Display for Blocker {
                 write!(f, "after failures on {}, the next try there is delayed", named(agent))
             }
             Self::Secret(why) => write!(f, "it waits for a secret: {why}"),
+            Self::Space => f.write_str(
+                "its namespace is at the limit store-bytes: remove or scale down an app, or have the limit raised",
+            ),
             Self::Absent(app) => write!(f, "it must run near {app}, which runs nowhere"),
             Self::Unsupported { why, agents: 1, .. } => write!(f, "1 agent can't run it: {why}"),
             Self::Unsupported { why, agents, .. } => {
@@ -119,6 +124,7 @@ impl Marathon {
             match vacancy.cause {
                 Cause::Full => Some(Blocker::Full(agent)),
                 Cause::Outdated => Some(Blocker::Outdated(agent)),
+                Cause::NoSpace => None,
                 Cause::Awaited => {
                     let end = self.vacancies.0.get(&spec.id)?.delays.end(&agent.id, spec)?;
                     (now.mono < end)
@@ -143,7 +149,10 @@ impl Marathon {
             .map(|(why, agents)| Blocker::Unsupported { why, agents, is_final });
         let secret = self.waiting_specs(&spec.id).find_map(|it| self.missing_secret(it));
         let secret = secret.map(Blocker::Secret).into_iter();
+        let lacks_space =
+            self.footprints.waiting.contains_key(&spec.id) || self.vacancies.lacks_space(&spec.id);
         secret
+            .chain(lacks_space.then_some(Blocker::Space))
             .chain(unsupported)
             .chain(absent)
             .chain(volumes)

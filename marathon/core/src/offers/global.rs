@@ -202,8 +202,12 @@ impl Marathon {
         {
             return Some(Cause::Awaited);
         }
+        // An agent that has lost its instance keeps that one's space in the store.
+        let vacancy = coverage.and_then(|it| it.vacancies.get(&open.offer.agent.id));
+        let has_space = vacancy.is_some_and(|it| it.had_instance);
         let roles = self.config.accepted_roles;
         match resources::take(&open.free, spec, roles, &mut self.generators.ports) {
+            Ok(_) if !has_space && self.take_space(spec, 1) == 0 => Some(Cause::NoSpace),
             Ok(taken) => {
                 let mut instance = self.new_instance(now, spec);
                 if let Some(coverage) = self.vacancies.0.get_mut(&spec.id) {

@@ -48,12 +48,18 @@ pub(super) enum Cause {
     Full,
     /// It has an old instance, and no room for what the new one needs in addition.
     Outdated,
+    /// The app's namespace has no space in the store for another instance.
+    NoSpace,
 }
 
 impl Vacancies {
     /// The number of agents that have lost their instance.
     pub(crate) fn vacated(&self, app: &PathId) -> usize {
         self.of(app).filter(|vacancy| vacancy.had_instance).count()
+    }
+
+    pub(crate) fn lacks_space(&self, app: &PathId) -> bool {
+        self.of(app).any(|vacancy| vacancy.cause == Cause::NoSpace)
     }
 
     pub(crate) fn is_surveying(&self, app: &PathId) -> bool {

@@ -257,7 +257,9 @@ impl Marathon {
                 }
                 Err(Wait::Turn) if room > 0 => {
                     room -= 1;
-                    self.start_successor(now, &instance, target, out);
+                    if self.admit_instances(target, 1) == 1 {
+                        self.start_successor(now, &instance, target, out);
+                    }
                     Wait::Room
                 }
                 Err(wait) => wait,

@@ -98,14 +98,14 @@ pub(super) fn encode(record: &Record) -> Row {
         ),
         // The first release takes this for a root without groups, and so can still take over.
         Record::Undo(undo) => put(
-            format!("root:{}", undo.version),
+            undo_key(undo),
             &RootBody {
                 version: undo.version,
                 groups: BTreeMap::new(),
                 undo: Some(Arc::clone(undo)),
             },
         ),
-        Record::UndoGone(version) => delete(format!("root:{version}")),
+        Record::UndoGone(undo) => delete(undo_key(undo)),
         Record::Release(id, Some(release)) => put(format!("release:{id}"), release),
         Record::Release(id, None) => delete(format!("release:{id}")),
         Record::Current(app, version, revisions, restarts) => {
@@ -132,6 +132,10 @@ pub(super) fn encode(record: &Record) -> Row {
         }
         Record::FailureGone(app) => delete(format!("failure:{app}")),
     }
+}
+
+fn undo_key(undo: &Undo) -> String {
+    format!("root:{}{}", undo.version, undo.namespace.as_ref().map_or("", PathId::as_str))
 }
 
 fn instance_key(instance: &Instance) -> String {

@@ -74,3 +74,17 @@ fn a_stored_app_stays_with_the_value_that_a_rollback_has_returned_to() {
     assert_eq!((world.running("/db").len(), world.objects.claimed()), (2, vec!["db@1".into()]));
     assert_eq!(world.view().root.apps[&id("/db")].used_secrets().len(), 2);
 }
+
+#[test]
+fn the_stored_history_of_a_namespace_is_found_again() {
+    let sample = include_str!("../../../../tests/formats/0.3.0/marathon-history.json");
+    let rows: BTreeMap<String, Value> = serde_json::from_str(sample).unwrap();
+    let mut world = crate::space::shop();
+    world.store.extend(rows.into_iter().map(|(key, value)| (key, value.to_string().into_bytes())));
+    world.restart();
+    world.run_for(Duration::from_secs(1));
+    let (view, shop) = (world.view(), id("/shop"));
+    let versions = view.root_history.versions_of(&view.root, &shop).into_iter();
+    let roots = versions.map(|it| view.root_history.at(&view.root, &shop, it).unwrap());
+    assert_eq!(Vec::from_iter(roots.map(|it| it.groups_within(&shop).count())), [1, 0]);
+}

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use meros_marathon_core::apps::RunSpec;
+use meros_marathon_core::apps::{RunSpec, UnreachableStrategy};
 use meros_marathon_core::input::{Expect, Input, PutApp, RootChange};
+use meros_marathon_core::offers::blockers::Blocker;
 use meros_marathon_core::output::{Answer, ChangeDone, ChangeError};
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::{Key, Object};
 use meros_proto::caller::Caller;
+use meros_service_core::AgentState::Active;
 
 use crate::world::{World, app, changed, id, put};
 
@@ -16,7 +18,11 @@ const LIMIT: usize = 200_000;
 const SIZE: usize = 20_000;
 
 pub(crate) fn shop() -> World {
-    let mut world = World::with(1, 3, |config| config.role = "shop".into());
+    shop_on(3)
+}
+
+fn shop_on(agents: usize) -> World {
+    let mut world = World::with(1, agents, |config| config.role = "shop".into());
     world.master.role = "shop";
     set_limit(&mut world, LIMIT);
     world
@@ -141,32 +147,101 @@ fn at_the_limit_the_instances_of_a_revision_share_its_last_version_and_keep_runn
 }
 
 #[test]
-fn full_namespaces_leave_the_others_their_shares_and_stay_within_their_part_of_the_store() {
-    const WHOLE: usize = 4 << 20;
-    let mut world = World::with(1, 1, |config| config.namespaces_bytes = WHOLE as u64);
-    let names = ["a", "b", "c", "d"];
-    names.iter().for_each(|name| put_namespace(&mut world, name, 64 << 20));
-    let fill = |world: &mut World, name: &str| {
-        (0..).find_map(|nth| {
-            let spec = RunSpec { role: name.into(), ..large(&format!("/{name}/{nth}"), 0) };
-            let why = format!("{:?}", world.put(spec).err()?);
-            assert!(why.contains(&format!("the namespace {name} has room for")), "{why}");
-            Some(nth)
-        })
-    };
-    let mut counts = Vec::new();
-    for name in names {
-        counts.extend(fill(&mut world, name));
-        world.restart();
-        world.run_for(Duration::from_secs(1));
+fn a_namespace_that_comes_after_full_ones_has_its_whole_share() {
+    let mut world = World::new(1, 1);
+    for name in ["a", "b", "c", "d"] {
+        put_namespace(&mut world, name, 8 * 7 * SIZE);
+        let fits = |nth: &usize| {
+            world.put(RunSpec { role: name.into(), ..large(&format!("/{name}/{nth}"), 0) }).is_ok()
+        };
+        assert_eq!((0..20).take_while(fits).count(), 8, "{name}");
     }
-    // A share is an eighth of the whole, and an app takes 6.5 times `SIZE`.
-    assert!(counts[0] > 10 && counts.iter().all(|it| *it >= 3), "{counts:?}");
-    assert!(counts.iter().sum::<usize>() * 6 * SIZE < WHOLE, "{counts:?}");
-    deploy(&mut world, put(RunSpec { role: "*".into(), ..large("/other", 0) }));
+}
 
-    for nth in 0..2 {
-        deploy(&mut world, RootChange::DeleteApp(id(&format!("/a/{nth}"))));
+/// The values of `CHANGE` that an app has in the kept versions of a group, the newest first.
+fn history(world: &mut World, group: &str, app: &str) -> Vec<String> {
+    let (view, group) = (world.view(), id(group));
+    let versions = view.root_history.versions_of(&view.root, &group).into_iter();
+    let roots = versions.map(|it| view.root_history.at(&view.root, &group, it).unwrap());
+    roots.filter_map(|it| Some(it.apps.get(&id(app))?.env["CHANGE"].to_string())).collect()
+}
+
+#[test]
+fn no_change_of_a_namespace_drops_the_history_of_other_groups() {
+    let mut world = shop();
+    put_namespace(&mut world, "blog", LIMIT);
+    let own =
+        |name: &str, role: &str, nth| changed(RunSpec { role: role.into(), ..app(name, 0) }, nth);
+    for nth in 0..3 {
+        deploy(&mut world, put(own("/other/a", "*", nth)));
+        deploy(&mut world, put(own("/blog/a", "blog", nth)));
     }
-    assert!(fill(&mut world, "d") > Some(counts[3]), "it gets what another gives up");
+    // More changes than are kept, some without effect, some in two namespaces, and more bytes than fit.
+    for nth in 0..120 {
+        deploy(&mut world, put(own("/shop/a", "shop", nth / 2)));
+    }
+    assert_eq!(history(&mut world, "/shop", "/shop/a").len(), 50);
+    let both = [own("/shop/a", "shop", 60), own("/blog/a", "blog", 3)];
+    let both = both.map(|it| PutApp { spec: it.into(), expect: Expect::Any });
+    deploy(&mut world, RootChange::PutApps(both.into()));
+    for nth in 61..80 {
+        deploy(&mut world, put(changed(large("/shop/a", 0), nth)));
+    }
+    world.restart();
+    world.run_for(Duration::from_secs(1));
+    assert!((1..10).contains(&history(&mut world, "/shop", "/shop/a").len()));
+    assert_eq!(history(&mut world, "/blog", "/blog/a"), ["3", "2", "1", "0"]);
+    assert_eq!(history(&mut world, "/other", "/other/a"), ["2", "1", "0"]);
+    assert_eq!(history(&mut world, "/", "/other/a"), ["2", "1", "0"]);
+    assert_eq!(history(&mut world, "/", "/blog/a"), ["3"; 4]);
+
+    world.objects.put(Object::held_name(Key::of::<Namespace>("", "blog")));
+    world.run_for(Duration::from_secs(1));
+    assert!(!world.store.keys().any(|it| it.starts_with("root:") && it.ends_with("/blog")));
+}
+
+#[test]
+fn a_global_app_covers_joining_agents_only_as_far_as_its_namespace_has_space() {
+    const SMALL: usize = 25_000;
+    let mut world = shop_on(60);
+    set_limit(&mut world, SMALL);
+    (1..60).for_each(|nth| world.master.set_reachable(nth, false));
+    world.list_agents(&[Active]);
+    deploy(&mut world, put(RunSpec { global: true, role: "shop".into(), ..app("/shop/g", 1) }));
+    world.list_agents(&[Active; 60]);
+    world.run_for(Duration::from_secs(30));
+    let count = world.running("/shop/g").len();
+    assert!((2..25).contains(&count) && stored(&world) <= SMALL, "{count}: {}", stored(&world));
+    assert_eq!(world.blockers("/shop/g"), [Blocker::Space]);
+
+    assert_eq!(world.fail_on("/shop/g", 0), 1);
+    world.run_for(Duration::from_secs(30));
+    assert_eq!(world.counts("/shop/g")[0], 1, "an agent keeps its place");
+    world.restart();
+    world.list_agents(&[Active; 60]);
+    world.run_for(Duration::from_secs(30));
+    assert_eq!(world.running("/shop/g").len(), count);
+
+    set_limit(&mut world, LIMIT);
+    world.run_for(Duration::from_secs(30));
+    assert_eq!((world.running("/shop/g").len(), world.blockers("/shop/g")), (60, vec![]));
+}
+
+#[test]
+fn replacements_of_unreachable_instances_wait_for_space() {
+    let mut world = shop_on(8);
+    let (inactive, expunge) = (Duration::from_secs(1), Duration::from_secs(600));
+    let unreachable = UnreachableStrategy::After { inactive, expunge };
+    deploy(&mut world, put(RunSpec { unreachable, role: "shop".into(), ..app("/shop/a", 1) }));
+    set_limit(&mut world, 100);
+    while let Some(nth) = world.counts("/shop/a").iter().position(|it| *it > 0) {
+        world.master.set_reachable(nth, false);
+        world.run_for(Duration::from_secs(20));
+    }
+    world.restart();
+    world.run_for(Duration::from_secs(20));
+    assert_eq!(world.view().instances_of(&id("/shop/a")).count(), 3, "so many are reserved");
+    assert_eq!(world.blockers("/shop/a"), [Blocker::Space]);
+    world.run_for(expunge);
+    assert_eq!((world.running("/shop/a").len(), world.blockers("/shop/a")), (1, vec![]));
 }

@@ -70,6 +70,7 @@ fn blocker(blocker: &Blocker) -> Value {
             return json!({"reason": "unsupported", "everywhere": is_final, "message": blocker.to_string()});
         }
         Blocker::Secret(_) => return json!({"reason": "secret", "message": blocker.to_string()}),
+        Blocker::Space => return json!({"reason": "space", "message": blocker.to_string()}),
         Blocker::Absent(app) => {
             return json!({"reason": "affinity", "appId": app, "message": blocker.to_string()});
         }

@@ -38,7 +38,7 @@ pub(super) fn summary(cx: &Context, app: &PathId) -> Markup {
             @if let Some(delay) = item.delay.filter(|it| it.until > cx.api.term.now()) {
                 "Next try after the back-off: " (show::time(delay.until)) " "
                 @if cx.may(Action::UpdateRunSpec, app) { (retry) }
-            } @else if !matches!(item.blockers.first(), Some(Blocker::Secret(_))) {
+            } @else if !matches!(item.blockers.first(), Some(Blocker::Secret(_) | Blocker::Space)) {
                 @if item.stats.last_unused.is_empty() { "No agent has been offered. " }
                 @else { "No offer fits. " }
                 (show::list(missing_offers_link(&cx.api.term)))

@@ -12,7 +12,7 @@ pub(crate) fn reason(item: &Value) -> Option<String> {
     let is_delayed =
         item["delay"]["timeLeftSeconds"].as_u64() > Some(0) || item["delay"]["overdue"] == false;
     let rejections = item["processedOffersSummary"]["rejectSummaryLastOffers"].as_array();
-    if items(&item["blockers"]).any(|it| it["reason"] == "secret") {
+    if items(&item["blockers"]).any(|it| it["reason"] == "secret" || it["reason"] == "space") {
         return Some(format!("{count} {instances} to start"));
     }
     let rejections: Vec<String> =

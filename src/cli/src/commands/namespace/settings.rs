@@ -23,7 +23,7 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "AMOUNTS", value_parser = amounts)]
     max_task: Option<Amounts>,
     /// The most apps, instances, jobs, frameworks, tasks, processes, host-ports, secrets, secret-bytes, networks, network-rules, tokens, stores or store-bytes, as in
-    /// apps:20,store-bytes:1g. The others stay
+    /// apps:20,store-bytes:64m. The others stay
     #[arg(long, value_name = "NAME:NUMBER", value_delimiter = ',', value_parser = limit)]
     limit: Vec<(Limit, u64)>,
     /// Its privileges: host-paths, host-network, host-namespaces, devices, capabilities, cached-images, or host for
