@@ -515,7 +515,7 @@ QueueItem:
       items:
         type: object
         properties:
-          reason: {enum: [volume, full, outdated, backoff, affinity, unsupported, secret]}
+          reason: {enum: [volume, full, outdated, backoff, affinity, unsupported, secret, space]}
           everywhere: {type: boolean, description: No agent can run its tasks}
           message: {type: string}
           agentId: {type: string}
