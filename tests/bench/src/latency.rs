@@ -73,6 +73,7 @@ async fn once(flags: &Flags, place: &Place) -> anyhow::Result<Vec<Duration>> {
         arguments: &[],
         labels: 0,
         has_secret: false,
+        network: None,
     };
     let workload = Workload {
         tasks: (flags.warm_up + flags.tasks) as usize,

@@ -120,6 +120,7 @@ pub(crate) fn shape(labels: usize) -> Shape {
         arguments: &["sleep", "1000"],
         labels,
         has_secret: false,
+        network: None,
     }
 }
 

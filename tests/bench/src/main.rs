@@ -16,6 +16,7 @@ mod front;
 mod latency;
 mod launch;
 mod memory;
+mod network;
 mod objects;
 mod placement;
 mod preempt;
@@ -31,6 +32,7 @@ mod binary;
 mod cluster;
 mod machine;
 mod masters;
+mod namespace;
 mod requests;
 mod role;
 mod secured;
@@ -103,6 +105,8 @@ enum Bench {
     Rude(rude::Flags),
     /// DNS and load balancing, compared with unbound and HAProxy; needs root
     Services(services::Flags),
+    /// Networks across hosts, compared with links set up by hand and Swarm's overlay; needs root
+    Network(network::Flags),
 }
 
 impl Bench {
@@ -125,6 +129,7 @@ impl Bench {
             Self::Registry(_) => "registry",
             Self::Rude(_) => "rude",
             Self::Services(_) => "services",
+            Self::Network(_) => "network",
         }
     }
 }
@@ -134,8 +139,10 @@ fn main() -> anyhow::Result<()> {
     // slice ends.
     meros_agent::launcher::take_short_turns();
     let cli = Cli::parse();
-    if matches!(cli.bench, Bench::Services(_)) {
-        services::isolate()?;
+    match cli.bench {
+        Bench::Services(_) => namespace::isolate(&services::set_up())?,
+        Bench::Network(_) => namespace::isolate(&network::set_up())?,
+        _ => {}
     }
     tokio::runtime::Runtime::new()?.block_on(run(cli))
 }
@@ -166,6 +173,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Bench::Failover(flags) => failover::run(&flags, &place, &mut report).await?,
         Bench::Registry(flags) => registry::run(&flags, &place, &mut report).await?,
         Bench::Services(flags) => services::run(&flags, &place, &mut report).await?,
+        Bench::Network(flags) => network::run(&flags, &place, &mut report).await?,
         Bench::Rude(flags) => rude::run(&flags, &place, &mut report).await?,
     }
     report.print(cli.json);

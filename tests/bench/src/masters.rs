@@ -47,8 +47,11 @@ impl Masters {
         let address = free_address()?;
         let work_dir = self.dir.join(format!("master-{}", self.all.len()));
         let (port, work_dir) = (address.port().to_string(), work_dir.display().to_string());
-        let own = ["master", "--ip", "127.0.0.1", "--port", &port, "--work-dir", &work_dir];
-        let arguments = [&own[..], flags].concat();
+        let own = ["master", "--port", &port, "--work-dir", &work_dir];
+        let mut arguments = [&own[..], flags].concat();
+        if !flags.contains(&"--ip") {
+            arguments.extend(["--ip", "127.0.0.1"]);
+        }
         let role = Role::start(&self.binary, &arguments)?;
         let arguments = arguments.into_iter().map(str::to_owned).collect();
         self.all.push(Master { role, address, arguments });

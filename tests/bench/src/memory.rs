@@ -128,6 +128,7 @@ async fn agent(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Res
     let tasks = flags.processes as usize;
     let shape = Shape {
         has_secret: false,
+        network: None,
         cpus: 0.1,
         mem: 32.0,
         program: "/bin/sleep",

@@ -70,6 +70,7 @@ async fn once(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Resu
         arguments: &[],
         labels: 0,
         has_secret: flags.secret,
+        network: None,
     };
     let (at_once, connections) = (flags.at_once as usize, flags.connections as usize);
     let resources = format!("cpus:{};mem:{at_once}", f64::from(flags.at_once) * shape.cpus);

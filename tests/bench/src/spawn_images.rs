@@ -100,6 +100,7 @@ fn workload(tasks: u32, arguments: &'static [&'static str], until: TaskState) ->
         arguments,
         labels: 0,
         has_secret: false,
+        network: None,
     };
     Workload {
         tasks: tasks as usize,

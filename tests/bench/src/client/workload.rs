@@ -32,6 +32,8 @@ pub(crate) struct Shape {
     pub(crate) labels: usize,
     /// A variable has the secret that [`Shape::store_secret`] stores.
     pub(crate) has_secret: bool,
+    /// It runs in a container, without an image, in this network.
+    pub(crate) network: Option<&'static str>,
 }
 
 impl Shape {
@@ -80,9 +82,19 @@ impl Shape {
                 environment: self.has_secret.then(secret_variable),
                 ..v1::CommandInfo::default()
             }),
+            container: self.network.map(container_in).map(Box::new),
             labels: (self.labels > 0).then(|| v1::Labels { labels: labels.collect() }),
             ..v1::TaskInfo::default()
         }
+    }
+}
+
+fn container_in(network: &str) -> v1::ContainerInfo {
+    let network = v1::NetworkInfo { name: Some(network.to_owned()), ..v1::NetworkInfo::default() };
+    v1::ContainerInfo {
+        r#type: Some(v1::container_info::Type::Mesos.into()),
+        network_infos: vec![network],
+        ..v1::ContainerInfo::default()
     }
 }
 
@@ -123,6 +135,7 @@ mod tests {
             arguments: &[],
             labels: 0,
             has_secret: false,
+            network: None,
         };
         for (cpus, mem, fit) in
             [(1.0, 1_000.0, 10), (0.3, 1_000.0, 3), (1.0, 64.0, 2), (0.05, 64.0, 0)]

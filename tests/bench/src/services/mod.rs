@@ -6,11 +6,9 @@ mod changes;
 mod connections;
 mod queries;
 
-use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
 use crate::cluster::Place;
@@ -18,8 +16,6 @@ use crate::deploy::Marathon;
 use crate::report::Report;
 use crate::role::Role;
 
-/// Set once the benchmark is in its namespace.
-const ISOLATED: &str = "MEROS_BENCH_ISOLATED";
 /// The real agent's address. Tasks are on loopback, which so counts as another host.
 const AGENT: &str = "198.51.100.1";
 const RUNS: usize = 3;
@@ -35,18 +31,9 @@ pub(crate) struct Flags {
     subscribers: usize,
 }
 
-/// Replaces the process by one in a new network namespace, unless it is in one.
-pub(crate) fn isolate() -> anyhow::Result<()> {
-    if std::env::var_os(ISOLATED).is_none() {
-        let mut unshare = Command::new("unshare");
-        unshare.arg("--net").arg(std::env::current_exe()?).args(std::env::args_os().skip(1));
-        return Err(unshare.env(ISOLATED, "1").exec()).context("run unshare");
-    }
-    let script = format!(
-        "ip link set lo up; ip address add {AGENT} dev lo; ip route add default dev lo src {AGENT}"
-    );
-    ensure!(Command::new("sh").args(["-ec", &script]).status()?.success(), "set up the network");
-    Ok(())
+/// The script for the benchmark's own namespace.
+pub(crate) fn set_up() -> String {
+    format!("ip address add {AGENT} dev lo; ip route add default dev lo src {AGENT}")
 }
 
 pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Result<()> {
