@@ -64,6 +64,7 @@ pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config
         anonymous_exec: false,
         guard: Default::default(),
         services: without_services(),
+        shared_networks: None,
         networks: meros_agent::networks::Flags {
             cluster_network: false,
             cluster_network_port: 1,
