@@ -60,7 +60,8 @@ pub struct Runtimes {
 pub struct RuntimeNeeds {
     is_docker: bool,
     has_secrets: bool,
-    is_confined: bool,
+    /// Its namespace confines it, and lets it use these networks of hosts.
+    confined_to: Option<BTreeSet<String>>,
     has_namespaces: bool,
     architecture: Option<String>,
     /// Why the built-in runtime can't run it.
@@ -73,8 +74,6 @@ pub struct RuntimeNeeds {
     networks: Vec<String>,
     /// A label says that its network is the cluster's. A Docker daemon would take `default` for its bridge.
     means_cluster_network: bool,
-    /// The networks of hosts that its namespace may use, if that confines it.
-    granted_networks: BTreeSet<String>,
     /// What it has of the things that an operator can forbid to Docker containers.
     privileges: BTreeSet<&'static str>,
     /// Its options that may need root, each with the user that its task names.
@@ -170,16 +169,10 @@ impl RuntimeNeeds {
         Self { has_secrets: true, has_namespaces: self.has_namespaces || is_file, ..self }
     }
 
-    /// The same for a task that its namespace confines, or doesn't.
+    /// The same for a task that its namespace confines, and lets use these networks of hosts. `None`: it doesn't.
     #[must_use]
-    pub fn confined(self, is_confined: bool) -> Self {
-        Self { is_confined, ..self }
-    }
-
-    /// The same for a task whose namespace may use these networks of hosts.
-    #[must_use]
-    pub fn granted(self, networks: Option<&BTreeSet<String>>) -> Self {
-        Self { granted_networks: networks.cloned().unwrap_or_default(), ..self }
+    pub fn confined(self, networks: Option<&BTreeSet<String>>) -> Self {
+        Self { confined_to: networks.cloned(), ..self }
     }
 
     /// Those of two tasks of a group.
@@ -204,7 +197,7 @@ impl RuntimeNeeds {
             );
         }
         if let Some(why) =
-            runtimes.for_namespaces.refusal(self.is_docker).filter(|_| self.is_confined)
+            runtimes.for_namespaces.refusal(self.is_docker).filter(|_| self.confined_to.is_some())
         {
             return Some(why.to_owned());
         }
@@ -292,7 +285,7 @@ impl RuntimeNeeds {
         let mut names = self.networks.iter().filter(|_| !self.means_cluster_network);
         names.find(|it| {
             (runtimes.all_cni_networks.contains(*it) || runtimes.cni_networks.contains(*it))
-                && (!self.is_confined || self.granted_networks.contains(*it))
+                && self.confined_to.as_ref().is_none_or(|granted| granted.contains(*it))
         })
     }
 
@@ -622,7 +615,7 @@ mod tests {
             let named = |it: &str| v1::NetworkInfo { name: Some(it.into()), ..Default::default() };
             info.network_infos = names.split(' ').map(named).collect();
             let needs = RuntimeNeeds::of(Some(&info), &BTreeMap::new());
-            let needs = needs.confined(granted.is_some()).granted(granted);
+            let needs = needs.confined(granted);
             let fits = agents.iter().map(|agent| {
                 let abilities = [meros_namespaces::CONFINES, meros_namespaces::MAPS_ROOT];
                 let entries = Vec::from_iter(agent.split(' ').chain(abilities).map(str::to_owned));

@@ -114,8 +114,7 @@ impl LaunchQueue {
 
     /// What a job's tasks need of an agent's runtimes.
     pub(crate) fn runtime_needs(&self, spec: &JobSpec) -> RuntimeNeeds {
-        let needs = runtime_needs(spec).confined(self.roles.confines(&spec.id));
-        needs.granted(self.roles.granted_networks(&spec.id))
+        runtime_needs(spec).confined(self.roles.granted_networks(&spec.id))
     }
 
     pub(crate) fn subscribed(&mut self, region: Option<String>) {

@@ -64,8 +64,7 @@ impl LaunchQueue {
             Some((version, rules)) if *version == spec.version => Arc::clone(rules),
             _ => {
                 let needs =
-                    crate::tasks::runtime_needs(spec).confined(self.is_confined(&spec.role));
-                let needs = needs.granted(self.confined_roles.get(&spec.role));
+                    crate::tasks::runtime_needs(spec).confined(self.confined_roles.get(&spec.role));
                 Arc::new(Rules::of(&spec.constraints).needing(needs))
             }
         }
