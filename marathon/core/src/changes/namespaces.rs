@@ -84,10 +84,10 @@ impl Marathon {
     /// Tells the launch queue which roles need agents that confine tasks, and has the sizes of namespaces counted.
     pub(crate) fn namespaces_changed(&mut self, changed: &[Key], out: &mut Out) {
         for key in changed.iter().filter(|it| it.kind == Namespace::KIND.name) {
-            let confining = self.objects.table().rules(&key.name).filter(|it| it.confines());
+            let rules = self.objects.table().rules(&key.name);
+            self.footprints.set_namespace(&key.name, rules.is_some());
+            let confining = rules.filter(Rules::confines);
             self.queue.set_confined(&key.name, confining.map(|it| it.spec.networks));
-            let exists = self.objects.table().rules(&key.name).is_some();
-            self.footprints.set_namespace(&key.name, exists);
         }
         if changed.iter().any(|it| it.kind == Namespace::KIND.name) {
             self.drop_histories_of_removed(out);
