@@ -50,9 +50,8 @@ impl Layout {
                 ));
             }
             let routes = host.routes.iter().filter(|it| it.table == MAIN_TABLE && !it.is_default());
-            for Route { to, via, .. } in routes.filter(|it| overlap(it.to, pool)) {
-                // A wide route through a router, such as 10.0.0.0/8, rarely has hosts everywhere.
-                if pool.contains(to) || via.is_none() {
+            for route @ Route { to, .. } in routes.filter(|it| overlap(it.to, pool)) {
+                if takes_from(route, pool) {
                     rest = without(rest, *to);
                     problems.push(format!(
                         "The pool {pool} overlaps this host's route to {to}, so containers with \
@@ -87,6 +86,12 @@ impl Layout {
         self.pools.iter().any(|it| it.contains(&addresses))
             && !self.subnets.iter().any(|it| overlap(*it, addresses))
     }
+}
+
+/// Whether addresses of the pool stay with the route. A wide route through a router, such as 10.0.0.0/8, rarely has
+/// hosts everywhere.
+pub(super) fn takes_from(route: &Route, pool: Ipv4Net) -> bool {
+    pool.contains(&route.to) || (route.via.is_none() && route.to.contains(&pool))
 }
 
 pub(super) fn overlap(one: Ipv4Net, other: Ipv4Net) -> bool {

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
-use super::layout::overlap;
+use super::layout::{overlap, takes_from};
 use super::routing::{self, HOSTS_TABLE, MEMBERS_TABLE};
 use crate::netlink::{Netlink, Route};
 
@@ -47,9 +47,7 @@ impl Survey {
 
     /// What keeps the host from using all of `pool`. A wider route through a router doesn't.
     pub fn conflict(&self, pool: Ipv4Net) -> Option<String> {
-        let is_in_the_way =
-            |it: &&Route| pool.contains(&it.to) || (it.via.is_none() && overlap(it.to, pool));
-        let route = self.routes.iter().find(is_in_the_way);
+        let route = self.routes.iter().find(|it| takes_from(it, pool));
         route.map(|it| format!("{pool} overlaps this host's route to {}", it.to)).or_else(|| {
             let address = self.addresses.iter().find(|it| pool.contains(*it))?;
             Some(format!("{pool} contains {address}, which is this host or its name server"))
