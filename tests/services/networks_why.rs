@@ -65,11 +65,8 @@ async fn faults_of_the_tunnel_are_explained_and_a_host_without_one_gets_no_membe
 
 #[tokio::test]
 async fn an_app_waits_with_the_reason_for_a_pool_an_address_and_its_network() {
-    if !members::has_tools() {
-        return eprintln!("skipped: needs tcpdump, and WireGuard or wireguard-go");
-    }
-    let plan = Plan { agents: 1, agent_flags: "--cluster-network", ..Plan::default() };
-    let Some(lan) = Lan::start(plan).await else { return };
+    let plan = Plan { agents: 1, ..Plan::default() };
+    let Some(lan) = members::start_without_pool(plan).await else { return };
     let (marathon, host) = (&lan.marathon.api, &lan.hosts[0]);
     let waits_for = async |reason: &str| {
         explains(&lan, "/web", (&format!("no new member there: {reason}"), true), || ()).await;
