@@ -8,6 +8,7 @@ use meros_networks::{Group, View, net_of};
 use meros_proto::networks::rule::Effect;
 use meros_proto::networks::{Member, Rule, Selector};
 
+use super::cache::{RECALL, REMEMBER};
 use super::script::{Entry, Item, element, listed};
 use super::skeleton::DESTINATION;
 use crate::order::{PUBLIC, TUNNELLED};
@@ -67,17 +68,13 @@ impl Class {
         let rules = |effect| view.rules().values().filter(move |it| it.effect() == effect);
         let from_here = |effect| rules(effect).filter(|it| self.is_selected(&it.from));
         let to_here = Vec::from_iter(rules(Effect::Allow).filter(|it| self.is_selected(&it.to)));
-        // Common networks come first, since most packets match them.
-        let common = || networks.iter().map(|(group, _)| ((*group).clone(), Ports(None)));
+        let common = Vec::from_iter(networks.iter().map(|(it, _)| ((*it).clone(), Ports(None))));
         let mut chains = Chains::default();
 
         let allowed = from_here(Effect::Allow).flat_map(|rule| groups(rule, &rule.to));
-        let targets = Vec::from_iter(common().chain(BTreeSet::from_iter(allowed)));
-        for (group, ports) in &targets {
-            let set = chains.refer_to(group, None);
-            chains.from += &ports.rules(&format!("ct reply ip saddr @{set}"), "goto allow");
-        }
-        for (group, ports) in targets {
+        let allowed = BTreeSet::from_iter(allowed);
+        chains.from = chains.for_members("ct reply ip saddr", &common, &allowed);
+        for (group, ports) in common.iter().cloned().chain(allowed) {
             let set = chains.refer_to(&group, Some(ports));
             for protocol in ["tcp", "udp"] {
                 chains.from +=
@@ -90,10 +87,7 @@ impl Class {
         };
 
         let allowed = to_here.iter().flat_map(|rule| groups(rule, &rule.from));
-        for (group, ports) in common().chain(BTreeSet::from_iter(allowed)) {
-            let set = chains.refer_to(&group, None);
-            chains.to += &ports.rules(&format!("ct original ip saddr @{set}"), "goto allow");
-        }
+        chains.to = chains.for_members("ct original ip saddr", &common, &allowed.collect());
         chains.to += "jump from_others\n";
         for rule in to_here {
             chains.to += &for_prefixes(rule, &rule.from, "ct original ip saddr", "goto allow");
@@ -127,6 +121,25 @@ impl Class {
 }
 
 impl Chains {
+    /// Allows the members at the connection's other end. Common networks come first, since most packets match them.
+    fn for_members(
+        &mut self,
+        address: &str,
+        common: &[(Group, Ports)],
+        by_rules: &BTreeSet<(Group, Ports)>,
+    ) -> String {
+        let mut allow = |(group, ports): &(Group, Ports), chain: &str| {
+            let set = self.refer_to(group, None);
+            ports.rules(&format!("{address} @{set}"), &format!("goto {chain}"))
+        };
+        let mut rules = String::from_iter(common.iter().map(|it| allow(it, "allow")));
+        if !by_rules.is_empty() {
+            rules += &format!("jump {RECALL}\n");
+            rules.extend(by_rules.iter().map(|it| allow(it, REMEMBER)));
+        }
+        rules
+    }
+
     fn refer_to(&mut self, group: &Group, host_ports: Option<Ports>) -> String {
         let set = Set { group: group.clone(), host_ports };
         let name = set.name();

@@ -5,11 +5,13 @@
 //! the addresses of services, and `barriers` keeps new members from hosts that the leader hasn't confirmed.
 //!
 //! It allows what `meros_networks::policy::judge` allows. Every packet is judged, by its connection's original
-//! source and real destination, so a right that is removed also ends open connections.
+//! source and real destination, so a right that is removed also ends open connections. A `cache` shortens
+//! that for what rules allow.
 
 mod ruleset;
 
 mod barriers;
+mod cache;
 mod class;
 mod script;
 mod services;

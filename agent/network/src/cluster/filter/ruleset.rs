@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use meros_networks::{Change, Group, View};
 use meros_proto::networks::Peer;
 
+use super::cache;
 use super::class::{Chains, Class, Set};
 use super::script::{Entry, Item, commands, element};
 use crate::PortMapping;
@@ -84,7 +85,9 @@ impl Ruleset {
 
     /// The commands for what has changed since the last call. At first that is everything but the skeleton.
     pub(in crate::cluster) fn take_script(&mut self) -> String {
-        commands(&self.ledger.take_differences())
+        let differences = self.ledger.take_differences();
+        let takes_away = differences.iter().any(|it| it.before.is_some() && it.before != it.after);
+        commands(&differences) + &takes_away.then(cache::replace).unwrap_or_default()
     }
 
     /// UDP host ports that lead elsewhere than before, and with each the other host that has it.

@@ -7,6 +7,7 @@
 
 use ipnet::Ipv4Net;
 
+use super::cache;
 use super::script::listed;
 use crate::cluster::layout::Layout;
 use crate::cluster::probes::TRIED_SET;
@@ -46,8 +47,9 @@ impl Skeleton<'_> {
                 map sources {{ type ipv4_addr : verdict; }}
                 map targets {{ type ipv4_addr : verdict; }}
                 {}
-            }}\n",
-            chains.concat()
+            }}\n{}",
+            chains.concat(),
+            cache::create()
         )
     }
 
