@@ -3,10 +3,10 @@
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::cluster::registered;
+use crate::cluster::{AWAY, registered};
 use crate::http::list;
-use crate::lan::{HUB, Plan};
-use crate::members::{self, app, member, run};
+use crate::lan::{HUB, Lan, Plan, shell};
+use crate::members::{self, app, member, put, run};
 use crate::wait::until;
 
 const NETWORKS: [(&str, bool); 2] = [("front", false), ("back", false)];
@@ -64,6 +64,40 @@ async fn traffic_and_isolation_outlast_agents_masters_and_a_flush() {
     late.reaches(&api, 80).await;
     check().await;
     members::stop(lan, &["master", "is no task's"]).await;
+}
+
+#[tokio::test]
+async fn a_host_keeps_the_subnet_that_a_restored_backup_lacks() {
+    if !members::has_tools() {
+        return eprintln!("skipped: needs tcpdump, and WireGuard or wireguard-go");
+    }
+    let plan = Plan { agents: 1, agent_flags: "--cluster-network", ..Plan::default() };
+    let Some(mut lan) = Lan::start(plan).await else { return };
+    let (host, backup) = (lan.hosts[0].clone(), lan.home.join("backup"));
+    // A subnet has one address for a container.
+    put(&lan, "network-pools/main", json!({"cidr": "10.200.0.0/24", "subnetLength": 30})).await;
+    let early = run(&lan, &app("/early", &host, &["default"])).await;
+    lan.cli(&format!("master backup {backup}")).await;
+    let late = run(&lan, &app("/late", &host, &["default"])).await;
+
+    // It would end the task that the backup lacks.
+    lan.marathon.process.signal(Signal::STOP);
+    lan.masters[0].kill().await;
+    let (meros, work_dir) = (env!("CARGO_BIN_EXE_meros"), lan.home.join("master-0"));
+    shell(&format!("rm -r {work_dir}; {meros} master restore {backup} --work-dir {work_dir}"));
+    lan.masters[0].start_again(&lan.home).await;
+    let master = &lan.masters[0].role.api;
+    registered(master, 1).await;
+    until("both members", async || {
+        let shown = master.get("/networks").await;
+        if list(&shown["members"]).len() == 2 { Ok(()) } else { Err(shown) }
+    })
+    .await;
+    early.reaches(&late, 80).await;
+    lan.marathon.process.signal(Signal::CONT);
+    let agent = lan.agents.remove(0).role;
+    // A refusal would be among its warnings.
+    agent.stop_allowing(&[AWAY, &members::WARNINGS].concat()).await;
 }
 
 #[tokio::test]

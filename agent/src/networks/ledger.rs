@@ -192,6 +192,7 @@ impl Ledger {
             (report.reset, report.host) = (true, stream.host.clone());
             let running = self.own.iter().filter(|it| !self.unadmitted.contains_key(it.0));
             report.members = running.map(|it| it.1.member.clone()).collect();
+            report.subnets.clone_from(&self.view.assignment().subnets);
             report.known_hosts = self.view.peers().keys().cloned().collect();
         } else {
             report.members = batch.entry.members.iter().map(|it| it.member.clone()).collect();

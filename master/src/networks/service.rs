@@ -21,7 +21,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::hub::{Networks, State, deposed};
-use super::subnets::is_known;
+use super::subnets::{adopt, is_known};
 use crate::api::authorize::admits_agent;
 
 const REPORT_BYTES_MAX: usize = 16 << 20;
@@ -118,6 +118,7 @@ impl Session {
         let first = first.ok_or_else(|| Status::invalid_argument("there was no first report"))?;
         let host = first.host.clone();
         self.authenticate(connection, &host)?;
+        adopt(&self.networks, &first).await.map_err(|it| Status::unavailable(it.to_string()))?;
         let waker = Arc::clone(&self.waker);
         let joined = self.networks.call(move |state| {
             let stream = state.leader.join(first)?;

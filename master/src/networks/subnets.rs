@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meros_networks::leader::HostId;
+use meros_networks::leader::{Host, HostId};
+use meros_networks::net_of;
 use meros_objects::kinds::network_host::NetworkHost;
 use meros_objects::kinds::network_pool::NetworkPool;
-use meros_objects::subnets::Ledger;
+use meros_objects::subnets::{Ledger, SUBNETS_MAX};
 use meros_objects::{Key, Object, Spec};
 use meros_proto::ids::AgentId;
+use meros_proto::networks::Report;
 use serde_json::json;
 use tokio::time::sleep;
 use tracing::warn;
@@ -63,6 +65,22 @@ pub(super) async fn run(networks: &Networks) {
 /// Whether an agent is admitted or unreachable. The containers of both may be running.
 pub(super) fn is_known(registry: &Registry, id: &str) -> bool {
     AgentId::parse(id).is_ok_and(|id| registry.state().activity(&id).is_some())
+}
+
+/// Stores the subnets of a stream's first report that the host doesn't have, if they are free. Usually there are none.
+pub(super) async fn adopt(networks: &Networks, first: &Report) -> Result<(), ObjectError> {
+    let mut claimed = Vec::from_iter(first.subnets.iter().take(SUBNETS_MAX).filter_map(net_of));
+    let id = first.host.clone();
+    let missing = networks.call(move |state| {
+        let own = state.leader.hosts().get(&*id).map_or(&[][..], Host::subnets);
+        let pools = state.leader.pools();
+        claimed.retain(|it| !own.contains(it) && pools.iter().any(|pool| pool.contains(it)));
+        claimed
+    });
+    match &missing.await?[..] {
+        [] => Ok(()),
+        missing => change(networks, |ledger| ledger.adopt(&first.host, missing)).await,
+    }
 }
 
 async fn release(networks: &Networks) -> Result<(), ObjectError> {

@@ -16,7 +16,7 @@ use crate::kinds::network_pool::NetworkPool;
 use crate::{Key, Object, Spec, Table};
 
 /// The most subnets of a host.
-const SUBNETS_MAX: usize = 256;
+pub const SUBNETS_MAX: usize = 256;
 /// So many released subnets of a pool are remembered.
 const RELEASED_MAX: usize = 256;
 
@@ -93,6 +93,27 @@ impl<'a> Ledger<'a> {
         }
     }
 
+    /// Gives a host those of `claimed` that are free subnets of a pool. A restored backup lacks later assignments.
+    pub fn adopt(&mut self, host: &str, claimed: &[Ipv4Net]) {
+        let (mut subnets, mut assigned) = (self.subnets_of(host), self.take_assigned());
+        let before = subnets.len();
+        for subnet in claimed {
+            let has_it =
+                |it: &&mut Pool| it.net.contains(subnet) && it.subnet_length == subnet.prefix_len();
+            if let Some(pool) = self.pools.iter_mut().find(has_it)
+                && subnets.len() < SUBNETS_MAX
+                && assigned.insert(*subnet)
+            {
+                pool.adopt(*subnet);
+                subnets.push(*subnet);
+            }
+        }
+        self.assigned = Some(assigned);
+        if subnets.len() > before {
+            self.hosts.insert(host.to_owned(), subnets);
+        }
+    }
+
     /// Frees all subnets of a host.
     pub fn release(&mut self, host: &str) {
         for subnet in self.subnets_of(host) {
@@ -124,6 +145,13 @@ impl<'a> Ledger<'a> {
         self.hosts.get(host).cloned().unwrap_or_else(stored)
     }
 
+    fn take_assigned(&mut self) -> BTreeSet<Ipv4Net> {
+        self.assigned.take().unwrap_or_else(|| {
+            let stored = self.table.list(NetworkHost::KIND.name, None).map(|it| &it.key.name);
+            stored.chain(self.hosts.keys()).flat_map(|it| self.subnets_of(it)).collect()
+        })
+    }
+
     fn take(&mut self) -> Option<Ipv4Net> {
         if let Some(pool) = self.pools.iter_mut().find(|it| it.status.unused < it.count()) {
             pool.status.unused += 1;
@@ -131,11 +159,7 @@ impl<'a> Ledger<'a> {
         }
         let is_free = |it: &&mut Pool| it.status.assigned < it.count();
         if let Some(index) = self.pools.iter().position(Pool::has_forgotten_subnet) {
-            if self.assigned.is_none() {
-                let stored = self.table.list(NetworkHost::KIND.name, None).map(|it| &it.key.name);
-                let hosts = stored.chain(self.hosts.keys());
-                self.assigned = Some(hosts.flat_map(|it| self.subnets_of(it)).collect());
-            }
+            self.assigned = Some(self.take_assigned());
             return self.pools[index].take_next(self.assigned.as_ref()?);
         }
         let pool = self.pools.iter_mut().find(is_free)?;
@@ -173,11 +197,23 @@ impl Pool {
         Some(self.take(number))
     }
 
+    fn number_of(&self, subnet: Ipv4Net) -> u32 {
+        (u32::from(subnet.network()) - u32::from(self.net.network())) >> (32 - self.subnet_length)
+    }
+
+    /// The unused ones before it are assigned last, since other hosts may claim them.
+    fn adopt(&mut self, subnet: Ipv4Net) {
+        let number = self.number_of(subnet);
+        self.status.assigned += 1;
+        self.status.unused = self.status.unused.max(number + 1);
+        self.status.released.retain(|it| *it != number);
+    }
+
     fn release(&mut self, subnet: Ipv4Net) {
-        let offset = u32::from(subnet.network()) - u32::from(self.net.network());
+        let number = self.number_of(subnet);
         let Status { assigned, released, .. } = &mut self.status;
         *assigned = assigned.saturating_sub(1);
-        released.push(offset >> (32 - self.subnet_length));
+        released.push(number);
         released.drain(..released.len().saturating_sub(RELEASED_MAX));
     }
 }
@@ -220,6 +256,19 @@ mod tests {
         let all = "10.0.0.192/26 10.9.0.0/26 10.0.0.64/26 10.0.0.128/26 10.0.0.0/26";
         assert_eq!(assign(&mut table, "3", 5).unwrap(), all);
         assert!(assign(&mut table, "4", 1).unwrap_err().contains("no free subnet"));
+    }
+
+    #[test]
+    fn a_host_keeps_the_subnets_that_it_claims_if_they_are_free() {
+        let mut table = Table::default();
+        add_pool(&mut table, "a", "10.0.0.0/24");
+        assign(&mut table, "1", 1).unwrap();
+        let claimed =
+            ["10.0.0.128/26", "10.0.0.0/26", "10.0.0.64/27", "10.9.0.0/26", "10.0.0.128/26"];
+        change(&mut table, |it| it.adopt("2", &claimed.map(|it| it.parse().unwrap())));
+        assert_eq!(assign(&mut table, "2", 1).unwrap(), "10.0.0.128/26");
+        assert_eq!(assign(&mut table, "3", 2).unwrap(), "10.0.0.192/26 10.0.0.64/26");
+        assert!(assign(&mut table, "4", 1).is_err());
     }
 
     #[test]
