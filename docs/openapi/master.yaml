@@ -542,6 +542,7 @@ components:
               ready: {type: boolean}
               suspect: {type: boolean, description: Its agent is silent}
               weight: {type: integer}
+              local: {type: boolean, description: 'Only its own agent leads the published port to it, while it is ready'}
               groups: {type: [array, 'null'], items: {type: string}, description: The groups of a service port; null for other ports}
     Master:
       type: object

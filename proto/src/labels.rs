@@ -45,6 +45,8 @@ labels! {
     PUBLISH = "MEROS_PUBLISH", [App];
     /// Of a port: the same, but only on each agent's 127.0.0.1.
     PUBLISH_LOCAL = "MEROS_PUBLISH_LOCAL", [App];
+    /// Of a port: `ingress`, or `local` if only agents with a ready task open the ports of [`PUBLISH`].
+    PUBLISH_MODE = "MEROS_PUBLISH_MODE", [App];
     /// Of a port: with `true`, only the cluster's hosts reach the port that the task has of its agent.
     PRIVATE = "MEROS_PRIVATE", [App];
     /// Of a port: the port that leads to it from the agents that serve one of its groups.

@@ -37,6 +37,7 @@ mod faults;
 mod firewalls;
 mod forwarding;
 mod hairpins;
+mod local_ports;
 mod names;
 mod networks;
 mod networks_faults;

@@ -61,6 +61,7 @@ fn render(
             let port = &task.ports[index];
             let is_service_port = frontend.host == routes::Host::Agent
                 && !port.published_ports.contains(&frontend.port.into());
+            let is_local = routes::is_published_locally(&frontend, port);
             services.entry(frontend).or_default().push(json!({
                 "task_id": task.id,
                 "name": task.name,
@@ -70,6 +71,7 @@ fn render(
                 "ready": task.readiness() == Readiness::Ready,
                 "suspect": task.suspect,
                 "weight": port.weight,
+                "local": is_local,
                 "groups": is_service_port.then_some(&port.service_port_groups),
             }));
         }

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 pub use meros_proto::labels::{
     DNS_ALIASES as ALIASES, DNS_SEARCH as SEARCH, LB_AFFINITY as AFFINITY,
     LB_PREFER_LOCAL as PREFER_LOCAL, LB_WEIGHT as WEIGHT, PRIVATE, PUBLISH, PUBLISH_LOCAL,
-    REPORTS_READINESS, SERVICE_PORT, SERVICE_PORT_GROUPS,
+    PUBLISH_MODE, REPORTS_READINESS, SERVICE_PORT, SERVICE_PORT_GROUPS,
 };
 use meros_proto::services::{Port, VirtualAddress};
 
@@ -27,6 +27,8 @@ pub fn apply(port: &mut Port, key: &str, value: &str) -> Result<(), String> {
     match (key, value) {
         (PUBLISH, _) => port.published_ports = list(value, port_number)?,
         (PUBLISH_LOCAL, _) => port.loopback_ports = list(value, port_number)?,
+        (PUBLISH_MODE, "ingress" | "local") => port.publish_local = value == "local",
+        (PUBLISH_MODE, _) => return Err("must be ingress or local".to_owned()),
         (SERVICE_PORT, _) => port.service_port = port_number(value)?,
         (SERVICE_PORT_GROUPS, _) => port.service_port_groups = list(value, |it| Ok(it.into()))?,
         (WEIGHT, _) => {
@@ -143,6 +145,7 @@ mod tests {
             (WEIGHT, "1001", "0 to 1000"),
             (AFFINITY, "cookie", "client or none"),
             (PREFER_LOCAL, "yes", "true or false"),
+            (PUBLISH_MODE, "host", "ingress or local"),
             (PRIVATE, "yes", "true or false"),
             (PUBLISH_LOCAL, "0", "is not a port"),
         ] {

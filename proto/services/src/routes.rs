@@ -55,6 +55,13 @@ pub fn of(endpoint: &Endpoint, groups: &[String]) -> Vec<(Frontend, usize)> {
     routes
 }
 
+/// Whether only the task's own host leads this frontend to the port, and only while the port is usable.
+pub fn is_published_locally(frontend: &Frontend, port: &Port) -> bool {
+    port.publish_local
+        && frontend.host == Host::Agent
+        && port.published_ports.contains(&frontend.port.into())
+}
+
 /// Whether a port may get new connections.
 pub fn is_usable(endpoint: &Endpoint, port: &Port) -> bool {
     endpoint.readiness() == Readiness::Ready && port.weight > 0

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::RangeInclusive;
 
-use meros_services::labels::{PRIVATE, PUBLISH, PUBLISH_LOCAL};
+use meros_services::labels::{PRIVATE, PUBLISH, PUBLISH_LOCAL, PUBLISH_MODE};
 use serde_json::{Value, json};
 
 use crate::json::{items, text};
@@ -36,6 +36,8 @@ struct Port {
 enum Mode {
     /// On all agents, balanced over the instances.
     Ingress,
+    /// On the agents that have a ready instance, balanced over their own.
+    Local,
     /// On the agent of each instance.
     Host,
     /// On the 127.0.0.1 of all agents. Without a published port, only for the cluster's own hosts.
@@ -79,8 +81,9 @@ fn long(text: &str) -> Result<Vec<Port>, String> {
             Some(("protocol", value)) => protocol = protocol_of(value)?,
             Some(("mode", "host")) => mode = Some(Mode::Host),
             Some(("mode", "ingress")) => mode = Some(Mode::Ingress),
+            Some(("mode", "local")) => mode = Some(Mode::Local),
             Some(("mode", other)) => {
-                return Err(format!("unknown mode {other:?}: use ingress or host"));
+                return Err(format!("unknown mode {other:?}: use ingress, local or host"));
             }
             _ => {
                 return Err(format!(
@@ -113,6 +116,9 @@ fn pair(
     let hosts = host.map(range).transpose()?;
     if hosts.as_ref().is_some_and(|hosts| hosts.len() != targets.len()) {
         return Err("both ranges must have the same length".to_owned());
+    }
+    if mode == Some(Mode::Local) && hosts.as_ref().is_none_or(|hosts| hosts.contains(&0)) {
+        return Err("mode=local needs a published port".to_owned());
     }
     let mut hosts = hosts.into_iter().flatten();
     let port = |target| Port { target, host: hosts.next().filter(|it| *it != 0), protocol, mode };
@@ -228,9 +234,26 @@ impl Port {
             let label = if is_private { PUBLISH_LOCAL } else { PUBLISH };
             let others = listed(mapping, label).filter(|other| *other != port);
             let all = Vec::from_iter(others.chain([&*port])).join(",");
+            if !is_private {
+                self.set_mode(mapping, all != port)?;
+            }
             mapping["labels"][label] = all.into();
         }
         draft.name(format!("/container/portMappings({index})"), option);
+        Ok(())
+    }
+
+    /// All published ports of a mapping have one mode.
+    fn set_mode(self, mapping: &mut Value, has_others: bool) -> Result<(), String> {
+        let is_local = self.mode == Some(Mode::Local);
+        if has_others && is_local != (mapping["labels"][PUBLISH_MODE] == "local") {
+            return Err(format!("port {} is already published with another mode", self.target));
+        }
+        if is_local {
+            mapping["labels"][PUBLISH_MODE] = "local".into();
+        } else if let Some(Value::Object(labels)) = mapping.get_mut("labels") {
+            labels.remove(PUBLISH_MODE);
+        }
         Ok(())
     }
 
@@ -256,8 +279,13 @@ impl Port {
     /// Asks for a port of the agent, whose network the app uses.
     fn add_definition(self, draft: &mut Draft, option: &str) -> Result<(), Mistake> {
         let Self { target, host, protocol, mode } = self;
-        if let Some(mode @ (Mode::Ingress | Mode::Private)) = mode {
-            let what = if mode == Mode::Ingress { "mode=ingress" } else { "an address" };
+        let needs_network = match mode {
+            Some(Mode::Ingress) => Some("mode=ingress"),
+            Some(Mode::Local) => Some("mode=local"),
+            Some(Mode::Private) => Some("an address"),
+            Some(Mode::Host) | None => None,
+        };
+        if let Some(what) = needs_network {
             return Err(Mistake::new(format!(
                 "{option}: {what} needs a container with a network of its own"
             )));
@@ -386,10 +414,21 @@ mod tests {
     }
 
     #[test]
+    fn the_last_mode_of_a_published_port_counts() {
+        let (local, mut expected) =
+            ("published=81,target=80,mode=local", mapping(80, 0, "tcp", "81"));
+        assert_eq!(bridge(&[local, "81:80"]), Ok(json!([expected])));
+        expected["labels"][PUBLISH_MODE] = "local".into();
+        assert_eq!(bridge(&["81:80", local]), Ok(json!([expected])));
+    }
+
+    #[test]
     fn an_ingress_port_that_agents_would_not_publish_is_refused() {
         for (options, says) in [
             (&["31000:80"][..], "use mode=host"),
             (&["32000:80"], "use mode=host"),
+            (&["target=80,mode=local"], "needs a published port"),
+            (&["80:80", "published=81,target=80,mode=local"], "with another mode"),
             (&["80:80", "80:81"], "--publish 80:81: 80 already leads to port 80"),
         ] {
             let error = bridge(options).expect_err(says);

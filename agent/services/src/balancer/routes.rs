@@ -120,6 +120,12 @@ impl Routes {
 
     fn of(&self, task: &Endpoint) -> Vec<(Frontend, (String, usize))> {
         let mut all = routes::of(task, &self.service_port_groups);
+        // Without a frontend the host refuses connections. With an empty one, the proxy would accept them.
+        all.retain(|(frontend, index)| {
+            let port = &task.ports[*index];
+            !routes::is_published_locally(frontend, port)
+                || routes::is_local(task, self.here) && routes::is_usable(task, port)
+        });
         if routes::is_local(task, self.here) && !task.container_addresses.is_empty() {
             let named = all.iter().filter(|(frontend, _)| matches!(frontend.host, Host::Named(_)));
             all.extend(Vec::from_iter(

@@ -17,7 +17,12 @@ pub(super) fn validate(app: &RunSpec, faults: &mut Faults) {
     let mut check_all = |place: String, all: &BTreeMap<String, String>| {
         for (key, value) in all {
             let result = match &**key {
-                labels::PUBLISH | labels::PUBLISH_LOCAL | labels::PRIVATE if place.is_empty() => {
+                labels::PUBLISH
+                | labels::PUBLISH_LOCAL
+                | labels::PUBLISH_MODE
+                | labels::PRIVATE
+                    if place.is_empty() =>
+                {
                     Err("is a label of a port, not of the app".to_owned())
                 }
                 labels::ALIASES => labels::aliases(value).map(drop),

@@ -81,10 +81,17 @@ impl Services {
     }
 
     pub(crate) fn open_on(&self, service: &Value) -> Option<u64> {
-        Some(
-            self.0["balancing_agents"].as_u64()?.saturating_sub(service["failed_agents"].as_u64()?),
-        )
+        let balancing = self.0["balancing_agents"].as_u64()?;
+        let wanted = limited_to(service).map_or(balancing, |it| balancing.min(it.len() as u64));
+        Some(wanted.saturating_sub(service["failed_agents"].as_u64()?))
     }
+}
+
+/// The ids of the agents that open a port with the mode `local`; `None` if all agents open it.
+pub(crate) fn limited_to(service: &Value) -> Option<BTreeSet<&str>> {
+    let is_local = items(&service["backends"]).map(|it| it["local"] == true).min()?;
+    let usable = items(&service["backends"]).filter(|it| it["ready"] == true && it["weight"] != 0);
+    is_local.then(|| usable.map(|it| text(&it["agent_id"])).collect())
 }
 
 /// Whether tasks of an app or pod are behind a service.

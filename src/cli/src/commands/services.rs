@@ -3,7 +3,7 @@
 use meros_draft::json::{items, text};
 
 use crate::client::api::{Api, TASK_RIGHTS};
-use crate::cluster::services::{Services, address, list, owners, problem};
+use crate::cluster::services::{Services, address, limited_to, list, owners, problem};
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::table::Table;
@@ -35,6 +35,7 @@ pub(crate) async fn run(Order::List(listing): Order) -> Result<(), Failure> {
             false if services.is_open_nowhere(service) => "no agent".to_owned(),
             false => match (services.open_on(service), service["failed_agents"].as_u64()) {
                 (Some(open), Some(failed @ 1..)) => format!("{open} of {} agents", open + failed),
+                _ if limited_to(service).is_some() => "its ready tasks' agents".to_owned(),
                 _ => "all agents".to_owned(),
             },
         };

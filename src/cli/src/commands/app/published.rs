@@ -381,8 +381,10 @@ impl Publication {
     /// Waits until the port answers.
     async fn answering(&self, services: &Services, mut progress: Progress) -> Option<String> {
         let service = self.own_service(services)?;
+        let limit = services::limited_to(service);
         let is_open = |it: &&Value| {
             items(&service["failures"]).all(|failure| failure["agent_id"] != it["agent_id"])
+                && limit.as_ref().is_none_or(|agents| agents.contains(text(&it["agent_id"])))
         };
         let Self { app, port, target, .. } = self;
         if services.balancers().next().is_none() {

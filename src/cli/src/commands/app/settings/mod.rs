@@ -34,8 +34,9 @@ pub(super) struct Settings {
     #[arg(long, value_name = "replicated|global", value_parser = is_global)]
     mode: Option<bool>,
     /// Publish a port of the container on all agents: PUBLISHED:PORT, with /udp or ranges.
-    /// published=PUBLISHED,target=PORT,mode=host publishes it only where an instance runs, and PORT alone
-    /// on any free port there
+    /// published=PUBLISHED,target=PORT,mode=local publishes it only on agents with a ready instance, which
+    /// then sees the client's address. With mode=host each instance takes that port of its agent, and with
+    /// PORT alone any free one
     #[arg(short, long, visible_alias = "publish-add", value_name = "PORT", value_parser = published)]
     publish: Vec<Published>,
     /// Whether the app's name leads to a virtual address, or to the addresses of its instances [default: vip]
