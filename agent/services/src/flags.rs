@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use ipnet::Ipv4Net;
+use meros_services::addresses::DEFAULT_RANGE;
 use meros_services::names;
 
 #[derive(Debug, Clone, clap::Args)]
@@ -65,7 +66,7 @@ pub struct Flags {
     pub private_port_clients: Vec<Ipv4Net>,
 
     /// Unused addresses for the names of VIP labels. The proxy uses 127.128.0.0/9 instead.
-    #[arg(long, env = "MEROS_VIRTUAL_IP_RANGE", value_name = "SUBNET", default_value = "240.0.0.0/5", value_parser = range)]
+    #[arg(long, env = "MEROS_VIRTUAL_IP_RANGE", value_name = "SUBNET", default_value = DEFAULT_RANGE, value_parser = range)]
     pub virtual_ip_range: Ipv4Net,
 }
 

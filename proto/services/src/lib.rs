@@ -3,7 +3,7 @@
 //! The master derives an endpoint from each [`task`] and its [`labels`], and frameworks add its
 //! [`readiness`]. Masters and agents keep endpoints in a [`Table`]. DNS [`records`] with their
 //! [`names`], and [`routes`] for load balancers, are functions of one endpoint. The leader derives from
-//! heartbeats which hosts are silent: [`liveness`].
+//! heartbeats which hosts are silent: [`liveness`]. Hosts derive virtual [`addresses`] from names.
 //!
 //! Pure: it has no socket, file or clock, and knows neither the DNS wire format nor nftables.
 
@@ -16,6 +16,7 @@ pub mod task;
 mod entry;
 mod table;
 
+pub mod addresses;
 pub mod liveness;
 pub mod names;
 pub mod records;

@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ipnet::Ipv4Net;
-use meros_services::names;
+use meros_services::addresses::candidates;
 
 /// The addresses that are taken on this host, by the balancer and by the services in the cluster's networks.
 pub(crate) type Used = Arc<Mutex<BTreeSet<Ipv4Addr>>>;
@@ -43,11 +43,7 @@ impl VirtualAddresses {
         if let Some(address) = self.get(name) {
             return Some((address, false));
         }
-        // Without the range's first and last address.
-        let (first, count) =
-            (self.range.network().to_bits() + 1, self.range.hostmask().to_bits() - 1);
-        let start = (names::digest(name) % u64::from(count)) as u32;
-        let hashed = (0..count).map(|step| Ipv4Addr::from_bits(first + (start + step) % count));
+        let hashed = candidates(name, self.range.network(), self.range.broadcast());
         let preferred = self.preferred.remove(name).filter(|it| self.range.contains(it));
         let address = preferred.into_iter().chain(hashed).find(|it| self.used().insert(*it))?;
         self.by_name.insert(name.to_owned(), address);

@@ -3,6 +3,7 @@
 use meros_networks::Group;
 use meros_networks::policy::UNRESTRICTED;
 use meros_proto::networks::Member;
+use meros_services::addresses::{owner_of, service_id};
 use meros_services::names::{self, below};
 
 /// The network that each namespace has. Unrelated groups of apps share it.
@@ -13,8 +14,8 @@ const DEFAULT_NETWORK: &str = "default";
 pub(super) struct Service {
     pub(super) name: String,
     namespace: String,
-    /// The app's id. Tasks without one are related only in the same networks.
     owner: String,
+    id: u64,
 }
 
 /// What a name is to a member.
@@ -35,17 +36,17 @@ pub(super) type Key = (Group, Kind, String);
 
 impl Service {
     pub(super) fn of(member: &Member) -> Self {
-        let owner = Some(member.app.clone()).filter(|it| !it.is_empty());
         Self {
             name: member.names.first().cloned().unwrap_or_default(),
             namespace: member.namespace.clone(),
-            owner: owner.unwrap_or_else(|| member.networks.join(",")),
+            owner: owner_of(member),
+            id: service_id(member),
         }
     }
 
-    /// The same in all releases, because its address follows from it.
+    /// Its address follows from it.
     pub(super) fn id(&self) -> u64 {
-        names::digest(&format!("{} {} {}", self.name, self.namespace, self.owner))
+        self.id
     }
 
     pub(super) fn is_app(&self) -> bool {
