@@ -11,6 +11,7 @@ use crate::http::{list, text};
 use crate::lan::{HUB, Host, Lan, Plan};
 use crate::marathon::{deploy, deployed, running};
 use crate::upstream;
+use crate::wait::until;
 
 fn hosts_of(tasks: &[Value]) -> Vec<String> {
     tasks.iter().map(|task| text(&task["host"]).to_owned()).collect()
@@ -45,6 +46,22 @@ async fn every_agent_answers_for_tasks_of_all_hosts_and_follows_their_changes() 
     }
 
     let host = &lan.hosts[0];
+    for (name, code) in [
+        ("meros.internal.", ResponseCode::NoError),
+        ("marathon.meros.internal.", ResponseCode::NoError),
+        ("shop.marathon.meros.internal.", ResponseCode::NoError),
+        ("_tcp.marathon.mesos.", ResponseCode::NoError),
+        ("marathon.slave.mesos.", ResponseCode::NoError),
+        ("blog.marathon.meros.internal.", ResponseCode::NXDomain),
+    ] {
+        until(&format!("{code} for {name}"), async || {
+            match host.run(|| resolve(DNS, name, RecordType::A)) {
+                Ok(answer) if answer == (code, Vec::new()) => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await;
+    }
     let services = http_get(host, "/v1/services/_http._db.shop._tcp.marathon.mesos");
     let mut targets = Vec::new();
     for task in &tasks {

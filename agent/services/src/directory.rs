@@ -242,6 +242,7 @@ impl State {
                         let addresses = member.clone().unwrap_or_else(plain);
                         instances.push((addresses, routes::is_suspect(&endpoint, here)));
                     }
+                    Data::Parent => answer.has_children = true,
                     Data::Virtual(_) | Data::Instance => {}
                 }
             }

@@ -296,7 +296,7 @@ fn no_dns_name_of_a_confined_task_is_outside_its_namespace() {
         assert_eq!(endpoint.discovery_name(), expected);
         let records = meros_services::records::of(&endpoint);
         assert!(records.iter().any(|it| it.name == format!("{expected}marathon.mesos.")));
-        for name in records.iter().map(|it| &it.name) {
+        for name in records.iter().map(|it| format!(".{}", it.name)) {
             // The name of one task has its hash after the namespace.
             assert!(name.contains(".shop.marathon.") || name.contains(".shop-"), "{name}");
         }

@@ -63,6 +63,15 @@ pub fn is_valid(name: &str) -> bool {
     name.len() < NAME_MAX && name.split('.').all(is_label)
 }
 
+/// Whether a full name has others below it by its form alone: a zone, a framework in the zone of services or
+/// of agents, or the protocol of SRV records.
+pub fn is_structural(name: &str) -> bool {
+    let (first, rest) = name.split_once('.').unwrap_or_default();
+    [MESOS_ZONE, DCOS_ZONE, SERVICE_ZONE].contains(&name)
+        || [SERVICE_ZONE, "slave.mesos."].contains(&rest)
+        || ["_tcp", "_udp"].contains(&first) && below(rest, MESOS_ZONE).is_some()
+}
+
 /// The name of one task, as in `web-xk3f9-s1`. A long name is cut so that the label stays valid.
 pub(crate) fn canonical(name: &str, task: &str, agent: &str) -> String {
     const Z_BASE_32: &[u8; 32] = b"ybndrfg8ejkmcpqxot1uwisza345h769";

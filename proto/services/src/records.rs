@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use meros_proto::services::Endpoint;
 use meros_proto::services::endpoint::Kind;
 
-use crate::names::{self, DCOS_ZONE, MESOS_ZONE};
+use crate::names::{self, DCOS_ZONE, MESOS_ZONE, SERVICE_ZONE};
 
 /// The name of the leading master's endpoint.
 pub const LEADER: &str = "leader";
@@ -28,6 +28,8 @@ pub enum Data {
     Virtual(String),
     /// The task's address as the asking host reaches it, if the task is ready.
     Instance,
+    /// The name has others below it, so it exists without records of its own (RFC 8020).
+    Parent,
 }
 
 pub fn of(endpoint: &Endpoint) -> Vec<Record> {
@@ -178,6 +180,7 @@ impl Records {
         });
         for name in aliases.chain([own.clone()]) {
             self.add(format!("tasks.{name}"), Data::Instance);
+            self.add_parents(&name);
             self.add(name, Data::Instance);
         }
         let hosts = task.ports.iter().flat_map(|port| &port.virtual_addresses).map(|it| &it.host);
@@ -187,8 +190,16 @@ impl Records {
                 if exact_name(task).is_some() { names::of_path(host) } else { names::labels(host) };
             let of_dcos = format!("{name}.{framework}.l4lb.{DCOS_ZONE}");
             self.add(of_dcos, Data::Virtual(service.clone()));
+            self.add_parents(&service);
             self.add(service.clone(), Data::Virtual(service));
         }
+    }
+
+    /// The groups of a service. Those of [`names::is_structural`] would select all tasks of a framework.
+    fn add_parents(&mut self, service: &str) {
+        let parents = service.match_indices('.').map(|(dot, _)| &service[dot + 1..]);
+        let is_group = |it: &&str| it.ends_with(SERVICE_ZONE) && !names::is_structural(it);
+        parents.take_while(is_group).for_each(|it| self.add(it.to_owned(), Data::Parent));
     }
 
     fn addresses(&mut self, name: &str, addresses: &[String]) {

@@ -9,7 +9,7 @@ use hickory_proto::rr::rdata::{NS, PTR, SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinEncodable, BinEncoder};
 use meros_proto::services::Endpoint;
-use meros_services::names::{DCOS_ZONE, MESOS_ZONE, SERVICE_ZONE, below};
+use meros_services::names::{DCOS_ZONE, MESOS_ZONE, SERVICE_ZONE, below, is_structural};
 
 use super::forwarder::Transport;
 use crate::directory::{Answer, Directory};
@@ -43,6 +43,10 @@ pub(super) fn parse(bytes: &[u8], is_allowed: bool) -> Result<Message, Option<Ve
     };
     match (is_allowed, op_code) {
         (false, _) => Err(Some(error(&query, ResponseCode::Refused))),
+        // RFC 6891, section 6.1.3.
+        _ if query.edns.as_ref().is_some_and(|it| it.version() > 0) => {
+            Err(Some(error(&query, ResponseCode::BADVERS)))
+        }
         (true, OpCode::Query) => Ok(query),
         (true, _) => Err(Some(error(&query, ResponseCode::NotImp))),
     }
@@ -167,7 +171,11 @@ impl Zones {
 
         let is_missing = response.answers.is_empty()
             && ![RecordType::SRV, RecordType::SOA, RecordType::NS].contains(&kind);
-        if is_missing && answer.is_empty() {
+        let asked = if is_missing { name_of(query) } else { String::new() };
+        if is_missing
+            && answer.is_empty()
+            && !self.own_name(&asked).is_some_and(|it| is_structural(&it))
+        {
             response.metadata.response_code = ResponseCode::NXDomain;
         }
         let server = self.wire_name(NAME_SERVER).unwrap_or_default();
@@ -182,7 +190,10 @@ impl Zones {
                 86_400,
                 self.ttl,
             );
-            response.add_authority(record(name, RData::SOA(soa)));
+            // That of a negative answer belongs to the zone (RFC 2308, section 3).
+            let zones = [DCOS_ZONE, SERVICE_ZONE, self.domain.as_str()];
+            let zone = zones.into_iter().find(|it| below(&asked, it).is_some()).and_then(labelled);
+            response.add_authority(record(zone.as_ref().unwrap_or(name), RData::SOA(soa)));
         }
         if is_asked(RecordType::NS) {
             response.add_authority(record(name, RData::NS(NS(server))));
@@ -299,6 +310,17 @@ mod tests {
             assert!(got.additionals.iter().all(|it| it.name.to_ascii().ends_with(".fw.lab.")));
         }
         assert_eq!(["web.fw.mesos.", "mylab."].map(|name| zones.own_name(name)), [None, None]);
+    }
+
+    #[test]
+    fn a_negative_answer_names_its_zone_and_a_later_edns_is_refused() {
+        let (zones, mut query) = (zones(1), query("db.fw.lab.", RecordType::A));
+        let response = Message::from_vec(&ask(&zones, &query, 0, Transport::Udp)).unwrap();
+        assert_eq!(response.authorities[0].name.to_ascii(), "lab.");
+        query.edns.insert(Edns::new()).set_version(1);
+        let refusal = parse(&query.to_vec().unwrap(), true).unwrap_err().unwrap();
+        let code = Message::from_vec(&refusal).unwrap().metadata.response_code;
+        assert_eq!(u16::from(code), u16::from(ResponseCode::BADVERS));
     }
 
     #[test]
