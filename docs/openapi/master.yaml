@@ -259,9 +259,10 @@ paths:
       operationId: explainConnection
       summary: Whether a connection is allowed, with a verdict for each set of networks that the instances have
       parameters:
-      - {name: from, in: query, required: true, schema: {type: string}, description: 'The id of an app, job or task, or an address'}
-      - {name: to, in: query, required: true, schema: {type: string}}
+      - {name: from, in: query, required: true, schema: {type: string}, description: 'The id or unique name of an app, job or task, or an address'}
+      - {name: to, in: query, required: true, schema: {type: string}, description: 'The same, also the address of a host or a service'}
       - {name: port, in: query, required: true, schema: {type: string}, description: As in 80 or 53/udp}
+      - {name: virtualIpRange, in: query, schema: {type: string, default: 240.0.0.0/5}, description: That of the agents}
       responses:
         '200':
           description: OK
@@ -274,7 +275,7 @@ paths:
                   allowed: {type: boolean}
                   verdicts:
                     type: array
-                    items: {type: object, properties: {from: {type: object, additionalProperties: true}, to: {type: object, additionalProperties: true}, allowed: {type: boolean}, reason: {type: string}}}
+                    items: {type: object, properties: {from: {type: object, additionalProperties: true}, to: {type: object, additionalProperties: true}, via: {type: object, properties: {kind: {enum: [host port, published port, virtual address, service address]}, address: {type: string}, targetPort: {type: integer}}}, allowed: {type: boolean}, reason: {type: string}}}
                   problems:
                     type: array
                     items: {type: object, properties: {agent: {type: string}, address: {type: [string, 'null']}, problem: {type: string}}}

@@ -65,6 +65,13 @@ async fn only_a_host_with_a_ready_instance_answers_and_it_keeps_the_clients_addr
     members::member(&lan, "/shop/web").await;
     gets(with, (without.address, 8_001).into(), &with.address.to_string()).await;
     refuses(with, 8_001).await;
+    let task = lan.cli(&format!("compose -f {file} ps")).await;
+    let task = task.split(' ').find(|it| it.starts_with("shop_web.")).expect(&task);
+    let why = lan.cli(&format!("network why {task} {} 8001", without.address)).await;
+    assert!(
+        why.contains("may connect to /shop/web") && why.contains("on 80 by the published port"),
+        "{why}"
+    );
     let listed = lan.cli("service list").await;
     assert!(listed.contains("*:8001/tcp its ready tasks' agents 1/1"), "{listed}");
     members::stop(lan, &[]).await;

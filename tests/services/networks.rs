@@ -68,6 +68,15 @@ async fn only_members_of_a_common_network_or_a_rule_reach_each_other() {
         for way in [target.at(80), host_port, virtual_address] {
             assert!(!web.connects(way), "{} at {way}", target.app);
         }
+        for (from, way, may, kind) in [
+            ("/web", host_port, "may not", "host port"),
+            ("/api", virtual_address, "may", "virtual address"),
+        ] {
+            let why = lan.cli(&format!("network why {from} {} {}", way.ip(), way.port())).await;
+            let parts =
+                [format!("{may} connect to {}", target.app), format!("on 80 by the {kind} {way}")];
+            assert!(parts.iter().all(|it| why.contains(it)), "{why}");
+        }
     }
 
     let outside = TcpListener::bind((HUB, 0)).unwrap();

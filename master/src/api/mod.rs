@@ -38,6 +38,7 @@ mod teardown;
 mod weights;
 mod why;
 mod why_demand;
+mod why_destination;
 mod why_network;
 
 pub(crate) mod legacy;

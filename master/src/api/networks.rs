@@ -33,7 +33,7 @@ pub(crate) async fn answer(api: &Api, path: &str, request: Request) -> Result<Re
     picture.hide_from(api, &request.caller);
     let is_encrypted = api.objects().read(|it| it.table.encrypts_networks());
     let text = match is_why {
-        true => why_network::answer(api, picture, &request.query).await?.to_string(),
+        true => why_network::answer(api, picture, &request).await?.to_string(),
         false => {
             let on_agents = match request.query.filled("onAgents") {
                 Some(name) => Some(is_on_agents(api, name).await?),

@@ -1,6 +1,7 @@
 //! `meros network why`.
 
 use meros_draft::json::{items, text};
+use meros_services::addresses::DEFAULT_RANGE;
 use serde_json::Value;
 
 use crate::client::api::Api;
@@ -11,19 +12,25 @@ use crate::output::terminal::escape;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
-    /// The id of the app, job or task that connects, or its address
+    /// The app, job, task or Compose service that connects, or its address
     from: String,
-    /// What it connects to
+    /// What it connects to: the same, or the address of a host or a service
     to: String,
     /// As in 80 or 53/udp
     port: String,
+    /// That of the agents, from which the addresses of services follow
+    #[arg(long, value_name = "SUBNET", default_value = DEFAULT_RANGE)]
+    virtual_ip_range: String,
     #[command(flatten)]
     listing: Listing,
 }
 
-pub(super) async fn run(Flags { from, to, port, listing }: Flags) -> Result<(), Failure> {
-    let [from, to, port_query] = [&from, &to, &port].map(|it| encoded(it));
-    let path = format!("/networks/why?from={from}&to={to}&port={port_query}");
+pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
+    let Flags { from, to, port, virtual_ip_range, listing } = flags;
+    let [from, to, port_query, range] =
+        [&from, &to, &port, &virtual_ip_range].map(|it| encoded(it));
+    let path =
+        format!("/networks/why?from={from}&to={to}&port={port_query}&virtualIpRange={range}");
     let answer: Value = Api::master(&listing.cluster.master).get(&path).await?;
     if listing.format.is_data() {
         listing.format.print(&answer);
@@ -33,7 +40,14 @@ pub(super) async fn run(Flags { from, to, port, listing }: Flags) -> Result<(), 
         let may = if verdict["allowed"] == true { "may" } else { "may not" };
         let (from, to, reason) =
             (party(&verdict["from"]), party(&verdict["to"]), &verdict["reason"]);
-        outln!("{}", escape(&format!("{from} {may} connect to {to} on {port}: {}", text(reason))));
+        let way = match &verdict["via"] {
+            Value::Null => port.clone(),
+            via => {
+                let (kind, address) = (text(&via["kind"]), text(&via["address"]));
+                format!("{} by the {kind} {address}:{port}", via["targetPort"])
+            }
+        };
+        outln!("{}", escape(&format!("{from} {may} connect to {to} on {way}: {}", text(reason))));
     }
     for it in items(&answer["problems"]) {
         outln!("{}", escape(&format!("agent {}: {}", text(&it["agent"]), text(&it["problem"]))));
