@@ -129,8 +129,13 @@ struct AgentLine {
 fn main() -> ExitCode {
     // The launcher is a process of its own, small and without a runtime: it must not get further.
     let mut arguments = std::env::args_os().skip(1);
-    if arguments.next().is_some_and(|verb| verb == "launcher") {
+    let verb = arguments.next().unwrap_or_default();
+    if verb == "launcher" {
         return meros_agent::launcher::main(arguments);
+    }
+    if verb == meros_agent::networks::FALLBACK_VERB {
+        let outcome = meros_agent::networks::run_dns_fallback(arguments);
+        return outcome.map_or_else(|it| fail(EXIT_FAILED, it.to_string()), |()| ExitCode::SUCCESS);
     }
     if let Err(why) = setup::enter_if_supervised() {
         return fail(EXIT_NOT_STARTED, why);

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::http::{list, text};
 use crate::lan::{Host, Lan, Plan, shell};
 use crate::leaks::assert_no_network;
+use crate::leftovers::processes_of;
 use crate::marathon::deploy;
 use crate::wait::until;
 
@@ -171,6 +172,8 @@ pub(crate) async fn stop(lan: Lan, allowed: &[&str]) {
         hosts.iter().for_each(assert_no_network);
         let keys = format!("ls -d {}/*-agent/network 2>/dev/null || true", work_dirs.display());
         assert_eq!(shell(&keys), "");
+        let processes = Vec::from_iter(processes_of(&work_dirs).iter().map(ToString::to_string));
+        assert!(!processes.concat().contains(" dns-fallback "), "{processes:?}");
     })
     .await;
 }

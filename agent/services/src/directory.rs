@@ -177,6 +177,11 @@ impl Directory {
         *since = (!is_connected).then(|| since.unwrap_or_else(Instant::now));
     }
 
+    /// No master will answer, so lookups don't wait for one.
+    pub(crate) fn set_offline(&self) {
+        self.lock().disconnected_since = Instant::now().checked_sub(2 * OUTAGE);
+    }
+
     /// The `count` watched names that were looked up last.
     pub(crate) fn recent_names(&self, count: usize) -> Vec<String> {
         let state = self.lock();

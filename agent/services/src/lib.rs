@@ -24,7 +24,7 @@ mod members;
 
 mod private_ports;
 
-pub use dns::{Resolver, respond_from_sample};
+pub use dns::{FALLBACK_VERB, FallbackSettings, Resolver, respond_from_sample, run_fallback};
 pub use flags::Flags;
 pub use members::MemberNames;
 pub use private_ports::PrivatePorts;

@@ -20,7 +20,7 @@ use crate::balancer::Balancer;
 use crate::balancer::probes::{self, Backends};
 use crate::checkpoint::Checkpoint;
 use crate::directory::Directory;
-use crate::dns::{self, Resolver};
+use crate::dns::{self, FallbackSettings, Resolver};
 use crate::flags::{Flags, LoadBalancer};
 use crate::heartbeat::Heartbeats;
 use crate::subscription::{self, Masters};
@@ -37,7 +37,10 @@ pub struct AgentContext {
     pub publish_address: Ipv4Addr,
     /// Ports that tasks may be given, and that are therefore left alone.
     pub offered_ports: Ranges,
+    pub work_dir: PathBuf,
     pub checkpoint: PathBuf,
+    /// For an agent that publishes [`MemberNames`](crate::MemberNames).
+    pub fallback: Option<FallbackSettings>,
     /// As `host:port`.
     pub masters: watch::Receiver<Vec<String>>,
     /// The leader that the agent has lost last.
@@ -112,9 +115,10 @@ pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
         guards.extend(balancer.and_then(|it| it.guard_rules(move || lost.notify_one())));
         applier.restore();
         applier.report();
-        (applier, flags, agent, guards)
+        let has_fallback = agent.resolver.fallback().open(&flags, &agent);
+        (applier, flags, agent, guards, has_fallback)
     };
-    let (applier, flags, agent, guards) = spawn_blocking(restore).await.ok()?;
+    let (applier, flags, agent, guards, has_fallback) = spawn_blocking(restore).await.ok()?;
 
     let stopping = CancellationToken::new();
     let masters = Masters {
@@ -146,6 +150,10 @@ pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
     if !flags.no_dns {
         dns::start(flags, &agent, directory, masters, stopping.clone()).await;
     }
+    if !has_fallback {
+        let fallback = agent.resolver.fallback().clone();
+        spawn_blocking(move || fallback.take_over()).await.ok()?;
+    }
     let applying = tokio::spawn(apply_all(applier, received, probed));
     Some(Services { stopping, applying, resolver: agent.resolver, heartbeats, guards })
 }
@@ -166,8 +174,12 @@ impl Services {
             let _ = spawn_blocking(move || applier.finish(is_leaving)).await;
         }
         if is_leaving {
-            let private_ports = self.resolver.private_ports().clone();
-            let _ = spawn_blocking(move || private_ports.close()).await;
+            let resolver = self.resolver.clone();
+            let close = move || {
+                resolver.fallback().end();
+                resolver.private_ports().close();
+            };
+            let _ = spawn_blocking(close).await;
         }
     }
 }

@@ -32,7 +32,7 @@ use crate::containerizer::{Privileges, lock};
 /// Longer than an election, and the agents' return to the new leader.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(30);
 const EVENTS_MAX: usize = 256;
-const JOURNAL: &str = "journal";
+pub(crate) const JOURNAL: &str = "journal";
 /// Where agents that share the network have their host ports. DNS and virtual addresses are further up.
 const SHARING_AGENTS: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 25);
 

@@ -3,6 +3,7 @@
 //! Start at [`Networks`], which both runtimes ask to admit an [`Applicant`]. The `ledger` decides, the `applier` takes
 //! each batch of its decisions to the `journal`, the leader's `stream` and the kernel. `daemon` adapts that to Docker.
 //! While there is an `obstacle`, frameworks start members on other agents.
+//! The DNS `fallback` reads the journal when the agent has ended.
 //!
 //! Invariant: a container gets its link only after the leader has acknowledged it, and after all that the leader
 //! sent before is in the journal and in the kernel. A restarted agent therefore never knows less than a running
@@ -21,13 +22,16 @@ mod obstacle;
 mod stream;
 
 mod daemon;
+mod fallback;
 
 pub use applicant::Applicant;
 pub(crate) use applicant::Wish;
 pub use claim::HostReport;
 pub(crate) use daemon::DaemonNetworks;
+pub use fallback::run_dns_fallback;
 pub use flags::Flags;
 pub use handle::Networks;
-pub(crate) use handle::{Attachment, Opened};
+pub(crate) use handle::{Attachment, JOURNAL, Opened};
+pub use meros_agent_services::FALLBACK_VERB;
 pub use shared::SharedNetworks;
 pub(crate) use stream::Leader;

@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use meros_agent_services::MemberNames;
+use meros_agent_services::{FallbackSettings, MemberNames};
 
 use super::publish_address;
-use crate::config::Config;
+use crate::config::{Config, OnShutdown, Recover};
 use crate::error::RunError;
 use crate::host::Host;
-use crate::networks::{DaemonNetworks, Opened, SharedNetworks};
+use crate::networks::{DaemonNetworks, JOURNAL, Opened, SharedNetworks};
 use crate::work_dir::{GATE, NETWORK};
 
 /// What the agent has to run, and the way to it. One that uses another agent's part has only the way.
@@ -30,4 +30,15 @@ pub(super) fn open(
     }
     let for_daemon = networks.map(|it| DaemonNetworks::new(it, host.work_dir.join(GATE)));
     Ok((opened, for_daemon.transpose().map_err(RunError::Networks)?.map(Arc::new)))
+}
+
+/// For an agent with a part in the networks. `None` if its containers end with it.
+pub(super) fn dns_fallback(config: &Config, host: &Host) -> Option<FallbackSettings> {
+    let keeps_tasks =
+        config.on_shutdown == OnShutdown::Keep && config.recover == Recover::Reconnect;
+    keeps_tasks.then(|| FallbackSettings {
+        program: config.launcher.exe.clone(),
+        journal: host.work_dir.join(NETWORK).join(JOURNAL),
+        lifetime: config.recovery_timeout,
+    })
 }

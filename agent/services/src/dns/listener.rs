@@ -1,8 +1,8 @@
 //! DNS over UDP and TCP on one address.
 
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
-use std::os::fd::AsRawFd;
+use std::io::{PipeReader, PipeWriter};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use std::{io, thread};
 
 use hickory_proto::op::{Message, ResponseCode};
 use ipnet::Ipv4Net;
-use nix::sys::socket::{MsgFlags, Shutdown, SockaddrIn, recvfrom, sendto, shutdown};
+use rustix::event::{PollFd, PollFlags, poll};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -47,14 +47,27 @@ enum Asker {
     Member(Ipv4Addr),
 }
 
-/// A blocking socket with a thread of its own. In the runtime, each datagram would also wake an idle worker.
+/// Those of one address. Another process may have copies, so they are never shut down.
+pub(super) struct Sockets {
+    /// Our address, with the subnet of its clients.
+    pub(super) own: Ipv4Net,
+    pub(super) udp: UdpSocket,
+    pub(super) tcp: std::net::TcpListener,
+}
+
+/// A socket with a thread of its own. In the runtime, each datagram would also wake an idle worker.
 struct Datagrams {
     socket: UdpSocket,
     is_closed: AtomicBool,
+    /// Ends with the closer.
+    wakeup: PipeReader,
 }
 
 /// Ends the thread when it is dropped.
-struct Closer(Arc<Datagrams>);
+struct Closer {
+    datagrams: Arc<Datagrams>,
+    _wakeup: PipeWriter,
+}
 
 /// The encoded responses to repeated queries, by the bytes after the query's id.
 #[derive(Default)]
@@ -149,19 +162,26 @@ impl Server {
     }
 }
 
-/// Binds our address in a subnet. The future serves the subnet's clients, and refuses all others.
-pub(super) fn bind(
+impl Sockets {
+    pub(super) fn bind(own: Ipv4Net, port: u16) -> io::Result<Self> {
+        let udp = UdpSocket::bind((own.addr(), port))?;
+        Ok(Self { own, udp, tcp: std::net::TcpListener::bind((own.addr(), port))? })
+    }
+
+    pub(super) fn try_clone(&self) -> io::Result<Self> {
+        Ok(Self { own: self.own, udp: self.udp.try_clone()?, tcp: self.tcp.try_clone()? })
+    }
+}
+
+/// The future serves the clients of the sockets' subnet, and refuses all others.
+pub(super) fn serve(
     server: Arc<Server>,
-    own: Ipv4Net,
-    port: u16,
+    Sockets { own, udp, tcp }: Sockets,
 ) -> io::Result<impl Future<Output = ()> + use<>> {
-    let socket = UdpSocket::bind((own.addr(), port))?;
-    let tcp = std::net::TcpListener::bind((own.addr(), port))?;
     tcp.set_nonblocking(true)?;
     let tcp = TcpListener::from_std(tcp)?;
-    let udp = Arc::new(Datagrams { socket, is_closed: AtomicBool::new(false) });
-    let (closer, udp_server, runtime) =
-        (Closer(Arc::clone(&udp)), Arc::clone(&server), Handle::current());
+    let (udp, closer) = Datagrams::open(udp)?;
+    let (udp_server, runtime) = (Arc::clone(&server), Handle::current());
     thread::Builder::new().name("dns".to_owned()).spawn(move || {
         let _context = runtime.enter();
         serve_udp(&udp_server, &udp, own);
@@ -179,7 +199,7 @@ fn serve_udp(server: &Arc<Server>, udp: &Arc<Datagrams>, own: Ipv4Net) {
     while let Some((length, client)) = udp.receive(&mut buffer) {
         let bytes = &buffer[..length];
         let send = |response: &[u8]| udp.send(response, client);
-        let asker = server.asker(&mut clients, client.ip().into());
+        let asker = server.asker(&mut clients, client.ip());
         cache.expire(server.zones.generation());
         if asker == Asker::Local
             && let Some(response) = cache.get(bytes)
@@ -250,28 +270,38 @@ async fn converse(server: Arc<Server>, mut stream: TcpStream, asker: Asker) -> i
 }
 
 impl Datagrams {
+    fn open(socket: UdpSocket) -> io::Result<(Arc<Self>, Closer)> {
+        socket.set_nonblocking(true)?;
+        let (wakeup, writer) = io::pipe()?;
+        let datagrams = Arc::new(Self { socket, is_closed: AtomicBool::new(false), wakeup });
+        Ok((Arc::clone(&datagrams), Closer { datagrams, _wakeup: writer }))
+    }
+
     /// The next datagram's length and sender; `None` once the socket is closed.
-    fn receive(&self, buffer: &mut [u8]) -> Option<(usize, SockaddrIn)> {
+    fn receive(&self, buffer: &mut [u8]) -> Option<(usize, SocketAddr)> {
         while !self.is_closed.load(Ordering::Acquire) {
-            // A shutdown gives a result without a sender, at which the standard library panics.
-            if let Ok((length, Some(client))) = recvfrom(self.socket.as_raw_fd(), buffer) {
-                return Some((length, client));
+            if let Ok(received) = self.socket.recv_from(buffer) {
+                return Some(received);
             }
+            let mut watched = [
+                PollFd::new(&self.socket, PollFlags::IN),
+                PollFd::new(&self.wakeup, PollFlags::IN),
+            ];
+            // After a signal, the loop goes on.
+            let _ = poll(&mut watched, None);
         }
         None
     }
 
     /// A response that doesn't fit into the socket's buffer is lost like any datagram.
-    fn send(&self, response: &[u8], client: SockaddrIn) {
-        let _ = sendto(self.socket.as_raw_fd(), response, &client, MsgFlags::MSG_DONTWAIT);
+    fn send(&self, response: &[u8], client: SocketAddr) {
+        let _ = self.socket.send_to(response, client);
     }
 }
 
 impl Drop for Closer {
     fn drop(&mut self) {
-        self.0.is_closed.store(true, Ordering::Release);
-        // Linux reports that the socket isn't connected, but wakes its reader.
-        let _ = shutdown(self.0.socket.as_raw_fd(), Shutdown::Read);
+        self.datagrams.is_closed.store(true, Ordering::Release);
     }
 }
 
@@ -306,8 +336,7 @@ mod tests {
     #[test]
     fn closing_ends_a_waiting_reader() {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-        let udp = Arc::new(Datagrams { socket, is_closed: AtomicBool::new(false) });
-        let closer = Closer(Arc::clone(&udp));
+        let (udp, closer) = Datagrams::open(socket).expect("a pipe");
         let reader = thread::spawn(move || udp.receive(&mut [0; 512]));
         thread::sleep(Duration::from_millis(50));
         drop(closer);

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::devices;
+use super::fallback::Fallback;
 use super::forwarder::Forwarder;
 use super::http_api::HttpApi;
 use super::listener::{self, Server};
@@ -35,14 +36,16 @@ pub struct Resolver(Arc<Shared>);
 struct Shared {
     /// Of the agent that serves.
     directory: Mutex<Option<Arc<Directory>>>,
-    sockets: Mutex<Option<Sockets>>,
+    sockets: Mutex<Option<Listeners>>,
     private_ports: PrivatePorts,
     members: Members,
     used_addresses: Used,
+    fallback: Fallback,
 }
 
-struct Sockets {
+struct Listeners {
     server: Arc<Server>,
+    fallback: Fallback,
     flags: Flags,
     port: u16,
     addresses: BTreeSet<Ipv4Addr>,
@@ -102,6 +105,10 @@ impl Resolver {
         &self.0.members
     }
 
+    pub(crate) fn fallback(&self) -> &Fallback {
+        &self.0.fallback
+    }
+
     pub(crate) fn used_addresses(&self) -> Used {
         Arc::clone(&self.0.used_addresses)
     }
@@ -114,13 +121,14 @@ impl Resolver {
     pub(crate) fn release(&self) {
         *self.lock() = None;
         *self.directory() = None;
+        self.0.fallback.release();
     }
 
     fn directory(&self) -> MutexGuard<'_, Option<Arc<Directory>>> {
         self.0.directory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Sockets>> {
+    fn lock(&self) -> MutexGuard<'_, Option<Listeners>> {
         self.0.sockets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -147,7 +155,8 @@ pub(crate) async fn start(
     let server =
         Arc::new(Server::new(zones, Forwarder::new(&flags), agent.resolver.members().clone()));
     let (runtime, addresses) = (Handle::current(), BTreeSet::new());
-    let mut sockets = Sockets { server, flags, port, addresses, runtime, stopping };
+    let fallback = agent.resolver.fallback().clone();
+    let mut sockets = Listeners { server, fallback, flags, port, addresses, runtime, stopping };
     let loopback = Ipv4Net::new_assert(address, 8);
     let mut result = sockets.listen(loopback);
     let is_denied = result.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::PermissionDenied);
@@ -179,12 +188,13 @@ pub(crate) async fn start(
     agent.resolver.on_docker_bridge();
 }
 
-impl Sockets {
+impl Listeners {
     /// Answers the clients in a subnet, on our address in it.
     fn listen(&mut self, own: Ipv4Net) -> io::Result<()> {
         if !self.addresses.contains(&own.addr()) {
             let _context = self.runtime.enter();
-            let serving = listener::bind(Arc::clone(&self.server), own, self.port)?;
+            let serving =
+                listener::serve(Arc::clone(&self.server), self.fallback.bind(own, self.port)?)?;
             tokio::spawn(self.stopping.clone().run_until_cancelled_owned(serving));
             self.addresses.insert(own.addr());
         }

@@ -7,7 +7,7 @@ use ipnet::Ipv4Net;
 use meros_agent_network::{Backend, ServiceTable, gateway};
 use meros_networks::{Change, View};
 
-use super::index::Index;
+use super::index::{Index, Members};
 use super::service::Service;
 use crate::balancer::addresses::VirtualAddresses;
 use crate::dns::Resolver;
@@ -84,6 +84,7 @@ impl MemberNames {
         {
             self.name_server = self.resolver.on_bridge(gateway.into());
         }
+        self.resolver.fallback().take_over();
     }
 
     /// `None` if the range is used up. The service's name then has the addresses of its members.
@@ -105,5 +106,20 @@ impl MemberNames {
         self.services.remove(&service);
         self.addresses.release(&service.id().to_string());
         self.unconfirmed.insert(service, None);
+    }
+}
+
+impl Members {
+    /// Those of an agent that has ended, with the addresses that it has left in the kernel. Blocks.
+    pub(crate) fn of_saved(view: &View) -> Self {
+        let (members, addresses) = (Self::default(), ServiceTable::in_kernel());
+        let added = view.members().keys().map(|it| Change::Member { address: *it, before: None });
+        let mut index = members.write();
+        index.apply(view, &Vec::from_iter(added.chain([Change::Assignment, Change::Policy])));
+        for service in view.members().values().map(|it| Service::of(&it.member)) {
+            index.set_address(&service, addresses.get(&service.id()).copied());
+        }
+        drop(index);
+        members
     }
 }

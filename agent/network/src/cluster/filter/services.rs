@@ -57,6 +57,11 @@ impl ServiceTable {
     /// by id. Connections to what is unused of `range` are refused. Blocks.
     pub fn take_over(&mut self, range: Ipv4Net) -> BTreeMap<u64, Ipv4Addr> {
         self.range = Some(range);
+        Self::in_kernel()
+    }
+
+    /// The addresses that the kernel translates, by id. Blocks.
+    pub fn in_kernel() -> BTreeMap<u64, Ipv4Addr> {
         let mut nft = Command::new("nft");
         nft.args(["list", "set"]).args(TABLE.split(' ')).arg(IDS).stdin(Stdio::null());
         nft.output().map(|it| ids_in(&String::from_utf8_lossy(&it.stdout))).unwrap_or_default()
