@@ -1,4 +1,4 @@
-//! What rules have allowed lately, so that a connection's packets don't each pass all rules of a class.
+//! What rules have allowed lately, so that a connection's packets don't each pass all rules of its groups.
 //!
 //! Every transaction that takes something away replaces the set. Flushing it wouldn't do: until the commit, packets
 //! add what the old rules allow.

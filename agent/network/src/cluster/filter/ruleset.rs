@@ -7,7 +7,8 @@ use meros_networks::{Change, Group, View};
 use meros_proto::networks::Peer;
 
 use super::cache;
-use super::class::{Chains, Class, Set};
+use super::class::Class;
+use super::rights::{Rights, Set};
 use super::script::{Entry, Item, commands, element};
 use crate::PortMapping;
 use crate::cluster::layout::{Layout, gateway_of};
@@ -21,8 +22,10 @@ pub(in crate::cluster) struct Ruleset {
     members: BTreeMap<Ipv4Addr, Known>,
     by_group: BTreeMap<Group, BTreeSet<Ipv4Addr>>,
     /// Those of this host's members, and how many each has.
-    classes: BTreeMap<Class, (Chains, usize)>,
-    /// How many classes refer to each.
+    classes: BTreeMap<Class, ([Entry; 2], usize)>,
+    /// For the groups of those classes, and how many classes each has.
+    rights: BTreeMap<Group, (Rights, usize)>,
+    /// How many rights refer to each.
     sets: BTreeMap<Group, BTreeMap<Set, usize>>,
     peers: BTreeMap<String, Vec<Entry>>,
     stale_flows: BTreeSet<(u16, Option<SocketAddr>)>,
@@ -50,6 +53,7 @@ impl Ruleset {
             members: BTreeMap::new(),
             by_group: BTreeMap::new(),
             classes: BTreeMap::new(),
+            rights: BTreeMap::new(),
             sets: BTreeMap::new(),
             peers: BTreeMap::new(),
             stale_flows: BTreeSet::new(),
@@ -62,7 +66,7 @@ impl Ruleset {
 
     pub(in crate::cluster) fn apply(&mut self, view: &View, changes: &[Change]) {
         if changes.contains(&Change::Policy) {
-            self.update_classes(view);
+            self.update_policy(view);
         }
         for change in changes {
             match change {
@@ -109,15 +113,21 @@ impl Ruleset {
         self.peers.insert(host.to_owned(), entries);
     }
 
-    fn update_classes(&mut self, view: &View) {
-        for class in Vec::from_iter(self.classes.keys().cloned()) {
-            let (chains, (old, count)) = (class.compile(view), self.classes[&class].clone());
-            if chains != old {
+    fn update_policy(&mut self, view: &View) {
+        for (group, (old, count)) in std::mem::take(&mut self.rights) {
+            let rights = Rights::of(&group, view);
+            if rights != old {
                 // In this order, sets that both refer to keep their elements.
-                self.add_chains(&class, &chains);
-                self.remove_chains(&class, &old);
-                self.classes.insert(class, (chains, count));
+                self.add_rights(&rights);
+                self.remove_rights(&old);
             }
+            self.rights.insert(group, (rights, count));
+        }
+        for (class, (old, count)) in std::mem::take(&mut self.classes) {
+            let chains = self.chains(view, &class);
+            self.ledger.remove(old);
+            self.ledger.add(chains.clone());
+            self.classes.insert(class, (chains, count));
         }
     }
 
@@ -200,27 +210,40 @@ impl Ruleset {
 
     fn join_class(&mut self, view: &View, class: &Class) {
         if let Some((_, count)) = self.classes.get_mut(class) {
-            *count += 1;
-        } else {
-            let chains = class.compile(view);
-            self.add_chains(class, &chains);
-            self.classes.insert(class.clone(), (chains, 1));
+            return *count += 1;
         }
+        for group in &class.groups {
+            if let Some((_, count)) = self.rights.get_mut(group) {
+                *count += 1;
+            } else {
+                let rights = Rights::of(group, view);
+                self.add_rights(&rights);
+                self.rights.insert(group.clone(), (rights, 1));
+            }
+        }
+        let chains = self.chains(view, class);
+        self.ledger.add(chains.clone());
+        self.classes.insert(class.clone(), (chains, 1));
     }
 
     fn leave_class(&mut self, class: &Class) {
-        let Some((_, count)) = self.classes.get_mut(class) else { return };
-        *count -= 1;
-        if *count == 0
-            && let Some((chains, _)) = self.classes.remove(class)
-        {
-            self.remove_chains(class, &chains);
+        let Some(chains) = take_last_use(&mut self.classes, class) else { return };
+        self.ledger.remove(chains);
+        for group in &class.groups {
+            if let Some(rights) = take_last_use(&mut self.rights, group) {
+                self.remove_rights(&rights);
+            }
         }
     }
 
-    fn add_chains(&mut self, class: &Class, chains: &Chains) {
-        self.ledger.add(class.entries(chains));
-        for set in &chains.sets {
+    fn chains(&self, view: &View, class: &Class) -> [Entry; 2] {
+        let rights = Vec::from_iter(class.groups.iter().map(|group| &self.rights[group].0));
+        class.chains(view, &self.layout, &rights)
+    }
+
+    fn add_rights(&mut self, rights: &Rights) {
+        self.ledger.add(rights.entries());
+        for set in &rights.sets {
             let users =
                 self.sets.entry(set.group.clone()).or_default().entry(set.clone()).or_default();
             *users += 1;
@@ -230,9 +253,9 @@ impl Ruleset {
         }
     }
 
-    fn remove_chains(&mut self, class: &Class, chains: &Chains) {
-        self.ledger.remove(class.entries(chains));
-        for set in &chains.sets {
+    fn remove_rights(&mut self, rights: &Rights) {
+        self.ledger.remove(rights.entries());
+        for set in &rights.sets {
             let Some(of_group) = self.sets.get_mut(&set.group) else { continue };
             if let Some(users @ 2..) = of_group.get_mut(set) {
                 *users -= 1;
@@ -255,11 +278,11 @@ impl Ruleset {
 impl Known {
     fn elements(&self, address: Ipv4Addr, set: &Set) -> Vec<Entry> {
         match (&set.host_ports, self.place) {
-            (None, _) => vec![element(&set.name(), address, "")],
+            (None, _) => vec![element(&set.name, address, "")],
             (Some(_), Place::Here) => Vec::new(),
             (Some(wanted), Place::Host(host)) => {
                 let ports = self.ports.iter().filter(|it| wanted.contains(it.container, it.udp));
-                ports.map(|it| element(&set.name(), host_port(host, it), "")).collect()
+                ports.map(|it| element(&set.name, host_port(host, it), "")).collect()
             }
         }
     }
@@ -270,6 +293,15 @@ impl Known {
             Place::Host(host) => (it.host, Some((host, it.host).into())),
         })
     }
+}
+
+/// Counts one use less, and removes the value if that was the last.
+fn take_last_use<K: Ord, V>(counted: &mut BTreeMap<K, (V, usize)>, key: &K) -> Option<V> {
+    if let Some((_, count @ 2..)) = counted.get_mut(key) {
+        *count -= 1;
+        return None;
+    }
+    counted.remove(key).map(|(value, _)| value)
 }
 
 fn address_of(peer: &Peer) -> Ipv4Addr {

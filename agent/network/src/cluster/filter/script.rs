@@ -1,10 +1,13 @@
 //! Turns differences of the table's content into commands.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
+use std::fmt::{Debug, Display};
 
 use crate::cluster::TABLE;
 use crate::cluster::ledger::Difference;
+use crate::tools::digest;
+
+const NAME_DIGITS: usize = 24;
 
 /// The key of an entry.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,14 +26,19 @@ pub(super) fn element(set: &str, key: impl Display, value: impl Display) -> Entr
     (Item::Element(set.to_owned(), key.to_string()), value.to_string())
 }
 
+/// For a set or a chain. Users' names could be too long, or mean something to nft.
+pub(super) fn name_of(kind: &str, owner: &impl Debug) -> String {
+    format!("{kind}_{}", digest(&format!("{owner:?}"), NAME_DIGITS))
+}
+
 /// There must be at least one.
 pub(super) fn listed(values: impl IntoIterator<Item = impl Display>) -> String {
     format!("{{ {} }}", Vec::from_iter(values.into_iter().map(|it| it.to_string())).join(", "))
 }
 
-/// Nothing is deleted while something refers to it.
+/// Nothing is referred to before it is added, or deleted while something refers to it.
 pub(super) fn commands(differences: &[Difference<Item, String>]) -> String {
-    let [mut sets, mut chains, mut old_chains] = [const { String::new() }; 3];
+    let [mut sets, mut chains, mut rules, mut old_chains] = [const { String::new() }; 4];
     let mut old_sets = BTreeSet::new();
     // One command for each set, which nft reads much faster than one for each element.
     let [mut deleted, mut added] = [const { BTreeMap::<&str, Vec<String>>::new() }; 2];
@@ -40,13 +48,14 @@ pub(super) fn commands(differences: &[Difference<Item, String>]) -> String {
                 sets += &format!("add set {TABLE} {name} {{ type {kind}; }}\n");
             }
             (Item::Set(name), None) => _ = old_sets.insert(name),
-            (Item::Chain(name), Some(rules)) => {
+            (Item::Chain(name), Some(lines)) => {
                 let verb = if before.is_some() { "flush" } else { "add" };
                 chains += &format!("{verb} chain {TABLE} {name}\n");
-                chains.extend(rules.lines().map(|it| format!("add rule {TABLE} {name} {it}\n")));
+                rules.extend(lines.lines().map(|it| format!("add rule {TABLE} {name} {it}\n")));
             }
             (Item::Chain(name), None) => {
-                old_chains += &format!("flush chain {TABLE} {name}\ndelete chain {TABLE} {name}\n");
+                chains += &format!("flush chain {TABLE} {name}\n");
+                old_chains += &format!("delete chain {TABLE} {name}\n");
             }
             (Item::Element(set, _), _) if old_sets.contains(set) => {}
             (Item::Element(set, key), _) => {
@@ -60,7 +69,7 @@ pub(super) fn commands(differences: &[Difference<Item, String>]) -> String {
             }
         }
     }
-    let mut script = sets + &chains;
+    let mut script = sets + &chains + &rules;
     for (verb, lists) in [("delete", deleted), ("add", added)] {
         let command = |(set, list)| format!("{verb} element {TABLE} {set} {}\n", listed(list));
         script.extend(lists.into_iter().map(command));

@@ -19,6 +19,10 @@ use crate::order::{
 };
 
 pub(in crate::cluster) const GUARDED_CHAIN: &str = "filter";
+/// The address that opened a connection.
+pub(super) const SOURCE: &str = "ct original ip saddr";
+/// The address that it leads to after NAT.
+pub(super) const TARGET: &str = "ct reply ip saddr";
 /// What a connection really leads to. nft knows the port's type only after a test of the protocol.
 pub(super) const DESTINATION: &str = "ct reply ip saddr . ct protocol . ct reply proto-src";
 
