@@ -155,6 +155,19 @@ impl Netlink {
         self.delete(Message::DelLink(link(device, [])))
     }
 
+    /// Takes a device down, and puts it into a group. It may be gone already.
+    pub(crate) fn retire_link(&self, name: &str, group: u32) -> io::Result<()> {
+        let mut message =
+            link(0, [LinkAttribute::IfName(name.to_owned()), LinkAttribute::Group(group)]);
+        message.header.change_mask = LinkFlags::Up;
+        self.delete(Message::SetLink(message))
+    }
+
+    /// The kernel waits once for all of them, and as long as for a single one.
+    pub(crate) fn delete_links(&self, group: u32) -> io::Result<()> {
+        self.delete(Message::DelLink(link(0, [LinkAttribute::Group(group)])))
+    }
+
     pub(crate) fn add_address(&self, device: u32, address: Ipv4Net) -> io::Result<()> {
         self.change(Message::NewAddress(address_message(device, address)), PUT)
     }

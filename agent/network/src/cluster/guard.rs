@@ -13,12 +13,13 @@ use nix::libc;
 use nix::sys::socket::SockProtocol;
 use tokio::net::UdpSocket;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::layout::overlap;
+use super::links;
 use super::routing::{HOSTS_TABLE, MEMBERS_TABLE, Rule, gateway_in};
 use super::wireguard::WireGuard;
 use crate::netlink::{Link, MAIN_TABLE, Netlink, Route, messages};
@@ -38,6 +39,7 @@ pub(super) struct Guard {
     runtime: Handle,
     on_loss: OnLoss,
     expected: Arc<Mutex<Expected>>,
+    has_retired_links: Arc<Notify>,
     retry: Option<AbortOnDropHandle<()>>,
     handshakes: Option<AbortOnDropHandle<()>>,
     probing: Option<AbortOnDropHandle<()>>,
@@ -78,6 +80,8 @@ impl Guard {
             netlink: Netlink::open()?,
         };
         runtime.spawn(watcher.run(events, Arc::clone(&on_loss)));
+        let has_retired_links = Arc::<Notify>::default();
+        runtime.spawn(delete_retired_links(Netlink::open()?, Arc::clone(&has_retired_links)));
         let of_table = Arc::clone(&on_loss);
         let _table = table.guard(move || of_table());
         drop(entered);
@@ -85,6 +89,7 @@ impl Guard {
             runtime,
             on_loss,
             expected,
+            has_retired_links,
             retry: None,
             handshakes: None,
             probing: None,
@@ -115,6 +120,10 @@ impl Guard {
     /// Replaces the earlier probing. `None` ends it.
     pub(super) fn probe(&mut self, probing: Option<impl Future<Output = ()> + Send + 'static>) {
         self.probing = probing.map(|it| AbortOnDropHandle::new(self.runtime.spawn(it)));
+    }
+
+    pub(super) fn delete_retired_links(&self) {
+        self.has_retired_links.notify_one();
     }
 
     /// Each call reads the kernel's whole table of connections, and no start must wait for that.
@@ -150,6 +159,15 @@ impl Guard {
 async fn call_back(on_loss: OnLoss, delay: Duration) {
     sleep(delay).await;
     on_loss();
+}
+
+async fn delete_retired_links(netlink: Netlink, has_any: Arc<Notify>) {
+    loop {
+        has_any.notified().await;
+        sleep(PAUSE).await;
+        // The next reconciliation tries again.
+        let _ = links::delete_retired(&netlink);
+    }
 }
 
 async fn repeat_handshakes(device: Weak<Mutex<WireGuard>>, on_loss: OnLoss) {

@@ -16,6 +16,8 @@ use crate::netlink::{MAIN_TABLE, Netlink, Route, hardware_address};
 
 /// The host's end of every link has the hardware address that belongs to this one.
 const HOST_END: Ipv4Addr = Ipv4Addr::BROADCAST;
+/// The group of the links that are down, and are about to be deleted.
+const RETIRED: u32 = 28_018;
 
 pub(super) fn link_name(address: Ipv4Addr) -> String {
     format!("{LINKS}{:08x}", address.to_bits())
@@ -65,6 +67,15 @@ pub(super) fn complete(
     host.add_route(Route { source: Some(gateway), ..route })
 }
 
-pub(super) fn disconnect(host: &Netlink, address: Ipv4Addr) -> io::Result<()> {
+/// Deleting a link takes milliseconds, which [`delete_retired`] spends once for many.
+pub(super) fn retire(host: &Netlink, address: Ipv4Addr) -> io::Result<()> {
+    host.retire_link(&link_name(address), RETIRED)
+}
+
+pub(super) fn delete_retired(host: &Netlink) -> io::Result<()> {
+    host.delete_links(RETIRED)
+}
+
+pub(super) fn delete(host: &Netlink, address: Ipv4Addr) -> io::Result<()> {
     host.link(&link_name(address))?.map_or(Ok(()), |link| host.delete_link(link.index))
 }

@@ -114,6 +114,7 @@ impl ClusterNetwork {
     pub fn reconcile(&mut self, view: &View) -> io::Result<()> {
         let was_installed = matches!(self.state, State::Installed(_));
         self.state = State::Unknown;
+        links::delete_retired(&self.netlink)?;
         let (routes, links) = (self.netlink.routes()?, links::existing()?);
         let mut in_use = routing::gateways(&self.netlink)?;
         in_use.extend(links.iter().map(|(address, _)| *address));
@@ -187,14 +188,14 @@ impl ClusterNetwork {
                 return Err(io::Error::other(message.trim_end()));
             }
         };
-        self.disconnect(address)?;
+        links::delete(&self.netlink, address)?;
         links::connect(&self.netlink, (namespace, address), gateway, self.mtu)
             .inspect_err(|_| _ = self.disconnect(address))
     }
 
-    /// There may be no link.
+    /// Takes the link down, if there is one. It is deleted a moment later.
     pub fn disconnect(&self, address: Ipv4Addr) -> io::Result<()> {
-        links::disconnect(&self.netlink, address)
+        links::retire(&self.netlink, address).inspect(|()| self.guard.delete_retired_links())
     }
 
     pub fn tunnel(&self) -> networks::Tunnel {
