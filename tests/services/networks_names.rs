@@ -232,7 +232,12 @@ async fn members_resolve_what_they_may_reach_while_their_agent_is_down() {
     assert_eq!(service_address(&web, "db.").await, of_db);
     resolves_to(&host, "leader.mesos.", A, &[HUB.to_string()]).await;
 
+    // An agent with a new work directory couldn't find it, and needs its ports.
+    std::fs::remove_file(lan.home.join("host-1-agent/dns-fallback.sock")).unwrap();
+    until("no DNS fallback", async || fallbacks(&lan, 1).is_empty().then_some(()).ok_or("one"))
+        .await;
     lan.agents[0].start_again(&lan.home).await;
+    assert_eq!(service_address(&web, "db.").await, of_db);
     crate::cluster::registered(&lan.masters[0].role.api, 1).await;
     members::stop(lan, &["is no task's"]).await;
 }

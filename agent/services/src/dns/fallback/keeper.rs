@@ -21,7 +21,7 @@ use crate::flags::Flags;
 use crate::run::AgentContext;
 
 /// Its name in the work directory.
-const SOCKET: &str = "dns-fallback.sock";
+pub(super) const SOCKET: &str = "dns-fallback.sock";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 const RESTART_PAUSE_MIN: Duration = Duration::from_millis(500);
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(30);

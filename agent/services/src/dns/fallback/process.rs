@@ -7,7 +7,7 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Parser;
 use meros_networks::View;
@@ -15,7 +15,7 @@ use rustix::net::sockopt::{Timeout, set_socket_timeout, socket_peercred};
 use tokio::runtime::{self, Runtime};
 
 use super::channel::{Channel, Message, Signal};
-use super::keeper::FallbackSettings;
+use super::keeper::{FallbackSettings, SOCKET};
 use crate::checkpoint::Checkpoint;
 use crate::directory::Directory;
 use crate::dns::forwarder::Forwarder;
@@ -27,11 +27,15 @@ use crate::run::AgentContext;
 
 /// The first argument of the process.
 pub const FALLBACK_VERB: &str = "dns-fallback";
+/// How often it looks for its socket's file while it has no agent.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Answers DNS queries while an agent is down. Only agents start it.
 #[derive(Parser)]
 #[command(no_binary_name = true)]
 struct Arguments {
+    #[arg(long)]
+    socket: PathBuf,
     #[arg(long)]
     journal: PathBuf,
     #[arg(long)]
@@ -64,13 +68,14 @@ pub(super) fn arguments(
         texts.push("--load-balancer=none".to_owned());
     }
     let mut all = vec![OsString::from(FALLBACK_VERB)];
+    all.extend(["--socket".into(), agent.work_dir.join(SOCKET).into_os_string()]);
     all.extend(["--journal".into(), settings.journal.clone().into_os_string()]);
     all.extend(["--checkpoint".into(), agent.checkpoint.clone().into_os_string()]);
     all.extend(texts.into_iter().map(OsString::from));
     all
 }
 
-/// Runs until an agent ends it, or none has come for its lifetime. `words` follow the verb.
+/// Runs until an agent ends it, or none comes any more. `words` follow the verb.
 ///
 /// # Errors
 /// It wasn't started by an agent, or can't serve.
@@ -80,18 +85,9 @@ pub fn run_fallback(
 ) -> io::Result<()> {
     let arguments = Arguments::try_parse_from(words).map_err(io::Error::other)?;
     let agents = UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let lifetime = Duration::from_secs(arguments.lifetime_seconds.max(1));
-    set_socket_timeout(&agents, Timeout::Recv, Some(lifetime))?;
+    set_socket_timeout(&agents, Timeout::Recv, Some(CHECK_INTERVAL))?;
     let (mut held, mut serving) = (Vec::new(), None);
-    loop {
-        let channel = match agents.accept() {
-            Ok((stream, _)) => Channel(stream),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-            Err(error) => return Err(error),
-        };
-        if socket_peercred(&channel.0)?.uid != rustix::process::geteuid() {
-            continue;
-        }
+    while let Some(channel) = next_agent(&agents, &arguments)? {
         while let Ok(message) = channel.receive() {
             match message {
                 Message::Sockets(sockets) => held.push(sockets),
@@ -109,6 +105,25 @@ pub fn run_fallback(
             // Without a view, members are refused like strangers.
             let view = read_view(&arguments.journal).unwrap_or_default();
             serving = Some(serve(&arguments, &view, &held)?);
+        }
+    }
+    // Dropping the runtime would wait for its blocking work.
+    serving.into_iter().for_each(Runtime::shutdown_background);
+    Ok(())
+}
+
+/// `None` after the lifetime, or once the work directory is deleted: no agent could then get the ports from us.
+fn next_agent(agents: &UnixListener, arguments: &Arguments) -> io::Result<Option<Channel>> {
+    let (since, lifetime) = (Instant::now(), Duration::from_secs(arguments.lifetime_seconds));
+    loop {
+        match agents.accept() {
+            Ok((stream, _)) if socket_peercred(&stream)?.uid == rustix::process::geteuid() => {
+                stream.set_read_timeout(None)?;
+                return Ok(Some(Channel(stream)));
+            }
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+            _ if since.elapsed() >= lifetime || !arguments.socket.exists() => return Ok(None),
+            _ => {}
         }
     }
 }
