@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 
 use hickory_proto::op::{Message, ResponseCode};
-use hickory_proto::rr::{RData, Record};
+use hickory_proto::rr::{RData, Record, RecordType};
 
 use crate::lan::{HUB, UPSTREAM};
 use crate::wait::PATIENCE;
@@ -19,6 +19,7 @@ pub(crate) fn start() {
                 Message::from_vec(&query[..length]).expect("a query").into_response();
             let name = response.queries[0].name.clone();
             match name.to_ascii() == "www.example." {
+                true if response.queries[0].query_type != RecordType::A => {}
                 true => _ = response.add_answer(Record::from_rdata(name, 60, RData::A(HUB.into()))),
                 false => response.metadata.response_code = ResponseCode::NXDomain,
             }
