@@ -52,8 +52,7 @@ async fn containers_of_both_runtimes_reach_themselves_and_inherit_udp_clients() 
             (host.address, public).into(),
             virtual_address(host, &first.app[1..], 80).await,
         ];
-        // With br_netfilter, Docker's bridge doesn't return balanced packets to their sender.
-        for address in own.into_iter().take(if first.app == "/docker" { 1 } else { 3 }) {
+        for address in own {
             gets(&first.network, address, &first.app).await;
         }
         until("a way out", async || first.connects(outside).then_some(()).ok_or("none")).await;

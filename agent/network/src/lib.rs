@@ -15,6 +15,7 @@ mod cluster;
 pub mod devices;
 mod firewall;
 mod forwarding;
+mod hairpin;
 mod netlink;
 pub mod order;
 mod table_guard;
@@ -25,5 +26,6 @@ pub use cluster::{Backend, ClusterNetwork, Config, DEFAULT_TUNNEL_PORT, ServiceT
 pub use cluster::{Survey, find_wireguard};
 pub use firewall::Opening;
 pub use forwarding::{for_containers, guard_forwarding, release_forwarding, turn_forwarding_on};
+pub use hairpin::allow_hairpin;
 pub use table_guard::{Table, TableGuard};
 pub use tools::{forget_udp_flows, run_nft};

@@ -64,10 +64,19 @@ impl Netlink {
 
     /// Opens it in a container's namespace, and turns IPv6 off for the devices that are added there.
     pub(crate) fn open_in(namespace: BorrowedFd<'_>) -> io::Result<Self> {
+        // No network has IPv6, and a bridge would flood each container's solicitations to all others.
+        let path = "/proc/sys/net/ipv6/conf/default/disable_ipv6";
+        Self::enter(namespace, || _ = std::fs::write(path, "1"))
+    }
+
+    /// Opens it in a namespace, after `prepare` has run there.
+    pub(crate) fn enter(
+        namespace: BorrowedFd<'_>,
+        prepare: impl FnOnce() + Send,
+    ) -> io::Result<Self> {
         let open = || {
             move_into_link_name_space(namespace, Some(LinkNameSpaceType::Network))?;
-            // No network has IPv6, and a bridge would flood each container's solicitations to all others.
-            let _ = std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");
+            prepare();
             Self::open()
         };
         std::thread::scope(|scope| {
@@ -381,7 +390,7 @@ pub(crate) fn address_message(device: u32, address: Ipv4Net) -> AddressMessage {
     message
 }
 
-fn link(index: u32, attributes: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {
+pub(crate) fn link(index: u32, attributes: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {
     let mut message = LinkMessage::default();
     message.header.index = index;
     message.attributes.extend(attributes);

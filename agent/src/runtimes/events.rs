@@ -6,6 +6,8 @@ use meros_agent_core::input::{ContainerEvent, Overrun};
 use meros_plugin_api::container_runtime::{ContainerRuntime, Event, NOT_FOUND};
 use meros_proto::containers::{self, ContainerExit, ExitStatus, Recovered, RuntimeKind};
 use meros_proto::ids::ContainerId;
+use tokio::runtime::Handle;
+use tracing::debug;
 
 /// The inputs that an event of the runtime `kind` makes, in order. There is no `runtime` while it is created.
 pub(super) fn inputs_of(
@@ -38,6 +40,9 @@ pub(super) fn found(
 ) -> Vec<Input> {
     let events = match found {
         Recovered::Running { pid, addresses } => {
+            if !addresses.is_empty() {
+                allow_hairpin(pid.unsigned_abs());
+            }
             let started = ContainerEvent::Started { pid: pid.unsigned_abs() };
             let connected =
                 (!addresses.is_empty()).then_some(ContainerEvent::Connected { addresses });
@@ -51,6 +56,17 @@ pub(super) fn found(
         Recovered::Unknown => Vec::new(),
     };
     events.into_iter().map(|event| Input::Container(container.clone(), event)).collect()
+}
+
+/// The start doesn't wait for it: a first packet that is lost meanwhile is sent again.
+fn allow_hairpin(pid: u32) {
+    let Ok(runtime) = Handle::try_current() else { return };
+    runtime.spawn_blocking(move || {
+        // It has ended already, or the agent isn't root.
+        if let Err(error) = meros_agent_network::allow_hairpin(pid) {
+            debug!(%error, pid, "a container's port stays without hairpin mode");
+        }
+    });
 }
 
 fn exited(exit: ContainerExit) -> ContainerEvent {

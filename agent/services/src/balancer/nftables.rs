@@ -279,6 +279,7 @@ impl Nftables {
         };
         let for_local = for_containers(self.here.ip(), "goto dispatch");
         // The client's address is kept wherever the replies pass this host anyway.
+        // What `br_netfilter` bridges has no input device. `selves` compares its two addresses, which no rule can.
         // What is still virtual after NAT has no backend.
         // Other hosts could route the range of named addresses here, and reach what isn't published.
         // A published port is public, so its backend's host must not see by the TTL that the client is a container.
@@ -288,6 +289,7 @@ impl Nftables {
             table {table} {{
                 {sets}
                 map containers {{ type ipv4_addr : ipv4_addr; }}
+                set selves {{ type ipv4_addr . ipv4_addr; flags dynamic, timeout; timeout 1s; }}
                 chain dispatch {{
                     {dispatch}
                     ip daddr {range} {mark} dnat to ip daddr map @containers
@@ -301,6 +303,7 @@ impl Nftables {
                 chain outgoing {{
                     type nat hook postrouting priority {BALANCER_SOURCES}
                     ct mark & {BALANCED} == 0 accept
+                    oifname \"docker0\" update @selves {{ ip daddr . ip daddr }} ip saddr . ip daddr @selves masquerade
                     {of_containers}{to_containers}{from_here}
                     oifname != \"lo\" masquerade
                 }}
