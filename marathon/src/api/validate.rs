@@ -290,10 +290,10 @@ fn health_checks(app: &RunSpec, faults: &mut Faults) {
     }
 }
 
-/// Marathon's host has no route into the cluster's networks. One name without the label may be an agent's network.
+/// Marathon's host has no route into the cluster's networks. Names without the label may be agents' networks.
 fn checks_of_members(app: &RunSpec, faults: &mut Faults) {
     let networks = app.networking.containers();
-    if networks.len() < 2 && !networks.iter().any(|it| it.labels.contains_key(CLUSTER_NETWORK)) {
+    if !networks.iter().any(|it| it.labels.contains_key(CLUSTER_NETWORK)) {
         return;
     }
     let why = "Marathon reaches a member of the cluster's networks only at a port with a hostPort";

@@ -272,7 +272,7 @@ fn networks_and_ports_that_contradict_each_other_are_refused() {
         ),
         (
             json!({
-                "networks": named(&["blue", "green"]),
+                "networks": [{"name": "blue", "labels": {"MEROS_CLUSTER_NETWORK": "true"}}],
                 "container": {"portMappings": [{"containerPort": 80}]},
                 "healthChecks": [{"protocol": "TCP", "portIndex": 0}],
             }),
@@ -319,6 +319,16 @@ fn networks_and_ports_that_contradict_each_other_are_refused() {
     ] {
         check(&with_image(fields), "Object is not valid", &[(path, message)]);
     }
+}
+
+#[test]
+fn a_check_needs_no_host_port_in_networks_that_may_be_those_of_cni() {
+    let app = created(&with_image(json!({
+        "networks": [{"name": "blue"}, {"name": "green"}],
+        "container": {"portMappings": [{"containerPort": 80}]},
+        "healthChecks": [{"protocol": "TCP", "portIndex": 0}],
+    })));
+    assert_eq!(app.expect("it is valid").health_checks.len(), 1);
 }
 
 #[test]
