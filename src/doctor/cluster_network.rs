@@ -8,33 +8,22 @@ use std::time::Duration;
 
 use meros_agent::host_probes;
 use meros_agent::networks::HostReport;
-use meros_cli::{Api, Failure};
+use meros_cli::{Api, Failure, NetworkHost};
 use serde::Deserialize;
 
 use super::{Finding, is_root};
 
 const MASTER_PATIENCE: Duration = Duration::from_secs(10);
-/// The leader's reason while networks are off.
-const NO_POOL: &str = "has no network pool";
 
 /// The answer to `GET /networks`.
 #[derive(Deserialize)]
 struct Cluster {
     pools: Vec<String>,
-    hosts: Vec<Host>,
+    hosts: Vec<NetworkHost>,
     members: Vec<Member>,
     /// The networks that exist, as `NAMESPACE/NAME`.
     #[serde(skip)]
     networks: BTreeSet<String>,
-}
-
-#[derive(Deserialize)]
-struct Host {
-    agent: String,
-    address: Option<String>,
-    connected: bool,
-    problems: Vec<String>,
-    shortage: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -78,7 +67,7 @@ fn of_host() -> Finding {
 fn of_own_agent(report: &HostReport) -> Vec<Finding> {
     let problems = report.problems.iter().map(|it| Finding::Problem(format!("this host: {it}")));
     let state = match &report.outage {
-        Some(why) if why.contains(NO_POOL) => Some(Finding::Fine(format!("not used: {why}"))),
+        Some(why) if report.lacks_pool() => Some(Finding::Fine(format!("not used: {why}"))),
         Some(why) => Some(Finding::Problem(format!("no container can join one here: {why}"))),
         None if report.problems.is_empty() => {
             Some(Finding::Fine("this host's agent reports no problem".to_owned()))
@@ -107,9 +96,8 @@ fn ask(master: &Api) -> Result<Cluster, String> {
 fn of_cluster(cluster: &Cluster, own: Option<&str>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for host in cluster.hosts.iter().filter(|it| Some(&*it.agent) != own) {
-        let name = host.address.as_ref().and_then(|it| it.split(':').next()).unwrap_or(&host.agent);
-        let problems = host.shortage.iter().chain(&host.problems);
-        findings.extend(problems.map(|it| Finding::Problem(format!("agent {name}: {it}"))));
+        let name = host.name();
+        findings.extend(host.faults().map(|it| Finding::Problem(format!("agent {name}: {it}"))));
         findings.extend((!host.connected).then(|| {
             Finding::Warning(format!("agent {name} isn't connected, and learns of no change"))
         }));
@@ -148,7 +136,7 @@ mod tests {
 
     #[test]
     fn the_reports_of_other_agents_and_removed_networks_are_problems() {
-        let host = |agent, shortage: Option<&str>, problems: &[&str]| json!({"agent": agent, "connected": true, "shortage": shortage, "problems": problems});
+        let host = |agent, shortage: Option<&str>, problems: &[&str]| json!({"agent": agent, "subnets": [], "connected": true, "mtu": 0, "members": 0, "shortage": shortage, "problems": problems});
         let cluster = json!({
             "pools": ["10.200.0.0/26"],
             "hosts": [host("own", None, &["x"]), host("a", Some("full"), &["blocked"]), host("b", None, &[])],

@@ -9,6 +9,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::PathBuf;
 
 use meros_agent_network::Survey;
+use meros_networks::leader::Rejected;
 use meros_runtime::private;
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +40,11 @@ impl HostReport {
     /// `None` if no agent has the network, or this user isn't root.
     pub fn read() -> Option<Self> {
         serde_json::from_slice(&fs::read(path().ok()?).ok()?).ok()
+    }
+
+    /// Whether the outage only says that the cluster's networks are off.
+    pub fn lacks_pool(&self) -> bool {
+        self.outage == Some(Rejected::NoPool.to_string())
     }
 }
 

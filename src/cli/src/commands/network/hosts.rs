@@ -19,12 +19,13 @@ pub(crate) struct Hosts {
     hosts: Vec<Host>,
 }
 
+/// An entry of `hosts` in the answer to `GET /networks`.
 #[derive(Debug, Serialize, Deserialize)]
-struct Host {
-    agent: String,
+pub struct Host {
+    pub agent: String,
     address: Option<String>,
     subnets: Vec<String>,
-    connected: bool,
+    pub connected: bool,
     mtu: u32,
     members: usize,
     problems: Vec<String>,
@@ -56,10 +57,7 @@ impl Hosts {
         let mut lines = Vec::new();
         for host in &self.hosts {
             let problems = host.problems.iter().filter(|it| is_own(host) || names_tunnel(it));
-            let name = host.address.as_deref().and_then(|it| it.split(':').next());
-            lines.extend(
-                problems.map(|it| format!("network of {}: {it}", name.unwrap_or(&host.agent))),
-            );
+            lines.extend(problems.map(|it| format!("network of {}: {it}", host.name())));
         }
         lines
     }
@@ -88,10 +86,19 @@ impl Hosts {
 }
 
 impl Host {
+    /// Its address, or else its agent's id.
+    pub fn name(&self) -> &str {
+        self.address.as_deref().and_then(|it| it.split(':').next()).unwrap_or(&self.agent)
+    }
+
+    /// Its lack of subnets, and what its agent has reported.
+    pub fn faults(&self) -> impl Iterator<Item = &str> {
+        self.shortage.iter().chain(&self.problems).map(String::as_str)
+    }
+
     fn problems(&self) -> impl Iterator<Item = &str> {
         let outage = "the agent isn't connected to the cluster's networks, and learns of no change";
-        let own = self.shortage.iter().chain(&self.problems).map(String::as_str);
-        (!self.connected).then_some(outage).into_iter().chain(own)
+        (!self.connected).then_some(outage).into_iter().chain(self.faults())
     }
 }
 

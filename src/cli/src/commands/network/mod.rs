@@ -11,6 +11,7 @@ use meros_objects::Spec;
 use meros_objects::kinds::network::Network;
 use serde_json::json;
 
+pub use hosts::Host;
 pub(crate) use hosts::Hosts;
 
 use super::objects::Place;
