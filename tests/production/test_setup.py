@@ -45,6 +45,10 @@ def sleepers(host):
     return host.run("grep -lsa '^sleep.99999' /proc/[0-9]*/cmdline || :").split()
 
 
+def dns_fallbacks(host):
+    return host.run("grep -lsa 'dns-fallback.[-]-socket' /proc/[0-9]*/cmdline || :").split()
+
+
 class Hosts(unittest.TestCase):
     """Three empty hosts for each test."""
 
@@ -74,7 +78,7 @@ class Hosts(unittest.TestCase):
 class Setup(Hosts):
     def assert_has_left(self, host):
         left = host.run("find /etc/meros/cluster* /var/lib/meros/[abm]*/* 2>/dev/null || :")
-        self.assertEqual((left, sleepers(host)), ("", []))
+        self.assertEqual((left, sleepers(host), dns_fallbacks(host)), ("", [], []))
 
     def test_hosts_join_and_leave_and_a_backup_continues_the_cluster(self):
         with self.logs_on_failure():
@@ -82,6 +86,7 @@ class Setup(Hosts):
             self.repeat_and_interrupt()
             self.leave_down_to_one_server()
             self.restore(key)
+            self.leave_while_stopped()
 
     def set_up_three_hosts(self):
         one, two, three = self.one, self.two, self.three
@@ -172,6 +177,13 @@ class Setup(Hosts):
         self.assertLess(before.keys(), tasks(two, "managers").keys())
         self.assertLess(set(running), set(sleepers(two)))
         self.assertEqual(meros(two, "job run --secret source=word,env=WORD -- printenv WORD"), "planted\n")
+
+    def leave_while_stopped(self):
+        two = self.two
+        two.stop(SETUP)
+        self.assertEqual(len(dns_fallbacks(two)), 1)
+        meros(two, "leave --force")
+        self.assert_has_left(two)
 
     def test_an_open_cluster_is_converted_while_its_tasks_run(self):
         with self.logs_on_failure():
