@@ -396,6 +396,8 @@ paths:
     get:
       operationId: getObject
       summary: Show an object
+      parameters:
+        - {name: space, in: query, schema: {type: boolean}, description: 'Adds `status.space` to a namespace: what its objects and stores use'}
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Object'}}}}
         default: {$ref: '#/components/responses/Error'}

@@ -1,4 +1,4 @@
-//! A namespace's share of the objects, which all namespaces keep in one part of the store.
+//! A namespace's limits on the objects of each kind. Their bytes together are bounded by its [space](super::space).
 
 use meros_namespaces::{Limit, Rules};
 use meros_objects::kinds::network::Network;

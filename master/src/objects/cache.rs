@@ -8,6 +8,7 @@ use tonic::Status;
 use tracing::error;
 
 use super::rows::{self, PREFIX, REVISION};
+use super::space::Space;
 use crate::store::ReservedRows;
 
 /// A subscriber that has missed more events than this is dropped.
@@ -17,6 +18,7 @@ const MISSED_EVENTS_MAX: usize = 4_096;
 #[derive(Default)]
 pub(crate) struct Contents {
     pub(crate) table: Table,
+    pub(super) space: Space,
     /// The version of the last change; 0 before the first.
     pub(crate) revision: u64,
 }
@@ -104,7 +106,9 @@ impl Cache {
     fn apply(&self, events: impl IntoIterator<Item = Event>, revision: u64) {
         let mut contents = self.contents.write().unwrap_or_else(PoisonError::into_inner);
         for event in events {
-            contents.table.apply(&event);
+            let Contents { table, space, .. } = &mut *contents;
+            space.apply(table, &event);
+            table.apply(&event);
             // It fails without subscribers.
             let _ = self.events.send(event);
         }

@@ -11,6 +11,7 @@ mod error;
 mod handle;
 pub(crate) mod routes;
 mod rows;
+mod space;
 mod transaction;
 
 pub(crate) use error::ObjectError;

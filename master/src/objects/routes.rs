@@ -8,6 +8,7 @@ use futures_util::{StreamExt, stream};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Method, StatusCode};
 use meros_access::{Guard, Subject, not_authorized};
+use meros_namespaces::Limit;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::{DEFAULT_NAMESPACE, Event, Key, Kind, Object, check_label_name};
 use meros_plugin_api::authz::{self, Action};
@@ -126,7 +127,11 @@ impl ObjectRoutes {
                 let object = self.objects.read(|it| it.table.get(&key).cloned());
                 let object = object.filter(|it| with_removed || !it.is_removed());
                 let object = Arc::unwrap_or_clone(object.ok_or(ObjectError::Missing(key))?);
-                Ok(json(StatusCode::OK, &controller.show(object).await?))
+                let mut object = controller.show(object).await?;
+                if request.query.flag("space", false) {
+                    self.add_space(&mut object).await?;
+                }
+                Ok(json(StatusCode::OK, &object))
             }
             Method::PUT => {
                 self.check(&request.caller, Action::UpdateObject, &key)?;
@@ -168,6 +173,22 @@ impl ObjectRoutes {
         self.permits(caller, action, key).then_some(()).ok_or_else(refusal)
     }
 
+    /// Adds to a namespace what its objects and its stores use. Frameworks read it with each change of a member, and
+    /// don't ask for this.
+    async fn add_space(&self, object: &mut Object) -> Result<(), ObjectError> {
+        let Some(spec) = object.spec::<Namespace>().filter(|_| !object.is_removed()) else {
+            return Ok(());
+        };
+        let account = self.objects.read(|it| it.space.account(&object.key.name));
+        let stores = self.objects.store().stores_of(&object.key.name).await?;
+        let stored: u64 = stores.iter().map(|it| it.1).sum();
+        object.status = serde_json::json!({"space": {
+            "objects": {"used": account.used, "limit": account.share},
+            "stores": {"used": stored, "limit": spec.limit(Limit::StoreBytes)},
+        }});
+        Ok(())
+    }
+
     async fn put(
         &self,
         controller: &dyn Controller,
@@ -189,6 +210,8 @@ impl ObjectRoutes {
             controller.put(transaction, &mut new)?;
             completion.as_ref().map_or(Ok(()), |complete| complete(transaction, &mut new))?;
             super::allowance::check(table, &new).map_err(ObjectError::Forbidden)?;
+            let fits = transaction.space.check_object(old.map(AsRef::as_ref), &new);
+            fits.map_err(ObjectError::Forbidden)?;
             let status = if old.is_some() { StatusCode::OK } else { StatusCode::CREATED };
             Ok((status, transaction.put(new), std::mem::take(&mut transaction.shown_once)))
         });

@@ -6,10 +6,13 @@ use meros_proto::time::Timestamp;
 
 use super::cache::Contents;
 use super::rows::{self, REVISION};
+use super::space::Space;
 
 pub(crate) struct Transaction<'a> {
     /// All objects, without the changes of this transaction.
     pub(crate) table: &'a Table,
+    /// What they take.
+    pub(super) space: &'a Space,
     pub(crate) now: Timestamp,
     /// Fields that only the answer to this change has, beside those of the object.
     pub(crate) shown_once: serde_json::Map<String, serde_json::Value>,
@@ -21,6 +24,7 @@ impl<'a> Transaction<'a> {
     pub(super) fn new(contents: &'a Contents, now: Timestamp) -> Self {
         Self {
             table: &contents.table,
+            space: &contents.space,
             now,
             shown_once: Default::default(),
             revision: contents.revision,

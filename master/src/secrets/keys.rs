@@ -15,10 +15,12 @@ use base64::prelude::BASE64_STANDARD;
 use meros_access::random;
 use meros_proto::trust::SecretKey;
 use meros_runtime::{private, whole_file};
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, UnboundKey};
 
 const HEADER: &str = "meros secret keys 1";
 const ID_BYTES_MAX: usize = 64;
+/// What encryption adds to a value at most.
+pub(crate) const SEAL_BYTES_MAX: usize = 1 + ID_BYTES_MAX + NONCE_LEN + MAX_TAG_LEN;
 
 type All = BTreeMap<String, [u8; 32]>;
 

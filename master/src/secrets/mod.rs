@@ -21,5 +21,6 @@ mod usage;
 
 pub(crate) use delivery::Delivery;
 pub(crate) use handle::{Parts, Secrets, row_of};
+pub(crate) use keys::SEAL_BYTES_MAX;
 pub(crate) use launches::{LinkGrants, refuse, remove_grants};
 pub(crate) use peers::PeerService;

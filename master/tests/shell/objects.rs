@@ -75,6 +75,51 @@ async fn the_shares_of_namespaces_never_add_up_to_more_than_the_store_has() {
 }
 
 #[tokio::test]
+async fn all_rows_of_objects_count_and_stay_set_aside_above_a_lowered_limit() {
+    let work_dir = tempfile::tempdir().expect("a temporary directory");
+    let master = TestMaster::start_in(work_dir.path(), 0).await.expect("it starts");
+    let limit = |kib: u64| json!({"spec": {"limits": {"store-bytes": kib << 10}}});
+    let config = async |master: &TestMaster, method: &str, key: &str, body: Value| {
+        let (path, body) = (format!("/objects/configs/{key}"), body.to_string());
+        http::send(master.address, method, &path, &[], body.as_bytes()).await.status
+    };
+    let used = async |master: &TestMaster| {
+        let object = http::get(master.address, "/objects/namespaces/a?space=true").await.json();
+        object["status"]["space"]["objects"]["used"].as_f64().expect("a number")
+    };
+    let stored = async |master: &TestMaster| {
+        let metrics = http::get(master.address, "/metrics/snapshot").await.json();
+        metrics["state_store/size_bytes"].as_f64().expect("a number")
+    };
+    assert_eq!(put(&master, "a", limit(1_024)).await.status, 201);
+    // The first value creates the keyring.
+    assert_eq!(config(&master, "PUT", "first", json!({"spec": {"text": "a"}})).await, 201);
+    let (before, key) = (stored(&master).await, "c?namespace=a");
+    let version = |nth: usize| {
+        let labels = json!({"note": "\n".repeat(4_000)});
+        json!({"labels": labels, "spec": {"text": "x".repeat(10_000 + nth)}})
+    };
+    for nth in 0..12 {
+        assert!(config(&master, "PUT", key, version(nth)).await < 300);
+    }
+    let (counted, rows) = (used(&master).await, stored(&master).await - before);
+    assert!(rows <= counted && counted < rows * 1.02, "{counted} for {rows}");
+
+    assert_eq!(put(&master, "a", limit(64)).await.status, 200);
+    let copy = master.kill(work_dir.path()).await;
+    let master = TestMaster::start_in(copy.path(), 0).await.expect("it starts");
+    assert!((used(&master).await - counted).abs() < 1.0);
+    let larger = json!({"labels": {"note": "\n".repeat(4_001)}});
+    assert_eq!(config(&master, "PUT", key, larger).await, 403);
+    assert_eq!(config(&master, "PUT", key, json!({})).await, 200, "without labels it is smaller");
+    let rest = || limit((768 << 10) - 64);
+    assert_eq!(put(&master, "b", rest()).await.status, 409);
+    assert_eq!(config(&master, "DELETE", key, json!({})).await, 204);
+    assert_eq!(put(&master, "b", rest()).await.status, 201);
+    master.stop().await;
+}
+
+#[tokio::test]
 async fn a_watch_has_all_objects_and_then_each_change() {
     let master = TestMaster::start().await;
     let first = put(&master, "a", json!({})).await.json();

@@ -20,6 +20,10 @@ const AGENTS: u32 = 100;
 const FRAMEWORKS: u32 = 10;
 /// Of launches, and of restarts.
 const RUNS: u32 = 5;
+/// The part of the store that the namespaces divide equally.
+const SHARED_BYTES: u32 = 512 << 20;
+/// More than a secret counts toward its namespace's share.
+const SECRET_BYTES: u32 = 1 << 10;
 const SLOWDOWN_MAX: f64 = 1.1;
 /// The last tenth of the creations against the first.
 const GROWTH_MAX: f64 = 1.5;
@@ -85,9 +89,11 @@ pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> an
 
 async fn fill(flags: &Flags, admin: &Caller, report: &mut Report) -> anyhow::Result<()> {
     let mut times = [Vec::new(), Vec::new()];
-    let limits = json!({"secrets": flags.secrets, "store-bytes": 640 << 10});
-    let body = json!({"spec": {"quota": {"cpus": 8}, "limits": limits}});
     for number in 0..flags.namespaces {
+        let for_secrets = if number == 0 { flags.secrets * SECRET_BYTES } else { 0 };
+        let share = SHARED_BYTES / flags.namespaces + for_secrets;
+        let limits = json!({"secrets": flags.secrets, "store-bytes": share});
+        let body = json!({"spec": {"quota": {"cpus": 8}, "limits": limits}});
         times[0]
             .push(admin.time(Method::PUT, &format!("/objects/namespaces/n{number}"), &body).await?);
     }

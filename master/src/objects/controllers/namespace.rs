@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_namespaces::Limit;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::{Key, Kind, Object, Spec, Table, kinds};
 use meros_runtime::clock::Clock;
@@ -18,9 +17,6 @@ use crate::secrets::Secrets;
 
 /// The most namespaces.
 const NAMESPACES_MAX: usize = 10_000;
-/// What the shares of all namespaces add up to at most: three quarters of Marathon's store, and of that of the
-/// objects. Jobs get half as much. The rest is left to `default`.
-const SHARES_BYTES: u64 = 768 << 20;
 /// Agents keep sandboxes for so long by default.
 const SANDBOXES_KEPT: Duration = Duration::from_hours(7 * 24);
 /// Followed by the name of a removed namespace. The row has the time until which the name isn't free.
@@ -68,9 +64,7 @@ impl Controller for Namespaces {
         if old.is_none() && table.total(Namespace::KIND.name, "").count >= NAMESPACES_MAX {
             return Err(ObjectError::Conflict(format!("there are {NAMESPACES_MAX} namespaces")));
         }
-        if old.and_then(|it| it.spec()).is_none_or(|old| share(&old) < share(&spec)) {
-            check_share(table, &new.key, share(&spec))?;
-        }
+        transaction.space.check_share(&new.key, &spec).map_err(ObjectError::Conflict)?;
         let has_new_ports =
             !spec.ports.is_empty() && old.is_none_or(|it| it.spec["ports"] != new.spec["ports"]);
         let others = table.list(Namespace::KIND.name, None).take_while(|_| has_new_ports);
@@ -145,26 +139,6 @@ impl Namespaces {
             None => self.secrets.ask_for_user(key).await,
         }
     }
-}
-
-/// The space that is set aside for a namespace, whether it uses it or not.
-fn share(spec: &Namespace) -> u64 {
-    spec.limit(Limit::StoreBytes).max(spec.limit(Limit::SecretBytes))
-}
-
-/// Shares don't overlap, so no member can take space that another namespace has or will get.
-fn check_share(table: &Table, key: &Key, wanted: u64) -> Result<(), ObjectError> {
-    let all = table.list(Namespace::KIND.name, None);
-    let others = all.filter(|it| it.key != *key && !it.is_removed());
-    let shares = others.filter_map(|it| it.spec()).map(|it| share(&it));
-    let left = shares.fold(SHARES_BYTES, u64::saturating_sub);
-    if wanted <= left {
-        return Ok(());
-    }
-    Err(ObjectError::Conflict(format!(
-        "the {key} needs {wanted} bytes of the store, and the other namespaces leave {left} of {SHARES_BYTES}: \
-         lower its limits store-bytes and secret-bytes, or theirs, as in `--limit store-bytes:512k`"
-    )))
 }
 
 /// A grant in a group or in another namespace's token would also hold for a later namespace of that name.
