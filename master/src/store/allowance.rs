@@ -60,7 +60,10 @@ impl Allowances {
             _ => 0,
         });
         (rules.judge_count(Limit::Stores, count, count + u64::from(is_new)))
-            .and_then(|()| rules.judge_count(Limit::StoreBytes, bytes, bytes + added.sum::<u64>()))
+            .and_then(|()| {
+                let fits = rules.judge_count(Limit::StoreBytes, bytes, bytes + added.sum::<u64>());
+                fits.map_err(|why| format!("{why}; its stores use {bytes} bytes"))
+            })
             .map_err(Status::resource_exhausted)?;
         Ok(turn)
     }

@@ -15,10 +15,14 @@ const ROW_BYTES_MIN: u64 = 128;
 const COMPACTED_AHEAD_MAX: u64 = 256 << 10;
 
 impl State {
-    /// Their names and sizes. Small rows count for the memory that they take.
+    /// Their names and sizes. Small rows count for the memory that they take, and so do leases, which are stored
+    /// with that name until they end, also without rows.
     pub fn sizes_below(&self, group: &str) -> Vec<(Arc<str>, u64)> {
-        let size = |it: &Namespace| it.bytes.max(it.rows.len() as u64 * ROW_BYTES_MIN);
-        self.below(group).map(|(name, it)| (Arc::clone(name), size(it))).collect()
+        let size = |name: &str, it: &Namespace| {
+            let leases = it.leases * (ROW_BYTES_MIN + name.len() as u64);
+            it.bytes.max(it.rows.len() as u64 * ROW_BYTES_MIN) + leases
+        };
+        self.below(group).map(|(name, it)| (Arc::clone(name), size(name, it))).collect()
     }
 
     /// The operations that bring their histories within `most` bytes, apart from the last transaction of each. The

@@ -22,6 +22,8 @@ pub(crate) struct Namespace {
     pub(crate) rows: BTreeMap<Arc<str>, Row>,
     /// Size of all keys and values.
     pub(crate) bytes: u64,
+    /// The number of its active leases.
+    pub(crate) leases: u64,
     /// The transactions that are still readable, oldest first. Never empty after the first one.
     pub(crate) history: VecDeque<Transaction>,
     /// Size of the versions that are only in the history.

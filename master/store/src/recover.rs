@@ -80,6 +80,11 @@ impl State {
                 }
             }
         }
+        for lease in state.leases.values() {
+            if let Some(namespace) = state.namespaces.get_mut(&lease.namespace) {
+                namespace.leases += 1;
+            }
+        }
         for namespace in state.namespaces.values_mut() {
             namespace.bytes = namespace.rows.values().map(|row| row.bytes).sum();
             for (key, row) in &namespace.rows {

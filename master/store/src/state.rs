@@ -150,6 +150,7 @@ impl State {
             writes.push(namespace_write(name, namespace));
         }
         if let LeaseMode::Begin { ttl } = lease_mode {
+            namespace.leases += 1;
             let lease = LeaseId(self.revision + 1);
             let (namespace, ttl, keys) = (Arc::clone(name), *ttl, BTreeSet::new());
             writes.push(Write::Lease { lease, namespace: Arc::clone(name), ttl });
@@ -196,6 +197,9 @@ impl State {
         let Some(Lease { namespace, keys, .. }) = self.leases.remove(&id) else {
             return self.revision;
         };
+        if let Some(namespace) = self.namespaces.get_mut(&namespace) {
+            namespace.leases -= 1;
+        }
         writes.push(Write::ForgetLease { lease: id });
         if keys.is_empty() {
             return self.revision;
