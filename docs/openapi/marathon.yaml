@@ -518,6 +518,19 @@ paths:
                         lastTaskFailure: {type: object}
                         lastRestart: {type: object, properties: {taskId: {type: string}, at: {type: string}}}
         default: {$ref: '#/components/responses/Error'}
+  /v2/space/{namespace}:
+    parameters:
+    - {name: namespace, in: path, required: true, schema: {type: string}}
+    get:
+      operationId: getSpace
+      summary: The bytes that a namespace's apps use of the store (only in Meros)
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, required: [used, limit], properties: {used: {type: integer}, limit: {type: integer}}}
+        default: {$ref: '#/components/responses/Error'}
   /v2/revisions/{app}:
     parameters:
     - {$ref: '#/components/parameters/app'}

@@ -17,7 +17,7 @@ impl Core for Marathon {
     type Effect = Effect;
 
     fn handle(&mut self, now: Now, input: Input, out: &mut Out) {
-        if !matches!(input, Input::View { .. }) {
+        if !matches!(input, Input::View { .. } | Input::Space { .. }) {
             self.snapshot = None;
         }
         match input {
@@ -43,6 +43,10 @@ impl Core for Marathon {
             }
             Input::View { reply } => {
                 let answer = Answer::View(self.view(now));
+                out.effect(Effect::Reply { to: reply, answer });
+            }
+            Input::Space { reply, namespace } => {
+                let answer = Answer::Space(self.space_of(&namespace));
                 out.effect(Effect::Reply { to: reply, answer });
             }
             Input::Master(MasterEvent::Registered { framework, master, region }) => {

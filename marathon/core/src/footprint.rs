@@ -30,6 +30,8 @@ pub(crate) struct Footprints {
 #[derive(Debug, Default)]
 pub(crate) struct Footprint {
     apps: BTreeMap<PathId, AppSizes>,
+    /// For the volumes of removed apps that have yet to be destroyed.
+    released: BTreeMap<PathId, u64>,
     deployments: BTreeMap<DeploymentId, PlanSizes>,
     undos: BTreeMap<Version, u64>,
     groups: u64,
@@ -119,6 +121,10 @@ impl Footprint {
             self.apps.insert(app.clone(), AppSizes { beside, ..sizes });
         }
 
+        let removed = marathon.releases.apps_within(top).filter(|it| !self.apps.contains_key(*it));
+        let size = |app: &PathId| reserves::of_releases(app, marathon.releases.count(app));
+        self.released = removed.map(|app| (app.clone(), size(app))).collect();
+
         let known = take(&mut self.undos);
         for undo in marathon.root_history.changes(Some(top)) {
             let size = known.get(&undo.version).copied();
@@ -142,15 +148,16 @@ impl Footprint {
 
     /// What is reserved for all apps.
     pub(crate) fn apps(&self) -> u64 {
-        self.apps.keys().map(|app| self.app(app)).sum()
+        self.apps.keys().chain(self.released.keys()).map(|app| self.app(app)).sum()
     }
 
     /// The same for one app, with all its versions.
     pub(crate) fn app(&self, app: &PathId) -> u64 {
-        self.apps.get(app).map_or(0, |it| {
-            let largest = it.largest.max(it.beside.largest);
-            Reserve { largest, versions: it.versions.len(), ..it.beside }.bytes(app)
-        })
+        let Some(sizes) = self.apps.get(app) else {
+            return self.released.get(app).copied().unwrap_or(0);
+        };
+        let largest = sizes.largest.max(sizes.beside.largest);
+        Reserve { largest, versions: sizes.versions.len(), ..sizes.beside }.bytes(app)
     }
 
     /// What would be reserved for an app if only the versions `kept` were left.
@@ -211,8 +218,13 @@ impl PlanSizes {
 impl Marathon {
     /// The instances that an app has or keeps places for, or can get while `plan` runs or by its undo.
     pub(crate) fn instances_reserved(&self, app: &PathId, plan: Option<&Plan>) -> u64 {
-        let placed = self.instances.tally(app, ..).all + self.vacancies.vacated(app);
+        let placed = self.instances_stored(app) + self.vacancies.vacated(app);
         self.instances_admitted(app, plan).max(placed as u64)
+    }
+
+    /// Those that have a row: their own, or that of the release of their volumes, which is smaller.
+    pub(crate) fn instances_stored(&self, app: &PathId) -> usize {
+        self.instances.tally(app, ..).all + self.releases.count(app)
     }
 
     /// Those that the changes of an app have made room for.

@@ -72,6 +72,13 @@ pub enum Input {
         /// Who waits for [`Answer::View`](crate::output::Answer::View).
         reply: ReplyTo,
     },
+    /// Asks what a namespace uses of the store.
+    Space {
+        /// Who waits for [`Answer::Space`](crate::output::Answer::Space).
+        reply: ReplyTo,
+        /// Its name.
+        namespace: String,
+    },
     /// An event of the master.
     Master(MasterEvent),
     /// How a probe went ([`Effect::Probe`](crate::output::Effect::Probe)).

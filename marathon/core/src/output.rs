@@ -47,6 +47,17 @@ pub enum Answer {
     DelayReset(Result<(), ChangeError>),
     /// To a look.
     View(Arc<View>),
+    /// To a question about a namespace's space. `None`: there is no such namespace.
+    Space(Option<Space>),
+}
+
+/// The bytes of a namespace's apps in the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Space {
+    /// What is reserved for them, without the history that would be dropped to make room.
+    pub used: u64,
+    /// Its limit `store-bytes`.
+    pub limit: u64,
 }
 
 /// An accepted change, which is being deployed.

@@ -30,6 +30,8 @@ const IDS_OF_APP: u64 = 12;
 const INSTANCE_BYTES: u64 = 1 << 10;
 /// A container of a pod's instance, without its message; or the reservation of an instance with volumes.
 const PART_BYTES: u64 = 512;
+/// The release of an instance's volumes, without its app's id and its role, which is a part of that id.
+const RELEASE_BYTES: u64 = 512;
 /// A number in a list: a port, a time or a version.
 const NUMBER_BYTES: u64 = 32;
 /// What a group takes besides its id and its dependencies.
@@ -109,6 +111,11 @@ pub(crate) fn instances_of(spec: &RunSpec) -> u64 {
         _ if spec.global => 0,
         wanted => 2 * u64::from(wanted) + 1,
     }
+}
+
+/// The pending releases of an app that is gone.
+pub(crate) fn of_releases(app: &PathId, count: usize) -> u64 {
+    count as u64 * (RELEASE_BYTES + 2 * app.as_str().len() as u64)
 }
 
 /// The groups within `top` that a deployment has copies or names of. A name counts like the group that an undo makes of it.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use meros_marathon_core::deployment::DeploymentId;
 use meros_marathon_core::input::{Input, KillMode, KillTargets, PutGroup, ReplyTo, RootChange};
-use meros_marathon_core::output::{Answer, ChangeDone, ChangeError, KillDone};
+use meros_marathon_core::output::{Answer, ChangeDone, ChangeError, KillDone, Space};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::view::View;
 use meros_plugin_api::authz::Action;
@@ -57,6 +57,18 @@ impl Api {
     pub(crate) async fn view(&self) -> Result<Arc<View>, ApiError> {
         match self.ask(|reply| Input::View { reply }).await? {
             Answer::View(view) => Ok(view),
+            _ => Err(unexpected_answer()),
+        }
+    }
+
+    /// What a namespace uses of the store, if it exists.
+    ///
+    /// # Errors
+    /// 503 when the core is overloaded or stopping.
+    pub(crate) async fn space(&self, namespace: &str) -> Result<Option<Space>, ApiError> {
+        let namespace = namespace.to_owned();
+        match self.ask(|reply| Input::Space { reply, namespace }).await? {
+            Answer::Space(space) => Ok(space),
             _ => Err(unexpected_answer()),
         }
     }

@@ -25,6 +25,7 @@ mod pages;
 mod pods;
 mod preview;
 mod queue;
+mod space;
 mod statuses;
 mod tasks;
 

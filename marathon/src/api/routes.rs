@@ -14,7 +14,7 @@ use meros_service::http::{ApiError, Reply, Request};
 use super::context::Api;
 use super::{
     apps, changes, deployments, events, groups, hints, ids, info, kills, logging, members, metrics,
-    pages, pods, preview, queue, revisions, statuses, tasks,
+    pages, pods, preview, queue, revisions, space, statuses, tasks,
 };
 
 impl Handler for Api {
@@ -63,6 +63,7 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
             revisions::roll_back(api, &request, &ids::from_segments(id)).await
         }
         ["v2", "statuses"] if get => statuses::list(Arc::clone(api), request).await,
+        ["v2", "space", namespace] if get => space::show(api, &request, namespace).await,
         ["v2", "queue"] if get => queue::list(api, &request).await,
         ["v2", "queue", id @ .., "delay"] if method == Method::DELETE => {
             queue::reset_delay(api, &request, &ids::from_segments(id)).await
@@ -83,7 +84,7 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         | ["v2", "tasks" | "deployments" | "queue" | "info" | "leader" | "plugins" | "events"]
         | ["v2", "statuses" | "members"]
         | ["v2", "tasks", "delete"]
-        | ["v2", "deployments", _]
+        | ["v2", "deployments" | "space", _]
         | ["v2", "revisions" | "rollbacks", ..]
         | ["v2", "queue", _, .., "delay"] => Err(method_not_allowed(&method)),
         _ => Err(unknown_path(&request)),

@@ -320,7 +320,8 @@ impl MarathonProcess {
                 }
                 kernel.counts.add("tasks were killed");
             }
-            Answer::Killed(Err(_)) | Answer::DelayReset(_) | Answer::View(_) => {}
+            Answer::Killed(Err(_)) | Answer::DelayReset(_) | Answer::View(_) | Answer::Space(_) => {
+            }
         }
     }
 

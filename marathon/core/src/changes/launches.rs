@@ -17,7 +17,7 @@ impl Marathon {
         let app = &spec.id;
         let plan = self.deployments.lock_of(app).and_then(|id| self.deployments.plan(id));
         let reserved = self.instances_admitted(app, plan.map(AsRef::as_ref)) as usize;
-        let covered = reserved.saturating_sub(self.instances.tally(app, ..).all).min(count);
+        let covered = reserved.saturating_sub(self.instances_stored(app)).min(count);
         let admitted = covered + self.take_space(spec, count - covered);
         if admitted < count {
             *self.footprints.waiting.entry(app.clone()).or_default() += count - admitted;

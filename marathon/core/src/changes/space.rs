@@ -14,7 +14,7 @@ use super::Draft;
 use crate::deployment::{DeploymentId, Plan};
 use crate::footprint::{Footprint, PlanSizes};
 use crate::instances::Instance;
-use crate::output::{ChangeError, Violation};
+use crate::output::{ChangeError, Space, Violation};
 use crate::path_id::PathId;
 use crate::records::Record;
 use crate::reserves::{self, Reserve};
@@ -42,6 +42,14 @@ impl Marathon {
             verdict.map_err(|why| ChangeError::Invalid(vec![Violation::new("/", &*why)]))?;
         }
         Ok(admitted)
+    }
+
+    /// What the namespace `name` uses, if it exists.
+    pub(crate) fn space_of(&mut self, name: &str) -> Option<Space> {
+        let (rules, top) = (self.objects.table().rules(name)?, PathId::from_safe(name).ok()?);
+        self.update_footprint(&top);
+        let used = self.without_history(&self.footprints.each[&top]);
+        Some(Space { used, limit: rules.spec.limit(Limit::StoreBytes) })
     }
 
     /// Drops history of the namespaces that `plan` has changed, until they are within their room.
@@ -137,7 +145,9 @@ impl Marathon {
                 return Ok(());
             }
         }
-        rules.judge_count(Limit::StoreBytes, before, after)
+        let verdict = rules.judge_count(Limit::StoreBytes, before, after);
+        verdict
+            .map_err(|why| format!("{why}; its apps use {} bytes", self.without_history(footprint)))
     }
 
     /// What an app can't do without: what rollbacks need, and the last version of each revision that has instances.

@@ -135,7 +135,8 @@ impl Marathon {
         for id in reserved.keys().filter(|id| self.instances.get(id).is_none()) {
             self.releases.follow(id, &open.offer);
         }
-        self.releases.apply((now.mono, &self.config), open, &reserved, out);
+        let done = self.releases.apply((now.mono, &self.config), open, &reserved);
+        self.forget_releases(done, out);
         self.repeat_reservations(now, open, &reserved, out);
         for (id, own) in reserved {
             let waiting = self.instances.get(&id).filter(|it| {

@@ -7,7 +7,7 @@ use meros_marathon_core::input::{Input, MasterEvent, RootChange};
 use meros_marathon_core::instances::Instance;
 use meros_marathon_core::offers::Offer;
 use meros_marathon_core::offers::blockers::Blocker;
-use meros_marathon_core::output::Call;
+use meros_marathon_core::output::{Answer, Call};
 use meros_placement::Agent;
 use meros_proto::ids::OfferId;
 use meros_proto::labels::RESTART;
@@ -18,6 +18,7 @@ use meros_service_core::AgentState::{self, Active, Draining, Gone, Unreachable};
 use crate::agent_feed::snapshot;
 use crate::master::TOTAL;
 use crate::removals::with_volume;
+use crate::space::{put_namespace, stored};
 use crate::wire::{update, wire_offer};
 use crate::world::{World, app, changed, id, task_of};
 
@@ -177,4 +178,48 @@ fn an_instance_that_is_not_restarted_keeps_its_volume_for_the_next_revision() {
             assert_eq!(world.view().instances_of(&id("/db")).count(), 1);
         }
     }
+}
+
+#[test]
+fn volumes_that_await_their_destruction_count_toward_the_space_of_their_namespace() {
+    const LIMIT: usize = 40_000;
+    let mut world = World::with_feed(1, 2);
+    put_namespace(&mut world, "db", LIMIT);
+    world.master.connected = false;
+    let spec = RunSpec { id: id("/db/a"), ..database() };
+    world.put(spec.clone()).unwrap();
+    let agent = world.master.described().remove(0);
+    let total = Resources::parse(TOTAL, &Role::star()).unwrap();
+    let releases =
+        |world: &World| world.store.keys().filter(|it| it.starts_with("release:")).count();
+    // No reservation is ever offered, so each instance is replaced and leaves a release.
+    while !offer(&mut world, &agent, &total).is_empty() {
+        world.run_for(Duration::from_secs(25));
+        assert!(stored(&world) <= LIMIT && releases(&world) < 30, "{}", releases(&world));
+    }
+    let count = releases(&world);
+    assert!(count > 3, "{count}");
+    assert_eq!(world.blockers("/db/a"), [Blocker::Space]);
+
+    // An offer without them, long after the first one, ends the releases.
+    world.run_for(Duration::from_secs(3_600));
+    offer(&mut world, &agent, &total);
+    assert_eq!(releases(&world), 0);
+    assert!(!offer(&mut world, &agent, &total).is_empty(), "the instance has space again");
+
+    world.change(RootChange::DeleteApp(spec.id), true).unwrap();
+    world.run_for(Duration::from_secs(5));
+    assert_eq!(releases(&world), 1);
+    let with_release = used(&mut world);
+    for _ in 0..2 {
+        offer(&mut world, &agent, &total);
+        world.run_for(Duration::from_secs(3_600));
+    }
+    assert!(used(&mut world) + 200 < with_release, "it counts after its app is gone");
+}
+
+fn used(world: &mut World) -> u64 {
+    let answer = world.ask(|reply| Input::Space { reply, namespace: "db".into() });
+    let Answer::Space(Some(space)) = answer else { panic!("another answer") };
+    space.used
 }

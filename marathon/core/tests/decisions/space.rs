@@ -32,7 +32,7 @@ pub(crate) fn set_limit(world: &mut World, bytes: usize) {
     put_namespace(world, "shop", bytes);
 }
 
-fn put_namespace(world: &mut World, name: &str, bytes: usize) {
+pub(crate) fn put_namespace(world: &mut World, name: &str, bytes: usize) {
     let spec = serde_json::json!({"privileges": ["host"], "limits": {"store-bytes": bytes}});
     world.objects.put(Object { key: Key::of::<Namespace>("", name), spec, ..Object::default() });
     world.run_for(Duration::from_secs(1));
@@ -44,7 +44,7 @@ fn large(name: &str, instances: u32) -> RunSpec {
     spec
 }
 
-fn stored(world: &World) -> usize {
+pub(crate) fn stored(world: &World) -> usize {
     world.store.iter().map(|(key, value)| key.len() + value.len()).sum()
 }
 
