@@ -165,6 +165,19 @@ paths:
       responses:
         '202': {description: The kill was sent}
         default: {$ref: '#/components/responses/Error'}
+  /v1/batch/space/{namespace}:
+    parameters:
+    - {name: namespace, in: path, required: true, schema: {type: string}}
+    get:
+      operationId: getSpace
+      summary: The bytes that a namespace's jobs use of the store
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, required: [used, limit], properties: {used: {type: integer}, limit: {type: integer}}}
+        default: {$ref: '#/components/responses/Error'}
   /v1/batch/events:
     get:
       operationId: followEvents

@@ -4,6 +4,7 @@ mod front;
 mod namespaces;
 mod planted;
 mod routes;
+mod space;
 mod tokens;
 
 use std::path::Path;

@@ -76,7 +76,8 @@ impl Account {
             true => Ok(()),
             false => Err(format!(
                 "the namespace {name} has the limit store-bytes:{limit}, of which its jobs get half, \
-                 and this would make {after}"
+                 and this would make {after}; they use {} bytes",
+                self.used()
             )),
         }
     }
@@ -153,6 +154,14 @@ impl Batch {
     /// The bytes that count against the limit `store-bytes` of a namespace, as of the last round.
     pub fn stored_bytes(&self, namespace: &str) -> u64 {
         self.space.get(namespace).map_or(0, |it| it.stored)
+    }
+
+    /// What a namespace's jobs use without the finished runs that would go to make room, and their room. `None` if
+    /// there is no such namespace.
+    pub fn space_of(&self, namespace: &str) -> Option<(u64, u64)> {
+        let account = self.space.accounts.get(namespace)?;
+        let spare = self.oldest_runs(account, u64::MAX).1;
+        Some((account.used().saturating_sub(spare), account.room()))
     }
 
     /// Follows a change of a namespace. The jobs that a new one finds are counted once.

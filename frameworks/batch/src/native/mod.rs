@@ -9,7 +9,7 @@ use meros_batch_core::spec::Dialect::Native;
 use meros_batch_core::spec::JobSpec;
 use meros_plugin_api::authz::Action::{DeleteRunSpec, UpdateRunSpec, ViewRunSpec, ViewSystem};
 use meros_service::event_hub::Subscription;
-use meros_service::http::{Reply, render};
+use meros_service::http::{ApiError, Reply, render};
 use serde_json::{Value, json};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -60,6 +60,7 @@ pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outco
             cx.with_task(Native, task, |batch, task| Ok(batch.kill_task(task)?)).await?;
             Ok(Reply::empty(StatusCode::ACCEPTED))
         }
+        ("GET", ["space", namespace]) => space(cx, namespace).await,
         ("GET", ["events"]) => {
             cx.authorize(ViewSystem, "/v1/batch/events")?;
             let mut subscription = Subscription::of(cx.request, ["run"]);
@@ -122,6 +123,16 @@ async fn show(cx: Context<'_>, id: &str) -> Outcome {
         .with_job(Native, ViewRunSpec, id, |batch, id| Ok(JobView::of(batch, batch.job(id)?)))
         .await?;
     Ok(Reply::ok(&view.to_json()))
+}
+
+/// What a namespace's jobs use of the store.
+async fn space(cx: Context<'_>, namespace: &str) -> Outcome {
+    cx.authorize(ViewRunSpec, namespace)?;
+    let name = namespace.to_owned();
+    let missing = || ApiError::not_found(format!("There is no namespace {namespace}"));
+    let (used, limit) =
+        cx.ask(move |batch| Ok(batch.space_of(&name))).await?.ok_or_else(missing)?;
+    Ok(Reply::ok(&json!({"used": used, "limit": limit})))
 }
 
 /// The job in the request's body, and whether that says if it is suspended.

@@ -8,6 +8,9 @@ use crate::client::api::Api;
 use crate::client::session::encoded;
 use crate::failure::Failure;
 
+/// The name of the batch framework contains one of these.
+pub(super) const BATCH_NAMES: [&str; 3] = ["batch", "chronos", "metronome"];
+
 /// Where the roles are.
 pub(super) type Addresses<'a> = (&'a Cluster, &'a BatchAddress);
 
@@ -39,7 +42,7 @@ impl Contents {
             let read = contents.read_group(Api::marathon(&cluster.marathon), name).await;
             contents.failures.extend(read.err());
         }
-        if has(&["batch", "chronos", "metronome"]) {
+        if has(&BATCH_NAMES) {
             let read = contents.read_jobs(&batch.api(), name).await;
             contents.failures.extend(read.err());
         }

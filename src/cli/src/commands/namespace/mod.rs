@@ -4,6 +4,7 @@ mod adoption;
 mod contents;
 mod removal;
 mod settings;
+mod space;
 
 use std::collections::BTreeMap;
 
@@ -59,12 +60,14 @@ pub(crate) enum Order {
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Show a namespace, and what it uses of its quota
+    /// Show a namespace, and what it uses of its quota and of the store
     Show {
         /// Its name
         name: String,
         #[command(flatten)]
         cluster: Cluster,
+        #[command(flatten)]
+        batch: BatchAddress,
         #[command(flatten)]
         format: Format,
     },
@@ -104,10 +107,11 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
             outln!("{} is updated", changed.key);
             Ok(())
         }
-        Order::Show { name, cluster, format } => {
+        Order::Show { name, cluster, batch, format } => {
             let mut object = json!(namespaces(&cluster).get(&name).await?);
-            object["status"] =
-                json!({"used": used(&cluster).await?.remove(&name).unwrap_or_default()});
+            let used = used(&cluster).await?.remove(&name).unwrap_or_default();
+            let space = space::of(&name, (&cluster, &batch)).await?;
+            object["status"] = json!({"used": used, "space": space});
             format.print(&object);
             Ok(())
         }
