@@ -6,8 +6,8 @@
 pub const SOURCE_CHECK: i32 = -300;
 /// Prerouting: sees a private port before any runtime translates it.
 pub const PRIVATE_PORTS: i32 = -150;
-/// Output: marks the host's own packets before NAT routes them anew.
-pub const OWN_MARK: i32 = -150;
+/// Output: sees the host's own packets before they are tracked, and before NAT routes them anew.
+pub const OWN_MARK: i32 = -300;
 /// Prerouting, NAT: the addresses of services in the cluster network.
 pub const SERVICE_ADDRESSES: i32 = -120;
 /// Prerouting and output, NAT: virtual addresses, and ports that are published on every agent.

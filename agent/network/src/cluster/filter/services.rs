@@ -10,9 +10,10 @@ use std::process::{Command, Stdio};
 use ipnet::Ipv4Net;
 
 use super::script::{Entry, Item, commands, element};
+use super::skeleton::{FORWARD_CHAIN, OUTPUT_CHAIN};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::{LINKS, TABLE};
-use crate::order::{SERVICE_ADDRESSES, UNSERVED};
+use crate::order::SERVICE_ADDRESSES;
 
 /// Each address with its service's id as a comment. Only the next agent reads it.
 const IDS: &str = "service_ids";
@@ -88,7 +89,7 @@ impl ServiceTable {
             self.add(member, backend);
         }
         let refusals = self.range.map(|range| {
-            let unused = format!("iifname \"{LINKS}*\" ip daddr {range}");
+            let unused = format!("ip daddr {range} iifname \"{LINKS}*\"");
             format!("{unused} meta l4proto tcp reject with tcp reset\n{unused} reject")
         });
         // Resolvers give up at once if the port is unreachable. Without an answer they ask the next agent.
@@ -101,12 +102,10 @@ impl ServiceTable {
                     type nat hook prerouting priority {SERVICE_ADDRESSES}
                     iifname \"{LINKS}*\" ip daddr vmap @services
                 }}
-                chain no_service {{
-                    type filter hook forward priority {UNSERVED}
+                chain {FORWARD_CHAIN} {{
                     {}
                 }}
-                chain no_name_server {{
-                    type filter hook output priority {UNSERVED}
+                chain {OUTPUT_CHAIN} {{
                     oifname \"{LINKS}*\" icmp type destination-unreachable ct protocol udp \
                         ct original ip daddr {gateway} ct original proto-dst 53 drop
                 }}

@@ -19,6 +19,9 @@ use crate::order::{
 };
 
 pub(in crate::cluster) const GUARDED_CHAIN: &str = "filter";
+/// Each chain on a hook costs every packet time, so services add their rules to these.
+pub(super) const FORWARD_CHAIN: &str = "forwarded";
+pub(super) const OUTPUT_CHAIN: &str = "sent";
 /// The address that opened a connection.
 pub(super) const SOURCE: &str = "ct original ip saddr";
 /// The address that it leads to after NAT.
@@ -173,7 +176,7 @@ impl Skeleton<'_> {
                 ip daddr != 127.0.0.0/8 {forward}
             }}
             chain own {{ type nat hook output priority {HOST_PORTS}; {forward}; }}
-            chain from_loopback {{
+            chain {OUTPUT_CHAIN} {{
                 type filter hook output priority {OWN_MARK}
                 ip saddr 127.0.0.0/8 meta l4proto . th dport @own_ports meta mark set meta mark | {ALLOWED}
             }}
@@ -203,7 +206,7 @@ impl Skeleton<'_> {
         };
         let clamp = "tcp option maxseg size set rt mtu";
         format!(
-            "chain forwarded {{
+            "chain {FORWARD_CHAIN} {{
                 type filter hook forward priority {FORWARDED}
                 tcp flags & syn == syn meta mark & {ALLOWED} != 0 {clamp}
                 {forged}
