@@ -63,6 +63,7 @@ impl Skeleton<'_> {
     /// WireGuard itself checks that a source is its peer's. VXLAN trusts all peers.
     fn source_check(&self) -> String {
         let (pools, subnets) = (listed(&self.layout.pools), listed(&self.layout.subnets));
+        let untracked = self.untracked();
         let strangers = match self.layout.is_encrypted {
             true => String::new(),
             false => format!(
@@ -87,6 +88,7 @@ impl Skeleton<'_> {
                 iifname \"{LINKS}*\" goto from_link
                 iifname \"{TUNNELS}*\" goto from_tunnel
                 ip saddr {pools} iifname != \"lo\" drop
+                {untracked}
             }}
             {strangers}\n"
         )
@@ -169,6 +171,7 @@ impl Skeleton<'_> {
             None => "fib daddr type local".to_owned(),
             Some(address) => format!("ip daddr {address}"),
         };
+        let untracked = self.untracked();
         let forward = format!("{local} dnat ip to meta l4proto . th dport map @ports");
         format!(
             "chain incoming {{
@@ -178,6 +181,7 @@ impl Skeleton<'_> {
             chain own {{ type nat hook output priority {HOST_PORTS}; {forward}; }}
             chain {OUTPUT_CHAIN} {{
                 type filter hook output priority {OWN_MARK}
+                {untracked}
                 ip saddr 127.0.0.0/8 meta l4proto . th dport @own_ports meta mark set meta mark | {ALLOWED}
             }}
             chain inward {{
@@ -200,10 +204,7 @@ impl Skeleton<'_> {
     /// keeps the network's packets off the LAN if the routing rules are lost.
     fn passage(&self) -> String {
         let pools = listed(&self.layout.pools);
-        let forged = match self.layout.is_encrypted {
-            true => String::new(),
-            false => format!("meta l4proto udp @th,64,64 0x08000000{VXLAN_ID:06x}00 drop"),
-        };
+        let forged = self.for_vxlan("drop");
         let clamp = "tcp option maxseg size set rt mtu";
         format!(
             "chain {FORWARD_CHAIN} {{
@@ -220,5 +221,19 @@ impl Skeleton<'_> {
                 ip saddr {pools} ct direction original drop
             }}\n"
         )
+    }
+
+    /// Tracking the tunnel's packets would add two flows for each inner connection. Other ports stay tracked
+    /// whatever their payload, since other rules rely on that.
+    fn untracked(&self) -> String {
+        self.for_vxlan(&format!("udp dport {} notrack", self.tunnel_port))
+    }
+
+    /// A rule for packets with the header of our VXLAN.
+    fn for_vxlan(&self, statement: &str) -> String {
+        match self.layout.is_encrypted {
+            true => String::new(),
+            false => format!("meta l4proto udp @th,64,64 0x08000000{VXLAN_ID:06x}00 {statement}"),
+        }
     }
 }
