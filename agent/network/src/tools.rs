@@ -1,5 +1,6 @@
 //! The host's programs for packet rules: `nft`, and `conntrack` where it exists.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Command, Stdio};
@@ -57,6 +58,16 @@ pub(crate) fn forget_udp_flows_through(service: Ipv4Addr, member: Option<Ipv4Add
     let member = member.map(|it| format!(" --reply-src {it}")).unwrap_or_default();
     let flows = format!("--delete -p udp --orig-dst {service}{member}");
     succeeds(Command::new("conntrack").args(flows.split(' ')));
+}
+
+/// The addresses that UDP clients have asked for. Like the calls above, it reads the kernel's whole table.
+pub(crate) fn udp_destinations() -> BTreeSet<Ipv4Addr> {
+    let listed =
+        Command::new("conntrack").args(["--dump", "-p", "udp"]).stdin(Stdio::null()).output();
+    let listed = listed.map(|it| it.stdout).unwrap_or_default();
+    let destination =
+        |flow: &str| flow.split(' ').find_map(|it| it.strip_prefix("dst="))?.parse().ok();
+    String::from_utf8_lossy(&listed).lines().filter_map(destination).collect()
 }
 
 pub(crate) fn succeeds(command: &mut Command) -> bool {

@@ -1,8 +1,6 @@
-//! Notices that another program has changed what is ours, and does what can wait. It has a thread of its own.
+//! Notices that another program has changed what is ours, and runs timers. It has a thread of its own.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
@@ -13,18 +11,16 @@ use nix::libc;
 use nix::sys::socket::SockProtocol;
 use tokio::net::UdpSocket;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::layout::overlap;
-use super::links;
 use super::routing::{HOSTS_TABLE, MEMBERS_TABLE, Rule, gateway_in};
 use super::wireguard::WireGuard;
 use crate::netlink::{Link, MAIN_TABLE, Netlink, Route, messages};
 use crate::table_guard::{PAUSE, subscribe};
-use crate::tools::{forget_udp_flows, forget_udp_flows_through, forget_udp_flows_to};
 use crate::{Table, TableGuard};
 
 const GROUPS: i32 =
@@ -39,7 +35,6 @@ pub(super) struct Guard {
     runtime: Handle,
     on_loss: OnLoss,
     expected: Arc<Mutex<Expected>>,
-    has_retired_links: Arc<Notify>,
     retry: Option<AbortOnDropHandle<()>>,
     handshakes: Option<AbortOnDropHandle<()>>,
     probing: Option<AbortOnDropHandle<()>>,
@@ -80,8 +75,6 @@ impl Guard {
             netlink: Netlink::open()?,
         };
         runtime.spawn(watcher.run(events, Arc::clone(&on_loss)));
-        let has_retired_links = Arc::<Notify>::default();
-        runtime.spawn(delete_retired_links(Netlink::open()?, Arc::clone(&has_retired_links)));
         let of_table = Arc::clone(&on_loss);
         let _table = table.guard(move || of_table());
         drop(entered);
@@ -89,7 +82,6 @@ impl Guard {
             runtime,
             on_loss,
             expected,
-            has_retired_links,
             retry: None,
             handshakes: None,
             probing: None,
@@ -121,53 +113,11 @@ impl Guard {
     pub(super) fn probe(&mut self, probing: Option<impl Future<Output = ()> + Send + 'static>) {
         self.probing = probing.map(|it| AbortOnDropHandle::new(self.runtime.spawn(it)));
     }
-
-    pub(super) fn delete_retired_links(&self) {
-        self.has_retired_links.notify_one();
-    }
-
-    /// Each call reads the kernel's whole table of connections, and no start must wait for that.
-    pub(super) fn forget_flows(&self, flows: BTreeSet<(u16, Option<SocketAddr>)>) {
-        let forget = |(port, remote)| match remote {
-            None => forget_udp_flows(port, None),
-            Some(remote) => forget_udp_flows_to(remote),
-        };
-        if !flows.is_empty() {
-            // From the guard's thread, so that the blocking one is in the host's namespace.
-            self.runtime.spawn(async move {
-                let _ = spawn_blocking(move || flows.into_iter().for_each(forget)).await;
-            });
-        }
-    }
-
-    /// With one call for each service: if it has lost several members, its other flows move too.
-    pub(super) fn forget_service_flows(&self, departed: BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>>) {
-        let forget = |(service, members): (_, BTreeSet<_>)| {
-            forget_udp_flows_through(
-                service,
-                members.first().copied().filter(|_| members.len() == 1),
-            );
-        };
-        if !departed.is_empty() {
-            self.runtime.spawn(async move {
-                let _ = spawn_blocking(move || departed.into_iter().for_each(forget)).await;
-            });
-        }
-    }
 }
 
 async fn call_back(on_loss: OnLoss, delay: Duration) {
     sleep(delay).await;
     on_loss();
-}
-
-async fn delete_retired_links(netlink: Netlink, has_any: Arc<Notify>) {
-    loop {
-        has_any.notified().await;
-        sleep(PAUSE).await;
-        // The next reconciliation tries again.
-        let _ = links::delete_retired(&netlink);
-    }
 }
 
 async fn repeat_handshakes(device: Weak<Mutex<WireGuard>>, on_loss: OnLoss) {

@@ -3,7 +3,7 @@
 //! Start at [`ClusterNetwork`]. The `layout` says which addresses are the network's. From it and the view, the
 //! pure `filter` and `paths` compute what the kernel should have, and a `ledger` what has changed. `links` lead
 //! to containers, and the `tunnel` to other hosts. The `guard` notices what another program has removed,
-//! and `probes` what is lost between hosts.
+//! and `probes` what is lost between hosts. The `sweeper` removes what ended members leave.
 //!
 //! Invariant: a packet is forwarded to or from a member only if the filter has marked it. See `routing`.
 
@@ -20,6 +20,7 @@ mod links;
 mod probes;
 mod routing;
 mod survey;
+mod sweeper;
 mod tunnel;
 mod wireguard;
 

@@ -19,6 +19,7 @@ use super::guard::{Expected, Guard};
 use super::layout::{Host, Layout};
 use super::paths::Paths;
 use super::probes::Probes;
+use super::sweeper::Sweeper;
 use super::tunnel::{self, OVERHEAD_BYTES, Settings, Tunnel};
 use super::wireguard::Key;
 use super::{DEVICES, TABLE, TUNNELS, links, problems, routing};
@@ -50,6 +51,7 @@ pub struct ClusterNetwork {
     netlink: Netlink,
     table: Table,
     guard: Guard,
+    sweeper: Sweeper,
     probes: Probes,
     state: State,
     services: ServiceTable,
@@ -95,6 +97,7 @@ impl ClusterNetwork {
             netlink,
             table,
             guard,
+            sweeper: Sweeper::start()?,
             probes: Probes::default(),
             state,
             services,
@@ -169,13 +172,19 @@ impl ClusterNetwork {
             State::Empty => return Ok(()),
             State::Installed(installed) => installed,
         };
-        installed.apply(view, changes, &mut self.services, &self.netlink, &mut self.guard).or_else(
-            |error| {
+        installed
+            .apply(
+                view,
+                changes,
+                &mut self.services,
+                &self.netlink,
+                (&mut self.guard, &self.sweeper),
+            )
+            .or_else(|error| {
                 info!(%error, "could not update the cluster network; writing it anew");
                 self.state = State::Unknown;
                 self.reconcile(view)
-            },
-        )
+            })
     }
 
     /// Gives a namespace its `eth0`. The address must be a member of this host in the last view.
@@ -195,7 +204,7 @@ impl ClusterNetwork {
 
     /// Takes the link down, if there is one. It is deleted a moment later.
     pub fn disconnect(&self, address: Ipv4Addr) -> io::Result<()> {
-        links::retire(&self.netlink, address).inspect(|()| self.guard.delete_retired_links())
+        links::retire(&self.netlink, address).inspect(|()| self.sweeper.delete_retired_links())
     }
 
     pub fn tunnel(&self) -> networks::Tunnel {
@@ -274,10 +283,10 @@ impl ClusterNetwork {
         let mut barriers = Barriers::default();
         self.table
             .write(&(skeleton + &ruleset.take_script() + &barriers.update(view) + &services))?;
-        self.guard.forget_service_flows(self.services.take_departed());
+        self.sweeper.forget_service_flows(self.services.take_departed());
         let stale = ruleset.take_stale_flows();
         if !was_intact {
-            self.guard.forget_flows(stale);
+            self.sweeper.forget_flows(stale);
         }
         Ok((ruleset, barriers))
     }
@@ -360,13 +369,13 @@ impl Installed {
         changes: &[Change],
         services: &mut ServiceTable,
         netlink: &Netlink,
-        guard: &mut Guard,
+        (guard, sweeper): (&mut Guard, &Sweeper),
     ) -> io::Result<()> {
         self.ruleset.apply(view, changes);
         let script = self.ruleset.take_script() + &self.barriers.update(view);
         run_nft(&[], &(script + &services.take_script()))?;
-        guard.forget_service_flows(services.take_departed());
-        guard.forget_flows(self.ruleset.take_stale_flows());
+        sweeper.forget_service_flows(services.take_departed());
+        sweeper.forget_flows(self.ruleset.take_stale_flows());
         let Ok(tunnel) = &self.tunnel else { return Ok(()) };
         let mut has_changed = false;
         for change in changes {

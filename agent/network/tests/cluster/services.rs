@@ -25,6 +25,9 @@ fn an_address_leads_to_ready_members_and_udp_clients_follow_it() {
     lab.add(unready, "blue");
     set(&mut lab, first, Some(true));
     set(&mut lab, unready, Some(false));
+    // Another service loses its member at the same time.
+    let other = Backend { service: Ipv4Addr::new(240, 0, 0, 2), id: 2, is_ready: true };
+    lab.hosts[0].with(|network, _| network.services().set(at(1, 9), Some(other)));
     lab.publish();
     check(&lab.clients(client, first, 80), []);
     let clients = [80, 443].repeat(4).into_iter().map(|port| lab.clients(client, SERVICE, port));
@@ -34,6 +37,7 @@ fn an_address_leads_to_ready_members_and_udp_clients_follow_it() {
     // The client itself takes over.
     set(&mut lab, client, Some(true));
     set(&mut lab, first, None);
+    set(&mut lab, at(1, 9), None);
     lab.stop(first);
     lab.publish();
     check(clients.iter().map(|[_, udp]| udp).chain(&lab.clients(client, SERVICE, 80)), []);
