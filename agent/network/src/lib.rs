@@ -23,7 +23,7 @@ mod tools;
 
 pub use bridge::{Access, Bridge, Endpoint, PortMapping};
 pub use cluster::{Backend, ClusterNetwork, Config, DEFAULT_TUNNEL_PORT, ServiceTable, gateway};
-pub use cluster::{Survey, find_wireguard};
+pub use cluster::{Links, Survey, find_wireguard};
 pub use firewall::Opening;
 pub use forwarding::{for_containers, guard_forwarding, release_forwarding, turn_forwarding_on};
 pub use hairpin::allow_hairpin;

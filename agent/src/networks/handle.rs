@@ -10,7 +10,7 @@ use std::{fmt, fs, io};
 
 use ipnet::Ipv4Net;
 use meros_agent_core::Input;
-use meros_agent_network::{ClusterNetwork, Config};
+use meros_agent_network::{ClusterNetwork, Config, Links};
 use meros_agent_services::MemberNames;
 use meros_proto::ids::ContainerId;
 use meros_runtime::inbox::Inbox;
@@ -47,6 +47,7 @@ pub(super) struct Shared {
     pub(super) claim: Claim,
     /// `None` once the agent has stopped.
     kernel: Mutex<Option<ClusterNetwork>>,
+    links: Links,
     orders: mpsc::UnboundedSender<Order>,
     /// The containers that the applier knows, so that no other costs it a step. Admitted ones have an address.
     members: Mutex<HashMap<ContainerId, Option<Ipv4Addr>>>,
@@ -122,6 +123,7 @@ impl Opened {
             admits: flags.cluster_network,
             directory: directory.to_owned(),
             claim,
+            links: kernel.links().clone(),
             kernel: Mutex::new(Some(kernel)),
             orders: sender,
             members: Mutex::new(members.collect()),
@@ -206,7 +208,7 @@ impl Networks {
 
     /// Gives a network namespace the link of an admitted address. Blocks.
     pub(crate) fn connect(&self, address: Ipv4Addr, namespace: BorrowedFd<'_>) -> io::Result<()> {
-        self.0.with_kernel(|kernel| kernel.connect(address, namespace))
+        self.0.links.connect(address, namespace)
     }
 
     pub(crate) fn address_of(&self, container: &ContainerId) -> Option<Ipv4Addr> {

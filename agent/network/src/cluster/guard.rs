@@ -52,8 +52,8 @@ pub(super) struct Expected {
 }
 
 impl Guard {
-    /// What is changed through `own` is no loss.
-    pub(super) fn start(table: Table, own: &Netlink, on_loss: OnLoss) -> io::Result<Self> {
+    /// What is changed through the sockets with the ports `own` is no loss.
+    pub(super) fn start(table: Table, own: [u32; 2], on_loss: OnLoss) -> io::Result<Self> {
         let (sender, receiver) = std::sync::mpsc::channel();
         let (_running, stopped) = oneshot::channel::<()>();
         std::thread::Builder::new().name("network-guard".to_owned()).spawn(move || {
@@ -69,11 +69,7 @@ impl Guard {
         let expected = Arc::<Mutex<Expected>>::default();
         let entered = runtime.enter();
         let events = subscribe(SockProtocol::NetlinkRoute, GROUPS.unsigned_abs())?;
-        let watcher = Watcher {
-            expected: Arc::clone(&expected),
-            own: own.port()?,
-            netlink: Netlink::open()?,
-        };
+        let watcher = Watcher { expected: Arc::clone(&expected), own, netlink: Netlink::open()? };
         runtime.spawn(watcher.run(events, Arc::clone(&on_loss)));
         let of_table = Arc::clone(&on_loss);
         let _table = table.guard(move || of_table());
@@ -138,8 +134,8 @@ async fn repeat_handshakes(device: Weak<Mutex<WireGuard>>, on_loss: OnLoss) {
 
 struct Watcher {
     expected: Arc<Mutex<Expected>>,
-    /// The port of the socket that makes our own changes.
-    own: u32,
+    /// The ports of the sockets that make our own changes.
+    own: [u32; 2],
     netlink: Netlink,
 }
 
@@ -164,7 +160,7 @@ impl Watcher {
     fn is_loss(&self, message: &[u8]) -> bool {
         let expected = self.expected.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let header = NetlinkBuffer::new(message);
-        if expected.pools.is_empty() || header.port_number() == self.own {
+        if expected.pools.is_empty() || self.own.contains(&header.port_number()) {
             return false;
         }
         if [libc::RTM_NEWLINK, libc::RTM_DELLINK].contains(&header.message_type()) {

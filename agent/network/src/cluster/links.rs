@@ -2,9 +2,11 @@
 //!
 //! Both ends know each other's hardware address, so the first packet waits for nothing.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::BorrowedFd;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ipnet::Ipv4Net;
 use netlink_packet_route::link::LinkAttribute;
@@ -19,6 +21,56 @@ const HOST_END: Ipv4Addr = Ipv4Addr::BROADCAST;
 /// The group of the links that are down, and are about to be deleted.
 const RETIRED: u32 = 28_018;
 
+/// Connects containers, also while the filter is being changed. Clones are the same one.
+#[derive(Debug, Clone)]
+pub struct Links(Arc<Mutex<Connector>>);
+
+#[derive(Debug)]
+pub(super) struct Connector {
+    pub(super) netlink: Netlink,
+    /// This host's members that the filter has.
+    pub(super) admitted: BTreeSet<Ipv4Addr>,
+    pub(super) gateway: Ipv4Addr,
+    pub(super) mtu: u32,
+    /// Why an address may not be admitted, for users.
+    pub(super) hint: String,
+}
+
+impl Links {
+    pub(super) fn open() -> io::Result<Self> {
+        Ok(Self(Arc::new(Mutex::new(Connector {
+            netlink: Netlink::open()?,
+            admitted: BTreeSet::new(),
+            gateway: Ipv4Addr::UNSPECIFIED,
+            mtu: 0,
+            hint: String::new(),
+        }))))
+    }
+
+    /// Gives a namespace its `eth0`. The address must be a member of this host in the last view that was applied.
+    pub fn connect(&self, address: Ipv4Addr, namespace: BorrowedFd<'_>) -> io::Result<()> {
+        let Connector { netlink, admitted, gateway, mtu, hint } = &*self.lock();
+        if !admitted.contains(&address) {
+            let message = format!("this host has no rules for {address}. {hint}");
+            return Err(io::Error::other(message.trim_end()));
+        }
+        delete(netlink, address)?;
+        connect(netlink, (namespace, address), *gateway, *mtu)
+            .inspect_err(|_| _ = delete(netlink, address))
+    }
+
+    /// Takes a link down, if there is one. Deleting takes milliseconds, which [`delete_retired`] spends once for many.
+    pub(super) fn retire(&self, address: Ipv4Addr) -> io::Result<()> {
+        let mut connector = self.lock();
+        connector.admitted.remove(&address);
+        connector.netlink.retire_link(&link_name(address), RETIRED)
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Connector> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 pub(super) fn link_name(address: Ipv4Addr) -> String {
     format!("{LINKS}{:08x}", address.to_bits())
 }
@@ -31,7 +83,7 @@ pub(super) fn existing() -> io::Result<Vec<(Ipv4Addr, u32)>> {
 }
 
 /// The default route comes last: a container may wait for it.
-pub(super) fn connect(
+fn connect(
     host: &Netlink,
     (namespace, address): (BorrowedFd<'_>, Ipv4Addr),
     gateway: Ipv4Addr,
@@ -67,15 +119,10 @@ pub(super) fn complete(
     host.add_route(Route { source: Some(gateway), ..route })
 }
 
-/// Deleting a link takes milliseconds, which [`delete_retired`] spends once for many.
-pub(super) fn retire(host: &Netlink, address: Ipv4Addr) -> io::Result<()> {
-    host.retire_link(&link_name(address), RETIRED)
-}
-
 pub(super) fn delete_retired(host: &Netlink) -> io::Result<()> {
     host.delete_links(RETIRED)
 }
 
-pub(super) fn delete(host: &Netlink, address: Ipv4Addr) -> io::Result<()> {
+fn delete(host: &Netlink, address: Ipv4Addr) -> io::Result<()> {
     host.link(&link_name(address))?.map_or(Ok(()), |link| host.delete_link(link.index))
 }

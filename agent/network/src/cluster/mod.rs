@@ -26,6 +26,7 @@ mod wireguard;
 
 pub use filter::{Backend, ServiceTable};
 pub use layout::gateway;
+pub use links::Links;
 pub use network::{ClusterNetwork, Config, DEFAULT_TUNNEL_PORT};
 pub use survey::Survey;
 pub use wireguard::find_wireguard;

@@ -3,7 +3,6 @@
 use std::cell::LazyCell;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
-use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +16,7 @@ use tracing::{info, warn};
 use super::filter::{Barriers, GUARDED_CHAIN, Ruleset, ServiceTable, Skeleton};
 use super::guard::{Expected, Guard};
 use super::layout::{Host, Layout};
+use super::links::Links;
 use super::paths::Paths;
 use super::probes::Probes;
 use super::sweeper::Sweeper;
@@ -49,6 +49,7 @@ pub struct ClusterNetwork {
     config: Config,
     key: Key,
     netlink: Netlink,
+    links: Links,
     table: Table,
     guard: Guard,
     sweeper: Sweeper,
@@ -71,7 +72,6 @@ enum State {
 }
 
 struct Installed {
-    layout: Layout,
     ruleset: Ruleset,
     barriers: Barriers,
     paths: Paths,
@@ -88,13 +88,16 @@ impl ClusterNetwork {
             opening = opening.with_udp_port(config.port).with_icmp(&format!("{TUNNELS}+"));
         }
         let table = Table::new(TABLE.to_owned(), GUARDED_CHAIN).with_opening(opening);
-        let guard = Guard::start(table.clone(), &netlink, Arc::clone(&config.on_loss))?;
+        let links = Links::open()?;
+        let own = [netlink.port()?, links.lock().netlink.port()?];
+        let guard = Guard::start(table.clone(), own, Arc::clone(&config.on_loss))?;
         let (state, overlaps) = (State::Unknown, Vec::new());
         let services = ServiceTable::new();
         Ok(Self {
             config,
             key,
             netlink,
+            links,
             table,
             guard,
             sweeper: Sweeper::start()?,
@@ -123,6 +126,7 @@ impl ClusterNetwork {
         in_use.extend(links.iter().map(|(address, _)| *address));
         let host = Host { address: self.config.address, routes: &routes, in_use: &in_use };
         let (layout, overlaps) = Layout::of(view.assignment(), &host);
+        self.links.lock().hint = overlaps.join(" ");
         self.overlaps = overlaps;
         let pools = Vec::from_iter(view.assignment().pools.iter().filter_map(net_of));
         self.guard.expect(&self.netlink, Expected { pools: pools.clone(), ..Expected::default() });
@@ -152,6 +156,12 @@ impl ClusterNetwork {
         let uplink = self.uplink()?;
         let mtu = uplink.map_or_else(|| self.netlink.default_mtu(), |it| Ok(it.mtu))?;
         self.mtu = mtu.saturating_sub(OVERHEAD_BYTES);
+        {
+            let mut links = self.links.lock();
+            links.admitted =
+                view.members().keys().copied().filter(|it| ruleset.is_own(*it)).collect();
+            (links.gateway, links.mtu) = (layout.gateway, self.mtu);
+        }
         let mut paths = Paths::of(view, &layout);
         let tunnel = self.open_tunnel(&layout, &mut paths);
         let device =
@@ -159,8 +169,7 @@ impl ClusterNetwork {
         self.guard.expect(&self.netlink, Expected { pools, tunnel: device, uplink });
         self.table.open_firewall();
         self.probe(tunnel.is_ok().then_some(layout.gateway));
-        self.state =
-            State::Installed(Box::new(Installed { layout, ruleset, barriers, paths, tunnel }));
+        self.state = State::Installed(Box::new(Installed { ruleset, barriers, paths, tunnel }));
         Ok(())
     }
 
@@ -172,39 +181,25 @@ impl ClusterNetwork {
             State::Empty => return Ok(()),
             State::Installed(installed) => installed,
         };
-        installed
-            .apply(
-                view,
-                changes,
-                &mut self.services,
-                &self.netlink,
-                (&mut self.guard, &self.sweeper),
-            )
-            .or_else(|error| {
-                info!(%error, "could not update the cluster network; writing it anew");
-                self.state = State::Unknown;
-                self.reconcile(view)
-            })
+        let filtered = installed.update_filter(view, changes, &mut self.services, &self.sweeper);
+        let applied = filtered.and_then(|()| {
+            installed.admit(changes, &self.links);
+            installed.update_tunnel(view, changes, &self.netlink, &mut self.guard)
+        });
+        applied.or_else(|error| {
+            info!(%error, "could not update the cluster network; writing it anew");
+            self.state = State::Unknown;
+            self.reconcile(view)
+        })
     }
 
-    /// Gives a namespace its `eth0`. The address must be a member of this host in the last view.
-    pub fn connect(&self, address: Ipv4Addr, namespace: BorrowedFd<'_>) -> io::Result<()> {
-        let gateway = match &self.state {
-            State::Installed(it) if it.ruleset.is_own(address) => it.layout.gateway,
-            _ => {
-                let message =
-                    format!("this host has no rules for {address}. {}", self.overlaps.join(" "));
-                return Err(io::Error::other(message.trim_end()));
-            }
-        };
-        links::delete(&self.netlink, address)?;
-        links::connect(&self.netlink, (namespace, address), gateway, self.mtu)
-            .inspect_err(|_| _ = self.disconnect(address))
+    pub fn links(&self) -> &Links {
+        &self.links
     }
 
     /// Takes the link down, if there is one. It is deleted a moment later.
     pub fn disconnect(&self, address: Ipv4Addr) -> io::Result<()> {
-        links::retire(&self.netlink, address).inspect(|()| self.sweeper.delete_retired_links())
+        self.links.retire(address).inspect(|()| self.sweeper.delete_retired_links())
     }
 
     pub fn tunnel(&self) -> networks::Tunnel {
@@ -336,6 +331,7 @@ impl ClusterNetwork {
         (self.state, self.retry) = (State::Unknown, None);
         self.guard.retry_after(None);
         self.probe(None);
+        self.links.lock().admitted.clear();
         for (_, index) in links::existing()? {
             self.netlink.delete_link(index)?;
         }
@@ -363,19 +359,40 @@ impl Installed {
         }
     }
 
-    fn apply(
+    fn update_filter(
         &mut self,
         view: &View,
         changes: &[Change],
         services: &mut ServiceTable,
-        netlink: &Netlink,
-        (guard, sweeper): (&mut Guard, &Sweeper),
+        sweeper: &Sweeper,
     ) -> io::Result<()> {
         self.ruleset.apply(view, changes);
         let script = self.ruleset.take_script() + &self.barriers.update(view);
         run_nft(&[], &(script + &services.take_script()))?;
         sweeper.forget_service_flows(services.take_departed());
         sweeper.forget_flows(self.ruleset.take_stale_flows());
+        Ok(())
+    }
+
+    fn admit(&self, changes: &[Change], links: &Links) {
+        let admitted = &mut links.lock().admitted;
+        for change in changes {
+            if let Change::Member { address, .. } = change {
+                match self.ruleset.is_own(*address) {
+                    true => admitted.insert(*address),
+                    false => admitted.remove(address),
+                };
+            }
+        }
+    }
+
+    fn update_tunnel(
+        &mut self,
+        view: &View,
+        changes: &[Change],
+        netlink: &Netlink,
+        guard: &mut Guard,
+    ) -> io::Result<()> {
         let Ok(tunnel) = &self.tunnel else { return Ok(()) };
         let mut has_changed = false;
         for change in changes {

@@ -147,7 +147,7 @@ impl Lab {
             self.containers.entry(address).or_insert_with(|| {
                 let namespace = Namespace::new().unwrap();
                 let host = &mut self.hosts[host_of(address)];
-                host.with(|network, _| network.connect(address, namespace.fd()).unwrap());
+                host.with(|network, _| network.links().connect(address, namespace.fd()).unwrap());
                 let servers = PORTS.map(|port| Server::new(&namespace, (address, port)));
                 (namespace, servers)
             });
