@@ -152,7 +152,7 @@ class Manual(unittest.TestCase):
             self.assertEqual(used - set(re.findall(r"(?m)^\w+", served)), set())
 
     def test_marathon_is_as_described(self) -> None:
-        api = Client("marathon", app="g/app", group="g", pod="pod", kind="apps")
+        api = Client("marathon", app="g/app", group="g", pod="pod", kind="apps", namespace="unknown")
         app = {"id": "/g/app", "cmd": "sleep 600", "cpus": 0.1}
         container = {"name": "a", "resources": {"cpus": 0.1, "mem": 32}, "exec": {"command": {"shell": "sleep 600"}}}
         api.each("createGroup putGroup", {"id": "/g"})
@@ -169,6 +169,7 @@ class Manual(unittest.TestCase):
             api(f"get{kind}Version")
         api("previewRollback", query="to=1")
         api("rollBack", query="to=1")
+        api("getSpace", refused=404)
         api.remaining_reads()
         api.names.update(task=api("listAppTasks")["tasks"][0]["id"], instance=api("getPodStatus")["instances"][0]["id"])
         api.each("killTask killPodInstance killAppTasks restartApp rebalanceApp")
@@ -183,10 +184,11 @@ class Manual(unittest.TestCase):
         self.assertEqual(api.unused, {"abdicate"})
 
     def test_the_batch_framework_is_as_described(self) -> None:
-        api = Client("batch", job="report", task="unknown")
+        api = Client("batch", job="report", task="unknown", namespace="unknown")
         api.each("preview putJob", json.loads((ROOT / "examples/job.json").read_text()) | {"overlap": "allow"})
         meros("job", "run", "report")
         api.names["run"] = api("listRuns")["runs"][0]["id"]
+        api("getSpace", refused=404)
         api.remaining_reads()
         api("reportResult", {"statusCode": 0}, refused=404)
         api("killTask", refused=404)
