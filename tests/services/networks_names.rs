@@ -211,6 +211,7 @@ async fn members_resolve_what_they_may_reach_while_their_agent_is_down() {
     lan.agents[0].kill().await;
     crate::upstream::start();
     hears(&web, "www.example.", A, NoError, &[&HUB.to_string()]).await;
+    hears(&db, "www.example.", A, NXDomain, &[]).await;
     hears(&web, "db.", A, NXDomain, &[]).await;
     hears(&web, "api.marathon.meros.internal.", A, NoError, &[&service.to_string()]).await;
     hears(&api, "tasks.db.", A, NoError, &[&db.network.address.to_string()]).await;

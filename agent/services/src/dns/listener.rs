@@ -96,7 +96,8 @@ impl Server {
         }
     }
 
-    /// The response to a member that asks for another.
+    /// The response to a member that asks for another, or for an outside name although it has no way out: queries
+    /// and answers can carry any data.
     fn respond_at_once(
         &self,
         asker: Asker,
@@ -105,11 +106,15 @@ impl Server {
     ) -> Option<Vec<u8>> {
         let Asker::Member(address) = asker else { return None };
         let name = zones::name_of(query);
-        let name = self.zones.own_name(&name).unwrap_or(name);
-        let Some(answer) = self.members.read().client(address).map(|it| it.find(&name)) else {
+        let (own, index) = (self.zones.own_name(&name), self.members.read());
+        let Some(client) = index.client(address) else {
             return Some(zones::error(query, ResponseCode::Refused));
         };
-        Some(self.zones.respond(query, &answer?, rand::random::<u16>().into(), transport))
+        let Some(answer) = client.find(own.as_ref().unwrap_or(&name)) else {
+            let is_closed = own.is_none() && !client.has_way_out();
+            return is_closed.then(|| zones::error(query, ResponseCode::NXDomain));
+        };
+        Some(self.zones.respond(query, &answer, rand::random::<u16>().into(), transport))
     }
 
     async fn respond(

@@ -12,7 +12,7 @@ use meros_proto::networks::rule::Effect;
 use meros_proto::services::{Endpoint, endpoint};
 use meros_services::names::{DCOS_ZONE, MESOS_ZONE, SERVICE_ZONE, below};
 
-use super::service::{Key, Kind, Service, before, keys, namespace_of};
+use super::service::{Key, Kind, Service, before, group_of, keys, namespace_of};
 use crate::directory::{Answer, ENDPOINTS_MAX};
 
 const REVERSE_ZONE: &str = "in-addr.arpa.";
@@ -180,15 +180,18 @@ impl Client<'_> {
         name.match_indices('.').any(|(dot, _)| self.bare(&name[..dot]).is_some())
     }
 
+    pub(crate) fn has_way_out(&self) -> bool {
+        self.member.networks.iter().any(|it| self.index.networks.get(it) == Some(&false))
+    }
+
     /// Tasks outside the networks are reached by the way out. Only their roles say whose they are.
     pub(crate) fn sight(&self, endpoint: &Endpoint) -> Sight {
-        let Index { pools, networks, .. } = self.index;
+        let pools = &self.index.pools;
         let mut addresses = endpoint.container_addresses.iter().filter_map(|it| it.parse().ok());
         let in_pool = addresses.find(|it: &Ipv4Addr| pools.iter().any(|pool| pool.contains(it)));
         if let Some(address) = in_pool.filter(|_| endpoint.host_local_network) {
             return self.reached(address).map_or(Sight::Hidden, |_| Sight::Member(address));
         }
-        let has_way_out = self.member.networks.iter().any(|it| networks.get(it) == Some(&false));
         let namespace = &*self.member.namespace;
         let is_visible = match endpoint.kind() {
             _ if namespace == UNRESTRICTED => true,
@@ -198,7 +201,7 @@ impl Client<'_> {
             }
             endpoint::Kind::Agent | endpoint::Kind::Master => true,
         };
-        if has_way_out && is_visible { Sight::Plain } else { Sight::Hidden }
+        if self.has_way_out() && is_visible { Sight::Plain } else { Sight::Hidden }
     }
 
     fn find_service<'a>(
@@ -213,6 +216,11 @@ impl Client<'_> {
         // A job may be called like an app.
         let has_app = holders.keys().any(Service::is_app);
         let services = holders.iter().filter(|(service, _)| service.is_app() == has_app);
+        // Projects that share a network often have services of the same name.
+        let own_group = self.member.names.first().and_then(|it| group_of(it));
+        let is_own = |it: &Service| own_group.is_some() && group_of(&it.name) == own_group;
+        let has_own = services.clone().any(|it| is_own(it.0));
+        let services = services.filter(|it| !has_own || is_own(it.0));
         let is_ready = |it: &&Ipv4Addr| self.index.members.get(it).is_some_and(|it| it.ready);
         let addresses: Vec<_> = if lists_all || kind == Kind::Hostname {
             services.flat_map(|it| it.1).take(ENDPOINTS_MAX).copied().collect()
@@ -239,9 +247,9 @@ impl Client<'_> {
 
     /// musl tries no search domain for a name with a dot, so the client's group is tried here.
     fn bare(&self, name: &str) -> Option<(Kind, &Holders)> {
-        let group = self.member.names.first().and_then(|it| it.split_once('.'));
+        let group = self.member.names.first().and_then(|it| group_of(it));
         let in_group =
-            group.and_then(|it| self.holders(Kind::Whole, &format!("{name}.{}", it.1), false));
+            group.and_then(|it| self.holders(Kind::Whole, &format!("{name}.{it}"), false));
         in_group.or_else(|| self.first_of_kinds(name, false))
     }
 

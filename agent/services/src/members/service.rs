@@ -55,7 +55,7 @@ impl Service {
 }
 
 pub(super) fn keys(member: &Member) -> Vec<Key> {
-    let own_group = member.names.first().and_then(|it| Some(it.split_once('.')?.1));
+    let own_group = member.names.first().and_then(|it| group_of(it));
     let mut keys = Vec::new();
     for group in Group::of_member(member) {
         let network = match &group {
@@ -83,6 +83,11 @@ pub(super) fn keys(member: &Member) -> Vec<Key> {
         }
     }
     keys
+}
+
+/// `shop` of `db.shop`.
+pub(super) fn group_of(name: &str) -> Option<&str> {
+    Some(name.split_once('.')?.1)
 }
 
 pub(super) fn namespace_of(group: &Group) -> &str {

@@ -119,6 +119,16 @@ fn groups_in_the_default_network_keep_their_short_names_apart() {
 }
 
 #[test]
+fn in_a_shared_network_the_service_of_the_own_group_has_a_name_alone() {
+    let names = ["web.shop", "db.shop db.edge", "db.blog db.edge", "proxy.gate"];
+    let members = Vec::from_iter((2..).zip(names).map(|(n, it)| member(n, "default", "edge", it)));
+    check(
+        &cluster(&members, &[]).1,
+        &[(2, "db.edge~", &[3]), (2, "tasks.db.edge~", &[3]), (5, "db.edge~", &[3, 4])],
+    );
+}
+
+#[test]
 fn a_rule_shows_names_one_way_and_another_namespace_only_those_that_it_owns() {
     let members = [
         member(2, "shop", "front", "web.shop"),
