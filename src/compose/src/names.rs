@@ -91,6 +91,16 @@ pub(crate) struct ServiceNames {
 }
 
 impl ServiceNames {
+    /// In the cluster's networks the project's own come first, so that no other project's service takes a name.
+    pub(crate) fn search_order(&self, project: &Project) -> Vec<&str> {
+        let mut groups = Vec::from_iter(self.networks.iter().map(String::as_str));
+        if matches!(self.attachment, Attachment::Cluster(_)) {
+            let own = format!("/{}_", project.name.to_ascii_lowercase());
+            groups.sort_by_key(|it| !it.contains(&own));
+        }
+        groups
+    }
+
     /// Returns whether the service has that name now.
     fn add_alias(&mut self, network: &str, alias: &str, at: &Node, report: &mut Report) -> bool {
         let alias = alias.to_ascii_lowercase();

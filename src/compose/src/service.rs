@@ -129,12 +129,12 @@ fn identity(service: &mut Service<'_>) -> Checked {
     // Many images listen on `$HOST` and `$PORT`, which Marathon would set to the agent's.
     service.label(ENV_PREFIX, "MARATHON_");
     for (label, values) in [
-        (labels::SEARCH, &names.networks),
-        (labels::ALIASES, &names.aliases),
-        (LINKS, &names.links),
+        (labels::SEARCH, names.search_order(project)),
+        (labels::ALIASES, names.aliases.iter().map(String::as_str).collect()),
+        (LINKS, names.links.iter().map(String::as_str).collect()),
     ] {
         if !values.is_empty() {
-            service.label(label, &Vec::from_iter(values.iter().map(String::as_str)).join(","));
+            service.label(label, &values.join(","));
         }
     }
     service.report.keys(node, &format!("{KEYS} {}", options::keys()), IGNORED)

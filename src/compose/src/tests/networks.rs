@@ -42,6 +42,7 @@ fn services_and_jobs_join_their_networks_and_only_published_ports_are_mapped() {
         "labels": {"MEROS_PUBLISH": "8000"},
     }]);
     shop.assert_has("/container/portMappings", &published);
+    shop.assert_has("/labels/MEROS_DNS_SEARCH", &json!("/my_shop_back,/edge-net"));
     let (db, jobs) = (&shop.group["apps"][1], &shop.group["jobs"]);
     assert_eq!(db["container"]["portMappings"], json!([]));
     assert_eq!(db["labels"]["MEROS_DNS_ALIASES"], "/my_shop_back/db,/my_shop_back/sql");
