@@ -22,7 +22,7 @@ pub(super) fn describe(
     let black_hole = |hosts| {
         format!(
             "There is an MTU black hole on the way to {hosts}: small packets pass, but those of {} bytes are lost. \
-             Lower the MTU of the hosts' devices to that of the path.",
+             Lower the MTU of the devices of all these hosts, and of this one, to that of the path.",
             mtu + OVERHEAD_BYTES
         )
     };
