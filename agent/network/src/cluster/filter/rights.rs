@@ -12,8 +12,10 @@ use super::cache::REMEMBER;
 use super::script::{Entry, Item, listed, name_of};
 use super::skeleton::{SOURCE, TARGET};
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(super) struct Rights {
+    /// The rules that name the group.
+    rules: Vec<Rule>,
     /// The name and the rules of each chain that has any. A chain returns what it doesn't allow.
     chains: BTreeMap<Way, (String, String)>,
     /// The set of a network's members.
@@ -48,14 +50,16 @@ pub(super) struct Ports(Option<[Vec<(u16, u16)>; 2]>);
 
 impl Rights {
     pub(super) fn of(group: &Group, view: &View) -> Self {
+        let rules = Vec::from_iter(rules_of(group, view));
         let with = |effect, side: fn(&Rule) -> &Option<Selector>| {
             let applies = |it: &&Rule| it.effect() == effect && selects(side(it), group);
-            Vec::from_iter(view.rules().values().filter(applies))
+            Vec::from_iter(rules.iter().copied().filter(applies))
         };
         let (outward, inward) =
             (with(Effect::Allow, |it| &it.from), with(Effect::Allow, |it| &it.to));
         let limits = with(Effect::LimitOut, |it| &it.from);
         let mut rights = Self { is_limited: !limits.is_empty(), ..Self::default() };
+        rights.rules = rules.iter().copied().cloned().collect();
 
         let mut targets = BTreeSet::from_iter(outward.iter().flat_map(|it| groups(it, &it.to)));
         let sources = inward.iter().flat_map(|it| groups(it, &it.from)).collect();
@@ -71,7 +75,7 @@ impl Rights {
             rights.chains.insert(way, (name_of("rules", &(way, group)), rules));
         }
 
-        if matches!(group, Group::Network(name) if view.networks().contains_key(name)) {
+        if is_network(group, view) {
             rights.peers = Some(rights.members_of(group));
             targets.insert((group.clone(), Ports(None)));
         }
@@ -80,6 +84,11 @@ impl Rights {
         let set = |(group, ports)| Set { group, name: name.clone(), host_ports: Some(ports) };
         rights.sets.extend(targets.into_iter().map(set));
         rights
+    }
+
+    /// Whether [`Self::of`] would give the same. Asking is much faster.
+    pub(super) fn is_current(&self, group: &Group, view: &View) -> bool {
+        self.peers.is_some() == is_network(group, view) && rules_of(group, view).eq(&self.rules)
     }
 
     pub(super) fn chain(&self, way: Way) -> Option<&str> {
@@ -149,6 +158,14 @@ impl Ports {
         };
         ["tcp", "udp"].into_iter().zip(ranges).filter(|it| !it.1.is_empty()).map(rule).collect()
     }
+}
+
+fn is_network(group: &Group, view: &View) -> bool {
+    matches!(group, Group::Network(name) if view.networks().contains_key(name))
+}
+
+fn rules_of<'a>(group: &Group, view: &'a View) -> impl Iterator<Item = &'a Rule> {
+    view.rules().values().filter(move |it| selects(&it.from, group) || selects(&it.to, group))
 }
 
 fn selects(selector: &Option<Selector>, group: &Group) -> bool {

@@ -114,9 +114,9 @@ impl Ruleset {
     }
 
     fn update_policy(&mut self, view: &View) {
-        for (group, (old, count)) in std::mem::take(&mut self.rights) {
-            let rights = Rights::of(&group, view);
-            if rights != old {
+        for (group, (mut rights, count)) in std::mem::take(&mut self.rights) {
+            if !rights.is_current(&group, view) {
+                let old = std::mem::replace(&mut rights, Rights::of(&group, view));
                 // In this order, sets that both refer to keep their elements.
                 self.add_rights(&rights);
                 self.remove_rights(&old);
