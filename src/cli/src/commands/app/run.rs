@@ -32,7 +32,7 @@ pub(super) struct Flags {
     /// Shell command to run; without an image it runs on the agents themselves
     #[arg(long, value_name = "COMMAND")]
     cmd: Option<String>,
-    /// Join a network, also as name=NETWORK,alias=NAME; or bridge, host or none [default: the network `default` if the cluster has a pool, else bridge]
+    /// Join networks, also as name=NETWORK,alias=NAME; or bridge, host or none [default: the network `default` if the cluster has a pool, else bridge]
     #[arg(long, value_name = "NETWORK", value_parser = network)]
     network: Vec<Network>,
     /// Print the app's JSON for Marathon, and create nothing
@@ -317,6 +317,8 @@ mod tests {
             ("--health-retries 0 x", "/labels/MEROS_IMAGE_HEALTHCHECK", json!("kill=false")),
             ("--no-healthcheck x", "/labels/MEROS_IMAGE_HEALTHCHECK", Value::Null),
             ("--network name=blue,alias=a,alias=b x", "/labels/MEROS_DNS_ALIASES", json!("a,b")),
+            ("--network a,b x", "/networks", json!(["a", "b"].map(networks::named))),
+            ("--network name=a,name=b,alias=c x", "/networks/0/name", json!("a")),
             ("--network a --network b --network a x", "/networks/1/name", json!("b")),
             (
                 "--network a --network b -p 80 x",
@@ -386,6 +388,10 @@ mod tests {
             ("--publish x x", "is not a port"),
             ("--reserve-memory 2g --limit-memory 1g x", "greater than the limit"),
             ("--cpus 1 --reserve-cpu 1 --limit-cpu 1 x", "exclude each other"),
+            ("--network host,a x", "host can't be combined with another network"),
+            ("--network a, x", "'' is no valid name"),
+            ("--network Front x", "up to 63 of a-z and 0-9"),
+            ("--network a,alias= x", "an alias is empty"),
             ("--network none -p 80 x", "no ports to publish"),
             ("--network a --network host x", "host can't be combined with another network"),
             ("--no-healthcheck --health-retries 2 x", "needs --health-cmd"),

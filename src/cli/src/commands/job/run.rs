@@ -70,8 +70,8 @@ struct Settings {
     /// Run in a container of this Docker image
     #[arg(long, value_parser = meros_draft::words::image)]
     image: Option<String>,
-    /// Join a network; or bridge, host or none [default: host, or bridge where a namespace forbids that]
-    #[arg(long, value_name = "NETWORK", requires = "image")]
+    /// Join networks; or bridge, host or none [default: host, or bridge where a namespace forbids that]
+    #[arg(long, value_name = "NETWORK", requires = "image", value_delimiter = ',', value_parser = network)]
     network: Vec<String>,
     /// Set a variable
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
@@ -237,6 +237,15 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
     Ok(job)
 }
 
+/// Parses `NAME` or `name=NAME`.
+fn network(text: &str) -> Result<String, String> {
+    match text.split_once('=').unwrap_or(("name", text)) {
+        ("name", "") => Err("a name is empty".to_owned()),
+        ("name", name) => Ok(name.to_owned()),
+        (key, _) => Err(format!("{key} isn't supported for a job: give only names of networks")),
+    }
+}
+
 /// Entries of `fetch` that hold the files themselves.
 fn fetches(files: &[PathBuf]) -> Result<Vec<Value>, Failure> {
     let (mut all, mut bytes_left) = (Vec::<Value>::new(), FILES_BYTES_MAX);
@@ -275,5 +284,25 @@ fn script(path: &str) -> Result<String, Failure> {
         Ok(text) if text.contains('\0') => Err(failure("not a text file".into())),
         Ok(text) => Ok(text.replace("\r\n", "\n")),
         Err(error) => Err(failure(error.to_string())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, Command, FromArgMatches};
+
+    use super::*;
+
+    #[test]
+    fn commas_separate_networks_and_an_alias_is_refused() {
+        let networks = |value| {
+            let line = ["run", "--image", "x", "--network", value];
+            let matches = Settings::augment_args(Command::new("run")).try_get_matches_from(line)?;
+            Settings::from_arg_matches(&matches).map(|it| it.network)
+        };
+        assert_eq!(networks("a,name=b").unwrap(), ["a", "b"]);
+        for (value, says) in [("a,alias=b", "alias isn't supported"), ("a,", "is empty")] {
+            assert!(networks(value).is_err_and(|it| it.to_string().contains(says)), "{value}");
+        }
     }
 }

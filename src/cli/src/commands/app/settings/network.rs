@@ -7,39 +7,48 @@ use meros_proto::docker_values::fields;
 use meros_proto::labels::DNS_ALIASES;
 use serde_json::{Value, json};
 
+use crate::commands::joining::check_name;
 use crate::failure::Failure;
 
 /// Not networks, but ways to run without a named one.
 const MODES: [&str; 3] = ["bridge", "host", "none"];
 
-/// A network to join, and further names of the app.
+/// The networks that one option joins, and further names of the app.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
-    name: String,
+    names: Vec<String>,
     aliases: Vec<String>,
 }
 
-/// Parses `NAME` or `name=NAME,alias=ALIAS`.
+/// Parses `NAME,NAME` or `name=NAME,alias=ALIAS`.
 pub(crate) fn network(text: &str) -> Result<Network, String> {
-    let (mut name, mut aliases) = (None, Vec::new());
+    let (mut names, mut aliases) = (Vec::new(), Vec::new());
     for field in fields(text)? {
         match field.split_once('=').unwrap_or(("name", &field)) {
-            ("name", value) => name = Some(value.to_owned()),
+            ("name", value) => names.push(check_name(value).map(|()| value.to_owned())?),
+            ("alias", "") => return Err("an alias is empty".to_owned()),
             ("alias", value) => aliases.push(value.to_owned()),
             (key, _) => return Err(format!("{key} isn't supported: use name and alias")),
         }
     }
-    Ok(Network { name: name.ok_or("name=NETWORK is missing")?, aliases })
+    if names.is_empty() {
+        return Err("name=NETWORK is missing".to_owned());
+    }
+    Ok(Network { names, aliases })
+}
+
+fn names_in(given: &[Network]) -> impl Iterator<Item = &str> {
+    given.iter().flat_map(|it| &it.names).map(String::as_str)
 }
 
 /// The names among `given` that the cluster or an agent has to have.
 pub(crate) fn needed(given: &[Network]) -> Vec<&str> {
-    given.iter().map(|it| &*it.name).filter(|it| !MODES.contains(it)).collect()
+    names_in(given).filter(|it| !MODES.contains(it)).collect()
 }
 
 /// Chooses the networks of a new app.
 pub(crate) fn set(draft: &mut Draft, given: &[Network]) -> Result<(), Failure> {
-    match (given.first().map(|it| &*it.name), draft.has_image()) {
+    match (names_in(given).next(), draft.has_image()) {
         // Without these fields Marathon would take a port for the app, which it didn't ask for.
         (Some("host"), _) => draft.set("portDefinitions", json!([]), "--publish"),
         (_, true) => draft.edit("container", "IMAGE")["portMappings"] = json!([]),
@@ -64,7 +73,7 @@ pub(crate) fn change(
         ([], _) => "--network-rm",
         _ => "--network-add",
     };
-    if draft.has_host_network() || added.iter().any(|it| it.name == "host") {
+    if draft.has_host_network() || names_in(added).any(|it| it == "host") {
         return Err(Failure::new(format!("{option}: ports differ in the host's network")).hint(
             "change `networks` and the ports in a file, with `meros app export` and `apply`",
         ));
@@ -78,7 +87,7 @@ pub(crate) fn change(
     if let Some(other) = removed.iter().find(|name| !before.contains(&name.as_str())) {
         return Err(Mistake::absent(&format!("--network-rm {other}")).into());
     }
-    if was_cut_off && removed.is_empty() && added.iter().any(|it| it.name != "none") {
+    if was_cut_off && removed.is_empty() && names_in(added).any(|it| it != "none") {
         return Err(alone("none", option).hint("add --network-rm none"));
     }
     let stays =
@@ -109,8 +118,8 @@ fn join(
     given: &[Network],
     option: &str,
 ) -> Result<(), Failure> {
-    let mode = given.iter().map(|it| &*it.name).find(|it| MODES.contains(it));
-    if let Some(mode) = mode.filter(|_| all.len() + given.len() > 1) {
+    let mode = names_in(given).find(|it| MODES.contains(it));
+    if let Some(mode) = mode.filter(|_| all.len() + names_in(given).count() > 1) {
         return Err(all.first().iter().fold(alone(mode, option), |failure, kept| {
             failure.hint(format!("add --network-rm {}", text(&kept["name"])))
         }));

@@ -41,7 +41,7 @@ pub(crate) struct Flags {
     /// Arguments for the image's entry point in one text, in place of all earlier ones
     #[arg(long, value_name = "COMMAND", value_parser = command, allow_hyphen_values = true, conflicts_with_all = ["cmd", "command"])]
     args: Option<Command>,
-    /// Join a network, also as name=NETWORK,alias=NAME
+    /// Join networks, also as name=NETWORK,alias=NAME
     #[arg(long, value_name = "NETWORK", value_parser = network)]
     network_add: Vec<Network>,
     /// Return to the previous revision, as `meros app rollback` does
@@ -88,8 +88,8 @@ struct Removals {
     /// Remove a config, likewise
     #[arg(long, help_heading = "Removing", value_name = "NAME|PATH")]
     config_rm: Vec<String>,
-    /// Leave a network; after the last one, the containers are on the bridge
-    #[arg(long, help_heading = "Removing", value_name = "NETWORK")]
+    /// Leave networks; after the last one, the containers are on the bridge
+    #[arg(long, help_heading = "Removing", value_name = "NETWORK", value_delimiter = ',')]
     network_rm: Vec<String>,
     /// Reserve no GPUs
     #[arg(long, help_heading = "Removing", value_name = "gpu", value_parser = resources::gpu)]

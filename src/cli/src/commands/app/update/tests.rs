@@ -114,6 +114,11 @@ fn an_update_keeps_what_belongs_to_other_options() {
             "/rollout",
             json!({"delay": "9secs"}),
         ),
+        (
+            "--network-add a,b,c; --network-rm a,c",
+            "/networks",
+            json!([{"mode": "container", "name": "b"}]),
+        ),
         ("--network-add a; --network-add b", "/networks/1/name", json!("b")),
         ("--network-add a; --network-rm a", "/networks", json!([{"mode": "container/bridge"}])),
         (
