@@ -122,17 +122,37 @@ async fn hosts_learn_whom_their_members_may_reach_and_forget_a_removed_agent() {
     assert!(a.report(member(2, "web", "default")).await.is_empty());
     assert!(a.view.peers().is_empty());
     run(&master, "network inspect back", 0, &["10.200.0.66", "db.1"]).await;
+    registered(&master.api, 2).await;
+    let listed = master.api.get("/slaves").await;
+    let host = format!("  {}  ", listed["slaves"][0]["hostname"].as_str().unwrap());
+    for line in ["network inspect default/back", "network hosts"] {
+        run(&master, line, 0, &["HOST", &id_b, &host]).await;
+    }
     run(&master, "network rm back", 1, &["has members: db.1"]).await;
     run(&master, "network why web db 5432", 0, &["may not", "no common network"]).await;
     run(&master, "network why db.1 192.0.2.1 443", 0, &["only in internal networks"]).await;
-    run(&master, "network why web dc 80", 1, &["'dc' has no container"]).await;
-    run(&master, "network rule create sql --from /web --to back -p 5432", 0, &[]).await;
+    run(&master, "network why web dc 80", 1, &["'dc' has no container", "or an IPv4 address"])
+        .await;
+    run(&master, "network why web db.marathon.meros.internal 53/UDP", 0, &["to /db"]).await;
+    let line = "network rule create sql --from /web,default,192.0.2.0/24 --to back -p 5432,53/UDP";
+    let created = meros(&home, &master.api, line).await;
+    assert_eq!((created.code, &*created.stderr), (Some(0), ""));
     run(&master, "network why web 10.200.0.66 5432", 0, &["the rule default/sql allows"]).await;
     run(&master, "network why web db 5432/udp", 0, &["may not"]).await;
     for host in [&mut a, &mut b] {
         host.until("the other's member", |it| (it.members().len(), it.rules().len()) == (1, 1))
             .await;
     }
+
+    let warnings = [
+        "--from web selects nothing now: there is no such network; did you mean '/web'?",
+        "--from /web/ selects nothing now",
+        "--from 10.200.0.0/26 selects nothing: it lies in the pool 10.200.0.0/25",
+        "--to Back selects nothing now: there is no such network; did you mean 'back'?",
+    ];
+    let line = "network rule create typos --from web,/web/,10.200.0.0/26 --to Back";
+    run(&master, line, 0, &warnings).await;
+    run(&master, "network rule rm typos", 0, &[]).await;
 
     let condition = Some(Condition { problems: vec!["the port is blocked".into()], mtu: 1_420 });
     a.report(Report { subnets_wanted: 2, condition, ..Report::default() }).await;
@@ -166,7 +186,7 @@ async fn hosts_learn_whom_their_members_may_reach_and_forget_a_removed_agent() {
     a.until("the removed agent's subnet", |it| it.assignment().subnets.len() == 3).await;
     assert!(a.view.peers().is_empty() && a.view.members().is_empty());
     assert!(refusal(&master, "b", &id_b).await.is_some());
-    run(&master, "network rm back", 0, &["is removed"]).await;
+    run(&master, "network rm default/back", 0, &["is removed"]).await;
     let [agent_a, mut agent_b] = agents;
     agent_b.process.ended().await;
     agent_a.stop_allowing(AWAY).await;
@@ -184,6 +204,14 @@ async fn pools_networks_and_rules_are_checked() {
     let roles = Roles::start(0).await;
     for (line, code, words) in [
         ("network create early", 0, "the cluster has no pool"),
+        ("network create Front", 1, "up to 63 of a-z and 0-9"),
+        ("network create my.net", 1, "up to 63 of a-z and 0-9"),
+        ("network create host", 1, "is reserved"),
+        ("network create a --driver macvlan", 1, "spans all hosts"),
+        ("network create a --subnet 10.1.0.0/24", 1, "network pool add"),
+        ("network create my_net-1 --driver overlay", 0, "is created"),
+        ("network rm default", 1, "can't be removed"),
+        ("network rule create a --from early --to 192.0.2.1", 1, "only with --limit-out"),
         ("network pool add a 10.200.0.1/16", 1, "begins at 10.200.0.0/16"),
         ("network pool add a 10.200.0.0/16", 0, "is added"),
         ("network pool add b 10.0.0.0/8", 1, "overlaps 10.200.0.0/16"),

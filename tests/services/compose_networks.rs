@@ -86,6 +86,14 @@ async fn services_without_declared_ports_reach_only_those_of_their_networks() {
     succeeds(&lan, "app run --name local --network blue --replicas 0 busybox").await;
     succeeds(&lan, "app run --name tool --stop-grace-period 1s busybox sleep 1000").await;
     assert_eq!(member(&lan, "/tool").await["networks"], json!(["default/default"]));
+    let tool = member(&lan, "/tool").await;
+    let address = tool["address"].as_str().unwrap();
+    let shown = lan.cli("app show tool").await;
+    assert!(shown.contains("networks default") && shown.contains(address), "{shown}");
+    let listed = lan.cli("tasks tool").await;
+    assert!(listed.contains("AGE ADDRESS") && listed.ends_with(address), "{listed}");
+    let on_bridge = lan.cli("app show local").await;
+    assert!(on_bridge.contains("/local") && !on_bridge.contains("networks"), "{on_bridge}");
 
     let networks = async || lan.leader().await.get("/objects/networks").await;
     assert_eq!(networks().await[0]["spec"], json!({"internal": true}));

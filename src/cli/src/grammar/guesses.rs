@@ -7,6 +7,8 @@ const GUESSES: &[(&str, &str, &str)] = &[
         "create update scale rollback ps logs inspect rm remove",
         "Swarm's services are apps here: `meros app run`, `update`, `scale`, `ps`, `logs` and so on",
     ),
+    ("network", "connect", "`meros app update APP --network-add NETWORK`"),
+    ("network", "disconnect", "`meros app update APP --network-rm NETWORK`"),
     ("stack", "", "`meros compose up FILE`, `ls`, `ps` and `down` take stack files"),
     ("swarm", "", "`meros init`, `join`, `join-token` and `leave`"),
     ("rollout", "", "`meros deployment list`, `meros app history`, `rollback` and `restart`"),

@@ -53,6 +53,7 @@ fn a_mistake_starts_no_role_and_lists_nothing() {
         ("stop web", "`app stop`, "),
         ("service ps web", "`app run`, "),
         ("stack deploy -c a.yml a", "`compose up FILE`"),
+        ("network connect a web", "--network-add NETWORK"),
         ("compose stop", "`app suspend PROJECT`"),
         ("help drain", "Usage: agent drain"),
         ("--context", "a value is required"),

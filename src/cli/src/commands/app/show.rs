@@ -10,13 +10,19 @@ use crate::cluster::apps::AppState;
 use crate::cluster::deployment::updated;
 use crate::cluster::statuses::{Kind, Status};
 use crate::cluster::tasks::shown_id;
+use crate::commands::network::{Addresses, Members};
 use crate::failure::Failure;
 use crate::output::facts;
 use crate::output::format::Format;
 use crate::output::numbers::{ago, number};
 use crate::output::table::Table;
 
-pub(super) async fn run(marathon: &Api, found: Found, format: Format) -> Result<(), Failure> {
+pub(super) async fn run(
+    marathon: &Api,
+    master: &str,
+    found: Found,
+    format: Format,
+) -> Result<(), Failure> {
     match (found.kind, format.is_data()) {
         (Kind::Pod, true) => format.print(&marathon.get(&(found.path() + "::status")).await?),
         (_, true) => format.print(&found.definition),
@@ -27,15 +33,24 @@ pub(super) async fn run(marathon: &Api, found: Found, format: Format) -> Result<
             let (status, definition) =
                 (Status::of(marathon, &found.id).await?, found.definition.clone());
             let state = found.state(marathon).await?;
-            print_facts(&state, &status, &definition);
+            let mut networks =
+                Vec::from_iter(meros_draft::networks::names(&definition["networks"]));
+            let members = match networks.is_empty() {
+                true => Members::default(),
+                false => Members::read(&Api::master(master)).await,
+            };
+            if !members.includes(master, state.id(), &networks).await {
+                networks.clear();
+            }
+            print_facts(&state, &status, &definition, &networks);
             outln!();
-            print_tasks(&state, format);
+            print_tasks(&state, &members.into_addresses(), format);
         }
     }
     Ok(())
 }
 
-fn print_facts(state: &AppState, status: &Status, definition: &Value) {
+fn print_facts(state: &AppState, status: &Status, definition: &Value, networks: &[&str]) {
     let (app, own) = (&state.app, |value| text(value).to_owned());
     let args = || Vec::from_iter(items(&app["args"]).map(text)).join(" ");
     let [cpus, mem, disk] =
@@ -54,6 +69,7 @@ fn print_facts(state: &AppState, status: &Status, definition: &Value) {
     facts::print(items(&definition["containers"]).map(|it| ("container", container(it))));
     facts::print([
         ("each", format!("{cpus} cpus, {mem} MiB memory, {disk} MiB disk")),
+        ("networks", networks.join(", ")),
         ("instances", format!("{wanted} wanted, {} running, {starting} starting", status.running)),
         ("restarts", restarts(status).unwrap_or_default()),
         ("update", updated([&app["progress"]]).unwrap_or_default()),
@@ -95,7 +111,7 @@ fn container(container: &Value) -> String {
 }
 
 /// During an update, a column tells the new tasks from the earlier ones.
-fn print_tasks(state: &AppState, format: Format) {
+fn print_tasks(state: &AppState, members: &Addresses, format: Format) {
     let tasks = || items(&state.app["tasks"]);
     let is_mixed = tasks().any(|task| task["version"].is_string() && !state.is_current(task));
     let mut headings = vec!["TASK", "STATE", "AGENT", "ADDRESS", "STARTED"];
@@ -103,7 +119,9 @@ fn print_tasks(state: &AppState, format: Format) {
     let mut table = Table::new(&headings);
     for task in tasks() {
         let (id, host) = (text(&task["id"]), text(&task["host"]));
-        let addresses = Vec::from_iter(items(&task["ports"]).map(|port| format!("{host}:{port}")));
+        let own = members.of(text(&task["slaveId"]), id);
+        let ports = items(&task["ports"]).map(|port| format!("{host}:{port}"));
+        let addresses = Vec::from_iter(own.into_iter().chain(ports));
         let mut row = vec![
             if format.is_wide() { id.to_owned() } else { shown_id(id) },
             text(&task["state"]).to_owned(),

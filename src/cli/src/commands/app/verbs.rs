@@ -119,7 +119,7 @@ pub(super) async fn run(scope: Scope, verb: Verb) -> Result<(), Failure> {
                     Some(version) => {
                         format.print(&versions::definition(&marathon, &found, version).await?);
                     }
-                    None => show::run(&marathon, found, format).await?,
+                    None => show::run(&marathon, &cluster.master, found, format).await?,
                 }
             }
             Ok(())

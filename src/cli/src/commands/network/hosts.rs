@@ -1,6 +1,6 @@
 //! The agents that take part in networks: for `meros network hosts`, `status` and `agent show`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meros_web::attention::Problem;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::OFF;
 use crate::client::api::Api;
-use crate::cluster::agents::{Agent, State};
+use crate::cluster::agents::{Agent, Agents, State};
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::table::Table;
@@ -102,16 +102,26 @@ impl Host {
     }
 }
 
+/// The host names of agents by their ids, as far as the master shows them.
+pub(super) async fn names(master: &Api) -> BTreeMap<String, String> {
+    let agents = Agents::of(master).await.unwrap_or_default().into_all();
+    agents.into_iter().map(|it| (it.id, it.hostname)).collect()
+}
+
 pub(super) async fn list(listing: &Listing) -> Result<(), Failure> {
-    let Hosts { enabled, hosts } = Hosts::read(&Api::master(&listing.cluster.master)).await?;
+    let master = Api::master(&listing.cluster.master);
+    let Hosts { enabled, hosts } = Hosts::read(&master).await?;
     if listing.format.is_data() {
         listing.format.print(&json!(hosts));
         return Ok(());
     }
-    let mut table = Table::new(&["AGENT", "TUNNEL", "SUBNETS", "MTU", "MEMBERS", "PROBLEMS"]);
+    let names = names(&master).await;
+    let mut table =
+        Table::new(&["AGENT", "HOST", "TUNNEL", "SUBNETS", "MTU", "MEMBERS", "PROBLEMS"]);
     for host in &hosts {
         table.row(vec![
             host.agent.clone(),
+            names.get(&host.agent).cloned().unwrap_or_default(),
             host.address.clone().unwrap_or_default(),
             host.subnets.join(", "),
             host.mtu.to_string(),

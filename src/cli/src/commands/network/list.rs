@@ -8,7 +8,7 @@ use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
 use meros_objects::{DEFAULT_NAMESPACE, Key, Object, Spec};
 use serde_json::{Value, json};
 
-use super::{OFF, Selection};
+use super::{OFF, Selection, hosts, split};
 use crate::client::api::Api;
 use crate::client::credential::Credential;
 use crate::commands::objects::{Objects, Place};
@@ -53,13 +53,13 @@ pub(super) async fn list(
 }
 
 pub(super) async fn show(name: &str, place: &Place, format: Format) -> Result<(), Failure> {
-    let (master, namespace) = (&place.cluster.master, place.namespace());
+    let (master, (namespace, name)) = (&place.cluster.master, split(name, place.namespace()));
     if name == DEFAULT_NETWORK && namespace != DEFAULT_NAMESPACE {
         Objects::new(master, Namespace::KIND, None).get(namespace).await?;
     }
     let network = match name {
         DEFAULT_NETWORK => built_in(namespace),
-        _ => place.objects(Network::KIND).get(name).await?,
+        _ => Objects::new(master, Network::KIND, Some(namespace.to_owned())).get(name).await?,
     };
     let (state, name) = (Api::master(master).get::<Value>("/networks").await?, full_name(&network));
     let members =
@@ -70,10 +70,12 @@ pub(super) async fn show(name: &str, place: &Place, format: Format) -> Result<()
     }
     facts::print([("name", name.clone()), ("internal", is_internal(&network))]);
     outln!();
-    let mut table = Table::new(&["ADDRESS", "APP", "TASK", "AGENT", "READY"]);
+    let hosts = hosts::names(&Api::master(master)).await;
+    let mut table = Table::new(&["ADDRESS", "APP", "TASK", "AGENT", "HOST", "READY"]);
     for member in members {
         let cells = ["address", "app", "task", "agent"].map(|it| text(&member[it]).to_owned());
-        table.row(cells.into_iter().chain([member["ready"].to_string()]).collect());
+        let host = hosts.get(text(&member["agent"])).cloned().unwrap_or_default();
+        table.row(cells.into_iter().chain([host, member["ready"].to_string()]).collect());
     }
     table.print("no members");
     Ok(())

@@ -1,21 +1,23 @@
 //! `meros network`: networks across hosts, their rules and their pools.
 
+mod create;
 mod hosts;
 mod list;
+mod members;
+mod parties;
 mod pools;
 mod rules;
 mod why;
 
 use clap::Subcommand;
 use meros_objects::Spec;
-use meros_objects::kinds::network::Network;
-use serde_json::json;
+use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
 
 pub use hosts::Host;
 pub(crate) use hosts::Hosts;
+pub(crate) use members::{Addresses, Members};
 
-use super::objects::Place;
-use crate::client::api::Api;
+use super::objects::{Objects, Place};
 use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::listing::{Listing, Quiet};
@@ -29,18 +31,10 @@ pub(crate) enum Order {
     /// List networks, with the number of their members
     List(Selection),
     /// Create a network
-    Create {
-        /// Its name
-        name: String,
-        /// Give its members no way out of the cluster's networks
-        #[arg(long)]
-        internal: bool,
-        #[command(flatten)]
-        place: Place,
-    },
+    Create(create::Flags),
     /// Show a network with its members
     Show {
-        /// Its name
+        /// Its name, or NAMESPACE/NAME
         name: String,
         #[command(flatten)]
         place: Place,
@@ -81,19 +75,29 @@ pub(crate) struct Selection {
 pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     match order {
         Order::List(selection) => list::list(selection).await,
-        Order::Create { name, internal, place } => {
-            let networks = place.objects(Network::KIND);
-            outln!("{} is created", networks.create(&name, json!(Network { internal })).await?.key);
-            if Hosts::read(&Api::master(&place.cluster.master)).await.is_ok_and(|it| !it.enabled) {
-                errln!("warning: {OFF}");
-            }
-            Ok(())
-        }
+        Order::Create(flags) => create::run(flags).await,
         Order::Show { name, place, format } => list::show(&name, &place, format).await,
-        Order::Remove { names, place } => place.objects(Network::KIND).remove(&names).await,
+        Order::Remove { names, place } => remove(&names, &place).await,
         Order::Why(flags) => why::run(flags).await,
         Order::Hosts(listing) => hosts::list(&listing).await,
         Order::Rule(order) => rules::run(order).await,
         Order::Pool(order) => pools::run(order).await,
     }
+}
+
+async fn remove(names: &[String], place: &Place) -> Result<(), Failure> {
+    for name in names {
+        let (namespace, name) = split(name, place.namespace());
+        if name == DEFAULT_NETWORK {
+            return Err(Failure::new("the network default is built in, and can't be removed"));
+        }
+        let networks = Objects::new(&place.cluster.master, Network::KIND, Some(namespace.into()));
+        networks.remove(&[name.to_owned()]).await?;
+    }
+    Ok(())
+}
+
+/// The namespace and the name in `NAMESPACE/NAME` or `NAME`.
+fn split<'a>(network: &'a str, namespace: &'a str) -> (&'a str, &'a str) {
+    network.split_once('/').filter(|it| !it.0.is_empty()).unwrap_or((namespace, network))
 }

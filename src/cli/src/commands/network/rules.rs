@@ -7,7 +7,7 @@ use meros_objects::Spec;
 use meros_objects::kinds::network_rule::{Effect, NetworkRule, Selector};
 use serde_json::json;
 
-use super::Selection;
+use super::{Selection, parties};
 use crate::commands::objects::{Objects, Place};
 use crate::failure::Failure;
 use crate::output::table::Table;
@@ -55,9 +55,16 @@ pub(super) async fn run(order: Order) -> Result<(), Failure> {
         Order::List(selection) => list(selection).await,
         Order::Create { name, from, to, ports, limit_out, place } => {
             let effect = if limit_out { Effect::LimitOut } else { Effect::Allow };
+            let ports = ports.iter().map(|it| it.to_ascii_lowercase()).collect();
             let rule = NetworkRule { effect, from: selector(from), to: selector(to), ports };
+            if !limit_out && !rule.to.cidrs.is_empty() {
+                return Err(Failure::new("--to takes addresses only with --limit-out").hint(
+                    "connections out are open; with --limit-out, --from may connect out only to --to",
+                ));
+            }
             let created = place.objects(NetworkRule::KIND).create(&name, json!(rule)).await?;
             outln!("{} is created", created.key);
+            parties::warn(&rule, &place).await;
             Ok(())
         }
         Order::Remove { names, place } => place.objects(NetworkRule::KIND).remove(&names).await,

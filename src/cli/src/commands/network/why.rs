@@ -1,6 +1,7 @@
 //! `meros network why`.
 
 use meros_draft::json::{items, text};
+use meros_sdk::http::StatusCode;
 use meros_services::addresses::DEFAULT_RANGE;
 use serde_json::Value;
 
@@ -9,6 +10,10 @@ use crate::client::session::encoded;
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::terminal::escape;
+
+const PARTIES: &str = "name a running app (/shop/web), job or task that is in a network, a Compose \
+    service (PROJECT/SERVICE), or an IPv4 address. For a network name one of its members (`meros \
+    network inspect`), and for a host or an outside name its address";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
@@ -27,11 +32,16 @@ pub(crate) struct Flags {
 
 pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     let Flags { from, to, port, virtual_ip_range, listing } = flags;
+    let (from, to, port) = (app_of(from), app_of(to), port.to_ascii_lowercase());
     let [from, to, port_query, range] =
         [&from, &to, &port, &virtual_ip_range].map(|it| encoded(it));
     let path =
         format!("/networks/why?from={from}&to={to}&port={port_query}&virtualIpRange={range}");
-    let answer: Value = Api::master(&listing.cluster.master).get(&path).await?;
+    let answer = Api::master(&listing.cluster.master).get::<Value>(&path).await;
+    let answer = answer.map_err(|it| match it.has_status(StatusCode::NOT_FOUND) {
+        true => it.or_hint(PARTIES),
+        false => it,
+    })?;
     if listing.format.is_data() {
         listing.format.print(&answer);
         return Ok(());
@@ -53,6 +63,14 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
         outln!("{}", escape(&format!("agent {}: {}", text(&it["agent"]), text(&it["problem"]))));
     }
     Ok(())
+}
+
+/// `/shop/web` for `web.shop.marathon.meros.internal`, and any other name as it is.
+fn app_of(name: String) -> String {
+    match name.trim_end_matches('.').strip_suffix(".marathon.meros.internal") {
+        Some(labels) => labels.rsplit('.').flat_map(|it| ["/", it]).collect(),
+        None => name,
+    }
 }
 
 fn party(party: &Value) -> String {

@@ -9,6 +9,7 @@ use crate::cluster::agents::Agents;
 use crate::cluster::frameworks::Frameworks;
 use crate::cluster::target::Target;
 use crate::cluster::tasks::{ALL, Task, Tasks, shown_id};
+use crate::commands::network::Members;
 use crate::failure::Failure;
 use crate::output::listing::{Listing, Quiet};
 use crate::output::numbers::{age, number};
@@ -72,7 +73,11 @@ impl View {
             Vec::from_iter(tasks.iter().zip(shown(&tasks)).filter(|it| it.1).map(|it| it.0));
         let agents = Agents::of(&master).await?;
         let frameworks = master.get::<Frameworks>("/frameworks").await?.frameworks;
-        let mut table = Table::new(&[
+        let addresses = Members::read(&master).await.into_addresses();
+        let address =
+            |task: &Task| addresses.of(&task.slave_id, &task.id).filter(|_| !task.has_ended());
+        let has_members = tasks.iter().any(|task| address(task).is_some());
+        let mut headings = vec![
             "TASK",
             "STATE",
             "FRAMEWORK",
@@ -82,12 +87,17 @@ impl View {
             "MEM(MiB)",
             "RESTARTS",
             "AGE",
-        ])
-        .wide(format, &["DISK(MiB)", "AGENT ID"]);
+        ];
+        if format.is_wide() {
+            headings.extend(["DISK(MiB)", "AGENT ID"]);
+        }
+        // The last column, so that the others keep their places.
+        headings.extend(has_members.then_some("ADDRESS"));
+        let mut table = Table::new(&headings);
         for task in tasks {
             let framework = frameworks.iter().find(|it| it.id == task.framework_id);
             let resources = &task.resources;
-            table.row(vec![
+            let mut row = vec![
                 if format.is_wide() { task.id.clone() } else { shown_id(&task.id) },
                 task.state.clone(),
                 framework.map_or(&task.framework_id, |it| &it.name).clone(),
@@ -97,9 +107,12 @@ impl View {
                 number(resources.mem),
                 task.restarts().map_or("-".to_owned(), |count| count.to_string()),
                 task.began_at().map_or("-".to_owned(), age),
-                number(resources.disk),
-                task.slave_id.clone(),
-            ]);
+            ];
+            if format.is_wide() {
+                row.extend([number(resources.disk), task.slave_id.clone()]);
+            }
+            row.extend(has_members.then(|| address(task).unwrap_or_default()));
+            table.row(row);
         }
         let none = match self.all {
             true => master.none_of("tasks"),
