@@ -131,6 +131,7 @@ async fn hosts_learn_whom_their_members_may_reach_and_forget_a_removed_agent() {
     run(&master, "network rm back", 1, &["has members: db.1"]).await;
     run(&master, "network why web db 5432", 0, &["may not", "no common network"]).await;
     run(&master, "network why db.1 192.0.2.1 443", 0, &["only in internal networks"]).await;
+    run(&master, "network why web 127.0.0.1 80", 1, &["each container's own"]).await;
     run(&master, "network why web dc 80", 1, &["'dc' has no container", "or an IPv4 address"])
         .await;
     run(&master, "network why web db.marathon.meros.internal 53/UDP", 0, &["to /db"]).await;

@@ -72,6 +72,8 @@ async fn only_a_host_with_a_ready_instance_answers_and_it_keeps_the_clients_addr
         why.contains("may connect to /shop/web") && why.contains("on 80 by the published port"),
         "{why}"
     );
+    let why = lan.cli(&format!("network why {task} {} 8001 2>&1 || true", with.address)).await;
+    assert!(why.contains("only on hosts with an instance"), "{why}");
     let listed = lan.cli("service list").await;
     assert!(listed.contains("*:8001/tcp its ready tasks' agents 1/1"), "{listed}");
     members::stop(lan, &[]).await;

@@ -70,6 +70,27 @@ impl Destination {
         all
     }
 
+    /// Whether it is a port of an agent that tasks publish only on their own hosts.
+    pub(super) fn is_published_locally(self, endpoints: &[Endpoint]) -> bool {
+        let publishes = |task: &Endpoint| {
+            routes::of(task, &[]).into_iter().any(|(frontend, index)| {
+                (frontend.port, frontend.protocol) == (self.port, self.protocol())
+                    && routes::is_published_locally(&frontend, &task.ports[index])
+            })
+        };
+        self.is_agent(endpoints) && endpoints.iter().any(publishes)
+    }
+
+    fn is_agent(self, endpoints: &[Endpoint]) -> bool {
+        endpoints
+            .iter()
+            .any(|it| it.kind() == Kind::Agent && routes::is_local(it, self.address.into()))
+    }
+
+    fn protocol(self) -> Protocol {
+        if self.is_udp { Protocol::Udp } else { Protocol::Tcp }
+    }
+
     fn of_service(self, picture: &Picture) -> Vec<Backend<'_>> {
         let has_address =
             |it: &Member| !it.names.is_empty() && self.is_of(&service_id(it).to_string());
@@ -80,9 +101,7 @@ impl Destination {
 
     fn of_balancer<'a>(self, picture: &'a Picture, endpoints: &[Endpoint]) -> Vec<Backend<'a>> {
         let here = IpAddr::from(self.address);
-        let is_agent =
-            endpoints.iter().any(|it| it.kind() == Kind::Agent && routes::is_local(it, here));
-        let protocol = if self.is_udp { Protocol::Udp } else { Protocol::Tcp };
+        let (is_agent, protocol) = (self.is_agent(endpoints), self.protocol());
         let members = picture.members.iter().map(|it| (Ipv4Addr::from(it.1.address), it));
         let (members, mut all) = (BTreeMap::from_iter(members), Vec::new());
         for task in endpoints {

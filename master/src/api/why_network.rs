@@ -67,6 +67,11 @@ pub(super) async fn answer(
     let range = range.map_err(|_| invalid("'virtualIpRange' must be a subnet".to_owned()))?;
     let (from, mut to) = (side(&picture, field("from")?)?, side(&picture, field("to")?)?);
     if let [(Case::Outside(address), _)] = to.cases[..] {
+        if address.is_loopback() {
+            return Err(invalid(format!(
+                "{address} is each container's own, and no rule applies to it"
+            )));
+        }
         let destination =
             Destination { address, port: ports.first as u16, is_udp: ports.udp, range };
         to = behind(&picture, &endpoints(api, request).await?, destination)?.unwrap_or(to);
@@ -190,6 +195,12 @@ fn behind<'a>(
     }
     if kinds.is_empty() && range.contains(&address) {
         let message = format!("no service is known at {address}:{port}; name the app behind it");
+        return Err(Rejection::new(StatusCode::NOT_FOUND, message));
+    }
+    if kinds.is_empty() && destination.is_published_locally(endpoints) {
+        let message = format!(
+            "port {port} is published only on hosts with an instance, and {address} has none"
+        );
         return Err(Rejection::new(StatusCode::NOT_FOUND, message));
     }
     let cases = Vec::from_iter(kinds.into_values().take(CASES_MAX));
