@@ -1,8 +1,8 @@
 //! DNS over UDP and TCP on one address.
 
 use std::collections::HashMap;
-use std::io::{PipeReader, PipeWriter};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -60,13 +60,13 @@ struct Datagrams {
     socket: UdpSocket,
     is_closed: AtomicBool,
     /// Ends with the closer.
-    wakeup: PipeReader,
+    wakeup: UnixStream,
 }
 
 /// Ends the thread when it is dropped.
 struct Closer {
     datagrams: Arc<Datagrams>,
-    _wakeup: PipeWriter,
+    _wakeup: UnixStream,
 }
 
 /// The encoded responses to repeated queries, by the bytes after the query's id.
@@ -277,7 +277,7 @@ async fn converse(server: Arc<Server>, mut stream: TcpStream, asker: Asker) -> i
 impl Datagrams {
     fn open(socket: UdpSocket) -> io::Result<(Arc<Self>, Closer)> {
         socket.set_nonblocking(true)?;
-        let (wakeup, writer) = io::pipe()?;
+        let (wakeup, writer) = UnixStream::pair()?;
         let datagrams = Arc::new(Self { socket, is_closed: AtomicBool::new(false), wakeup });
         Ok((Arc::clone(&datagrams), Closer { datagrams, _wakeup: writer }))
     }
@@ -341,7 +341,7 @@ mod tests {
     #[test]
     fn closing_ends_a_waiting_reader() {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-        let (udp, closer) = Datagrams::open(socket).expect("a pipe");
+        let (udp, closer) = Datagrams::open(socket).expect("a pair of sockets");
         let reader = thread::spawn(move || udp.receive(&mut [0; 512]));
         thread::sleep(Duration::from_millis(50));
         drop(closer);
