@@ -10,10 +10,10 @@ use std::process::{Command, Stdio};
 use ipnet::Ipv4Net;
 
 use super::script::{Entry, Item, commands, element};
-use super::skeleton::{FORWARD_CHAIN, OUTPUT_CHAIN};
+use super::skeleton::FORWARD_CHAIN;
 use crate::cluster::ledger::Ledger;
 use crate::cluster::{LINKS, TABLE};
-use crate::order::SERVICE_ADDRESSES;
+use crate::order::{SERVICE_ADDRESSES, UNSERVED};
 
 /// Each address with its service's id as a comment. Only the next agent reads it.
 const IDS: &str = "service_ids";
@@ -105,7 +105,8 @@ impl ServiceTable {
                 chain {FORWARD_CHAIN} {{
                     {}
                 }}
-                chain {OUTPUT_CHAIN} {{
+                chain no_name_server {{
+                    type filter hook output priority {UNSERVED}
                     oifname \"{LINKS}*\" icmp type destination-unreachable ct protocol udp \
                         ct original ip daddr {gateway} ct original proto-dst 53 drop
                 }}

@@ -19,9 +19,8 @@ use crate::order::{
 };
 
 pub(in crate::cluster) const GUARDED_CHAIN: &str = "filter";
-/// Each chain on a hook costs every packet time, so services add their rules to these.
+/// Each chain on a hook costs every packet time, so services add their rules to this one.
 pub(super) const FORWARD_CHAIN: &str = "forwarded";
-pub(super) const OUTPUT_CHAIN: &str = "sent";
 /// The address that opened a connection.
 pub(super) const SOURCE: &str = "ct original ip saddr";
 /// The address that it leads to after NAT.
@@ -179,7 +178,7 @@ impl Skeleton<'_> {
                 ip daddr != 127.0.0.0/8 {forward}
             }}
             chain own {{ type nat hook output priority {HOST_PORTS}; {forward}; }}
-            chain {OUTPUT_CHAIN} {{
+            chain sent {{
                 type filter hook output priority {OWN_MARK}
                 {untracked}
                 ip saddr 127.0.0.0/8 meta l4proto . th dport @own_ports meta mark set meta mark | {ALLOWED}
