@@ -44,7 +44,7 @@ fn find(home: &Home, agent: i32, cgroups: &[PathBuf]) -> Vec<String> {
         found.extend(
             children
                 .split_whitespace()
-                .filter(|it| *it != launcher)
+                .filter(|it| *it != launcher && !is_dns_fallback(it))
                 .map(|it| format!("process {it}")),
         );
     }
@@ -87,4 +87,10 @@ fn descriptors(pid: &str) -> Vec<String> {
 
 fn entries(directory: impl AsRef<Path>) -> Vec<PathBuf> {
     fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+}
+
+/// Like the launcher, it runs as long as an agent with the cluster network does.
+fn is_dns_fallback(pid: &str) -> bool {
+    let arguments = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    arguments.split('\0').nth(1) == Some("dns-fallback")
 }
