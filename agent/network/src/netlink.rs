@@ -6,9 +6,9 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 
 use ipnet::Ipv4Net;
 use netlink_packet_core::{
-    DecodeError, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST,
-    NetlinkBuffer, NetlinkDeserializable, NetlinkHeader, NetlinkMessage, NetlinkPayload,
-    NetlinkSerializable, NlasIterator, parse_u32,
+    DecodeError, NLA_HEADER_SIZE, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE,
+    NLM_F_REQUEST, NetlinkBuffer, NetlinkDeserializable, NetlinkHeader, NetlinkMessage,
+    NetlinkPayload, NetlinkSerializable, NlasIterator, parse_u32,
 };
 use netlink_packet_route::address::{AddressAttribute, AddressMessage};
 use netlink_packet_route::link::{
@@ -275,7 +275,10 @@ impl Netlink {
         }
     }
 
-    fn find_link(&self, wanted: LinkMessage) -> io::Result<Option<Link>> {
+    pub(crate) fn find_link<A: NetlinkDeserializable>(
+        &self,
+        wanted: LinkMessage,
+    ) -> io::Result<Option<A>> {
         match self.exchange(Message::GetLink(wanted), NLM_F_ACK) {
             Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(None),
             found => Ok(found?.pop()),
@@ -287,13 +290,11 @@ impl NetlinkDeserializable for Link {
     type Error = DecodeError;
 
     fn deserialize(_: &NetlinkHeader, payload: &[u8]) -> Result<Self, DecodeError> {
-        let (header, attributes) =
-            payload.split_at_checked(size_of::<libc::ifinfomsg>()).ok_or("a short message")?;
-        let mtu = NlasIterator::new(attributes).flatten().find(|it| it.kind() == libc::IFLA_MTU);
+        let flags = parse_u32(payload.get(8..12).ok_or("a short message")?)?;
         Ok(Self {
-            index: Self::index_in(header).ok_or("no index")?,
-            mtu: parse_u32(mtu.ok_or("no MTU")?.value())?,
-            is_up: parse_u32(&header[8..12])? & LinkFlags::Up.bits() != 0,
+            index: Self::index_in(payload).ok_or("no index")?,
+            mtu: parse_u32(Self::attribute_in(payload, libc::IFLA_MTU).ok_or("no MTU")?)?,
+            is_up: flags & LinkFlags::Up.bits() != 0,
         })
     }
 }
@@ -301,6 +302,13 @@ impl NetlinkDeserializable for Link {
 impl Link {
     pub(crate) fn index_in(payload: &[u8]) -> Option<u32> {
         parse_u32(payload.get(4..8)?).ok()
+    }
+
+    pub(crate) fn attribute_in(payload: &[u8], kind: u16) -> Option<&[u8]> {
+        let attributes = NlasIterator::new(payload.get(size_of::<libc::ifinfomsg>()..)?);
+        let found = attributes.flatten().find(|it| it.kind() == kind)?;
+        let length = usize::from(found.length());
+        found.into_inner().get(NLA_HEADER_SIZE..length)
     }
 }
 
