@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use meros_marathon_core::apps::{Networking, PortMapping};
+use meros_objects::kinds::network::check_joinable;
 use meros_service::json::{At, list, map, nonempty_text, text};
 use serde::Serialize;
 
@@ -69,13 +70,7 @@ pub(crate) fn network(at: At<'_>) -> Option<NetworkBody> {
 /// Small letters and digits, with dashes and underscores between them.
 fn network_name(at: At<'_>) -> Option<String> {
     let name = text(at.clone())?;
-    let outer = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let bytes = name.as_bytes();
-    let fits = bytes.len() <= 63
-        && bytes.first().is_some_and(outer)
-        && bytes.last().is_some_and(outer)
-        && bytes.iter().all(|byte| outer(byte) || matches!(byte, b'-' | b'_'));
-    if fits {
+    if check_joinable(&name).is_ok() {
         Some(name)
     } else {
         at.explained("error.pattern", "up to 63 of a-z and 0-9, with - or _ between them")

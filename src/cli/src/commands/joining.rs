@@ -14,20 +14,6 @@ use crate::failure::Failure;
 
 const SUMMARY: &str = "/networks?summary=true";
 const SUBJECT: &str = "the cluster's networks";
-const NAME_BYTES_MAX: usize = 63;
-
-/// Checks that Marathon takes `name` for a network of an app or pod.
-pub(crate) fn check_name(name: &str) -> Result<(), String> {
-    let is_plain = name.bytes().all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_'));
-    let has_plain_ends = name.trim_matches(['-', '_']) == name;
-    match is_plain && has_plain_ends && (1..=NAME_BYTES_MAX).contains(&name.len()) {
-        true => Ok(()),
-        false => Err(format!(
-            "'{name:.80}' is no valid name of a network: use up to {NAME_BYTES_MAX} of a-z and \
-             0-9, with - or _ between them"
-        )),
-    }
-}
 
 /// Whether a new app or project joins networks. It keeps that choice, so no failure is silent.
 ///

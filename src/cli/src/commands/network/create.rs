@@ -6,7 +6,6 @@ use serde_json::json;
 
 use super::{Hosts, OFF};
 use crate::client::api::Api;
-use crate::commands::joining;
 use crate::commands::objects::Place;
 use crate::failure::Failure;
 
@@ -27,11 +26,6 @@ pub(crate) struct Flags {
 
 pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     let Flags { name, internal, driver, subnet, place } = flags;
-    joining::check_name(&name).map_err(Failure::new)?;
-    if !meros_namespaces::may_name_cluster_network(&name) {
-        return Err(Failure::new(format!("the name {name} is reserved"))
-            .hint(format!("`--network {name}` has a meaning of its own; choose another name")));
-    }
     if driver.is_some_and(|it| it != "overlay") {
         return Err(Failure::new("--driver: each network spans all hosts, as overlay does")
             .hint("leave it out"));

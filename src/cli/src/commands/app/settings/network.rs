@@ -3,11 +3,11 @@
 use meros_draft::json::{items, text};
 use meros_draft::networks::{named, names};
 use meros_draft::{Draft, Mistake};
+use meros_objects::kinds::network::check_joinable;
 use meros_proto::docker_values::fields;
 use meros_proto::labels::DNS_ALIASES;
 use serde_json::{Value, json};
 
-use crate::commands::joining::check_name;
 use crate::failure::Failure;
 
 /// Not networks, but ways to run without a named one.
@@ -25,7 +25,7 @@ pub(crate) fn network(text: &str) -> Result<Network, String> {
     let (mut names, mut aliases) = (Vec::new(), Vec::new());
     for field in fields(text)? {
         match field.split_once('=').unwrap_or(("name", &field)) {
-            ("name", value) => names.push(check_name(value).map(|()| value.to_owned())?),
+            ("name", value) => names.push(check_joinable(value).map(|()| value.to_owned())?),
             ("alias", "") => return Err("an alias is empty".to_owned()),
             ("alias", value) => aliases.push(value.to_owned()),
             (key, _) => return Err(format!("{key} isn't supported: use name and alias")),
