@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::io;
 use std::net::IpAddr;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,7 +11,10 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use meros_networks::View;
-use rustix::net::sockopt::{Timeout, set_socket_timeout, socket_peercred};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+use rustix::io::retry_on_intr;
+use rustix::net::sockopt::socket_peercred;
 use tokio::runtime::{self, Runtime};
 
 use super::channel::{Channel, Message, Signal};
@@ -27,8 +30,6 @@ use crate::run::AgentContext;
 
 /// The first argument of the process.
 pub const FALLBACK_VERB: &str = "dns-fallback";
-/// How often it looks for its socket's file while it has no agent.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Answers DNS queries while an agent is down. Only agents start it.
 #[derive(Parser)]
@@ -85,7 +86,7 @@ pub fn run_fallback(
 ) -> io::Result<()> {
     let arguments = Arguments::try_parse_from(words).map_err(io::Error::other)?;
     let agents = UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
-    set_socket_timeout(&agents, Timeout::Recv, Some(CHECK_INTERVAL))?;
+    agents.set_nonblocking(true)?;
     let (mut held, mut serving) = (Vec::new(), None);
     while let Some(channel) = next_agent(&agents, &arguments)? {
         while let Ok(message) = channel.receive() {
@@ -116,16 +117,30 @@ pub fn run_fallback(
 fn next_agent(agents: &UnixListener, arguments: &Arguments) -> io::Result<Option<Channel>> {
     let (since, lifetime) = (Instant::now(), Duration::from_secs(arguments.lifetime_seconds));
     loop {
+        // Without a watch, the lifetime still ends the process.
+        let removal = watch_removal(&arguments.socket).ok();
+        let left = lifetime.saturating_sub(since.elapsed());
         match agents.accept() {
             Ok((stream, _)) if socket_peercred(&stream)?.uid == rustix::process::geteuid() => {
-                stream.set_read_timeout(None)?;
                 return Ok(Some(Channel(stream)));
             }
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
-            _ if since.elapsed() >= lifetime || !arguments.socket.exists() => return Ok(None),
+            _ if left.is_zero() || !arguments.socket.exists() => return Ok(None),
             _ => {}
         }
+        let files = removal.iter().map(AsFd::as_fd).chain([agents.as_fd()]);
+        let mut files = Vec::from_iter(files.map(|it| PollFd::from_borrowed_fd(it, PollFlags::IN)));
+        let left = Timespec::try_from(left).ok();
+        retry_on_intr(|| poll(&mut files, left.as_ref()))?;
     }
+}
+
+/// Becomes readable when `path` may be gone. An open socket keeps its inode, so only the count of its links changes.
+fn watch_removal(path: &Path) -> io::Result<OwnedFd> {
+    let events = inotify::init(CreateFlags::CLOEXEC)?;
+    inotify::add_watch(&events, path, WatchFlags::ATTRIB | WatchFlags::MOVE_SELF)?;
+    inotify::add_watch(&events, path.parent().unwrap_or(path), WatchFlags::MOVE_SELF)?;
+    Ok(events)
 }
 
 fn serve(arguments: &Arguments, view: &View, held: &[Sockets]) -> io::Result<Runtime> {
