@@ -9,7 +9,7 @@ use crate::client::session::encoded;
 use crate::failure::Failure;
 
 /// The name of the batch framework contains one of these.
-pub(super) const BATCH_NAMES: [&str; 3] = ["batch", "chronos", "metronome"];
+const BATCH_NAMES: [&str; 3] = ["batch", "chronos", "metronome"];
 
 /// Where the roles are.
 pub(super) type Addresses<'a> = (&'a Cluster, &'a BatchAddress);
@@ -28,21 +28,39 @@ pub(super) struct Contents {
     pub(super) failures: Vec<Failure>,
 }
 
-impl Contents {
-    pub(super) async fn of(name: &str, (cluster, batch): Addresses<'_>) -> Result<Self, Failure> {
-        let mut contents = Self::default();
+/// What the masters' list of frameworks says about a namespace.
+pub(super) struct Listed {
+    /// The ids of its own frameworks.
+    own: Vec<String>,
+    pub(super) has_marathon: bool,
+    pub(super) has_batch: bool,
+}
+
+impl Listed {
+    pub(super) async fn read(name: &str, cluster: &Cluster) -> Result<Self, Failure> {
         let all: Value = Api::master(&cluster.master).get("/frameworks").await?;
         let (own, others): (Vec<_>, Vec<_>) =
             items(&all["frameworks"]).partition(|it| is_own(it, name));
-        contents.frameworks = own.iter().map(|it| text(&it["id"]).to_owned()).collect();
         let has = |names: &[&str]| {
             others.iter().any(|it| names.iter().any(|name| text(&it["name"]).contains(name)))
         };
-        if has(&["marathon"]) {
+        Ok(Self {
+            own: own.iter().map(|it| text(&it["id"]).to_owned()).collect(),
+            has_marathon: has(&["marathon"]),
+            has_batch: has(&BATCH_NAMES),
+        })
+    }
+}
+
+impl Contents {
+    pub(super) async fn of(name: &str, (cluster, batch): Addresses<'_>) -> Result<Self, Failure> {
+        let Listed { own, has_marathon, has_batch } = Listed::read(name, cluster).await?;
+        let mut contents = Self { frameworks: own, ..Self::default() };
+        if has_marathon {
             let read = contents.read_group(Api::marathon(&cluster.marathon), name).await;
             contents.failures.extend(read.err());
         }
-        if has(&BATCH_NAMES) {
+        if has_batch {
             let read = contents.read_jobs(&batch.api(), name).await;
             contents.failures.extend(read.err());
         }

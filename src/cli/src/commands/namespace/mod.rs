@@ -108,9 +108,11 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
             Ok(())
         }
         Order::Show { name, cluster, batch, format } => {
-            let mut object = json!(namespaces(&cluster).get(&name).await?);
+            (Namespace::KIND.check_name)(&name).map_err(Failure::new)?;
+            let path = format!("/objects/namespaces/{name}?space=true");
+            let mut object: Value = Api::master(&cluster.master).get(&path).await?;
             let used = used(&cluster).await?.remove(&name).unwrap_or_default();
-            let space = space::of(&name, (&cluster, &batch)).await?;
+            let space = space::of(&name, &object["status"]["space"], (&cluster, &batch)).await?;
             object["status"] = json!({"used": used, "space": space});
             format.print(&object);
             Ok(())

@@ -3,28 +3,24 @@
 use meros_sdk::http::StatusCode;
 use serde_json::Value;
 
-use super::contents::{Addresses, BATCH_NAMES, items, text};
+use super::contents::{Addresses, Listed};
 use crate::client::api::Api;
 use crate::client::credential::Credential;
 use crate::failure::Failure;
 
 /// The bytes `used` and the `limit` of its objects, stores, apps and jobs. A framework that can't tell is left out.
-pub(super) async fn of(name: &str, (cluster, batch): Addresses<'_>) -> Result<Value, Failure> {
-    let master = Api::master(&cluster.master);
-    let path = format!("/objects/namespaces/{name}?space=true");
-    let mut object: Value = master.get(&path).await?;
-    let found = object.pointer_mut("/status/space").map(Value::take).filter(Value::is_object);
-    let mut space = found.unwrap_or_default();
-    let all: Value = master.get("/frameworks").await?;
-    // The names of its members' own frameworks end so.
-    let own = format!(".{name}");
-    let has = |parts: &[&str]| {
-        let names = items(&all["frameworks"]).map(|it| text(&it["name"]));
-        names.filter(|it| !it.ends_with(&own)).any(|it| parts.iter().any(|part| it.contains(part)))
-    };
+///
+/// `at_masters` is their part.
+pub(super) async fn of(
+    name: &str,
+    at_masters: &Value,
+    (cluster, batch): Addresses<'_>,
+) -> Result<Value, Failure> {
+    let mut space = Some(at_masters).filter(|it| it.is_object()).cloned().unwrap_or_default();
+    let listed = Listed::read(name, cluster).await?;
     for (part, is_listed, api, path) in [
-        ("apps", has(&["marathon"]), Api::marathon(&cluster.marathon), "/v2/space"),
-        ("jobs", has(&BATCH_NAMES), batch.api(), "/v1/batch/space"),
+        ("apps", listed.has_marathon, Api::marathon(&cluster.marathon), "/v2/space"),
+        ("jobs", listed.has_batch, batch.api(), "/v1/batch/space"),
     ] {
         // A member's list lacks the frameworks that run nothing for it. With a token, the masters are asked for them.
         if !is_listed && Credential::token().is_none() {
