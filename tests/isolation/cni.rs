@@ -192,6 +192,31 @@ async fn a_container_has_an_address_in_each_network_and_the_name_servers_of_its_
 }
 
 #[tokio::test]
+async fn a_container_without_a_bridge_reaches_a_service_by_its_name() {
+    let Some(home) = enter_with_plugins() else { return };
+    add_blue(&home, &[]);
+    let mut ptp = with(bridge(&home, "", "10.9.0.0/24"), "type", "ptp".into());
+    (ptp["name"], ptp["ipam"]["routes"]) = ("ptp".into(), json!([{"dst": "0.0.0.0/0"}]));
+    home.write("networks/ptp.conf", ptp);
+    let mut host = start(home, &[]).await;
+    let marathon = host.framework("marathon").await;
+    let mut app = app_in("/web", "blue");
+    app["container"]["portMappings"][0]["labels"] = json!({"VIP_0": "/web:80"});
+    deploy(&marathon, &app).await;
+    let mut client = app_in("/client", "ptp");
+    client["container"]["portMappings"][0]["hostPort"] = 21081.into();
+    deploy(&marathon, &client).await;
+    until("the page", async || {
+        let script = "timeout 5 wget -Y off -qO- web 2>&1 || cat /etc/resolv.conf";
+        let seen = host.cli(&format!("meros exec client -- sh -c '{script}'")).await;
+        if seen == "page 0" { Ok(()) } else { Err(seen) }
+    })
+    .await;
+    deployed(&marathon, &marathon.delete("/v2/groups").await).await;
+    stop(host).await;
+}
+
+#[tokio::test]
 async fn an_address_is_released_after_a_reboot_and_after_a_crash_during_add() {
     let Some(home) = enter_with_plugins() else { return };
     add_blue(&home, &[json!({"type": "hang"})]);

@@ -26,6 +26,8 @@ const NOTE: &str = "/proc/sys/net/ipv4/conf/lo/tag";
 const OURS: u32 = 0x4d00_0000;
 const INDEX_MASK: u32 = 0x00ff_ffff;
 const TABLE: &str = "ip meros_forwarding";
+/// How the host's ends begin of the links that CNI's `ptp`, and Calico, put into no bridge.
+const CNI_LINKS: [&str; 2] = ["veth", "cali"];
 /// How the bridges of Meros, Docker, Podman, CNI, libvirt, LXC, LXD and Incus begin.
 const GUEST_BRIDGES: [&str; 8] =
     ["meros", "docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr"];
@@ -90,11 +92,12 @@ pub fn release_forwarding() {
 }
 
 /// Rules with this verdict for packets of this host's containers and of the cluster network's members.
-/// A bridge that has the agent's address `here` leads to other hosts.
+/// A device that has the agent's address `here` leads to other hosts.
 pub fn for_containers(here: IpAddr, verdict: &str) -> String {
     let own = devices::with_address(here).and_then(|device| quoted(&device));
     let others = own.map(|it| format!(" iifname != {it}")).unwrap_or_default();
-    format!("meta iifkind \"bridge\"{others} {verdict}\niifname \"{DEVICES}*\" {verdict}")
+    let links = CNI_LINKS.map(|start| format!("iifname \"{start}*\"{others} {verdict}\n")).concat();
+    format!("meta iifkind \"bridge\"{others} {verdict}\n{links}iifname \"{DEVICES}*\" {verdict}")
 }
 
 /// Any agent of the host may have written it, and a saved copy is as good.

@@ -294,7 +294,10 @@ impl RuntimeNeeds {
         let all = runtimes.networks.as_ref()?;
         let known = if self.networks.len() == 1 { all } else { &runtimes.cni_networks };
         let name = self.networks.iter().find(|it| !known.contains(*it))?;
-        Some(format!("the agent has no CNI network '{name:.60}'"))
+        Some(match self.networks.len() == 1 || runtimes.all_cni_networks.contains(name) {
+            true => format!("the agent has no CNI network '{name:.60}'"),
+            false => format!("'{name:.60}' is no CNI network, and can't be combined with one"),
+        })
     }
 
     /// `is_unknown`: the runtime has no network of its own with the task's name.
