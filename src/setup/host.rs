@@ -35,7 +35,7 @@ const HEADER: &str =
 /// A file that records how far a command came.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Mark {
-    /// The role may run with older settings than its files have.
+    /// The role may run with older settings than its files have, or has ended for good.
     Restart(Role),
     /// The last start of the role by `--foreground` failed.
     Refused(Role),

@@ -243,6 +243,10 @@ impl Process {
         self.child = None;
         // An agent that was told to leave exits with 0, and stays away.
         if self.is_leaving || (self.role == Role::Agent && status.is_some_and(|it| it.success())) {
+            if !self.is_leaving {
+                // The next `init` or `join` brings it back. Without the mark, that waits for its timeout.
+                let _ = Mark::Restart(self.role).set();
+            }
             return errln!("{} has ended, and isn't started again", self.role);
         }
         let refusals = [crate::EXIT_USAGE, crate::EXIT_NOT_STARTED].map(|it| Some(it.into()));

@@ -84,6 +84,7 @@ class Setup(Hosts):
         with self.logs_on_failure():
             key = self.set_up_three_hosts()
             self.repeat_and_interrupt()
+            self.remove_and_bring_back()
             self.leave_down_to_one_server()
             self.restore(key)
             self.leave_while_stopped()
@@ -142,6 +143,17 @@ class Setup(Hosts):
         kill(one, "batch")
         eventually(one, f"{MEROS} job run -- true")
         self.assertEqual(sleepers(one), running)
+
+    def remove_and_bring_back(self):
+        one = self.one
+        meros(one, "app scale managers 0")
+        agents = json.loads(meros(one, "agents --json"))
+        [own] = [it["id"] for it in agents if one.address in it["pid"]]
+        meros(one, f"agent remove {own} --yes")
+        wait_for("the agent's end", lambda: "agent" not in one.children(SETUP))
+        meros(one, "init")
+        meros(one, "app scale managers 2")
+        self.assertEqual(set(tasks(one, "managers").values()), {one.address, self.two.address})
 
     def leave_down_to_one_server(self):
         one, two, three = self.one, self.two, self.three
