@@ -120,10 +120,10 @@ impl Start<'_> {
             master.ran_as = ran_as;
             master.own.iter_mut().for_each(|own| own.remove("JOIN"));
         }
+        let known = || found.values().find_map(|it| it.own.as_ref()?.advertised_ip());
+        let advertised = self.options.advertise.or_else(known);
         // Behind NAT that is right, so it isn't refused.
-        if let Some(address) =
-            self.options.advertise.filter(|it| UdpSocket::bind((*it, 0)).is_err())
-        {
+        if let Some(address) = advertised.filter(|it| UdpSocket::bind((*it, 0)).is_err()) {
             errln!(
                 "warning: {address} isn't an address of this host. Unless it is forwarded here, no other host \
                  reaches this one: `meros leave`, and begin again"
