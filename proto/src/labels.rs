@@ -40,6 +40,8 @@ labels! {
     DNS_ALIASES = "MEROS_DNS_ALIASES", [App, Job];
     /// Of a task: the groups in which it looks up short names instead of its own, separated by commas.
     DNS_SEARCH = "MEROS_DNS_SEARCH", [App, Job];
+    /// Of a member of networks: short names that lead it only to services of its own group, separated by commas.
+    DNS_OWN_NAMES = "MEROS_DNS_OWN_NAMES", [App, Job];
 
     /// Of a port: ports that lead to it from every agent, separated by commas.
     PUBLISH = "MEROS_PUBLISH", [App];

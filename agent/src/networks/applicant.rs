@@ -12,6 +12,7 @@ use crate::sandbox::role::role_of;
 
 /// Of one member. Those of a pod's tasks add up.
 const NAMES_MAX: usize = 64;
+const OWN_NAMES_MAX: usize = 256;
 
 /// What a container's tasks say about it. Only containers that name a network have one.
 #[derive(Debug)]
@@ -59,12 +60,16 @@ impl Applicant {
                 names.push(name);
             }
         }
+        let own_names = label(&labels, meros_proto::labels::DNS_OWN_NAMES).unwrap_or_default();
+        let own_names = own_names.split(',').map(|it| it.trim().to_ascii_lowercase());
+        let own_names = own_names.filter(|it| names::is_valid(it)).take(OWN_NAMES_MAX).collect();
         let namespace = meros_namespaces::of_task(&labels, role_of(resources).unwrap_or_default());
         let member = Member {
             namespace: namespace.unwrap_or(meros_networks::policy::UNRESTRICTED).to_owned(),
             app: app.unwrap_or_default(),
             task: id.to_owned(),
             names,
+            own_names,
             ..Member::default()
         };
         Arc::new(Self { member, labels })

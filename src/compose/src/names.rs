@@ -68,6 +68,11 @@ fn is_dns_name(name: &str) -> bool {
     (1..=63).contains(&name.len()) && name.chars().all(is_name_character)
 }
 
+/// Whether other projects are likely to have names in a group.
+fn may_be_shared(group: &str, project: &Project) -> bool {
+    group != project.id && !group.contains(&format!("/{}_", project.name.to_ascii_lowercase()))
+}
+
 /// What one service is called.
 #[derive(Debug, Default)]
 pub(crate) struct ServiceNames {
@@ -84,6 +89,8 @@ pub(crate) struct ServiceNames {
     pub(crate) needs: BTreeSet<String>,
     /// The last parts of the ids of the apps among them.
     pub(crate) apps_before: BTreeSet<String>,
+    /// The names of the project's other services in its networks, if other projects may be in one of these.
+    pub(crate) own_names: BTreeSet<String>,
     /// The most dots in a name of another service in its networks.
     pub(crate) dots: usize,
     is_app: bool,
@@ -95,8 +102,7 @@ impl ServiceNames {
     pub(crate) fn search_order(&self, project: &Project) -> Vec<&str> {
         let mut groups = Vec::from_iter(self.networks.iter().map(String::as_str));
         if matches!(self.attachment, Attachment::Cluster(_)) {
-            let own = format!("/{}_", project.name.to_ascii_lowercase());
-            groups.sort_by_key(|it| !it.contains(&own));
+            groups.sort_by_key(|it| may_be_shared(it, project));
         }
         groups
     }
@@ -150,6 +156,7 @@ impl<'a> Names<'a> {
             report.check(references);
         }
         names.count_dots();
+        names.keep_own_names(project);
         for Member { name, node, .. } in valid {
             let own = names.service(name);
             own.aliases.remove(&format!("{}/{}", project.id, own.segment));
@@ -252,6 +259,24 @@ impl<'a> Names<'a> {
         own.needs.insert(other.to_owned());
         own.apps_before.extend(is_app.then(|| segment.clone()));
         Ok(segment)
+    }
+
+    fn keep_own_names(&mut self, project: &Project) {
+        let mut by_group = BTreeMap::<String, Vec<(&str, String)>>::new();
+        for (service, names) in self.0.iter().filter(|(_, names)| names.is_app) {
+            for (group, name) in names.aliases.iter().filter_map(|it| it.rsplit_once('/')) {
+                by_group.entry(group.to_owned()).or_default().push((service, name.to_owned()));
+            }
+        }
+        for (service, names) in &mut self.0 {
+            if matches!(names.attachment, Attachment::Cluster(_))
+                && names.networks.iter().any(|it| may_be_shared(it, project))
+            {
+                let visible = names.networks.iter().filter_map(|it| by_group.get(it)).flatten();
+                names.own_names =
+                    visible.filter(|it| it.0 != *service).map(|it| it.1.clone()).collect();
+            }
+        }
     }
 
     fn count_dots(&mut self) {

@@ -9,7 +9,7 @@ use meros_draft::units::{duration, seconds};
 use meros_draft::words::split;
 use meros_draft::{Draft, push, templates};
 use meros_proto::labels::COMPOSE_SERVICE as SERVICE_LABEL;
-use meros_proto::labels::{COMPOSE_DEFAULTS, ENV_PREFIX, LINKS};
+use meros_proto::labels::{COMPOSE_DEFAULTS, DNS_OWN_NAMES, ENV_PREFIX, LINKS};
 use meros_services::labels;
 use serde_json::{Value, json};
 
@@ -131,6 +131,7 @@ fn identity(service: &mut Service<'_>) -> Checked {
     for (label, values) in [
         (labels::SEARCH, names.search_order(project)),
         (labels::ALIASES, names.aliases.iter().map(String::as_str).collect()),
+        (DNS_OWN_NAMES, names.own_names.iter().map(String::as_str).collect()),
         (LINKS, names.links.iter().map(String::as_str).collect()),
     ] {
         if !values.is_empty() {

@@ -12,7 +12,7 @@ use meros_proto::networks::rule::Effect;
 use meros_proto::services::{Endpoint, endpoint};
 use meros_services::names::{DCOS_ZONE, MESOS_ZONE, SERVICE_ZONE, below};
 
-use super::service::{Key, Kind, Service, before, group_of, keys, namespace_of};
+use super::service::{Key, Kind, Service, before, group_of, group_of_network, keys, namespace_of};
 use crate::directory::{Answer, ENDPOINTS_MAX};
 
 const REVERSE_ZONE: &str = "in-addr.arpa.";
@@ -209,10 +209,9 @@ impl Client<'_> {
         name: &str,
         holders_of: impl Fn(&str) -> Option<(Kind, &'a Holders)>,
     ) -> Option<Answer> {
-        let ((kind, holders), lists_all) = match holders_of(name) {
-            Some(found) => (found, false),
-            None => (holders_of(name.strip_prefix("tasks.")?)?, true),
-        };
+        let lists_all = holders_of(name).is_none();
+        let name = if lists_all { name.strip_prefix("tasks.")? } else { name };
+        let (kind, holders) = holders_of(name)?;
         // A job may be called like an app.
         let has_app = holders.keys().any(Service::is_app);
         let services = holders.iter().filter(|(service, _)| service.is_app() == has_app);
@@ -220,7 +219,8 @@ impl Client<'_> {
         let own_group = self.member.names.first().and_then(|it| group_of(it));
         let is_own = |it: &Service| own_group.is_some() && group_of(&it.name) == own_group;
         let has_own = services.clone().any(|it| is_own(it.0));
-        let services = services.filter(|it| !has_own || is_own(it.0));
+        let wants_own = has_own || self.is_own_name(name);
+        let services = services.filter(|it| !wants_own || is_own(it.0));
         let is_ready = |it: &&Ipv4Addr| self.index.members.get(it).is_some_and(|it| it.ready);
         let addresses: Vec<_> = if lists_all || kind == Kind::Hostname {
             services.flat_map(|it| it.1).take(ENDPOINTS_MAX).copied().collect()
@@ -232,6 +232,15 @@ impl Client<'_> {
             services.flat_map(|it| self.addresses_of(it)).take(ENDPOINTS_MAX).collect()
         };
         Some(Answer::of_addresses(addresses.into_iter().map(IpAddr::from)))
+    }
+
+    /// Whether it is one of the member's own names, as it is or with the search domain of a network.
+    fn is_own_name(&self, name: &str) -> bool {
+        let Member { own_names, networks, namespace, .. } = self.member;
+        let networks = networks.iter().filter_map(|it| Some(it.split_once('/')?.1));
+        let groups = networks.map(|it| group_of_network(namespace, it));
+        let mut shorts = groups.filter_map(|it| before(name, &it)).chain([name]);
+        !own_names.is_empty() && shorts.any(|short| own_names.iter().any(|it| it == short))
     }
 
     /// A service's only instance gets its own address, since programs listen on what their name resolves to.

@@ -62,10 +62,7 @@ pub(super) fn keys(member: &Member) -> Vec<Key> {
             Group::Network(name) => name.split_once('/').map(|it| it.1),
             Group::App(_) => None,
         };
-        let of_network = network.map(|name| match &*member.namespace {
-            UNRESTRICTED => names::of_path(name),
-            namespace => names::of_path(&format!("{namespace}/{name}")),
-        });
+        let of_network = network.map(|name| group_of_network(&member.namespace, name));
         // Otherwise `db` would lead to another project's database while the own one is down.
         let own_group = own_group.filter(|_| network != Some(DEFAULT_NETWORK));
         let mut add = |kind, name: &str| keys.push((group.clone(), kind, name.to_owned()));
@@ -83,6 +80,14 @@ pub(super) fn keys(member: &Member) -> Vec<Key> {
         }
     }
     keys
+}
+
+/// The group that is named like a network.
+pub(super) fn group_of_network(namespace: &str, name: &str) -> String {
+    match namespace {
+        UNRESTRICTED => names::of_path(name),
+        _ => names::of_path(&format!("{namespace}/{name}")),
+    }
 }
 
 /// `shop` of `db.shop`.

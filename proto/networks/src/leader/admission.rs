@@ -26,7 +26,8 @@ pub(super) enum Origin {
 
 impl Leader {
     /// A refused member also loses what was admitted at its address.
-    pub(super) fn admit(&mut self, id: &HostId, member: Member, origin: Origin) {
+    pub(super) fn admit(&mut self, id: &HostId, mut member: Member, origin: Origin) {
+        member.own_names = Vec::new();
         let address = Ipv4Addr::from(member.address);
         match self.check(id, &member, origin) {
             Ok(()) => self.set_member(id, address, Some(member)),

@@ -43,6 +43,8 @@ fn services_and_jobs_join_their_networks_and_only_published_ports_are_mapped() {
     }]);
     shop.assert_has("/container/portMappings", &published);
     shop.assert_has("/labels/MEROS_DNS_SEARCH", &json!("/my_shop_back,/edge-net"));
+    shop.assert_has("/labels/MEROS_DNS_OWN_NAMES", &json!("db,sql"));
+    assert_eq!(shop.group["apps"][1]["labels"]["MEROS_DNS_OWN_NAMES"], Value::Null);
     let (db, jobs) = (&shop.group["apps"][1], &shop.group["jobs"]);
     assert_eq!(db["container"]["portMappings"], json!([]));
     assert_eq!(db["labels"]["MEROS_DNS_ALIASES"], "/my_shop_back/db,/my_shop_back/sql");

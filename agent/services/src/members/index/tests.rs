@@ -231,3 +231,17 @@ fn the_endpoint_table_shows_members_in_reach_and_other_tasks_of_the_own_namespac
         assert_eq!(seen, expected, "{endpoint:?}");
     }
 }
+
+#[test]
+fn an_own_name_leads_to_no_other_group_while_its_service_is_down() {
+    let front =
+        Member { own_names: vec!["app".into()], ..member(2, "default", "shared", "front.site") };
+    let other = member(3, "default", "shared", "app.two app.shared api.shared");
+    let (_, index) = cluster(&[front.clone(), other.clone()], &[]);
+    for name in ["app.", "tasks.app.", "app.shared.marathon.meros.internal."] {
+        assert!(index.client(at(2)).unwrap().find(name).unwrap().is_empty(), "{name}");
+    }
+    check(&index, &[(2, "app.two", &[3]), (2, "api", &[3])]);
+    let own = member(4, "default", "shared", "app.site app.shared");
+    check(&cluster(&[front, other, own], &[]).1, &[(2, "app", &[4]), (2, "app.shared~", &[4])]);
+}
