@@ -47,6 +47,21 @@ impl Host {
         self.acknowledgement().await
     }
 
+    async fn may_rotate(&mut self, peer: &str) -> bool {
+        self.sequence += 1;
+        let (sequence, known_hosts) = (self.sequence, vec![peer.to_owned()]);
+        let report = Report { sequence, known_hosts, asks_for_rotation: true, ..Report::default() };
+        self.reports.send(report).expect("it is open");
+        let mut is_allowed = false;
+        loop {
+            let update = self.next().await.expect("the stream is open");
+            is_allowed |= update.may_rotate;
+            if update.acknowledged == sequence {
+                return is_allowed;
+            }
+        }
+    }
+
     async fn acknowledgement(&mut self) -> Vec<String> {
         loop {
             let update = self.next().await.expect("the stream is open");
@@ -145,6 +160,8 @@ async fn hosts_learn_whom_their_members_may_reach_and_forget_a_removed_agent() {
             .await;
     }
 
+    assert!(a.may_rotate(&id_b).await);
+
     let warnings = [
         "--from web selects nothing now: there is no such network; did you mean '/web'?",
         "--from /web/ selects nothing now",
@@ -180,6 +197,7 @@ async fn hosts_learn_whom_their_members_may_reach_and_forget_a_removed_agent() {
     a.view.apply(Update { peers: copy.peers, ..Update::default() }, &mut Vec::new());
     a.report(Report { subnets_wanted: 3, ..Report::default() }).await;
     assert!(a.view.peers().contains_key(&id_b));
+    assert!(!a.may_rotate(&id_b).await, "the other wouldn't learn a new key");
 
     registered(&master.api, 2).await;
     let gone = json!({"type": "MARK_AGENT_GONE", "mark_agent_gone": {"agent_id": {"value": id_b}}});

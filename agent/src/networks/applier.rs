@@ -20,6 +20,7 @@ use super::handle::{Place, Shared};
 use super::journal::Journal;
 use super::ledger::{Batch, Ledger};
 use super::obstacle::Obstacle;
+use super::rotation::{Rotation, Step};
 use super::stream::Event;
 use crate::containerizer::lock;
 
@@ -48,7 +49,7 @@ pub(super) struct Applier {
     journal: Journal,
     shared: Arc<Shared>,
     names: MemberNames,
-    key_rotation: Duration,
+    rotation: Rotation,
     reports: Option<mpsc::UnboundedSender<Report>>,
     answers: HashMap<ContainerId, Answer>,
     /// What the leader was told last.
@@ -76,7 +77,7 @@ impl Applier {
             journal,
             shared,
             names,
-            key_rotation,
+            rotation: Rotation::new(key_rotation),
             reports: None,
             answers: HashMap::new(),
             condition: Condition::default(),
@@ -156,7 +157,7 @@ impl Applier {
             None if !self.ledger.is_current() => None,
             None => {
                 let age = shared.with_kernel(|it| Ok(it.key_age())).ok()?;
-                let wait = self.key_rotation.saturating_sub(age);
+                let wait = self.rotation.wait(age);
                 Some(if is_examined { wait } else { wait.min(CONDITION_INTERVAL) })
             }
         }
@@ -184,7 +185,8 @@ impl Applier {
                 self.agent.clone_from(&host);
                 self.ledger.open(host);
             }
-            Event::Update(update) => {
+            Event::Update(mut update) => {
+                self.rotation.is_allowed |= std::mem::take(&mut update.may_rotate);
                 self.ledger.take_update(*update);
                 if self.ledger.is_current() && lock(&self.shared.outage).take().is_some() {
                     info!("joined the cluster's networks");
@@ -204,10 +206,16 @@ impl Applier {
         }
     }
 
-    /// Replaces the key only while a leader can tell the other hosts.
+    /// Replaces the key only while a leader can pass it on.
     fn describe_host(&mut self, report: &mut Report) -> Result<(), String> {
         let described = self.shared.with_kernel(|kernel| {
-            let is_due = self.ledger.is_current() && kernel.key_age() >= self.key_rotation;
+            let step = self.ledger.is_current().then(|| self.rotation.step(kernel.key_age()));
+            if let Some(Step::Ask { needs_peers }) = step {
+                report.asks_for_rotation = true;
+                report.known_hosts =
+                    self.ledger.view().peers().keys().filter(|_| needs_peers).cloned().collect();
+            }
+            let is_due = step == Some(Step::Rotate);
             let rotated = if is_due { kernel.rotate_key() } else { Ok(()) };
             report.tunnel = (is_due || self.ledger.starts_over()).then(|| kernel.tunnel());
             if self.ledger.starts_over() || self.examined.elapsed() >= CONDITION_INTERVAL {

@@ -13,6 +13,7 @@ mod applicant;
 mod claim;
 mod flags;
 mod handle;
+mod rotation;
 mod shared;
 
 mod applier;

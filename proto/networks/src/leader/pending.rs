@@ -19,6 +19,7 @@ pub(super) struct Pending {
     pub(super) sequence: u64,
     pub(super) acknowledged: u64,
     pub(super) assignment: bool,
+    pub(super) may_rotate: bool,
     /// `networks` and `rules` are all that the host needs.
     pub(super) reset: bool,
     pub(super) networks: BTreeSet<String>,

@@ -133,6 +133,11 @@ impl Leader {
         }
         let origin = if report.reset { Origin::Reset } else { Origin::Change };
         report.members.into_iter().for_each(|member| self.admit(id, member, origin));
+        self.review_shortage(id);
+        let is_away = |it: &String| self.hosts.contains_key(&**it) && !self.is_connected(it);
+        if report.asks_for_rotation && !report.known_hosts.iter().any(is_away) {
+            self.outboxes.mark(id, |it| it.may_rotate = true);
+        }
         if report.reset {
             self.mark_all(id, report.known_hosts);
         }

@@ -24,6 +24,7 @@ impl Leader {
         let mut update = Update { acknowledged: pending.acknowledged, ..Update::default() };
         let empty = update.clone();
         update.assignment = take(&mut pending.assignment).then(|| self.assignment(id));
+        update.may_rotate = take(&mut pending.may_rotate);
         self.add_policies(id, &mut pending, &mut update);
         self.add_peers(id, &mut pending, &mut update);
         let awaits_subnets = self.short.contains(id) && self.hosts[id].shortage.is_empty();
