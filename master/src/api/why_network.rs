@@ -112,8 +112,10 @@ fn side<'a>(picture: &'a Picture, name: &str) -> Result<Side<'a>, Rejection> {
     cases.extend(address.filter(is_outside).map(Case::Outside));
     if cases.is_empty() {
         let apps = BTreeSet::from_iter(picture.members.iter().map(|it| it.1.app.as_str()));
-        let message =
-            format!("'{name:.200}' has no container in a network{}", suggestion(name, apps));
+        let message = format!(
+            "'{name:.200}' has no container in a network that you may view{}",
+            suggestion(name, apps)
+        );
         return Err(Rejection::new(StatusCode::NOT_FOUND, message));
     }
     let cases = cases.into_iter().map(|it| (it, None)).collect();

@@ -7,7 +7,7 @@ use super::probes::Fault;
 use super::tunnel::OVERHEAD_BYTES;
 
 const HOSTS_NAMED_MAX: usize = 5;
-const DOWN_OR_BLOCKED: &str = "The host is down, or a firewall blocks that UDP port.";
+const DOWN_OR_BLOCKED: &str = "The host or its agent is down, or a firewall blocks that UDP port.";
 
 /// One sentence for each cause. `mtu` is the tunnel's.
 pub(super) fn describe(

@@ -45,7 +45,7 @@ pub(super) async fn list(
         let Key { name, namespace, .. } = network.key.clone();
         table.row(vec![name, namespace, is_internal(network), count(network).to_string()]);
     }
-    table.print_unless(quiet, "no networks");
+    table.print_unless(quiet, &Api::master(master).none_of("networks"));
     if state["enabled"] == false {
         errln!("warning: {OFF}");
     }

@@ -5,8 +5,9 @@ use meros_objects::Spec;
 use meros_objects::kinds::network_pool::NetworkPool;
 use serde_json::json;
 
-use super::OFF;
+use super::{Hosts, OFF};
 use crate::client::addresses::Cluster;
+use crate::client::api::Api;
 use crate::commands::objects::Objects;
 use crate::failure::Failure;
 use crate::output::listing::{Listing, Quiet};
@@ -49,7 +50,10 @@ pub(super) async fn run(order: Order) -> Result<(), Failure> {
     let pools = |cluster: &Cluster| Objects::new(&cluster.master, NetworkPool::KIND, None);
     match order {
         Order::List { listing, quiet } => {
-            pools(&listing.cluster).list(listing.format, quiet, OFF).await
+            let master = Api::master(&listing.cluster.master);
+            let is_on = Hosts::read(&master).await.is_ok_and(|it| it.enabled);
+            let none = if is_on { master.none_of("pools") } else { OFF.to_owned() };
+            pools(&listing.cluster).list(listing.format, quiet, &none).await
         }
         Order::Add { name, cidr, subnet_length, unencrypted, cluster } => {
             let pools = pools(&cluster);

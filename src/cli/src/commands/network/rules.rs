@@ -8,6 +8,7 @@ use meros_objects::kinds::network_rule::{Effect, NetworkRule, Selector};
 use serde_json::json;
 
 use super::{Selection, parties};
+use crate::client::api::Api;
 use crate::commands::objects::{Objects, Place};
 use crate::failure::Failure;
 use crate::output::table::Table;
@@ -85,7 +86,11 @@ async fn list(Selection { namespace, listing, quiet }: Selection) -> Result<(), 
         let effect = meros_draft::json::text(&object.spec["effect"]).to_owned();
         table.row(vec![object.key.name, object.key.namespace, effect, from, to, ports]);
     }
-    table.print_unless(quiet, "no rules: only the members of a network reach each other");
+    let none = Api::master(&listing.cluster.master).none_of("rules");
+    table.print_unless(
+        quiet,
+        &format!("{none}; without one, only the members of a network reach each other"),
+    );
     Ok(())
 }
 
