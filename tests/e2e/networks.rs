@@ -172,7 +172,11 @@ async fn hosts_learn_whom_their_members_may_reach_and_forget_a_removed_agent() {
     run(&master, line, 0, &warnings).await;
     run(&master, "network rule rm typos", 0, &[]).await;
 
-    let condition = Some(Condition { problems: vec!["the port is blocked".into()], mtu: 1_420 });
+    let condition = Some(Condition {
+        problems: vec!["the port is blocked".into()],
+        mtu: 1_420,
+        unusable: vec![],
+    });
     a.report(Report { subnets_wanted: 2, condition, ..Report::default() }).await;
     assert!(a.view.assignment().shortage.contains("no free subnet"));
     let (show, problems) = (format!("agent show {id_a}"), ["no free subnet", "port is blocked"]);

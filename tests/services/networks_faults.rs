@@ -101,6 +101,38 @@ async fn a_host_keeps_the_subnet_that_a_restored_backup_lacks() {
 }
 
 #[tokio::test]
+async fn a_host_gives_back_the_subnet_of_a_pool_that_it_routes_elsewhere() {
+    if !members::has_tools() {
+        return eprintln!("skipped: needs tcpdump, and WireGuard or wireguard-go");
+    }
+    let plan = Plan { agents: 1, agent_flags: "--cluster-network", ..Plan::default() };
+    let Some(lan) = Lan::start(plan).await else { return };
+    let host = lan.hosts[0].clone();
+    host.shell(&format!(
+        "for it in 172.17.0.0/16 10.200.0.0/25; do ip route add $it via {HUB}; done"
+    ));
+    put(&lan, "network-pools/typo", json!({"cidr": "172.17.0.0/16"})).await;
+    until("the shortage", async || {
+        let shown = lan.leader().await.get("/networks").await["hosts"][0].clone();
+        let is_short = shown["shortage"].as_str().is_some_and(|it| it.contains("can use"));
+        if is_short && shown["subnets"] == json!([]) { Ok(()) } else { Err(shown) }
+    })
+    .await;
+    assert_eq!(
+        lan.leader().await.get("/objects/network-pools/typo").await["status"]["assigned"],
+        0
+    );
+    put(&lan, "network-pools/main", json!({"cidr": "10.200.0.0/24"})).await;
+    lan.cli("network pool rm typo").await;
+    let web = run(&lan, &app("/web", &host, &["default"])).await;
+    let api = run(&lan, &app("/api", &host, &["default"])).await;
+    assert!(web.network.address.octets()[3] > 128);
+    web.reaches(&api, 80).await;
+    host.shell("ip route delete 10.200.0.0/25");
+    members::stop(lan, &[]).await;
+}
+
+#[tokio::test]
 async fn members_start_under_a_new_leader_and_a_removed_agent_is_shut_out() {
     let agent_flags = "--cluster-network-key-rotation 2secs";
     let plan = Plan { agents: 2, has_standbys: true, agent_flags, ..Plan::default() };

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::stream;
 use meros_access::Guard;
-use meros_networks::leader::{Rejected, Stream};
+use meros_networks::leader::{Leader, Rejected, Stream};
 use meros_proto::ids::AgentId;
 use meros_proto::networks::networks_server::{self, NetworksServer};
 use meros_proto::networks::{Report, Update};
@@ -160,9 +160,17 @@ impl Session {
         let report = report.ok_or_else(|| Status::cancelled("the agent has ended its stream"))?;
         let (first, second) = (stream.clone(), stream.clone());
         let take = |state: &mut State, stream: &Stream, report: Report| {
-            let before = state.leader.wants_subnets(stream.host());
+            let wish = |leader: &Leader| {
+                let host = leader
+                    .hosts()
+                    .get(stream.host())
+                    .filter(|_| leader.wants_subnets(stream.host()));
+                host.map(|it| (it.unusable(), it.useless_subnets()))
+            };
+            let before = wish(&state.leader);
             state.leader.report(stream, report).map_err(status_of)?;
-            Ok::<_, Status>(!before && state.leader.wants_subnets(stream.host()))
+            let after = wish(&state.leader);
+            Ok::<_, Status>(after.is_some() && after != before)
         };
         let taken = self.networks.call(move |state| {
             let mut networks = report.members.iter().flat_map(|it| &it.networks);

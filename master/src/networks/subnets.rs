@@ -1,10 +1,10 @@
-//! Assigns subnets to the hosts that want them, and releases those of removed agents.
+//! Assigns subnets to the hosts that want them, and releases those that are useless or of removed agents.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meros_networks::leader::{Host, HostId};
-use meros_networks::net_of;
+use meros_networks::{Ipv4Net, net_of};
 use meros_objects::kinds::network_host::NetworkHost;
 use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::subnets::{Ledger, SUBNETS_MAX};
@@ -23,6 +23,15 @@ use crate::objects::{ObjectError, Objects};
 const HOSTS_AT_ONCE: usize = 50;
 const FIRST_POOL: &str = "default";
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// What a host wants to have changed.
+struct Wish {
+    id: HostId,
+    /// Of its subnets in all.
+    count: usize,
+    useless: Vec<Ipv4Net>,
+    unusable: Vec<Ipv4Net>,
+}
 
 pub(super) async fn create_first_pool(objects: &Objects, pool: Option<NetworkPool>) {
     let Some(pool) = pool else { return };
@@ -105,20 +114,30 @@ async fn release(networks: &Networks) -> Result<(), ObjectError> {
 
 async fn assign(networks: &Networks) -> Result<(), ObjectError> {
     let wanted = networks.call(|state| {
-        Vec::from_iter(state.leader.subnets_wanted().map(|(id, count)| (id.clone(), count)))
+        let wish = |(id, count): (&HostId, usize)| {
+            let host = &state.leader.hosts()[id];
+            Wish {
+                id: id.clone(),
+                count,
+                useless: host.useless_subnets(),
+                unusable: host.unusable(),
+            }
+        };
+        Vec::from_iter(state.leader.subnets_wanted().map(wish))
     });
     let mut outcome = Ok(());
     for hosts in wanted.await?.chunks(HOSTS_AT_ONCE) {
         let assigned = change(networks, |ledger| {
-            let shortage = |(id, count): &(HostId, usize)| {
-                Some((id.clone(), ledger.assign(id, *count).err()?))
+            let shortage = |Wish { id, count, useless, unusable }: &Wish| {
+                ledger.give_back(id, useless);
+                Some((id.clone(), ledger.assign(id, *count, unusable).err()?))
             };
             Vec::from_iter(hosts.iter().filter_map(shortage))
         });
         let shortages = assigned.await.unwrap_or_else(|error| {
             let reason = format!("the masters cannot store a subnet: {error}");
             outcome = Err(error);
-            hosts.iter().map(|it| (it.0.clone(), reason.clone())).collect()
+            hosts.iter().map(|it| (it.id.clone(), reason.clone())).collect()
         });
         let told = networks.call(move |state| {
             shortages.iter().for_each(|(id, reason)| state.leader.set_shortage(id, reason));

@@ -164,7 +164,7 @@ fn stored_networks_rules_pools_and_subnets_are_found_again() {
 
     // The first host keeps its subnet, and the released one isn't reused yet.
     let mut ledger = Ledger::new(&table);
-    assert_eq!((ledger.assign("a1", 1), ledger.assign("a2", 1)), (Ok(()), Ok(())));
+    assert_eq!((ledger.assign("a1", 1, &[]), ledger.assign("a2", 1, &[])), (Ok(()), Ok(())));
     let (changed, _) = ledger.finish();
     assert_eq!(Vec::from_iter(changed.iter().map(|it| &it.key.name)), ["main", "a2"]);
     assert_eq!(changed[0].status["assigned"], 2);

@@ -33,3 +33,8 @@ pub fn net_of(prefix: &Prefix) -> Option<Ipv4Net> {
 pub fn prefix_of(net: Ipv4Net) -> Prefix {
     Prefix { address: net.network().into(), length: net.prefix_len().into() }
 }
+
+/// Whether two ranges share an address.
+pub fn overlap(one: Ipv4Net, other: Ipv4Net) -> bool {
+    one.contains(&other) || other.contains(&one)
+}

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use meros_networks::Ipv4Net;
+use meros_networks::{Ipv4Net, overlap};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -24,8 +24,8 @@ const RELEASED_MAX: usize = 256;
 pub struct Ledger<'a> {
     table: &'a Table,
     pools: Vec<Pool>,
-    /// The hosts that have changed. One without subnets is removed.
-    hosts: BTreeMap<String, Vec<Ipv4Net>>,
+    /// The hosts that have changed. `None`: it is removed.
+    hosts: BTreeMap<String, Option<Vec<Ipv4Net>>>,
     /// Read only when a subnet must be reused.
     assigned: Option<BTreeSet<Ipv4Net>>,
 }
@@ -71,21 +71,26 @@ impl<'a> Ledger<'a> {
         json!(Status::default())
     }
 
-    /// Gives a host further subnets, until it has `wanted`.
+    /// Gives a host further subnets, until it has `wanted`. None overlaps what is `unusable` there.
     ///
     /// # Errors
     /// Why it has fewer.
-    pub fn assign(&mut self, host: &str, wanted: usize) -> Result<(), String> {
+    pub fn assign(
+        &mut self,
+        host: &str,
+        wanted: usize,
+        unusable: &[Ipv4Net],
+    ) -> Result<(), String> {
         for _ in self.subnets_of(host).len()..wanted.min(SUBNETS_MAX) {
-            let subnet = self.take().ok_or_else(|| {
-                "the network pools have no free subnet: add one with `meros network pool add`"
-                    .to_owned()
+            let subnet = self.take(unusable).ok_or_else(|| {
+                let which = if unusable.is_empty() { "" } else { " that this host can use" };
+                format!("the network pools have no free subnet{which}: add one with `meros network pool add`")
             })?;
             if let Some(assigned) = &mut self.assigned {
                 assigned.insert(subnet);
             }
             let subnets = [self.subnets_of(host), vec![subnet]].concat();
-            self.hosts.insert(host.to_owned(), subnets);
+            self.hosts.insert(host.to_owned(), Some(subnets));
         }
         match wanted <= SUBNETS_MAX {
             true => Ok(()),
@@ -110,18 +115,30 @@ impl<'a> Ledger<'a> {
         }
         self.assigned = Some(assigned);
         if subnets.len() > before {
-            self.hosts.insert(host.to_owned(), subnets);
+            self.hosts.insert(host.to_owned(), Some(subnets));
         }
     }
 
-    /// Frees all subnets of a host.
-    pub fn release(&mut self, host: &str) {
-        for subnet in self.subnets_of(host) {
+    /// Frees these subnets of a host.
+    pub fn give_back(&mut self, host: &str, subnets: &[Ipv4Net]) {
+        let (freed, kept): (Vec<_>, _) =
+            self.subnets_of(host).into_iter().partition(|it| subnets.contains(it));
+        if !freed.is_empty() {
             self.assigned = None;
-            self.hosts.insert(host.to_owned(), Vec::new());
+            self.hosts.insert(host.to_owned(), Some(kept));
+        }
+        for subnet in freed {
             if let Some(pool) = self.pools.iter_mut().find(|it| it.net.contains(&subnet)) {
                 pool.release(subnet);
             }
+        }
+    }
+
+    /// Frees all subnets of a host, and forgets it.
+    pub fn release(&mut self, host: &str) {
+        self.give_back(host, &self.subnets_of(host));
+        if self.table.get(&Key::of::<NetworkHost>("", host)).is_some() {
+            self.hosts.insert(host.to_owned(), None);
         }
     }
 
@@ -131,10 +148,10 @@ impl<'a> Ledger<'a> {
         let (mut put, mut removed) = (Vec::from_iter(self.pools.into_iter().map(pool)), Vec::new());
         for (host, subnets) in self.hosts {
             let key = Key::of::<NetworkHost>("", &host);
-            let spec = NetworkHost { subnets: subnets.iter().map(Ipv4Net::to_string).collect() };
-            match subnets.is_empty() {
-                true => removed.push(key),
-                false => put.push(Object { key, spec: json!(spec), ..Object::default() }),
+            let texts = subnets.map(|it| it.iter().map(Ipv4Net::to_string).collect());
+            match texts.map(|subnets| json!(NetworkHost { subnets })) {
+                None => removed.push(key),
+                Some(spec) => put.push(Object { key, spec, ..Object::default() }),
             }
         }
         (put, removed)
@@ -142,7 +159,7 @@ impl<'a> Ledger<'a> {
 
     fn subnets_of(&self, host: &str) -> Vec<Ipv4Net> {
         let stored = || self.table.spec::<NetworkHost>("", host).unwrap_or_default().nets();
-        self.hosts.get(host).cloned().unwrap_or_else(stored)
+        self.hosts.get(host).map_or_else(stored, |it| it.clone().unwrap_or_default())
     }
 
     fn take_assigned(&mut self) -> BTreeSet<Ipv4Net> {
@@ -152,19 +169,26 @@ impl<'a> Ledger<'a> {
         })
     }
 
-    fn take(&mut self) -> Option<Ipv4Net> {
-        if let Some(pool) = self.pools.iter_mut().find(|it| it.status.unused < it.count()) {
-            pool.status.unused += 1;
-            return Some(pool.take(pool.status.unused - 1));
+    fn take(&mut self, unusable: &[Ipv4Net]) -> Option<Ipv4Net> {
+        let fits = |subnet: Ipv4Net| !unusable.iter().any(|it| overlap(*it, subnet));
+        let is_open = |pool: &&mut Pool| !unusable.iter().any(|it| it.contains(&pool.net));
+        if let Some(subnet) =
+            self.pools.iter_mut().filter(is_open).find_map(|it| it.take_unused(fits))
+        {
+            return Some(subnet);
         }
-        let is_free = |it: &&mut Pool| it.status.assigned < it.count();
-        if let Some(index) = self.pools.iter().position(Pool::has_forgotten_subnet) {
-            self.assigned = Some(self.take_assigned());
-            return self.pools[index].take_next(self.assigned.as_ref()?);
+        if self.pools.iter().any(Pool::has_forgotten_subnet) {
+            let assigned = self.take_assigned();
+            let assigned = self.assigned.insert(assigned);
+            let mut pools =
+                self.pools.iter_mut().filter(is_open).filter(|it| it.has_forgotten_subnet());
+            if let Some(subnet) =
+                pools.find_map(|pool| pool.take_next(|it| fits(it) && !assigned.contains(&it)))
+            {
+                return Some(subnet);
+            }
         }
-        let pool = self.pools.iter_mut().find(is_free)?;
-        let oldest = pool.status.released.remove(0);
-        Some(pool.take(oldest))
+        self.pools.iter_mut().find_map(|it| it.take_released(fits))
     }
 }
 
@@ -188,12 +212,24 @@ impl Pool {
         self.subnet(number)
     }
 
-    fn take_next(&mut self, assigned: &BTreeSet<Ipv4Net>) -> Option<Ipv4Net> {
-        let Status { next, released, .. } = &self.status;
-        let mut numbers = (*next..self.count()).chain(0..*next);
-        let number =
-            numbers.find(|it| !assigned.contains(&self.subnet(*it)) && !released.contains(it))?;
+    /// Those that it passes over count as forgotten.
+    fn take_unused(&mut self, fits: impl Fn(Ipv4Net) -> bool) -> Option<Ipv4Net> {
+        let number = (self.status.unused..self.count()).find(|it| fits(self.subnet(*it)))?;
+        self.status.unused = number + 1;
+        Some(self.take(number))
+    }
+
+    fn take_next(&mut self, fits: impl Fn(Ipv4Net) -> bool) -> Option<Ipv4Net> {
+        let Status { next, unused, released, .. } = &self.status;
+        let mut numbers = (*next..*unused).chain(0..*next);
+        let number = numbers.find(|it| fits(self.subnet(*it)) && !released.contains(it))?;
         self.status.next = number + 1;
+        Some(self.take(number))
+    }
+
+    fn take_released(&mut self, fits: impl Fn(Ipv4Net) -> bool) -> Option<Ipv4Net> {
+        let oldest = self.status.released.iter().position(|it| fits(self.subnet(*it)))?;
+        let number = self.status.released.remove(oldest);
         Some(self.take(number))
     }
 
@@ -239,7 +275,7 @@ mod tests {
     }
 
     fn assign(table: &mut Table, host: &str, wanted: usize) -> Result<String, String> {
-        change(table, |it| it.assign(host, wanted))?;
+        change(table, |it| it.assign(host, wanted, &[]))?;
         Ok(table.spec::<NetworkHost>("", host).unwrap().subnets.join(" "))
     }
 
@@ -256,6 +292,21 @@ mod tests {
         let all = "10.0.0.192/26 10.9.0.0/26 10.0.0.64/26 10.0.0.128/26 10.0.0.0/26";
         assert_eq!(assign(&mut table, "3", 5).unwrap(), all);
         assert!(assign(&mut table, "4", 1).unwrap_err().contains("no free subnet"));
+    }
+
+    #[test]
+    fn a_host_exchanges_a_subnet_that_it_cannot_use_and_others_get_what_it_passes_over() {
+        let mut table = Table::default();
+        add_pool(&mut table, "a", "10.0.0.0/24");
+        assign(&mut table, "1", 1).unwrap();
+        let unusable = ["10.0.0.0/25", "10.0.0.200/32"].map(|it| it.parse().unwrap());
+        let refusal = change(&mut table, |it| {
+            it.give_back("1", &["10.0.0.0/26".parse().unwrap()]);
+            it.assign("1", 2, &unusable)
+        });
+        assert!(refusal.unwrap_err().contains("that this host can use"));
+        assert_eq!(assign(&mut table, "1", 1).unwrap(), "10.0.0.128/26");
+        assert_eq!(assign(&mut table, "2", 3).unwrap(), "10.0.0.192/26 10.0.0.64/26 10.0.0.0/26");
     }
 
     #[test]

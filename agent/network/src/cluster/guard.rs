@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
+use meros_networks::overlap;
 use netlink_packet_core::{NetlinkBuffer, NetlinkMessage, NetlinkPayload};
 use netlink_packet_route::RouteNetlinkMessage as Message;
 use nix::libc;
@@ -16,7 +17,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::layout::overlap;
 use super::routing::{HOSTS_TABLE, MEMBERS_TABLE, Rule, gateway_in};
 use super::wireguard::WireGuard;
 use crate::netlink::{Link, MAIN_TABLE, Netlink, Route, messages};

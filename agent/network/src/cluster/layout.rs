@@ -6,7 +6,7 @@
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
-use meros_networks::net_of;
+use meros_networks::{net_of, overlap};
 use meros_proto::networks::{Assignment, Prefix};
 
 use crate::netlink::{MAIN_TABLE, Route};
@@ -28,6 +28,15 @@ pub(super) struct Host<'a> {
     pub(super) in_use: &'a [Ipv4Addr],
 }
 
+/// What keeps a host from using all of the pools.
+#[derive(Debug, Default)]
+pub(super) struct Overlaps {
+    /// For operators.
+    pub(super) problems: Vec<String>,
+    /// Where it can have no subnet.
+    pub(super) unusable: Vec<Ipv4Net>,
+}
+
 /// The host's own address in the network, which is also its members' gateway and DNS server.
 pub fn gateway(assignment: &Assignment) -> Option<Ipv4Addr> {
     gateway_of(&assignment.subnets)
@@ -38,8 +47,8 @@ pub(super) fn gateway_of(subnets: &[Prefix]) -> Option<Ipv4Addr> {
 }
 
 impl Layout {
-    /// Also returns the overlaps, for operators. There is no layout if the host can't have its gateway.
-    pub(super) fn of(assignment: &Assignment, host: &Host<'_>) -> (Option<Self>, Vec<String>) {
+    /// There is no layout if the host can't have its gateway.
+    pub(super) fn of(assignment: &Assignment, host: &Host<'_>) -> (Option<Self>, Overlaps) {
         let (mut pools, mut problems) = (Vec::new(), Vec::new());
         for pool in assignment.pools.iter().filter_map(net_of) {
             let mut rest = without(vec![pool], host.address.into());
@@ -72,9 +81,12 @@ impl Layout {
         pools.extend(subnets.iter().filter(is_in_use));
         let pools = Ipv4Net::aggregate(&pools);
         subnets.retain(|subnet| pools.iter().any(|pool| pool.contains(subnet)));
+        let all = Vec::from_iter(assignment.pools.iter().filter_map(net_of));
+        let unusable = Ipv4Net::aggregate(&pools.iter().copied().fold(all, without));
         let gateway = gateway(assignment).filter(|it| subnets.iter().any(|own| own.contains(it)));
         let is_encrypted = !assignment.unencrypted;
-        (gateway.map(|gateway| Self { pools, subnets, gateway, is_encrypted }), problems)
+        let layout = gateway.map(|gateway| Self { pools, subnets, gateway, is_encrypted });
+        (layout, Overlaps { problems, unusable })
     }
 
     pub(super) fn is_own(&self, address: Ipv4Addr) -> bool {
@@ -92,10 +104,6 @@ impl Layout {
 /// hosts everywhere.
 pub(super) fn takes_from(route: &Route, pool: Ipv4Net) -> bool {
     pool.contains(&route.to) || (route.via.is_none() && route.to.contains(&pool))
-}
-
-pub(super) fn overlap(one: Ipv4Net, other: Ipv4Net) -> bool {
-    one.contains(&other) || other.contains(&one)
 }
 
 fn without(mut open: Vec<Ipv4Net>, hole: Ipv4Net) -> Vec<Ipv4Net> {
@@ -135,9 +143,16 @@ mod tests {
         ] {
             let routes = [Route { via, ..Route::new(MAIN_TABLE, net(to), 2) }];
             let host = Host { address: [192, 0, 2, 1].into(), routes: &routes, in_use };
-            let (layout, told) = Layout::of(&assignment, &host);
+            let (layout, overlaps) = Layout::of(&assignment, &host);
+            let size = |nets: &[Ipv4Net]| nets.iter().map(|it| 1 << (32 - it.prefix_len())).sum();
+            let usable: u32 = layout.as_ref().map_or(0, |it| size(&it.pools));
+            assert_eq!(size(&overlaps.unusable), 1_024 - usable, "{to} via {via:?}");
             let claimed = layout.map(|it| format!("{:?}", it.pools));
-            assert_eq!((claimed.as_deref(), told.len()), (pools, problems), "{to} via {via:?}");
+            assert_eq!(
+                (claimed.as_deref(), overlaps.problems.len()),
+                (pools, problems),
+                "{to} via {via:?}"
+            );
         }
     }
 }

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
-use meros_networks::{Change, View, net_of};
+use meros_networks::{Change, View, net_of, prefix_of};
 use meros_proto::networks::{self, Condition};
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
 use super::filter::{Barriers, GUARDED_CHAIN, Ruleset, ServiceTable, Skeleton};
 use super::guard::{Expected, Guard};
-use super::layout::{Host, Layout};
+use super::layout::{Host, Layout, Overlaps};
 use super::links::Links;
 use super::paths::Paths;
 use super::probes::Probes;
@@ -56,8 +56,7 @@ pub struct ClusterNetwork {
     probes: Probes,
     state: State,
     services: ServiceTable,
-    /// Pools that overlap the host's routes.
-    overlaps: Vec<String>,
+    overlaps: Overlaps,
     /// The pause after the last failed attempt to open the tunnel.
     retry: Option<Duration>,
     mtu: u32,
@@ -91,7 +90,7 @@ impl ClusterNetwork {
         let links = Links::open()?;
         let own = [netlink.port()?, links.lock().netlink.port()?];
         let guard = Guard::start(table.clone(), own, Arc::clone(&config.on_loss))?;
-        let (state, overlaps) = (State::Unknown, Vec::new());
+        let (state, overlaps) = (State::Unknown, Overlaps::default());
         let services = ServiceTable::new();
         Ok(Self {
             config,
@@ -126,7 +125,7 @@ impl ClusterNetwork {
         in_use.extend(links.iter().map(|(address, _)| *address));
         let host = Host { address: self.config.address, routes: &routes, in_use: &in_use };
         let (layout, overlaps) = Layout::of(view.assignment(), &host);
-        self.links.lock().hint = overlaps.join(" ");
+        self.links.lock().hint = overlaps.problems.join(" ");
         self.overlaps = overlaps;
         let pools = Vec::from_iter(view.assignment().pools.iter().filter_map(net_of));
         self.guard.expect(&self.netlink, Expected { pools: pools.clone(), ..Expected::default() });
@@ -232,7 +231,11 @@ impl ClusterNetwork {
 
     /// Why the host can use none of its subnets.
     pub fn overlap(&self) -> Option<&str> {
-        self.overlaps.first().filter(|_| matches!(self.state, State::Empty)).map(String::as_str)
+        self.overlaps
+            .problems
+            .first()
+            .filter(|_| matches!(self.state, State::Empty))
+            .map(String::as_str)
     }
 
     /// Why the tunnel couldn't be opened.
@@ -244,13 +247,14 @@ impl ClusterNetwork {
     }
 
     pub fn condition(&self) -> Condition {
-        let mut problems = self.overlaps.clone();
+        let mut problems = self.overlaps.problems.clone();
         if let State::Installed(installed) = &self.state
             && !self.config.address.is_loopback()
         {
             problems.extend(installed.problems(&self.probes, self.mtu));
         }
-        Condition { problems, mtu: self.mtu }
+        let unusable = self.overlaps.unusable.iter().copied().map(prefix_of).collect();
+        Condition { problems, mtu: self.mtu, unusable }
     }
 
     /// Is notified when probes have changed the [condition](Self::condition).

@@ -4,8 +4,9 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
+use meros_networks::overlap;
 
-use super::layout::{overlap, takes_from};
+use super::layout::takes_from;
 use super::routing::{self, HOSTS_TABLE, MEMBERS_TABLE};
 use crate::netlink::{Netlink, Route};
 

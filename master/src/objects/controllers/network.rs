@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use meros_networks::overlap;
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::network_host::NetworkHost;
-use meros_objects::kinds::network_pool::{NetworkPool, overlap};
+use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::kinds::network_rule::NetworkRule;
 use meros_objects::subnets::Ledger;
 use meros_objects::{Key, Kind, Object, Spec};

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use ipnet::Ipv4Net;
 use meros_proto::networks::{Condition, Member, Network, Rule, Tunnel};
 
-use crate::Group;
+use crate::{Group, net_of};
 use audience::Audience;
 use pending::Outboxes;
 pub use streams::{Rejected, Stream};
@@ -39,7 +39,7 @@ pub struct Leader {
     hosts: BTreeMap<HostId, Host>,
     /// The host that has last joined with an address and port.
     by_tunnel: BTreeMap<(u32, u32), HostId>,
-    /// Hosts that want more subnets than they have.
+    /// Hosts that want more subnets than they have, or have some to give back.
     short: BTreeSet<HostId>,
     audience: Audience,
     outboxes: Outboxes,
@@ -78,6 +78,21 @@ impl Host {
         &self.condition
     }
 
+    /// The parts of the pools that it routes elsewhere.
+    pub fn unusable(&self) -> Vec<Ipv4Net> {
+        self.condition.unusable.iter().filter_map(net_of).collect()
+    }
+
+    /// Its subnets that it can't use, and that have no member.
+    pub fn useless_subnets(&self) -> Vec<Ipv4Net> {
+        let unusable = self.unusable();
+        let is_useless = |subnet: &Ipv4Net| {
+            unusable.iter().any(|it| crate::overlap(*it, *subnet))
+                && self.members.range(subnet.network()..=subnet.broadcast()).next().is_none()
+        };
+        self.subnets.iter().copied().filter(is_useless).collect()
+    }
+
     pub fn members(&self) -> impl ExactSizeIterator<Item = &Arc<Member>> {
         self.members.values()
     }
@@ -109,7 +124,7 @@ impl Leader {
         members.map(|(host, address)| (host, &self.hosts[host].members[&address]))
     }
 
-    /// The hosts that lack subnets, each with the number that it wants in all.
+    /// The hosts that lack subnets or have useless ones, each with the number that it wants in all.
     pub fn subnets_wanted(&self) -> impl Iterator<Item = (&HostId, usize)> {
         self.short.iter().map(|id| (id, self.hosts[id].subnets_wanted))
     }
@@ -125,12 +140,13 @@ impl Leader {
         }
     }
 
-    /// A host's subnets only grow, until it is removed.
+    /// A host loses only its [useless](Host::useless_subnets) subnets, until it is removed.
     pub fn set_subnets(&mut self, id: &str, subnets: Vec<Ipv4Net>) {
         let id = HostId::from(id);
         let host = self.hosts.entry(id.clone()).or_default();
         if host.subnets != subnets {
-            host.subnets = subnets;
+            host.subnets.clone_from(&subnets);
+            self.remove_members(&id, |address| !subnets.iter().any(|it| it.contains(&address)));
             self.outboxes.mark(&id, |it| it.assignment = true);
             self.review_shortage(&id);
             self.mark_peer(&id);
@@ -168,7 +184,7 @@ impl Leader {
 
     fn review_shortage(&mut self, id: &HostId) {
         let host = self.hosts.get_mut(id).expect("the caller has the host");
-        if host.subnets.len() < host.subnets_wanted {
+        if host.subnets.len() < host.subnets_wanted || !host.useless_subnets().is_empty() {
             self.short.insert(id.clone());
         } else if self.short.remove(id) {
             host.shortage.clear();

@@ -14,6 +14,8 @@ const KNOWN_HOSTS_MAX: usize = 100_000;
 /// Further problems of a host are cut off, and so are longer ones.
 const PROBLEMS_MAX: usize = 16;
 const PROBLEM_CHARS_MAX: usize = 512;
+/// A host may get subnets in further ranges that it can't use.
+const UNUSABLE_MAX: usize = 64;
 /// The size of a WireGuard key.
 const KEY_BYTES: usize = 32;
 
@@ -115,14 +117,14 @@ impl Leader {
             self.set_tunnel(id, tunnel);
         }
         let host = self.hosts.get_mut(id).expect("it has joined");
-        if let Some(Condition { problems, mtu }) = report.condition {
+        if let Some(Condition { problems, mtu, mut unusable }) = report.condition {
             let cut = |it: String| it.chars().take(PROBLEM_CHARS_MAX).collect();
             let problems = problems.into_iter().take(PROBLEMS_MAX).map(cut).collect();
-            host.condition = Condition { problems, mtu };
+            unusable.truncate(UNUSABLE_MAX);
+            host.condition = Condition { problems, mtu, unusable };
         }
         if report.reset || report.subnets_wanted > 0 {
             host.subnets_wanted = report.subnets_wanted as usize;
-            self.review_shortage(id);
         }
         let reported = BTreeSet::from_iter(report.members.iter().map(|it| it.address));
         if report.reset {

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
-use meros_networks::Ipv4Net;
+use meros_networks::{Ipv4Net, overlap};
 use serde::{Deserialize, Serialize};
 
 use crate::{Kind, Spec, Table, check_name};
@@ -107,11 +107,6 @@ pub fn parse_cidr(text: &str) -> Result<Ipv4Net, String> {
         Ok(net) => Err(format!("the range of {net} begins at {}", net.trunc())),
         Err(_) => Err(format!("'{text:.60}' is no range of IPv4 addresses such as 10.200.0.0/16")),
     }
-}
-
-/// Whether two ranges share an address.
-pub fn overlap(one: Ipv4Net, other: Ipv4Net) -> bool {
-    one.contains(&other) || other.contains(&one)
 }
 
 #[cfg(test)]
