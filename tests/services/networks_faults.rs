@@ -4,8 +4,9 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::cluster::{AWAY, registered};
-use crate::http::list;
+use crate::http::{list, text};
 use crate::lan::{HUB, Lan, Plan, shell};
+use crate::marathon::deploy;
 use crate::members::{self, app, member, put, run};
 use crate::wait::until;
 
@@ -129,6 +130,40 @@ async fn a_host_gives_back_the_subnet_of_a_pool_that_it_routes_elsewhere() {
     assert!(web.network.address.octets()[3] > 128);
     web.reaches(&api, 80).await;
     host.shell("ip route delete 10.200.0.0/25");
+    members::stop(lan, &[]).await;
+}
+
+#[tokio::test]
+async fn a_service_leaves_out_the_members_of_a_silent_host_until_it_answers_again() {
+    let Some(lan) = members::start(Plan { agents: 2, ..Plan::default() }, &NETWORKS).await else {
+        return;
+    };
+    let [near, far] = &lan.hosts.clone()[..] else { unreachable!() };
+    let client = run(&lan, &app("/client", near, &["front"])).await;
+    let mut web = app("/web", near, &["front"]);
+    (web["instances"], web["constraints"]) = (2.into(), json!([["hostname", "UNIQUE"]]));
+    let tasks = deploy(&lan.marathon.api, &web).await;
+    let remote = tasks.iter().find(|it| it["host"] == far.address.to_string()).unwrap();
+    let remote = text(&remote["ipAddresses"][0]["ipAddress"]);
+    let service = (members::resolve(&lan, "/client", "web.").await, 80).into();
+    let uses_remote = async || {
+        until("a connection to the other host", async || {
+            near.shell("conntrack -F 2>&1");
+            let has_connected = client.connects(service);
+            let flows =
+                near.shell(&format!("conntrack -L -p tcp --reply-src {remote} 2>/dev/null"));
+            if has_connected && !flows.is_empty() { Ok(()) } else { Err(flows) }
+        })
+        .await;
+    };
+    uses_remote().await;
+    far.shell("nft 'table ip cut { chain in { type filter hook input priority 0; udp dport 51871 drop; }; }'");
+    until("only connections to this host", async || {
+        if (0..30).all(|_| client.connects(service)) { Ok(()) } else { Err("one was lost") }
+    })
+    .await;
+    far.shell("nft delete table ip cut");
+    uses_remote().await;
     members::stop(lan, &[]).await;
 }
 

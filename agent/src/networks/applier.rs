@@ -241,10 +241,11 @@ impl Applier {
                 // The stream has ended, and the next one begins with everything.
                 let _ = reports.send(report);
             }
-            self.names.route(view, &batch.changes, kernel.services());
+            let silent = kernel.silent_hosts(view);
+            let has_changed = self.names.route(view, &batch.changes, silent, kernel.services());
             disconnected.and(match self.needs_repair {
                 true => kernel.reconcile(view),
-                false if batch.changes.is_empty() => Ok(()),
+                false if !has_changed => Ok(()),
                 false => kernel.apply(view, &batch.changes),
             })
         });

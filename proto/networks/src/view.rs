@@ -147,7 +147,7 @@ impl View {
         }
     }
 
-    fn addresses_on(&self, host: &str) -> impl Iterator<Item = Ipv4Addr> {
+    pub fn addresses_on(&self, host: &str) -> impl Iterator<Item = Ipv4Addr> {
         self.by_host.get(host).into_iter().flatten().copied()
     }
 

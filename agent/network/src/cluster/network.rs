@@ -1,6 +1,7 @@
 //! Brings the kernel to what a view asks for.
 
 use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::path::PathBuf;
@@ -15,10 +16,10 @@ use tracing::{info, warn};
 
 use super::filter::{Barriers, GUARDED_CHAIN, Ruleset, ServiceTable, Skeleton};
 use super::guard::{Expected, Guard};
-use super::layout::{Host, Layout, Overlaps};
+use super::layout::{Host, Layout, Overlaps, gateway_of};
 use super::links::Links;
 use super::paths::Paths;
-use super::probes::Probes;
+use super::probes::{Fault, Probes};
 use super::sweeper::Sweeper;
 use super::tunnel::{self, OVERHEAD_BYTES, Settings, Tunnel};
 use super::wireguard::Key;
@@ -255,6 +256,16 @@ impl ClusterNetwork {
         }
         let unusable = self.overlaps.unusable.iter().copied().map(prefix_of).collect();
         Condition { problems, mtu: self.mtu, unusable }
+    }
+
+    /// The peers that answer no probe.
+    pub fn silent_hosts(&self, view: &View) -> BTreeSet<String> {
+        let faults = self.probes.faults(Some).into_iter();
+        let silent = BTreeSet::from_iter(faults.filter(|it| it.1 == Fault::Silent).map(|it| it.0));
+        let peers = view.peers().iter().take_while(|_| !silent.is_empty());
+        let peers =
+            peers.filter(|it| gateway_of(&it.1.subnets).is_some_and(|it| silent.contains(&it)));
+        peers.map(|it| it.0.clone()).collect()
     }
 
     /// Is notified when probes have changed the [condition](Self::condition).

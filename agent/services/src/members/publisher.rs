@@ -1,11 +1,11 @@
 //! Gives services their addresses, and passes the view on to the DNS server.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 use meros_agent_network::{Backend, ServiceTable, gateway};
-use meros_networks::{Change, View};
+use meros_networks::{Change, Located, View};
 
 use super::index::{Index, Members};
 use super::service::Service;
@@ -22,6 +22,8 @@ pub struct MemberNames {
     members: HashMap<Ipv4Addr, Service>,
     /// Changes of addresses that the kernel may not have yet.
     unconfirmed: BTreeMap<Service, Option<Ipv4Addr>>,
+    /// The hosts whose members count as not ready.
+    silent: BTreeSet<String>,
     is_recovered: bool,
     name_server: Option<Ipv4Addr>,
 }
@@ -35,6 +37,7 @@ impl MemberNames {
             services: HashMap::new(),
             members: HashMap::new(),
             unconfirmed: BTreeMap::new(),
+            silent: BTreeSet::new(),
             is_recovered: false,
             name_server: None,
         }
@@ -45,7 +48,14 @@ impl MemberNames {
         self.name_server
     }
 
-    pub fn route(&mut self, view: &View, changes: &[Change], table: &mut ServiceTable) {
+    /// `silent` are the hosts that don't answer through the tunnel. Returns whether the kernel has to learn anything.
+    pub fn route(
+        &mut self,
+        view: &View,
+        changes: &[Change],
+        silent: BTreeSet<String>,
+        table: &mut ServiceTable,
+    ) -> bool {
         if !std::mem::replace(&mut self.is_recovered, true) {
             *self.resolver.members().write() = Index::default();
             let former = table.take_over(self.addresses.range()).into_iter();
@@ -53,18 +63,26 @@ impl MemberNames {
         }
         // Leaving comes last, so that a service keeps its address when its only member is replaced.
         let mut left = Vec::new();
-        for change in changes {
-            let Change::Member { address, .. } = change else { continue };
-            left.extend(self.members.remove(address));
-            let member = view.members().get(address).map(|it| &it.member);
-            let backend = member.filter(|it| !it.names.is_empty()).and_then(|member| {
+        let changed = changes.iter().filter_map(|it| match it {
+            Change::Member { address, .. } => Some(*address),
+            _ => None,
+        });
+        let former = std::mem::replace(&mut self.silent, silent);
+        let hosts = former.symmetric_difference(&self.silent);
+        let affected = Vec::from_iter(hosts.flat_map(|it| view.addresses_on(it)));
+        for address in changed.chain(affected.iter().copied()) {
+            left.extend(self.members.remove(&address));
+            let found = view.members().get(&address).filter(|it| !it.member.names.is_empty());
+            let backend = found.and_then(|Located { host, member }| {
                 let service = Service::of(member);
-                let (id, is_ready) = (service.id(), member.ready);
-                Some(Backend { service: self.join(*address, service)?, id, is_ready })
+                let is_silent = host.as_ref().is_some_and(|it| self.silent.contains(it));
+                let (id, is_ready) = (service.id(), member.ready && !is_silent);
+                Some(Backend { service: self.join(address, service)?, id, is_ready })
             });
-            table.set(*address, backend);
+            table.set(address, backend);
         }
         left.into_iter().for_each(|it| self.leave(it));
+        !changes.is_empty() || !affected.is_empty()
     }
 
     /// A first packet that finds no rule is refused, so DNS has an address only once it `is_in_kernel`.
