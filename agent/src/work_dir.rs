@@ -48,6 +48,9 @@ pub(crate) const GATE: &str = "await-network";
 /// The directory in it with files that were fetched ahead of a launch.
 pub(crate) const FETCHED_AHEAD: &str = "fetched-ahead";
 
+/// The directory in it with the tasks that plugins have yet to release.
+pub(crate) const PLUGIN_TASKS: &str = "plugin-tasks-v1";
+
 /// What releases before 0.3.0 left open to other users, apart from sandboxes and volumes.
 const FORMERLY_OPEN: [&str; 8] = [
     LOG,

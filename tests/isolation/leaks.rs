@@ -77,8 +77,9 @@ fn descriptors(pid: &str) -> Vec<String> {
     // All who follow output share one inotify instance, which stays. Its watches don't.
     let details = entries(format!("/proc/{pid}/fdinfo")).into_iter();
     let details = String::from_iter(details.filter_map(|it| fs::read_to_string(it).ok()));
-    // Those with this mask are for the directories of Docker's plugins, and stay.
-    let is_watch = |it: &&str| it.starts_with("inotify wd:") && !it.contains(" mask:7c0 ");
+    // Those with these masks are for the directories of Docker's plugins and of ours, and stay.
+    let stays = |it: &str| it.contains(" mask:7c0 ") || it.contains(" mask:fcc ");
+    let is_watch = |it: &&str| it.starts_with("inotify wd:") && !stays(it);
     others.extend(details.lines().filter(is_watch).map(str::to_owned));
     // The agent holds its launcher.
     processes.pop();

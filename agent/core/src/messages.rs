@@ -95,6 +95,10 @@ impl TaskSpec {
             Ok(delay) => (delay, problem),
             Err(why) => (None, problem.or(Some(why))),
         };
+        let mut labels = info.labels.iter().flat_map(|it| &it.labels);
+        let has_plugins = labels.any(|it| it.key().starts_with(crate::task::PLUGIN_LABEL));
+        let unprepared = || "plugins can't prepare the tasks of a custom executor".to_owned();
+        let problem = problem.or_else(|| (has_plugins && !ours).then(unprepared));
         let resources = Resources::from_protos(&info.resources)?;
         let announced = info.discovery.as_ref().and_then(|discovery| discovery.ports.as_ref());
         Ok(Self {
@@ -107,7 +111,9 @@ impl TaskSpec {
             max_completion: info.max_completion_time.as_ref().map(span),
             checks,
             needs_preparation: ours
-                && (info.command.as_ref().is_some_and(brings_along) || has_own_secrets(&info)),
+                && (info.command.as_ref().is_some_and(brings_along)
+                    || has_own_secrets(&info)
+                    || has_plugins),
             executor: executor.map(Arc::new),
             needs,
             problem,

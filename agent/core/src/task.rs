@@ -46,6 +46,9 @@ impl fmt::Display for TaskKey {
     }
 }
 
+/// Followed by a plugin's name: the label with which a task asks for that plugin's steps.
+pub const PLUGIN_LABEL: &str = "meros.plugin.";
+
 /// What the agent has to know of a framework to run its tasks.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FrameworkSpec {

@@ -13,7 +13,7 @@ use super::{Api, Request, containers, metrics, model};
 pub(super) fn is_endpoint(path: &[&str]) -> bool {
     matches!(
         path,
-        ["health" | "version" | "state" | "flags" | "metrics" | "containers"]
+        ["health" | "version" | "state" | "flags" | "metrics" | "containers" | "plugins"]
             | ["metrics", "snapshot"]
             | ["monitor", "statistics"]
             | ["system", "stats"]
@@ -30,7 +30,7 @@ impl Api {
             return Answer::text(StatusCode::NOT_FOUND, refusal);
         }
         let asked = match path {
-            ["flags"] => Some(Action::ViewFlags),
+            ["flags" | "plugins"] => Some(Action::ViewFlags),
             ["metrics" | "monitor" | "logging" | "containers", ..] | [_, "debug"] => {
                 Some(Action::GetEndpoint)
             }
@@ -59,6 +59,7 @@ impl Api {
             ["system", "stats"] => Answer::json(&meros_runtime::metrics::system_stats(), callback),
             ["version"] => Answer::json(&version(), callback),
             ["flags"] => Answer::json(&json!({ "flags": self.flags() }), callback),
+            ["plugins"] => Answer::json(&json!({ "plugins": self.plugins.health() }), callback),
             _ => {
                 let view = match self.view(request).await {
                     Ok(view) => view,

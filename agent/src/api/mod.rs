@@ -82,6 +82,7 @@ pub(crate) struct Api {
     pull_followers: pulls::Followers,
     access: Option<ContainerAccess>,
     tokenless: Tokenless,
+    plugins: meros_plugin_host::Host,
 }
 
 /// A request. Its body is read once its caller is authenticated.
@@ -126,6 +127,7 @@ impl Api {
             pull_followers: pulls::Followers::default(),
             access: None,
             tokenless: Tokenless::default(),
+            plugins: meros_plugin_host::Host::default(),
         }
     }
 
@@ -160,6 +162,10 @@ impl Api {
     /// The same for an agent that fetches what commands bring along.
     pub(crate) fn fetching(self, fetches: Fetches) -> Self {
         Self { fetches: Some(fetches), ..self }
+    }
+
+    pub(crate) fn with_plugins(self, plugins: meros_plugin_host::Host) -> Self {
+        Self { plugins, ..self }
     }
 
     /// The answer to a request; never an error, since a caller must get something.

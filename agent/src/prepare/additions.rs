@@ -1,6 +1,6 @@
 //! What hooks add to containers.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -18,6 +18,8 @@ pub(crate) struct Additions {
     pub(super) files: Vec<AddedFile>,
     /// For variables and pulls.
     pub(super) values: Vec<(SecretId, Text)>,
+    /// Those of plugins.
+    pub(super) variables: BTreeMap<String, Text>,
 }
 
 /// The name and the key of a reference.
@@ -34,12 +36,21 @@ impl fmt::Debug for Text {
 }
 
 impl Additions {
-    /// Makes ordinary variables of those with secrets.
+    /// Makes ordinary variables of those with secrets, and appends those of plugins.
     pub(crate) fn complete_command(&self, command: &mut v1::CommandInfo) {
         for variable in command.environment.iter_mut().flat_map(|it| &mut it.variables) {
             if let Some(secret) = variable.secret.take() {
                 (variable.r#type, variable.value) = (None, self.text_of(&secret));
             }
+        }
+        for (name, Text(value)) in &self.variables {
+            let variables = &mut command.environment.get_or_insert_default().variables;
+            variables.retain(|it| it.name() != name);
+            variables.push(v1::environment::Variable {
+                name: Some(name.clone()),
+                value: Some(value.clone()),
+                ..v1::environment::Variable::default()
+            });
         }
     }
 

@@ -4,7 +4,8 @@ use std::io;
 
 use futures_util::future::BoxFuture;
 use meros_agent_core::executors::ExecutorSpec;
-use meros_agent_core::task::TaskSpec;
+use meros_agent_core::task::{PLUGIN_LABEL, TaskSpec};
+use meros_plugin_host::protocol::Task;
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
@@ -20,6 +21,8 @@ pub(crate) struct Job {
     /// Without additions.
     pub(super) spec: LaunchSpec,
     pub(super) secrets: Vec<(Target, v1::Secret)>,
+    /// What plugins learn of a task that asks for any.
+    pub(super) task: Option<Task>,
 }
 
 /// What a secret becomes.
@@ -34,7 +37,10 @@ impl Job {
     /// The error is for the framework.
     pub(crate) fn of_task(spec: LaunchSpec, task: &TaskSpec) -> Result<Self, String> {
         let info = wire::decode(Encoding::Protobuf, &task.encoded).map_err(|it| it.to_string())?;
-        Ok(Self::new(spec, places::of_own_container(&info)))
+        Ok(Self {
+            task: for_plugins(&spec, task),
+            ..Self::new(spec, places::of_own_container(&info))
+        })
     }
 
     pub(crate) fn of_executor(spec: LaunchSpec, executor: &ExecutorSpec) -> Result<Self, String> {
@@ -52,8 +58,23 @@ impl Job {
         Self {
             spec,
             secrets: secrets.map(|(place, secret)| (target(place), secret.clone())).collect(),
+            task: None,
         }
     }
+}
+
+fn for_plugins(spec: &LaunchSpec, task: &TaskSpec) -> Option<Task> {
+    let role = || task.resources.allocations().keys().next().map(ToString::to_string);
+    spec.labels.iter().any(|it| it.key().starts_with(PLUGIN_LABEL)).then(|| Task {
+        container_id: spec.container.to_string(),
+        task_id: task.key.task.to_string(),
+        framework_id: task.key.framework.to_string(),
+        role: role().unwrap_or_default(),
+        confined: spec.is_confined,
+        parameter: String::new(),
+        labels: spec.labels.iter().map(|it| (it.key().to_owned(), it.value().to_owned())).collect(),
+        sandbox: spec.sandbox.display().to_string(),
+    })
 }
 
 /// The core repeats a preparation that an earlier agent didn't finish, so both steps must be idempotent.

@@ -5,10 +5,12 @@
 
 mod additions;
 mod hook;
+mod plugins;
 mod preparer;
 pub(crate) mod secrets;
 mod uris;
 
 pub(crate) use additions::{AddedFile, AllAdditions};
 pub(crate) use hook::{Hook, Job};
+pub(crate) use plugins::TaskPlugins;
 pub(crate) use preparer::{Preparations, Preparer};

@@ -15,6 +15,7 @@ use meros_agent_core::Input;
 use meros_agent_services::AgentContext;
 use meros_plugin_api::Plugins;
 use meros_plugin_api::container_runtime::RuntimeHost;
+use meros_plugin_host::Point;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
 use meros_runtime::server::Bound;
@@ -46,7 +47,7 @@ use crate::link::{Dialling, Link, Masters};
 use crate::log::AgentLog;
 use crate::networks::{Leader, Networks};
 use crate::prepare::secrets::{Folder, SecretClient, Secrets};
-use crate::prepare::{Hook, Preparer};
+use crate::prepare::{Hook, Preparer, TaskPlugins};
 use crate::runtimes::{Router, Runtimes, Standby};
 use crate::{background, describe, oversubscription, random, reconfigure, simulate, work_dir};
 
@@ -214,8 +215,12 @@ async fn run_role(
     let client = SecretClient::new(link_handle.clone());
     let link = link.asking(Arc::clone(&client));
     let secrets = Secrets::new(folder, client, places.clone(), config.containers.userns_remap);
-    // Secrets first: one that is missing spares the downloads.
-    let hooks: Vec<Box<dyn Hook>> = vec![Box::new(secrets), Box::new(fetches.clone())];
+    let programs =
+        meros_plugin_host::Host::start(Point::Task, config.plugins_dir.as_ref(), work_dir.path());
+    let steps = TaskPlugins::new(programs.clone(), work_dir.file(work_dir::PLUGIN_TASKS));
+    // Downloads last: a missing secret or plugin spares them.
+    let hooks: Vec<Box<dyn Hook>> =
+        vec![Box::new(secrets), Box::new(steps.clone()), Box::new(fetches.clone())];
     let existing = recovery::existing(&found, &expected);
     let (preparer, preparations) =
         Preparer::new(hooks, settings.additions.clone(), |it| existing.contains(it), tell.clone());
@@ -311,7 +316,8 @@ async fn run_role(
         .accessing(access)
         .admitting(tokenless)
         .reporting(gc_metrics, recovery_began.elapsed())
-        .fetching(fetches);
+        .fetching(fetches)
+        .with_plugins(programs);
     let serving = listeners.serve(
         api,
         &host.hostname,
@@ -344,6 +350,10 @@ async fn run_role(
         End::Kept | End::Failed(_) => containerizer.detach().await,
     }
     drop(containerizer);
+    match end {
+        End::Stopped(_) => steps.stop().await,
+        End::Kept | End::Failed(_) => steps.detach().await,
+    }
     if let Some(it) = networks.filter(|_| runs_networks) {
         it.networks.clone().close(matches!(end, End::Stopped(_))).await;
     }
