@@ -58,6 +58,8 @@ pub struct Config {
     pub plain_address: Option<SocketAddr>,
     /// Where secrets come from that the masters don't store.
     pub secret_resolvers: Vec<Arc<dyn SecretResolver>>,
+    /// Where plugins are installed. `None`: the master runs none.
+    pub plugins_dir: Option<meros_plugin_host::Directory>,
     /// Created if the cluster has no pool.
     pub network_pool: Option<NetworkPool>,
     pub cluster: Option<String>,
@@ -186,6 +188,7 @@ impl TryFrom<Flags> for Config {
             supplied_certificate: supplied.map_err(ConfigError::Tls)?,
             plain_address: flags.plain_address,
             secret_resolvers: Vec::new(),
+            plugins_dir: None,
             network_pool: flags.network_pool,
             cluster: flags.cluster,
             allocation_interval: flags.allocation_interval,

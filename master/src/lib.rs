@@ -40,6 +40,7 @@ mod front;
 mod namespaces;
 mod networks;
 mod objects;
+mod plugins;
 mod secrets;
 mod services;
 mod sso;

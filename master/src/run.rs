@@ -11,6 +11,7 @@ use meros_access::{Audience, Guard, GuardError};
 use meros_master_raft::RequestError;
 use meros_master_store::Limits;
 use meros_plugin_api::Plugins;
+use meros_plugin_host::{Host, Point};
 use meros_proto::ids::MasterId;
 use meros_proto::raft::Member;
 use meros_proto::raft::raft_link_server::RaftLinkServer;
@@ -111,16 +112,23 @@ pub fn run(
     ready: oneshot::Sender<Bound>,
 ) -> BoxFuture<'static, Result<(), RunError>> {
     // Boxed, so that the role is compiled in this crate and not in each one that runs it.
-    Box::pin(run_role(config, plugins, shutdown, ready))
+    Box::pin(async move {
+        let work_dir = WorkDir::take(&config.work_dir)?;
+        let programs = Host::start(Point::Secrets, config.plugins_dir.as_ref(), work_dir.path());
+        let result = run_role(config, &work_dir, plugins, &programs, shutdown, ready).await;
+        programs.stop().await;
+        result
+    })
 }
 
 async fn run_role(
     config: Config,
+    work_dir: &WorkDir,
     plugins: Plugins,
+    programs: &Host,
     shutdown: CancellationToken,
     ready: oneshot::Sender<Bound>,
 ) -> Result<(), RunError> {
-    let work_dir = WorkDir::take(&config.work_dir)?;
     let (listener, bound) = server::listen(config.listen).await?;
     let listener = Listener::with_plain(listener, config.plain_address).await?;
     let advertised = config.advertised_port.unwrap_or(bound.address.port());
@@ -144,14 +152,14 @@ async fn run_role(
         registry_version: config.registry_version,
         identities: identities.clone(),
     };
-    let (node, thread) = raft::open(&work_dir, info.clone(), joins)?;
+    let (node, thread) = raft::open(work_dir, info.clone(), joins)?;
     let trust = node.read_state(|registry| registry.trust()).map_err(RunError::Failed)?;
     let is_certified = config.init || identities.borrow().is_some() || trust.borrow().is_some();
     if config.guard.is_cluster() && !is_certified {
         return Err(GuardError::no_certificate().into());
     }
     let renewing = AbortOnDropHandle::new(tokio::spawn(renewer.run(trust)));
-    let (store, mut store_ended) = store::open(&work_dir, node.clone(), info, Limits::default())?;
+    let (store, mut store_ended) = store::open(work_dir, node.clone(), info, Limits::default())?;
     let rows = ReservedRows::new(store.clone(), identities.clone());
     let opened = Objects::open(rows.clone(), node.clone()).await;
     let (objects, following) = opened.map_err(|error| RunError::Objects(error.to_string()))?;
@@ -164,6 +172,7 @@ async fn run_role(
         is_on_loopback: bound.address.ip().is_loopback(),
         keys_file: work_dir.file(SECRET_KEYS),
         resolvers: config.secret_resolvers.clone(),
+        plugins: programs.clone(),
     });
     let secrets = secrets.map_err(RunError::SecretKeys)?;
     let following = futures_util::future::join(following, Arc::clone(&secrets).run());
@@ -195,6 +204,7 @@ async fn run_role(
     };
     let stop_serving = CancellationToken::new();
     let objects = ObjectRoutes::filter(objects, &secrets, guard.clone(), stop_serving.clone());
+    let health = crate::plugins::filter(programs.clone(), guard.clone());
     let standby = Handlers { http: standby.filter(), agents };
     let (handlers, current_handlers) = watch::channel(standby.clone());
     let port = bound.address.port();
@@ -250,7 +260,7 @@ async fn run_role(
     let serving = crate::server::serve(
         listener,
         current_handlers,
-        SharedHandlers { admission, sign_on, revocations, grpc, objects },
+        SharedHandlers { admission, sign_on, revocations, grpc, objects, plugins: health },
         role.node.clone(),
         BrowserPolicy::new(bound.address.ip(), &role.config.hostname),
         security,
@@ -315,7 +325,6 @@ async fn run_role(
     .expect("waiting does not panic")
     .transpose()
     .expect("rendering does not panic");
-    drop(work_dir);
     result?;
     store_result?;
     match ended {

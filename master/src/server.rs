@@ -34,7 +34,7 @@ use crate::log::raft::{MasterAddress, Node, Registry};
 use crate::sso::{self, SignOn};
 use crate::standby::LeaderAddress;
 use crate::trust::Revocations;
-use crate::{objects, succession};
+use crate::{objects, plugins, succession};
 
 /// gRPC services that every master provides: Raft, enrolment, the endpoint table, and the state store,
 /// whose leader may be another master than the registry's.
@@ -68,6 +68,7 @@ pub(crate) struct SharedHandlers {
     pub(crate) revocations: Revocations,
     pub(crate) grpc: Routes,
     pub(crate) objects: BoxedFilter<(Response,)>,
+    pub(crate) plugins: BoxedFilter<(Response,)>,
 }
 
 #[derive(Clone)]
@@ -122,9 +123,11 @@ pub(crate) async fn serve(
                     if is_subscribe(&request) {
                         wait_for_leader(&mut handlers, None, SCHEDULER_WAIT_MAX).await;
                     }
-                    let is_object = request.uri().path().starts_with(objects::routes::PREFIX);
-                    let http =
-                        if is_object { always.objects } else { handlers.borrow().http.clone() };
+                    let http = match request.uri().path() {
+                        path if path.starts_with(objects::routes::PREFIX) => always.objects,
+                        plugins::PATH => always.plugins,
+                        _ => handlers.borrow().http.clone(),
+                    };
                     let http = warp::service(http);
                     return Ok::<_, Infallible>(http.oneshot(request).await?.map(Either::Right));
                 }

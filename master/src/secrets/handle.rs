@@ -9,6 +9,7 @@ use meros_objects::kinds::keyring::{Keyring, KeysInUse};
 use meros_objects::kinds::secret::Versions;
 use meros_objects::{Key, Object, Table};
 use meros_plugin_api::secret_resolver::SecretResolver;
+use meros_plugin_host::Host;
 use meros_runtime::tls::identity::Identities;
 use serde_json::json;
 use tokio::sync::Semaphore;
@@ -25,7 +26,7 @@ use crate::store::ReservedRows;
 
 /// Begins the rows of all values. The number is the version of their layout.
 pub(super) const VALUES: &str = "values/1/";
-/// So many lookups in other systems run at once.
+/// So many lookups of built-in resolvers run at once.
 const LOOKUPS_MAX: usize = 32;
 
 /// What [`Secrets`] is made of.
@@ -40,6 +41,8 @@ pub(crate) struct Parts {
     pub(crate) is_on_loopback: bool,
     pub(crate) keys_file: PathBuf,
     pub(crate) resolvers: Vec<Arc<dyn SecretResolver>>,
+    /// Further resolvers, which may change at any time.
+    pub(crate) plugins: Host,
 }
 
 pub(crate) struct Secrets {
@@ -51,6 +54,7 @@ pub(crate) struct Secrets {
     pub(super) changes: Changes,
     pub(super) usage: Usage,
     pub(super) resolvers: Vec<Arc<dyn SecretResolver>>,
+    pub(super) plugins: Host,
     pub(super) lookups: Semaphore,
     is_on_loopback: bool,
 }
@@ -71,6 +75,7 @@ impl Secrets {
             changes: Changes::default(),
             usage: Usage::default(),
             resolvers: parts.resolvers,
+            plugins: parts.plugins,
             lookups: Semaphore::new(LOOKUPS_MAX),
             is_on_loopback: parts.is_on_loopback,
         }))
@@ -209,6 +214,7 @@ impl Secrets {
             (registry.clone(), String::new(), PathBuf::new(), Vec::new());
         let is_on_loopback = true;
         let parts = Parts {
+            plugins: Host::default(),
             objects,
             rows,
             registry,

@@ -98,7 +98,8 @@ impl Secrets {
 
     pub(super) fn resolver(&self, scheme: &str) -> Result<Arc<dyn SecretResolver>, String> {
         let found = self.resolvers.iter().find(|it| it.scheme() == scheme).cloned();
-        found.ok_or_else(|| {
+        let plugin = || self.plugins.get(scheme).map(|it| Arc::new(it) as Arc<dyn SecretResolver>);
+        found.or_else(plugin).ok_or_else(|| {
             format!("the leading master is not configured for secrets of '{scheme}:'")
         })
     }
