@@ -84,7 +84,8 @@ pub(crate) struct ChronosFlags {
 /// The settings of the batch framework.
 #[derive(Debug, Clone)]
 pub struct Config {
-    pub(crate) service: ServiceConfig,
+    /// What all frameworks have.
+    pub service: ServiceConfig,
     pub(crate) role: String,
     pub(crate) notify: NotifyFlags,
     pub(crate) chronos: ChronosFlags,

@@ -119,9 +119,9 @@ impl Context<'_> {
     ) -> Outcome<T> {
         self.authorize(action, id)?;
         let id = id.to_owned();
-        self.ask(move |batch| match shows(through, batch.job(&id)?) {
-            true => work(batch, &id),
-            false => Err(Refusal::NoJob(id).into()),
+        self.ask(move |batch| {
+            job_of(batch, through, &id)?;
+            work(batch, &id)
         })
         .await
     }
@@ -241,6 +241,12 @@ impl Context<'_> {
             serde_json::json!({"message": "Unknown route.", "requestPath": self.request.uri});
         ApiError::Body(StatusCode::NOT_FOUND, body).into()
     }
+}
+
+/// The job `id`, if the API `through` shows it.
+pub(crate) fn job_of<'a>(batch: &'a Batch, through: Dialect, id: &str) -> Outcome<&'a Job> {
+    let job = Some(batch.job(id)?).filter(|job| shows(through, job));
+    job.ok_or_else(|| Refusal::NoJob(id.to_owned()).into())
 }
 
 fn shows(api: Dialect, job: &Job) -> bool {

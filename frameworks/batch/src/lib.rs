@@ -4,6 +4,7 @@
 //! definitions, and each shows only the jobs that were made through it. [`meros_service`] does the
 //! rest. Start at [`run()`].
 
+mod admission;
 mod config;
 mod run;
 

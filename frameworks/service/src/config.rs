@@ -40,6 +40,8 @@ pub struct ServiceConfig {
     pub http: HttpFlags,
     /// Certificates.
     pub tls: TlsFlags,
+    /// Where plugins are installed. `None`: the process runs none.
+    pub plugins_dir: Option<meros_plugin_host::Directory>,
 }
 
 /// An invalid flag.
@@ -99,6 +101,7 @@ impl ServiceConfig {
             credential: credential(&flags)?,
             http: flags.http,
             tls: flags.tls,
+            plugins_dir: None,
             state: flags.state,
             leader_timeout,
             work_dir,

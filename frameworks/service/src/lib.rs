@@ -17,6 +17,7 @@ mod leader_state;
 mod term;
 mod tls;
 
+mod admission_plugins;
 mod claims;
 mod event_history;
 pub mod event_hub;
@@ -32,6 +33,7 @@ pub mod http;
 pub mod json;
 pub mod pages;
 
+pub use admission_plugins::{AdmissionPlugins, Submission};
 pub use config::{ConfigError, ServiceConfig};
 pub use error::RunError;
 pub use flags::{ServiceFlags, StateIn};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_plugin_api::Plugins;
+use meros_plugin_host::{Host, Point};
 use meros_runtime::clock::Clock;
 use meros_runtime::server::{self, Bound, Listener};
 use meros_sdk::election::{Candidate, Election, Leadership};
@@ -16,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 
+use crate::AdmissionPlugins;
 use crate::candidate::{CandidateFiles, address_in};
 use crate::config::ServiceConfig;
 use crate::error::{RunError, is_permanent};
@@ -58,7 +60,7 @@ pub async fn run<F: Framework>(
     let member = meros_access::Member { audience: F::NAMES.audience, identities, tokens: None };
     let guard = crate::http::guard(&config.http, plugins, member)?;
     let clock = Clock::start();
-    let process = Process {
+    let mut process = Process {
         framework: Arc::new(framework),
         masters: store.discovered().clone(),
         leader_state: Arc::new(LeaderState::new(
@@ -67,6 +69,7 @@ pub async fn run<F: Framework>(
         )),
         config: Arc::new(config),
         guard,
+        plugins: AdmissionPlugins::default(),
         metrics: Arc::new(Metrics::default()),
         clock,
         started: clock.now(),
@@ -77,6 +80,9 @@ pub async fn run<F: Framework>(
         StateIn::Masters => None,
         StateIn::File => Some(recover(&process, None, FrameworkStatus::Known).await?),
     };
+    let ServiceConfig { plugins_dir, work_dir, .. } = &*process.config;
+    let programs = Host::start(Point::Admission, plugins_dir.as_ref(), work_dir);
+    process.plugins = AdmissionPlugins(programs.clone());
     let mut http_server = HttpServer::start(
         (listener, certificates.security()),
         address,
@@ -98,6 +104,7 @@ pub async fn run<F: Framework>(
         None => run_elections(&process, &store, &shutdown, &mut http_server).await,
     };
     http_server.stop().await;
+    programs.stop().await;
     ended
 }
 

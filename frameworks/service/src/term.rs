@@ -26,7 +26,7 @@ use crate::leader_state::LeaderState;
 use crate::metrics::Metrics;
 use crate::scheduler::{self, CallSender};
 use crate::store::{RecordStore, Rows};
-use crate::{Objects, OperatorClient, claims};
+use crate::{AdmissionPlugins, Objects, OperatorClient, claims};
 
 /// Launches that could not be sent and are not yet reported to the core.
 const NOT_SENT_MAX: usize = 4_096;
@@ -36,6 +36,7 @@ pub(crate) struct Process<F> {
     pub(crate) framework: Arc<F>,
     pub(crate) config: Arc<ServiceConfig>,
     pub(crate) guard: Guard,
+    pub(crate) plugins: AdmissionPlugins,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,
     /// When the role started.
@@ -54,6 +55,8 @@ pub struct Term {
     pub changes: Changes,
     /// Authorisation.
     pub gate: Gate,
+    /// They see each definition before it is stored.
+    pub plugins: AdmissionPlugins,
     /// Metrics.
     pub metrics: Arc<Metrics>,
     /// The calls to the master, for what is known of the leader.
@@ -164,6 +167,7 @@ pub(crate) async fn lead<F: Framework>(
         event_hub,
         changes: Changes::default(),
         gate: Gate::new(process.guard.clone()),
+        plugins: process.plugins.clone(),
         metrics: Arc::clone(metrics),
         calls: calls.clone(),
         master,

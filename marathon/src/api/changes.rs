@@ -28,7 +28,7 @@ use super::model::app_view::AppView;
 use super::model::deployment_view::{DeploymentResult, Identified};
 use super::model::event_view;
 use super::normalise::AppDefaults;
-use super::{early_access, ids, limits, normalise};
+use super::{admission, early_access, ids, limits, normalise};
 
 /// Names the deployment that a request started.
 pub(crate) const DEPLOYMENT_ID: http::HeaderName =
@@ -296,8 +296,11 @@ pub(super) async fn from_snapshot_with(
     let mut races = 0;
     loop {
         let view = api.view().await?;
-        let (change, force) = compute(&view)?;
+        let (mut change, force) = compute(&view)?;
         check_reach(api, request, &view, &change)?;
+        if Box::pin(admission::admit(api, request, &view, &mut change)).await? {
+            check_reach(api, request, &view, &change)?;
+        }
         drop(view);
         match api.change(&request.caller, force, change).await? {
             Ok(done) => return Ok(done),

@@ -53,8 +53,12 @@ pub(crate) fn config(api: &Api, request: &Request) -> Result<Reply, ApiError> {
 }
 
 /// GET `/v2/plugins`
-pub(crate) fn plugins() -> Reply {
-    Reply::ok(&json!({"plugins": []}))
+pub(crate) fn plugins(api: &Api) -> Reply {
+    let shown = api.term.plugins.health().into_iter().map(|it| {
+        let id = &it.status.name;
+        json!({"id": id, "plugin": it.point, "implementation": id, "tags": [], "info": it})
+    });
+    Reply::ok(&json!({"plugins": Vec::from_iter(shown)}))
 }
 
 /// GET `/v2/info`

@@ -11,6 +11,7 @@ pub(crate) mod context;
 mod revisions;
 mod routes;
 
+mod admission;
 mod apps;
 mod changes;
 mod deployments;

@@ -71,7 +71,7 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         ["v2", "info"] if get => info::info(api, &request).await,
         ["v2", "leader"] if get => info::leader(api, &request),
         ["v2", "leader"] if method == Method::DELETE => info::abdicate(api, &request),
-        ["v2", "plugins"] if get => Ok(info::plugins()),
+        ["v2", "plugins"] if get => Ok(info::plugins(api)),
         ["v2", "events"] if get => events::stream(api, &request).await,
         ["v2", "pods", rest @ ..] => pods::route(api, &method, request, &rest.join("/")).await,
         ["v2", "pods::status"] => pods::route(api, &method, request, "::status").await,

@@ -3,6 +3,8 @@
 mod job;
 mod reports;
 
+use std::sync::Arc;
+
 use http::StatusCode;
 use meros_batch_core::run::Parameters;
 use meros_batch_core::spec::Dialect::Chronos;
@@ -98,11 +100,15 @@ async fn put(cx: Context<'_>, version: Version, is_dependent: bool) -> Outcome<(
         spec.notify.mail.iter().find_map(|owner| cx.api.config.notify.mailbox(owner).err());
     cx.warn_of(&spec, unreachable.map(|why| format!("/owner: {why}")));
     let document = json!(job).to_string();
-    cx.ask(move |batch| {
-        let id = spec.id.clone();
+    let job = Arc::new(job);
+    let plan = move |batch: &Batch| {
         let is_allowed =
-            version == Version::Two || !id.contains([' ', '#']) || batch.job(&id).is_ok();
+            version == Version::Two || !spec.id.contains([' ', '#']) || batch.job(&spec.id).is_ok();
         Refusal::unless(is_allowed, "/name", "may only have letters, digits and . _ -")?;
+        Ok(spec)
+    };
+    cx.store(plan, move |batch, spec| {
+        let id = spec.id.clone();
         batch.put_job(spec, document.into())?;
         if let Some(state) = batch.job_state_mut(&id) {
             job.set_counters(state);

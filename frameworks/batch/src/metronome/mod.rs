@@ -13,7 +13,7 @@ use meros_plugin_api::authz::Action::{CreateRunSpec, DeleteRunSpec, UpdateRunSpe
 use meros_service::http::{ApiError, Reply, render};
 use serde_json::{Value, json};
 
-use crate::context::{Context, Failure, Outcome};
+use crate::context::{Context, Failure, Outcome, job_of};
 use crate::document;
 use job::{MetronomeJob, MetronomeSchedule};
 use views::{Embed, JobInfo};
@@ -139,10 +139,11 @@ async fn create(cx: Context<'_>) -> Outcome<Value> {
     let (spec, document) = MetronomeJob::read(body)?;
     cx.authorize(CreateRunSpec, &spec.id)?;
     cx.warn_of(&spec, None);
-    let info = cx.ask(move |batch| match batch.job(&spec.id) {
+    let plan = move |batch: &Batch| match batch.job(&spec.id) {
         Ok(_) => Err(Refusal::Conflict("Job with this id already exists".into()).into()),
-        Err(_) => put(batch, spec, &document),
-    });
+        Err(_) => with_one_trigger(spec),
+    };
+    let info = cx.store(plan, move |batch, spec| put(batch, spec, &document));
     Ok(info.await?.to_json())
 }
 
@@ -152,23 +153,28 @@ async fn update(cx: Context<'_>, id: &str, with_schedules: bool) -> Outcome<Valu
     cx.fill_sizes(id, body.get_mut("run"));
     let (mut spec, document) = MetronomeJob::read(body)?;
     cx.warn_of(&spec, None);
-    let info = cx.with_job(Metronome, UpdateRunSpec, id, move |batch, id| {
-        let old = &batch.job(id)?.spec;
+    let plan = move |batch: &Batch| {
+        let old = &job_of(batch, Metronome, &spec.id)?.spec;
         spec.suspended = old.suspended;
         if !with_schedules {
             (spec.schedules, spec.overlap) = (old.schedules.clone(), old.overlap);
         }
-        put(batch, spec, &document)
-    });
+        with_one_trigger(spec)
+    };
+    let info = cx.store(plan, move |batch, spec| put(batch, spec, &document));
     Ok(info.await?.to_json())
 }
 
-fn put(batch: &mut Batch, spec: JobSpec, document: &str) -> Outcome<JobInfo> {
+fn with_one_trigger(spec: JobSpec) -> Outcome<JobSpec> {
     Refusal::unless(
         spec.schedules.is_empty() || spec.after.jobs.is_empty(),
         "/dependencies",
         "can't be combined with a schedule",
     )?;
+    Ok(spec)
+}
+
+fn put(batch: &mut Batch, spec: JobSpec, document: &str) -> Outcome<JobInfo> {
     let id = spec.id.clone();
     batch.put_job(spec, document.into())?;
     Ok(JobInfo::of(batch, batch.job(&id)?, Embed::default()))
@@ -194,15 +200,19 @@ async fn replace_schedule(
     new: Option<Value>,
 ) -> Outcome<Value> {
     let new: Option<MetronomeSchedule> = new.map(document::read).transpose()?;
-    let old = old.map(str::to_owned);
-    let info = cx.with_job(Metronome, UpdateRunSpec, id, move |batch, id| {
-        let job = batch.job(id)?;
-        let (mut spec, document) = (JobSpec::clone(&job.spec), job.document.clone());
+    cx.authorize(UpdateRunSpec, id)?;
+    let (id, old) = (id.to_owned(), old.map(str::to_owned));
+    let plan = move |batch: &Batch| {
+        let mut spec = JobSpec::clone(&job_of(batch, Metronome, &id)?.spec);
         if spec.schedules.pop().map(|schedule| schedule.id) != old {
             let only_one = Refusal::Conflict("A job can have only one schedule".into());
             return Err(old.as_deref().map_or(only_one.into(), no_schedule));
         }
         new.map_or(Ok(()), |new| new.add_to(&mut spec))?;
+        with_one_trigger(spec)
+    };
+    let info = cx.store(plan, |batch, spec| {
+        let document = batch.job(&spec.id)?.document.clone();
         put(batch, spec, &document)
     });
     let info = info.await.map_err(within_schedule)?;

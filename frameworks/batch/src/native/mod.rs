@@ -2,11 +2,13 @@
 
 pub(crate) mod views;
 
+use std::sync::Arc;
+
 use http::StatusCode;
-use meros_batch_core::Refusal;
 use meros_batch_core::run::{Parameters, RunId};
 use meros_batch_core::spec::Dialect::Native;
 use meros_batch_core::spec::JobSpec;
+use meros_batch_core::{Batch, Refusal};
 use meros_plugin_api::authz::Action::{DeleteRunSpec, UpdateRunSpec, ViewRunSpec, ViewSystem};
 use meros_service::event_hub::Subscription;
 use meros_service::http::{ApiError, Reply, render};
@@ -61,6 +63,10 @@ pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outco
             Ok(Reply::empty(StatusCode::ACCEPTED))
         }
         ("GET", ["space", namespace]) => space(cx, namespace).await,
+        ("GET", ["plugins"]) => {
+            cx.authorize(ViewSystem, "/v1/batch/plugins")?;
+            Ok(Reply::ok(&json!({"plugins": cx.api.term.plugins.health()})))
+        }
         ("GET", ["events"]) => {
             cx.authorize(ViewSystem, "/v1/batch/events")?;
             let mut subscription = Subscription::of(cx.request, ["run"]);
@@ -157,16 +163,12 @@ async fn preview(cx: Context<'_>) -> Outcome {
     id.iter().try_for_each(|id| cx.authorize_put(id))?;
     let (mut spec, sets_suspended) = definition(cx, id.as_deref().unwrap_or_default())?;
     cx.authorize_put(&spec.id).and(cx.authorize(ViewRunSpec, &spec.id))?;
-    let (id, mut new) = (spec.id.clone(), spec.clone());
-    spec.after
-        .jobs
-        .retain(|parent| cx.request.query.all("planned").all(|planned| planned != parent));
-    let old = cx.ask(move |batch| {
-        batch.check_job(&spec)?;
-        Ok(batch.job(&spec.id).ok().map(|job| job.spec.clone()))
-    });
-    let old = old.await?;
-    new.suspended |= !sets_suspended && old.as_ref().is_some_and(|old| old.suspended);
+    let (id, old) = (spec.id.clone(), check_planned(cx, spec.clone()).await?);
+    spec.suspended |= !sets_suspended && old.as_ref().is_some_and(|old| old.suspended);
+    let new = cx.admit(spec.clone(), old.as_deref(), true).await?;
+    if new != spec {
+        check_planned(cx, new.clone()).await?;
+    }
     let (before, after) =
         (old.map(|old| document::tidy(json!(old))), Some(document::tidy(json!(new))));
     let change =
@@ -174,16 +176,31 @@ async fn preview(cx: Context<'_>) -> Outcome {
     Ok(Reply::ok(&json!({"changes": change.as_slice()})))
 }
 
+/// Checks a job without its planned parents. Returns the stored one.
+async fn check_planned(cx: Context<'_>, mut spec: JobSpec) -> Outcome<Option<Arc<JobSpec>>> {
+    spec.after
+        .jobs
+        .retain(|parent| cx.request.query.all("planned").all(|planned| planned != parent));
+    cx.ask(move |batch| {
+        batch.check_job(&spec)?;
+        Ok(batch.job(&spec.id).ok().map(|job| job.spec.clone()))
+    })
+    .await
+}
+
 async fn put(cx: Context<'_>, id: &str) -> Outcome {
     cx.authorize_put(id)?;
     let (mut spec, sets_suspended) = definition(cx, id)?;
     Refusal::unless(spec.id.is_empty() || spec.id == id, "/id", "differs from the id in the path")?;
-    let id = id.to_owned();
+    spec.id = id.to_owned();
+    let plan = move |batch: &Batch| {
+        let is_kept = !sets_suspended && batch.job(&spec.id).is_ok_and(|old| old.spec.suspended);
+        Ok(JobSpec { suspended: spec.suspended || is_kept, ..spec })
+    };
     let (is_new, view) = cx
-        .ask(move |batch| {
-            let is_new = batch.job(&id).is_err();
-            spec.suspended |= !sets_suspended && batch.job(&id).is_ok_and(|old| old.spec.suspended);
-            batch.put_job(JobSpec { id: id.clone(), ..spec }, "".into())?;
+        .store(plan, |batch, spec| {
+            let (id, is_new) = (spec.id.clone(), batch.job(&spec.id).is_err());
+            batch.put_job(spec, "".into())?;
             Ok((is_new, JobView::of(batch, batch.job(&id)?)))
         })
         .await?;
