@@ -107,13 +107,18 @@ pub(crate) struct FrameworkLine<R: clap::Args> {
     /// MEROS_ACLS.
     #[arg(long, env = "MEROS_API_ACLS", value_name = "JSON|PATH")]
     acls: Option<String>,
+
+    #[command(flatten)]
+    programs: meros_plugin_host::Flags,
 }
 
 impl<R: clap::Args> FrameworkLine<R> {
-    /// The role's flags, and what reads its plugins.
-    pub(crate) fn split(self) -> (R, impl FnOnce() -> Result<Plugins, String>) {
-        let Self { role, credentials, acls } = self;
-        (role, move || {
+    /// The role's flags, that of the plugins that are programs, and what reads the others.
+    pub(crate) fn split(
+        self,
+    ) -> (R, meros_plugin_host::Flags, impl FnOnce() -> Result<Plugins, String>) {
+        let Self { role, credentials, acls, programs } = self;
+        (role, programs, move || {
             let (credentials, acls) =
                 (or_variable(credentials, "MEROS_CREDENTIALS"), or_variable(acls, "MEROS_ACLS"));
             let realms = [(true, Realm::MasterReadWrite)];

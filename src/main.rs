@@ -112,6 +112,8 @@ struct MasterLine {
     flags: access::Guarded<meros_master::Flags, access::MasterFlags>,
     #[command(flatten)]
     vault: meros_vault::Flags,
+    #[command(flatten)]
+    programs: meros_plugin_host::Flags,
 }
 
 /// An agent's command line.
@@ -124,6 +126,8 @@ struct AgentLine {
     /// Adds the attribute `node.role`, for Swarm's constraints. `meros init` and `join` set it
     #[arg(long, env = "MEROS_NODE_ROLE", value_name = "ROLE", value_parser = ["manager", "worker"])]
     node_role: Option<String>,
+    #[command(flatten)]
+    programs: meros_plugin_host::Flags,
 }
 
 fn main() -> ExitCode {
@@ -177,11 +181,12 @@ fn main() -> ExitCode {
         Verb::Join(flags) => carry_out(setup::join(*flags)),
         Verb::Leave(flags) => carry_out(setup::leave(flags)),
         Verb::Master(master) => {
-            let MasterLine { flags, vault } = *master;
+            let MasterLine { flags, vault, programs } = *master;
             let log = flags.log.open("master");
             let plugins = || flags.access.plugins();
             let run = async |mut config: meros_master::Config, plugins, shutdown, ready| {
                 config.secret_resolvers.extend(vault.resolver()?);
+                config.plugins_dir = programs.directory()?;
                 meros_master::run(config, plugins, shutdown, ready)
                     .await
                     .map_err(|it| it.to_string())
@@ -189,7 +194,7 @@ fn main() -> ExitCode {
             role::run(flags.role, log, &notes, plugins, run)
         }
         Verb::Agent(agent) => {
-            let AgentLine { mut flags, mut docker, node_role } = *agent;
+            let AgentLine { mut flags, mut docker, node_role, programs } = *agent;
             docker.registries = flags.role.containers.image_settings();
             let credentials =
                 flags.role.containers.read_credentials(docker.docker_config.as_deref());
@@ -200,18 +205,31 @@ fn main() -> ExitCode {
                 let container_runtimes = containerizers::factories(named.as_deref(), &docker)?;
                 Ok(Plugins { container_runtimes, ..flags.access.plugins()? })
             };
-            let run = async |config, plugins, shutdown, ready| {
+            let run = async |mut config: meros_agent::Config, plugins, shutdown, ready| {
+                config.plugins_dir = programs.directory()?;
                 role::agent(config, node_role, plugins, shutdown, ready).await
             };
             role::run(flags.role, log, &notes, plugins, run)
         }
         Verb::Marathon(flags) => {
-            let (flags, plugins) = flags.split();
-            role::run(flags, Ok(None), &notes, plugins, meros_marathon::run)
+            let (flags, programs, plugins) = flags.split();
+            let run = async |mut config: meros_marathon::Config, plugins, shutdown, ready| {
+                config.service.plugins_dir = programs.directory()?;
+                meros_marathon::run(config, plugins, shutdown, ready)
+                    .await
+                    .map_err(|it| it.to_string())
+            };
+            role::run(flags, Ok(None), &notes, plugins, run)
         }
         Verb::Batch(flags) => {
-            let (flags, plugins) = flags.split();
-            role::run(flags, Ok(None), &notes, plugins, meros_batch::run)
+            let (flags, programs, plugins) = flags.split();
+            let run = async |mut config: meros_batch::Config, plugins, shutdown, ready| {
+                config.service.plugins_dir = programs.directory()?;
+                meros_batch::run(config, plugins, shutdown, ready)
+                    .await
+                    .map_err(|it| it.to_string())
+            };
+            role::run(flags, Ok(None), &notes, plugins, run)
         }
         Verb::Doctor(flags) => doctor::run(&flags),
         Verb::Context(flags) => context::run(flags),

@@ -27,7 +27,7 @@ const ACCESS: [&str; 7] =
     ["ACCESS", "ACLS", "API_", "AUTHENTICATE_", "CREDENTIALS", "FIREWALL_RULES", "JWT_SECRET_KEY"];
 
 /// How the variables of the other security settings begin.
-const SECURITY: [&str; 14] = [
+const SECURITY: [&str; 15] = [
     "AGENT_TLS",
     "AUDIT_LOG",
     "BOUNDING_CAPABILITIES",
@@ -37,6 +37,7 @@ const SECURITY: [&str; 14] = [
     "HTTP_CREDENTIALS",
     "ISOLATION",
     "NOTIFY_HOSTS",
+    "PLUGINS_DIR",
     "ROOT_SUBMISSIONS",
     "SECCOMP_",
     "TLS",

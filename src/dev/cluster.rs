@@ -11,6 +11,7 @@ use clap::{Args, Parser};
 use meros_cli::Failure;
 use meros_plugin_api::Plugins;
 use meros_plugin_api::container_runtime::RuntimeFactory;
+use meros_plugin_host::Directory;
 use meros_proto::resources::Ranges;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
@@ -36,6 +37,7 @@ pub(super) struct Plan {
     container_runtimes: Vec<Arc<dyn RuntimeFactory>>,
     /// More words of Marathon's command line.
     marathon_words: Vec<String>,
+    plugins_dir: Option<Directory>,
     pub(super) networks: Networks,
     /// Removed at the end.
     temporary: Option<TempDir>,
@@ -54,6 +56,8 @@ impl Plan {
             .then(|| ports::choose("batch", requested, meros_batch::PORT))
             .transpose()?;
         let networks = Networks::choose(&flags.networks, flags.agents)?;
+        let plugins_dir =
+            flags.plugins_dir.as_deref().map(Directory::named).transpose().map_err(Failure::new)?;
         let (work_dir, temporary) = match flags.work_dir {
             Some(dir) => (dir, None),
             None => {
@@ -78,6 +82,7 @@ impl Plan {
             batch_port,
             container_runtimes,
             marathon_words: flags.marathon.words,
+            plugins_dir,
             networks,
             temporary,
         })
@@ -148,7 +153,8 @@ impl Cluster {
             // After Marathon, which scripts expect to be the first framework.
             let flags =
                 flags::<meros_batch::Flags>(&framework_flags(plan, self.master, "batch", port))?;
-            let config = meros_batch::Config::try_from(flags).map_err(not_started)?;
+            let mut config = meros_batch::Config::try_from(flags).map_err(not_started)?;
+            config.service.plugins_dir.clone_from(&plan.plugins_dir);
             let bound = self.groups[0]
                 .start("batch".to_owned(), config, Plugins::default(), meros_batch::run)
                 .await?;
@@ -225,7 +231,8 @@ async fn start_master(plan: &Plan, group: &mut Group) -> Result<SocketAddr, Fail
         given.push(("--network-pool", pool.clone()));
     }
     let flags = flags::<meros_master::Flags>(&given)?;
-    let config = meros_master::Config::try_from(flags).map_err(not_started)?;
+    let mut config = meros_master::Config::try_from(flags).map_err(not_started)?;
+    config.plugins_dir.clone_from(&plan.plugins_dir);
     let bound =
         group.start("master".to_owned(), config, Plugins::default(), meros_master::run).await?;
     Ok(bound.address)
@@ -282,6 +289,7 @@ async fn start_agents(
         config.on_shutdown = meros_agent::config::OnShutdown::Leave;
         // On loopback, where Marathon runs any command without authentication too.
         config.anonymous_exec = true;
+        config.plugins_dir.clone_from(&plan.plugins_dir);
         // One DNS server and load balancer serve all agents. The well-known ports are for it, too.
         config.resolver = resolver.clone();
         config.shared_networks = match &plan.networks {
@@ -332,7 +340,8 @@ async fn start_marathon(
 ) -> Result<SocketAddr, Failure> {
     let own = framework_flags(plan, master, "marathon", plan.marathon_port);
     let flags = parse::<meros_marathon::Flags>(words(&own).chain(plan.marathon_words.clone()))?;
-    let config = meros_marathon::Config::try_from(flags).map_err(not_started)?;
+    let mut config = meros_marathon::Config::try_from(flags).map_err(not_started)?;
+    config.service.plugins_dir.clone_from(&plan.plugins_dir);
     let bound =
         group.start("marathon".to_owned(), config, Plugins::default(), meros_marathon::run).await?;
     Ok(bound.address)

@@ -49,6 +49,9 @@ pub(crate) struct Flags {
     /// Don't start the batch framework
     #[arg(long, conflicts_with = "batch_port")]
     no_batch: bool,
+    /// Run the programs in its folders `task`, `secrets` and `admission` as plugins
+    #[arg(long, env = "MEROS_PLUGINS_DIR", value_name = "DIR")]
+    plugins_dir: Option<PathBuf>,
     #[command(flatten)]
     networks: networks::Flags,
     #[command(flatten)]

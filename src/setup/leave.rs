@@ -255,6 +255,10 @@ async fn stop(roles: &[Role], services: Option<&Services>) -> Result<(), Failure
         let status = command.arg("--recover=cleanup").status().await.map_err(at(&program))?;
         require(status.success(), "the agent's tasks couldn't be ended")?;
     }
+    for role in roles {
+        // They outlive an agent that was stopped before, and any role that has crashed.
+        meros_plugin_host::supervision::end_all(&host::settings(*role)?.work_dir(*role)).await;
+    }
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use crate::commands::container;
 use crate::commands::join_token;
 use crate::commands::{
     agent, app, auth, compose, cp, debug, events, exec, frameworks, job, logs, maintenance,
-    marathon, masters, namespace, network, port_forward, priorities, quota, roles, secret,
+    marathon, masters, namespace, network, plugin, port_forward, priorities, quota, roles, secret,
     services, status, task, token, top, version, weights, why,
 };
 use crate::failure::{Failure, carry_out};
@@ -90,6 +90,9 @@ pub(crate) enum Verb {
     /// List, create, update or remove configs, which tasks get as they do secrets
     #[command(subcommand)]
     Config(secret::ConfigOrder),
+    /// List the plugins of all roles; test a plugin, or print its protocol
+    #[command(subcommand)]
+    Plugin(plugin::Order),
     /// Show a summary of the cluster, and what needs attention
     Status(status::Flags),
     /// Print the release of this program and of the cluster's servers
@@ -160,6 +163,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Framework(order) => frameworks::run(order).await,
         Verb::Token(order) => token::run(order).await,
         Verb::Auth(order) => auth::run(order).await,
+        Verb::Plugin(order) => plugin::run(order).await,
         Verb::Version(flags) => version::run(flags).await,
         Verb::Status(flags) => status::run(flags).await,
         Verb::Logs(flags) => logs::run(flags).await,

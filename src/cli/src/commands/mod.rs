@@ -25,6 +25,7 @@ pub(crate) mod masters;
 pub(crate) mod namespace;
 pub(crate) mod network;
 mod objects;
+pub(crate) mod plugin;
 pub(crate) mod port_forward;
 pub(crate) mod priorities;
 pub(crate) mod quota;

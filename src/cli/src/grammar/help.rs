@@ -22,7 +22,20 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("Settings of workloads", &["secret", "config", "network"]),
     ("Set-up", &["init", "join", "join-token", "leave"]),
-    ("Cluster", &["dev", "master", "agent", "marathon", "batch", "maintenance", "doctor", "debug"]),
+    (
+        "Cluster",
+        &[
+            "dev",
+            "master",
+            "agent",
+            "marathon",
+            "batch",
+            "maintenance",
+            "plugin",
+            "doctor",
+            "debug",
+        ],
+    ),
     ("Sharing resources", &["namespace", "framework", "role", "quota", "weight", "priority"]),
     ("Users", &["login", "logout", "token", "auth"]),
 ];

@@ -37,6 +37,7 @@ const NOUNS: &[(&str, &[&str])] = &[
     ("weight", &["weights"]),
     ("priority", &["priorities"]),
     ("token", &["tokens"]),
+    ("plugin", &["plugins"]),
     ("maintenance", &[]),
     ("context", &["contexts"]),
 ];

@@ -1,0 +1,99 @@
+//! `meros plugin list`: asks every master and agent, and the leaders of Marathon and the batch framework.
+
+use futures_util::{StreamExt, stream};
+use meros_draft::json::{items, text};
+use meros_sdk::http::StatusCode;
+use serde_json::{Value, json};
+
+use crate::client::addresses::BatchAddress;
+use crate::client::api::Api;
+use crate::cluster::agents::Agents;
+use crate::cluster::container_ids::AGENTS_AT_ONCE;
+use crate::failure::Failure;
+use crate::output::listing::Listing;
+use crate::output::table::Table;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    #[command(flatten)]
+    listing: Listing,
+    #[command(flatten)]
+    batch: BatchAddress,
+}
+
+/// A process that may have plugins.
+struct Server {
+    role: &'static str,
+    /// Empty for a framework.
+    name: String,
+    api: Api,
+    path: &'static str,
+}
+
+/// A server that doesn't answer hides no plugins of the others.
+pub(super) async fn run(Flags { listing, batch }: Flags) -> Result<(), Failure> {
+    let framework = |role, api, path| Server { role, name: String::new(), api, path };
+    let mut servers = masters_and_agents(&listing.cluster.master).await?;
+    servers.push(framework("marathon", Api::marathon(&listing.cluster.marathon), "/v2/plugins"));
+    servers.push(framework("batch", batch.api(), "/v1/batch/plugins"));
+    let ask = async |server: Server| (server.api.get::<Value>(server.path).await, server);
+    let answers: Vec<_> = stream::iter(servers).map(ask).buffered(AGENTS_AT_ONCE).collect().await;
+    let (mut all, mut result) = (Vec::new(), Ok(()));
+    for (answer, Server { role, name, .. }) in answers {
+        match answer {
+            Ok(answer) => all.extend(items(&answer["plugins"]).filter_map(|it| {
+                // Marathon has it within the fields of its own API.
+                let mut plugin = it.get("info").unwrap_or(it).as_object()?.clone();
+                plugin.extend([("role".to_owned(), json!(role)), ("host".to_owned(), json!(name))]);
+                Some(Value::Object(plugin))
+            })),
+            // Earlier releases have no plugins.
+            Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {}
+            // A cluster need not have these frameworks.
+            Err(failure) if name.is_empty() => errln!("warning: {role}: {}", failure.what()),
+            Err(failure) => result = Err(failure.about(&format!("{role} {name}"))),
+        }
+    }
+    all.sort_by(|a, b| text(&a["name"]).cmp(text(&b["name"])));
+    if listing.format.is_data() {
+        listing.format.print(&Value::from(all));
+        return result;
+    }
+    let mut table =
+        Table::new(&["PLUGIN", "POINT", "ON", "STATE", "VERSION", "RESTARTS", "LAST ERROR"]);
+    for plugin in &all {
+        let cell = |key: &str| {
+            Some(text(&plugin[key])).filter(|it| !it.is_empty()).unwrap_or("-").to_owned()
+        };
+        let place =
+            format!("{} {}", text(&plugin["role"]), text(&plugin["host"])).trim_end().to_owned();
+        let restarts = plugin["restarts"].to_string();
+        table.row(vec![
+            cell("name"),
+            cell("point"),
+            place,
+            cell("state"),
+            cell("version"),
+            restarts,
+            cell("error"),
+        ]);
+    }
+    table.print("no plugins are installed");
+    result
+}
+
+async fn masters_and_agents(address: &str) -> Result<Vec<Server>, Failure> {
+    let master = Api::master(address);
+    let server =
+        |role, name: &str, api| Server { role, name: name.to_owned(), api, path: "/plugins" };
+    let agents = Agents::of(&master).await?.slaves;
+    let masters: Value = master.get("/masters").await?;
+    let masters = Vec::from_iter(items(&masters["masters"]).map(|it| text(&it["address"])));
+    let scheme = if master.address().starts_with("https://") { "https://" } else { "" };
+    // The address that a single master has of itself may be unreachable from here.
+    let way_to =
+        |own| if masters.len() == 1 { address.to_owned() } else { format!("{scheme}{own}") };
+    let masters = masters.iter().map(|it| server("master", it, Api::master(&way_to(*it))));
+    let agents = agents.iter().map(|it| server("agent", &it.title(), it.api()));
+    Ok(masters.chain(agents).collect())
+}
