@@ -38,6 +38,7 @@ mod maintenance;
 mod moving;
 mod outages;
 mod placement;
+mod plugins;
 mod priorities;
 mod queue;
 mod readiness;
