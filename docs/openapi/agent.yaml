@@ -15,6 +15,13 @@ paths:
       responses:
         '200': {description: OK, content: {text/event-stream: {}}}
         default: {$ref: '#/components/responses/Error'}
+  /plugins:
+    get:
+      operationId: listPlugins
+      summary: The health of this process's plugins
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: 'master.yaml#/components/schemas/Plugins'}}}}
+        default: {$ref: '#/components/responses/Error'}
   /pulls:
     get:
       operationId: followPulls

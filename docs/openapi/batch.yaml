@@ -178,6 +178,13 @@ paths:
             application/json:
               schema: {type: object, required: [used, limit], properties: {used: {type: integer}, limit: {type: integer}}}
         default: {$ref: '#/components/responses/Error'}
+  /v1/batch/plugins:
+    get:
+      operationId: listPlugins
+      summary: The health of this process's plugins
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: 'master.yaml#/components/schemas/Plugins'}}}}
+        default: {$ref: '#/components/responses/Error'}
   /v1/batch/events:
     get:
       operationId: followEvents

@@ -667,7 +667,7 @@ paths:
   /v2/plugins:
     get:
       operationId: listPlugins
-      summary: Always empty
+      summary: The admission plugins, each with its health in `info`
       responses:
         '200':
           description: OK

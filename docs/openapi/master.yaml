@@ -474,6 +474,13 @@ paths:
                         agent: {type: string, description: "IP:PORT"}
                         publish_address: {type: string, description: "A loopback address, or 0.0.0.0 for all of the host's"}
         default: {$ref: '#/components/responses/Error'}
+  /plugins:
+    get:
+      operationId: listPlugins
+      summary: The health of this process's plugins
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Plugins'}}}}
+        default: {$ref: '#/components/responses/Error'}
   /metrics:
     get:
       operationId: getMetrics
@@ -502,6 +509,23 @@ components:
       description: The request was refused or failed
       content: {text/plain: {}}
   schemas:
+    Plugins:
+      type: object
+      required: [plugins]
+      properties:
+        plugins:
+          type: array
+          items:
+            type: object
+            required: [name, point, state, version, restarts]
+            properties:
+              name: {type: string}
+              point: {enum: [task, secrets, admission]}
+              state: {enum: [starting, running, failed, refused, stopped]}
+              version: {type: string}
+              pid: {type: [integer, 'null']}
+              restarts: {type: integer}
+              error: {type: [string, 'null'], description: 'Why it is refused, or its last failure'}
     Object:
       type: object
       properties:
