@@ -121,7 +121,7 @@ async fn a_restarted_agent_takes_its_plugin_over_and_releases_what_has_ended_mea
     let mut checked = app("/staying", json!({"meros.plugin.good": "b"}));
     let command = json!({"value": "echo \"checked $PREPARED\" >>$MESOS_SANDBOX/checks"});
     checked["healthChecks"] = json!([{
-        "protocol": "COMMAND", "command": command, "intervalSeconds": 2, "timeoutSeconds": 1,
+        "protocol": "COMMAND", "command": command, "intervalSeconds": 3, "timeoutSeconds": 2,
         "delaySeconds": 0, "maxConsecutiveFailures": 0,
     }]);
     let staying = ids(&deploy(api, &checked).await).remove(0);
