@@ -78,6 +78,8 @@ labels! {
     IMAGE_HEALTHCHECK = "MEROS_IMAGE_HEALTHCHECK", [App, Job];
     /// Of an app or pod: its field `global`, for clients that drop unknown fields.
     GLOBAL = "MEROS_GLOBAL", [App];
+    /// The same for `ordered`.
+    ORDERED = "MEROS_ORDERED", [App];
     /// The same for `rollout`.
     ROLLOUT = "MEROS_ROLLOUT", [App];
     /// The same for `placement`.
@@ -95,6 +97,8 @@ labels! {
     CLUSTER_NETWORK = "MEROS_CLUSTER_NETWORK", [];
     /// Of DiscoveryInfo: the task isn't ready until its framework says so.
     REPORTS_READINESS = "MEROS_REPORTS_READINESS", [];
+    /// Of DiscoveryInfo: the task's number among the instances of an ordered app.
+    INSTANCE_NUMBER = "MEROS_INSTANCE_NUMBER", [];
     /// Of FrameworkInfo: the features of the extension that it wants, separated by commas.
     EXTENSIONS = "MEROS_EXTENSIONS", [];
 }

@@ -224,6 +224,8 @@ impl State {
                 Sight::Plain => None,
                 Sight::Member(address) => Some(vec![IpAddr::from(address)]),
             };
+            let plain = || records::instance_addresses(&endpoint, here).collect::<Vec<_>>();
+            let own_addresses = || member.clone().unwrap_or_else(plain);
             let all = records::of(&endpoint);
             for record in all.iter().filter(|record| record.name == name) {
                 match &record.data {
@@ -243,10 +245,9 @@ impl State {
                         virtual_addresses.insert(IpAddr::from(*self.addresses.get(service)?));
                     }
                     Data::Instance if endpoint.readiness() == Readiness::Ready => {
-                        let plain = || records::instance_addresses(&endpoint, here).collect();
-                        let addresses = member.clone().unwrap_or_else(plain);
-                        instances.push((addresses, routes::is_suspect(&endpoint, here)));
+                        instances.push((own_addresses(), routes::is_suspect(&endpoint, here)));
                     }
+                    Data::Peer => answer.addresses.extend(own_addresses()),
                     Data::Parent => answer.has_children = true,
                     Data::Virtual(_) | Data::Instance => {}
                 }

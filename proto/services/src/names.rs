@@ -44,6 +44,12 @@ pub fn service(name: &str, framework: &str) -> String {
     format!("{}.{}.{SERVICE_ZONE}", of_path(name), labels(framework))
 }
 
+/// The name of one instance of an ordered app: `db.shop` becomes `db-2.shop`.
+pub fn numbered(name: &str, number: u32) -> String {
+    let (first, rest) = name.split_at(name.find('.').unwrap_or(name.len()));
+    format!("{first}-{number}{rest}")
+}
+
 /// The domains in which a task looks up short names: those of `groups` or else its own group's, and
 /// then its framework's.
 pub fn search_domains(name: &str, groups: &[String], framework: &str) -> Vec<String> {

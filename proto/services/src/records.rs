@@ -28,6 +28,8 @@ pub enum Data {
     Virtual(String),
     /// The task's address as the asking host reaches it, if the task is ready.
     Instance,
+    /// The same for an instance of an ordered app, ready or not: peers need each other to become ready.
+    Peer,
     /// The name has others below it, so it exists without records of its own (RFC 8020).
     Parent,
 }
@@ -179,7 +181,13 @@ impl Records {
             false => format!("{alias}.{group}"),
         });
         for name in aliases.chain([own.clone()]) {
-            self.add(format!("tasks.{name}"), Data::Instance);
+            match task.number {
+                Some(number) => {
+                    self.add(format!("tasks.{name}"), Data::Peer);
+                    self.add(names::numbered(&name, number), Data::Peer);
+                }
+                None => self.add(format!("tasks.{name}"), Data::Instance),
+            }
             self.add_parents(&name);
             self.add(name, Data::Instance);
         }
@@ -253,6 +261,23 @@ mod tests {
             ("tasks.db.shop.marathon.meros.internal.", &["Instance"]),
         ] {
             assert_eq!(data(&bridged(1), name), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_numbered_task_has_a_name_of_its_own_beside_each_name_of_its_service() {
+        let plain = Endpoint { aliases: vec!["/back/sql".into()], ..task(1, 1) };
+        let numbered = Endpoint { number: Some(0), ..plain.clone() };
+        for (name, of_plain, of_numbered) in [
+            ("db-0.shop", "", "Peer"),
+            ("sql-0.back", "", "Peer"),
+            ("db-1.shop", "", ""),
+            ("tasks.db.shop", "Instance", "Peer"),
+            ("db.shop", "Instance", "Instance"),
+        ] {
+            let name = format!("{name}.marathon.meros.internal.");
+            let found = [&plain, &numbered].map(|it| data(it, &name).concat());
+            assert_eq!(found, [of_plain, of_numbered], "{name}");
         }
     }
 

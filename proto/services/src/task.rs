@@ -38,6 +38,8 @@ impl RunningTask<'_> {
             discovery.and_then(|it| it.name.clone()).filter(|it| !it.is_empty());
         let aliases = label(&self.info.labels, labels::ALIASES).map(labels::aliases);
         endpoint.aliases = aliases.and_then(Result::ok).unwrap_or_default();
+        let number = discovery.and_then(|it| label(&it.labels, labels::INSTANCE_NUMBER));
+        endpoint.number = number.and_then(|it| it.parse().ok());
 
         // Some executors report the host's address for a task in the host's network.
         let addresses = self.networks().flat_map(|it| &it.ip_addresses).map(|it| it.ip_address());

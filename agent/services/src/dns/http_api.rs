@@ -201,7 +201,7 @@ impl HttpApi {
                     (if address.is_ipv4() { "A" } else { "AAAA" }, address.to_string())
                 }
                 Data::Service { target, port } => ("SRV", format!("{}:{port}", public(&target))),
-                Data::Virtual(_) | Data::Instance | Data::Parent => return None,
+                Data::Virtual(_) | Data::Instance | Data::Peer | Data::Parent => return None,
             };
             Some((public(&record.name), kind, value))
         })
