@@ -9,9 +9,9 @@ use bytes::Bytes;
 use prost::Message as _;
 
 pub use crate::generated::meros::scheduler::v1::{
-    Agent, Agents, Call, Demand, DemandReport, DemandSettings, Event, Eviction, EvictionAnswer,
-    EvictionAnswers, Evictions, Feature, Fetch, Fetched, Hello, KeepPlaces, PlaceClaim, agent,
-    call, event, eviction, fetched,
+    Agent, Agents, Call, CommandResult, Demand, DemandReport, DemandSettings, Event, Eviction,
+    EvictionAnswer, EvictionAnswers, Evictions, Feature, Fetch, Fetched, Hello, KeepPlaces,
+    PlaceClaim, RunCommand, agent, call, event, eviction, fetched,
 };
 use crate::ids::{AgentId, ExecutorId};
 pub use crate::labels::EXTENSIONS as LABEL;
@@ -19,6 +19,8 @@ use crate::v1;
 
 /// The agent id and the executor id of a MESSAGE that carries an event.
 pub const SENDER: &str = "meros.master";
+/// The executor id of a MESSAGE that carries a [`RunCommand`] or its result.
+pub const COMMAND_RUNNER: &str = "meros.agent";
 /// The size of an encoded call.
 pub const CALL_BYTES_MAX: usize = 1 << 20;
 /// The name of the resource that carries a call.
@@ -119,6 +121,39 @@ pub fn is_sender(agent: &AgentId, executor: &ExecutorId) -> bool {
 /// The data isn't an event.
 pub fn unwrap_event(data: Bytes) -> Result<Option<event::Message>, ExtensionError> {
     Ok(Event::decode(data).map_err(ExtensionError::Protobuf)?.message)
+}
+
+impl RunCommand {
+    /// The MESSAGE that carries it to `agent`, without the framework's id.
+    pub fn wrap(&self, agent: &AgentId) -> v1::scheduler::Call {
+        let message = v1::scheduler::call::Message {
+            agent_id: Some(agent.to_proto()),
+            executor_id: Some(v1::ExecutorId { value: Some(COMMAND_RUNNER.to_owned()) }),
+            data: Some(self.encode_to_vec().into()),
+        };
+        v1::scheduler::Call {
+            r#type: Some(v1::scheduler::call::Type::Message.into()),
+            message: Some(message),
+            ..v1::scheduler::Call::default()
+        }
+    }
+
+    /// The request in a MESSAGE for `executor`, if it carries one.
+    pub fn of_message(executor: &ExecutorId, data: &[u8]) -> Option<Self> {
+        (executor.as_str() == COMMAND_RUNNER).then(|| Self::decode(data).ok())?
+    }
+}
+
+impl CommandResult {
+    /// The data of the MESSAGE that carries it.
+    pub fn to_data(&self) -> Bytes {
+        self.encode_to_vec().into()
+    }
+
+    /// The result in a MESSAGE of `executor`, if it carries one.
+    pub fn of_message(executor: &ExecutorId, data: &[u8]) -> Option<Self> {
+        (executor.as_str() == COMMAND_RUNNER).then(|| Self::decode(data).ok())?
+    }
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_proto::containers::RuntimeKind;
+use meros_proto::extension::RunCommand;
 use meros_proto::ids::{AgentId, ContainerId, FrameworkId};
 use meros_proto::machine::{Core, Outputs};
 use meros_proto::resources::Resources;
@@ -13,7 +14,7 @@ use meros_proto::v1::task_status::Reason;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::checks::Watches;
+use crate::checks::{Command, Watches};
 use crate::drain::Draining;
 use crate::effect::{Effect, Level};
 use crate::executors::Executors;
@@ -95,6 +96,8 @@ pub struct Agent {
     pub(crate) executors: Executors,
     /// The looks at tasks that run.
     pub(crate) watches: BTreeMap<TaskKey, Watches>,
+    /// The last command that its framework has asked for in each live task.
+    pub(crate) commands: BTreeMap<TaskKey, Command>,
     /// How many looks were asked for.
     pub(crate) probes: u64,
     pub(crate) completed: VecDeque<TaskView>,
@@ -129,6 +132,7 @@ impl Agent {
             containers: BTreeMap::new(),
             executors: Executors::default(),
             watches: BTreeMap::new(),
+            commands: BTreeMap::new(),
             probes: 0,
             completed: VecDeque::new(),
             leaving: None,
@@ -161,7 +165,11 @@ impl Agent {
                 self.shut_down_executor(now, &key, Reason::ExecutorTerminated, out);
             }
             FromMaster::ExecutorMessage { executor, data } => {
-                self.pass_message(&executor, data, out);
+                let request = RunCommand::of_message(&executor.executor, &data);
+                match request.filter(|_| self.executors.get(&executor).is_none()) {
+                    Some(request) => self.run_command(executor, request, out),
+                    None => self.pass_message(&executor, data, out),
+                }
             }
             FromMaster::Kill { task, grace } => self.kill(now, &task, grace, out),
             FromMaster::Preempt { task } => self.preempt_task(now, &task, out),

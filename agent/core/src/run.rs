@@ -91,6 +91,7 @@ impl Agent {
         task.phase = Phase::Ended;
         self.containers.remove(&task.container);
         self.watches.remove(key);
+        self.commands.remove(key);
         if task.silent {
             if task.recorded {
                 out.persist(Record::Forgotten(key.clone()));

@@ -1,4 +1,4 @@
-//! Runs the checks of tasks, all at the same time: each task has two at most.
+//! Runs the checks of tasks, all at the same time: each task has two at most, and a command of its framework.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -51,7 +51,8 @@ pub(super) fn exec_command(
     probe: &Probe,
 ) -> Result<ExecCommand, String> {
     if let How::Exec(argv) = &probe.how {
-        return Ok(ExecCommand { argv: argv.clone(), env: Vec::new(), user: None, terminal: None });
+        let (argv, env) = (argv.clone(), probe.env.clone());
+        return Ok(ExecCommand { argv, env, user: None, terminal: None });
     }
     let mut command = command_of(probe)?;
     settings.additions.of(&probe.of.container).complete_command(&mut command);
@@ -68,6 +69,7 @@ fn command_of(probe: &Probe) -> Result<v1::CommandInfo, String> {
     let command = match probe.id.purpose {
         Purpose::Health => task.health_check.and_then(|check| check.command),
         Purpose::Check => task.check.and_then(|check| check.command?.command),
+        Purpose::Command => None,
     };
     command.ok_or_else(|| "there is no command".to_owned())
 }

@@ -64,7 +64,7 @@ impl Health {
 }
 
 /// Why an answer is no success.
-fn failure(answer: &Answer) -> Option<String> {
+pub(super) fn failure(answer: &Answer) -> Option<String> {
     match answer {
         Answer::Exited(0) | Answer::Http(200..400) | Answer::Tcp(true) => None,
         Answer::Exited(code) => Some(format!("the command exited with status {code}")),

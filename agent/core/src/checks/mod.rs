@@ -14,6 +14,7 @@
 
 mod terms;
 
+mod commands;
 mod health;
 mod result;
 mod watch;
@@ -22,4 +23,5 @@ pub use result::CheckStatus;
 pub use terms::{CheckTerms, HealthTerms, How, Pace, Terms};
 pub use watch::{Answer, Probe, ProbeId, Purpose};
 
+pub(crate) use commands::Command;
 pub(crate) use watch::Watches;

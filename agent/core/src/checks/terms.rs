@@ -56,7 +56,7 @@ pub struct CheckTerms {
 pub enum How {
     /// The exit status of a command that runs beside the task; it stands in the `TaskInfo`.
     Command,
-    /// The same for this program with its arguments, which the task's image names.
+    /// The same for this program with its arguments, which the task's image or its framework names.
     Exec(Vec<String>),
     /// The status of the answer to a GET on the task's host.
     Http {
@@ -113,6 +113,7 @@ impl Terms {
         match purpose {
             Purpose::Health => self.health.as_ref().map(|terms| (&terms.how, terms.pace)),
             Purpose::Check => self.check.as_ref().map(|terms| (&terms.how, terms.pace)),
+            Purpose::Command => None,
         }
     }
 }

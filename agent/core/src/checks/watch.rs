@@ -27,6 +27,8 @@ pub struct Probe {
     pub id: ProbeId,
     /// What to look at.
     pub how: How,
+    /// Variables of [`How::Exec`] beside those of the task.
+    pub env: Vec<(String, String)>,
     /// After so long the answer is [`Answer::Failed`]; `None`: never.
     pub timeout: Option<Duration>,
     /// The task, as it was launched.
@@ -52,13 +54,15 @@ impl fmt::Display for ProbeId {
     }
 }
 
-/// Which of a task's two checks.
+/// Which of a task's two checks, or neither.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     /// `TaskInfo.health_check`.
     Health,
     /// `TaskInfo.check`.
     Check,
+    /// A command that the framework has asked for once.
+    Command,
 }
 
 impl fmt::Display for Purpose {
@@ -66,6 +70,7 @@ impl fmt::Display for Purpose {
         f.write_str(match self {
             Self::Health => "health check",
             Self::Check => "check",
+            Self::Command => "command",
         })
     }
 }
@@ -110,6 +115,7 @@ impl Watches {
         match purpose {
             Purpose::Health => self.health.as_mut().map(|(turn, _)| turn),
             Purpose::Check => self.check.as_mut().map(|(turn, _)| turn),
+            Purpose::Command => None,
         }
     }
 }
@@ -157,11 +163,15 @@ impl Agent {
             *turn = Turn::Asked(number);
         }
         let of = Launch { container, agent, task: spec, framework };
-        out.effect(Effect::Check(Probe { id, how, timeout: pace.timeout, of, addresses }));
+        let (env, timeout) = (Vec::new(), pace.timeout);
+        out.effect(Effect::Check(Probe { id, how, env, timeout, of, addresses }));
     }
 
     /// What was seen of a task.
     pub(crate) fn checked(&mut self, now: Now, probe: ProbeId, answer: Answer, out: &mut Out) {
+        if probe.purpose == Purpose::Command {
+            return self.command_ended(&probe, &answer, out);
+        }
         let ProbeId { task: key, purpose, number } = probe;
         let Some((task, turn)) = self.watched(&key, purpose) else { return };
         if *turn != Turn::Asked(number) {

@@ -5,6 +5,7 @@ mod executor;
 
 mod adopting;
 mod checking;
+mod commands;
 mod crowd;
 mod disk;
 mod draining;
