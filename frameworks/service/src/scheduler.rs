@@ -143,6 +143,7 @@ impl CallSender {
             Call::ChangeRoles { roles, suppressed } => self.change_roles(roles, suppressed),
             Call::ReportReadiness { tasks } => self.calls.report_readiness(&tasks),
             Call::Extension(call) => self.calls.send_extension(call),
+            Call::RunCommand { agent, command } => self.calls.send(command.wrap(&agent)),
             Call::Claim(write) => self.claims.try_send(write).map_err(|_| SendError::Full),
             Call::Reconcile { tasks } => self.calls.reconcile(tasks),
         }
@@ -256,10 +257,15 @@ impl<I: From<MasterEvent>> Listener<'_, I> {
                     }
                 }
             }
+            Event::Message { agent, executor, data } => {
+                match extension::CommandResult::of_message(&executor, &data) {
+                    Some(it) => self.inbox.send(MasterEvent::CommandEnded(agent, it).into()).await,
+                    None => Ok(()),
+                }
+            }
             Event::InverseOffers(_)
             | Event::RescindInverse(_)
             | Event::OperationUpdate(_)
-            | Event::Message { .. }
             | Event::Failure { .. }
             | Event::Unknown(_)
             | Event::Error { .. }

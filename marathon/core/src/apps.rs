@@ -20,6 +20,7 @@ use crate::version::Version;
 
 mod budget;
 mod container;
+mod ordered;
 mod pod;
 mod restart;
 mod rollout;
@@ -34,14 +35,15 @@ pub use meros_task::{
     ContainerNetwork, Docker, Engine, Fetch, Image, Ipc, IpcMode, Limit, Networking, Parameter,
     ResourceLimits, Seccomp,
 };
+pub use ordered::{Ordered, StopHook};
 pub use pod::{ExecutorResources, Mount, Pod, PodContainer};
 pub(crate) use restart::RestartCondition;
 pub use restart::RestartPolicy;
 pub use rollout::{Rollback, Rollout, Share};
 pub use secrets::{SecretSource, Secrets};
 
-/// The labels that hold the text of `budget` and `placement`.
-const EVICTION_LABELS: [&str; 2] = [labels::DISRUPTION_BUDGET, labels::PLACEMENT];
+/// The labels that hold the text of `budget`, `placement` and `ordered`.
+const RULE_LABELS: [&str; 3] = [labels::DISRUPTION_BUDGET, labels::PLACEMENT, labels::ORDERED];
 
 /// The definition of an app or a pod. The core says "app" for both where they don't differ.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -148,6 +150,9 @@ pub struct RunSpec {
     /// One instance runs on each agent that meets the constraints, unless `instances` is 0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub global: bool,
+    /// Set if its instances have numbers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ordered: Option<Ordered>,
     /// Stages and safeguards of an update to this definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Rollout>,
@@ -200,33 +205,36 @@ impl RunSpec {
             pod: None,
             executor_resources: None,
             global: false,
+            ordered: None,
             rollout: None,
             version: Version::default(),
             version_info: VersionInfo::default(),
         }
     }
 
-    /// Whether `other` differs in more than the number of instances, the rules for evictions and the
-    /// stamps. Only such a change replaces the instances.
+    /// Whether `other` differs in more than the number of instances, the rules for evictions and for
+    /// the order, and the stamps. Only such a change replaces the instances.
     pub fn config_differs(&self, other: &Self) -> bool {
         let mut alike = other.clone();
         alike.instances = self.instances;
         alike.version = self.version;
         alike.version_info = self.version_info;
         alike.budget = self.budget;
+        alike.ordered.clone_from(&self.ordered);
         alike.secrets.skipped.clone_from(&self.secrets.skipped);
         alike.placement.rebalance = self.placement.rebalance;
-        for label in EVICTION_LABELS {
+        for label in RULE_LABELS {
             alike.labels.remove(label);
             alike.labels.extend(self.labels.get(label).map(|it| (label.to_owned(), it.clone())));
         }
         *self != alike
     }
 
-    /// Whether `other` has another disruption budget or rebalances otherwise, be it only in words.
-    pub(crate) fn eviction_rules_differ(&self, other: &Self) -> bool {
+    /// Whether `other` has another disruption budget, rebalancing or order, be it only in words.
+    pub(crate) fn rules_differ(&self, other: &Self) -> bool {
         (self.budget, self.placement.rebalance) != (other.budget, other.placement.rebalance)
-            || EVICTION_LABELS.iter().any(|it| self.labels.get(*it) != other.labels.get(*it))
+            || self.ordered != other.ordered
+            || RULE_LABELS.iter().any(|it| self.labels.get(*it) != other.labels.get(*it))
     }
 
     /// The image and its options, for an app that runs in Docker.
@@ -306,7 +314,7 @@ pub(crate) fn sum_amounts(parts: impl IntoIterator<Item = [f64; 4]>) -> Vec<(Nam
 /// Versions of the last scaling and the last configuration change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct VersionInfo {
-    /// The version that last changed the number of instances, or the rules for evictions.
+    /// The version that last changed the number of instances, or the rules for evictions and the order.
     pub last_scaling: Version,
     /// The version that last changed anything else, or restarted the app.
     pub last_config_change: Version,
@@ -315,7 +323,7 @@ pub struct VersionInfo {
     pub revision: u32,
 }
 
-fn is_zero(number: &u32) -> bool {
+pub(crate) fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 

@@ -69,6 +69,9 @@ impl Core for Marathon {
             Input::Master(MasterEvent::Rescinded(offer)) => {
                 self.offers.retain(|known| known.id != offer);
             }
+            Input::Master(MasterEvent::CommandEnded(agent, result)) => {
+                self.hook_ended(now, &agent, &result);
+            }
             Input::Probed { id, outcome } => self.probed(now, id, outcome, out),
             Input::ReadinessProbed { id, outcome } => self.readiness_probed(now, id, outcome),
             Input::Master(MasterEvent::Status(update)) => self.status(now, update, out),
@@ -121,7 +124,10 @@ impl Marathon {
             Timer::RefillTokens => self.refill_tokens(),
             Timer::TokensBack => self.use_returned_tokens(),
             Timer::Revive(_) => {}
-            Timer::NoRoom(app, _) | Timer::Rebalance(app) | Timer::Successor(app) => {
+            Timer::NoRoom(app, _)
+            | Timer::Rebalance(app)
+            | Timer::Successor(app)
+            | Timer::Ordered(app) => {
                 self.mark(&app);
             }
             Timer::Review(app) | Timer::Fetch(app, _) | Timer::Vacancy(app) => self.mark(&app),

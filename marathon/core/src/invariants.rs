@@ -19,6 +19,7 @@ impl Marathon {
             ("the index of what waits is what waits", self.waiting_holds()),
             ("every app with a deployment is locked by it, and no other is", self.locks_hold()),
             ("no task has more results than its app has checks", self.checks_hold()),
+            ("each instance of an ordered app has a number of its own", self.numbers_hold()),
         ]
         .into_iter()
         .find(|(_, holds)| !holds)
@@ -55,6 +56,12 @@ impl Marathon {
         });
         affected.clone().all(|(app, id)| self.deployments.lock_of(app) == Some(id))
             && self.deployments.locks() == affected.count()
+    }
+
+    fn numbers_hold(&self) -> bool {
+        let mut seen = BTreeSet::new();
+        let mut ordered = self.instances.all().filter(|it| it.spec.ordered.is_some());
+        ordered.all(|it| it.number().is_some_and(|number| seen.insert((it.id.app(), number))))
     }
 
     fn checks_hold(&self) -> bool {

@@ -187,6 +187,7 @@ impl Marathon {
             versions: Arc::clone(&self.history),
             revisions: self.reconciler.share(),
             fetches: self.waiting_updates(),
+            ordered_waits: self.reconciler.ordered.waits(),
             instances: self.instances.share(),
             deployments: self.deployments.views(),
             queue: self.queue_items(now),

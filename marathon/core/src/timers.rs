@@ -35,6 +35,8 @@ pub(crate) enum Timer {
     Review(PathId),
     /// The successor of an instance that leaves for this reason has waited long enough for room.
     NoRoom(PathId, Reason),
+    /// An ordered app repeats a hook's request, or stops waiting for an instance that is down.
+    Ordered(PathId),
     /// An app's pause after a useless move is over.
     Rebalance(PathId),
     /// An agent is asked again to fetch what an app's update needs.

@@ -50,6 +50,8 @@ pub struct View {
     pub revisions: Arc<BTreeMap<PathId, Revisions>>,
     /// The updates that wait for images or URIs before they stop an instance.
     pub fetches: BTreeMap<PathId, FetchWait>,
+    /// What ordered apps wait for, in words.
+    pub ordered_waits: BTreeMap<PathId, String>,
     /// All instances, by app. Apps that are being removed are among them.
     pub instances: Arc<BTreeMap<PathId, InstancesOfApp>>,
     /// Running deployments, the oldest first.
@@ -82,8 +84,17 @@ impl View {
         self.revisions.get(app).unwrap_or(Revisions::settled())
     }
 
-    /// How far the update of an app is. `None` if it has none, or no instances to replace.
+    /// How far the update of an app is, and what an ordered app waits for. `None` if there is neither.
     pub fn progress_of(&self, app: &RunSpec) -> Option<Progress> {
+        let (update, wait) = (self.update_of(app), self.ordered_waits.get(&app.id));
+        let Some(wait) = wait else { return update };
+        let mut progress = update.unwrap_or_default();
+        progress.waits_for.get_or_insert_with(|| wait.clone());
+        Some(progress)
+    }
+
+    /// `None` if the app has no update, or no instances to replace.
+    fn update_of(&self, app: &RunSpec) -> Option<Progress> {
         let revisions = self.revisions_of(&app.id);
         if !revisions.is_unfinished() || app.instances == 0 {
             return None;
@@ -129,13 +140,13 @@ impl View {
 }
 
 /// How far an update is.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Progress {
     /// The instances of the target revision that are healthy and ready.
     pub updated: usize,
-    /// How many are wanted.
+    /// How many are wanted; 0 without an update.
     pub instances: usize,
-    /// Why no old instance stops, if agents have yet to get the images or URIs.
+    /// Why no old instance stops, if agents have yet to get the images or URIs; or what an ordered app waits for.
     #[serde(rename = "waitsFor", skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
 }

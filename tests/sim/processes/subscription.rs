@@ -105,6 +105,10 @@ impl Subscription {
                         }
                     }
                 }
+                Event::Message { agent, executor, data } => {
+                    let result = extension::CommandResult::of_message(&executor, &data);
+                    inputs.extend(result.map(|it| MasterEvent::CommandEnded(agent, it)));
+                }
                 Event::CallFailed(failed) => inputs.extend(self.call_failed(kernel, &failed)),
                 // A SUBSCRIBE of an earlier life was delayed in the network and arrived after this
                 // life's. The role exits, and its supervisor restarts it.

@@ -63,6 +63,7 @@ pub(crate) fn call(wanted: Wanted) -> Option<Call> {
             ..of(call::Type::Request)
         },
         Wanted::Extension(call) => meros_proto::extension::wrap_call(call),
+        Wanted::RunCommand { agent, command } => command.wrap(&agent),
         Wanted::Reconcile { tasks } => reconcile(tasks),
         Wanted::ChangeRoles { .. } | Wanted::Claim(_) => return None,
     })

@@ -208,6 +208,8 @@ impl Batch {
             MasterEvent::Rescinded(id) => self.offers.retain(|offer| offer.id != id),
             MasterEvent::Status(update) => self.status(update),
             MasterEvent::Extension(event) => self.extension_event(event),
+            // Jobs have no commands run in their tasks.
+            MasterEvent::CommandEnded(..) => {}
             MasterEvent::Objects(event) => {
                 let was_waiting = self.awaits_namespaces();
                 let changed = self.objects.apply(&event);

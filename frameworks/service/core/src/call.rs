@@ -77,6 +77,13 @@ pub enum Call {
     },
     /// A call of Meros's extension. Masters that lack it ignore the call.
     Extension(extension::call::Message),
+    /// Has a command run in a task. The call or its answer may get lost.
+    RunCommand {
+        /// The task's agent.
+        agent: AgentId,
+        /// What to run, and in which task.
+        command: extension::RunCommand,
+    },
     /// Writes or removes a claim on secrets.
     Claim(crate::ClaimWrite),
     /// Asks for the latest status of tasks; of all that the master knows when none is named.

@@ -1,7 +1,8 @@
 //! Inputs that every core gets.
 
 use meros_placement::Offer;
-use meros_proto::ids::{FrameworkId, OfferId};
+use meros_proto::extension::CommandResult;
+use meros_proto::ids::{AgentId, FrameworkId, OfferId};
 
 use crate::{ExtensionEvent, ObjectEvent, TaskUpdate};
 
@@ -31,6 +32,8 @@ pub enum MasterEvent {
     Status(TaskUpdate),
     /// An event of Meros's extension, read by [`ExtensionEvent::parse`].
     Extension(ExtensionEvent),
+    /// An agent's answer to [`Call::RunCommand`](crate::Call::RunCommand).
+    CommandEnded(AgentId, CommandResult),
     /// News for the [`Mirror`](crate::Mirror).
     Objects(ObjectEvent),
 }

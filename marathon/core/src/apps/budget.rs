@@ -17,17 +17,21 @@ pub enum Budget {
 impl RunSpec {
     /// Whether an instance has to end before its replacement starts, outside of updates.
     pub fn stops_first(&self) -> bool {
-        self.global || self.has_exclusive_volumes() || self.upgrade.maximum_over_capacity == 0.0
+        self.global
+            || self.ordered.is_some()
+            || self.has_exclusive_volumes()
+            || self.upgrade.maximum_over_capacity == 0.0
     }
 
     /// How many of `wanted` instances must stay available when one is stopped voluntarily.
     ///
     /// The default is the minimum health capacity. An app that stops first may always spare one
-    /// instance by default, because none of its instances could move otherwise.
+    /// instance by default, because none of its instances could move otherwise. An ordered app spares just that one.
     pub fn min_available(&self, wanted: usize) -> usize {
         match self.budget {
             Some(Budget::MinAvailable(share)) => share.of(wanted),
             Some(Budget::MaxUnavailable(share)) => wanted.saturating_sub(share.of(wanted)),
+            None if self.ordered.is_some() => wanted.saturating_sub(1),
             None => {
                 let healthy = (wanted as f64 * self.upgrade.minimum_health_capacity).ceil();
                 (healthy as usize).min(wanted.saturating_sub(usize::from(self.stops_first())))

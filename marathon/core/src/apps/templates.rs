@@ -11,9 +11,9 @@ impl RunSpec {
         self.pod.is_none() && self.labels.get(TEMPLATES).is_some_and(|it| it == "true")
     }
 
-    /// Whether its instances are numbered. Those of a global app are told apart by their agents.
+    /// Whether its instances get slots for templates. A global app has its agents instead, and an ordered one its numbers.
     pub(crate) fn has_slots(&self) -> bool {
-        self.has_templates() && !self.global
+        self.has_templates() && !self.global && self.ordered.is_none()
     }
 
     /// The same definition, with the `value` of each placeholder in its place.

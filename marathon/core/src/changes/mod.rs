@@ -218,7 +218,7 @@ fn stamped(
             if restart {
                 info.last_config_change = version;
             }
-            if spec.instances != before.instances || spec.eviction_rules_differ(before) {
+            if spec.instances != before.instances || spec.rules_differ(before) {
                 info.last_scaling = version;
             }
             match info == before.version_info {

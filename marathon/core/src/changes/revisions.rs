@@ -52,6 +52,16 @@ impl Marathon {
                 continue;
             }
             let mut left = self.instances.of(&spec.id);
+            if let Some(other) =
+                left.clone().find(|it| it.number().is_some() != spec.ordered.is_some())
+            {
+                let message = format!(
+                    "can't be turned on or off while the removed app has the instance {}: let it end, \
+                     or mark its agent gone",
+                    other.id
+                );
+                return Err(ChangeError::Invalid(vec![Violation::new("/ordered", message)]));
+            }
             let with_data = left.find(|it| it.has_data() && it.goal != Goal::Decommissioned);
             if with_data.is_some_and(|it| validate::update(&it.spec, spec).is_err()) {
                 let message = "is still being removed, and this definition doesn't fit its \

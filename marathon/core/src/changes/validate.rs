@@ -102,6 +102,11 @@ pub(super) fn update(old: &RunSpec, new: &RunSpec) -> Result<(), Vec<Violation>>
             "Applications and Pods may not share the same id",
         ),
         (old.global != new.global, "/global", "can't be changed: remove the app first"),
+        (
+            old.ordered.is_some() != new.ordered.is_some(),
+            "/ordered",
+            "can't be turned on or off: remove the app first",
+        ),
         (volumes(old) != volumes(new), volumes_at, "Persistent volumes can not be changed!"),
         (
             old.is_resident() && needs(old) != needs(new),

@@ -252,7 +252,7 @@ fn kind_of(
     let scaled = replaced
         || before.instances != after.instances
         || !victims.is_empty()
-        || before.eviction_rules_differ(after);
+        || before.rules_differ(after);
     scaled.then_some(ActionKind::Scale { victims })
 }
 

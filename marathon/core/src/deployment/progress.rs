@@ -107,6 +107,7 @@ impl Marathon {
             Some(target) => self.reconcile_app(now, &target, out),
             None => {
                 self.review_evictions_of_removed(app);
+                self.forget_order(app);
                 if !is_locked {
                     self.clean_up(now, app, out);
                 }

@@ -107,9 +107,9 @@ impl Marathon {
         }
     }
 
-    /// Ends an instance that its app no longer needs. Its data stays.
+    /// Ends an instance that its app no longer needs. Its data and its number stay.
     pub(crate) fn retire(&mut self, now: Now, id: &InstanceId, out: &mut Out) {
-        let Some(instance) = self.instances.get(id).filter(|it| it.has_data()) else {
+        let Some(instance) = self.instances.get(id).filter(|it| it.is_kept_when_stopped()) else {
             return self.decommission(now, id, out);
         };
         if instance.goal == Goal::Running {
@@ -163,11 +163,11 @@ impl Marathon {
     }
 
     /// Wants an instance to end and to be forgotten with its volumes. One that has no task, or whose task nobody can
-    /// reach, is forgotten at once.
+    /// reach, is forgotten at once. A number is held for as long as its task may run.
     pub(crate) fn decommission(&mut self, now: Now, id: &InstanceId, out: &mut Out) {
         let Some(instance) = self.instances.get(id) else { return };
-        let reachable = instance.task.is_some() && !instance.condition().ignores_kills();
-        if !reachable {
+        let is_given_up = instance.condition().ignores_kills() && instance.number().is_none();
+        if instance.task.is_none() || is_given_up {
             self.expunge(now, id, out);
             return;
         }

@@ -36,7 +36,7 @@ pub struct Instance {
     pub ended_on: Option<Arc<Agent>>,
     /// Its restarts so far.
     pub attempts: Attempts,
-    /// Its number among the instances of an app with templates.
+    /// Its number among the instances of an ordered app, or of one with templates.
     pub slot: Option<u32>,
     /// Where its persistent volumes are.
     pub reservation: Option<Reservation>,
@@ -173,12 +173,22 @@ impl Instance {
         self.task.as_ref().map(|task| &task.agent).or(bound)
     }
 
+    /// Its number in an ordered app. No other instance has it while this one exists.
+    pub fn number(&self) -> Option<u32> {
+        self.slot.filter(|_| self.spec.ordered.is_some())
+    }
+
     /// Whether it may have data on an agent.
     pub fn has_data(&self) -> bool {
         self.reservation.as_ref().is_some_and(|it| it.is_used)
     }
 
-    /// Whether it only keeps its volumes.
+    /// Whether it is parked once it has stopped, instead of being forgotten.
+    pub(crate) fn is_kept_when_stopped(&self) -> bool {
+        self.has_data() || self.number().is_some()
+    }
+
+    /// Whether it only keeps its volumes or its number.
     pub fn is_parked(&self) -> bool {
         self.goal == Goal::Stopped && self.task.is_none()
     }

@@ -128,6 +128,11 @@ impl Marathon {
                         "a global app can't be scaled",
                     )]));
                 }
+                if victims.keys().any(|app| self.root.apps[app].ordered.is_some()) {
+                    let why =
+                        "an ordered app is scaled down from its highest number: set its instances";
+                    return Err(ChangeError::Invalid(vec![Violation::new("/", why)]));
+                }
                 let changes = victims.iter().map(|(app, chosen)| RootChange::ScaleApp {
                     app: app.clone(),
                     instances: self.scaled_down(app, chosen),
@@ -137,7 +142,11 @@ impl Marathon {
             }
             KillMode::Wipe => {
                 for instance in &instances {
-                    self.decommission(now, &instance.id, out);
+                    // Only a user can say that the unreachable task of a number has ended.
+                    match instance.condition().ignores_kills() {
+                        true => self.expunge(now, &instance.id, out),
+                        false => self.decommission(now, &instance.id, out),
+                    }
                 }
                 None
             }
@@ -145,7 +154,7 @@ impl Marathon {
                 for instance in &instances {
                     // A task that nobody can reach can't be killed; its instance can be replaced.
                     match instance.condition().ignores_kills() {
-                        true if instance.has_data() => {}
+                        true if instance.is_kept_when_stopped() => {}
                         true => self.decommission(now, &instance.id, out),
                         false => self.kill_task_of(&instance.id),
                     }

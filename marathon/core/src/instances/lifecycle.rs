@@ -31,6 +31,13 @@ impl Marathon {
         let condition = Condition::of_status(update.state, update.reason);
         let id = InstanceId::of_task(update.task.as_str());
         let instance = id.as_ref().and_then(|id| self.instances.get(id)).map(Arc::clone);
+        let condition = match condition {
+            // The master has forgotten the agent, which doesn't mean that the task has ended.
+            Condition::Unknown if instance.as_ref().is_some_and(|it| it.number().is_some()) => {
+                Condition::Unreachable
+            }
+            other => other,
+        };
         let of_task = |task: &&Task| task.live_ids().any(|id| *id == update.task);
         match (&instance, instance.as_ref().and_then(|known| known.task.as_ref()).filter(of_task)) {
             (Some(instance), Some(task)) => {
@@ -136,10 +143,14 @@ impl Marathon {
                 if condition == Condition::Unreachable {
                     match moved.goal {
                         // It was to end anyway, and no kill will be answered.
-                        Goal::Decommissioned => self.expunge(now, &moved.id, out),
+                        Goal::Decommissioned if moved.number().is_none() => {
+                            self.expunge(now, &moved.id, out);
+                        }
                         Goal::Running => self.watch_unreachable(now, &moved),
-                        // Its volumes are there, so it is waited for.
-                        Goal::Stopped => self.kill_answered(&moved.id.task(moved.incarnation)),
+                        // It has volumes there or holds a number, so it is waited for.
+                        Goal::Stopped | Goal::Decommissioned => {
+                            self.kill_answered(&moved.id.task(moved.incarnation));
+                        }
                     }
                 } else {
                     self.stop_watching_unreachable(&moved.id);
@@ -264,7 +275,7 @@ impl Marathon {
         instance.task = Some(task);
         self.publish_condition(now, &instance, condition, out);
         if instance.goal == Goal::Decommissioned
-            || (instance.goal == Goal::Stopped && !instance.has_data())
+            || (instance.goal == Goal::Stopped && !instance.is_kept_when_stopped())
             || was_replaced
             || has_lost_data
             || (instance.spec.global && instance.ended_on.is_none())

@@ -24,7 +24,7 @@ pub(crate) struct Tally {
     pub(crate) given_up: usize,
     /// Those whose task takes resources, as far as is known.
     pub(crate) active: usize,
-    /// Those that are to end, unless they keep their volumes on an agent that nobody can reach.
+    /// Those that are to end, unless they keep volumes or a number on an agent that nobody can reach.
     pub(crate) ending: usize,
     /// Those that are to end, on an agent that can be reached.
     pub(crate) stopping: usize,
@@ -41,6 +41,7 @@ impl Tally {
         let healthy = counted && verdict == Verdict::Healthy;
         let (ends, is_cut_off) =
             (!wanted && !instance.is_parked(), instance.condition().ignores_kills());
+        let is_awaited = instance.goal == Goal::Stopped || instance.number().is_some();
         Self {
             all: 1,
             wanted: usize::from(wanted),
@@ -50,7 +51,7 @@ impl Tally {
             broken: usize::from(wanted && verdict == Verdict::Unhealthy),
             given_up: usize::from(wanted && instance.has_given_up()),
             active: usize::from(instance.condition().is_active()),
-            ending: usize::from(ends && !(is_cut_off && instance.goal == Goal::Stopped)),
+            ending: usize::from(ends && !(is_cut_off && is_awaited)),
             stopping: usize::from(ends && !is_cut_off),
             parked: usize::from(instance.is_parked()),
         }

@@ -19,7 +19,7 @@ impl Marathon {
     pub(crate) fn watch_unreachable(&mut self, now: Now, instance: &Instance) {
         let since = instance.task.as_ref().and_then(|task| task.unreachable_since);
         let (Some(since), UnreachableStrategy::After { inactive, expunge }) =
-            (since, instance.spec.unreachable)
+            (since.filter(|_| instance.number().is_none()), instance.spec.unreachable)
         else {
             return;
         };

@@ -140,7 +140,9 @@ impl Marathon {
         let needs = resources::needs(&spec, self.config.accepted_roles);
         let all = self.instances.of(&spec.id);
         let staying = all.clone().filter(|it| {
-            (it.spec.version >= spec.revision() && it.leaving.is_none()) || it.reservation.is_some()
+            (it.spec.version >= spec.revision() && it.leaving.is_none())
+                || it.reservation.is_some()
+                || it.number().is_some()
         });
         let known = round.needs.get(&needs).copied();
         Candidate {

@@ -111,7 +111,9 @@ impl Marathon {
         if task.is_some_and(|it| it.containers.iter().any(|it| it.id == update.task)) {
             return;
         }
-        let is_restart = id.as_ref().is_some_and(|id| self.instances.get(id).is_some());
+        // A number that was stopped may be meant to move.
+        let instance = id.as_ref().and_then(|id| self.instances.get(id));
+        let is_restart = instance.is_some_and(|it| !it.is_parked() || it.reservation.is_some());
         let spec = id.and_then(|id| self.root.apps.get(id.app()));
         let key = spec.map(|it| Key(it.id.clone(), it.global.then(|| agent.clone())));
         let prefers_elsewhere =

@@ -158,6 +158,7 @@ impl Marathon {
         let launch = tasks::Launch {
             spec: &expanded,
             task: &task,
+            number: instance.number(),
             resources: &taken.resources,
             env_prefix: spec.labels.get(ENV_PREFIX).unwrap_or(&self.config.env_prefix),
             bridge_name: &self.config.bridge_name,

@@ -17,6 +17,7 @@ impl Marathon {
         self.reconciler.suspend_deadline(app);
         let wanted = self.reconciler.of(app).wanted(target);
         let is_complete = match target.global {
+            _ if target.ordered.is_some() => self.keep_in_order(now, target, out),
             true if wanted > 0 => self.covers_agents(app),
             true => {
                 self.trim(now, target, Among::All, (usize::MAX, usize::MAX), out);

@@ -8,6 +8,8 @@
 //! evictions ─→ an update is open ── yes ─→ replace: old instances make way, within the allowance
 //!                    └─ no, or it is held, stopped or has failed ─→ keep: only the number is kept
 //! ```
+//! For an ordered app, `ordered` chooses the instances in both cases.
+//!
 //! It runs whenever something has happened to an app, with or without a deployment, and remembers
 //! nothing of what it did. So a new leader continues from the instances that it finds.
 
@@ -19,6 +21,7 @@ mod fetches;
 mod global;
 pub mod history;
 mod keep;
+mod ordered;
 mod replace;
 mod revisions;
 mod room;
@@ -79,10 +82,12 @@ impl Marathon {
     /// Stops all instances of a removed app, and keeps their data. Returns whether none runs.
     pub(crate) fn stop_all(&mut self, now: Now, app: &PathId, out: &mut Out) -> bool {
         if self.instances.tally(app, ..).wanted > 0 {
-            let ids: Vec<_> = self.instances.of(app).map(|it| it.id.clone()).collect();
+            let all = || self.instances.of(app).map(|it| it.id.clone()).collect::<Vec<_>>();
+            let ids = self.next_to_remove(app).unwrap_or_else(all);
             ids.iter().for_each(|id| self.retire(now, id, out));
         }
-        self.instances.tally(app, ..).ending == 0
+        let left = self.instances.tally(app, ..);
+        left.wanted + left.ending == 0
     }
 
     /// Destroys what is left of a removed app, once no deployment can bring it back.
@@ -136,6 +141,8 @@ impl Marathon {
     pub(crate) fn checks_readiness_from(&self, app: &PathId) -> Option<Version> {
         let target = self.root.apps.get(app)?;
         match self.reconciler.of(app).replaces(target) {
+            // Any of its instances may have to wait for any other.
+            _ if target.ordered.is_some() => Some(Version::default()),
             _ if self.reconciler.is_evicting(app) => Some(Version::default()),
             true => Some(target.revision()),
             false => self.deployments.lock_of(app).map(|_| Version::default()),

@@ -39,10 +39,13 @@ impl Marathon {
             self.timers.set_once(Timer::Fetch(target.id.clone(), agent), at);
         }
         let outcome = match target.global {
+            _ if target.ordered.is_some() => self.replace_in_order(now, target, out),
             true => self.replace_on_agents(now, target, out),
             false => self.exchange(now, target, out),
         };
         match outcome {
+            // The numbers below the partition keep the stable revision, so the update stays open.
+            Ok(true) if target.ordered.is_some() && self.has_outdated(target) => Outcome::Done,
             Ok(true) => {
                 self.finish_update(target);
                 Outcome::Done
@@ -193,8 +196,7 @@ impl Marathon {
         }
     }
 
-    /// Stops an old instance before a successor is up, once its agent has the successor's images and URIs. Every
-    /// stop-first update of apps, pods and global apps comes through here.
+    /// Stops an old instance before a successor is up, once that [may be done](Self::may_stop_for).
     pub(super) fn stop_for_successor(
         &mut self,
         now: Now,
@@ -202,30 +204,42 @@ impl Marathon {
         successor: &Arc<RunSpec>,
         out: &mut Out,
     ) {
+        if self.may_stop_for(now, id, successor, out) {
+            self.retire(now, id, out);
+        }
+    }
+
+    /// Whether an old instance's agent has its successor's images and URIs; asks for them otherwise. Every
+    /// stop-first update of apps, pods, global and ordered apps comes through here.
+    pub(super) fn may_stop_for(
+        &mut self,
+        now: Now,
+        id: &InstanceId,
+        successor: &Arc<RunSpec>,
+        out: &mut Out,
+    ) -> bool {
         if self.absent_secret(successor).is_some() {
-            return;
+            return false;
         }
         let running = self.instances.get(id).filter(|it| it.condition() == Condition::Running);
         let Some(agent) = running.and_then(|it| it.agent()).map(|it| it.id.clone()) else {
-            if !self.is_unfetchable(successor) {
-                self.retire(now, id, out);
-            }
-            return;
+            return !self.is_unfetchable(successor);
         };
         // An agent fetches ahead without confinement.
         if self.may_be_confined(successor) {
-            return self.retire(now, id, out);
+            return true;
         }
         let can_move = !successor.global && !successor.is_resident();
         let runs_elsewhere =
             can_move && self.instances.tally(&successor.id, successor.revision()..).up > 0;
         match self.reconciler.fetches.check(now.mono, successor, &agent, runs_elsewhere) {
-            Readiness::Ready => self.retire(now, id, out),
+            Readiness::Ready => true,
             Readiness::Waiting(requests, again) => {
                 for request in requests {
                     out.effect(Effect::Call(Call::Extension(Message::Fetch(request))));
                 }
                 self.timers.set(Timer::Fetch(successor.id.clone(), agent), again);
+                false
             }
         }
     }

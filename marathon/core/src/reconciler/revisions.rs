@@ -28,6 +28,9 @@ pub struct Revisions {
     /// Revisions that became stable while the app had no instances, and have not been up since.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     untried: BTreeSet<Version>,
+    /// Of an ordered app: the numbers below this have had their turn to start, and not yet that to stop.
+    #[serde(default, skip_serializing_if = "crate::apps::is_zero")]
+    size: u32,
 }
 
 /// An unfinished update, or the first start.
@@ -108,6 +111,7 @@ impl Revisions {
             held: None,
             abandoned: BTreeSet::new(),
             untried: BTreeSet::new(),
+            size: 0,
         };
         &SETTLED
     }
@@ -174,6 +178,14 @@ impl Revisions {
     /// The number of instances to run now.
     pub(super) fn wanted(&self, target: &RunSpec) -> usize {
         self.held.unwrap_or(target.instances) as usize
+    }
+
+    pub(super) fn size(&self) -> u32 {
+        self.size
+    }
+
+    pub(super) fn set_size(&mut self, size: u32) {
+        self.size = size;
     }
 
     /// Whether old instances are being replaced.
@@ -334,6 +346,8 @@ impl Revisions {
     pub(crate) fn lose_deployment(&mut self, target: &RunSpec) {
         let goes_on = self.is_stopped()
             || target.instances == 0
+            // Its update may rest at the partition.
+            || target.ordered.is_some()
             || (target.global && self.has_finished(target, target));
         self.held = None;
         self.update.take_if(|_| !goes_on);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::fetches::Fetches;
+use super::ordered::OrderedApps;
 use super::watch::Watch;
 use super::{Revisions, Wait};
 use crate::instances::InstanceId;
@@ -17,6 +18,7 @@ pub(crate) struct Reconciler {
     unsaved: BTreeSet<PathId>,
     watches: BTreeMap<PathId, Watch>,
     pub(crate) fetches: Fetches,
+    pub(crate) ordered: OrderedApps,
     /// What each instance that is to be replaced waits for.
     waits: BTreeMap<PathId, BTreeMap<InstanceId, Wait>>,
     reviewed: BTreeSet<PathId>,
@@ -136,5 +138,6 @@ impl Reconciler {
             self.restore(app, Revisions::default());
         }
         self.end_watch(app);
+        self.ordered.forget(app);
     }
 }

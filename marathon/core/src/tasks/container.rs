@@ -62,6 +62,16 @@ pub(super) fn complete(info: &mut v1::ContainerInfo, task: &TaskId) {
     }
 }
 
+/// The name of an ordered app's instance, if it has a network of its own and no option decides otherwise.
+pub(super) fn hostname(launch: &Launch<'_>) -> Option<String> {
+    let (spec, number) = (launch.spec, launch.number?);
+    let of_docker =
+        spec.docker().into_iter().flat_map(|it| &it.parameters).map(|it| it.key.clone());
+    let of_labels = spec.labels.keys().filter_map(|key| meros_proto::labels::container_option(key));
+    let has_own = of_docker.chain(of_labels).any(|option| option == "hostname" || option == "uts");
+    (!has_own && !spec.networking.is_host()).then(|| spec.instance_name(number))
+}
+
 /// Once for each transport, if a port of the agent leads there.
 fn published(port: AssignedPort<'_>) -> impl Iterator<Item = PublishedPort<'_>> {
     port.request.protocol.transports().filter_map(move |transport| {

@@ -74,6 +74,10 @@ fn context(launch: &Launch<'_>, variables: &mut Variables) {
     variables.set("MESOS_TASK_ID", launch.task.id.as_str());
     variables.set("MARATHON_APP_ID", spec.id.as_str());
     variables.set("MARATHON_APP_VERSION", spec.version.to_string());
+    if let Some(number) = launch.number {
+        variables.set("MARATHON_INSTANCE_NUMBER", number.to_string());
+        variables.set("MARATHON_INSTANCE_NAME", spec.instance_name(number));
+    }
     if let Some(image) = spec.container.as_ref().and_then(|it| it.image()) {
         variables.set("MARATHON_APP_DOCKER_IMAGE", image);
     }
@@ -173,6 +177,7 @@ mod tests {
             reports_readiness: false,
             priority_class: None,
             link_variables: &[],
+            number: None,
             secrets: &spec.secrets,
         };
         let variables = of(&launch, &assigned(spec, &task.id, &task.ports));

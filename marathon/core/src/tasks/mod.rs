@@ -3,7 +3,7 @@
 use meros_proto::resources::{ReservationFormat, Resources};
 use meros_proto::v1;
 use meros_proto::v1::discovery_info::Visibility;
-use meros_services::labels::{NETWORK_SCOPE, REPORTS_READINESS};
+use meros_services::labels::{INSTANCE_NUMBER, NETWORK_SCOPE, REPORTS_READINESS};
 use meros_task::{Command, Template, labels};
 
 use crate::apps::{Networking, RunSpec, Secrets, sum_amounts};
@@ -27,6 +27,8 @@ const NETWORK_NAME: &str = "network-name";
 pub(crate) struct Launch<'a> {
     pub(crate) spec: &'a RunSpec,
     pub(crate) task: &'a Task,
+    /// That of its instance in an ordered app.
+    pub(crate) number: Option<u32>,
     pub(crate) resources: &'a Resources,
     /// Put before `HOST` and `PORT*`.
     pub(crate) env_prefix: &'a str,
@@ -72,6 +74,7 @@ pub(crate) fn task_info(launch: &Launch<'_>) -> v1::TaskInfo {
         ..template.into_task_info(&task.id, &task.agent.id, resources)
     };
     info.container.iter_mut().for_each(|it| container::complete(it, &task.id));
+    info.container.iter_mut().for_each(|it| it.hostname = container::hostname(launch));
     // The app's own checks replace its image's.
     if let Some(all) = info.labels.as_mut().filter(|_| !spec.health_checks.is_empty()) {
         all.labels.retain(|label| label.key() != meros_proto::labels::IMAGE_HEALTHCHECK);
@@ -131,6 +134,7 @@ fn use_executor(task: &mut v1::TaskInfo, path: &str, launch: &Launch<'_>) {
 fn discovery(launch: &Launch<'_>, assigned: &[AssignedPort<'_>]) -> v1::DiscoveryInfo {
     let (spec, mut ports) = (launch.spec, Vec::new());
     let waits = launch.reports_readiness.then(|| (REPORTS_READINESS.to_owned(), "true".to_owned()));
+    let number = launch.number.map(|it| (INSTANCE_NUMBER.to_owned(), it.to_string()));
     for (index, port) in assigned.iter().enumerate() {
         let scopes = scopes(spec, port);
         for transport in port.request.protocol.transports() {
@@ -151,7 +155,7 @@ fn discovery(launch: &Launch<'_>, assigned: &[AssignedPort<'_>]) -> v1::Discover
     v1::DiscoveryInfo {
         visibility: Some(Visibility::Framework.into()),
         name: Some(spec.id.hostname()),
-        labels: labels(&waits.into_iter().collect()),
+        labels: labels(&waits.into_iter().chain(number).collect()),
         ports: (!ports.is_empty()).then_some(v1::Ports { ports }),
         ..Default::default()
     }
@@ -214,6 +218,7 @@ pub(crate) mod tests {
             reports_readiness: false,
             priority_class: None,
             link_variables: &[],
+            number: None,
             secrets: &spec.secrets,
         })
     }

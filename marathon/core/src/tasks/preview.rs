@@ -34,6 +34,7 @@ pub(crate) fn tasks(spec: &RunSpec, bridge_name: &str) -> Vec<v1::TaskInfo> {
     let launch = Launch {
         spec,
         task: &task,
+        number: spec.ordered.as_ref().map(|_| 0),
         resources: &resources,
         env_prefix: "",
         bridge_name,

@@ -214,7 +214,7 @@ impl Master {
             }
             Call::Suppress { .. } => self.suppressed = true,
             Call::ChangeRoles { .. } => {}
-            Call::Extension(_) | Call::Claim(_) => {}
+            Call::Extension(_) | Call::Claim(_) | Call::RunCommand { .. } => {}
             Call::ReportReadiness { tasks } => self.readiness.extend(tasks.iter().cloned()),
             Call::Operate { .. } => panic!("tests/sim has pods and volumes, with the real master"),
             Call::Reconcile { tasks } => self.reconcile(tasks),

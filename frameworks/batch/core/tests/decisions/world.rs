@@ -275,6 +275,7 @@ impl World {
             | Call::Operate { .. }
             | Call::ChangeRoles { .. }
             | Call::Extension(_)
+            | Call::RunCommand { .. }
             | Call::ReportReadiness { .. } => {}
         }
     }
