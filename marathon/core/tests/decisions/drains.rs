@@ -22,7 +22,7 @@ impl World {
     }
 
     /// Lists the agents with these states. Their tasks stay reachable, but only active ones are offered.
-    fn set_states(&mut self, states: &[AgentState]) {
+    pub(crate) fn set_states(&mut self, states: &[AgentState]) {
         for (nth, state) in states.iter().enumerate() {
             self.lend(nth, if *state == Active { 0 } else { 3_600_000 });
         }
@@ -33,7 +33,7 @@ impl World {
         self.request_all(&[instance], reason);
     }
 
-    fn request_all(&mut self, instances: &[&Instance], reason: EvictionReason) {
+    pub(crate) fn request_all(&mut self, instances: &[&Instance], reason: EvictionReason) {
         let requested = Vec::from_iter(instances.iter().map(|instance| {
             let (task, agent) = (task_of(instance), instance.agent().unwrap().id.clone());
             Eviction { task, agent, reason, remaining: 600 * SECOND, message: String::new() }

@@ -88,3 +88,24 @@ fn the_stored_history_of_a_namespace_is_found_again() {
     let roots = versions.map(|it| view.root_history.at(&view.root, &shop, it).unwrap());
     assert_eq!(Vec::from_iter(roots.map(|it| it.groups_within(&shop).count())), [1, 0]);
 }
+
+#[test]
+fn a_stored_ordered_app_keeps_its_numbers_and_rests_at_its_partition() {
+    let sample = include_str!("../../../../tests/formats/0.3.0/marathon-ordered.json");
+    let rows: BTreeMap<String, Value> = serde_json::from_str(sample).unwrap();
+    let rows = rows.into_iter().map(|(key, value)| (key, serde_json::to_vec(&value).unwrap()));
+    let mut world = World::new(1, 0);
+    world.run_for(Duration::from_secs(600));
+    world.marathon = Marathon::recover(world.config.clone(), 1, world.now, rows).unwrap();
+    world.batch(Vec::new());
+    let (view, db) = (world.view(), id("/db"));
+    let target = &view.root.apps[&db];
+    let ordered = target.ordered.as_ref().unwrap();
+    assert_eq!((ordered.partition, &*ordered.before_stop.as_ref().unwrap().argv[0]), (2, "leave"));
+    let staying = view.instances_of(&db).filter(|it| it.counts());
+    let mut found =
+        Vec::from_iter(staying.map(|it| (it.number(), it.spec.version >= target.revision())));
+    found.sort_unstable();
+    assert_eq!(found, [(Some(0), false), (Some(1), false), (Some(2), true)]);
+    assert!(view.revisions_of(&db).is_unfinished());
+}

@@ -21,6 +21,7 @@ mod lost_volumes;
 mod master;
 mod objects;
 mod offers;
+mod ordered;
 mod placement;
 mod queue;
 mod readiness;
