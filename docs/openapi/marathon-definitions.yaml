@@ -29,6 +29,7 @@ App:
     upgradeStrategy: {$ref: '#/UpgradeStrategy'}
     rollout: {$ref: '#/Rollout'}
     global: {type: boolean}
+    ordered: {anyOf: [{type: boolean}, {$ref: '#/Ordered'}]}
     placement: {$ref: '#/Placement'}
     disruptionBudget: {$ref: '#/DisruptionBudget'}
     priorityClass: {type: string, pattern: '^[a-z0-9-]{0,63}$'}
@@ -383,12 +384,25 @@ AppStatus:
           version: {type: string}
       tasksStats: {type: object}
       readinessCheckResults: {type: array, items: {type: object}}
+Ordered:
+  type: object
+  properties:
+    parallel: {type: boolean}
+    partition: {type: integer}
+    volumesOnScaleDown: {enum: [keep, delete]}
+    beforeStop:
+      type: object
+      properties:
+        cmd: {type: string}
+        args: {type: array, items: {type: string}}
+        timeoutSeconds: {type: integer}
 Task:
   type: object
   required: [id, appId]
   properties:
     id: {type: string}
     appId: {type: string}
+    number: {type: integer, description: In an ordered app. Only with embed=numbers}
     host: {type: string}
     slaveId: {type: string}
     state: {type: string}

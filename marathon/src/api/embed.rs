@@ -19,6 +19,8 @@ pub(crate) struct Embed {
     pub(crate) task_stats: bool,
     /// `progress` of an update. Only in Meros.
     pub(crate) progress: bool,
+    /// `number` in each of an ordered app's `tasks`. Only in Meros.
+    pub(crate) numbers: bool,
 }
 
 impl Embed {
@@ -31,6 +33,7 @@ impl Embed {
         last_task_failure: false,
         task_stats: false,
         progress: false,
+        numbers: false,
     };
 
     /// What is always shown of one app.
@@ -52,6 +55,7 @@ impl Embed {
                     (self.tasks, self.last_task_failure, self.deployments) = (true, true, true);
                 }
                 "taskStats" => self.task_stats = true,
+                "numbers" => self.numbers = true,
                 "progress" => self.progress = true,
                 _ => {}
             }

@@ -20,7 +20,7 @@ use meros_service::json::{Faults, count, seconds};
 
 use super::model::app::{AppBody, KillSelectionBody, UnreachableBody};
 use super::model::network::{NetworkBody, NetworkMode};
-use super::model::{check, constraint, extensions, fetch, health_check, port};
+use super::model::{check, constraint, extensions, fetch, health_check, ordered, port};
 use super::{ids, validate};
 use crate::config::Config;
 use networking::Surroundings;
@@ -296,7 +296,16 @@ pub(crate) fn overlay(base: RunSpec, body: AppBody, faults: &mut Faults) -> RunS
         executor_resources: body.executor_resources.or(base.executor_resources),
         ..base
     };
+    let was_ordered = spec.ordered.is_some();
     extensions::apply(body.extensions, &mut spec, faults);
+    if spec.ordered.is_some() && !was_ordered {
+        if body.upgrade_strategy.is_none() {
+            spec.upgrade = ordered::UPGRADE;
+        }
+        if body.unreachable_strategy.is_none() {
+            spec.unreachable = UnreachableStrategy::Disabled;
+        }
+    }
     spec
 }
 

@@ -261,6 +261,7 @@ const KNOWN: &[&str] = &[
     "maxLaunchDelaySeconds",
     "mem",
     "networks",
+    "ordered",
     "placement",
     "portDefinitions",
     "ports",

@@ -63,7 +63,8 @@ impl<'a> AppInfoView<'a> {
                 .readiness
                 .then(|| view.readiness_of(&spec.id).map(ReadinessResultView::new).collect()),
             tasks: embed.tasks.then(|| {
-                view.serving_instances_of(&spec.id).filter_map(|it| TaskView::new(it)).collect()
+                let shown = if embed.numbers { TaskView::with_number } else { TaskView::new };
+                view.serving_instances_of(&spec.id).filter_map(|it| shown(it)).collect()
             }),
             last_task_failure: failure.map(|failure| TaskFailureView::new(failure)),
             tasks_stats: embed

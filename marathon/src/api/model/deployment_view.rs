@@ -75,7 +75,15 @@ struct ProgressView<'a> {
 fn progress<'a>(view: &View, plan: &'a Plan) -> Vec<ProgressView<'a>> {
     let actions = plan.steps.iter().flat_map(|step| &step.actions);
     let shown = |Action { app, kind }: &'a Action| {
-        let spec = view.root.apps.get(app).filter(|_| *kind == ActionKind::Restart)?;
+        let spec = view.root.apps.get(app)?;
+        if *kind != ActionKind::Restart {
+            let is_scaled = matches!(kind, ActionKind::Scale { .. });
+            let waits_for = Some(view.ordered_waits.get(app).filter(|_| is_scaled)?.clone());
+            return Some(ProgressView {
+                app,
+                progress: Progress { waits_for, ..Progress::default() },
+            });
+        }
         let all = view.instances_of(app).filter(|it| it.counts()).count();
         let updated = if view.revisions_of(app).is_unfinished() { 0 } else { all };
         let progress =

@@ -1,4 +1,4 @@
-//! `rollout`, `placement`, `disruptionBudget` and `global`, which Marathon doesn't have.
+//! `rollout`, `placement`, `disruptionBudget`, `global` and `ordered`, which Marathon doesn't have.
 //!
 //! They are kept and shown as labels. Marathon's clients fail on fields that they don't know, or
 //! drop them when they send an app back; labels pass through all of them.
@@ -9,7 +9,7 @@ use std::time::Duration;
 use meros_marathon_core::apps::{Rollback, Rollout, RunSpec, UpgradeStrategy};
 use meros_placement::Operator;
 use meros_proto::labels::DISRUPTION_BUDGET as BUDGET;
-use meros_proto::labels::{GLOBAL, PLACEMENT, ROLLOUT};
+use meros_proto::labels::{GLOBAL, ORDERED, PLACEMENT, ROLLOUT};
 use meros_proto::spans;
 use meros_service::http::ApiError;
 use meros_service::json::{
@@ -18,8 +18,8 @@ use meros_service::json::{
 use meros_task::{PRIORITY_CLASS_LABEL, check_priority_class};
 
 use super::budget::{self, share};
-use super::placement;
 use super::unsupported::unless_empty;
+use super::{ordered, placement};
 use crate::api::changes;
 
 /// A task without health checks is up as soon as it runs, so it needs time in which it can fail.
@@ -43,11 +43,15 @@ pub(crate) fn read(fields: &Fields<'_>) -> Extensions {
     let budget = budget.map(|given| (BUDGET, unless_empty(given).then(|| given.to_string())));
     let global =
         fields.optional("global", boolean).map(|given| (GLOBAL, given.then(|| given.to_string())));
+    let ordered = fields.optional("ordered", |at| {
+        Some((ORDERED, ordered::read(at.clone())?.map(|_| at.value().to_string())))
+    });
     rollout
         .into_iter()
         .chain(placement)
         .chain(budget)
         .chain(global)
+        .chain(ordered)
         .chain(priority_class(fields))
         .collect()
 }
@@ -74,6 +78,7 @@ pub(crate) fn apply(given: Extensions, spec: &mut RunSpec, faults: &mut Faults) 
     spec.placement = placement::resolve(given, spec);
     spec.budget = of_label(spec, BUDGET, budget::read, faults).flatten();
     spec.global = of_label(spec, GLOBAL, boolean, faults).unwrap_or(false);
+    spec.ordered = of_label(spec, ORDERED, ordered::read, faults).flatten();
 }
 
 fn of_label<T>(
@@ -145,6 +150,7 @@ fn span(at: At<'_>) -> Option<Duration> {
 
 pub(crate) fn validate(spec: &RunSpec, faults: &mut Faults) {
     placement::validate(spec, faults);
+    ordered::validate(spec, faults);
     if let Some(Err(rule)) =
         spec.labels.get(PRIORITY_CLASS_LABEL).map(|it| check_priority_class(it))
     {

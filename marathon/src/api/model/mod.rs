@@ -13,6 +13,7 @@ pub(crate) mod health_check;
 pub(crate) mod labels;
 pub(crate) mod literal;
 pub(crate) mod network;
+pub(crate) mod ordered;
 pub(crate) mod persistent_volume;
 mod placement;
 pub(crate) mod port;

@@ -43,6 +43,9 @@ pub(crate) struct TaskView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     zone: Option<&'a str>,
     role: &'a str,
+    /// Only on request, because some of Marathon's clients fail on fields that they don't know.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    number: Option<u32>,
 }
 
 impl<'a> TaskView<'a> {
@@ -80,7 +83,13 @@ impl<'a> TaskView<'a> {
             region: agent.region.as_deref(),
             zone: agent.zone.as_deref(),
             role: &instance.spec.role,
+            number: None,
         })
+    }
+
+    /// The same with its number in an ordered app.
+    pub(crate) fn with_number(instance: &'a Instance) -> Option<Self> {
+        Some(Self { number: instance.number(), ..Self::new(instance)? })
     }
 
     /// The same with the service ports of its app, as `/v2/tasks` has it.

@@ -166,6 +166,37 @@ fn rollouts_and_global_apps_are_refused_with_the_path_of_their_fault() {
 }
 
 #[test]
+fn an_ordered_app_is_refused_with_what_would_run_a_number_twice_or_never() {
+    let rows = r#"
+        /ordered | "yes" | error.pattern
+        /ordered | {"partition": -1} | error.min | /ordered/partition
+        /ordered | {"volumesOnScaleDown": "move"} | error.unknown.enum.literal | /ordered/volumesOnScaleDown
+        /ordered | {"beforeStop": {"cmd": "a", "args": ["b"]}} | error.pattern | /ordered/beforeStop
+        /global | true | not allowed with global | /ordered
+        /instances | 1001 | at most 1000
+        /id | "a.b" | host names
+        /upgradeStrategy | {"maximumOverCapacity": 0.5} | never runs twice | /upgradeStrategy/maximumOverCapacity
+        /rollout | {"rollback": {"order": "start-first"}} | never runs twice | /rollout/rollback/order
+        /rollout | {"blueGreen": true} | never runs twice | /rollout/blueGreen
+        /rollout | {"steps": [1]} | ordered.partition | /rollout/steps
+        /unreachableStrategy | {"expungeAfterSeconds": 60} | may still run
+        /labels/MEROS_RESTART | "never" | restart policy | /ordered
+        /executor | "/bin/x" | custom executor | /ordered/beforeStop"#;
+    let ordered = json!({"beforeStop": {"cmd": "leave"}});
+    let valid = json!({"id": "a", "cmd": "run", "ordered": ordered, "labels": {}});
+    check_rows(created, &valid, rows);
+
+    let app = created(&valid).unwrap();
+    assert_eq!(created(&json!(AppView::new(&app))).as_ref(), Ok(&app));
+    let partitioned = updated(&app, &json!({"ordered": {"partition": 2}})).unwrap();
+    assert_eq!(partitioned.ordered.as_ref().map(|it| it.partition), Some(2));
+    assert!(!partitioned.config_differs(&app), "its settings replace no instance");
+    let mut pod = pod();
+    pod["ordered"] = json!(true);
+    assert!(format!("{:?}", read_pod(&pod).unwrap_err()).contains("only for apps"));
+}
+
+#[test]
 fn placement_is_refused_with_the_path_of_its_fault() {
     let rows = r#"
         /placement | {"strategy": "random"} | error.unknown.enum.literal | /placement/strategy
