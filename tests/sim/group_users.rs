@@ -115,7 +115,7 @@ impl World {
         }
     }
 
-    fn send(&mut self, change: RootChange, force: bool) {
+    pub(crate) fn send(&mut self, change: RootChange, force: bool) {
         let (now, caller) = (self.kernel.now(), Caller::default());
         self.kernel.trace.note(now, 9, &[], || format!("user: force={force} {change:?}"));
         self.marathon.ask(&mut self.kernel, |reply| Input::Change { caller, reply, force, change });
@@ -132,15 +132,15 @@ impl World {
         }
     }
 
-    /// Gives up the data on agents that came back with another id.
+    /// Gives up the data and the numbers on agents that came back with another id.
     pub(crate) fn wipe_lost_volumes(&mut self) {
         let Some(view) = self.marathon.look(&self.kernel) else { return };
         let agents: Option<Vec<_>> =
             self.agents.iter_mut().map(|it| it.look(&self.kernel)?.agent).collect();
         let Some(agents) = agents else { return };
-        for lost in instances(&view)
-            .filter(|it| it.reservation.as_ref().is_some_and(|it| !agents.contains(&it.agent.id)))
-        {
+        let is_bound = |it: &&Instance| it.reservation.is_some() || it.number().is_some();
+        let is_lost = |it: &&Instance| it.agent().is_some_and(|it| !agents.contains(&it.id));
+        for lost in instances(&view).filter(is_bound).filter(is_lost) {
             let (caller, targets) =
                 (Caller::default(), KillTargets::Tasks(vec![lost.id.task(lost.incarnation)]));
             self.marathon.ask(&mut self.kernel, |reply| Input::Kill {
@@ -152,7 +152,7 @@ impl World {
         }
     }
 
-    fn random_member(&mut self, id: &str) -> RunSpec {
+    pub(crate) fn random_member(&mut self, id: &str) -> RunSpec {
         let mut spec = RunSpec {
             cpus: 0.1,
             role: "t".into(),
@@ -166,19 +166,7 @@ impl World {
             .then(|| random_rollout(&mut self.chance, id.contains("web")));
         spec.budget = random_budget(&mut self.chance);
         if id.contains("data") {
-            let volume = PersistentVolume {
-                size: self.chance.random_range(1..4) * 10,
-                disk: DiskType::Root,
-                max_size: None,
-                profile: None,
-                constraints: Vec::new(),
-            };
-            let volume = Volume {
-                container_path: "data".into(),
-                read_only: false,
-                source: VolumeSource::Persistent(volume),
-            };
-            spec.container = Some(Container { volumes: vec![volume], ..Container::plain() });
+            spec.container = Some(with_volume(self.chance.random_range(1..4) * 10));
             (spec.unreachable, spec.upgrade.maximum_over_capacity) =
                 (UnreachableStrategy::Disabled, 0.0);
         }
@@ -203,6 +191,22 @@ impl World {
         }
         spec
     }
+}
+
+pub(crate) fn with_volume(size: u32) -> Container {
+    let volume = PersistentVolume {
+        size,
+        disk: DiskType::Root,
+        max_size: None,
+        profile: None,
+        constraints: Vec::new(),
+    };
+    let volume = Volume {
+        container_path: "data".into(),
+        read_only: false,
+        source: VolumeSource::Persistent(volume),
+    };
+    Container { volumes: vec![volume], ..Container::plain() }
 }
 
 fn random_budget(chance: &mut StdRng) -> Option<Budget> {

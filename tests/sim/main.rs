@@ -17,6 +17,7 @@ mod faults;
 mod group_users;
 mod job_users;
 mod leaders;
+mod ordered_users;
 mod users;
 
 mod invariants;
@@ -66,6 +67,14 @@ fn random_faults_lose_and_repeat_no_run_of_a_job() {
 fn random_groups_keep_their_order_their_capacity_and_their_data() {
     let total =
         seeds::run_all(seeds::chosen().map(|seed| seeds::WITH_GROUPS + seed % seeds::WITH_JOBS));
+    println!("{total}");
+    assert!(total.failed.is_empty(), "seeds that failed: {:?}", total.failed);
+}
+
+#[test]
+fn random_ordered_apps_keep_their_order_and_run_no_number_twice() {
+    let total =
+        seeds::run_all(seeds::chosen().map(|seed| seeds::WITH_ORDERED + seed % seeds::WITH_JOBS));
     println!("{total}");
     assert!(total.failed.is_empty(), "seeds that failed: {:?}", total.failed);
 }

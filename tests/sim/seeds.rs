@@ -17,6 +17,8 @@ const KEPT: &str = include_str!("seeds.txt");
 pub(crate) const WITH_JOBS: u64 = 1_000_000_000;
 /// From this seed on, Marathon's users have groups, pods and volumes instead.
 pub(crate) const WITH_GROUPS: u64 = 2_000_000_000;
+/// From this seed on, they have ordered apps instead.
+pub(crate) const WITH_ORDERED: u64 = 3_000_000_000;
 
 /// One run of a seed.
 #[derive(Debug)]

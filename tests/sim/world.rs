@@ -17,7 +17,7 @@ use crate::processes::jobs::JobsProcess;
 use crate::processes::marathon::MarathonProcess;
 use crate::processes::master::MasterProcess;
 use crate::schedule::{Event, SimulationEvent, Timer};
-use crate::seeds::{WITH_GROUPS, WITH_JOBS};
+use crate::seeds::{WITH_GROUPS, WITH_JOBS, WITH_ORDERED};
 use crate::wire;
 
 /// How many seconds faults are injected.
@@ -52,6 +52,7 @@ pub(crate) struct World {
     pub(crate) batches: Vec<BatchProcess>,
     pub(crate) jobs: Option<JobsProcess>,
     pub(crate) has_groups: bool,
+    pub(crate) has_ordered_apps: bool,
     pub(crate) faults: Faults,
     /// Random numbers for users and operators.
     pub(crate) chance: StdRng,
@@ -123,7 +124,8 @@ impl World {
             batches,
             faults: Faults::new(setting.seed),
             chance,
-            has_groups: setting.seed >= WITH_GROUPS,
+            has_groups: (WITH_GROUPS..WITH_ORDERED).contains(&setting.seed),
+            has_ordered_apps: setting.seed >= WITH_ORDERED,
             peace_since: None,
             watched: None,
             master_awake: Time(0),
@@ -446,6 +448,7 @@ impl World {
         self.resume_deployments();
         self.send_stopped_again();
         self.wipe_lost_volumes();
+        self.repair_ordered_apps();
         match convergence::find_unsettled(self) {
             None => self.at_rest += 1,
             Some(unsettled) => {

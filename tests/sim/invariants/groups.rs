@@ -33,12 +33,23 @@ pub(crate) fn check_batch(
         let app = it.id.app();
         !after.root.apps.contains_key(app) && after.deployments_of(app).next().is_none()
     };
+    let is_deleted_by_scaling = |it: &Instance| {
+        let specs = [before, after].map(|view| view.root.apps.get(it.id.app()));
+        specs.into_iter().flatten().any(|spec| {
+            spec.ordered.as_ref().is_some_and(|it| it.deletes_volumes)
+                && it.number() >= Some(spec.instances)
+        })
+    };
     let lost = instances(before).filter(keeps_data).find(|old| {
         let is_kept = instances(after).filter(keeps_data).any(|new| {
             new.id == old.id
                 && new.agent().map(|it| &it.hostname) == old.agent().map(|it| &it.hostname)
         });
-        !is_kept && !wipes && !abandoned.contains(&old.id) && !is_removed(old)
+        !is_kept
+            && !wipes
+            && !abandoned.contains(&old.id)
+            && !is_removed(old)
+            && !is_deleted_by_scaling(old)
     });
     let lost = lost.map(|it| ("no data is given up without a request", it.id.to_string()));
     lost.or_else(|| {

@@ -208,11 +208,14 @@ fn most_of(target: &RunSpec, wanted: usize) -> usize {
 }
 
 fn not_kept(view: &View) -> Option<String> {
+    // An ordered app goes on scaling in order after a user has stopped its deployment.
+    let is_kept_at_once = |spec: &&Arc<RunSpec>| !spec.global && spec.ordered.is_none();
     let unlocked = view
         .root
         .apps
         .values()
-        .filter(|spec| !spec.global && view.deployments_of(&spec.id).next().is_none());
+        .filter(is_kept_at_once)
+        .filter(|spec| view.deployments_of(&spec.id).next().is_none());
     for spec in unlocked {
         let (all, wanted) = (|| view.instances_of(&spec.id), spec.instances as usize);
         let counted = all().filter(|it| it.counts()).count() - successors(view, &spec.id);

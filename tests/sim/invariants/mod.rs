@@ -16,6 +16,7 @@ pub(crate) mod log;
 pub(crate) mod marathon;
 pub(crate) mod offers;
 pub(crate) mod operators;
+pub(crate) mod ordered;
 pub(crate) mod priorities;
 pub(crate) mod revisions;
 pub(crate) mod spread;
@@ -36,6 +37,7 @@ use executors::ExecutorWatch;
 use log::LogWatch;
 use marathon::MarathonWatch;
 use operators::OperatorWatch;
+use ordered::OrderWatch;
 use tasks::TaskWatch;
 
 /// A violated invariant.
@@ -59,6 +61,7 @@ pub(crate) struct GroundTruth {
     pub(crate) names: AgentIdWatch,
     pub(crate) operators: OperatorWatch,
     pub(crate) marathon: MarathonWatch,
+    pub(crate) order: OrderWatch,
     /// The number of a master's turns between two full checks of its state.
     pub(crate) look_every: u64,
     /// What the masters have committed.
@@ -78,6 +81,7 @@ impl Default for GroundTruth {
             names: AgentIdWatch::default(),
             operators: OperatorWatch::default(),
             marathon: MarathonWatch::default(),
+            order: OrderWatch::default(),
             look_every: 16,
             registry: State::default(),
             operations: BTreeSet::new(),

@@ -331,13 +331,15 @@ impl App {
             None => of_strategy(capacity, stops_first),
         };
         let is_updating = after.instances_of(app).any(|it| it.spec.version < revision(target));
-        let update = of_strategy(capacity, target.is_resident());
+        let update = of_strategy(capacity, target.is_resident() || target.ordered.is_some());
         let least = match stopped.leaving {
             Some(_) if is_updating => budget.min(update),
             Some(_) => budget,
             None => update,
         };
-        (left < least && !target.global)
+        let is_scaled_in_parallel = target.ordered.as_ref().is_some_and(|it| it.is_parallel)
+            && stopped.number() >= Some(target.instances);
+        (left < least && !target.global && !is_scaled_in_parallel)
             .then(|| format!("{} is stopped, {left} of {least} are left", stopped.id))
     }
 }

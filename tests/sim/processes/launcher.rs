@@ -142,6 +142,12 @@ impl Launcher {
     }
 
     pub(crate) fn launch(&mut self, kernel: &mut Kernel, launch: &Launch) {
+        let info: Option<v1::TaskInfo> = wire::decoded(&launch.task.encoded).ok();
+        if let Some((rule, how)) =
+            info.and_then(|it| kernel.truth.order.record_launch(&launch.task.key, &it))
+        {
+            kernel.report_violation(rule, how);
+        }
         let plan = plan_of(kernel, &launch.task.encoded);
         self.begin(kernel, &launch.container, Workload::Task(launch.task.key.clone()), plan);
     }
@@ -246,7 +252,8 @@ impl Launcher {
         match &mut container.workload {
             Workload::Task(key) => {
                 let now = kernel.now();
-                if let Some((rule, how)) = kernel.truth.tasks.record_start(now, key) {
+                let twice = kernel.truth.order.record_start(key);
+                if let Some((rule, how)) = kernel.truth.tasks.record_start(now, key).or(twice) {
                     kernel.report_violation(rule, how);
                 }
             }
@@ -386,7 +393,10 @@ impl Workload {
     /// A container's process is gone. Without an `exit` its result is unknown.
     fn is_gone(&self, kernel: &mut Kernel, exit: Option<Exit>) {
         match self {
-            Self::Task(key) => kernel.truth.tasks.record_exit(key, exit),
+            Self::Task(key) => {
+                kernel.truth.tasks.record_exit(key, exit);
+                kernel.truth.order.record_exit(key);
+            }
             Self::CustomExecutor(program) => program.is_gone(kernel),
             Self::Holder(_) => {}
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use meros_marathon_core::events::EventKind;
 use meros_marathon_core::health::{ProbeId, ProbeOutcome, ReadinessOutcome};
-use meros_marathon_core::input::{Input, KillMode, MasterEvent, ReplyTo};
+use meros_marathon_core::input::{Input, KillMode, KillTargets, MasterEvent, ReplyTo};
 use meros_marathon_core::instances::{Goal, Instance, InstanceId};
 use meros_marathon_core::output::{Answer, Call, Effect};
 use meros_marathon_core::reconciler::Reason;
@@ -114,6 +114,13 @@ impl MarathonProcess {
         let input = input(ReplyTo(self.asked));
         let view = self.look(kernel);
         let plan = |id| view.iter().flat_map(|it| &it.deployments).find(move |it| it.plan.id == id);
+        if let Input::Kill { targets, mode: KillMode::Wipe, .. } = &input {
+            let all = view.iter().flat_map(|it| groups::instances(it)).map(|it| it.id.clone());
+            kernel.truth.order.record_wipe(all.filter(|id| match targets {
+                KillTargets::App { app, .. } => id.app() == app,
+                KillTargets::Tasks(tasks) => tasks.iter().any(|it| it.as_str().contains(id.uuid())),
+            }));
+        }
         let watch = &mut kernel.truth.marathon;
         match &input {
             Input::Change { .. } => self.requests.changes = true,
@@ -138,6 +145,7 @@ impl MarathonProcess {
                 if update.state == TaskState::TaskGoneByOperator =>
             {
                 self.abandoned.extend(InstanceId::of_task(update.task.as_str()));
+                kernel.truth.order.record_agent_gone(InstanceId::of_task(update.task.as_str()));
                 true
             }
             other => matches!(other, Input::Kill { mode: KillMode::Wipe, .. }),
@@ -180,6 +188,8 @@ impl MarathonProcess {
             && before.as_ref().is_none_or(|before| !Arc::ptr_eq(before, after))
         {
             let breach = kernel.truth.marathon.check_batch(before.as_deref(), after, requests);
+            let breach =
+                breach.or_else(|| kernel.truth.order.check_batch(before.as_deref(), after));
             let is_preempted = |it: &Instance| {
                 it.goal != Goal::Running
                     && it.leaving.as_ref().is_some_and(|it| it.reason == Reason::Preemption)
