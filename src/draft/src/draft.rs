@@ -164,6 +164,16 @@ impl Draft {
         self.get("global").as_bool().unwrap_or(self.get("labels")[GLOBAL] == "true")
     }
 
+    /// Whether the app's instances have numbers.
+    pub fn is_ordered(&self) -> bool {
+        self.get("ordered").is_object() || crate::ordered::settings(self.get("labels")).is_some()
+    }
+
+    /// Whether its updates replace one instance at a time unless `rollout.parallelism` says otherwise.
+    pub fn updates_singly(&self) -> bool {
+        self.is_global() || self.is_ordered()
+    }
+
     /// Whether the app isn't stored yet. New defaults apply only then.
     pub fn is_new(&self) -> bool {
         !self.is_stored

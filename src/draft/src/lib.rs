@@ -14,6 +14,7 @@ pub mod fields;
 pub mod health;
 pub mod mounts;
 pub mod networks;
+pub mod ordered;
 pub mod ports;
 pub mod resources;
 pub mod restarts;

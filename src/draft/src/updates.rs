@@ -59,7 +59,7 @@ impl Update<'_> {
             draft.set("upgradeStrategy", strategy, option);
         }
         let mut rollout = draft.extension("rollout", ROLLOUT);
-        self.set_pace(&mut rollout, draft.is_global());
+        self.set_pace(&mut rollout, draft.updates_singly());
         match self.failure_action {
             Some("continue") => drop(rollout.remove("onFailure")),
             Some(action) => drop(rollout.insert("onFailure".to_owned(), action.into())),
@@ -73,7 +73,7 @@ impl Update<'_> {
         let mut rollout = draft.extension("rollout", ROLLOUT);
         let before = rollout.get("rollback").and_then(Value::as_object);
         let mut rollback = before.cloned().unwrap_or_default();
-        self.set_pace(&mut rollback, draft.is_global());
+        self.set_pace(&mut rollback, draft.updates_singly());
         if let Some(starts_first) = self.starts_first {
             rollback.insert("order".to_owned(), ORDERS[usize::from(starts_first)].into());
         }
@@ -81,7 +81,7 @@ impl Update<'_> {
         draft.set("rollout", rollout, option);
     }
 
-    fn set_pace(&self, pace: &mut Map<String, Value>, is_global: bool) {
+    fn set_pace(&self, pace: &mut Map<String, Value>, defaults_to_one: bool) {
         let goes_on = self.failure_action == Some("continue");
         let monitor = self.monitor.filter(|_| !goes_on);
         // One time serves for both: how long new instances must stay up before the next ones are replaced.
@@ -94,8 +94,9 @@ impl Update<'_> {
             pace.insert("delay".to_owned(), spans::text(delay).into());
         }
         match self.parallelism {
-            // Global apps default to 1.
-            Some(0) if is_global => drop(pace.insert("parallelism".to_owned(), i32::MAX.into())),
+            Some(0) if defaults_to_one => {
+                drop(pace.insert("parallelism".to_owned(), i32::MAX.into()));
+            }
             Some(0) => drop(pace.remove("parallelism")),
             Some(count) => drop(pace.insert("parallelism".to_owned(), count.into())),
             None => {}

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_draft::json::{items, text};
+use meros_draft::ordered;
 use meros_proto::labels::{GLOBAL, RESTART, RESTART_MAX_ATTEMPTS, RESTART_WINDOW};
 use serde_json::{Value, json};
 
@@ -25,7 +26,7 @@ impl AppState {
     pub(crate) async fn read(marathon: &Api, ids: &BTreeSet<String>) -> Result<Vec<Self>, Failure> {
         let only = ids.first().filter(|_| ids.len() == 1).map(|id| format!("&id={id}"));
         let path = format!(
-            "/v2/apps?embed=tasks&embed=readiness&embed=lastTaskFailure{}",
+            "/v2/apps?embed=tasks&embed=readiness&embed=lastTaskFailure&embed=numbers{}",
             only.unwrap_or_default()
         );
         let (apps, queue): (Value, Value) =
@@ -67,7 +68,7 @@ impl AppState {
 
     /// The ids of the tasks that run the current definition and pass its health checks.
     pub(crate) fn serving(&self) -> impl Iterator<Item = &str> {
-        let serves = |task: &&Value| self.is_current(task) && self.obstacle(task).is_none();
+        let serves = |task: &&Value| self.is_as_defined(task) && self.obstacle(task).is_none();
         items(&self.app["tasks"]).filter(serves).map(|task| text(&task["id"]))
     }
 
@@ -116,7 +117,7 @@ impl AppState {
 
     /// Whether tasks of an earlier definition run that no deployment will replace.
     pub(crate) fn is_outdated(&self) -> bool {
-        let is_old = |task| !self.is_current(task) && task["state"] == "TASK_RUNNING";
+        let is_old = |task| !self.is_as_defined(task) && task["state"] == "TASK_RUNNING";
         items(&self.app["deployments"]).next().is_none() && items(&self.app["tasks"]).any(is_old)
     }
 
@@ -125,7 +126,7 @@ impl AppState {
         let mut obstacles: BTreeMap<String, usize> = BTreeMap::new();
         // An ended task only stands for its volumes.
         for task in items(&self.app["tasks"]).filter(|task| task["state"] != "TASK_KILLED") {
-            let obstacle = match self.is_current(task) {
+            let obstacle = match self.is_as_defined(task) {
                 true => self.obstacle(task),
                 false => Some("of an earlier version".to_owned()),
             };
@@ -161,6 +162,12 @@ impl AppState {
     /// Versions are times in one format, so they sort as text.
     pub(crate) fn is_current(&self, task: &Value) -> bool {
         task["version"].as_str() >= Some(text(&self.app["versionInfo"]["lastConfigChangeAt"]))
+    }
+
+    /// The numbers below an ordered app's partition are meant to keep their revision.
+    fn is_as_defined(&self, task: &Value) -> bool {
+        let partition = || ordered::settings(&self.app["labels"])?.get("partition")?.as_u64();
+        self.is_current(task) || task["number"].as_u64().is_some_and(|it| Some(it) < partition())
     }
 
     fn obstacle(&self, task: &Value) -> Option<String> {

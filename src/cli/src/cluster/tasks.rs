@@ -2,6 +2,8 @@
 
 use std::io::IsTerminal as _;
 
+use meros_draft::json::items;
+use meros_proto::labels::INSTANCE_NUMBER;
 use meros_proto::time::Timestamp;
 pub(crate) use meros_services::task::app_of;
 use serde::Deserialize;
@@ -30,6 +32,13 @@ pub(crate) struct Task {
     pub(crate) statuses: Vec<Status>,
     /// From a master that has learned of the task from its agent, and so lacks the first statuses.
     pub(crate) start_time: Option<f64>,
+    pub(crate) discovery: Discovery,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Discovery {
+    labels: Value,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -61,6 +70,12 @@ impl Task {
 
     pub(crate) fn has_ended(&self) -> bool {
         has_ended(&self.state)
+    }
+
+    /// That of its instance in an ordered app.
+    pub(crate) fn number(&self) -> Option<&str> {
+        items(&self.discovery.labels["labels"]).find(|it| it["key"] == INSTANCE_NUMBER)?["value"]
+            .as_str()
     }
 
     /// The time of its first status.

@@ -118,7 +118,8 @@ impl Found {
         kind: Kind,
         id: &str,
     ) -> Result<Option<Self>, Failure> {
-        let query = if kind == Kind::App { "?embed=readiness&embed=progress" } else { "" };
+        let query =
+            if kind == Kind::App { "?embed=readiness&embed=progress&embed=numbers" } else { "" };
         let mut answer: Value = match marathon.get(&(path_in(collection(kind), id) + query)).await {
             Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => return Ok(None),
             // ACLs for pods are checked before they are looked for, and must not hide what a short name means.

@@ -13,6 +13,7 @@ mod placement;
 pub(crate) mod pods;
 mod published;
 pub(crate) mod removal;
+mod replace;
 mod rollback;
 mod run;
 mod scale;
@@ -92,6 +93,13 @@ Examples:
     },
     /// List apps and pods
     List(list::Flags),
+    /// Give up an instance of an ordered app with its volumes, and start its number afresh
+    ///
+    /// An unreachable instance isn't replaced by itself, because it may still run. Make sure that it has ended.
+    #[command(after_long_help = "\
+Examples:
+  meros app replace db/2")]
+    Replace(replace::Flags),
     #[command(flatten)]
     Shared(verbs::Verb),
 }
@@ -122,6 +130,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
             transfer::export(&Api::marathon(&cluster.marathon), &ids).await
         }
         Verb::List(flags) => list::run(Scope::Any, flags).await,
+        Verb::Replace(flags) => replace::run(flags).await,
         Verb::Shared(verb) => Box::pin(verbs::run(Scope::Any, verb)).await,
     }
 }

@@ -330,6 +330,8 @@ mod tests {
             ("--replicas-max-per-node 0 x", "/constraints", Value::Null),
             ("--constraint node.platform.os==linux x", "/constraints", Value::Null),
             ("--rollback-parallelism 2 x", "/rollout/rollback", rollback),
+            ("--ordered --partition 2 x", "/ordered", json!({"partition": 2})),
+            ("--ordered --parallelism 2 x", "/rollout", json!({"parallelism": 2})),
             ("--mode global --update-parallelism 3 x", "/rollout", json!({"parallelism": 3})),
             (
                 "--update-monitor 1m30s --update-delay 9s x",

@@ -1,6 +1,7 @@
 //! `meros app show`: an app or pod with its tasks, or a group with its members.
 
 use meros_draft::json::{items, text};
+use meros_draft::ordered;
 use serde_json::Value;
 
 use super::found::Found;
@@ -80,6 +81,9 @@ fn print_facts(state: &AppState, status: &Status, definition: &Value, networks: 
         let (healthy, unhealthy) = (&app["tasksHealthy"], &app["tasksUnhealthy"]);
         facts::print([("health", format!("{healthy} healthy, {unhealthy} unhealthy"))]);
     }
+    if ordered::settings(&app["labels"]).is_some() {
+        facts::print([("waiting", own(&app["progress"]["waitsFor"]))]);
+    }
     facts::print(state.reasons().into_iter().map(|reason| ("waiting", reason)));
     facts::print(items(&app["deployments"]).map(|it| ("deploying", own(&it["id"]))));
     if let ended @ Value::Object(_) = &app["lastTaskFailure"] {
@@ -114,21 +118,25 @@ fn container(container: &Value) -> String {
 fn print_tasks(state: &AppState, members: &Addresses, format: Format) {
     let tasks = || items(&state.app["tasks"]);
     let is_mixed = tasks().any(|task| task["version"].is_string() && !state.is_current(task));
-    let mut headings = vec!["TASK", "STATE", "AGENT", "ADDRESS", "STARTED"];
+    let mut sorted = Vec::from_iter(tasks());
+    sorted.sort_by_key(|task| task["number"].as_u64());
+    let mut headings = Vec::from_iter(tasks().any(|it| it["number"].is_u64()).then_some("NUMBER"));
+    headings.extend(["TASK", "STATE", "AGENT", "ADDRESS", "STARTED"]);
     headings.extend(is_mixed.then_some("REVISION"));
     let mut table = Table::new(&headings);
-    for task in tasks() {
+    for task in sorted {
         let (id, host) = (text(&task["id"]), text(&task["host"]));
         let own = members.of(text(&task["slaveId"]), id);
         let ports = items(&task["ports"]).map(|port| format!("{host}:{port}"));
         let addresses = Vec::from_iter(own.into_iter().chain(ports));
-        let mut row = vec![
+        let mut row = Vec::from_iter(task["number"].as_u64().map(|it| it.to_string()));
+        row.extend([
             if format.is_wide() { id.to_owned() } else { shown_id(id) },
             text(&task["state"]).to_owned(),
             host.to_owned(),
             addresses.join(" "),
             format.time(text(&task["startedAt"])),
-        ];
+        ]);
         row.extend(
             is_mixed.then(|| if state.is_current(task) { "new" } else { "earlier" }.to_owned()),
         );

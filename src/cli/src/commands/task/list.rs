@@ -93,6 +93,8 @@ impl View {
         }
         // The last column, so that the others keep their places.
         headings.extend(has_members.then_some("ADDRESS"));
+        let has_numbers = tasks.iter().any(|task| task.number().is_some());
+        headings.extend(has_numbers.then_some("NUMBER"));
         let mut table = Table::new(&headings);
         for task in tasks {
             let framework = frameworks.iter().find(|it| it.id == task.framework_id);
@@ -112,6 +114,7 @@ impl View {
                 row.extend([number(resources.disk), task.slave_id.clone()]);
             }
             row.extend(has_members.then(|| address(task).unwrap_or_default()));
+            row.extend(has_numbers.then(|| task.number().unwrap_or("-").to_owned()));
             table.row(row);
         }
         let none = match self.all {

@@ -6,6 +6,7 @@ pub(super) mod container;
 mod environment;
 mod health;
 pub(super) mod network;
+mod ordered;
 pub(super) mod resources;
 mod restarts;
 mod storage;
@@ -74,6 +75,8 @@ pub(super) struct Settings {
     #[command(flatten)]
     upgrade: upgrade::UpgradeFlags,
     #[command(flatten)]
+    order: ordered::OrderFlags,
+    #[command(flatten)]
     unsupported: unsupported::UnsupportedFlags,
 }
 
@@ -98,6 +101,7 @@ impl Settings {
         if let Some(is_global) = self.mode {
             draft.set("global", is_global, "--mode");
         }
+        self.order.apply(draft)?;
         self.resources.apply(draft)?;
         self.environment.apply(draft)?;
         self.apply_constraints(draft)?;

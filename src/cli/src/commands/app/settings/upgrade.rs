@@ -86,8 +86,8 @@ impl UpgradeFlags {
 
     fn apply_updates(&self, draft: &mut Draft) {
         let mut rollout = draft.extension("rollout", ROLLOUT);
-        // Global apps and those from Compose files have a number in `rollout` instead of a share.
-        let has_number = draft.is_global() || rollout.contains_key("parallelism");
+        // Global and ordered apps and those from Compose files have a number in `rollout` instead of a share.
+        let has_number = draft.updates_singly() || rollout.contains_key("parallelism");
         if let Some(deadline) = self.update_deadline {
             rollout.insert("progressDeadline".to_owned(), spans::text(deadline).into());
             draft.set("rollout", rollout, "--update-deadline");
