@@ -27,6 +27,7 @@ mod names;
 mod networks;
 mod options;
 mod order;
+mod ordered;
 mod ports;
 mod restart;
 mod secrets;

@@ -77,7 +77,7 @@ pub(crate) fn is_server(service: &Node) -> bool {
     has_check || !all("ports").is_empty() || !all("expose").is_empty()
 }
 
-/// Without a policy, Docker Compose restarts nothing, and Swarm everything.
+/// Without a policy, Docker Compose restarts nothing, and Swarm everything. An ordered app is always restarted.
 pub(crate) fn map(service: &mut Service<'_>) -> Checked {
     let (node, policy) = (service.node, Policy::checked(service)?);
     let from = node.get("deploy.restart_policy").unwrap_or(node);
@@ -97,8 +97,9 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
         }
         return Ok(());
     }
-    let has_policy =
-        service.defaults == Defaults::Swarm || node.get("deploy.restart_policy").is_some();
+    let has_policy = service.defaults == Defaults::Swarm
+        || node.get("deploy.restart_policy").is_some()
+        || service.draft.is_ordered();
     let usual = if has_policy { Condition::Always } else { Condition::Never };
     let (draft, place) = (&mut service.draft, from.place());
     restarts::set_condition(draft, policy.condition.map_or(usual, |it| it.0), &place);

@@ -20,7 +20,7 @@ use crate::node::{Content, Node};
 use crate::project::{Project, read_text, shown};
 use crate::report::{Checked, Report};
 use crate::variables::{self, Variables};
-use crate::{deploy, health, options, ports, restart, secrets, storage};
+use crate::{deploy, health, options, ordered, ports, restart, secrets, storage};
 
 /// Beside those of [`options`].
 const KEYS: &str = "image build pull_policy privileged tty command entrypoint environment env_file \
@@ -55,7 +55,7 @@ pub(crate) struct Service<'a> {
 impl Service<'_> {
     pub(crate) fn map(&mut self) {
         // Later steps look at what earlier ones have set.
-        let common: [Step; 11] = [
+        let common: [Step; 12] = [
             identity,
             image,
             command,
@@ -65,6 +65,7 @@ impl Service<'_> {
             storage::volumes,
             secrets::map,
             deploy::replicas,
+            ordered::map,
             deploy::resources,
             deploy::placement,
         ];

@@ -63,6 +63,13 @@ fn keys_become_fields_of_the_app() {
         ("entrypoint: [e, f], command: c", "/args", json!(["f", "c"])),
         ("deploy: {replicas: '3'}", "/instances", json!(3)),
         ("deploy: {mode: global}", "/global", json!(true)),
+        ("x-meros-ordered: true", "/ordered", json!({})),
+        ("x-meros-ordered: false", "/ordered", Value::Null),
+        (
+            "x-meros-ordered: {partition: 1, before_stop: {command: [a, b], timeout: 1m}}",
+            "/ordered",
+            json!({"partition": 1, "beforeStop": {"args": ["a", "b"], "timeoutSeconds": 60}}),
+        ),
         ("deploy: {labels: [k=v]}", "/labels/k", json!("v")),
         (limits, "/resourceLimits", json!({"cpus": 0.05, "mem": 1024.0})),
         (limits, "/cpus", json!(0.05)),
