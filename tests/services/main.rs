@@ -44,5 +44,6 @@ mod networks_faults;
 mod networks_leaks;
 mod networks_names;
 mod networks_why;
+mod ordered;
 mod private_ports;
 mod taken_ports;
