@@ -121,6 +121,7 @@ async fn a_number_gets_its_volume_back_and_leaves_only_when_its_hook_succeeds() 
     let one = id(1, &one).await;
     prints(&lan, &one, "tail -n 2 /data/log; echo $NEW", "update db-1 1").await;
     assert_eq!(id(0, "").await, zero);
+    says(&lan, "why shop/db", "2 of 2 instances are up").await;
     succeeds(&lan, "app update shop/db --partition 0 --monitor 0s").await;
     prints(&lan, &id(0, &zero).await, "cat /data/log", "db-0 update db-0").await;
 

@@ -72,13 +72,13 @@ impl AppState {
         items(&self.app["tasks"]).filter(serves).map(|task| text(&task["id"]))
     }
 
-    /// How many tasks of earlier revisions run, and fail no health check.
+    /// How many tasks that are to be updated run, and fail no health check.
     pub(crate) fn count_earlier_up(&self) -> usize {
         let is_up = |task: &&Value| {
             task["state"] == "TASK_RUNNING"
                 && items(&task["healthCheckResults"]).all(|result| result["alive"] != false)
         };
-        items(&self.app["tasks"]).filter(|task| !self.is_current(task)).filter(is_up).count()
+        items(&self.app["tasks"]).filter(|task| !self.is_as_defined(task)).filter(is_up).count()
     }
 
     /// How many instances should run. For a global app: one on each agent that has or awaits one.
