@@ -37,6 +37,7 @@ pub(crate) fn check_batch(
         let specs = [before, after].map(|view| view.root.apps.get(it.id.app()));
         specs.into_iter().flatten().any(|spec| {
             spec.ordered.as_ref().is_some_and(|it| it.deletes_volumes)
+                && spec.instances > 0
                 && it.number() >= Some(spec.instances)
         })
     };

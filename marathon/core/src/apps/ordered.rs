@@ -16,7 +16,7 @@ pub struct Ordered {
     pub is_parallel: bool,
     /// An update leaves the numbers below it as they are.
     pub partition: u32,
-    /// Scaling down deletes the volumes of the numbers that it removes.
+    /// Scaling down deletes the volumes of the numbers that it removes, unless none is left.
     pub deletes_volumes: bool,
     /// Runs in a task before an update or a scale-down stops it.
     pub before_stop: Option<StopHook>,

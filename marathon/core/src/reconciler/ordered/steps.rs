@@ -272,7 +272,8 @@ impl Marathon {
         if has_hook && !self.passes_hook(review, instance, Cause::ScaleDown, out) {
             return false;
         }
-        match review.settings.deletes_volumes {
+        // Suspending an app keeps its volumes.
+        match review.settings.deletes_volumes && review.target.instances > 0 {
             true => self.decommission(review.now, &instance.id, out),
             false => self.retire(review.now, &instance.id, out),
         }
