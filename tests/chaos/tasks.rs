@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use meros_proto::ids::TaskId;
 use meros_proto::resources::{Resources, Role};
@@ -15,7 +15,7 @@ use meros_proto::task_state::is_terminal;
 use meros_proto::v1;
 use meros_sdk::matching::Want;
 use meros_sdk::offers::Offer;
-use meros_sdk::scheduler::{Cluster, Handler, HandlerResult, Scheduler, command_task};
+use meros_sdk::scheduler::{Cluster, Handler, HandlerResult, RunError, Scheduler, command_task};
 use meros_sdk::state::File;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -123,7 +123,9 @@ impl Drop for Tasks {
 
 /// Runs the scheduler. It dies now and then and continues from its stored state.
 async fn schedule(masters: String, store: PathBuf, seed: u64, mut short: ShortTasks) {
-    let mut rng = StdRng::seed_from_u64(seed);
+    /// For so long the last SUBSCRIBE of a dead scheduler may be on its way. It takes the framework from the next one.
+    const IN_FLIGHT: Duration = Duration::from_secs(5);
+    let (mut rng, mut death) = (StdRng::seed_from_u64(seed), None::<Instant>);
     loop {
         let store = match File::open(&store, "chaos") {
             Ok(store) => store,
@@ -141,8 +143,17 @@ async fn schedule(masters: String, store: PathBuf, seed: u64, mut short: ShortTa
             false => Duration::from_secs(rng.random_range(5..30)),
         };
         match tokio::time::timeout(lives, scheduler.run(&mut short)).await {
+            Ok(Err(RunError::Refused(why)))
+                if why == "Framework failed over"
+                    && death.take().is_some_and(|it| it.elapsed() < IN_FLIGHT) =>
+            {
+                println!("         the dead scheduler subscribed last, so the next begins again");
+            }
             Ok(ended) => return println!("         the scheduler ended: {ended:?}"),
-            Err(_) => println!("         the scheduler died and begins again"),
+            Err(_) => {
+                println!("         the scheduler died and begins again");
+                death = Some(Instant::now());
+            }
         }
     }
 }
