@@ -209,9 +209,13 @@ impl Client<'_> {
         name: &str,
         holders_of: impl Fn(&str) -> Option<(Kind, &'a Holders)>,
     ) -> Option<Answer> {
-        let lists_all = holders_of(name).is_none();
-        let name = if lists_all { name.strip_prefix("tasks.")? } else { name };
-        let (kind, holders) = holders_of(name)?;
+        let (name, (kind, holders), lists_all) = match holders_of(name) {
+            Some(found) => (name, found, false),
+            None => {
+                let name = name.strip_prefix("tasks.")?;
+                (name, holders_of(name)?, true)
+            }
+        };
         // A job may be called like an app.
         let has_app = holders.keys().any(Service::is_app);
         let services = holders.iter().filter(|(service, _)| service.is_app() == has_app);
