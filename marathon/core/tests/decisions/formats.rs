@@ -13,14 +13,20 @@ use serde_json::Value;
 
 use crate::world::{World, id};
 
-#[test]
-fn stored_revisions_allowances_budgets_and_evictions_are_found_again() {
-    let sample = include_str!("../../../../tests/formats/0.3.0/marathon-rows.json");
+/// A world without agents whose Marathon has just read these rows.
+fn recovered(sample: &str) -> World {
     let rows: BTreeMap<String, Value> = serde_json::from_str(sample).unwrap();
     let rows = rows.into_iter().map(|(key, value)| (key, serde_json::to_vec(&value).unwrap()));
     let mut world = World::new(1, 0);
     world.run_for(Duration::from_secs(600));
     world.marathon = Marathon::recover(world.config.clone(), 1, world.now, rows).unwrap();
+    world
+}
+
+#[test]
+fn stored_revisions_allowances_budgets_and_evictions_are_found_again() {
+    let sample = include_str!("../../../../tests/formats/0.3.0/marathon-rows.json");
+    let mut world = recovered(sample);
     let before = world.view();
     world.batch(Vec::new());
     let view = world.view();
@@ -41,11 +47,7 @@ fn stored_revisions_allowances_budgets_and_evictions_are_found_again() {
 #[test]
 fn stored_slots_counts_of_restarts_and_ends_are_found_again() {
     let sample = include_str!("../../../../tests/formats/0.3.0/marathon-instances.json");
-    let rows: BTreeMap<String, Value> = serde_json::from_str(sample).unwrap();
-    let rows = rows.into_iter().map(|(key, value)| (key, serde_json::to_vec(&value).unwrap()));
-    let mut world = World::new(1, 0);
-    world.run_for(Duration::from_secs(600));
-    world.marathon = Marathon::recover(world.config.clone(), 1, world.now, rows).unwrap();
+    let mut world = recovered(sample);
     world.batch(Vec::new());
     let view = world.view();
     let found = view
@@ -92,11 +94,7 @@ fn the_stored_history_of_a_namespace_is_found_again() {
 #[test]
 fn a_stored_ordered_app_keeps_its_numbers_and_rests_at_its_partition() {
     let sample = include_str!("../../../../tests/formats/0.3.0/marathon-ordered.json");
-    let rows: BTreeMap<String, Value> = serde_json::from_str(sample).unwrap();
-    let rows = rows.into_iter().map(|(key, value)| (key, serde_json::to_vec(&value).unwrap()));
-    let mut world = World::new(1, 0);
-    world.run_for(Duration::from_secs(600));
-    world.marathon = Marathon::recover(world.config.clone(), 1, world.now, rows).unwrap();
+    let mut world = recovered(sample);
     world.batch(Vec::new());
     let (view, db) = (world.view(), id("/db"));
     let target = &view.root.apps[&db];
