@@ -141,7 +141,9 @@ impl Rules {
         place: Place,
     ) -> Verdict {
         let source = volume.source.as_ref();
-        if source.is_some_and(|it| it.docker_volume.is_some() || it.csi_volume.is_some()) {
+        if let Some(reference) = meros_volumes::Reference::of(volume) {
+            self.judge_storage(&reference?.spec)?;
+        } else if source.is_some_and(|it| it.docker_volume.is_some() || it.csi_volume.is_some()) {
             self.need(HostPaths, "a volume of a driver")?;
         }
         // Its target would be on the host's file system.
@@ -164,6 +166,17 @@ impl Rules {
             }
         }
         Ok(())
+    }
+
+    /// Judges a volume of the cluster.
+    ///
+    /// # Errors
+    /// The privilege that it needs.
+    pub fn judge_storage(&self, volume: &meros_volumes::Volume) -> Verdict {
+        match volume.is_directory() {
+            true => Ok(()),
+            false => self.need(HostPaths, "a volume with a driver or options"),
+        }
     }
 
     fn judge_linux(&self, linux: &v1::LinuxInfo, place: Place) -> Verdict {

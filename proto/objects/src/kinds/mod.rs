@@ -11,6 +11,7 @@ pub mod secret;
 pub mod secret_claim;
 pub mod token;
 pub mod user_group;
+pub mod volume;
 
 use crate::{Kind, Spec};
 
@@ -29,4 +30,5 @@ pub const ALL: &[Kind] = &[
     secret::Config::KIND,
     secret::Secret::KIND,
     secret_claim::SecretClaim::KIND,
+    volume::Volume::KIND,
 ];

@@ -1,0 +1,35 @@
+//! Volumes. What their specs and statuses mean is in `meros-volumes`.
+
+pub use meros_volumes::{Status, Volume};
+use serde::Deserialize;
+
+use crate::{Key, Kind, Object, Spec, Table};
+
+impl Spec for Volume {
+    const KIND: Kind = Kind {
+        name: "volume",
+        plural: "volumes",
+        is_namespaced: true,
+        check_name: meros_volumes::check_name,
+        normalize: Self::normalize,
+        columns: &[("DRIVER", "/spec/driver"), ("AGENT", "/status/agent/hostname")],
+    };
+
+    fn validate(&self) -> Result<(), String> {
+        self.storage().map(drop)
+    }
+}
+
+impl Object {
+    /// The status of a volume.
+    pub fn volume_status(&self) -> Status {
+        Status::deserialize(&self.status).unwrap_or_default()
+    }
+}
+
+impl Table {
+    /// The status of a volume, if it exists.
+    pub fn volume(&self, namespace: &str, name: &str) -> Option<Status> {
+        Some(self.get(&Key::of::<Volume>(namespace, name))?.volume_status())
+    }
+}

@@ -1,0 +1,13 @@
+//! The cluster's volumes: what describes one ([`Volume`]), where it is ([`Status`]), and how a task names it
+//! ([`Reference`]). This crate knows no store and no files.
+
+mod reference;
+mod spec;
+mod status;
+
+pub use reference::{DRIVER, Reference, is_reference};
+pub use spec::{LOCAL, Storage, Volume, check_name};
+pub use status::{Claim, Home, Status};
+
+/// In an agent's list of runtimes: it mounts the cluster's volumes.
+pub const AGENT_RUNTIME: &str = "volumes";
