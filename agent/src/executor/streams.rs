@@ -88,7 +88,10 @@ impl Streams {
         let mut queues = self.queues();
         let Some(queue) = queues.get(&stream) else { return };
         if !queue.push(event) {
-            warn!(stream, "closed an executor's stream: it does not read");
+            // An executor that has just hung up is no cause for a warning.
+            if !queue.events.is_closed() {
+                warn!(stream, "closed an executor's stream: it does not read");
+            }
             queues.remove(&stream);
         }
     }
