@@ -1,6 +1,6 @@
 //! A master that takes every agent in, acknowledges every update, and shows what was said.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::Duration;
@@ -29,6 +29,8 @@ type Said = (from_agent::Message, ToAgent);
 pub(crate) struct Master {
     pub(crate) address: SocketAddr,
     said: mpsc::UnboundedReceiver<Said>,
+    /// What admitted agents said while others were still registering.
+    early: VecDeque<Said>,
     /// By number, the N of `slave(N)`.
     agents: BTreeMap<u32, ToAgent>,
     server: JoinHandle<()>,
@@ -45,16 +47,20 @@ impl Master {
             .add_service(AgentLinkServer::new(Service(to_test)))
             .serve_with_incoming(TcpIncoming::from(listener));
         let server = tokio::spawn(async move { serving.await.expect("the server runs") });
-        Self { address, said, agents: BTreeMap::new(), server }
+        Self { address, said, early: VecDeque::new(), agents: BTreeMap::new(), server }
     }
 
     /// Takes in so many agents; what they said of themselves, by number.
     pub(crate) async fn admit(&mut self, count: usize) -> BTreeMap<u32, link::Register> {
-        let mut registered = BTreeMap::new();
+        let (mut registered, mut early) = (BTreeMap::new(), VecDeque::new());
         while registered.len() < count {
             let (message, to_agent) = self.heard().await;
             let from_agent::Message::Register(register) = message else {
-                panic!("before the registration: {message:?}")
+                let is_admitted =
+                    registered.keys().any(|it| self.agents[it].same_channel(&to_agent));
+                assert!(is_admitted, "before the registration: {message:?}");
+                early.push_back((message, to_agent));
+                continue;
             };
             let number = register.pid.strip_prefix("slave(").and_then(|rest| rest.split_once(')'));
             let number = number.expect("a pid").0.parse().expect("a number");
@@ -69,6 +75,7 @@ impl Master {
             self.say(number, from_master::Message::Registered(admitted)).await;
             registered.insert(number, register);
         }
+        self.early.extend(early);
         registered
     }
 
@@ -156,6 +163,9 @@ impl Master {
     }
 
     async fn heard(&mut self) -> Said {
+        if let Some(said) = self.early.pop_front() {
+            return said;
+        }
         let said = timeout(PATIENCE, self.said.recv()).await.expect("an agent says something");
         said.expect("the server runs")
     }
