@@ -161,9 +161,12 @@ impl Agent {
         }
         if !task.updates.has_said(TaskState::TaskRunning) {
             let running = Status::of_executor(TaskState::TaskRunning, now.wall);
+            // A task is checked while it waits for its group, and unchanged results aren't reported again.
+            let last = task.updates.latest();
+            let (healthy, check) = last.map_or((None, None), |it| (it.healthy, it.check));
             // Only this tells the framework and the load balancers that there is a check to wait for.
-            let healthy = task.has_image_check().then_some(false);
-            self.report(now, key, Status { healthy, ..running }, out);
+            let healthy = healthy.or(task.has_image_check().then_some(false));
+            self.report(now, key, Status { healthy, check, ..running }, out);
         }
     }
 

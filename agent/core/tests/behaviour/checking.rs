@@ -15,6 +15,7 @@ use meros_proto::v1::framework_info::capability::Type as Capability;
 use meros_proto::v1::task_status::{Reason, Source};
 
 use crate::bench::{BOOT, Bench, SECOND, framework, task};
+use crate::executor::{default, order_of};
 
 /// Looked at after 5 s, then each 2 s; ended after 2 failures, of which those in the first 10 s
 /// don't count.
@@ -100,6 +101,31 @@ fn a_running_task_is_looked_at_after_its_delay_and_an_interval_after_each_answer
     assert_eq!(bench.looks(), []);
     bench.pass(Duration::from_millis(1));
     assert_eq!(bench.looks().len(), 1);
+}
+
+#[test]
+fn a_task_that_waits_for_its_group_keeps_the_results_of_its_checks() {
+    let mut bench = Bench::registered();
+    bench.hear(order_of(default(), &["a", "b"], true, false, |info| {
+        (info.health_check, info.check) = (healthy_http().health_check, checked_by_command().check);
+    }));
+    let outer = bench.launched_executor();
+    bench.start(&outer);
+    let inner = bench.all_launched();
+    bench.start(&inner[0]);
+    bench.pass(5 * SECOND);
+    for Probe { id, .. } in bench.looks() {
+        let answer =
+            if id.purpose == Purpose::Health { Answer::Http(200) } else { Answer::Exited(3) };
+        bench.tell(Input::Checked { probe: id, answer });
+    }
+    let before = statuses(&mut bench).pop().expect("the results");
+    assert_eq!((before.state, before.healthy), (TaskStarting, Some(true)));
+
+    bench.start(&inner[1]);
+    let running = statuses(&mut bench);
+    assert_eq!(said(&running), [(TaskRunning, None, Some(true)), (TaskRunning, None, None)]);
+    assert!(running[0].check == before.check && running[1].check != before.check);
 }
 
 #[test]

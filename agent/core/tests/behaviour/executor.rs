@@ -182,7 +182,7 @@ impl Bench {
 /// A task with resources for the custom executor, which is there.
 pub(crate) fn order_with(task: &str, held: &str) -> FromMaster {
     let held = resources(held).to_protos(ReservationFormat::Refined);
-    order_holding(custom(), &[task], false, true, &held)
+    order_of(custom(), &[task], false, true, |it| it.resources.clone_from(&held))
 }
 
 /// What a master says to have tasks run in an executor.
@@ -192,15 +192,16 @@ pub(crate) fn order(
     is_group: bool,
     executor_lives: bool,
 ) -> FromMaster {
-    order_holding(executor, tasks, is_group, executor_lives, &[])
+    order_of(executor, tasks, is_group, executor_lives, |_| {})
 }
 
-fn order_holding(
+/// The same, with an `edit` of each task.
+pub(crate) fn order_of(
     executor: v1::ExecutorInfo,
     tasks: &[&str],
     is_group: bool,
     executor_lives: bool,
-    resources: &[v1::Resource],
+    edit: impl Fn(&mut v1::TaskInfo),
 ) -> FromMaster {
     let framework = framework(&[Capability::PartitionAware]);
     let is_default = executor.r#type() == Type::Default;
@@ -208,8 +209,8 @@ fn order_holding(
         let plain = task(id);
         let command = plain.command.clone().filter(|_| is_default);
         let executor = Some(Box::new(executor.clone()));
-        let resources = resources.to_vec();
-        let info = v1::TaskInfo { executor, command, resources, ..plain };
+        let mut info = v1::TaskInfo { executor, command, resources: Vec::new(), ..plain };
+        edit(&mut info);
         let encoded = Bytes::from(wire::encode(Encoding::Protobuf, &info));
         TaskSpec::parse(framework.id.clone(), encoded).expect("a valid task")
     });
