@@ -3,7 +3,7 @@
 //! Every transaction that takes something away replaces the set. Flushing it wouldn't do: until the commit, packets
 //! add what the old rules allow.
 
-use super::skeleton::DESTINATION;
+use super::script::DESTINATION;
 use crate::cluster::TABLE;
 
 /// Allows what is cached, and otherwise returns.

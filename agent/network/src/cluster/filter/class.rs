@@ -9,8 +9,7 @@ use meros_proto::networks::Member;
 
 use super::cache::RECALL;
 use super::rights::{Rights, Way};
-use super::script::{Entry, Item, element, listed, name_of};
-use super::skeleton::{DESTINATION, SOURCE, TARGET};
+use super::script::{DESTINATION, Entry, Item, SOURCE, TARGET, element, listed, name_of};
 use crate::cluster::layout::Layout;
 use crate::order::{PUBLIC, TUNNELLED};
 

@@ -9,8 +9,7 @@ use meros_proto::networks::rule::Effect;
 use meros_proto::networks::{Rule, Selector};
 
 use super::cache::REMEMBER;
-use super::script::{Entry, Item, listed, name_of};
-use super::skeleton::{SOURCE, TARGET};
+use super::script::{Entry, Item, SOURCE, TARGET, listed, name_of};
 
 #[derive(Debug, Default)]
 pub(super) struct Rights {

@@ -1,4 +1,4 @@
-//! Turns differences of the table's content into commands.
+//! The parts of nft scripts, and the commands for differences of the table's content.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Display};
@@ -6,6 +6,13 @@ use std::fmt::{Debug, Display};
 use crate::cluster::TABLE;
 use crate::cluster::ledger::Difference;
 use crate::tools::digest;
+
+/// The address that opened a connection.
+pub(super) const SOURCE: &str = "ct original ip saddr";
+/// The address that it leads to after NAT.
+pub(super) const TARGET: &str = "ct reply ip saddr";
+/// What a connection really leads to. nft knows the port's type only after a test of the protocol.
+pub(super) const DESTINATION: &str = "ct reply ip saddr . ct protocol . ct reply proto-src";
 
 const NAME_DIGITS: usize = 24;
 

@@ -8,7 +8,7 @@
 use ipnet::Ipv4Net;
 
 use super::cache;
-use super::script::listed;
+use super::script::{DESTINATION, listed};
 use crate::cluster::layout::Layout;
 use crate::cluster::probes::TRIED_SET;
 use crate::cluster::tunnel::VXLAN_ID;
@@ -21,12 +21,6 @@ use crate::order::{
 pub(in crate::cluster) const GUARDED_CHAIN: &str = "filter";
 /// Each chain on a hook costs every packet time, so services add their rules to this one.
 pub(super) const FORWARD_CHAIN: &str = "forwarded";
-/// The address that opened a connection.
-pub(super) const SOURCE: &str = "ct original ip saddr";
-/// The address that it leads to after NAT.
-pub(super) const TARGET: &str = "ct reply ip saddr";
-/// What a connection really leads to. nft knows the port's type only after a test of the protocol.
-pub(super) const DESTINATION: &str = "ct reply ip saddr . ct protocol . ct reply proto-src";
 
 pub(in crate::cluster) struct Skeleton<'a> {
     pub(in crate::cluster) layout: &'a Layout,

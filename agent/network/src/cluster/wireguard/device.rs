@@ -4,21 +4,20 @@
 //! added, so the host that learns of the other's key last connects the two. If both begin at once, both fail:
 //! [`WireGuard::repeat_handshakes`] adds such peers anew.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddrV4;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ipnet::Ipv4Net;
 use netlink_packet_route::link::InfoKind;
 use nix::libc;
 
 use super::key::{Key, PublicKey};
+use super::settings::{PeerSettings, PeerStatus, Setting, Status};
 use super::{kernel, userspace};
 use crate::cluster::paths::{Path, Paths};
 use crate::netlink::Netlink;
 
-pub(super) const KEEPALIVE_SECONDS: u16 = 25;
 /// It doubles with each attempt, until WireGuard's own timer is as fast.
 const FIRST_REPETITION: Duration = Duration::from_millis(250);
 const REPETITIONS: u32 = 3;
@@ -35,34 +34,6 @@ pub(in crate::cluster) struct WireGuard {
     peers: BTreeMap<PublicKey, (PeerSettings, Instant)>,
     /// New peers that may have no handshake yet, and how often it was repeated.
     pending: BTreeMap<PublicKey, u32>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::cluster) struct PeerSettings {
-    pub(in crate::cluster) endpoint: SocketAddrV4,
-    /// Its allowed IPs.
-    pub(in crate::cluster) sources: BTreeSet<Ipv4Net>,
-}
-
-pub(super) enum Setting<'a> {
-    PrivateKey(&'a [u8; 32]),
-    Port(u16),
-    /// `None` removes it.
-    Peer(PublicKey, Option<&'a PeerSettings>),
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Status {
-    pub(super) port: u16,
-    pub(super) peers: BTreeMap<PublicKey, PeerStatus>,
-}
-
-#[derive(Debug, Default)]
-pub(super) struct PeerStatus {
-    pub(super) endpoint: Option<SocketAddrV4>,
-    pub(super) sources: BTreeSet<Ipv4Net>,
-    /// Since the epoch; 0 if there was none.
-    pub(super) handshake_seconds: u64,
 }
 
 /// Names the implementation that a tunnel would have.

@@ -15,7 +15,7 @@ use netlink_packet_wireguard::{
 };
 use netlink_sys::protocols::NETLINK_GENERIC;
 
-use super::device::{KEEPALIVE_SECONDS, PeerSettings, Setting, Status};
+use super::settings::{KEEPALIVE_SECONDS, PeerSettings, Setting, Status};
 use crate::netlink::Netlink;
 
 struct Family {

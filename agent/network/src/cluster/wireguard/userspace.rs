@@ -10,8 +10,8 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use super::device::{KEEPALIVE_SECONDS, PeerSettings, Setting, Status};
 use super::key::PublicKey;
+use super::settings::{KEEPALIVE_SECONDS, PeerSettings, Setting, Status};
 
 const SOCKETS: &str = "/var/run/wireguard";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);

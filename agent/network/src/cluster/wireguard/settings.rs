@@ -1,0 +1,38 @@
+//! What both implementations are given, and what they report.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddrV4;
+
+use ipnet::Ipv4Net;
+
+use super::key::PublicKey;
+
+pub(super) const KEEPALIVE_SECONDS: u16 = 25;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::cluster) struct PeerSettings {
+    pub(in crate::cluster) endpoint: SocketAddrV4,
+    /// Its allowed IPs.
+    pub(in crate::cluster) sources: BTreeSet<Ipv4Net>,
+}
+
+pub(super) enum Setting<'a> {
+    PrivateKey(&'a [u8; 32]),
+    Port(u16),
+    /// `None` removes it.
+    Peer(PublicKey, Option<&'a PeerSettings>),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Status {
+    pub(super) port: u16,
+    pub(super) peers: BTreeMap<PublicKey, PeerStatus>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct PeerStatus {
+    pub(super) endpoint: Option<SocketAddrV4>,
+    pub(super) sources: BTreeSet<Ipv4Net>,
+    /// Since the epoch; 0 if there was none.
+    pub(super) handshake_seconds: u64,
+}
