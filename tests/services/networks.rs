@@ -123,6 +123,39 @@ async fn only_members_of_a_common_network_or_a_rule_reach_each_other() {
     members::stop(lan, &[]).await;
 }
 
+/// The proxy connects as its host, which may reach every container.
+#[tokio::test]
+async fn the_proxy_leads_other_networks_only_to_published_ports() {
+    let plan = Plan { agents: 1, agent_flags: "--load-balancer proxy", ..Plan::default() };
+    let Some(lan) =
+        members::start(plan, &[("front", false), ("back", false), ("closed", true)]).await
+    else {
+        return;
+    };
+    let host = &lan.hosts[0];
+    let mut db = published(app("/db", host, &["back"]));
+    let labels = &mut db["container"]["portMappings"][0]["labels"];
+    (labels["MEROS_PUBLISH"], labels["MEROS_PUBLISH_LOCAL"]) = ("8088".into(), "8089".into());
+    let db = run(&lan, &db).await;
+    let web = run(&lan, &app("/web", host, &["front"])).await;
+    let vault = run(&lan, &app("/vault", host, &["closed"])).await;
+
+    let public = (host.address, 8088).into();
+    gets(&web.network, public, "/db").await;
+    assert!(!vault.connects(public));
+    gets(host, ([127, 0, 0, 1], 8089).into(), "/db").await;
+    // The proxy's other sockets, such as that of the virtual address, are all on the host's loopback.
+    let sockets =
+        host.shell("ss --no-header --listening --tcp --numeric '( sport = 80 or sport = 8089 )'");
+    let own = Vec::from_iter(sockets.lines().filter_map(|it| it.split_whitespace().nth(3)));
+    assert!(own.len() >= 2 && own.iter().all(|it| it.starts_with("127.")), "{sockets}");
+    for port in [80, 8089, db.host_ports[0]] {
+        assert!(!web.connects((host.address, port).into()), "{port}");
+    }
+    assert!(!web.connects(db.at(80)));
+    members::stop(lan, &[]).await;
+}
+
 #[tokio::test]
 async fn a_pod_a_command_and_a_tenant_are_members_of_their_namespaces_networks() {
     let plan = Plan { agents: 2, agent_flags: "--userns-remap 100000", ..Plan::default() };
