@@ -42,12 +42,12 @@ mod networks;
 mod objects;
 mod plugins;
 mod secrets;
-mod services;
 mod sso;
 mod store;
 
 mod metrics;
 
+pub mod services;
 pub mod translate;
 
 pub use api::has_endpoint;

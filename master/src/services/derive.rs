@@ -24,7 +24,7 @@ const EARLY_REPORTS_MAX: usize = 1 << 20;
 type TaskKey = (FrameworkId, TaskId);
 
 #[derive(Default)]
-pub(super) struct Deriver {
+pub struct Deriver {
     /// Each with the time of its latest registration.
     agents: HashMap<AgentId, (IpAddr, Timestamp)>,
     frameworks: HashMap<FrameworkId, Arc<FrameworkSpec>>,
@@ -43,7 +43,7 @@ pub(super) struct Deriver {
 
 impl Deriver {
     /// Starts over. Reports and masters stay.
-    pub(super) fn reset(&mut self, snapshot: &Snapshot) {
+    pub fn reset(&mut self, snapshot: &Snapshot) {
         let (reports, masters) =
             (std::mem::take(&mut self.reports), std::mem::take(&mut self.masters));
         *self = Self { reports, ..Self::default() };
@@ -58,7 +58,7 @@ impl Deriver {
         }
     }
 
-    pub(super) fn apply(&mut self, change: &Change) {
+    pub fn apply(&mut self, change: &Change) {
         match change {
             Change::TaskAdded { task, .. }
             | Change::TaskUpdated { task, .. }
@@ -80,7 +80,7 @@ impl Deriver {
         }
     }
 
-    pub(super) fn report(&mut self, framework: &FrameworkId, report: Report) {
+    pub fn report(&mut self, framework: &FrameworkId, report: Report) {
         for (task, is_ready) in report {
             let key = (framework.clone(), task);
             if self.reports.insert(key.clone(), is_ready) != Some(is_ready)
@@ -95,7 +95,7 @@ impl Deriver {
     }
 
     /// Numbers the masters by address, so that `master0` doesn't change with the leader.
-    pub(super) fn set_masters(&mut self, leader: SocketAddr, members: &[String]) {
+    pub fn set_masters(&mut self, leader: SocketAddr, members: &[String]) {
         let all =
             BTreeSet::from_iter(members.iter().filter_map(|it| it.parse().ok()).chain([leader]));
         let endpoint = |(position, address): (usize, SocketAddr)| Endpoint {
@@ -125,11 +125,11 @@ impl Deriver {
         self.others.insert(endpoint.key.clone(), Some(endpoint));
     }
 
-    pub(super) fn has_update(&self) -> bool {
+    pub fn has_update(&self) -> bool {
         !(self.changed_tasks.is_empty() && self.others.is_empty() && self.next == Update::default())
     }
 
-    pub(super) fn take_update(&mut self) -> Update {
+    pub fn take_update(&mut self) -> Update {
         let (mut update, others) =
             (std::mem::take(&mut self.next), std::mem::take(&mut self.others));
         let tasks = std::mem::take(&mut self.changed_tasks).into_iter().map(|key| {

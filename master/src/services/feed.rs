@@ -18,7 +18,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::derive::Deriver;
 use super::heartbeats::HeartbeatOrder;
-use super::hub::{Hub, Order, SOURCE_HEARTBEAT};
+use super::hub::Hub;
+use super::hub_state::{Order, SOURCE_HEARTBEAT};
 use crate::connections::Connections;
 use crate::log::raft::Membership;
 use crate::watchers::Watch;

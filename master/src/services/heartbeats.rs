@@ -24,9 +24,9 @@ const BATCH_BYTES: usize = 64 << 10;
 /// The latest heartbeat of each subscriber. They wait here for the hub's next turn, so that 10,000 a second
 /// don't wake it.
 #[derive(Clone, Default)]
-pub(super) struct Arrivals(Arc<Mutex<BTreeMap<SubscriberId, Heartbeat>>>);
+pub struct Arrivals(Arc<Mutex<BTreeMap<SubscriberId, Heartbeat>>>);
 
-pub(super) enum HeartbeatOrder {
+pub enum HeartbeatOrder {
     /// This master leads until `ended`, and tells `pages` of news.
     Lead {
         ended: CancellationToken,
@@ -67,9 +67,9 @@ impl Arrivals {
 }
 
 impl Heartbeats {
-    pub(super) fn new(arrivals: Arrivals) -> Self {
-        let (liveness, last_turn) = (Liveness::default(), Instant::now());
-        Self { arrivals, liveness, leading: None, to_leader: None, last_turn }
+    pub(super) fn new(now: Instant, arrivals: Arrivals) -> Self {
+        let liveness = Liveness::default();
+        Self { arrivals, liveness, leading: None, to_leader: None, last_turn: now }
     }
 
     pub(super) fn begin_turn(&mut self, now: Instant) {

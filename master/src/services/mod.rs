@@ -6,9 +6,12 @@
 //! standby that comes to lead has the endpoints of agents that haven't reported to it yet.
 //!
 //! Agents' [`heartbeats`] take the opposite way, and the leader marks the endpoints of silent hosts.
+//!
+//! What is public here has no I/O, and runs in the simulation.
 
 mod heartbeats;
 mod hub;
+mod hub_state;
 mod subscribers;
 
 mod derive;
@@ -23,3 +26,8 @@ pub(crate) use hub::Hub;
 pub(crate) use relay::follow_leader;
 pub(crate) use service::service;
 pub(crate) use viewer::EndpointViewer;
+
+pub use derive::Deriver;
+pub use heartbeats::{Arrivals, HeartbeatOrder};
+pub use hub_state::{HubState, Order, SOURCE_HEARTBEAT, SOURCE_TIMEOUT, Sender};
+pub use subscribers::{Delivery, Subscriber, SubscriberId};

@@ -12,7 +12,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tracing::debug;
 
 use super::heartbeats::HeartbeatOrder;
-use super::hub::{Hub, Order, SOURCE_TIMEOUT};
+use super::hub::Hub;
+use super::hub_state::{Order, SOURCE_TIMEOUT};
 use crate::log::raft::RaftStatus;
 
 /// Also for a leader of an earlier release, which has no such service.

@@ -1,7 +1,6 @@
 //! The gRPC service `meros.services.v1.Endpoints`.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -19,8 +18,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::heartbeats::HeartbeatOrder;
-use super::hub::{Hub, Order};
-use super::subscribers::{Delivery, Subscriber, SubscriberId};
+use super::hub::Hub;
+use super::hub_state::{Order, Sender};
+use super::subscribers::{Delivery, Subscriber};
 use super::viewer::EndpointViewer;
 use crate::admission::grpc_caller;
 use crate::api::authorize::admits_agent;
@@ -42,9 +42,8 @@ pub(crate) struct EndpointService {
 /// Where requests come from.
 struct Source {
     hub: Hub,
-    id: SubscriberId,
+    sender: Sender,
     admitted: Filter,
-    is_standby: bool,
 }
 
 pub(crate) fn service(
@@ -89,14 +88,16 @@ impl Endpoints for EndpointService {
                 .send(Order::Heartbeats(HeartbeatOrder::AddRelay { id, host, passes_heartbeats }))
                 .await;
         }
-        let source = Source { hub: self.hub.clone(), id, admitted: filter, is_standby };
+        let sender = Sender { id, is_agent: filter.agent, is_standby };
+        let source = Source { hub: self.hub.clone(), sender, admitted: filter };
         source.pass_on(first).await;
         let ended = CancellationToken::new();
         tokio::spawn(forward(source, requests, ended.clone()));
 
         let guard = ended.drop_guard();
-        let updates =
-            ReceiverStream::new(deliveries).map(move |it| Ok(render(it, viewer.as_ref())));
+        let updates = ReceiverStream::new(deliveries).map(move |delivery: Delivery| {
+            Ok(delivery.render(|endpoint| viewer.as_ref().is_none_or(|it| it.sees(endpoint))))
+        });
         let end = stream::once(async move {
             drop(guard);
             Err(match exceeded.is_cancelled() {
@@ -134,18 +135,9 @@ impl EndpointService {
 }
 
 impl Source {
-    /// Only agents and standbys have heartbeats.
-    async fn pass_on(&self, mut request: WatchRequest) {
-        let (hub, id) = (&self.hub, self.id);
-        let mut heartbeats = std::mem::take(&mut request.heartbeats);
-        let is_heartbeat = request.relays_heartbeats || !heartbeats.is_empty();
-        if self.is_standby && request.relays_heartbeats {
-            hub.send(Order::Heartbeats(HeartbeatOrder::Relayed(id, heartbeats))).await;
-        } else if let Some(own) = heartbeats.pop().filter(|_| self.admitted.agent) {
-            hub.arrivals.put(id, own);
-        }
-        if !is_heartbeat || request.filter.is_some() || !request.names.is_empty() {
-            hub.send(Order::Request(id, request)).await;
+    async fn pass_on(&self, request: WatchRequest) {
+        for order in self.sender.orders(request, &self.hub.arrivals) {
+            self.hub.send(order).await;
         }
     }
 }
@@ -162,19 +154,5 @@ async fn forward(source: Source, mut requests: Streaming<WatchRequest>, ended: C
         std::future::pending::<()>().await;
     };
     ended.run_until_cancelled(forwarding).await;
-    source.hub.send(Order::Unsubscribe(source.id)).await;
-}
-
-fn render(
-    Delivery { update, entries, removed }: Delivery,
-    viewer: Option<&EndpointViewer>,
-) -> Update {
-    let seen = |entry: Arc<meros_services::Entry>| {
-        Some(entry.endpoint()).filter(|endpoint| viewer.is_none_or(|it| it.sees(endpoint)))
-    };
-    Update {
-        endpoints: entries.into_iter().filter_map(seen).collect(),
-        removed: removed.into_iter().filter_map(seen).map(|it| it.key).collect(),
-        ..update
-    }
+    source.hub.send(Order::Unsubscribe(source.sender.id)).await;
 }

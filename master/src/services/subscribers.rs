@@ -6,30 +6,30 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use meros_proto::services::{Filter, Update, WatchRequest};
+use meros_proto::services::{Endpoint, Filter, Update, WatchRequest};
 use meros_services::{Applied, Change, Entry, NAMES_MAX, NameHash, Table};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-pub(super) type SubscriberId = u64;
+pub type SubscriberId = u64;
 
 /// Heartbeats for all at once would hold a change up for as long as it takes to send it.
 pub(super) const HEARTBEAT_TURNS: u32 = 8;
 
-pub(super) struct Subscriber {
+pub struct Subscriber {
     /// Dropping it ends the stream.
-    pub(super) queue: mpsc::Sender<Delivery>,
+    pub queue: mpsc::Sender<Delivery>,
     /// Cancelled before that, if the subscriber went beyond a limit.
-    pub(super) exceeded: CancellationToken,
+    pub exceeded: CancellationToken,
 }
 
 /// An update whose endpoints are still shared with the table.
 #[derive(Default)]
-pub(super) struct Delivery {
-    pub(super) update: Update,
-    pub(super) entries: Vec<Arc<Entry>>,
+pub struct Delivery {
+    update: Update,
+    entries: Vec<Arc<Entry>>,
     /// As they were before.
-    pub(super) removed: Vec<Arc<Entry>>,
+    removed: Vec<Arc<Entry>>,
 }
 
 #[derive(Default)]
@@ -44,6 +44,18 @@ struct Subscription {
     subscriber: Subscriber,
     filter: Option<Filter>,
     names: BTreeSet<NameHash>,
+}
+
+impl Delivery {
+    /// The update, with the endpoints that its recipient `sees`.
+    pub fn render(self, sees: impl Fn(&Endpoint) -> bool) -> Update {
+        let seen = |entry: Arc<Entry>| Some(entry.endpoint()).filter(&sees);
+        Update {
+            endpoints: self.entries.into_iter().filter_map(seen).collect(),
+            removed: self.removed.into_iter().filter_map(seen).map(|it| it.key).collect(),
+            ..self.update
+        }
+    }
 }
 
 impl Subscribers {
@@ -164,7 +176,7 @@ impl Subscribers {
 
 #[cfg(test)]
 mod tests {
-    use meros_proto::services::{Endpoint, Port};
+    use meros_proto::services::Port;
 
     use super::*;
 
