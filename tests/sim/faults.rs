@@ -315,6 +315,7 @@ impl World {
             | SimulationEvent::User
             | SimulationEvent::StopFaults
             | SimulationEvent::WindDown
+            | SimulationEvent::Endpoints
             | SimulationEvent::Inspect => {}
         }
     }

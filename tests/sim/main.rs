@@ -20,6 +20,7 @@ mod leaders;
 mod ordered_users;
 mod users;
 
+mod endpoints;
 mod invariants;
 mod processes;
 mod wire;
@@ -44,7 +45,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[test]
 fn random_histories_keep_all_invariants_and_converge() {
-    let total = seeds::run_all(seeds::chosen());
+    let total = seeds::run_all(seeds::chosen_clusters());
     println!("{total}");
     assert!(total.failed.is_empty(), "seeds that failed: {:?}", total.failed);
     if total.seeds >= 200 {
@@ -58,23 +59,26 @@ fn random_histories_keep_all_invariants_and_converge() {
 
 #[test]
 fn random_faults_lose_and_repeat_no_run_of_a_job() {
-    let total =
-        seeds::run_all(seeds::chosen().map(|seed| seeds::WITH_JOBS + seed % seeds::WITH_JOBS));
+    let total = seeds::run_all(
+        seeds::chosen_clusters().map(|seed| seeds::WITH_JOBS + seed % seeds::WITH_JOBS),
+    );
     assert!(total.failed.is_empty(), "seeds that failed: {:?}", total.failed);
 }
 
 #[test]
 fn random_groups_keep_their_order_their_capacity_and_their_data() {
-    let total =
-        seeds::run_all(seeds::chosen().map(|seed| seeds::WITH_GROUPS + seed % seeds::WITH_JOBS));
+    let total = seeds::run_all(
+        seeds::chosen_clusters().map(|seed| seeds::WITH_GROUPS + seed % seeds::WITH_JOBS),
+    );
     println!("{total}");
     assert!(total.failed.is_empty(), "seeds that failed: {:?}", total.failed);
 }
 
 #[test]
 fn random_ordered_apps_keep_their_order_and_run_no_number_twice() {
-    let total =
-        seeds::run_all(seeds::chosen().map(|seed| seeds::WITH_ORDERED + seed % seeds::WITH_JOBS));
+    let total = seeds::run_all(
+        seeds::chosen_clusters().map(|seed| seeds::WITH_ORDERED + seed % seeds::WITH_JOBS),
+    );
     println!("{total}");
     assert!(total.failed.is_empty(), "seeds that failed: {:?}", total.failed);
 }
@@ -87,7 +91,7 @@ fn seeds_that_failed_once_pass() {
 
 #[test]
 fn two_runs_of_a_seed_have_the_same_trace() {
-    for seed in [1, 77, 1_234] {
+    for seed in [1, 77, seeds::WITH_ENDPOINTS + 1_234] {
         let (first, second) = (seeds::run(seeds::usual(seed)), seeds::run(seeds::usual(seed)));
         assert_eq!(first.hash, second.hash, "seed {seed}: the traces differ");
         assert!(first.lines > 100, "seed {seed}: something happened");

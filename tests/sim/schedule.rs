@@ -99,6 +99,8 @@ pub(crate) enum SimulationEvent {
     DiskFastAgain { node: Node },
     /// The replacement of a master continues.
     Replace,
+    /// Masters and agents take a turn with their endpoint tables.
+    Endpoints,
     /// No more faults.
     StopFaults,
     /// Batch frameworks start no more tasks.

@@ -19,6 +19,8 @@ pub(crate) const WITH_JOBS: u64 = 1_000_000_000;
 pub(crate) const WITH_GROUPS: u64 = 2_000_000_000;
 /// From this seed on, they have ordered apps instead.
 pub(crate) const WITH_ORDERED: u64 = 3_000_000_000;
+/// Added to a seed of any of these kinds, masters and agents also keep the endpoint table.
+pub(crate) const WITH_ENDPOINTS: u64 = WITH_JOBS / 2;
 
 /// One run of a seed.
 #[derive(Debug)]
@@ -62,6 +64,15 @@ pub(crate) fn chosen() -> std::ops::Range<u64> {
     let usually = if cfg!(debug_assertions) { 20 } else { 200 };
     let start = number("MEROS_SIM_SEED_START").unwrap_or(0);
     start..start + number("MEROS_SIM_SEEDS").unwrap_or(usually)
+}
+
+/// The same for whole clusters, of which every second one has the endpoint table.
+pub(crate) fn chosen_clusters() -> impl Iterator<Item = u64> + Send {
+    chosen().map(|seed| if has_endpoints(seed) { seed } else { seed + seed % 2 * WITH_ENDPOINTS })
+}
+
+pub(crate) fn has_endpoints(seed: u64) -> bool {
+    seed % WITH_JOBS >= WITH_ENDPOINTS
 }
 
 /// The seeds that failed once.

@@ -168,9 +168,13 @@ impl World {
     }
 }
 
-/// An app that serves on one port.
+/// An app that serves on one port. About half of the ids have a virtual address.
 pub(crate) fn plain_app(id: &str) -> RunSpec {
-    RunSpec { cmd: Some("serve".to_owned()), cpus: 0.1, mem: 32.0, ..RunSpec::new(path(id), "*") }
+    let mut spec = RunSpec::new(path(id), "*");
+    if id.bytes().last().is_some_and(|last| last % 2 == 1) {
+        spec.ports[0].labels.insert("VIP_0".to_owned(), format!("{id}:80"));
+    }
+    RunSpec { cmd: Some("serve".to_owned()), cpus: 0.1, mem: 32.0, ..spec }
 }
 
 pub(crate) fn path(text: &str) -> PathId {

@@ -6,6 +6,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::clock::Time;
+use crate::endpoints::Endpoints;
 use crate::faults::Faults;
 use crate::invariants::{Violation, convergence};
 use crate::kernel::Kernel;
@@ -17,7 +18,7 @@ use crate::processes::jobs::JobsProcess;
 use crate::processes::marathon::MarathonProcess;
 use crate::processes::master::MasterProcess;
 use crate::schedule::{Event, SimulationEvent, Timer};
-use crate::seeds::{WITH_GROUPS, WITH_JOBS, WITH_ORDERED};
+use crate::seeds::{WITH_GROUPS, WITH_JOBS, WITH_ORDERED, has_endpoints};
 use crate::wire;
 
 /// How many seconds faults are injected.
@@ -51,6 +52,7 @@ pub(crate) struct World {
     pub(crate) marathon: MarathonProcess,
     pub(crate) batches: Vec<BatchProcess>,
     pub(crate) jobs: Option<JobsProcess>,
+    pub(crate) endpoints: Option<Endpoints>,
     pub(crate) has_groups: bool,
     pub(crate) has_ordered_apps: bool,
     pub(crate) faults: Faults,
@@ -81,6 +83,9 @@ impl World {
         let first = Duration::from_secs(5);
         world.kernel.schedule.at(Time(0) + first, Event::SimulationEvent(SimulationEvent::Fault));
         world.kernel.schedule.at(Time(0) + first, Event::SimulationEvent(SimulationEvent::User));
+        if has_endpoints(setting.seed) {
+            world.endpoints = Some(Endpoints::new(&mut world.kernel));
+        }
         world
     }
 
@@ -122,6 +127,7 @@ impl World {
             marathon: MarathonProcess::new(node(marathon), agents.len()),
             agents,
             batches,
+            endpoints: None,
             faults: Faults::new(setting.seed),
             chance,
             has_groups: (WITH_GROUPS..WITH_ORDERED).contains(&setting.seed),
@@ -415,6 +421,7 @@ impl World {
             SimulationEvent::Fault if self.kernel.injects_faults => self.inject_fault(),
             SimulationEvent::User if self.kernel.injects_faults => self.make_request(),
             SimulationEvent::Fault | SimulationEvent::User => {}
+            SimulationEvent::Endpoints => self.take_endpoint_turn(),
             SimulationEvent::StopFaults => self.stop_faults(),
             SimulationEvent::Inspect => self.inspect(),
             SimulationEvent::WindDown => {

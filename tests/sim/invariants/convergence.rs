@@ -26,7 +26,8 @@ pub(crate) fn find_unsettled(world: &mut World) -> Option<String> {
     let Some(master) = world.look() else { return Some("no master leads".to_owned()) };
     let disagreement = agents_differ(world, &master)
         .or_else(|| marathon_differs(world, &master))
-        .or_else(|| frameworks_differ(world, &master));
+        .or_else(|| frameworks_differ(world, &master))
+        .or_else(|| super::endpoints::find_difference(world, &master));
     disagreement.or_else(|| {
         let owed = world.kernel.truth.tasks.pending_updates().next()?;
         Some(format!("{:?} of {} on host {} was never heard", owed.state, owed.key, owed.host))

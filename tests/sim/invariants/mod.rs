@@ -7,6 +7,7 @@
 pub(crate) mod agent_ids;
 mod balance;
 pub(crate) mod convergence;
+pub(crate) mod endpoints;
 pub(crate) mod executors;
 pub(crate) mod groups;
 pub(crate) mod job_runs;
@@ -33,6 +34,7 @@ use meros_proto::ids::ContainerId;
 use meros_proto::resources::Resources;
 
 use agent_ids::AgentIdWatch;
+use endpoints::EndpointWatch;
 use executors::ExecutorWatch;
 use log::LogWatch;
 use marathon::MarathonWatch;
@@ -62,6 +64,8 @@ pub(crate) struct GroundTruth {
     pub(crate) operators: OperatorWatch,
     pub(crate) marathon: MarathonWatch,
     pub(crate) order: OrderWatch,
+    /// In runs with the endpoint table.
+    pub(crate) endpoints: Option<EndpointWatch>,
     /// The number of a master's turns between two full checks of its state.
     pub(crate) look_every: u64,
     /// What the masters have committed.
@@ -82,6 +86,7 @@ impl Default for GroundTruth {
             operators: OperatorWatch::default(),
             marathon: MarathonWatch::default(),
             order: OrderWatch::default(),
+            endpoints: None,
             look_every: 16,
             registry: State::default(),
             operations: BTreeSet::new(),
@@ -101,12 +106,19 @@ impl GroundTruth {
         {
             return Some(breach);
         }
-        let rejected = self.registry.apply(op).err()?;
+        let applied = self.registry.apply(op);
+        if let Some(endpoints) = &mut self.endpoints {
+            endpoints.record_registry(&self.registry);
+        }
+        let rejected = applied.err()?;
         Some(("every operation on disk fits the registry", format!("{op:?}: {rejected}")))
     }
 
     /// An agent stored a record.
     pub(crate) fn agent_stored(&mut self, host: usize, record: &AgentRecord) -> Option<Breach> {
+        if let Some(endpoints) = &mut self.endpoints {
+            endpoints.record_stored(host, record);
+        }
         match record {
             AgentRecord::Admitted(agent) => {
                 self.operators.record_agent(host, agent);

@@ -10,18 +10,20 @@ use meros_master_core::registry::State;
 use meros_master_core::registry::ops::PriorityClassSet;
 use meros_master_core::{
     AgentMessage, AgentOrder, Answer, Call, Config, Effect, Input, LinkRef, MaintenanceOrder,
-    Master, ReplyTo, SchedulerCall, Snapshot, StreamRef, Subscribe,
+    Master, ReplyTo, SchedulerCall, Snapshot, StreamRef, Subscribe, WatcherRef,
 };
 use meros_proto::caller::Caller;
 use meros_proto::ids::{AgentId, FrameworkId, MasterId, StreamId};
 use meros_proto::machine::{Core, Outputs};
 use meros_proto::subscription::Attempt;
 use meros_proto::v1;
+use meros_services::readiness::Report;
 use prost::Message;
 use rand::RngExt;
 use std::sync::Arc;
 
 use super::gate::{Gate, Released};
+use crate::endpoints::News;
 use crate::invariants::kills::KillWatch;
 use crate::invariants::offers::OfferWatch;
 use crate::kernel::Kernel;
@@ -53,6 +55,10 @@ pub(crate) struct Leadership {
     teardowns: BTreeMap<ReplyTo, FrameworkId>,
     /// Orders about agents, likewise.
     orders: BTreeMap<ReplyTo, (AgentId, AgentOrder)>,
+    /// Reports of readiness in calls that the core hasn't answered.
+    reports: BTreeMap<ReplyTo, (FrameworkId, Report)>,
+    /// What waits for the endpoint table. `None` in runs without one.
+    pub(crate) news: Option<Vec<News>>,
     offers: OfferWatch,
     kills: KillWatch,
     turns: u64,
@@ -88,6 +94,8 @@ impl Leadership {
             calls: BTreeMap::new(),
             teardowns: BTreeMap::new(),
             orders: BTreeMap::new(),
+            reports: BTreeMap::new(),
+            news: kernel.truth.endpoints.is_some().then(Vec::new),
             offers: OfferWatch::default(),
             kills: KillWatch::default(),
             turns: 0,
@@ -220,9 +228,26 @@ impl Leadership {
         let (framework, call) = scheduler::call(body)?;
         let reply = ReplyTo(self.number());
         self.calls.insert(reply, (conn, number));
+        if self.news.is_some()
+            && matches!(call, SchedulerCall::Request | SchedulerCall::Extension(_))
+        {
+            self.reports.insert(reply, (framework.clone(), scheduler::readiness(body)));
+        }
         let stream_id = Some(stream_id);
         let (caller, reply) = (Caller::default(), Some(reply));
         Ok(Input::Call(Box::new(Call { caller, reply, framework, stream_id, call })))
+    }
+
+    /// Asks the core for a snapshot and its later changes.
+    pub(crate) fn watch(&mut self, kernel: &mut Kernel) {
+        self.feed(kernel, Input::Watch { watcher: WatcherRef(0) });
+    }
+
+    fn announce(&mut self, kernel: &mut Kernel, item: News) {
+        match &mut self.news {
+            Some(news) => news.push(item),
+            None => kernel.report_violation("only watchers get changes", "there is none"),
+        }
     }
 
     /// An operator removes a framework.
@@ -379,13 +404,8 @@ impl Leadership {
             }
             Effect::CloseLink { link } => self.hang_up(kernel, self.links.get(&link).copied()),
             Effect::Abort { reason } => kernel.report_violation("no master gives up", reason),
-            // The histories of the master's core check what it reports.
-            Effect::Watching { .. } | Effect::Changed(_) => {
-                kernel.report_violation(
-                    "nobody is told who didn't ask",
-                    "nobody watches here".to_owned(),
-                );
-            }
+            Effect::Watching { snapshot, .. } => self.announce(kernel, News::Snapshot(snapshot)),
+            Effect::Changed(change) => self.announce(kernel, News::Change(change)),
             Effect::Notice(notice) => {
                 let now = kernel.now();
                 if kernel.trace.is_shown() {
@@ -423,6 +443,11 @@ impl Leadership {
                 }
             }
             return;
+        }
+        if let Some((framework, report)) = self.reports.remove(&to)
+            && matches!(answer, Answer::Accepted)
+        {
+            self.announce(kernel, News::Report(framework, report));
         }
         self.kills.record_answer(to, matches!(answer, Answer::Accepted));
         let Some((conn, number)) = self.calls.remove(&to) else { return };

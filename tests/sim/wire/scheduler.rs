@@ -7,6 +7,7 @@ use meros_master_core::{FrameworkSpec, Refusal, SchedulerCall, SchedulerEvent};
 use meros_proto::caller::Caller;
 use meros_proto::ids::FrameworkId;
 use meros_proto::v1;
+use meros_services::readiness::{self, Report};
 
 use super::{decoded, encoded};
 
@@ -63,4 +64,10 @@ pub(crate) fn event(event: SchedulerEvent) -> Bytes {
         ..v1::MasterInfo::default()
     };
     encoded(&translate::to_scheduler(event, &master))
+}
+
+/// The report of readiness in a call, which the shell takes out before the core sees the call.
+pub(crate) fn readiness(bytes: &[u8]) -> Report {
+    let request = decoded::<v1::scheduler::Call>(bytes).ok().and_then(|call| call.request);
+    request.as_ref().map(readiness::from_request).unwrap_or_default()
 }
