@@ -5,7 +5,7 @@ mod reference;
 mod spec;
 mod status;
 
-pub use reference::{DRIVER, Reference, is_reference};
+pub use reference::{DRIVER, Reference, add_grants, is_reference, remove_grants};
 pub use spec::{LOCAL, Storage, Volume, check_name};
 pub use status::{Claim, Home, Status};
 

@@ -7,6 +7,8 @@ use crate::{LOCAL, Volume, check_name};
 
 /// The driver of a Mesos `DockerVolume` that means a volume of the cluster.
 pub const DRIVER: &str = "meros";
+/// The option with the grant.
+const GRANT: &str = "grant";
 /// Comes before the name of an option of the volume's own driver.
 const OPTION_PREFIX: &str = "opt.";
 
@@ -30,6 +32,28 @@ pub fn is_reference(volume: &v1::Volume) -> bool {
 
 fn docker_volume(volume: &v1::Volume) -> Option<&DockerVolume> {
     volume.source.as_ref()?.docker_volume.as_ref().filter(|it| it.driver() == DRIVER)
+}
+
+/// Appends a grant to each valid reference of a container. It replaces one that the framework has put there.
+pub fn add_grants(info: &mut v1::ContainerInfo, issue: impl Fn(&Reference) -> String) {
+    for volume in &mut info.volumes {
+        let Some(Ok(reference)) = Reference::of(volume) else { continue };
+        let grant = v1::Parameter { key: Some(GRANT.into()), value: Some(issue(&reference)) };
+        if let Some(named) = volume.source.as_mut().and_then(|it| it.docker_volume.as_mut()) {
+            named.driver_options.get_or_insert_default().parameter.push(grant);
+        }
+    }
+}
+
+/// Undoes [`add_grants`].
+pub fn remove_grants(info: &mut v1::ContainerInfo) {
+    let all = info.volumes.iter_mut().filter_map(|it| it.source.as_mut()?.docker_volume.as_mut());
+    for named in all.filter(|it| it.driver() == DRIVER) {
+        named.driver_options.take_if(|options| {
+            options.parameter.pop_if(|it| it.key() == GRANT).is_some()
+                && options.parameter.is_empty()
+        });
+    }
 }
 
 impl Reference {
@@ -77,7 +101,7 @@ impl Reference {
             }
             ("shared", _) => self.spec.shared = flag()?,
             ("nocopy", _) => self.nocopy = flag()?,
-            ("grant", _) => self.grant = Some(value.to_owned()),
+            (GRANT, _) => self.grant = Some(value.to_owned()),
             _ => {
                 return Err(format!(
                     "the option '{key:.80}' is none of driver, size, shared, nocopy and opt.KEY"
@@ -95,7 +119,7 @@ impl Reference {
             ("size", size.map(|it| it.to_string())),
             ("shared", shared.then(|| true.to_string())),
             ("nocopy", self.nocopy.then(|| true.to_string())),
-            ("grant", self.grant.clone()),
+            (GRANT, self.grant.clone()),
         ];
         let own = own.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
         let of_driver = options.iter().map(|it| (format!("{OPTION_PREFIX}{}", it.0), it.1.clone()));
@@ -146,6 +170,20 @@ mod tests {
             let reference = Reference::parse("db", options.iter().copied()).unwrap();
             assert_eq!(reference.options().len(), options.len());
             assert_eq!(Reference::of(&reference.to_volume("/data", true)), Some(Ok(reference)));
+        }
+    }
+
+    #[test]
+    fn the_masters_grant_wins_and_can_be_taken_off() {
+        for options in [&[("grant", "forged")][..], &[]] {
+            let reference = Reference::parse("db", options.iter().copied()).unwrap();
+            let volumes = vec![reference.to_volume("/data", false)];
+            let written = v1::ContainerInfo { volumes, ..v1::ContainerInfo::default() };
+            let mut info = written.clone();
+            add_grants(&mut info, |it| format!("for {}", it.name));
+            assert_eq!(Reference::of(&info.volumes[0]).unwrap().unwrap().grant.unwrap(), "for db");
+            remove_grants(&mut info);
+            assert_eq!(info, written);
         }
     }
 

@@ -12,6 +12,7 @@ pub mod secret_claim;
 pub mod token;
 pub mod user_group;
 pub mod volume;
+pub mod volume_deletion;
 
 use crate::{Kind, Spec};
 
@@ -31,4 +32,5 @@ pub const ALL: &[Kind] = &[
     secret::Secret::KIND,
     secret_claim::SecretClaim::KIND,
     volume::Volume::KIND,
+    volume_deletion::VolumeDeletion::KIND,
 ];

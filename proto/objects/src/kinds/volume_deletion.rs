@@ -1,0 +1,35 @@
+//! What stays of a removed volume, under its id, until its agent has deleted the data.
+
+use meros_volumes::{Home, Volume};
+use serde::{Deserialize, Serialize};
+
+use crate::{Kind, Spec, check_name};
+
+/// The spec of a deletion. Only masters create one.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct VolumeDeletion {
+    /// The volume's.
+    pub namespace: String,
+    /// The volume's.
+    pub name: String,
+    /// The volume's spec.
+    pub volume: Volume,
+    /// Who has its data.
+    pub agent: Home,
+}
+
+impl Spec for VolumeDeletion {
+    const KIND: Kind = Kind {
+        name: "volume-deletion",
+        plural: "volume-deletions",
+        is_namespaced: false,
+        check_name,
+        normalize: Self::normalize,
+        columns: &[("VOLUME", "/spec/name"), ("AGENT", "/spec/agent/hostname")],
+    };
+
+    fn validate(&self) -> Result<(), String> {
+        Ok(())
+    }
+}
