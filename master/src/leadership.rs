@@ -38,8 +38,8 @@ use crate::secrets::Secrets;
 use crate::server::{AgentHandler, Handlers};
 use crate::services::{Feed, Hub, Reports};
 use crate::store::StoreHandle;
-use crate::trust;
 use crate::whitelist::Whitelist;
+use crate::{trust, volumes};
 
 /// The largest message of an agent: a registration with tens of thousands of tasks.
 const LINK_MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -115,6 +115,12 @@ impl Leadership {
         let (objects, first_pool) = (secrets.objects().clone(), config.network_pool.clone());
         let (networks, leading_networks) = Networks::new(objects, node.clone(), term, first_pool);
         let members = networks::service(Arc::clone(&networks), guard.clone());
+        let (volumes, tending_volumes) = volumes::service(
+            Arc::clone(&secrets),
+            Arc::clone(&networks),
+            node.clone(),
+            guard.clone(),
+        );
         let api = Arc::new(Api {
             identity: Arc::clone(&identity),
             inbox: runner.inbox(),
@@ -142,6 +148,7 @@ impl Leadership {
         tasks.spawn(stopping.clone().run_until_cancelled_owned(feed.run(reports)));
         tasks.spawn(stopping.clone().run_until_cancelled_owned(Arc::clone(&api.namespaces).run()));
         tasks.spawn(stopping.clone().run_until_cancelled_owned(leading_networks));
+        tasks.spawn(stopping.clone().run_until_cancelled_owned(tending_volumes));
         if let Some(path) = config.whitelist.clone() {
             let mut whitelist = Whitelist::new(path, runner.inbox());
             // Before the first agent can register. Fails only if the core has ended, which `ended`
@@ -173,7 +180,7 @@ impl Leadership {
             }
         }
         info!(id = %identity.id, term, "this master leads");
-        let routes = Routes::new(links).add_service(members).prepare();
+        let routes = Routes::new(links).add_service(members).add_service(volumes).prepare();
         let handlers = Handlers { http: api::filter(api), agents: AgentHandler::Local(routes) };
         Ok((Self { term, runner, connections, rendering, tasks, stopping }, handlers))
     }

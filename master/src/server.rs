@@ -46,6 +46,7 @@ pub(crate) const STATE_STORE: &str = "/meros.state.v1.";
 /// The gRPC service for agents.
 const AGENTS: &str = "/meros.agent.v1.";
 const NETWORKS: &str = "/meros.networks.v1.";
+const VOLUMES: &str = "/meros.volumes.v1.";
 /// How long an agent waits here for a new leader: the election timeout and an election. Must be
 /// shorter than the agent's own timeout.
 const AGENT_WAIT_MAX: Duration = Duration::from_millis(2_500);
@@ -229,7 +230,7 @@ const JOIN_REQUIRED: &str = "the agents of this cluster have certificates: start
 
 fn is_agent_without_certificate(request: &Request<Incoming>) -> bool {
     let connection = request.extensions().get::<Connection>();
-    [AGENTS, NETWORKS].iter().any(|it| request.uri().path().starts_with(it))
+    [AGENTS, NETWORKS, VOLUMES].iter().any(|it| request.uri().path().starts_with(it))
         && !connection.and_then(|it| it.party).is_some_and(Party::may_act_as_agent)
 }
 

@@ -5,6 +5,7 @@
 //! the stream with a warning in the log; the agent reconnects and reports its whole state again.
 
 pub(crate) mod incoming;
+pub(crate) mod known;
 pub(crate) mod outgoing;
 
 use std::future::ready;

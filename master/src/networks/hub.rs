@@ -86,7 +86,7 @@ impl Networks {
     }
 
     /// Waits until no other master can have led so far.
-    pub(super) async fn confirm_leadership(&self) -> Result<(), Status> {
+    pub(crate) async fn confirm_leadership(&self) -> Result<(), Status> {
         if self.masters.holds_lease(self.term) {
             return Ok(());
         }
@@ -97,7 +97,7 @@ impl Networks {
     }
 
     /// Completes when this leadership has ended.
-    pub(super) async fn ended(&self) {
+    pub(crate) async fn ended(&self) {
         self.orders.closed().await;
     }
 

@@ -9,11 +9,9 @@ use std::time::Duration;
 use futures_util::stream;
 use meros_access::Guard;
 use meros_networks::leader::{Leader, Rejected, Stream};
-use meros_proto::ids::AgentId;
 use meros_proto::networks::networks_server::{self, NetworksServer};
 use meros_proto::networks::{Report, Update};
 use meros_runtime::server::Connection;
-use meros_runtime::tls::enrol::REVOKED;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -21,7 +19,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::hub::{Networks, State, deposed};
-use super::subnets::{adopt, is_known};
+use super::subnets::adopt;
+use crate::agents::known::{authenticate, is_known};
 use crate::api::authorize::admits_agent;
 
 const REPORT_BYTES_MAX: usize = 16 << 20;
@@ -117,7 +116,7 @@ impl Session {
         let first = timeout(FIRST_REPORT_TIMEOUT, reports.message()).await.unwrap_or(Ok(None))?;
         let first = first.ok_or_else(|| Status::invalid_argument("there was no first report"))?;
         let host = first.host.clone();
-        self.authenticate(connection, &host)?;
+        authenticate(&self.networks.masters, connection, &host)?;
         adopt(&self.networks, &first).await.map_err(|it| Status::unavailable(it.to_string()))?;
         let waker = Arc::clone(&self.waker);
         let joined = self.networks.call(move |state| {
@@ -133,26 +132,6 @@ impl Session {
         }
         self.networks.review.notify_one();
         Ok(stream)
-    }
-
-    /// The registry binds an agent's id to the holder of the certificate with which it has registered.
-    fn authenticate(&self, connection: &Connection, host: &str) -> Result<(), Status> {
-        let holder = connection.certificate.as_ref().map(|it| it.holder());
-        let checked = self.networks.masters.read_state(|registry| {
-            let holders = registry.state().holders();
-            let Some(id) = AgentId::parse(host).ok().filter(|_| is_known(registry, host)) else {
-                let message = format!("the agent {host:.100} is not registered, or was removed");
-                return Err(Status::failed_precondition(message));
-            };
-            match holder {
-                Some(holder) if holders.revoked().contains_key(holder) => {
-                    Err(Status::permission_denied(REVOKED))
-                }
-                _ if holders.of(&id) == holder => Ok(()),
-                _ => Err(Status::permission_denied(format!("it has no certificate of {id}"))),
-            }
-        });
-        checked.map_err(|error| Status::unavailable(error.to_string()))?
     }
 
     async fn read(&self, stream: &Stream, reports: &mut Streaming<Report>) -> Result<(), Status> {

@@ -9,13 +9,13 @@ use meros_objects::kinds::network_host::NetworkHost;
 use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::subnets::{Ledger, SUBNETS_MAX};
 use meros_objects::{Key, Object, Spec};
-use meros_proto::ids::AgentId;
 use meros_proto::networks::Report;
 use serde_json::json;
 use tokio::time::sleep;
 use tracing::warn;
 
 use super::hub::{Networks, RETRY_PAUSE};
+use crate::agents::known::is_known;
 use crate::log::raft::Registry;
 use crate::objects::{ObjectError, Objects};
 
@@ -69,11 +69,6 @@ pub(super) async fn run(networks: &Networks) {
             () = sleep(pause), if has_failed => {}
         }
     }
-}
-
-/// Whether an agent is admitted or unreachable. The containers of both may be running.
-pub(super) fn is_known(registry: &Registry, id: &str) -> bool {
-    AgentId::parse(id).is_ok_and(|id| registry.state().activity(&id).is_some())
 }
 
 /// Stores the subnets of a stream's first report that the host doesn't have, if they are free. Usually there are none.

@@ -14,7 +14,8 @@ mod rows;
 mod space;
 mod transaction;
 
+pub(crate) use controllers::volume::create as create_volume;
 pub(crate) use error::ObjectError;
 pub(crate) use handle::Objects;
 pub(crate) use rows::is_token;
-pub(crate) use transaction::put as put_row;
+pub(crate) use transaction::{Transaction, put as put_row};

@@ -209,9 +209,7 @@ impl ObjectRoutes {
             new.status = old.map(|it| it.status.clone()).unwrap_or_default();
             controller.put(transaction, &mut new)?;
             completion.as_ref().map_or(Ok(()), |complete| complete(transaction, &mut new))?;
-            super::allowance::check(table, &new).map_err(ObjectError::Forbidden)?;
-            let fits = transaction.space.check_object(old.map(AsRef::as_ref), &new);
-            fits.map_err(ObjectError::Forbidden)?;
+            transaction.check_room(&new)?;
             let status = if old.is_some() { StatusCode::OK } else { StatusCode::CREATED };
             Ok((status, transaction.put(new), std::mem::take(&mut transaction.shown_once)))
         });

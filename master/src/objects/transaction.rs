@@ -5,6 +5,7 @@ use meros_proto::state::{Change, Delete, Put, change};
 use meros_proto::time::Timestamp;
 
 use super::cache::Contents;
+use super::error::ObjectError;
 use super::rows::{self, REVISION};
 use super::space::Space;
 
@@ -30,6 +31,14 @@ impl<'a> Transaction<'a> {
             revision: contents.revision,
             changes: Vec::new(),
         }
+    }
+
+    /// Checks that an object's namespace has room for it.
+    pub(super) fn check_room(&self, new: &Object) -> Result<(), ObjectError> {
+        let old = self.table.get(&new.key).filter(|it| !it.is_removed());
+        super::allowance::check(self.table, new)
+            .and_then(|()| self.space.check_object(old.map(AsRef::as_ref), new))
+            .map_err(ObjectError::Forbidden)
     }
 
     /// Creates or replaces an object, unless it is unchanged. Returns it with its times, and with its version

@@ -110,7 +110,7 @@ impl Secrets {
         &self.objects
     }
 
-    /// Asks the leader what uses a secret, a config, a network, a range of addresses or the name of a namespace.
+    /// Asks the leader what uses a secret, a config, a volume, a network, a range of addresses or the name of a namespace.
     pub(crate) async fn ask_for_user(&self, key: &Key) -> Result<Option<String>, ObjectError> {
         Ok(match self.peers.other_leader() {
             Some(leader) => self.peers.find_user(&leader, key).await?,

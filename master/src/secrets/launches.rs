@@ -32,7 +32,7 @@ pub(crate) type Refusals = HashMap<String, String>;
 impl Secrets {
     /// Doesn't wait unless a task has a reference.
     pub(crate) async fn check_launches(&self, accept: &v1::scheduler::call::Accept) -> Refusals {
-        let mut tasks = Vec::new();
+        let (mut tasks, mut has_volumes) = (Vec::new(), false);
         for operation in &accept.operations {
             let single = operation.launch.iter().flat_map(|it| &it.task_infos);
             let group = operation.launch_group.as_ref();
@@ -41,28 +41,53 @@ impl Secrets {
                 let executor = group.and_then(|it| it.executor.as_ref());
                 let mut found = places::of_task(task);
                 found.extend(executor.into_iter().flat_map(places::of_executor));
-                tasks.extend((!found.is_empty()).then_some((task, found)));
+                let infos = task.container.iter().chain(
+                    executor.or(task.executor.as_deref()).into_iter().flat_map(|it| &it.container),
+                );
+                let volumes =
+                    infos.flat_map(|it| &it.volumes).filter_map(meros_volumes::Reference::of);
+                let volumes = Vec::from_iter(volumes.map(|it| it.map(drop)));
+                has_volumes |= !volumes.is_empty();
+                let is_plain = found.is_empty() && volumes.is_empty();
+                tasks.extend((!is_plain).then(|| (task, found, Result::from_iter(volumes))));
             }
         }
         let has_references = tasks.iter().flat_map(|it| &it.1).any(|it| it.1.reference.is_some());
-        let prepared = if has_references { self.prepare_grants().await } else { Ok(()) };
-        let prepared = prepared.map_err(|error| format!("Cannot look up secrets: {error}"));
-        let refusal = |(task, found): (&v1::TaskInfo, Vec<Found<'_>>)| {
-            let why = prepared.clone().and_then(|()| self.check_task(task, &found)).err()?;
-            Some((task.task_id.as_ref()?.value().to_owned(), why))
+        let prepared = match (has_references, has_volumes) {
+            (true, _) => {
+                self.prepare_grants().await.map_err(|it| format!("Cannot look up secrets: {it}"))
+            }
+            (_, true) => {
+                self.load_grants().await.map_err(|it| format!("Cannot look up volumes: {it}"))
+            }
+            _ => Ok(()),
         };
+        let refusal =
+            |(task, found, volumes): (&v1::TaskInfo, Vec<Found<'_>>, Result<(), String>)| {
+                let why = volumes
+                    .and(prepared.clone())
+                    .and_then(|()| self.check_task(task, &found))
+                    .err()?;
+                Some((task.task_id.as_ref()?.value().to_owned(), why))
+            };
         tasks.into_iter().filter_map(refusal).collect()
     }
 
     /// Also makes sure that a task gets no version older than one that was acknowledged.
     async fn prepare_grants(&self) -> Result<(), ObjectError> {
+        if self.grants.is_loaded() && self.peers.registry.sole_member_term().is_some() {
+            return Ok(());
+        }
+        self.load_grants().await?;
+        self.objects.catch_up().await
+    }
+
+    pub(super) async fn load_grants(&self) -> Result<(), ObjectError> {
         if !self.grants.is_loaded() {
             self.objects.check_cluster_version().await?;
             self.grants.load(&self.rows).await?;
-        } else if self.peers.registry.sole_member_term().is_some() {
-            return Ok(());
         }
-        self.objects.catch_up().await
+        Ok(())
     }
 
     fn check_task(&self, task: &v1::TaskInfo, found: &[Found<'_>]) -> Result<(), String> {
@@ -149,6 +174,7 @@ pub(crate) fn refuse(refusals: &Refusals, operations: &mut [Operation]) {
 
 /// Makes an executor that an agent reports equal to what its framework sends.
 pub(crate) fn remove_grants(executor: &mut v1::ExecutorInfo) {
+    executor.container.iter_mut().for_each(|it| meros_volumes::remove_grants(it));
     for (_, secret) in places::mutable::of_executor(executor) {
         if let Some(name) = secret.reference.as_mut().and_then(|it| it.name.as_mut()) {
             name.truncate(split_grant(name).0.len());
@@ -182,6 +208,14 @@ impl LinkGrants {
             let Some(reference) = &mut secret.reference else { continue };
             let grant = self.issue(reference, role).unwrap_or_default();
             reference.name = Some(format!("{}{GRANT_SEPARATOR}{grant}", reference.name()));
+        }
+        let of_executor = task.executor.iter_mut().flat_map(|it| &mut it.container);
+        for info in task.container.iter_mut().chain(of_executor) {
+            meros_volumes::add_grants(info, |reference| {
+                let namespace = self.secrets.namespace_of(role.as_str());
+                let issue = |agent| self.secrets.grant_volume(&agent, &namespace, reference);
+                self.agent().map(issue).unwrap_or_default()
+            });
         }
     }
 

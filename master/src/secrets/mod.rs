@@ -18,6 +18,7 @@ mod launches;
 mod peers;
 mod upkeep;
 mod usage;
+mod volumes;
 
 pub(crate) use delivery::Delivery;
 pub(crate) use handle::{Parts, Secrets, row_of};

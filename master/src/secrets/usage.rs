@@ -1,4 +1,4 @@
-//! Which tasks use a secret. Only the leader knows, and looks when it is asked: launches keep no index.
+//! Which tasks use a secret or volume. Only the leader knows, and looks when it is asked: launches keep no index.
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
@@ -6,6 +6,7 @@ use meros_master_core::{Answer, Input, Task};
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::network_pool::NetworkPool;
+use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Spec};
 use meros_proto::task_state::is_terminal;
 use meros_proto::v1;
@@ -80,6 +81,9 @@ fn names(task: &Task, key: &Key) -> bool {
         return false;
     }
     let info: v1::TaskInfo = kept(&task.raw);
+    if key.kind == Volume::KIND.name {
+        return meros_volumes::Reference::of_task(&info).flatten().any(|it| it.name == key.name);
+    }
     places::of_task(&info).iter().filter_map(|it| it.1.reference.as_ref()).any(|reference| {
         let reference = split_grant(reference.name()).0.parse();
         reference.is_ok_and(|it| Key::of_reference(&it, &key.namespace).as_ref() == Some(key))

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::network_rule::{Effect, NetworkRule};
+use meros_objects::kinds::volume::Volume;
+use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::subnets::Ledger;
 use meros_objects::{Event, Object, Spec, Table};
 use meros_proto::state::GetRequest;
@@ -169,4 +171,14 @@ fn stored_networks_rules_pools_and_subnets_are_found_again() {
     assert_eq!(Vec::from_iter(changed.iter().map(|it| &it.key.name)), ["main", "a2"]);
     assert_eq!(changed[0].status["assigned"], 2);
     assert_eq!(changed[1].spec["subnets"], json!(["10.200.0.128/26"]));
+}
+
+#[test]
+fn stored_volumes_are_read_completely() {
+    let sample = include_str!("../../../tests/formats/0.3.0/volume-objects.json");
+    let rows: BTreeMap<String, Object> = serde_json::from_str(sample).expect("objects");
+    let (volume, deletion) = (&rows["1/volume/shop/db"], &rows["1/volume-deletion//77ab"]);
+    assert_eq!(json!(volume.spec::<Volume>()), volume.spec);
+    assert_eq!(json!(volume.volume_status()), volume.status);
+    assert_eq!(json!(deletion.spec::<VolumeDeletion>()), deletion.spec);
 }

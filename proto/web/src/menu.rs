@@ -20,6 +20,7 @@ const MORE: &[(&str, &str)] = &[
     ("Deployments", "/ui/deployments"),
     ("Runs", "/ui/runs"),
     ("Tasks", "/ui/tasks"),
+    ("Volumes", "/ui/volumes"),
     ("Frameworks", "/ui/frameworks"),
     ("Roles", "/ui/roles"),
     ("Masters", "/ui/masters"),

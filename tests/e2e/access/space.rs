@@ -148,6 +148,7 @@ async fn a_full_namespace_takes_nothing_from_another_and_can_recover() {
         ("network-rules", json!({"from": {"networks": ["a"]}, "to": {"networks": ["b"]}})),
         ("secrets", json!({"text": "a"})),
         ("configs", json!({"text": "a"})),
+        ("volumes", json!({})),
     ];
     let namespaced = meros_objects::kinds::ALL.iter().filter(|it| it.is_namespaced);
     assert_eq!(namespaced.count(), kinds.len(), "a kind is missing here");

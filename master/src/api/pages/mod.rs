@@ -72,6 +72,7 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
         "/ui/search" => search::list,
         "/ui/services" => services::list,
         "/ui/namespaces" => |cx| objects::list(cx, "Namespaces"),
+        "/ui/volumes" => |cx| objects::list(cx, "Volumes"),
         "/ui/secrets" => |cx| objects::list(cx, "Secrets and configs"),
         "/ui/tokens" => |cx| objects::list(cx, "Tokens"),
         "/ui/agents" => agents::list,

@@ -16,10 +16,11 @@ use super::live;
 /// A kind's name, the title of its table, and the path of its page.
 pub(super) type Listed = (&'static str, &'static str, &'static str);
 
-pub(super) const LISTED: [Listed; 5] = [
+pub(super) const LISTED: [Listed; 6] = [
     ("namespace", "Namespaces", "/ui/namespaces"),
     ("secret", "Secrets", "/ui/secrets"),
     ("config", "Configs", "/ui/secrets"),
+    ("volume", "Volumes", "/ui/volumes"),
     ("token", "Tokens", "/ui/tokens"),
     ("user-group", "Groups", "/ui/tokens"),
 ];

@@ -17,7 +17,7 @@ pub(super) fn list(cx: &Context) -> Page {
     let hits = if cx.search.is_empty() { Vec::new() } else { find(cx) };
     let table = cx.table("Results", &["Name", "Kind", "State"]).without_heading();
     let table = table
-        .or("Search for apps, jobs, services, agents, namespaces, secrets, configs and tokens.");
+        .or("Search for apps, jobs, services, agents, namespaces, secrets, configs, volumes and tokens.");
     let table = table.searchable(&[]).rows(hits, |hit| {
         let state = Some(&hit.state).filter(|it| !it.is_empty()).map(|it| show::state(it));
         cells![show::described(hit.link, &hit.detail), hit.kind, show::list(state)]

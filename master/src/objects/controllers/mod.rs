@@ -8,6 +8,7 @@ mod secret;
 mod secret_claim;
 mod token;
 mod user_group;
+pub(super) mod volume;
 
 use std::future::ready;
 use std::sync::Arc;
@@ -89,5 +90,7 @@ pub(super) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Cont
         Box::new(secret::Values { kind: Config::KIND, secrets: Arc::clone(secrets) }),
         Box::new(secret::Values { kind: Secret::KIND, secrets: Arc::clone(secrets) }),
         Box::new(secret_claim::SecretClaims),
+        Box::new(volume::Volumes(Arc::clone(secrets))),
+        Box::new(volume::Deletions),
     ]
 }

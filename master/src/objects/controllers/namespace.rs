@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_objects::kinds::namespace::Namespace;
+use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Kind, Object, Spec, Table, kinds};
 use meros_runtime::clock::Clock;
 use serde_json::json;
 
 use super::secret::remove_values;
 use super::user_group::members_of;
+use super::volume::order_deletion;
 use super::{Completion, Controller, Later, ObjectError, Transaction};
 use crate::objects::Objects;
 use crate::secrets::Secrets;
@@ -101,7 +103,7 @@ impl Controller for Namespaces {
             }
             if rules.spec.removing {
                 // One at a time: a transaction has room for the versions of one secret.
-                while self.objects.change(|it| Ok(remove_one(it, &key.name))).await?.0 {}
+                while self.objects.change(|it| remove_one(it, &key.name)).await?.0 {}
             }
             Ok(())
         })
@@ -154,11 +156,14 @@ fn first_object<'a>(table: &'a Table, name: &'a str) -> Option<&'a Arc<Object>> 
 }
 
 /// Removes one object of a namespace that is being removed. Returns false if there is none.
-fn remove_one(transaction: &mut Transaction<'_>, name: &str) -> bool {
+fn remove_one(transaction: &mut Transaction<'_>, name: &str) -> Result<bool, ObjectError> {
     let table = transaction.table;
     let is_removing = table.rules(name).is_some_and(|it| it.spec.removing);
-    let Some(object) = first_object(table, name).filter(|_| is_removing) else { return false };
+    let Some(object) = first_object(table, name).filter(|_| is_removing) else { return Ok(false) };
+    if object.key.kind == Volume::KIND.name {
+        order_deletion(transaction, object)?;
+    }
     remove_values(transaction, object);
     transaction.remove(&object.key);
-    true
+    Ok(true)
 }

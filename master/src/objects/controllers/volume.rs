@@ -1,0 +1,129 @@
+//! Volumes, and the orders to delete their data. Claims are in [`crate::volumes`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_objects::kinds::namespace::Namespace;
+use meros_objects::kinds::volume::{Status, Volume};
+use meros_objects::kinds::volume_deletion::VolumeDeletion;
+use meros_objects::{Key, Kind, Object, Spec};
+use serde_json::json;
+
+use super::{Controller, Later, ObjectError, Transaction};
+use crate::secrets::Secrets;
+
+/// How long a removal waits for the claims of tasks that have ended.
+const RELEASE_WAIT_MAX: Duration = Duration::from_secs(10);
+
+pub(super) struct Volumes(pub(super) Arc<Secrets>);
+
+impl Controller for Volumes {
+    fn kind(&self) -> Kind {
+        Volume::KIND
+    }
+
+    fn put(&self, transaction: &mut Transaction<'_>, new: &mut Object) -> Result<(), ObjectError> {
+        let spec: Volume = new.spec().expect("the spec was validated");
+        let Some(old) = transaction.table.get(&new.key) else {
+            return begin(transaction, new, &spec);
+        };
+        match old.spec().is_some_and(|it| spec.has_storage_of(&it)) {
+            true => Ok(()),
+            false => Err(ObjectError::Conflict(format!(
+                "the driver and the options of the {} can't be changed",
+                new.key
+            ))),
+        }
+    }
+
+    fn prepare_remove<'a>(&'a self, key: &'a Key) -> Later<'a, ()> {
+        Box::pin(async move {
+            let objects = self.0.objects();
+            objects.catch_up().await?;
+            let ((), mut events) = objects.subscribe(|_| ());
+            let is_claimed = || {
+                let status = objects.read(|it| it.table.volume(&key.namespace, &key.name));
+                status.is_some_and(|it| !it.claims.is_empty())
+            };
+            if !is_claimed() {
+                return Ok(());
+            }
+            // Without an answer, the claim is the reason.
+            if let Ok(Some(task)) = self.0.ask_for_user(key).await {
+                return Err(ObjectError::Conflict(format!("the task {task} uses the {key}")));
+            }
+            let released = async {
+                while is_claimed() {
+                    // Also missed events mean that it may have changed.
+                    let _ = events.recv().await;
+                }
+            };
+            let _ = tokio::time::timeout(RELEASE_WAIT_MAX, released).await;
+            Ok(())
+        })
+    }
+
+    fn remove(&self, transaction: &mut Transaction<'_>, old: &Object) -> Result<(), ObjectError> {
+        order_deletion(transaction, old)
+    }
+}
+
+/// A volume at its first use, which the caller has yet to put.
+pub(crate) fn create(
+    transaction: &Transaction<'_>,
+    key: Key,
+    spec: &Volume,
+) -> Result<Object, ObjectError> {
+    if !transaction.table.has_namespace(&key.namespace) {
+        return Err(ObjectError::Missing(Key::of::<Namespace>("", &key.namespace)));
+    }
+    let mut new = Object { key, spec: json!(spec), ..Object::default() };
+    begin(transaction, &mut new, spec)?;
+    transaction.check_room(&new).map(|()| new)
+}
+
+fn begin(
+    transaction: &Transaction<'_>,
+    new: &mut Object,
+    spec: &Volume,
+) -> Result<(), ObjectError> {
+    if let Some(rules) = transaction.table.rules(&new.key.namespace) {
+        rules.judge_storage(spec).map_err(ObjectError::Forbidden)?;
+    }
+    let id = uuid::Uuid::new_v4().simple().to_string();
+    new.status = json!(Status { id, shared: spec.is_shared(), ..Status::default() });
+    Ok(())
+}
+
+/// Checks that a volume may go, and has its agent delete the data.
+pub(super) fn order_deletion(
+    transaction: &mut Transaction<'_>,
+    old: &Object,
+) -> Result<(), ObjectError> {
+    let (Key { namespace, name, .. }, status) = (old.key.clone(), old.volume_status());
+    if let Some(claim) = status.claims.first() {
+        return Err(ObjectError::Conflict(format!(
+            "the agent {} ({}) has not released the {}: if it won't return, mark it as gone with `meros agent remove`",
+            claim.hostname, claim.agent, old.key
+        )));
+    }
+    if let Some((agent, volume)) = status.agent.zip(old.spec()) {
+        let spec = json!(VolumeDeletion { namespace, name, volume, agent });
+        let key = Key::of::<VolumeDeletion>("", &status.id);
+        transaction.put(Object { key, spec, ..Object::default() });
+    }
+    Ok(())
+}
+
+/// An operator may remove that of a lost disk.
+pub(super) struct Deletions;
+
+impl Controller for Deletions {
+    fn kind(&self) -> Kind {
+        VolumeDeletion::KIND
+    }
+
+    fn put(&self, _: &mut Transaction<'_>, _: &mut Object) -> Result<(), ObjectError> {
+        Err(ObjectError::Conflict("remove the volume instead".to_owned()))
+    }
+}

@@ -1,0 +1,109 @@
+//! Volumes and deletions by the work directory that they concern, so that a change wakes only its agents.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use meros_objects::kinds::volume::Volume;
+use meros_objects::kinds::volume_deletion::VolumeDeletion;
+use meros_objects::{Event, Key, Object, Spec, Table};
+use meros_volume_link::{self as link, Claim, Duties};
+use tokio::sync::watch;
+
+#[derive(Default)]
+pub(super) struct Index {
+    /// By disk: the objects that name it.
+    keys: HashMap<String, BTreeSet<Key>>,
+    /// The reverse, with the numbers of claims.
+    disks: BTreeMap<Key, BTreeMap<String, Option<u64>>>,
+    /// By disk: the id of the agent that has joined last, and its signal.
+    joined: HashMap<String, (String, watch::Sender<()>)>,
+}
+
+impl Index {
+    pub(super) fn load(&mut self, table: &Table) {
+        self.keys.clear();
+        self.disks.clear();
+        let kinds = [Volume::KIND.name, VolumeDeletion::KIND.name];
+        for object in kinds.into_iter().flat_map(|kind| table.list(kind, None)) {
+            self.set(&object.key, disks_of(object));
+        }
+        self.joined.values().for_each(|it| it.1.send_replace(()));
+    }
+
+    /// Returns false if the index has to be loaded again.
+    pub(super) fn apply(&mut self, event: &Event) -> bool {
+        match event {
+            Event::All(_) => return false,
+            Event::Put(object) => self.set(&object.key, disks_of(object)),
+            Event::Remove(key) => self.set(key, BTreeMap::new()),
+        }
+        true
+    }
+
+    fn set(&mut self, key: &Key, new: BTreeMap<String, Option<u64>>) {
+        let old = self.disks.remove(key).unwrap_or_default();
+        for disk in old.keys().chain(new.keys()).filter(|it| old.get(*it) != new.get(*it)) {
+            let keys = self.keys.entry(disk.clone()).or_default();
+            if new.contains_key(disk) {
+                keys.insert(key.clone());
+            } else if keys.remove(key) && keys.is_empty() {
+                self.keys.remove(disk);
+            }
+            self.joined.get(disk).inspect(|it| it.1.send_replace(()));
+        }
+        if !new.is_empty() {
+            self.disks.insert(key.clone(), new);
+        }
+    }
+
+    pub(super) fn keys_of(&self, disk: &str) -> Vec<Key> {
+        self.keys.get(disk).into_iter().flatten().cloned().collect()
+    }
+
+    /// The agent with this work directory whose stream is open.
+    pub(super) fn agent_of(&self, disk: &str) -> Option<&str> {
+        self.joined.get(disk).filter(|it| !it.1.is_closed()).map(|it| &*it.0)
+    }
+
+    /// Changes with the duties, and closes when an agent joins with the same work directory.
+    pub(super) fn join(&mut self, disk: &str, agent: &str) -> watch::Receiver<()> {
+        if self.joined.len() == self.joined.capacity() {
+            self.joined.retain(|_, it| !it.1.is_closed());
+        }
+        let (sender, receiver) = watch::channel(());
+        self.joined.insert(disk.to_owned(), (agent.to_owned(), sender));
+        receiver
+    }
+}
+
+fn disks_of(object: &Object) -> BTreeMap<String, Option<u64>> {
+    if object.key.kind != Volume::KIND.name {
+        return deletion(object).map(|(disk, _)| (disk, None)).into_iter().collect();
+    }
+    let status = object.volume_status();
+    let claims = status.claims.into_iter().map(|it| (it.disk, Some(it.number)));
+    status.agent.map(|it| (it.disk, None)).into_iter().chain(claims).collect()
+}
+
+/// `keys` are those of `disk` in the index.
+pub(super) fn duties(table: &Table, disk: &str, keys: &[Key]) -> Duties {
+    let mut duties = Duties::default();
+    for object in keys.iter().filter_map(|key| table.get(key)) {
+        duties.deletions.extend(deletion(object).map(|it| it.1));
+        if let Some(claim) = object.volume_status().claim_of(disk) {
+            duties.claims.push(Claim { volume: Some(described(object)), number: claim.number });
+        }
+    }
+    duties
+}
+
+pub(super) fn described(volume: &Object) -> link::Volume {
+    let (Key { namespace, name, .. }, id) = (volume.key.clone(), volume.volume_status().id);
+    link::Volume { id, namespace, name, spec: volume.spec.to_string() }
+}
+
+/// The disk and the volume of a deletion.
+pub(super) fn deletion(object: &Object) -> Option<(String, link::Volume)> {
+    let VolumeDeletion { namespace, name, volume, agent } = object.spec()?;
+    let (id, spec) = (object.key.name.clone(), serde_json::json!(volume).to_string());
+    Some((agent.disk, link::Volume { id, namespace, name, spec }))
+}

@@ -1,0 +1,10 @@
+//! The leader's side of agents' claims on volumes. The master's core knows nothing of them.
+//!
+//! Agents call the [`service`]. Each call is one change of objects ([`claims`]), so a deposed leader binds nothing
+//! twice. An index tells each agent its [`duties`].
+
+mod claims;
+mod duties;
+mod service;
+
+pub(crate) use service::service;

@@ -1,0 +1,229 @@
+//! The gRPC service `meros.volumes.v1.Volumes`, and the end of removed agents' claims.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::{Stream, StreamExt, stream};
+use meros_access::Guard;
+use meros_objects::kinds::volume::{Home, Volume};
+use meros_objects::{Key, Object, Spec};
+use meros_proto::ids::AgentId;
+use meros_runtime::server::Connection;
+use meros_runtime::tls::token::Digest;
+use meros_volume_link::volumes_server::{self, VolumesServer};
+use meros_volume_link::{
+    Agent, ClaimRequest, Claimed, Confirmation, Confirmed, Duties, KEEP_ALIVE,
+};
+use meros_volumes::{Claim, Reference};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tonic::{Request, Response, Status};
+
+use super::claims;
+use super::duties::{Index, duties};
+use crate::agents::known::{authenticate, is_known};
+use crate::api::authorize::admits_agent;
+use crate::log::raft::{Node, Registry};
+use crate::networks::Networks;
+use crate::objects::{ObjectError, Objects};
+use crate::secrets::Secrets;
+
+const REQUEST_BYTES_MAX: usize = 32 << 10;
+const KEY_BYTES_MIN: usize = 16;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Clone)]
+pub(crate) struct VolumeService {
+    secrets: Arc<Secrets>,
+    /// Knows whether this master still leads.
+    networks: Arc<Networks>,
+    masters: Node<Registry>,
+    guard: Guard,
+    index: Arc<Mutex<Index>>,
+}
+
+/// The future keeps the service current while this master leads.
+pub(crate) fn service(
+    secrets: Arc<Secrets>,
+    networks: Arc<Networks>,
+    masters: Node<Registry>,
+    guard: Guard,
+) -> (VolumesServer<VolumeService>, impl Future<Output = ()>) {
+    let service = VolumeService { secrets, networks, masters, guard, index: Arc::default() };
+    let server = VolumesServer::new(service.clone()).max_decoding_message_size(REQUEST_BYTES_MAX);
+    (server, async move {
+        tokio::join!(service.follow_objects(), service.follow_departures());
+    })
+}
+
+#[tonic::async_trait]
+impl volumes_server::Volumes for VolumeService {
+    type JoinStream = Pin<Box<dyn Stream<Item = Result<Duties, Status>> + Send>>;
+
+    async fn join(&self, request: Request<Agent>) -> Result<Response<Self::JoinStream>, Status> {
+        let (_, agent) = self.admit(&request, Some(request.get_ref()))?;
+        let other = self.index().agent_of(&agent.disk).map(str::to_owned);
+        let is_present =
+            |id: &String| self.masters.read_state(|it| is_known(it, id)).unwrap_or(true);
+        if let Some(other) = other.filter(|it| *it != agent.id).filter(is_present) {
+            return Err(Status::failed_precondition(format!(
+                "the agent {other} has the same volumes: one work directory is a copy of the other"
+            )));
+        }
+        let mut changes = self.index().join(&agent.disk, &agent.id);
+        self.objects().catch_up().await.map_err(status_of)?;
+        // The first duties say that the agent may claim.
+        self.hand_over(&agent).await?;
+        changes.mark_changed();
+        let (own, networks) = (self.clone(), Arc::clone(&self.networks));
+        let all = stream::unfold((own, agent, changes), async |(own, agent, mut changes)| {
+            let next = own.next_duties(&agent, &mut changes).await?;
+            Some((next, (own, agent, changes)))
+        });
+        Ok(Response::new(Box::pin(all.take_until(async move { networks.ended().await }))))
+    }
+
+    async fn claim(&self, request: Request<ClaimRequest>) -> Result<Response<Claimed>, Status> {
+        let ClaimRequest { agent, name, options } = request.get_ref();
+        let (id, agent) = self.admit(&request, agent.as_ref())?;
+        let reference = Reference::parse(name, options.iter().map(|it| (&**it.0, &**it.1)));
+        let reference = reference.map_err(Status::invalid_argument)?;
+        let namespace = self.secrets.granted_namespace(&id, &reference).await.map_err(status_of)?;
+        let change = self.objects().change(|it| claims::claim(it, &agent, &namespace, &reference));
+        let (claimed, _) = change.await.map_err(status_of)?;
+        // The search for removed agents may have run in between.
+        if let Err(removed) = self.admit(&request, request.get_ref().agent.as_ref()) {
+            self.end_claims_of_removed(&Key::of::<Volume>(&namespace, name)).await?;
+            return Err(removed);
+        }
+        Ok(Response::new(claimed))
+    }
+
+    async fn confirm(&self, request: Request<Confirmation>) -> Result<Response<Confirmed>, Status> {
+        let Confirmation { agent, volume: Some(volume), step: Some(step) } = request.get_ref()
+        else {
+            return Err(Status::invalid_argument("it needs a volume and a step"));
+        };
+        let (_, agent) = self.admit(&request, agent.as_ref())?;
+        let change = self.objects().change(|it| claims::confirm(it, &agent.disk, volume, *step));
+        change.await.map(|_| Response::new(Confirmed {})).map_err(status_of)
+    }
+}
+
+impl VolumeService {
+    fn admit<T>(
+        &self,
+        request: &Request<T>,
+        agent: Option<&Agent>,
+    ) -> Result<(AgentId, Home), Status> {
+        let connection = request.extensions().get::<Connection>();
+        let connection = connection.filter(|it| admits_agent(&self.guard, it));
+        let connection = connection
+            .ok_or_else(|| Status::permission_denied("not permitted to act as an agent"))?;
+        let Agent { id, hostname, key } = agent
+            .filter(|it| it.key.len() >= KEY_BYTES_MIN)
+            .ok_or_else(|| Status::invalid_argument("it needs an agent with a key"))?;
+        let hostname = hostname.chars().filter(|it| !it.is_control()).take(255).collect();
+        let home = Home { id: id.clone(), hostname, disk: Digest::of(key).to_string() };
+        Ok((authenticate(&self.masters, connection, id)?, home))
+    }
+
+    /// `None` ends the stream.
+    async fn next_duties(
+        &self,
+        agent: &Home,
+        changes: &mut watch::Receiver<()>,
+    ) -> Option<Result<Duties, Status>> {
+        timeout(KEEP_ALIVE, changes.changed()).await.unwrap_or(Ok(())).ok()?;
+        // The index may not have had all objects when the agent joined.
+        Some(self.hand_over(agent).await.map(|()| {
+            let keys = self.index().keys_of(&agent.disk);
+            self.objects().read(|it| duties(&it.table, &agent.disk, &keys))
+        }))
+    }
+
+    /// Usually the agent has all volumes of its work directory already.
+    async fn hand_over(&self, agent: &Home) -> Result<(), Status> {
+        let is_stale = |object: &Arc<Object>| {
+            let mut status = object.volume_status();
+            status.hand_over(agent);
+            status != object.volume_status()
+        };
+        let mut keys = self.index().keys_of(&agent.disk);
+        self.objects().read(|it| keys.retain(|key| it.table.get(key).is_some_and(is_stale)));
+        for key in keys {
+            let change = self
+                .objects()
+                .change(|it| Ok(claims::update(it, &key, |status| status.hand_over(agent))));
+            change.await.map_err(status_of)?;
+        }
+        Ok(())
+    }
+
+    async fn follow_objects(&self) {
+        loop {
+            let ((), mut events) = self.objects().subscribe(|it| self.index().load(&it.table));
+            while events.recv().await.is_ok_and(|event| self.index().apply(&event)) {}
+        }
+    }
+
+    /// Returns only if the registry has failed.
+    async fn follow_departures(&self) {
+        let Ok(mut departures) = self.masters.read_state(Registry::departures) else { return };
+        self.objects().until_supported().await;
+        loop {
+            if self.review_claims().await.is_err() {
+                sleep(RETRY_PAUSE).await;
+            } else if departures.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn review_claims(&self) -> Result<(), Status> {
+        self.objects().catch_up().await.map_err(status_of)?;
+        let all = self.objects().read(|it| {
+            let all = it.table.list(Volume::KIND.name, None);
+            Vec::from_iter(all.filter(|it| it.status.get("claims").is_some()).cloned())
+        });
+        for object in all {
+            if object.volume_status().claims.iter().any(|it| self.is_of_removed(it)) {
+                self.end_claims_of_removed(&object.key).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn end_claims_of_removed(&self, key: &Key) -> Result<(), Status> {
+        let status = self.objects().read(|it| it.table.volume(&key.namespace, &key.name));
+        let mut ended = status.unwrap_or_default().claims;
+        ended.retain(|it| self.is_of_removed(it));
+        // The registry of a deposed leader lacks the latest agents.
+        self.networks.confirm_leadership().await?;
+        let change = self.objects().change(|transaction| {
+            Ok(claims::update(transaction, key, |it| it.end_claims(|it| ended.contains(it))))
+        });
+        change.await.map(drop).map_err(status_of)
+    }
+
+    fn is_of_removed(&self, claim: &Claim) -> bool {
+        self.masters.read_state(|it| !is_known(it, &claim.agent)).unwrap_or(false)
+    }
+
+    fn objects(&self) -> &Objects {
+        self.secrets.objects()
+    }
+
+    /// Don't read objects while this is held: [`Self::follow_objects`] takes both in the other order.
+    fn index(&self) -> MutexGuard<'_, Index> {
+        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn status_of(error: ObjectError) -> Status {
+    match error {
+        ObjectError::Unavailable(why) => Status::unavailable(why),
+        refusal => Status::failed_precondition(refusal.to_string()),
+    }
+}
