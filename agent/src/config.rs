@@ -98,6 +98,8 @@ pub struct Config {
     pub sandbox_directory: String,
     /// Where the secrets of tasks are kept. `None`: in a usual place.
     pub secrets_dir: Option<PathBuf>,
+    /// Where Docker volume plugins have their sockets. `None`: in Docker's places.
+    pub volume_plugins_dir: Option<PathBuf>,
     /// Where plugins are installed. `None`: the agent runs none.
     pub plugins_dir: Option<meros_plugin_host::Directory>,
     /// The unix socket for executors.
@@ -262,6 +264,7 @@ impl TryFrom<Flags> for Config {
             containerizers: flags.containerizers.map(|named| named.into_iter().collect()),
             sandbox_directory: sandbox_directory(flags.sandbox_directory)?,
             secrets_dir: flags.secrets_dir,
+            volume_plugins_dir: flags.volume_plugins_dir,
             plugins_dir: None,
             executor_socket: flags.socket.into(),
             fetcher: flags.fetcher.try_into()?,

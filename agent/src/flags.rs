@@ -151,6 +151,10 @@ pub struct Flags {
     #[arg(long, env = "MEROS_SECRETS_DIR", value_name = "DIR")]
     pub secrets_dir: Option<PathBuf>,
 
+    /// The folder with the sockets of Docker volume plugins. Default: where Docker looks for them.
+    #[arg(long, env = "MEROS_VOLUME_PLUGINS_DIR", value_name = "DIR")]
+    pub volume_plugins_dir: Option<PathBuf>,
+
     /// Don't put tasks into cgroups, also where the host would let us: nothing limits them then.
     #[arg(long, env = "MEROS_NO_CGROUPS")]
     pub no_cgroups: bool,

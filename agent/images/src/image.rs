@@ -72,6 +72,11 @@ impl Image {
         beginning_of(self.locate(path).as_deref())
     }
 
+    /// Copies one of its directories into the empty `target`. Returns false if it has none at `path`. Blocks.
+    pub(crate) fn copy_directory(&self, path: &Path, target: &Path) -> std::io::Result<bool> {
+        Merged::new(self.layers.iter().map(PathBuf::as_path)).copy_directory(path, target)
+    }
+
     fn accounts(&self) -> [String; 2] {
         let files =
             self.accounts.get_or_init(|| ["etc/passwd", "etc/group"].map(|it| self.locate(it)));

@@ -27,6 +27,7 @@ mod decompress;
 mod digest;
 mod layer;
 pub mod owner;
+mod seed;
 pub mod small_file;
 pub mod tree;
 
@@ -42,5 +43,6 @@ pub use manifest::{Healthcheck, ProcessConfig};
 pub use meros_proto::image_name::ImageName;
 pub use platform::Platform;
 pub use registry::{InsecureRegistries, Mirror, Proxies};
+pub use seed::Seed;
 pub use settings::{Settings, Source};
 pub use store::{PullRequest, Store};

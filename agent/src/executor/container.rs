@@ -1,7 +1,7 @@
 //! What a runtime other than the built-in one is given to start a task.
 
 use meros_agent_core::effect::{Launch, LaunchExecutor};
-use meros_plugin_api::container_runtime::{ContainerLaunch, PersistentVolume};
+use meros_plugin_api::container_runtime::{ContainerLaunch, PersistentVolume, VolumeKind};
 use meros_proto::ids::TaskId;
 use meros_proto::resources::ReservationFormat;
 use meros_proto::v1;
@@ -130,11 +130,13 @@ fn mounts(volumes: Vec<VolumeLink>, files: Vec<AddedFile>) -> Vec<PersistentVolu
         directory,
         container_path,
         read_only,
+        kind: VolumeKind::Agent,
     };
     let file = |AddedFile { source, container_path }| PersistentVolume {
         directory: source,
         container_path: container_path.into(),
         read_only: true,
+        kind: VolumeKind::Agent,
     };
     volumes.into_iter().map(volume).chain(files.into_iter().map(file)).collect()
 }

@@ -8,7 +8,9 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 
 use meros_plugin_api::cluster_networks::{ClusterNetworks, GATE};
-use meros_plugin_api::container_runtime::{BoxFuture, ContainerLaunch, PersistentVolume};
+use meros_plugin_api::container_runtime::{
+    BoxFuture, ContainerLaunch, PersistentVolume, VolumeKind,
+};
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
 use meros_proto::v1::container_info::docker_info::Network;
@@ -97,7 +99,12 @@ impl DaemonNetworks {
         let Some(attachment) = attached else { return Ok(false) };
         launch.info = without_network(*info, attachment.place, &spec.search_domains);
         let (directory, container_path) = (self.gate.clone(), GATE.into());
-        launch.volumes.push(PersistentVolume { directory, container_path, read_only: true });
+        launch.volumes.push(PersistentVolume {
+            directory,
+            container_path,
+            read_only: true,
+            kind: VolumeKind::Agent,
+        });
         Ok(true)
     }
 }

@@ -82,6 +82,7 @@ pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config
         containerizers: None,
         sandbox_directory: "/mnt/mesos/sandbox".to_owned(),
         secrets_dir: None,
+        volume_plugins_dir: None,
         plugins_dir: None,
         fetcher: FetcherSettings::default(),
         gc: GcSettings::default(),

@@ -27,6 +27,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::cluster_networks::ClusterNetworks;
 use crate::daemon_access::DaemonAccess;
+use crate::daemon_volumes::DaemonVolumes;
 use crate::pulls::Pulls;
 
 /// The message of a failed launch for a container that was [`Recovered::Unknown`], and turned out to be missing.
@@ -168,6 +169,11 @@ pub trait ContainerRuntime: fmt::Debug + Send + Sync {
         None
     }
 
+    /// The volumes that its daemon keeps by name. By default there are none.
+    fn volumes(&self) -> Option<Arc<dyn DaemonVolumes>> {
+        None
+    }
+
     /// What a running container uses. `None`: it can't be told.
     fn usage(&self, container: ContainerId) -> BoxFuture<'_, Option<v1::ResourceStatistics>>;
 
@@ -227,6 +233,25 @@ pub struct PersistentVolume {
     pub container_path: PathBuf,
     /// Whether the container may only read it.
     pub read_only: bool,
+    /// What the runtime has to do about it.
+    pub kind: VolumeKind,
+}
+
+/// Where a [`PersistentVolume`] comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum VolumeKind {
+    /// The task's resources, or the agent. One that may be written is given to the container's user.
+    Agent,
+    /// A volume of the cluster, whose owners stay. Other containers may change it at any time, and its server may
+    /// hang, so the runtime must not look into it.
+    Cluster,
+    /// The same with a path that the task has chosen.
+    HostPath,
+    /// The same before its first container. The runtime makes the directory, with `meros_images::Seed`.
+    New {
+        /// It gets the image's files at its path. Otherwise it is empty, and the user's.
+        copies: bool,
+    },
 }
 
 /// A command to run beside a container's first process.

@@ -8,6 +8,7 @@ pub mod authz;
 pub mod cluster_networks;
 pub mod container_runtime;
 pub mod daemon_access;
+pub mod daemon_volumes;
 mod plugins;
 pub mod pulls;
 pub mod secret_resolver;

@@ -11,6 +11,7 @@ use meros_plugin_api::container_runtime::{
     RuntimeFactory, RuntimeHost, Session,
 };
 use meros_plugin_api::daemon_access::DaemonAccess;
+use meros_plugin_api::daemon_volumes::DaemonVolumes;
 use meros_plugin_api::pulls::Pulls;
 use meros_proto::containers::{Limits, Recovered, RuntimeKind};
 use meros_proto::ids::ContainerId;
@@ -284,6 +285,10 @@ impl ContainerRuntime for Runtime {
     }
 
     fn access(&self) -> Option<Arc<dyn DaemonAccess>> {
+        Some(Arc::clone(&self.context.daemon) as _)
+    }
+
+    fn volumes(&self) -> Option<Arc<dyn DaemonVolumes>> {
         Some(Arc::clone(&self.context.daemon) as _)
     }
 

@@ -2,14 +2,15 @@
 //!
 //! Invariant: the kernel follows no link. Each is read and resolved here, with the image's root as `/`.
 
+use std::collections::{BTreeSet, HashMap};
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::FileTypeExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use crate::tree::{OPAQUE, OPAQUE_ATTRIBUTES, WHITEOUT};
+use crate::tree::{self, OPAQUE, OPAQUE_ATTRIBUTES, WHITEOUT};
 
 /// As in Linux.
 const LINKS_MAX: usize = 40;
@@ -77,6 +78,47 @@ impl Merged {
         }
         let path = walked.iter().map(|it| &it.0).collect();
         Ok(Resolved { path, found: walked.pop().and_then(|it| it.2) })
+    }
+
+    /// Copies a directory into the empty `target`, with its owners. Returns false if there is none at `path`.
+    pub(crate) fn copy_directory(self, path: &Path, target: &Path) -> io::Result<bool> {
+        let Resolved { path, found } = self.resolve(path, LastLink::Follow)?;
+        let Some((_, metadata)) = found.filter(|it| it.1.is_dir()) else { return Ok(false) };
+        let top = path.iter().fold(self, |above, name| above.find(name).0);
+        let mut directories = vec![(top, target.to_owned(), metadata)];
+        let (mut hard_links, mut next) = (HashMap::<u64, PathBuf>::new(), 0);
+        while let Some((directory, to, _)) = directories.get(next) {
+            let mut below = Vec::new();
+            for name in directory.names()? {
+                let (parts, Some((from, metadata))) = directory.find(&name) else { continue };
+                let to = to.join(name);
+                if metadata.is_dir() {
+                    fs::create_dir(&to)?;
+                    below.push((parts, to, metadata));
+                } else if let Some(first) = hard_links.get(&metadata.ino()) {
+                    fs::hard_link(first, &to)?;
+                } else {
+                    tree::copy_file(&from, &to, &metadata)?;
+                    hard_links.extend((metadata.nlink() > 1).then_some((metadata.ino(), to)));
+                }
+            }
+            directories.append(&mut below);
+            next += 1;
+        }
+        directories.iter().rev().try_for_each(|it| tree::copy_attributes(&it.2, &it.1))?;
+        Ok(true)
+    }
+
+    /// With those that were deleted.
+    fn names(&self) -> io::Result<BTreeSet<OsString>> {
+        let mut names = BTreeSet::new();
+        for directory in &self.0 {
+            for entry in fs::read_dir(directory)? {
+                names.insert(entry?.file_name());
+            }
+        }
+        names.retain(|it| !it.as_bytes().starts_with(WHITEOUT));
+        Ok(names)
     }
 
     /// The uppermost entry of this name, and its parts if it is a directory.

@@ -75,8 +75,12 @@ impl Container {
                 permit = self.permit().await;
                 pull = Pull::Never;
             }
-            may_exist.store(true, Ordering::Relaxed);
-            match self.make(&request, is_member).await {
+            let made = async {
+                self.seed_volumes(launch, &request).await?;
+                may_exist.store(true, Ordering::Relaxed);
+                self.make(&request, is_member).await
+            };
+            match made.await {
                 Ok(()) => break,
                 Err(refusal) if pull == Pull::Missing && is_image_missing(&refusal) => {
                     pull = Pull::Always;

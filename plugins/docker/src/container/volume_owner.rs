@@ -5,7 +5,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 
 use meros_images::find_user;
-use meros_plugin_api::container_runtime::PersistentVolume;
+use meros_plugin_api::container_runtime::{PersistentVolume, VolumeKind};
 
 use super::Container;
 
@@ -21,30 +21,42 @@ impl Container {
     pub(super) async fn hand_over(&self, volumes: &[PersistentVolume]) -> Result<(), String> {
         let is_roots =
             |it: &&PersistentVolume| it.directory.metadata().is_ok_and(|it| it.uid() == 0);
-        let volumes: Vec<_> = volumes.iter().filter(|it| !it.read_only).filter(is_roots).collect();
+        let volumes: Vec<_> = volumes
+            .iter()
+            .filter(|it| it.kind == VolumeKind::Agent && !it.read_only)
+            .filter(is_roots)
+            .collect();
         if volumes.is_empty() {
             return Ok(());
         }
-        let user = self.inspect().await.ok().and_then(|found| found.config?.user);
-        let Some(user) = user.filter(|it| !it.is_empty()) else { return Ok(()) };
-        let (passwd, group) = (self.read("/etc/passwd").await, self.read("/etc/group").await);
-        // The daemon names an unknown user when it starts the container.
-        let Ok(user) = find_user(&user, &passwd, &group) else { return Ok(()) };
-        volumes.into_iter().filter(|_| user.uid != 0).try_for_each(|volume| {
-            chown(&volume.directory, Some(user.uid), Some(user.gid)).map_err(|error| {
+        let Some((uid, gid)) = self.user_of(&self.name).await else { return Ok(()) };
+        volumes.into_iter().try_for_each(|volume| {
+            chown(&volume.directory, Some(uid), Some(gid)).map_err(|error| {
                 format!(
-                    "Failed to give the volume {:?} to user {}: {error}",
-                    volume.container_path, user.uid
+                    "Failed to give the volume {:?} to user {uid}: {error}",
+                    volume.container_path
                 )
             })
         })
     }
 
-    /// The beginning of a file of the container; empty if there is none.
-    async fn read(&self, path: &str) -> String {
+    /// The user and group of the container with this name, unless it is root.
+    pub(super) async fn user_of(&self, name: &str) -> Option<(u32, u32)> {
+        let daemon = &self.context.daemon;
+        let user = daemon.until_answered(|| daemon.inspect(name)).await.ok()?.config?.user;
+        let user = user.filter(|it| !it.is_empty())?;
+        let (passwd, group) =
+            (self.read(name, "/etc/passwd").await, self.read(name, "/etc/group").await);
+        // The daemon names an unknown user when it starts the container.
+        let user = find_user(&user, &passwd, &group).ok()?;
+        (user.uid != 0).then_some((user.uid, user.gid))
+    }
+
+    /// The beginning of a file of a container; empty if there is none.
+    async fn read(&self, name: &str, path: &str) -> String {
         let (daemon, mut path, mut text) = (&self.context.daemon, path.to_owned(), Vec::new());
         for _ in 0..LINKS_MAX {
-            let archive = daemon.until_answered(|| daemon.archive(&self.name, &path)).await;
+            let archive = daemon.until_answered(|| daemon.archive(name, &path)).await;
             let archive = archive.unwrap_or_default();
             let mut archive = tar::Archive::new(&archive[..]);
             let entry = archive.entries().ok().and_then(|mut all| all.next()?.ok());

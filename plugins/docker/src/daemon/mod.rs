@@ -10,6 +10,7 @@ mod legacy_plugins;
 mod presence;
 mod requests;
 mod streams;
+mod volumes;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock, PoisonError};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use bollard::models::{HostConfig, HostConfigCgroupnsModeEnum, Mount, MountType};
-use meros_plugin_api::container_runtime::ContainerLaunch;
+use meros_plugin_api::container_runtime::{ContainerLaunch, VolumeKind};
 
 use super::Request;
 use crate::flags::Forbidden;
@@ -48,11 +48,21 @@ pub(super) fn check(
 
 fn has_host_volume(host: &HostConfig, launch: &ContainerLaunch) -> bool {
     let own: Vec<PathBuf> = std::iter::once(&launch.sandbox)
-        .chain(launch.volumes.iter().map(|volume| &volume.directory))
+        .chain(
+            launch
+                .volumes
+                .iter()
+                .filter(|it| it.kind == VolumeKind::Agent)
+                .map(|volume| &volume.directory),
+        )
         .map(|path| resolve(path))
         .collect();
     // A link in the sandbox may lead anywhere, so paths are compared as the daemon would find them.
     let is_foreign = |path: &str| {
+        let mut prepared = launch.volumes.iter().filter(|it| it.kind != VolumeKind::HostPath);
+        if prepared.any(|it| it.directory == Path::new(path)) {
+            return false;
+        }
         let path = resolve(Path::new(path));
         !own.iter().any(|own| path.starts_with(own))
     };

@@ -20,6 +20,7 @@ use meros_proto::v1;
 pub(crate) use draft::{Draft, Pull};
 pub(crate) use limits::{cpu_ceiling, cpu_shares, memory};
 pub(crate) use versions::ApiVersion;
+pub(crate) use volumes::existing;
 
 use crate::flags::Forbidden;
 use crate::labels;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use meros_plugin_api::container_runtime::PersistentVolume;
+use meros_plugin_api::container_runtime::{PersistentVolume, VolumeKind};
 use meros_proto::containers::Limits;
 use meros_proto::ids::{AgentId, ContainerId, FrameworkId, TaskId};
 use meros_proto::json::from_slice;
@@ -62,6 +62,7 @@ fn a_daemon_with_selinux_labels_the_sandbox_and_persistent_volumes_but_no_host_p
         directory: "/work/v".into(),
         container_path: "v".into(),
         read_only: true,
+        kind: VolumeKind::Agent,
     });
     let mut terms = terms(&[]);
     terms.daemon.has_selinux = true;
@@ -200,6 +201,7 @@ fn volumes_are_mounted_where_the_task_wants_them() {
         directory: PathBuf::from("/work/volumes/v1"),
         container_path: PathBuf::from("db"),
         read_only: false,
+        kind: VolumeKind::Agent,
     }];
     let body = body(&launch).expect("valid volumes");
     let host = &body["HostConfig"];

@@ -6,7 +6,7 @@ use bollard::models::{
     Mount, MountBindOptions, MountBindOptionsPropagationEnum as Propagation, MountType,
     MountVolumeOptions, MountVolumeOptionsDriverConfig,
 };
-use meros_plugin_api::container_runtime::ContainerLaunch;
+use meros_plugin_api::container_runtime::{ContainerLaunch, VolumeKind};
 use meros_proto::v1;
 use meros_proto::v1::container_info::DockerInfo;
 use meros_proto::v1::mount_propagation::Mode as PropagationMode;
@@ -26,7 +26,13 @@ pub(super) fn mount(
     let mut own = vec![(&launch.sandbox, sandbox.to_owned(), false)];
     for volume in &launch.volumes {
         let target = inside(sandbox, &volume.container_path.to_string_lossy())?;
-        own.push((&volume.directory, target, volume.read_only));
+        match volume.kind {
+            VolumeKind::HostPath => {
+                let mount = existing(&volume.directory, target, volume.read_only);
+                draft.host.mounts.get_or_insert_default().push(mount);
+            }
+            _ => own.push((&volume.directory, target, volume.read_only)),
+        }
     }
     for (directory, target, read_only) in own {
         let source = directory.to_string_lossy();
@@ -160,7 +166,7 @@ impl Bind {
 }
 
 /// A directory that must exist already.
-fn existing(source: &Path, target: String, read_only: bool) -> Mount {
+pub(crate) fn existing(source: &Path, target: String, read_only: bool) -> Mount {
     Mount {
         typ: Some(MountType::BIND),
         source: Some(source.to_string_lossy().into_owned()),
@@ -181,7 +187,7 @@ fn propagation_of(propagation: Option<&v1::MountPropagation>) -> Option<Propagat
 /// Where a path of the sandbox is on the host. Persistent volumes are in the sandbox only for the container.
 fn on_host(launch: &ContainerLaunch, path: &str) -> Result<String, String> {
     let in_sandbox = inside(&launch.sandbox.to_string_lossy(), path)?;
-    for volume in &launch.volumes {
+    for volume in launch.volumes.iter().filter(|it| it.kind == VolumeKind::Agent) {
         let Ok(rest) =
             Path::new(&in_sandbox).strip_prefix(launch.sandbox.join(&volume.container_path))
         else {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meros_plugin_api::container_runtime::{AtShutdown, PersistentVolume};
+use meros_plugin_api::container_runtime::{AtShutdown, PersistentVolume, VolumeKind};
 use meros_proto::containers::{ContainerEvent, ExitStatus, Limits};
 use meros_proto::json::from_slice;
 use serde_json::json;
@@ -103,8 +103,12 @@ async fn volumes_ports_and_addresses_reach_the_container() {
     launch.command.value = Some("cd $MESOS_SANDBOX && cat db/greeting | nc -l -p 80".to_owned());
     let ports = json!([{"name": "ports", "type": "RANGES", "ranges": {"range": [{"begin": port, "end": port}]}}]);
     launch.resources = from_slice(ports.to_string().as_bytes()).expect("resources");
-    launch.volumes =
-        vec![PersistentVolume { directory: volume, container_path: "db".into(), read_only: true }];
+    launch.volumes = vec![PersistentVolume {
+        directory: volume,
+        container_path: "db".into(),
+        read_only: true,
+        kind: VolumeKind::Agent,
+    }];
     let id = launch.container.clone();
     agent.runtime.launch(launch);
     let ContainerEvent::Started { addresses, .. } = agent.next().await else {
