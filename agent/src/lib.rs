@@ -32,6 +32,7 @@ pub mod launcher;
 mod runtimes;
 pub mod sandbox;
 mod transfer;
+mod volumes;
 
 mod executor;
 mod fetch_ahead;

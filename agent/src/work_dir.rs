@@ -51,6 +51,9 @@ pub(crate) const FETCHED_AHEAD: &str = "fetched-ahead";
 /// The directory in it with the tasks that plugins have yet to release.
 pub(crate) const PLUGIN_TASKS: &str = "plugin-tasks-v1";
 
+/// The directory in it with the data and the mounts of the cluster's volumes.
+pub(crate) const VOLUMES: &str = "cluster-volumes-v1";
+
 /// What releases before 0.3.0 left open to other users, apart from sandboxes and volumes.
 const FORMERLY_OPEN: [&str; 8] = [
     LOG,

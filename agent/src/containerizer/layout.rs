@@ -2,10 +2,13 @@
 
 use std::fs::{File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::path::Path;
 
+use meros_images::Seed;
 use meros_launcher::wire::Credentials;
 use rustix::fs::{Mode, OFlags};
 
+use super::isolators::{Container, Privileges};
 use super::process_user::{ROOT, Users, describe};
 use super::request::shared_directories;
 use super::spec::{LaunchSpec, Nesting};
@@ -93,7 +96,41 @@ pub(super) fn links(spec: &LaunchSpec) -> Vec<VolumeLink> {
         .volumes
         .iter()
         .filter(|volume| !is_docker(spec) && volume.container_path.is_relative());
-    persistent.cloned().chain(shared_directories(spec)).collect()
+    persistent.cloned().chain(shared_directories(spec)).chain(instead_of_mounts(spec)).collect()
+}
+
+/// The cluster's volumes, for an agent without namespaces.
+fn instead_of_mounts(spec: &LaunchSpec) -> impl Iterator<Item = VolumeLink> {
+    let has_links = !is_docker(spec) && Privileges::get() == Privileges::NoNamespaces;
+    // A new one is linked when it has its seed.
+    let linked =
+        spec.mounts.iter().filter(move |it| has_links && (it.seed.is_none() || it.source.exists()));
+    linked.filter_map(|mount| {
+        Some(VolumeLink {
+            container_path: paths::within(&mount.container_path)?,
+            directory: mount.source.clone(),
+            may_be_new: false,
+            // So that it keeps its owner.
+            read_only: true,
+            is_shared: true,
+        })
+    })
+}
+
+/// Makes the directories of the cluster's volumes whose first container this is.
+pub(super) fn seed_volumes(container: &Container<'_>) -> Result<(), String> {
+    let user = container.user.owner().or(container.user.subordinate_owner());
+    for mount in &container.spec.mounts {
+        let Some(copies) = mount.seed else { continue };
+        let path = Path::new(&mount.container_path);
+        let from = container.image.filter(|_| copies && path.is_absolute()).map(|it| (it, path));
+        let make = || match Seed::begin(&mount.source, container.spec.container.as_str())? {
+            Some(seed) => seed.fill(from, user).and_then(|()| seed.finish()),
+            None => Ok(()),
+        };
+        make().map_err(|error| format!("fill the volume at {path:?}: {error}"))?;
+    }
+    Ok(())
 }
 
 fn is_docker(spec: &LaunchSpec) -> bool {

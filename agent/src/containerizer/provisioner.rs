@@ -228,6 +228,7 @@ impl Provisioner {
         match is_exec {
             true => plan.share_namespaces(container, !0),
             false => {
+                layout::seed_volumes(container)?;
                 layout::make(spec, container.user.owner())?;
                 let owner = container.user.subordinate_owner();
                 owner.map_or(Ok(()), |owner| layout::share(spec, owner))?;

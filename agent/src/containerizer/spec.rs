@@ -10,6 +10,7 @@ use meros_proto::{containers::Limits, ids::ContainerId, resources::Ranges, v1};
 use crate::networks::Applicant;
 use crate::prepare::AddedFile;
 use crate::sandbox::volumes::VolumeLink;
+use crate::volumes::Mount;
 
 /// What to run.
 #[derive(Debug, Clone)]
@@ -26,6 +27,8 @@ pub struct LaunchSpec {
     pub volumes: Vec<VolumeLink>,
     /// Files that were prepared for it.
     pub files: Vec<AddedFile>,
+    /// Its volumes of the cluster.
+    pub mounts: Vec<Mount>,
     /// How it relates to other containers.
     pub nesting: Nesting,
     /// The task's labels, some of which are options of the container.
@@ -84,6 +87,7 @@ impl LaunchSpec {
             sandbox,
             volumes: Vec::new(),
             files: Vec::new(),
+            mounts: Vec::new(),
             nesting: Nesting::None,
             labels: Vec::new(),
             search_domains: Vec::new(),

@@ -73,6 +73,7 @@ pub(crate) fn launch_spec(
         env,
         volumes,
         files: additions.files(),
+        mounts: additions.mounts(),
         limits: limits::of_task(&launch.task.resources, &task.limits, overhead, settings.cfs_quota),
         command,
         sandbox,

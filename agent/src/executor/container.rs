@@ -13,6 +13,7 @@ use crate::containerizer::lay_out;
 use crate::host::Host;
 use crate::prepare::AddedFile;
 use crate::sandbox::volumes::VolumeLink;
+use crate::volumes::Mount;
 
 /// Makes a task's sandbox, and describes its container. Blocks on the disk and on the name service.
 ///
@@ -35,7 +36,7 @@ pub(crate) fn prepare(
     settings.networks.iter().for_each(|it| it.announce(&spec));
     let info: v1::TaskInfo =
         wire::decode(Encoding::Protobuf, &launch.task.encoded).map_err(|it| it.to_string())?;
-    let volumes = mounts(spec.volumes, spec.files);
+    let volumes = mounts(spec.volumes, spec.files, spec.mounts);
     let env = environment::in_container(settings, launch, &spec.command);
     let key = &launch.task.key;
     Ok(ContainerLaunch {
@@ -92,7 +93,7 @@ pub(crate) fn prepare_executor(
         ),
         env,
         sandbox: spec.sandbox,
-        volumes: mounts(spec.volumes, spec.files),
+        volumes: mounts(spec.volumes, spec.files, spec.mounts),
         limits: spec.limits,
         resources: launch.resources.to_protos(ReservationFormat::Refined),
         user: None,
@@ -125,7 +126,11 @@ fn on_loopback_unless(
 }
 
 /// A runtime mounts a prepared file as it does a read-only volume.
-fn mounts(volumes: Vec<VolumeLink>, files: Vec<AddedFile>) -> Vec<PersistentVolume> {
+fn mounts(
+    volumes: Vec<VolumeLink>,
+    files: Vec<AddedFile>,
+    of_cluster: Vec<Mount>,
+) -> Vec<PersistentVolume> {
     let volume = |VolumeLink { directory, container_path, read_only, .. }| PersistentVolume {
         directory,
         container_path,
@@ -138,5 +143,10 @@ fn mounts(volumes: Vec<VolumeLink>, files: Vec<AddedFile>) -> Vec<PersistentVolu
         read_only: true,
         kind: VolumeKind::Agent,
     };
-    volumes.into_iter().map(volume).chain(files.into_iter().map(file)).collect()
+    volumes
+        .into_iter()
+        .map(volume)
+        .chain(files.into_iter().map(file))
+        .chain(of_cluster.into_iter().map(Mount::into_volume))
+        .collect()
 }

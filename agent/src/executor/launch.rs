@@ -91,6 +91,7 @@ pub(crate) fn launch_spec(
         ports: resources.ports(),
         info: info.container,
         files: additions.files(),
+        mounts: additions.mounts(),
         volumes: own_volumes(&host.work_dir, resources, tasks),
     })
 }

@@ -25,7 +25,7 @@ const UPDATE_BYTES_MAX: usize = 64 << 20;
 pub(super) const NO_LEADER: &str = "the agent is registered with no master";
 
 /// The way to the leading master.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Leader {
     pub(crate) registration: watch::Receiver<Option<Registration>>,
     pub(crate) identities: Identities,

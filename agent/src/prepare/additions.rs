@@ -11,11 +11,13 @@ use meros_secrets::places;
 use serde::{Deserialize, Serialize};
 
 use crate::containerizer::lock;
+use crate::volumes::Mount;
 
 /// Those of one container.
 #[derive(Debug, Default)]
 pub(crate) struct Additions {
     pub(super) files: Vec<AddedFile>,
+    pub(super) mounts: Vec<Mount>,
     /// For variables and pulls.
     pub(super) values: Vec<(SecretId, Text)>,
     /// Those of plugins.
@@ -54,9 +56,11 @@ impl Additions {
         }
     }
 
-    /// Makes inline secrets of those for pulls. Volumes with secrets are replaced by [`Additions::files`].
+    /// Makes inline secrets of those for pulls. Volumes with secrets are replaced by [`Additions::files`], and those
+    /// of the cluster by [`Additions::mounts`] once they are prepared.
     pub(crate) fn complete_container(&self, info: &mut v1::ContainerInfo) {
         info.volumes.retain(|volume| volume.source.as_ref().is_none_or(|it| it.secret.is_none()));
+        info.volumes.retain(|it| self.mounts.is_empty() || !meros_volumes::is_reference(it));
         for (_, secret) in places::mutable::of_container(info) {
             secret.value =
                 self.text_of(secret).map(|it| v1::secret::Value { data: Some(it.into()) });
@@ -65,6 +69,10 @@ impl Additions {
 
     pub(crate) fn files(&self) -> Vec<AddedFile> {
         self.files.clone()
+    }
+
+    pub(crate) fn mounts(&self) -> Vec<Mount> {
+        self.mounts.clone()
     }
 
     fn text_of(&self, secret: &v1::Secret) -> Option<String> {

@@ -9,6 +9,7 @@ mod plugins;
 mod preparer;
 pub(crate) mod secrets;
 mod uris;
+mod volumes;
 
 pub(crate) use additions::{AddedFile, AllAdditions};
 pub(crate) use hook::{Hook, Job};

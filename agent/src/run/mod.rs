@@ -49,6 +49,7 @@ use crate::networks::{Leader, Networks};
 use crate::prepare::secrets::{Folder, SecretClient, Secrets};
 use crate::prepare::{Hook, Preparer, TaskPlugins};
 use crate::runtimes::{Router, Runtimes, Standby};
+use crate::volumes::{Drivers, Volumes};
 use crate::{background, describe, oversubscription, random, reconfigure, simulate, work_dir};
 
 /// Runs an agent, or a herd of hollow ones, until `shutdown` is cancelled, or it was asked to leave
@@ -152,6 +153,7 @@ async fn run_role(
 
     let leader =
         Leader { registration: masters.registration(), identities: membership.identities() };
+    let for_volumes = leader.clone();
     let own = networks.as_ref().map(|it| it.networks.clone());
     let (containerizer, mut found, events) =
         Containerizer::start(containers(&config, &work_dir, bound.address, own.clone())).await?;
@@ -203,6 +205,15 @@ async fn run_role(
             return Err(error);
         }
     };
+    let of_volumes =
+        Drivers { runtimes: runtimes.clone(), plugins_dir: config.volume_plugins_dir.clone() };
+    let volumes = match Volumes::open(work_dir.file(work_dir::VOLUMES), of_volumes) {
+        Ok(volumes) => volumes,
+        Err(error) => {
+            containerizer.detach().await;
+            return Err(RunError::Volumes(error));
+        }
+    };
     let streams = Streams::default();
     let places = (containerizer.clone(), runtimes.clone());
     let (router, expected) =
@@ -218,9 +229,13 @@ async fn run_role(
     let programs =
         meros_plugin_host::Host::start(Point::Task, config.plugins_dir.as_ref(), work_dir.path());
     let steps = TaskPlugins::new(programs.clone(), work_dir.file(work_dir::PLUGIN_TASKS));
-    // Downloads last: a missing secret or plugin spares them.
-    let hooks: Vec<Box<dyn Hook>> =
-        vec![Box::new(secrets), Box::new(steps.clone()), Box::new(fetches.clone())];
+    // Downloads last: a missing secret, volume or plugin spares them.
+    let hooks: Vec<Box<dyn Hook>> = vec![
+        Box::new(secrets),
+        Box::new(Arc::clone(&volumes)),
+        Box::new(steps.clone()),
+        Box::new(fetches.clone()),
+    ];
     let existing = recovery::existing(&found, &expected);
     let (preparer, preparations) =
         Preparer::new(hooks, settings.additions.clone(), |it| existing.contains(it), tell.clone());
@@ -301,6 +316,8 @@ async fn run_role(
     let mut upkeep = Upkeep::default();
     upkeep.spawn("health checks", |done| checker.run(done));
     upkeep.spawn("preparation", |done| preparer.run(done));
+    let tending = volumes.run(for_volumes, host.hostname.clone());
+    upkeep.spawn("volumes", async |done| _ = done.run_until_cancelled(tending).await);
     if let Some(opened) = opened {
         upkeep.spawn("networks", |done| opened.run(leader, inbox.clone(), done));
     }

@@ -64,6 +64,7 @@ pub(super) fn runtime_features(
     let has = [
         (kinds.contains(&RuntimeKind::Mesos), "commands"),
         (runs_images(), "images"),
+        (true, meros_volumes::AGENT_RUNTIME),
         (kinds.contains(&RuntimeKind::Docker), "docker"),
         (config.networks.cluster_network, meros_namespaces::CLUSTER_NETWORK),
         (config.switch_user || !is_root, meros_namespaces::CONFINES),

@@ -28,6 +28,13 @@ impl Request {
             let source = VolumeSource::Prepared(file.source.clone());
             request.volumes.push(volumes::at(source, &file.container_path, true)?);
         }
+        for mount in &spec.mounts {
+            let source = match mount.is_host_path {
+                true => VolumeSource::ExistingHost(mount.source.clone()),
+                false => VolumeSource::Prepared(mount.source.clone()),
+            };
+            request.volumes.push(volumes::at(source, &mount.container_path, mount.read_only)?);
+        }
         options::apply_labels(&mut request, &spec.labels)?;
         if request.volumes.len() > VOLUMES_MAX {
             return Err(format!("a container can mount at most {VOLUMES_MAX} volumes"));

@@ -90,7 +90,7 @@ pub(crate) enum VolumeSource {
     Host(PathBuf),
     /// The same, but never created.
     ExistingHost(PathBuf),
-    /// A file of the agent's, which the container's user need not be able to reach.
+    /// A file or directory of the agent's, which the container's user need not be able to reach.
     Prepared(PathBuf),
     /// A path below a sandbox or persistent volume, created if it is missing.
     Beneath {

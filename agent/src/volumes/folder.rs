@@ -1,0 +1,202 @@
+//! The files of volumes, in a folder that only the agent can enter. Blocks.
+//!
+//! | path | contents |
+//! | --- | --- |
+//! | `key` | random bytes, by which the masters know this work directory under any agent's id |
+//! | `volumes/ID/volume.json` | a [`Record`] |
+//! | `volumes/ID/data` | the files of a volume that is a directory |
+//! | `mounts/ID` | a mount point. Nothing here is ever removed with its contents |
+//! | `containers/CONTAINER.json` | the container's [`Mount`]s |
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use meros_images::tree;
+use meros_plugin_api::container_runtime::{PersistentVolume, VolumeKind};
+use meros_proto::ids::ContainerId;
+use meros_runtime::{private, whole_file};
+use meros_volume_link as link;
+use meros_volumes::Volume;
+use serde::{Deserialize, Serialize};
+
+const RECORD: &str = "volume.json";
+
+#[derive(Debug, Clone)]
+pub(super) struct Folder(pub(super) PathBuf);
+
+/// A volume's namespace and name.
+pub(super) type Name = (String, String);
+
+/// A volume that has data or may be mounted here.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Record {
+    /// The name of its folder.
+    #[serde(skip)]
+    pub(super) id: String,
+    pub(super) namespace: String,
+    pub(super) name: String,
+    pub(super) spec: Volume,
+    /// Its data is in the Docker volume of its name.
+    #[serde(default)]
+    pub(super) is_adopted: bool,
+    /// Where its driver has mounted it.
+    pub(super) mount_point: Option<PathBuf>,
+}
+
+/// A volume as a container gets it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Mount {
+    pub(super) volume: Name,
+    pub(crate) source: PathBuf,
+    /// Relative to the sandbox, or absolute.
+    pub(crate) container_path: String,
+    pub(crate) read_only: bool,
+    /// The task has chosen `source`.
+    pub(crate) is_host_path: bool,
+    /// `source` may have yet to appear. Then: whether it gets the image's files.
+    pub(crate) seed: Option<bool>,
+}
+
+impl Mount {
+    /// For another runtime than the built-in one.
+    pub(crate) fn into_volume(self) -> PersistentVolume {
+        let kind = match self.seed {
+            Some(copies) => VolumeKind::New { copies },
+            None if self.is_host_path => VolumeKind::HostPath,
+            None => VolumeKind::Cluster,
+        };
+        let (container_path, read_only) = (self.container_path.into(), self.read_only);
+        PersistentVolume { directory: self.source, container_path, read_only, kind }
+    }
+}
+
+impl Record {
+    pub(super) fn of(volume: &link::Volume) -> Result<Self, String> {
+        let link::Volume { id, namespace, name, spec } = volume.clone();
+        meros_volumes::check_name(&id).and_then(|()| meros_volumes::check_name(&name))?;
+        let spec =
+            serde_json::from_str(&spec).map_err(|it| format!("its spec is unknown: {it}"))?;
+        Ok(Self { id, namespace, name, spec, is_adopted: false, mount_point: None })
+    }
+
+    pub(super) fn key(&self) -> Name {
+        (self.namespace.clone(), self.name.clone())
+    }
+}
+
+impl Folder {
+    pub(super) fn key(&self) -> io::Result<Option<Vec<u8>>> {
+        unless_missing(fs::read(self.0.join("key")))
+    }
+
+    /// Makes the folder and its key.
+    pub(super) fn create(&self) -> io::Result<Vec<u8>> {
+        for part in ["volumes", "mounts", "containers"] {
+            private::make_folder(&self.0.join(part))?;
+        }
+        let key = crate::random::seed();
+        whole_file::sync_folder(&self.0)?;
+        whole_file::replace(&self.0.join("key"), &key, 0o600).map(|()| key.into())
+    }
+
+    pub(super) fn data(&self, id: &str) -> PathBuf {
+        self.of(id).join("data")
+    }
+
+    pub(super) fn mount_point(&self, id: &str) -> PathBuf {
+        self.0.join("mounts").join(id)
+    }
+
+    pub(super) fn read(&self, id: &str) -> io::Result<Option<Record>> {
+        let Some(stored) = unless_missing(fs::read(self.of(id).join(RECORD)))? else {
+            return Ok(None);
+        };
+        Ok(Some(Record { id: id.to_owned(), ..serde_json::from_slice(&stored)? }))
+    }
+
+    /// Without those that can't be read: their own use fails.
+    pub(super) fn records(&self) -> Vec<Record> {
+        names_in(&self.0.join("volumes")).filter_map(|id| self.read(&id).ok()?).collect()
+    }
+
+    pub(super) fn write(&self, record: &Record) -> io::Result<()> {
+        let folder = self.of(&record.id);
+        private::make_folder(&folder)?;
+        whole_file::sync_folder(&folder)?;
+        whole_file::replace(&folder.join(RECORD), &serde_json::to_vec(record)?, 0o600)
+    }
+
+    pub(super) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        fs::rename(self.of(from), self.of(to))?;
+        whole_file::sync_folder(&self.of(to))
+    }
+
+    /// Removes a volume's data, and then its record.
+    pub(super) fn remove(&self, id: &str) -> io::Result<()> {
+        tree::remove(&self.data(id))?;
+        tree::remove(&self.of(id))?;
+        whole_file::sync_folder(&self.of(id))
+    }
+
+    /// One whose file can't be read has no mounts.
+    pub(super) fn containers(&self) -> HashMap<ContainerId, Vec<Mount>> {
+        let read = |file: String| {
+            let container = ContainerId::parse(file.strip_suffix(".json")?).ok()?;
+            let stored = fs::read(self.of_container(&container)).unwrap_or_default();
+            Some((container, serde_json::from_slice(&stored).unwrap_or_default()))
+        };
+        names_in(&self.0.join("containers")).filter_map(read).collect()
+    }
+
+    /// Not synced: no container outlives the kernel's cache.
+    pub(super) fn write_container(&self, id: &ContainerId, mounts: &[Mount]) -> io::Result<()> {
+        private::write(&self.of_container(id), serde_json::to_vec(mounts)?)
+    }
+
+    pub(super) fn remove_container(&self, id: &ContainerId) -> io::Result<()> {
+        unless_missing(fs::remove_file(self.of_container(id))).map(drop)
+    }
+
+    /// Runs `work` on a thread that may block. The error is for the user.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, String> {
+        let own = self.clone();
+        let done = tokio::task::spawn_blocking(move || work(&own)).await;
+        done.map_err(io::Error::other).flatten().map_err(|error| error.to_string())
+    }
+
+    fn of(&self, id: &str) -> PathBuf {
+        self.0.join("volumes").join(id)
+    }
+
+    fn of_container(&self, id: &ContainerId) -> PathBuf {
+        self.0.join("containers").join(format!("{id}.json"))
+    }
+}
+
+fn names_in(folder: &Path) -> impl Iterator<Item = String> + use<> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.filter_map(|it| it.file_name().into_string().ok())
+}
+
+pub(super) fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_samples_are_read_completely() {
+        let sample = include_str!("../../../tests/formats/0.3.0/volume-records.json");
+        let records: (Record, Vec<Mount>) = serde_json::from_str(sample).expect("it is valid");
+        assert_eq!(serde_json::to_string(&records).expect("it is JSON"), sample.trim());
+    }
+}

@@ -1,0 +1,19 @@
+//! This host's part of the cluster's volumes. The agent's core knows only that a task has to be prepared.
+//!
+//! A container [`acquire`]s its volumes: they are claimed at the [`leader`], and one of the [`drivers`] makes each a
+//! path of the host. [`upkeep`] gives back what no container has, and deletes what was removed. What the agent has to
+//! remember is in its [`folder`].
+//!
+//! Invariants: a volume is mounted only under a claim, and a claim is released only after the unmount. Data is deleted
+//! only on the leader's order. Each volume has a lock of its own, so one that hangs delays no other.
+
+mod acquire;
+mod drivers;
+mod folder;
+mod leader;
+mod state;
+mod upkeep;
+
+pub(crate) use drivers::Drivers;
+pub(crate) use folder::Mount;
+pub(crate) use state::Volumes;

@@ -1,0 +1,153 @@
+//! Which containers have which volumes.
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, Weak};
+
+use meros_images::Seed;
+use meros_proto::ids::ContainerId;
+use tokio::sync::{Notify, OwnedMutexGuard, SetOnce};
+
+use super::drivers::{Drivers, Opened};
+use super::folder::{Folder, Mount, Name, Record};
+use super::leader::{Leader, Session};
+use crate::containerizer::lock;
+
+#[derive(Debug)]
+pub(crate) struct Volumes {
+    pub(super) folder: Folder,
+    pub(super) drivers: Drivers,
+    pub(super) leader: Leader,
+    /// Made for the first volume.
+    pub(super) key: SetOnce<Vec<u8>>,
+    pub(super) making_key: tokio::sync::Mutex<()>,
+    pub(super) uses: Mutex<Uses>,
+    /// A volume has lost its last container.
+    pub(super) unused: Notify,
+    slots: Mutex<HashMap<Name, Arc<tokio::sync::Mutex<Slot>>>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Uses {
+    by_container: HashMap<ContainerId, Vec<Name>>,
+    by_volume: HashMap<Name, HashSet<ContainerId>>,
+    /// Volumes that have yet to be unmounted.
+    pub(super) mounted: HashSet<Name>,
+    /// The mounts of the containers of an earlier agent.
+    recovered: HashMap<ContainerId, Vec<Mount>>,
+    /// The ids of plugins' volumes that were deleted. A late order would hit a new one of the same name.
+    pub(super) deleted: HashSet<String>,
+}
+
+/// What is known of a volume while its lock is held.
+#[derive(Debug, Default)]
+pub(super) struct Slot {
+    /// A directory that was claimed in this session, and not released.
+    pub(super) claimed: Option<(Weak<Session>, Record)>,
+    /// The record of a driver's mount.
+    pub(super) mounted: Option<Record>,
+    /// That mount, if a container has had it since it was made.
+    pub(super) opened: Option<Opened>,
+}
+
+impl Volumes {
+    /// Reads what an earlier agent left. Blocks.
+    pub(crate) fn open(path: PathBuf, drivers: Drivers) -> io::Result<Arc<Self>> {
+        let (folder, mut uses, mut slots) = (Folder(path), Uses::default(), HashMap::new());
+        let containers = folder.containers();
+        for (container, mounts) in &containers {
+            uses.add(container, mounts.iter().map(|it| it.volume.clone()).collect());
+        }
+        uses.recovered = containers;
+        for record in folder.records() {
+            if record.spec.is_directory() {
+                Seed::sweep(&folder.data(&record.id));
+                continue;
+            }
+            uses.mounted.insert(record.key());
+            let slot = Slot { mounted: Some(record.clone()), ..Slot::default() };
+            slots.insert(record.key(), Arc::new(slot.into()));
+        }
+        Ok(Arc::new(Self {
+            key: SetOnce::new_with(folder.key()?),
+            making_key: tokio::sync::Mutex::default(),
+            folder,
+            drivers,
+            leader: Leader::default(),
+            uses: Mutex::new(uses),
+            unused: Notify::new(),
+            slots: Mutex::new(slots),
+        }))
+    }
+
+    /// The containers of an earlier agent.
+    pub(crate) fn containers_left(&self) -> Vec<ContainerId> {
+        lock(&self.uses).recovered.keys().cloned().collect()
+    }
+
+    /// The mounts of one of them, which still exists. Call it before [`Volumes::run`].
+    pub(crate) fn recover_container(&self, container: &ContainerId) -> Vec<Mount> {
+        let mounts = lock(&self.uses).recovered.remove(container).unwrap_or_default();
+        for Mount { volume, source, .. } in &mounts {
+            if let Some(Ok(mut slot)) = lock(&self.slots).get(volume).map(|it| it.try_lock()) {
+                slot.opened = Some(Opened::at(source.clone()));
+            }
+        }
+        mounts
+    }
+
+    /// A container has ended, or won't start. Waits for no master and no driver.
+    pub(crate) async fn release_container(&self, container: &ContainerId) -> io::Result<()> {
+        if !lock(&self.uses).by_container.contains_key(container) {
+            return Ok(());
+        }
+        let id = container.clone();
+        self.folder.run(move |it| it.remove_container(&id)).await.map_err(io::Error::other)?;
+        lock(&self.uses).remove(container);
+        self.unused.notify_one();
+        Ok(())
+    }
+
+    /// Waits for a volume's lock.
+    pub(super) async fn slot(&self, name: &Name) -> OwnedMutexGuard<Slot> {
+        let slot = Arc::clone(lock(&self.slots).entry(name.clone()).or_default());
+        slot.lock_owned().await
+    }
+
+    /// Gives up the lock of an empty slot, and forgets it unless somebody waits for it.
+    pub(super) fn drop_slot(&self, name: &Name, slot: OwnedMutexGuard<Slot>) {
+        let mut slots = lock(&self.slots);
+        if Arc::strong_count(OwnedMutexGuard::mutex(&slot)) == 2 {
+            slots.remove(name);
+        }
+    }
+}
+
+impl Uses {
+    pub(super) fn add(&mut self, container: &ContainerId, volumes: Vec<Name>) {
+        self.remove(container);
+        for name in &volumes {
+            self.by_volume.entry(name.clone()).or_default().insert(container.clone());
+        }
+        self.by_container.insert(container.clone(), volumes);
+    }
+
+    fn remove(&mut self, container: &ContainerId) {
+        self.recovered.remove(container);
+        for name in self.by_container.remove(container).unwrap_or_default() {
+            let Some(users) = self.by_volume.get_mut(&name) else { continue };
+            if users.remove(container) && users.is_empty() {
+                self.by_volume.remove(&name);
+            }
+        }
+    }
+
+    pub(super) fn has_container(&self, container: &ContainerId) -> bool {
+        self.by_container.contains_key(container)
+    }
+
+    pub(super) fn has_volume(&self, name: &Name) -> bool {
+        self.by_volume.contains_key(name)
+    }
+}

@@ -1,0 +1,121 @@
+//! Compares the leader's duties with the containers: releases what none has, and deletes what was removed.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_volume_link::confirmation::Step;
+use meros_volume_link::{Agent, Volume};
+use meros_volumes::Storage;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::folder::{Name, Record};
+use super::state::Volumes;
+use crate::containerizer::lock;
+
+/// A task that restarts within this time needs no new claim. It also spaces out repeated jobs.
+const LINGER: Duration = Duration::from_secs(2);
+const RETRY_MAX: Duration = Duration::from_secs(300);
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+enum Job {
+    Release(Name),
+    /// With the volume's id.
+    Delete(String),
+}
+
+impl Volumes {
+    /// Works until it is dropped.
+    pub(crate) async fn run(self: Arc<Self>, way: crate::networks::Leader, hostname: String) {
+        let agent = Agent { id: String::new(), hostname, key: self.key.wait().await.clone() };
+        tokio::join!(self.leader.follow(way, agent), self.start_jobs());
+    }
+
+    async fn start_jobs(self: &Arc<Self>) {
+        let (mut duties, mut jobs, mut busy) =
+            (self.leader.duties.subscribe(), JoinSet::new(), HashSet::new());
+        loop {
+            for job in self.jobs().into_iter().filter(|it| busy.insert(it.clone())) {
+                jobs.spawn(Arc::clone(self).persist_in(job));
+            }
+            tokio::select! {
+                _ = duties.changed() => {}
+                () = self.unused.notified() => {}
+                Some(Ok(job)) = jobs.join_next() => drop(busy.remove(&job)),
+            }
+        }
+    }
+
+    fn jobs(&self) -> Vec<Job> {
+        let (duties, uses) = (self.leader.duties.borrow(), lock(&self.uses));
+        let claimed = duties.claims.iter().flat_map(|it| &it.volume).map(name_of);
+        let unused = claimed.chain(uses.mounted.iter().cloned()).filter(|it| !uses.has_volume(it));
+        let deletions = duties.deletions.iter().map(|it| Job::Delete(it.id.clone()));
+        unused.map(Job::Release).chain(deletions).collect()
+    }
+
+    async fn persist_in(self: Arc<Self>, job: Job) -> Job {
+        let mut pause = LINGER;
+        loop {
+            sleep(pause).await;
+            let done = match &job {
+                Job::Release(name) => self.release(name).await,
+                Job::Delete(id) => self.carry_out_deletion(id).await,
+            };
+            match done {
+                Ok(()) => return job,
+                Err(reason) => warn!(?job, reason, "could not clean up after a volume"),
+            }
+            pause = RETRY_MAX.min(pause * 2);
+        }
+    }
+
+    async fn release(&self, name: &Name) -> Result<(), String> {
+        let mut slot = self.slot(name).await;
+        if lock(&self.uses).has_volume(name) {
+            return Ok(());
+        }
+        slot.claimed = None;
+        self.unmount(&mut slot).await?;
+        lock(&self.uses).mounted.remove(name);
+        // A later claim has another number, so the lock isn't needed for that.
+        let claims = self.leader.duties.borrow().claims.clone();
+        self.drop_slot(name, slot);
+        for claim in claims {
+            if let Some(volume) = claim.volume.filter(|it| name_of(it) == *name) {
+                self.leader.confirm(&volume, Step::Released(claim.number)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn carry_out_deletion(&self, id: &str) -> Result<(), String> {
+        let order = self.leader.duties.borrow().deletions.iter().find(|it| it.id == id).cloned();
+        let Some(volume) = order else { return Ok(()) };
+        // Others have storage of their own id, so a new volume of the name need not wait.
+        let _slot = match Record::of(&volume)?.spec.storage()? {
+            Storage::Plugin(_) => Some(self.slot(&name_of(&volume)).await),
+            _ => None,
+        };
+        self.delete(&volume).await
+    }
+
+    /// A plugin's volume must be locked.
+    pub(super) async fn delete(&self, volume: &Volume) -> Result<(), String> {
+        let record = Record::of(volume)?;
+        if !lock(&self.uses).deleted.contains(&record.id) {
+            self.drivers.of(&self.folder, &record)?.delete().await?;
+            info!(namespace = record.namespace, name = record.name, "deleted a volume");
+        }
+        if let Storage::Plugin(_) = record.spec.storage()? {
+            lock(&self.uses).deleted.insert(record.id.clone());
+        }
+        self.leader.confirm(volume, Step::Deleted(true)).await
+    }
+}
+
+fn name_of(volume: &Volume) -> Name {
+    (volume.namespace.clone(), volume.name.clone())
+}
