@@ -19,6 +19,8 @@ pub struct Inventory {
     pub tasks: usize,
     /// The number of persistent volumes.
     pub volumes: usize,
+    /// The names of the cluster's volumes whose data is in it.
+    pub named_volumes: Vec<String>,
     /// Whether the host's kernel may have its part of the cluster's networks.
     pub has_networks: bool,
 }
@@ -52,6 +54,7 @@ impl Inventory {
             }
         }
         let has_networks = work_dir.join(work_dir::NETWORK).exists();
-        Ok(Self { tasks: live.len(), has_networks, ..inventory })
+        let named_volumes = crate::volumes::kept_in(work_dir.join(work_dir::VOLUMES));
+        Ok(Self { tasks: live.len(), has_networks, named_volumes, ..inventory })
     }
 }

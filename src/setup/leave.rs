@@ -156,7 +156,12 @@ fn check_volumes(agent: &Inventory) -> Result<(), Failure> {
         agent.volumes == 0,
         &format!("leaving deletes this host's persistent volumes ({})", agent.volumes),
     )
-    .map_err(|it| it.hint("`meros agent show` lists them; remove their apps, or use --force"))
+    .map_err(|it| it.hint("`meros agent show` lists them; remove their apps, or use --force"))?;
+    require(
+        agent.named_volumes.is_empty(),
+        &format!("leaving deletes the data of the volumes {}", agent.named_volumes.join(", ")),
+    )
+    .map_err(|it| it.hint("remove them with `meros volume remove`, or use --force"))
 }
 
 fn check_tasks(agent: &Inventory) -> Result<(), Failure> {

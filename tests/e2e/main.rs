@@ -26,6 +26,7 @@ mod agent_checks;
 mod agent_commands;
 mod agent_crash;
 mod apps;
+mod cluster_volumes;
 mod constraints;
 mod docker_outages;
 mod drain;

@@ -99,6 +99,9 @@ impl TaskSpec {
         let has_plugins = labels.any(|it| it.key().starts_with(crate::task::PLUGIN_LABEL));
         let unprepared = || "plugins can't prepare the tasks of a custom executor".to_owned();
         let problem = problem.or_else(|| (has_plugins && !ours).then(unprepared));
+        let unmounted = || "a custom executor's volumes belong in its own container".to_owned();
+        let problem =
+            problem.or_else(|| (!ours && has_volumes(info.container.as_deref())).then(unmounted));
         let resources = Resources::from_protos(&info.resources)?;
         let announced = info.discovery.as_ref().and_then(|discovery| discovery.ports.as_ref());
         Ok(Self {
@@ -113,6 +116,7 @@ impl TaskSpec {
             needs_preparation: ours
                 && (info.command.as_ref().is_some_and(brings_along)
                     || has_own_secrets(&info)
+                    || has_volumes(info.container.as_deref())
                     || has_plugins),
             executor: executor.map(Arc::new),
             needs,
@@ -207,6 +211,7 @@ impl ExecutorSpec {
             runtime: runtime_of(info),
             resources: Resources::from_protos(&info.resources)?,
             needs_preparation: (!is_default && info.command.as_ref().is_some_and(brings_along))
+                || has_volumes(info.container.as_deref())
                 || places::of_executor(info).next().is_some(),
             shutdown_grace: info.shutdown_grace_period.as_ref().map(span),
             encoded,
@@ -293,6 +298,10 @@ fn brings_along(command: &v1::CommandInfo) -> bool {
 
 fn has_own_secrets(info: &v1::TaskInfo) -> bool {
     places::of_own_container(info).next().is_some()
+}
+
+fn has_volumes(container: Option<&v1::ContainerInfo>) -> bool {
+    container.iter().flat_map(|it| &it.volumes).any(meros_volumes::is_reference)
 }
 
 /// What of an executor's status the core only passes on.

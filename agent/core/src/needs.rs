@@ -97,7 +97,11 @@ impl Needs {
         };
         let mut volumes = Vec::new();
         for volume in &container.volumes {
-            if !(in_group && is_link(volume)) {
+            if meros_volumes::is_reference(volume) {
+                // At a relative path, a link can give it.
+                let is_absolute = volume.container_path().starts_with('/');
+                volumes.extend(is_absolute.then_some(Feature::PersistentVolumesAnywhere));
+            } else if !(in_group && is_link(volume)) {
                 volumes.push(feature_of(volume, self.runtime)?);
             }
         }

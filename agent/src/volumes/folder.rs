@@ -177,6 +177,12 @@ impl Folder {
     }
 }
 
+/// The names of the volumes whose data is in this folder.
+pub(crate) fn kept_in(path: PathBuf) -> Vec<String> {
+    let records = Folder(path).records().into_iter();
+    records.filter(|it| it.spec.is_directory() && !it.is_adopted).map(|it| it.name).collect()
+}
+
 fn names_in(folder: &Path) -> impl Iterator<Item = String> + use<> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.filter_map(|it| it.file_name().into_string().ok())

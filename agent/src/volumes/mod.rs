@@ -15,5 +15,5 @@ mod state;
 mod upkeep;
 
 pub(crate) use drivers::Drivers;
-pub(crate) use folder::Mount;
+pub(crate) use folder::{Mount, kept_in};
 pub(crate) use state::Volumes;

@@ -10,7 +10,7 @@ use crate::commands::join_token;
 use crate::commands::{
     agent, app, auth, compose, cp, debug, events, exec, frameworks, job, logs, maintenance,
     marathon, masters, namespace, network, plugin, port_forward, priorities, quota, roles, secret,
-    services, status, task, token, top, version, weights, why,
+    services, status, task, token, top, version, volume, weights, why,
 };
 use crate::failure::{Failure, carry_out};
 use crate::output::watch;
@@ -90,6 +90,9 @@ pub(crate) enum Verb {
     /// List, create, update or remove configs, which tasks get as they do secrets
     #[command(subcommand)]
     Config(secret::ConfigOrder),
+    /// List, create or remove volumes, whose data outlives tasks
+    #[command(subcommand)]
+    Volume(volume::Order),
     /// List the plugins of all roles; test a plugin, or print its protocol
     #[command(subcommand)]
     Plugin(plugin::Order),
@@ -159,6 +162,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Priority(order) => priorities::run(order).await,
         Verb::Secret(order) => secret::run_secret(order).await,
         Verb::Config(order) => secret::run_config(order).await,
+        Verb::Volume(order) => volume::run(order).await,
         Verb::Namespace(order) => namespace::run(order).await,
         Verb::Framework(order) => frameworks::run(order).await,
         Verb::Token(order) => token::run(order).await,

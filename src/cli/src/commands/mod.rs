@@ -38,5 +38,6 @@ pub(crate) mod task;
 pub(crate) mod token;
 pub(crate) mod top;
 pub(crate) mod version;
+pub(crate) mod volume;
 pub(crate) mod weights;
 pub(crate) mod why;

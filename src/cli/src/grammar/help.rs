@@ -20,7 +20,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "container",
         ],
     ),
-    ("Settings of workloads", &["secret", "config", "network"]),
+    ("Settings of workloads", &["secret", "config", "volume", "network"]),
     ("Set-up", &["init", "join", "join-token", "leave"]),
     (
         "Cluster",

@@ -31,6 +31,7 @@ const NOUNS: &[(&str, &[&str])] = &[
     ("namespace", &["namespaces", "ns"]),
     ("secret", &["secrets"]),
     ("config", &["configs"]),
+    ("volume", &["volumes"]),
     ("framework", &["frameworks"]),
     ("role", &["roles"]),
     ("quota", &["quotas"]),

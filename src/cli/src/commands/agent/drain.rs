@@ -125,12 +125,13 @@ fn confirm_last_agent(
     })
 }
 
-/// Asks before an agent with persistent volumes is marked as gone.
+/// Asks before an agent with volumes is marked as gone.
 async fn confirm_data_loss(
     master: &Api,
     agent: &Agent,
     confirmation: Confirmation,
 ) -> Result<(), Failure> {
+    crate::commands::volume::confirm_leaving(master, &agent.id, confirmation).await?;
     let details = super::details(master, agent).await?;
     let volumes = Vec::from_iter(super::volumes::all(&details).map(super::volumes::name));
     if volumes.is_empty() {

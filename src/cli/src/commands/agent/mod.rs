@@ -159,6 +159,7 @@ async fn remove(which: Which) -> Result<(), Failure> {
         let concern = format!("this gives up any persistent volumes of {title}, which is {state}");
         which.confirmation.ask_or_warn(&concern)?;
     }
+    super::volume::confirm_leaving(&master, &agent.id, which.confirmation).await?;
     master.operator_call("mark_agent_gone", naming(&agent)).await?;
     outln!("agent {} is gone", agent.id);
     Ok(())

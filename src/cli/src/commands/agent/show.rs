@@ -59,6 +59,8 @@ pub(crate) async fn run(agent: &Agent, listing: &Listing) -> Result<(), Failure>
             (number(volumes::size(it)), text(&it["disk"]["volume"]["container_path"]));
         ("volume", format!("{}: {size} MiB at {path}", volumes::name(it)))
     }));
+    let named = crate::commands::volume::on_agent(&master, &agent.id).await;
+    facts::print(named.into_iter().map(|it| ("volume", it)));
     if state == State::Draining {
         // Mesos and earlier releases don't say.
         let path = format!("/agents/drains?agent_id={}", agent.id);

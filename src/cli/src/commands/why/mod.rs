@@ -26,7 +26,7 @@ use crate::output::terminal::escape;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
     /// An app, a pod, a group, a job, JOB/RUN, a task, a container, a deployment, an agent, a master, a framework, a
-    /// namespace, a secret, a config or a token
+    /// namespace, a secret, a config, a volume or a token
     name: String,
     /// The number of a job's run, or a role of a framework
     #[arg(value_name = "RUN|ROLE")]

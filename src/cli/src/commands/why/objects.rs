@@ -1,4 +1,4 @@
-//! Explains namespaces, secrets, configs, tokens, and networks with their rules and pools. It prints no value.
+//! Explains namespaces, secrets, configs, volumes, tokens, and networks with their rules and pools. It prints no value.
 
 use meros_draft::json::{items, text};
 use meros_namespaces::Namespace;
@@ -7,6 +7,7 @@ use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::kinds::network_rule::NetworkRule;
 use meros_objects::kinds::secret::{Config, Secret};
 use meros_objects::kinds::token::Token;
+use meros_objects::kinds::volume::Volume;
 use meros_objects::{DEFAULT_NAMESPACE, Kind, Object, Spec};
 use meros_proto::time::Timestamp;
 use meros_runtime::clock::Clock;
@@ -21,10 +22,11 @@ use crate::output::facts;
 use crate::output::format::Format;
 use crate::output::numbers::age_of;
 
-const KINDS: [Kind; 7] = [
+const KINDS: [Kind; 8] = [
     Namespace::KIND,
     Secret::KIND,
     Config::KIND,
+    Volume::KIND,
     Token::KIND,
     Network::KIND,
     NetworkRule::KIND,

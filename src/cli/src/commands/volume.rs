@@ -1,0 +1,183 @@
+//! `meros volume`.
+
+use std::collections::BTreeMap;
+
+use clap::Subcommand;
+use meros_draft::units;
+use meros_objects::kinds::volume::Volume;
+use meros_objects::kinds::volume_deletion::VolumeDeletion;
+use meros_objects::{DEFAULT_NAMESPACE, Object, Spec};
+use serde_json::json;
+
+use super::objects::{Objects, Place};
+use crate::client::api::Api;
+use crate::failure::Failure;
+use crate::output::confirmation::Confirmation;
+use crate::output::format::Format;
+use crate::output::listing::{Listing, Quiet};
+use crate::output::numbers::age_of;
+use crate::output::table::Table;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Order {
+    /// List volumes, and where their data is
+    List {
+        /// Only those of this namespace
+        #[arg(long, short = 'n', value_name = "NAME")]
+        namespace: Option<String>,
+        /// List the removed volumes whose agents have yet to delete the data
+        #[arg(long, conflicts_with = "namespace")]
+        removed: bool,
+        #[command(flatten)]
+        listing: Listing,
+        #[command(flatten)]
+        quiet: Quiet,
+    },
+    /// Create a volume. A task that names a missing one creates it, too
+    Create(NewVolume),
+    /// Show a volume with its agent and claims
+    Show {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        place: Place,
+        #[command(flatten)]
+        format: Format,
+    },
+    /// Remove volumes that no task uses, with their data
+    Remove {
+        /// Their names
+        #[arg(required = true)]
+        names: Vec<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
+        #[command(flatten)]
+        place: Place,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct NewVolume {
+    /// Its name
+    name: String,
+    /// local, or the name of a Docker volume plugin
+    #[arg(short, long, default_value = "local")]
+    driver: String,
+    /// Set an option of the driver. local has type, o and device, as in Docker
+    #[arg(long = "opt", value_name = "KEY=VALUE")]
+    options: Vec<String>,
+    /// Every agent reaches the same data through this host path or plugin
+    #[arg(long)]
+    shared: bool,
+    /// Note its expected size, such as 10g. It is not a limit
+    #[arg(long, value_parser = units::mebibytes)]
+    size: Option<f64>,
+    /// Set a label
+    #[arg(short, long = "label", value_name = "KEY=VALUE")]
+    labels: Vec<String>,
+    #[command(flatten)]
+    place: Place,
+}
+
+pub(crate) async fn run(order: Order) -> Result<(), Failure> {
+    match order {
+        Order::List { removed: true, listing, quiet, .. } => {
+            let deletions = Objects::new(&listing.cluster.master, VolumeDeletion::KIND, None);
+            deletions.list(listing.format, quiet, "no data is waiting to be deleted").await
+        }
+        Order::List { namespace, listing, quiet, .. } => list(namespace, &listing, quiet).await,
+        Order::Create(new) => create(new).await,
+        Order::Show { name, place, format } => {
+            place.objects(Volume::KIND).show(&name, format).await
+        }
+        Order::Remove { names, confirmation, place } => {
+            let objects = place.objects(Volume::KIND);
+            let mut with_data = Vec::new();
+            for name in &names {
+                let volume = objects.get(name).await?;
+                let is_bound =
+                    |it: Volume| it.options.contains_key("device") && it.driver == "local";
+                if volume.volume_status().agent.is_some() && !volume.spec().is_some_and(is_bound) {
+                    with_data.push(name.as_str());
+                }
+            }
+            if !with_data.is_empty() {
+                confirmation
+                    .ask_or_warn(&format!("this deletes the data in {}", with_data.join(", ")))?;
+            }
+            objects.remove(&names).await
+        }
+    }
+}
+
+/// The volumes whose data is on an agent, as far as the caller may see them. Earlier masters have none.
+pub(super) async fn on_agent(master: &Api, agent: &str) -> Vec<String> {
+    let all: Vec<Object> = master.get("/objects/volumes").await.unwrap_or_default();
+    let is_there = |it: &Object| {
+        let status = it.volume_status();
+        !status.movable && status.agent.is_some_and(|it| it.id == agent)
+    };
+    let title = |it: Object| match &*it.key.namespace {
+        DEFAULT_NAMESPACE => it.key.name,
+        namespace => format!("{namespace}/{}", it.key.name),
+    };
+    all.into_iter().filter(is_there).map(title).collect()
+}
+
+/// Asks before an agent with the data of volumes is marked as gone.
+pub(super) async fn confirm_leaving(
+    master: &Api,
+    agent: &str,
+    confirmation: Confirmation,
+) -> Result<(), Failure> {
+    match on_agent(master, agent).await.join(", ") {
+        names if names.is_empty() => Ok(()),
+        names => confirmation.ask_or_warn(&format!(
+            "the tasks of the volumes {names} can't start until an agent joins with the same work directory"
+        )),
+    }
+}
+
+async fn create(new: NewVolume) -> Result<(), Failure> {
+    let NewVolume { name, driver, options, shared, size, labels, place } = new;
+    let size = size.map(|it| it.ceil() as u64);
+    let spec = Volume { driver, options: pairs(&options), size, shared };
+    let body = json!({"version": 0, "labels": pairs(&labels), "spec": spec});
+    outln!("{} is created", place.objects(Volume::KIND).put(&name, &body).await?.key);
+    Ok(())
+}
+
+fn pairs(all: &[String]) -> BTreeMap<String, String> {
+    let pairs = all.iter().map(|it| it.split_once('=').unwrap_or((it, "")));
+    pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+}
+
+async fn list(namespace: Option<String>, listing: &Listing, quiet: Quiet) -> Result<(), Failure> {
+    let volumes = Objects::new(&listing.cluster.master, Volume::KIND, namespace).all().await?;
+    if listing.format.is_data() {
+        listing.format.print(&json!(volumes));
+        return Ok(());
+    }
+    let mut table = Table::new(&["NAME", "NAMESPACE", "DRIVER", "AGENT", "STATE", "AGE"]);
+    volumes.iter().for_each(|it| table.row(row(it)));
+    table.print_unless(quiet, "no volumes; add one with `meros volume create NAME`");
+    Ok(())
+}
+
+fn row(volume: &Object) -> Vec<String> {
+    let (spec, status) = (volume.spec::<Volume>().unwrap_or_default(), volume.volume_status());
+    let driver = match spec.options.get("type").filter(|_| spec.driver == "local") {
+        Some(kind) if kind.starts_with("nfs") => "nfs".to_owned(),
+        _ if spec.driver == "local" && !spec.is_directory() => "bind".to_owned(),
+        _ => spec.driver,
+    };
+    let state = match (status.claims.len(), status.generation) {
+        (0, 0) => "new",
+        (0, _) => "unused",
+        _ => "in use",
+    };
+    let anywhere = if status.shared || status.movable { "any" } else { "" };
+    let agent = status.agent.map_or(anywhere.to_owned(), |it| it.hostname);
+    let (name, namespace) = (volume.key.name.clone(), volume.key.namespace.clone());
+    vec![name, namespace, driver, agent, state.to_owned(), age_of(&volume.created)]
+}
