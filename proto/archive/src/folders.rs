@@ -6,14 +6,16 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use rustix::fs::{self, AtFlags, CWD, FileType, Gid, Mode, Timespec, Timestamps, Uid};
 use rustix::io::Errno;
 
+use crate::extended::Extended;
 use crate::root::{find_in, path_of, refuse_kernel, type_of};
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Attributes {
     pub(crate) mode: Mode,
     pub(crate) owner: Option<(Uid, Gid)>,
     /// Seconds since 1970.
     pub(crate) modified: i64,
+    pub(crate) extended: Extended,
 }
 
 pub(crate) struct Folders<'a> {
@@ -35,6 +37,8 @@ impl Attributes {
             fs::chownat(&file, "", Some(user), Some(group), AtFlags::EMPTY_PATH)?;
         }
         if type_of(&file)? != FileType::Symlink {
+            // A new owner ends capabilities, and the mode may forbid this.
+            self.extended.apply(&file)?;
             fs::chmod(path_of(&file), self.mode)?;
         }
         let time = Timespec { tv_sec: self.modified, tv_nsec: 0 };

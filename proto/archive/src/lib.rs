@@ -1,4 +1,5 @@
 //! Copies files as `docker cp` does: one side [`pack`]s a tar archive, and the other [`unpack`]s it.
+//! For volumes, [`pack_exactly`] and [`unpack_exactly`] also keep holes and extended attributes.
 //!
 //! Neither side trusts the other, nor the processes that change its files meanwhile. All calls block, and have the
 //! rights of the calling thread.
@@ -12,16 +13,18 @@ mod root;
 mod unpack;
 
 mod destination;
+mod extended;
 mod folders;
+mod holes;
 mod reader;
 
 #[cfg(test)]
 mod tests;
 
-pub use pack::{Links, name_of, pack};
+pub use pack::{Links, name_of, pack, pack_exactly};
 pub use repack::{Repacking, repack};
 pub use root::Root;
-pub use unpack::{Unpacking, unpack};
+pub use unpack::{Unpacking, unpack, unpack_exactly};
 
 /// Each level of folders takes a descriptor.
 const DEPTH_MAX: usize = 256;

@@ -14,10 +14,14 @@ use rustix::io::Errno;
 use tar::{Builder, EntryType, Header};
 
 use crate::DEPTH_MAX;
+use crate::extended::Extended;
+use crate::holes::{SHORTENED, append_sparse};
 use crate::root::{Root, about, find_in, is_of_kernel, path_of, refuse_kernel};
 
 /// Further files with several names are written once for each name.
 const LINKED_MAX: usize = 10_000;
+/// The same in an exact archive.
+const EXACTLY_LINKED_MAX: usize = 1_000_000;
 
 /// What is packed if the path itself is a symbolic link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,17 +44,29 @@ pub fn name_of(path: &str) -> &str {
 ///
 /// # Errors
 /// They name the file. The archive then lacks its end.
-pub fn pack(root: &Root, path: &str, links: Links, mut out: impl Write) -> io::Result<()> {
+pub fn pack(root: &Root, path: &str, links: Links, out: impl Write) -> io::Result<()> {
     let flags = if links == Links::Keep { OFlags::NOFOLLOW } else { OFlags::empty() };
     let top = File::from(root.find(path.as_ref(), flags).map_err(|error| about(path, error))?);
     refuse_kernel(&top).map_err(|error| about(path, error))?;
     if entry_type(&top.metadata()?).is_none() {
         return Err(about(path, io::Error::other("sockets and devices can't be copied")));
     }
+    write_tree(top, name_of(path), false, out)
+}
+
+/// Packs the contents of a folder, also with holes and extended attributes.
+///
+/// # Errors
+/// As for [`pack`].
+pub fn pack_exactly(folder: &Path, out: impl Write) -> io::Result<()> {
+    write_tree(Root::Own.find(folder, OFlags::DIRECTORY)?.into(), ".", true, out)
+}
+
+fn write_tree(top: File, name: &str, is_exact: bool, mut out: impl Write) -> io::Result<()> {
     let mut linked = HashMap::new();
     // A builder that is dropped writes the end of the archive.
     let mut builder = ManuallyDrop::new(Builder::new(&mut out));
-    Packer { builder: &mut builder, linked: &mut linked }.add(top, name_of(path).as_ref(), 0)?;
+    Packer { builder: &mut builder, linked: &mut linked, is_exact }.add(top, name.as_ref(), 0)?;
     builder.finish()?;
     out.flush()
 }
@@ -59,6 +75,7 @@ struct Packer<'a, W: Write> {
     builder: &'a mut Builder<W>,
     /// The first name of each file that has several, by device and inode.
     linked: &'a mut HashMap<(u64, u64), PathBuf>,
+    is_exact: bool,
 }
 
 impl<W: Write> Packer<'_, W> {
@@ -91,6 +108,9 @@ impl<W: Write> Packer<'_, W> {
         header.set_gid(metadata.gid().into());
         header.set_mtime(metadata.mtime().max(0).unsigned_abs());
         header.set_size(0);
+        if self.is_exact && kind != EntryType::Symlink {
+            Extended::of_file(found)?.append(self.builder)?;
+        }
         match kind {
             EntryType::Directory => {
                 self.builder.append_data(&mut header, name.join(""), io::empty())?;
@@ -126,16 +146,20 @@ impl<W: Write> Packer<'_, W> {
                 header.set_entry_type(EntryType::Link);
                 return self.builder.append_link(&mut header, name, first);
             }
-            if self.linked.len() < LINKED_MAX {
+            if self.linked.len() < if self.is_exact { EXACTLY_LINKED_MAX } else { LINKED_MAX } {
                 self.linked.insert(identity, name.to_owned());
             }
         }
         header.set_size(metadata.len());
-        let mut contents = File::open(path_of(found))?.take(metadata.len());
+        let file = File::open(path_of(found))?;
+        if self.is_exact && metadata.blocks() < metadata.len() / 512 {
+            return append_sparse(self.builder, header, name, &file);
+        }
+        let mut contents = file.take(metadata.len());
         self.builder.append_data(&mut header, name, &mut contents)?;
         match contents.limit() {
             0 => Ok(()),
-            _ => Err(io::Error::other("it was shortened while it was read")),
+            _ => Err(io::Error::other(SHORTENED)),
         }
     }
 }

@@ -1,11 +1,13 @@
 use std::fs::{self, File};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 
 use tar::{Builder, EntryType, Header};
 use tempfile::TempDir;
 
-use crate::{Links, Repacking, Root, Unpacking, name_of, pack, repack, unpack};
+use crate::{
+    Links, Repacking, Root, Unpacking, name_of, pack, pack_exactly, repack, unpack, unpack_exactly,
+};
 
 /// `a/` is a folder, `a=text` a file and `a>b` a link.
 fn tree(entries: &str) -> TempDir {
@@ -231,4 +233,56 @@ fn devices_and_the_files_of_the_kernel_are_refused() {
     rustix::fs::mkfifoat(rustix::fs::CWD, dir.path().join("pipe"), 0o600.into()).unwrap();
     let said = unpacked(&dir, "pipe", Some("f"), &crafted(&[(EntryType::Regular, "f", "")]));
     assert_eq!(said, Err("pipe: it is neither a file nor a folder".into()));
+}
+
+#[test]
+fn an_exact_copy_keeps_holes_and_attributes_and_gnu_tar_reads_it() {
+    let (source, own, gnu) = (tree("d/ d/f=1 l>/etc"), tree(""), tree(""));
+    let at = |dir: &TempDir, name: &str| dir.path().join(name);
+    fs::hard_link(at(&source, "d/f"), at(&source, "same")).unwrap();
+    // More parts than two headers list. One file ends with data, one with a hole, and one has nothing else.
+    let files = [("data", 30, 0), ("hole", 2, 1 << 20), ("void", 0, 1 << 20)];
+    for (name, parts, rest) in files {
+        let file = File::create(at(&source, name)).unwrap();
+        (1..=parts).for_each(|it| file.write_all_at(&[it; 3], u64::from(it) << 17).unwrap());
+        file.set_len(file.metadata().unwrap().len() + rest).unwrap();
+    }
+    let attributes = [("d", "user.a", "1"), ("hole", "user.b=%", "2"), ("d/f", "user.c", "3\n\0")];
+    for (name, key, value) in attributes {
+        let flags = rustix::fs::XattrFlags::empty();
+        rustix::fs::setxattr(at(&source, name), key, value.as_bytes(), flags).unwrap();
+    }
+    fs::set_permissions(at(&source, "hole"), fs::Permissions::from_mode(0o440)).unwrap();
+    fs::set_permissions(source.path(), fs::Permissions::from_mode(0o751)).unwrap();
+
+    let mut archive = tempfile::NamedTempFile::new().unwrap();
+    pack_exactly(source.path(), &mut archive).unwrap();
+    unpack_exactly(own.path(), archive.reopen().unwrap()).unwrap();
+    let mut tar = std::process::Command::new("tar");
+    let ended = tar.arg("-xpf").arg(archive.path()).current_dir(&gnu).output().unwrap();
+    assert!(ended.status.success(), "{ended:?}");
+    for copy in [&own, &gnu] {
+        assert!(listing(copy.path(), "") == listing(source.path(), ""));
+        let stat = |name| at(copy, name).metadata().unwrap();
+        assert!(files.iter().all(|it| stat(it.0).blocks() * 512 < stat(it.0).len() / 4));
+        assert_eq!([".", "hole"].map(|it| stat(it).mode() & 0o7777), [0o751, 0o440]);
+        assert_eq!(stat("same").ino(), stat("d/f").ino());
+    }
+    for (name, key, value) in attributes {
+        let mut found = [0; 8];
+        let length = rustix::fs::getxattr(at(&own, name), key, &mut found).unwrap();
+        assert_eq!(&found[..length], value.as_bytes());
+    }
+}
+
+#[test]
+fn an_exact_copy_takes_no_attribute_of_a_host_and_no_holes_that_it_would_misread() {
+    for (key, is_taken) in [("SCHILY.xattr.trusted.a", true), ("GNU.sparse.major", false)] {
+        let (mut builder, dir) = (Builder::new(Vec::new()), tree(""));
+        builder.append_pax_extensions([(key, &b"1"[..])]).unwrap();
+        builder.append_path_with_name(tree("f=1").path().join("f"), "f").unwrap();
+        let result = unpack_exactly(dir.path(), &builder.into_inner().unwrap()[..]);
+        assert_eq!(result.is_ok(), is_taken, "{result:?}");
+        assert!(rustix::fs::getxattr(dir.path().join("f"), "trusted.a", &mut [0_u8; 8]).is_err());
+    }
 }

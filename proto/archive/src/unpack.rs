@@ -1,8 +1,10 @@
 //! Writes the entries of a tar archive.
 
+use std::error::Error as _;
 use std::fs::File;
 use std::io::{self, BufWriter, Read};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -11,9 +13,10 @@ use rustix::io::Errno;
 use tar::{Archive, Entry, EntryType, Header};
 
 use crate::destination::Destination;
+use crate::extended::Extended;
 use crate::folders::{Attributes, Folders, open_folder};
 use crate::reader::Allowance;
-use crate::root::{Root, about, find_in};
+use crate::root::{Root, about, find_in, path_of};
 
 const WRITE_BYTES: usize = 128 << 10;
 const MOUNTED: &str = "the destination is mounted, and can't be replaced";
@@ -35,6 +38,26 @@ pub struct Unpacking {
 /// # Errors
 /// They name the file. The entries before it stay.
 pub fn unpack(root: &Root, unpacking: &Unpacking, input: impl Read) -> io::Result<()> {
+    write_all(root, unpacking, false, input)
+}
+
+/// Unpacks an archive into a folder that nothing else uses, also with holes and extended attributes. The folder gets
+/// the attributes of the entry `.`. Only root keeps owners.
+///
+/// # Errors
+/// As for [`unpack`].
+pub fn unpack_exactly(folder: &Path, input: impl Read) -> io::Result<()> {
+    let root = Root::Directory(Root::Own.find(folder, OFlags::DIRECTORY)?);
+    let keeps_owners = rustix::process::geteuid().is_root();
+    write_all(&root, &Unpacking { path: ".".to_owned(), name: None, keeps_owners }, true, input)
+}
+
+fn write_all(
+    root: &Root,
+    unpacking: &Unpacking,
+    is_exact: bool,
+    input: impl Read,
+) -> io::Result<()> {
     let allowance = Allowance::new();
     let mut archive = Archive::new(allowance.reader(input));
     let mut entries = archive.entries()?.peekable();
@@ -50,7 +73,13 @@ pub fn unpack(root: &Root, unpacking: &Unpacking, input: impl Read) -> io::Resul
     };
     let destination = destination.map_err(|error| about(path, error))?;
     let folders = Folders::below(destination.folder.as_fd());
-    let mut unpacker = Unpacker { destination: &destination, folders, keeps_owners: *keeps_owners };
+    let mut unpacker = Unpacker {
+        destination: &destination,
+        folders,
+        keeps_owners: *keeps_owners,
+        is_exact,
+        top: None,
+    };
     for entry in entries {
         let mut entry = entry.map_err(unreadable)?;
         let written = allowance.lifted(|| {
@@ -58,13 +87,17 @@ pub fn unpack(root: &Root, unpacking: &Unpacking, input: impl Read) -> io::Resul
         });
         written.map_err(|error| about(String::from_utf8_lossy(&entry.path_bytes()), error))?;
     }
-    unpacker.folders.enter(&[]).map(drop).map_err(|error| about(path, error))
+    let base = unpacker.folders.enter(&[]).map_err(|error| about(path, error))?;
+    unpacker.top.map_or(Ok(()), |it| it.apply(base)).map_err(|error| about(path, error))
 }
 
 struct Unpacker<'a> {
     destination: &'a Destination,
     folders: Folders<'a>,
     keeps_owners: bool,
+    is_exact: bool,
+    /// Those of the destination itself, in an exact copy.
+    top: Option<Attributes>,
 }
 
 impl Unpacker<'_> {
@@ -73,11 +106,15 @@ impl Unpacker<'_> {
         if matches!(kind, EntryType::XGlobalHeader | EntryType::Char | EntryType::Block) {
             return Ok(());
         }
-        let attributes = self.attributes(entry.header())?;
+        let extended = if self.is_exact { Extended::of_entry(entry)? } else { Extended::default() };
+        let attributes = self.attributes(entry.header(), extended)?;
         let parts = self.destination.renaming.place_of(&entry.path_bytes())?;
         if kind.is_dir() {
             self.folders.enter(&parts)?;
-            self.folders.describe(attributes);
+            match self.is_exact && parts.is_empty() {
+                true => self.top = Some(attributes),
+                false => self.folders.describe(attributes),
+            }
             return Ok(());
         }
         let (name, parents) = parts.split_last().ok_or(Errno::ISDIR)?;
@@ -87,6 +124,7 @@ impl Unpacker<'_> {
         }
         let target = entry.link_name_bytes().unwrap_or_default().into_owned();
         match kind {
+            EntryType::GNUSparse if self.is_exact => attributes.apply(new.fill_sparsely(entry)?)?,
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 attributes.apply(new.fill(entry)?)?;
             }
@@ -104,7 +142,7 @@ impl Unpacker<'_> {
         new.rename(name)
     }
 
-    fn attributes(&self, header: &Header) -> io::Result<Attributes> {
+    fn attributes(&self, header: &Header, extended: Extended) -> io::Result<Attributes> {
         let id = |id: u64| u32::try_from(id).ok().filter(|id| *id != u32::MAX).ok_or(Errno::INVAL);
         let owner = match self.keeps_owners {
             true => Some((Uid::from_raw(id(header.uid()?)?), Gid::from_raw(id(header.gid()?)?))),
@@ -114,6 +152,7 @@ impl Unpacker<'_> {
             mode: Mode::from(mode_of(header, self.keeps_owners)?),
             owner,
             modified: header.mtime()?.try_into().unwrap_or(0),
+            extended,
         })
     }
 }
@@ -137,6 +176,16 @@ impl<'a> NewFile<'a> {
         let mut writer = BufWriter::with_capacity(WRITE_BYTES, file);
         io::copy(contents, &mut writer)?;
         writer.into_inner().map_err(io::IntoInnerError::into_error)
+    }
+
+    /// Only the `tar` crate knows where the holes are. It works by name, so nothing else may write to the folder.
+    fn fill_sparsely(&self, entry: &mut Entry<'_, impl Read>) -> io::Result<impl AsFd> {
+        let path = Path::new(&path_of(self.folder)).join(&self.name);
+        let cause =
+            |error: io::Error| error.source().map_or(error.to_string(), ToString::to_string);
+        entry.unpack(&path).map_err(|error| io::Error::other(cause(error)))?;
+        fs::chmod(path, Mode::from(0o600))?;
+        Ok(find_in(self.folder, self.name.as_bytes())?)
     }
 
     fn link_to(&self, destination: &Destination, target: &[u8]) -> io::Result<()> {
