@@ -78,6 +78,28 @@ paths:
         '409': {description: "The container uses the host's network, where the port belongs to another program"}
         '502': {description: Nothing accepts the connection}
         default: {$ref: '#/components/responses/Error'}
+  /sessions/volume-out:
+    post:
+      operationId: exportVolume
+      summary: Open a session whose output is a tar archive of a volume
+      parameters:
+      - {$ref: '#/components/parameters/volumeSession'}
+      - {$ref: '#/components/parameters/volume'}
+      - {$ref: '#/components/parameters/grant'}
+      responses:
+        '200': {$ref: '#/components/responses/Session'}
+        default: {$ref: '#/components/responses/Error'}
+  /sessions/volume-in:
+    post:
+      operationId: importVolume
+      summary: Open a session whose input, a tar archive, becomes the data of a new volume when the input ends
+      parameters:
+      - {$ref: '#/components/parameters/volumeSession'}
+      - {$ref: '#/components/parameters/volume'}
+      - {$ref: '#/components/parameters/grant'}
+      responses:
+        '200': {$ref: '#/components/responses/Session'}
+        default: {$ref: '#/components/responses/Error'}
 components:
   securitySchemes:
     basic: {type: http, scheme: basic}
@@ -85,6 +107,9 @@ components:
     id: {name: id, in: query, required: true, schema: {type: string}, description: "The container's id, a dot, and a new name for the session"}
     check: {name: check, in: query, schema: {type: boolean}, description: Only check that the container exists and that the caller may use it}
     path: {name: path, in: query, required: true, schema: {type: string}, description: A path in the container}
+    volumeSession: {name: id, in: query, required: true, schema: {type: string}, description: '`volumes`, a dot, and a new name for the session'}
+    volume: {name: name, in: query, required: true, schema: {type: string}, description: "The volume's name"}
+    grant: {name: grant, in: query, required: true, schema: {type: string}, description: "From the master's `GET /objects/volumes/NAME?grant=AGENT`"}
   responses:
     Session:
       description: ProcessIO messages in RecordIO, as for LAUNCH_NESTED_CONTAINER_SESSION. STDOUT has the data, and STDERR says why the

@@ -398,6 +398,7 @@ paths:
       summary: Show an object
       parameters:
         - {name: space, in: query, schema: {type: boolean}, description: 'Adds `status.space` to a namespace: what its objects and stores use'}
+        - {name: grant, in: query, schema: {type: string}, description: "An agent's id. Adds `grant` to a volume, with which that agent exports or imports it. Needs the right to change the volume"}
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Object'}}}}
         default: {$ref: '#/components/responses/Error'}

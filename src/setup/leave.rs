@@ -161,7 +161,7 @@ fn check_volumes(agent: &Inventory) -> Result<(), Failure> {
         agent.named_volumes.is_empty(),
         &format!("leaving deletes the data of the volumes {}", agent.named_volumes.join(", ")),
     )
-    .map_err(|it| it.hint("remove them with `meros volume remove`, or use --force"))
+    .map_err(|it| it.hint("`meros volume export` saves them; remove them, or use --force"))
 }
 
 fn check_tasks(agent: &Inventory) -> Result<(), Failure> {

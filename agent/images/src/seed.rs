@@ -100,11 +100,21 @@ impl Seed {
     /// # Errors
     /// Those of the operating system.
     pub fn finish(self) -> io::Result<()> {
+        self.finish_if_first().map(drop)
+    }
+
+    /// The same. Returns whether it has become the directory.
+    ///
+    /// # Errors
+    /// Those of the operating system.
+    pub fn finish_if_first(self) -> io::Result<bool> {
         if sync_files(&self.path).is_err() {
             rustix::fs::syncfs(File::open(self.path.with_file_name(""))?)?;
         }
         match renameat_with(CWD, &self.path, CWD, &self.directory, RenameFlags::NOREPLACE) {
-            Ok(()) | Err(rustix::io::Errno::EXIST) => remove_marker(&self.directory),
+            renamed @ (Ok(()) | Err(rustix::io::Errno::EXIST)) => {
+                remove_marker(&self.directory).map(|()| renamed.is_ok())
+            }
             Err(error) => Err(error.into()),
         }
     }
@@ -158,7 +168,7 @@ mod tests {
         });
         drop(dropped);
         assert!(Seed::is_due(&directory).unwrap() && !directory.exists());
-        first.finish().and_then(|()| second.finish()).unwrap();
+        assert_eq!([first, second].map(|it| it.finish_if_first().unwrap()), [true, false]);
         assert_eq!(fs::read_to_string(directory.join("file")).unwrap(), "b");
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
         assert!(Seed::begin(&directory, "d").unwrap().is_none());

@@ -25,6 +25,7 @@ mod target;
 pub(crate) mod tokenless;
 mod transfers;
 mod viewer;
+mod volumes;
 
 use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
@@ -52,6 +53,7 @@ use crate::mailbox::Mailbox;
 use crate::runtimes::Runtimes;
 use crate::sandbox::gc::GcMetrics;
 use crate::sandbox::sizes::Sizes;
+use crate::volumes::{Volumes, Way};
 
 pub(crate) use answer::Answer;
 pub(crate) use serve::{Answers, ForExecutors, serve};
@@ -83,6 +85,8 @@ pub(crate) struct Api {
     access: Option<ContainerAccess>,
     tokenless: Tokenless,
     plugins: meros_plugin_host::Host,
+    /// `None` for simulated agents.
+    volumes: Option<Arc<Volumes>>,
 }
 
 /// A request. Its body is read once its caller is authenticated.
@@ -128,6 +132,7 @@ impl Api {
             access: None,
             tokenless: Tokenless::default(),
             plugins: meros_plugin_host::Host::default(),
+            volumes: None,
         }
     }
 
@@ -166,6 +171,10 @@ impl Api {
 
     pub(crate) fn with_plugins(self, plugins: meros_plugin_host::Host) -> Self {
         Self { plugins, ..self }
+    }
+
+    pub(crate) fn with_volumes(self, volumes: Arc<Volumes>) -> Self {
+        Self { volumes: Some(volumes), ..self }
     }
 
     /// The answer to a request; never an error, since a caller must get something.
@@ -254,6 +263,10 @@ impl Api {
             ["sessions", kind @ ("copy-in" | "copy-out" | "port")] => {
                 Box::pin(self.transfer(kind, request)).await.unwrap_or_else(|refusal| refusal)
             }
+            ["sessions", kind @ ("volume-in" | "volume-out")] => {
+                let way = if *kind == "volume-in" { Way::In } else { Way::Out };
+                Box::pin(self.copy_volume(way, request)).await.unwrap_or_else(|refusal| refusal)
+            }
             known if legacy::is_endpoint(known) && !reads => {
                 let refusal = media::unexpected_method("GET", &request.method);
                 Answer::text(StatusCode::METHOD_NOT_ALLOWED, refusal).with("allow", "GET, HEAD")
@@ -338,6 +351,8 @@ const OWN_ENDPOINTS: &[&str] = &[
     "sessions/copy-in",
     "sessions/copy-out",
     "sessions/port",
+    "sessions/volume-in",
+    "sessions/volume-out",
 ];
 
 /// Whether an agent answers at `path`, so that a firewall rule for it has an effect.

@@ -186,14 +186,26 @@ impl Api {
         if access.containerizer.get(&id).is_some() {
             return Err(Answer::text(StatusCode::CONFLICT, "A container with this id exists"));
         }
+        let open = self.reserve(request, id, (&target.user, target.role.as_deref()), is_transfer);
+        open.map(|open| (target, open))
+    }
+
+    /// Gives the caller a session, whose input is authorized like that of a task with this user and role.
+    pub(super) fn reserve(
+        &self,
+        request: &Request,
+        id: ContainerId,
+        (user, role): (&str, Option<&str>),
+        is_transfer: bool,
+    ) -> Result<Arc<OpenSession>, Answer> {
         let open = Arc::new(OpenSession {
             owner: Some(request.caller.principal.clone()),
-            user: target.user.clone(),
-            role: target.role.clone(),
+            user: user.to_owned(),
+            role: role.map(str::to_owned),
             is_transfer,
             ..Default::default()
         });
-        self.sessions.add(id, &open).map(|()| (target, open))
+        self.sessions.add(id, &open).map(|()| open)
     }
 
     pub(super) async fn attach_output(

@@ -21,7 +21,7 @@ use super::target::{ContainerAccess, Target};
 use super::{Answer, Api, Request};
 use crate::transfer::{self, Direction, PortError, Process, Reach, Rights};
 
-const ROOT: &str = "root";
+pub(super) const ROOT: &str = "root";
 
 /// What a request asks for.
 enum Transfer {
@@ -31,12 +31,7 @@ enum Transfer {
 
 impl Api {
     pub(super) async fn transfer(&self, kind: &str, request: &Request) -> Result<Answer, Answer> {
-        if request.method != Method::POST {
-            let refusal = media::unexpected_method("POST", &request.method);
-            return Err(Answer::text(StatusCode::METHOD_NOT_ALLOWED, refusal).with("allow", "POST"));
-        }
-        let id = ContainerId::parse(required(request, "id")?).map_err(invalid)?;
-        let (access, id) = self.access(request, Some(&id.to_proto()))?;
+        let (access, id) = self.access(request, Some(&session_id(request)?.to_proto()))?;
         let (media_type, encoding) = output_encoding(request)?;
         let transfer = Transfer::of(kind, request)?;
         let (target, open) = self.admit(request, access, id, Purpose::Transfer).await?;
@@ -158,7 +153,16 @@ fn delegate(target: &Target, process: &Process) -> Option<Arc<dyn DaemonAccess>>
     target.runtime.as_ref()?.access().filter(|_| !process.is_reachable())
 }
 
-fn required<'a>(request: &'a Request, name: &str) -> Result<&'a str, Answer> {
+/// The id that a request to open a session gives it.
+pub(super) fn session_id(request: &Request) -> Result<ContainerId, Answer> {
+    if request.method != Method::POST {
+        let refusal = media::unexpected_method("POST", &request.method);
+        return Err(Answer::text(StatusCode::METHOD_NOT_ALLOWED, refusal).with("allow", "POST"));
+    }
+    ContainerId::parse(required(request, "id")?).map_err(invalid)
+}
+
+pub(super) fn required<'a>(request: &'a Request, name: &str) -> Result<&'a str, Answer> {
     request.query.filled(name).ok_or_else(|| invalid(format!("Expecting '{name}' in the query")))
 }
 

@@ -316,7 +316,7 @@ async fn run_role(
     let mut upkeep = Upkeep::default();
     upkeep.spawn("health checks", |done| checker.run(done));
     upkeep.spawn("preparation", |done| preparer.run(done));
-    let tending = volumes.run(for_volumes, host.hostname.clone());
+    let tending = Arc::clone(&volumes).run(for_volumes, host.hostname.clone());
     upkeep.spawn("volumes", async |done| _ = done.run_until_cancelled(tending).await);
     if let Some(opened) = opened {
         upkeep.spawn("networks", |done| opened.run(leader, inbox.clone(), done));
@@ -334,7 +334,8 @@ async fn run_role(
         .admitting(tokenless)
         .reporting(gc_metrics, recovery_began.elapsed())
         .fetching(fetches)
-        .with_plugins(programs);
+        .with_plugins(programs)
+        .with_volumes(volumes);
     let serving = listeners.serve(
         api,
         &host.hostname,

@@ -13,7 +13,7 @@ use super::rights::Rights;
 
 /// Each takes a thread.
 const COPIES_MAX: usize = 64;
-pub(super) const PIECE_BYTES: usize = 64 << 10;
+pub(crate) const PIECE_BYTES: usize = 64 << 10;
 
 static COPIES: Semaphore = Semaphore::const_new(COPIES_MAX);
 
@@ -40,7 +40,7 @@ pub(crate) fn copy(process: &Process, rights: Rights, direction: Direction) -> i
 }
 
 /// Opens a session whose input and output `copy` uses on a thread.
-pub(super) fn start<F>(copy: impl FnOnce(Reader, Writer<Output>) -> F) -> io::Result<Session>
+pub(crate) fn start<F>(copy: impl FnOnce(Reader, Writer<Output>) -> F) -> io::Result<Session>
 where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
@@ -60,7 +60,7 @@ where
     Ok(session)
 }
 
-pub(super) struct Reader {
+pub(crate) struct Reader {
     input: mpsc::Receiver<Bytes>,
     rest: Bytes,
 }
@@ -84,7 +84,14 @@ impl Read for Reader {
 }
 
 /// Sends each write as the message that the function makes of it.
-pub(super) struct Writer<T>(pub(super) mpsc::Sender<T>, pub(super) fn(Bytes) -> T);
+pub(crate) struct Writer<T>(pub(super) mpsc::Sender<T>, pub(super) fn(Bytes) -> T);
+
+impl<T> Writer<T> {
+    /// Whether the client has left.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.0.is_closed()
+    }
+}
 
 impl<T> Write for Writer<T> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {

@@ -16,7 +16,7 @@ mod listeners;
 mod rights;
 
 pub(crate) use delegated::copy_through;
-pub(crate) use files::{Direction, copy};
+pub(crate) use files::{Direction, PIECE_BYTES, Reader, Writer, copy, start};
 pub(crate) use port::{PortError, Reach, connect};
 pub(crate) use process::Process;
 pub(crate) use rights::Rights;

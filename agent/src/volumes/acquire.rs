@@ -15,12 +15,14 @@ use super::state::{Slot, Volumes};
 use crate::containerizer::{LaunchSpec, lock};
 
 /// One of a container's volumes.
-struct Wish {
-    container: ContainerId,
-    name: Name,
-    reference: Reference,
-    is_confined: bool,
-    is_docker: bool,
+pub(super) struct Wish {
+    pub(super) container: ContainerId,
+    pub(super) name: Name,
+    pub(super) reference: Reference,
+    pub(super) is_confined: bool,
+    pub(super) is_docker: bool,
+    /// The agent itself will use the files, with its own rights.
+    pub(super) needs_directory: bool,
 }
 
 impl Volumes {
@@ -65,7 +67,7 @@ impl Volumes {
         written.await.map_err(|why| format!("record its volumes: {why}"))
     }
 
-    async fn open_for(self: Arc<Self>, wish: Wish) -> Result<Opened, String> {
+    pub(super) async fn open_for(self: Arc<Self>, wish: Wish) -> Result<Opened, String> {
         self.make_key().await?;
         let mut slot = self.slot(&wish.name).await;
         if !lock(&self.uses).has_container(&wish.container) {
@@ -84,6 +86,8 @@ impl Volumes {
                 .borrow()
                 .as_ref()
                 .map(|it| (Arc::downgrade(it), record.clone()));
+        } else if wish.needs_directory {
+            return Err("it has a driver or options".to_owned());
         }
         self.mount(&mut slot, record).await
     }
@@ -159,14 +163,20 @@ impl Volumes {
 
 impl Wish {
     fn of(spec: &LaunchSpec, reference: Reference) -> Result<Self, String> {
-        let granted = reference.grant.as_deref().and_then(|it| it.split_once(':'));
-        let (namespace, _) = granted.ok_or("volumes need masters of release 0.3.0 or later")?;
+        let namespace = granted_namespace(&reference)
+            .ok_or("volumes need masters of release 0.3.0 or later")?;
         Ok(Self {
             container: spec.container.clone(),
             name: (namespace.to_owned(), reference.name.clone()),
             is_confined: spec.is_confined,
             is_docker: spec.info.iter().any(|it| it.r#type() == v1::container_info::Type::Docker),
+            needs_directory: false,
             reference,
         })
     }
+}
+
+/// What the reference's grant says. Only the leader can verify it.
+pub(crate) fn granted_namespace(reference: &Reference) -> Option<&str> {
+    reference.grant.as_deref()?.split_once(':').map(|it| it.0)
 }

@@ -2,18 +2,21 @@
 //!
 //! A container [`acquire`]s its volumes: they are claimed at the [`leader`], and one of the [`drivers`] makes each a
 //! path of the host. [`upkeep`] gives back what no container has, and deletes what was removed. What the agent has to
-//! remember is in its [`folder`].
+//! remember is in its [`folder`]. Exports and imports ([`archives`]) claim a volume as a container does.
 //!
 //! Invariants: a volume is mounted only under a claim, and a claim is released only after the unmount. Data is deleted
 //! only on the leader's order. Each volume has a lock of its own, so one that hangs delays no other.
 
 mod acquire;
+mod archives;
 mod drivers;
 mod folder;
 mod leader;
 mod state;
 mod upkeep;
 
+pub(crate) use acquire::granted_namespace;
+pub(crate) use archives::Way;
 pub(crate) use drivers::Drivers;
 pub(crate) use folder::{Mount, kept_in};
 pub(crate) use state::Volumes;

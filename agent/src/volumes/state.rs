@@ -133,7 +133,7 @@ impl Uses {
         self.by_container.insert(container.clone(), volumes);
     }
 
-    fn remove(&mut self, container: &ContainerId) {
+    pub(super) fn remove(&mut self, container: &ContainerId) {
         self.recovered.remove(container);
         for name in self.by_container.remove(container).unwrap_or_default() {
             let Some(users) = self.by_volume.get_mut(&name) else { continue };

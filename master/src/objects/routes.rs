@@ -51,7 +51,7 @@ struct Definition {
     others: Map<String, Value>,
 }
 
-/// The answer to a PUT.
+/// The answer to a GET or PUT of one object.
 #[derive(Serialize)]
 struct Answer {
     #[serde(flatten)]
@@ -123,6 +123,10 @@ impl ObjectRoutes {
         match request.method {
             Method::GET | Method::HEAD => {
                 self.check(&request.caller, Action::ViewObject, &key)?;
+                let grantee = request.query.filled("grant");
+                if grantee.is_some() {
+                    self.check(&request.caller, Action::UpdateObject, &key)?;
+                }
                 self.objects.catch_up().await?;
                 let object = self.objects.read(|it| it.table.get(&key).cloned());
                 let object = object.filter(|it| with_removed || !it.is_removed());
@@ -131,7 +135,12 @@ impl ObjectRoutes {
                 if request.query.flag("space", false) {
                     self.add_space(&mut object).await?;
                 }
-                Ok(json(StatusCode::OK, &object))
+                let mut shown_once = Map::new();
+                if let Some(agent) = grantee {
+                    let grant = controller.grant(&object, agent).await?;
+                    shown_once.insert("grant".to_owned(), grant.into());
+                }
+                Ok(json(StatusCode::OK, &Answer { object, shown_once }))
             }
             Method::PUT => {
                 self.check(&request.caller, Action::UpdateObject, &key)?;

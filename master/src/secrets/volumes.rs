@@ -1,5 +1,7 @@
-//! [Grants](super::grants) for volumes: an agent may claim only those of tasks that it was sent.
+//! [Grants](super::grants) for volumes: an agent may claim only those of tasks that it was sent, and those
+//! that a user exports or imports there.
 
+use meros_objects::Key;
 use meros_proto::ids::AgentId;
 use meros_volumes::Reference;
 
@@ -18,6 +20,17 @@ impl Secrets {
     ) -> String {
         let subject = Subject { agent, reference: &signed(reference), key: None };
         self.grants.issue(subject, Grant { namespace, scope: SCOPE })
+    }
+
+    /// For a reference without options.
+    pub(crate) async fn grant_by_name(
+        &self,
+        agent: &AgentId,
+        volume: &Key,
+    ) -> Result<String, ObjectError> {
+        self.load_grants().await?;
+        let reference = Reference { name: volume.name.clone(), ..Reference::default() };
+        Ok(self.grant_volume(agent, &volume.namespace, &reference))
     }
 
     /// The namespace of the task that `agent` was sent with this reference.

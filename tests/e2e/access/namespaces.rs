@@ -261,6 +261,12 @@ async fn a_member_runs_on_docker_through_the_one_address() {
     let root = asserted(&assertions(&home, "master"), Audience::Master, "cluster-admin");
     let removal = send(&master.api, &root, "DELETE /objects/namespaces/shop", "").await;
     assert!(removal.0 == 409 && removal.1.contains("apps or pods in /shop"), "{removal:?}");
+    let (mut archive, file) = (tar::Builder::new(Vec::new()), home.write("file", "in a volume"));
+    archive.append_path_with_name(file, "file").expect("it was written");
+    let archive = archive.into_inner().expect("it is in memory");
+    let archive = home.write("site.tar", String::from_utf8_lossy(&archive));
+    prints(&format!("volume import site {archive} -n shop"), "is imported").await;
+    prints("volume export site - -n shop", "in a volume").await;
     let mut local = app.clone();
     (local["id"], local["container"]["docker"]["image"]) =
         ("/shop/local".into(), format!("{}/a", master.address()).into());

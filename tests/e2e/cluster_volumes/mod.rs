@@ -1,5 +1,6 @@
 //! The cluster's volumes, from `meros volume` to the tasks of any framework.
 
+mod archives;
 mod directories;
 mod drivers;
 mod images;

@@ -53,6 +53,11 @@ pub(super) trait Controller: Send + Sync {
         Box::pin(ready(Ok(object)))
     }
 
+    /// Lets an agent use an object for a caller who may change it.
+    fn grant<'a>(&'a self, object: &'a Object, _agent: &'a str) -> Later<'a, String> {
+        Box::pin(ready(Err(ObjectError::Invalid(format!("a {} has no grants", object.key.kind)))))
+    }
+
     /// Does what a put has to wait for, before its transaction. The namespace may not exist.
     fn prepare_put<'a>(&'a self, _new: &mut Object) -> Later<'a, Option<Completion<'a>>> {
         Box::pin(ready(Ok(None)))

@@ -7,6 +7,7 @@ use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::volume::{Status, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Kind, Object, Spec};
+use meros_proto::ids::AgentId;
 use serde_json::json;
 
 use super::{Controller, Later, ObjectError, Transaction};
@@ -34,6 +35,20 @@ impl Controller for Volumes {
                 new.key
             ))),
         }
+    }
+
+    fn grant<'a>(&'a self, object: &'a Object, agent: &'a str) -> Later<'a, String> {
+        Box::pin(async move {
+            if !object.spec().is_some_and(|it: Volume| it.is_directory()) {
+                return Err(ObjectError::Conflict(format!(
+                    "the {} has a driver or options: only a directory of an agent can be exported or imported",
+                    object.key
+                )));
+            }
+            let agent = AgentId::parse(agent);
+            let agent = agent.map_err(|why| ObjectError::Invalid(format!("'grant': {why}")))?;
+            self.0.grant_by_name(&agent, &object.key).await
+        })
     }
 
     fn prepare_remove<'a>(&'a self, key: &'a Key) -> Later<'a, ()> {

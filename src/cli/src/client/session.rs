@@ -59,7 +59,7 @@ impl Session {
         let accept = [("Accept", "application/x-protobuf")];
         match self.agent.stream(Method::POST, &path, &accept, String::new()).await {
             Err(failure) if failure.to_string().contains("There is no /sessions/") => {
-                Err(Failure::new("the task's agent is too old for this command")
+                Err(Failure::new("the agent is too old for this command")
                     .hint("upgrade it to 0.3.0, or use `meros exec`"))
             }
             opened => opened.map(|stream| Transfer(Records::new(stream))),

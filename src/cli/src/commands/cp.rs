@@ -112,7 +112,7 @@ async fn download(session: &Session, paths: &Paths<'_>, flags: &Flags) -> Result
     let mut archive =
         session.open("copy-out", &[("path", paths.remote), ("follow", &follow)]).await?;
     if paths.local == "-" {
-        while let Some(piece) = next(&mut archive, paths).await? {
+        while let Some(piece) = next(&mut archive, paths.task).await? {
             raw::print(piece.as_ref())?;
         }
         return Ok(());
@@ -128,7 +128,7 @@ async fn download(session: &Session, paths: &Paths<'_>, flags: &Flags) -> Result
     let received = async {
         let mut writer = pipe::Sender::from_owned_fd(writer.into()).map_err(local)?;
         // A write fails if the thread has ended, whose result says why.
-        while let Some(piece) = next(&mut archive, paths).await?
+        while let Some(piece) = next(&mut archive, paths.task).await?
             && writer.write_all(piece.as_ref()).await.is_ok()
         {}
         Ok(())
@@ -142,34 +142,46 @@ async fn upload(session: &Session, paths: &Paths<'_>, flags: &Flags) -> Result<(
     let (source, owners) = (paths.local.to_owned(), flags.archive.to_string());
     let name = if source == "-" { "" } else { name_of(paths.local) };
     let query = [("path", paths.remote), ("name", name), ("owners", &owners)];
-    let mut outcome = session.open("copy-in", &query).await?;
+    let outcome = session.open("copy-in", &query).await?;
     let links = if flags.follow_link { Links::Follow } else { Links::Keep };
-    let (reader, mut writer) = open_pipe()?;
-    let packed = on_thread(move || match &*source {
-        "-" => copy_input(&mut writer),
+    let write = move |writer| match &*source {
+        "-" => decompress(io::stdin().lock(), writer),
         path => pack(&Root::Own, path, links, BufWriter::with_capacity(PIECE_BYTES, writer)),
-    });
+    };
+    send_archive(session, outcome, paths.task, write).await
+}
+
+/// Sends what `write` writes on a thread, and waits until it is unpacked in `place`. The input ends only if `write`
+/// succeeds.
+pub(super) async fn send_archive(
+    session: &Session,
+    mut outcome: Transfer,
+    place: &str,
+    write: impl FnOnce(PipeWriter) -> io::Result<()> + Send + 'static,
+) -> Result<(), Failure> {
+    let (reader, writer) = open_pipe()?;
+    let packed = on_thread(move || write(writer));
     let sent = async {
         session.send_all(pipe::Receiver::from_owned_fd(reader.into()).map_err(local)?).await?;
         packed.await?;
         session.end_input().await
     };
     let unpacked = async {
-        while next(&mut outcome, paths).await?.is_some() {}
+        while next(&mut outcome, place).await?.is_some() {}
         Ok(())
     };
     tokio::try_join!(unpacked, sent).map(drop)
 }
 
-async fn next(
+pub(super) async fn next(
     transfer: &mut Transfer,
-    paths: &Paths<'_>,
+    place: &str,
 ) -> Result<Option<impl AsRef<[u8]> + use<>>, Failure> {
-    transfer.next().await.map_err(|failure| Failure::new(format!("in {}: {failure}", paths.task)))
+    transfer.next().await.map_err(|failure| Failure::new(format!("in {place}: {failure}")))
 }
 
-fn copy_input(writer: &mut PipeWriter) -> io::Result<()> {
-    let mut input = io::stdin().lock();
+/// Copies an archive, which may be compressed with gzip.
+pub(super) fn decompress(mut input: impl BufRead, mut writer: PipeWriter) -> io::Result<()> {
     let start = input.fill_buf()?;
     if let Some((_, program)) = OTHERS.iter().find(|(magic, _)| start.starts_with(magic)) {
         return Err(io::Error::other(format!(
@@ -177,8 +189,8 @@ fn copy_input(writer: &mut PipeWriter) -> io::Result<()> {
         )));
     }
     match start.starts_with(&GZIP) {
-        true => io::copy(&mut flate2::bufread::MultiGzDecoder::new(input), writer).map(drop),
-        false => io::copy(&mut input, writer).map(drop),
+        true => io::copy(&mut flate2::bufread::MultiGzDecoder::new(input), &mut writer).map(drop),
+        false => io::copy(&mut input, &mut writer).map(drop),
     }
 }
 

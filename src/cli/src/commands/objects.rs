@@ -86,6 +86,14 @@ impl Objects {
         self.master.get(&self.path_of(name)?).await
     }
 
+    /// What lets an agent use the object for this caller.
+    pub(crate) async fn grant(&self, name: &str, agent: &str) -> Result<String, Failure> {
+        let (path, agent) = (self.path_of(name)?, crate::client::session::encoded(agent));
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let answer: Value = self.master.get(&format!("{path}{separator}grant={agent}")).await?;
+        Ok(cell(&answer["grant"]))
+    }
+
     pub(crate) async fn all(&self) -> Result<Vec<Object>, Failure> {
         self.master.get(&self.path("")).await
     }

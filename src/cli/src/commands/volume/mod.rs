@@ -1,5 +1,7 @@
 //! `meros volume`.
 
+mod archives;
+
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
@@ -44,6 +46,10 @@ pub(crate) enum Order {
         #[command(flatten)]
         format: Format,
     },
+    /// Write a volume's files as a tar archive
+    Export(archives::Export),
+    /// Give a new volume the files of a tar archive
+    Import(archives::Import),
     /// Remove volumes that no task uses, with their data
     Remove {
         /// Their names
@@ -90,6 +96,8 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         Order::Show { name, place, format } => {
             place.objects(Volume::KIND).show(&name, format).await
         }
+        Order::Export(flags) => archives::export(flags).await,
+        Order::Import(flags) => archives::import(flags).await,
         Order::Remove { names, confirmation, place } => {
             let objects = place.objects(Volume::KIND);
             let mut with_data = Vec::new();

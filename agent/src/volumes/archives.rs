@@ -1,0 +1,101 @@
+//! Sends a directory as a tar archive, or gives a new one the files of an archive. Each is a session, like a copy.
+//!
+//! Invariant: an import appears whole or not at all, and never replaces data.
+
+use std::io::{self, BufWriter};
+use std::path::Path;
+use std::sync::Arc;
+
+use meros_archive::{pack_exactly, unpack_exactly};
+use meros_images::{Seed, owner};
+use meros_plugin_api::container_runtime::{Output, Session};
+use meros_proto::ids::ContainerId;
+use meros_volumes::Reference;
+
+use super::acquire::Wish;
+use super::state::Volumes;
+use crate::containerizer::lock;
+use crate::fetcher::rights;
+use crate::transfer::{self, PIECE_BYTES, Reader, Writer};
+
+const HAS_DATA: &str = "it has data already: import into a new volume";
+
+/// Whether the session's output or its input is the archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Way {
+    Out,
+    In,
+}
+
+/// Counts as a container of the volume until it is dropped. It isn't recorded, since no session outlasts the agent.
+struct User {
+    volumes: Arc<Volumes>,
+    id: ContainerId,
+}
+
+impl Drop for User {
+    fn drop(&mut self) {
+        lock(&self.volumes.uses).remove(&self.id);
+        self.volumes.unused.notify_one();
+    }
+}
+
+impl Volumes {
+    /// The caller has the right to the volume. The copy ends when the session is dropped.
+    pub(crate) async fn copy(
+        self: &Arc<Self>,
+        namespace: &str,
+        reference: Reference,
+        way: Way,
+    ) -> Result<Session, String> {
+        let id = ContainerId::parse(&format!("archive-{:032x}", rand::random::<u128>()));
+        let (id, name) = (id.expect("it is plain"), (namespace.to_owned(), reference.name.clone()));
+        lock(&self.uses).add(&id, vec![name.clone()]);
+        let user = User { volumes: Arc::clone(self), id: id.clone() };
+        let wish = Wish {
+            container: id.clone(),
+            name: name.clone(),
+            reference,
+            is_confined: true,
+            is_docker: false,
+            needs_directory: true,
+        };
+        // A task of its own, so that a client that leaves interrupts no step.
+        let opened = tokio::spawn(Arc::clone(self).open_for(wish)).await;
+        let opened = opened.map_err(|panic| panic.to_string())??;
+        let slot = match (way, opened.is_new) {
+            (Way::Out, true) => return Err("it has no data yet".to_owned()),
+            (Way::In, false) => return Err(HAS_DATA.to_owned()),
+            (Way::Out, false) => None,
+            // Tasks wait for the data.
+            (Way::In, true) => Some(self.slot(&name).await),
+        };
+        let started = transfer::start(|input, output| async move {
+            let _held = (slot, user);
+            let copy = move || match way {
+                Way::Out => owner::act(|| {
+                    pack_exactly(&opened.path, BufWriter::with_capacity(PIECE_BYTES, output))
+                }),
+                Way::In => import(&opened.path, &id, input, &output),
+            };
+            rights::with(&None, copy).await
+        });
+        started.map_err(|error| error.to_string())
+    }
+}
+
+fn import(
+    directory: &Path,
+    id: &ContainerId,
+    mut input: Reader,
+    output: &Writer<Output>,
+) -> io::Result<()> {
+    let seed = Seed::begin(directory, id.as_str())?.ok_or_else(|| io::Error::other(HAS_DATA))?;
+    owner::act(|| unpack_exactly(seed.path(), &mut input))?;
+    // A client learns only at the end of a compressed file whether that is damaged, and leaves then.
+    io::copy(&mut input, &mut io::sink())?;
+    if output.is_closed() {
+        return Err(io::ErrorKind::BrokenPipe.into());
+    }
+    seed.finish_if_first()?.then_some(()).ok_or_else(|| io::Error::other(HAS_DATA))
+}

@@ -1,0 +1,147 @@
+//! `meros volume export` and `import`. The master gives a grant, with which the agent claims the volume.
+
+use std::fs::File;
+use std::io::{self, BufReader, IsTerminal as _, Write};
+use std::path::Path;
+use std::rc::Rc;
+
+use meros_objects::Spec;
+use meros_objects::kinds::volume::Volume;
+use meros_proto::ids::ContainerId;
+use meros_runtime::whole_file::sync_folder;
+use meros_sdk::http::StatusCode;
+use serde_json::json;
+
+use crate::client::api::Api;
+use crate::client::session::{PIECE_BYTES, Session, Transfer};
+use crate::cluster::agents::{Agent, Agents, State};
+use crate::commands::cp::{decompress, next, send_archive};
+use crate::commands::objects::Place;
+use crate::failure::Failure;
+use crate::output::print::with_progress;
+use crate::output::raw;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Export {
+    /// The volume's name
+    name: String,
+    /// The archive to write, or - for standard output
+    file: String,
+    #[command(flatten)]
+    place: Place,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Import {
+    /// The volume's name. It is created if it is missing
+    name: String,
+    /// The archive, which may be compressed with gzip, or - for standard input
+    file: String,
+    /// The id or host name of the agent that gets the data [default: the only active one]
+    #[arg(long)]
+    agent: Option<String>,
+    #[command(flatten)]
+    place: Place,
+}
+
+pub(super) async fn export(Export { name, file, place }: Export) -> Result<(), Failure> {
+    if file == "-" && io::stdout().is_terminal() {
+        return Err(
+            Failure::new("standard output is a terminal").hint("name a file, or redirect it")
+        );
+    }
+    let volume = place.objects(Volume::KIND).get(&name).await?;
+    let (status, title) = (volume.volume_status(), volume.key.to_string());
+    let home = status
+        .agent
+        .filter(|_| status.generation > 0)
+        .ok_or_else(|| Failure::new(format!("no agent has data of the {title}")))?;
+    let agent = choose(&place, Some(&home.id)).await?;
+    if !status.claims.is_empty() {
+        errln!("warning: the {title} is in use, so its files may change while they are read");
+    }
+    let (_, mut archive) = open("volume-out", &name, &agent, &place).await?;
+    if file == "-" {
+        while let Some(piece) = next(&mut archive, &title).await? {
+            raw::print(piece.as_ref())?;
+        }
+        return Ok(());
+    }
+    with_progress("exporting", save(archive, &title, &file)).await?;
+    outln!("{title} is exported to {file}");
+    Ok(())
+}
+
+/// A regular file is replaced only by a complete archive.
+async fn save(mut archive: Transfer, title: &str, name: &str) -> Result<(), Failure> {
+    let failed = |error: io::Error| Failure::new(format!("write {name}: {error}"));
+    let path =
+        Path::new(name).canonicalize().or_else(|_| std::path::absolute(name)).map_err(failed)?;
+    if Path::new(name).metadata().is_ok_and(|it| !it.is_file()) {
+        return Err(
+            Failure::new(format!("{name} is no regular file")).hint("- means standard output")
+        );
+    }
+    let mut new = tempfile::NamedTempFile::new_in(path.with_file_name("")).map_err(failed)?;
+    while let Some(piece) = next(&mut archive, title).await? {
+        new.write_all(piece.as_ref()).map_err(failed)?;
+    }
+    new.as_file().sync_all().map_err(failed)?;
+    new.persist(&path).map_err(|it| it.error).and_then(|_| sync_folder(&path)).map_err(failed)
+}
+
+pub(super) async fn import(Import { name, file, agent, place }: Import) -> Result<(), Failure> {
+    let input = (file != "-").then(|| File::open(&file)).transpose();
+    let input = input.map_err(|error| Failure::new(format!("read {file}: {error}")))?;
+    let volumes = place.objects(Volume::KIND);
+    let existing = match volumes.get(&name).await {
+        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => None,
+        found => Some(found?),
+    };
+    let home = existing.as_ref().and_then(|it| it.volume_status().agent).map(|it| it.id);
+    let agent = choose(&place, agent.or(home).as_deref()).await?;
+    let title = match existing {
+        Some(volume) => volume.key.to_string(),
+        None => volumes.create(&name, json!({})).await?.key.to_string(),
+    };
+    let (session, outcome) = open("volume-in", &name, &agent, &place).await?;
+    let write = move |writer| match input {
+        Some(file) => decompress(BufReader::with_capacity(PIECE_BYTES, file), writer),
+        None => decompress(io::stdin().lock(), writer),
+    };
+    let sent = with_progress("importing", send_archive(&session, outcome, &title, write)).await;
+    sent.map_err(|it| it.or_hint("repeat the import before a task uses the volume"))?;
+    outln!("{title} is imported on agent {}", crate::output::terminal::escape(&agent.title()));
+    Ok(())
+}
+
+/// The connected agent of this name, or else the only active one.
+async fn choose(place: &Place, name: Option<&str>) -> Result<Agent, Failure> {
+    let mut agents = Agents::of(&Api::master(&place.cluster.master)).await?.slaves;
+    agents.retain(|it| match name {
+        Some(name) => it.names().contains(&name) && it.state() != State::Disconnected,
+        None => matches!(it.state(), State::Active | State::DockerDown),
+    });
+    let what = match (<[Agent; 1]>::try_from(agents), name) {
+        (Ok([agent]), _) => return Ok(agent),
+        (Err(none), Some(name)) if none.is_empty() => format!("the agent {name} is not connected"),
+        (Err(none), None) if none.is_empty() => "no agent is active".to_owned(),
+        (Err(several), _) => {
+            format!("{} agents could get the data: give one's id with --agent", several.len())
+        }
+    };
+    Err(Failure::new(what).hint("`meros agent list` shows them"))
+}
+
+async fn open(
+    kind: &str,
+    name: &str,
+    agent: &Agent,
+    place: &Place,
+) -> Result<(Session, Transfer), Failure> {
+    let grant = place.objects(Volume::KIND).grant(name, &agent.id).await?;
+    let parent = ContainerId::parse("volumes").expect("it is plain");
+    let session = Session::inside(&Rc::new(agent.api().without_timeout()), &parent)?;
+    let transfer = session.open(kind, &[("name", name), ("grant", &grant)]).await?;
+    Ok((session, transfer))
+}
