@@ -17,6 +17,7 @@ const PLAIN: &str = "SCHILY.xattr.";
 /// As bsdtar does, in base64: the `tar` crate can't read a record with a line break.
 const ENCODED: &str = "LIBARCHIVE.xattr.";
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%').add(b'=');
+const CAPABILITIES: &[u8] = b"security.capability";
 /// Linux's limit, for a value and for the list of names.
 const BYTES_MAX: usize = 64 << 10;
 
@@ -67,6 +68,11 @@ impl Extended {
         Ok(Self(all))
     }
 
+    /// Only root can give them to a file.
+    pub(crate) fn drop_capabilities(&mut self) {
+        self.0.retain(|it| it.0 != CAPABILITIES);
+    }
+
     /// They belong to the next entry.
     pub(crate) fn append(self, builder: &mut Builder<impl Write>) -> io::Result<()> {
         let record = |(name, value): (Vec<u8>, Vec<u8>)| {
@@ -91,8 +97,5 @@ impl Extended {
 /// The others, such as SELinux's labels and those of overlayfs, are the host's.
 fn is_portable(name: &[u8]) -> bool {
     name.starts_with(b"user.")
-        || matches!(
-            name,
-            b"security.capability" | b"system.posix_acl_access" | b"system.posix_acl_default"
-        )
+        || matches!(name, CAPABILITIES | b"system.posix_acl_access" | b"system.posix_acl_default")
 }

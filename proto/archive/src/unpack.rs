@@ -42,7 +42,7 @@ pub fn unpack(root: &Root, unpacking: &Unpacking, input: impl Read) -> io::Resul
 }
 
 /// Unpacks an archive into a folder that nothing else uses, also with holes and extended attributes. The folder gets
-/// the attributes of the entry `.`. Only root keeps owners.
+/// the attributes of the entry `.`. Only root keeps owners and capabilities.
 ///
 /// # Errors
 /// As for [`unpack`].
@@ -142,7 +142,10 @@ impl Unpacker<'_> {
         new.rename(name)
     }
 
-    fn attributes(&self, header: &Header, extended: Extended) -> io::Result<Attributes> {
+    fn attributes(&self, header: &Header, mut extended: Extended) -> io::Result<Attributes> {
+        if !self.keeps_owners {
+            extended.drop_capabilities();
+        }
         let id = |id: u64| u32::try_from(id).ok().filter(|id| *id != u32::MAX).ok_or(Errno::INVAL);
         let owner = match self.keeps_owners {
             true => Some((Uid::from_raw(id(header.uid()?)?), Gid::from_raw(id(header.gid()?)?))),
