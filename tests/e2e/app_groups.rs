@@ -36,6 +36,20 @@ async fn stable_instance(dev: &Dev, incarnation: &str) -> Value {
     .await
 }
 
+/// Waits until the role has these CPUs and this memory on all agents together.
+async fn reserves(dev: &Dev, expected: [f64; 2]) {
+    until(&format!("a reservation of {expected:?}"), async || {
+        let agents = dev.master.get("/slaves").await;
+        let sum = |name: &str| -> f64 {
+            let all = list(&agents["slaves"]).iter();
+            all.filter_map(|it| it["reserved_resources"]["shop"][name].as_f64()).sum()
+        };
+        let found = ["cpus", "mem"].map(sum);
+        if json!(found) == json!(expected) { Ok(()) } else { Err(json!(found)) }
+    })
+    .await;
+}
+
 /// Waits until the agents have volumes of these sizes, and without any no reservations either.
 async fn volumes(dev: &Dev, expected: &[f64]) {
     until(&format!("volumes of {expected:?}"), async || {
@@ -127,10 +141,13 @@ async fn data_outlasts_restarts_resizing_and_scaling_until_it_is_wiped() {
         change(json!({"container": container(size)})).await;
         volumes(&dev, &[size.into()]).await;
     }
-    dev.marathon.put("/v2/apps/shop/db", &json!({"mem": 64})).await.expect(422);
+    for (cpus, mem) in [(0.5, 24.0), (0.2, 64.0)] {
+        change(json!({"cpus": cpus, "mem": mem})).await;
+        reserves(&dev, [cpus, mem]).await;
+    }
     change(json!({"instances": 0})).await;
     change(json!({"instances": 1})).await;
-    assert_eq!(starts().await, "xxxxx");
+    assert_eq!(starts().await, "xxxxxxx");
 
     change(json!({"instances": 0})).await;
     let parked = tasks(&dev.marathon, "shop/db").await.remove(0);

@@ -166,7 +166,10 @@ impl World {
             .then(|| random_rollout(&mut self.chance, id.contains("web")));
         spec.budget = random_budget(&mut self.chance);
         if id.contains("data") {
-            spec.container = Some(with_volume(self.chance.random_range(1..4) * 10));
+            let step = self.chance.random_range(1..4);
+            spec.container = Some(with_volume(step * 10));
+            // Its reservation grows and shrinks with the volume.
+            spec.mem += f64::from(step * 8);
             (spec.unreachable, spec.upgrade.maximum_over_capacity) =
                 (UnreachableStrategy::Disabled, 0.0);
         }

@@ -100,6 +100,18 @@ impl ResourceNeeds {
         (!self.scalars.is_empty() || !self.ports.is_empty()).then_some(self)
     }
 
+    /// The same in addition to the few resources of one task.
+    pub fn beyond_resources(self, held: &Resources) -> Option<Self> {
+        let held = held.filter(is_usable);
+        let amount = |name: &Name| {
+            let named = held.iter().filter(|it| it.name() == name);
+            named.filter_map(Resource::as_scalar).sum()
+        };
+        let scalars = Vec::from_iter(self.scalars.iter().map(|it| (it.0.clone(), amount(&it.0))));
+        let ports = Vec::from_iter(held.ports().numbers().filter_map(|it| it.try_into().ok()));
+        self.beyond(&scalars, &ports)
+    }
+
     fn take_of(
         &self,
         usable: &Resources,

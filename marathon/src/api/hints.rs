@@ -22,7 +22,6 @@ const HINTS: &[(&str, &str)] = &[
     ("cannot specify both ports and port definitions", "remove ports"),
     ("may not be set in conjunction with fetch", "move each of uris to fetch, as {\"uri\": ...}"),
     ("Persistent volumes can not be changed", NEW_APP),
-    ("Resident Tasks may not change resource", NEW_APP),
     ("Applications and Pods may not share", "choose another id, or remove the other one first"),
     ("Groups and ", "choose another id: a group of this name has members"),
     ("Dependency graph has cyclic", "no app may wait for itself, also not through its group"),

@@ -81,8 +81,8 @@ pub(super) fn root(old: &Root, root: &Root) -> Result<(), Vec<Violation>> {
     if violations.is_empty() { Ok(()) } else { Err(violations) }
 }
 
-/// Validates the step from one definition to the next. What is reserved can't change, except for
-/// the size of volumes on disks that can be divided.
+/// Validates the step from one definition to the next. Persistent volumes can't change, except for
+/// their size on disks that can be divided.
 pub(super) fn update(old: &RunSpec, new: &RunSpec) -> Result<(), Vec<Violation>> {
     let volumes = |spec: &RunSpec| -> BTreeMap<String, PersistentVolume> {
         let fixed = |it: &PersistentVolume| PersistentVolume {
@@ -90,9 +90,6 @@ pub(super) fn update(old: &RunSpec, new: &RunSpec) -> Result<(), Vec<Violation>>
             ..it.clone()
         };
         spec.persistent_volumes().map(|(path, volume)| (path.into(), fixed(volume))).collect()
-    };
-    let needs = |spec: &RunSpec| {
-        (spec.scalars(), spec.port_requests().map(|port| port.host_port).collect::<Vec<_>>())
     };
     let volumes_at = if new.pod.is_some() { "/volumes" } else { "/container/volumes" };
     let rules = [
@@ -108,11 +105,6 @@ pub(super) fn update(old: &RunSpec, new: &RunSpec) -> Result<(), Vec<Violation>>
             "can't be turned on or off: remove the app first",
         ),
         (volumes(old) != volumes(new), volumes_at, "Persistent volumes can not be changed!"),
-        (
-            old.is_resident() && needs(old) != needs(new),
-            "/",
-            "Resident Tasks may not change resource requirements!",
-        ),
         (
             old.is_resident() && old.role != new.role,
             "/role",

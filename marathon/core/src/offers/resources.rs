@@ -30,7 +30,7 @@ pub(crate) fn take(
 }
 
 /// The same for needs that are known.
-pub(super) fn take_needs(
+pub(crate) fn take_needs(
     free: &Resources,
     needs: &ResourceNeeds,
     rng: &mut StdRng,

@@ -1,4 +1,4 @@
-//! Reserves an instance's resources, resizes its volumes, and launches it on them.
+//! Reserves an instance's resources, fits them to its definition, and launches it on them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use meros_proto::v1;
 use meros_service_core::AgentState;
 
 use super::{disks, operations};
-use crate::apps::DiskType;
+use crate::apps::{DiskType, RunSpec};
 use crate::instances::{Instance, InstanceId, Reservation};
 use crate::offers::explain::NoMatch;
 use crate::offers::launch::OpenOffer;
-use crate::offers::resources::take;
+use crate::offers::resources::{needs, take, take_needs};
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
 
@@ -145,9 +145,9 @@ impl Marathon {
                     && !self.is_held_back(now, &it.spec)
             });
             if let Some(instance) = waiting.filter(|_| self.may_use(open)).cloned()
-                && let Err(reason) = self.launch_reserved(now, &instance, &own, open, out)
+                && let Err(reasons) = self.launch_reserved(now, &instance, &own, open, out)
             {
-                self.note_unused(now, open, &instance.spec, vec![reason]);
+                self.note_unused(now, open, &instance.spec, reasons);
             }
         }
     }
@@ -160,27 +160,36 @@ impl Marathon {
         own: &Resources,
         open: &mut OpenOffer,
         out: &mut Out,
-    ) -> Result<(), NoMatch> {
-        const MISSING: NoMatch = NoMatch::NoCorrespondingReservationFound;
+    ) -> Result<(), Vec<NoMatch>> {
+        let missing = || vec![NoMatch::NoCorrespondingReservationFound];
         if self.is_in_maintenance(now, &open.offer) {
-            return Err(NoMatch::AgentMaintenance);
+            return Err(vec![NoMatch::AgentMaintenance]);
         }
         for (path, wanted) in instance.spec.persistent_volumes() {
             let id = instance.id.volume(path);
-            let volume = own.iter().find(|it| it.persistence_id() == Some(&id)).ok_or(MISSING)?;
+            let volume =
+                own.iter().find(|it| it.persistence_id() == Some(&id)).ok_or_else(missing)?;
             // A master doesn't let the same ACCEPT use a resized volume.
             if wanted.disk != DiskType::Mount && resize(open, volume, wanted.size.into()) {
                 self.connection.demand.refresh(instance.spec.role.clone());
                 return Ok(());
             }
         }
-        let reservation = own.iter().find_map(|it| it.reservations().last()).ok_or(MISSING)?;
+        let reservation = own.iter().find_map(|it| it.reservations().last()).ok_or_else(missing)?;
         let mut spare = own.filter(|it| !it.is_persistent_volume()).without_last_reservation();
+        let growth = self.growth_of_reservation(&instance.spec, &spare, &open.free)?;
+        spare += &growth;
         let taken =
             take(&spare, &instance.spec, self.config.accepted_roles, &mut self.generators.ports)
-                .map_err(|_| MISSING)?;
+                .map_err(|_| missing())?;
+        if !growth.is_empty() {
+            let reserved = growth.with_reservation(reservation);
+            open.operations.push(operations::reserve(&reserved));
+            open.free -= &growth;
+            open.free += reserved;
+        }
         spare -= &taken.resources;
-        // What a volume gave up when it shrank.
+        // What the definition no longer needs, or a volume gave up when it shrank.
         open.operations.extend(
             (!spare.is_empty())
                 .then(|| operations::unreserve(&spare.with_reservation(reservation))),
@@ -204,6 +213,19 @@ impl Marathon {
             out,
         );
         Ok(())
+    }
+
+    /// What `spec` needs of the unreserved part of `free`, in addition to what is `reserved` for an instance.
+    fn growth_of_reservation(
+        &mut self,
+        spec: &RunSpec,
+        reserved: &Resources,
+        free: &Resources,
+    ) -> Result<Resources, Vec<NoMatch>> {
+        match needs(spec, self.config.accepted_roles).beyond_resources(reserved) {
+            Some(more) => Ok(take_needs(free, &more, &mut self.generators.ports)?.resources),
+            None => Ok(Resources::new()),
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Instances whose volumes are on an agent that is lost. The tests play the master themselves.
+//! Instances with persistent volumes, whose agent is lost or whose needs change. The tests play the master themselves.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use meros_marathon_core::input::{Input, MasterEvent, RootChange};
 use meros_marathon_core::instances::Instance;
 use meros_marathon_core::offers::Offer;
 use meros_marathon_core::offers::blockers::Blocker;
+use meros_marathon_core::offers::explain::NoMatch;
 use meros_marathon_core::output::{Answer, Call};
 use meros_placement::Agent;
 use meros_proto::ids::OfferId;
@@ -178,6 +179,40 @@ fn an_instance_that_is_not_restarted_keeps_its_volume_for_the_next_revision() {
             assert_eq!(world.view().instances_of(&id("/db")).count(), 1);
         }
     }
+}
+
+#[test]
+fn a_reservation_follows_the_resources_of_its_app_and_keeps_its_volume() {
+    let (mut world, mut spec) = (World::with_feed(1, 2), database());
+    world.master.connected = false;
+    (spec.upgrade.minimum_health_capacity, spec.upgrade.maximum_over_capacity) = (0.5, 0.0);
+    world.put(spec.clone()).unwrap();
+    let agent = world.master.described().remove(0);
+    let parse = |text| Resources::parse(text, &Role::star()).unwrap();
+    let reserved = offer(&mut world, &agent, &parse(TOTAL));
+    offer(&mut world, &agent, &reserved);
+    let old = first_instance(&mut world);
+    report(&mut world, &old, TaskState::TaskRunning);
+    world.put(RunSpec { cpus: 1.0, mem: 16.0, ..spec }).unwrap();
+    report(&mut world, &old, TaskState::TaskKilled);
+
+    assert!(offer(&mut world, &agent, &(reserved.clone() + parse("cpus:0.8"))).is_empty());
+    let view = world.view();
+    assert_eq!(view.queue[0].stats.last_unused[&agent.id].reasons, [NoMatch::InsufficientCpus]);
+
+    let more = offer(&mut world, &agent, &(reserved.clone() + parse("cpus:2;mem:64")));
+    assert_eq!(more.without_last_reservation(), parse("cpus:0.9"));
+    let Some(Call::Operate { operations, .. }) =
+        world.calls.iter().find(|it| matches!(it, Call::Operate { .. }))
+    else {
+        panic!("{:?}", world.calls);
+    };
+    let read = |all| Resources::from_protos(all).unwrap().unallocated();
+    let less = read(&operations[1].unreserve.as_ref().unwrap().resources);
+    assert_eq!(less.without_last_reservation(), parse("mem:16"));
+    let expected = reserved + more - &less;
+    assert_eq!(read(&operations[2].launch.as_ref().unwrap().task_infos[0].resources), expected);
+    assert_eq!(first_instance(&mut world).id, old.id);
 }
 
 #[test]

@@ -105,7 +105,7 @@ impl Amount {
                 (reservation, limit)
             }
             [None, None, Some(limit)] => {
-                // The reservation that belongs to a persistent volume can't change.
+                // An instance with a persistent volume would stay down if its agent had no room to grow.
                 let follows = [Limit::Default, Limit::At(before)].contains(&limit_before)
                     && !has_persistent_volume(draft.get("container"));
                 (if follows && limit > 0.0 { limit } else { before }, Limit::of(limit))
