@@ -319,7 +319,7 @@ components:
                 type: object
                 properties:
                   name: {type: string}
-                  provider: {type: string}
+                  provider: {type: string, description: '`meros` for a volume of the cluster, or a Docker volume driver'}
                   options:
                     type: array
                     items: {type: object, properties: {key: {type: string}, value: {type: string}}}

@@ -112,12 +112,14 @@ Volume:
     hostPath: {type: string}
     secret: {type: string, description: One of secrets}
     persistent: {$ref: '#/PersistentVolume'}
-    external:
-      type: object
-      properties:
-        name: {type: string}
-        provider: {type: string}
-        options: {type: object, additionalProperties: {type: string}}
+    external: {$ref: '#/ExternalVolume'}
+ExternalVolume:
+  type: object
+  properties:
+    name: {type: string}
+    provider: {type: string, description: '`meros` for a volume of the cluster, `dvdi` for one of a Docker volume driver'}
+    options: {type: object, additionalProperties: {type: string}}
+    shared: {type: boolean, description: 'With `meros`: all numbers of an ordered app use one volume'}
 PersistentVolume:
   type: object
   required: [size]
@@ -285,6 +287,7 @@ Pod:
           host: {type: string}
           secret: {type: string}
           persistent: {$ref: '#/PersistentVolume'}
+          external: {$ref: '#/ExternalVolume'}
     placement: {$ref: '#/Placement'}
     disruptionBudget: {$ref: '#/DisruptionBudget'}
     scaling: {type: object, properties: {kind: {enum: [fixed]}, instances: {type: integer}}}
@@ -529,11 +532,12 @@ QueueItem:
       items:
         type: object
         properties:
-          reason: {enum: [volume, full, outdated, backoff, affinity, unsupported, secret, space]}
+          reason: {enum: [volume, namedVolume, full, outdated, backoff, affinity, unsupported, secret, space]}
           everywhere: {type: boolean, description: No agent can run its tasks}
           message: {type: string}
           agentId: {type: string}
           hostname: {type: string}
+          volume: {type: string}
           appId: {type: string}
     lastUnusedOffers:
       type: array

@@ -44,8 +44,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-master-store", &["meros-proto"]),
     ("meros-master-raft", &["meros-proto"]),
     ("meros-agent-core", &["meros-proto", "meros-secrets", "meros-volumes"]),
-    ("meros-placement", &["meros-namespaces", "meros-proto", "meros-secrets"]),
-    ("meros-task", &["meros-objects", "meros-proto", "meros-secrets"]),
+    ("meros-placement", &["meros-namespaces", "meros-proto", "meros-secrets", "meros-volumes"]),
+    ("meros-task", &["meros-objects", "meros-proto", "meros-secrets", "meros-volumes"]),
     (
         "meros-batch-core",
         &[

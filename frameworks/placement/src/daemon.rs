@@ -129,7 +129,9 @@ fn network_name(value: &str) -> Option<String> {
 
 /// The default driver matters only to volumes that use it.
 fn volume_drivers(info: &v1::ContainerInfo, docker: &DockerInfo) -> impl Iterator<Item = String> {
-    let of_volumes = info.volumes.iter().filter(|it| it.host_path.is_none()).filter_map(|it| {
+    let is_of_daemon =
+        |it: &&v1::Volume| it.host_path.is_none() && !meros_volumes::is_reference(it);
+    let of_volumes = info.volumes.iter().filter(is_of_daemon).filter_map(|it| {
         let source = it.source.as_ref();
         let source = source.filter(|it| it.r#type() == v1::volume::source::Type::DockerVolume);
         source?.docker_volume.as_ref()?.driver.clone().or_else(|| docker.volume_driver.clone())

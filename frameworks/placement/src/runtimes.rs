@@ -13,6 +13,7 @@ use meros_proto::v1::container_info::Type;
 use meros_proto::versions::DOCKER_DOWN;
 use meros_proto::{docker_options, labels, v1};
 use meros_secrets::{WITHOUT_SECRETS, places};
+use meros_volumes::is_reference;
 
 use crate::daemon::{DaemonNeeds, Inventory};
 use crate::privileges;
@@ -25,6 +26,8 @@ pub struct Runtimes {
     /// Otherwise only `lacks_secrets` is known, from the master.
     is_described: bool,
     lacks_secrets: bool,
+    /// It mounts the cluster's volumes.
+    has_volumes: bool,
     for_namespaces: Abilities,
     has_built_in: bool,
     /// The built-in runtime has images, mounts and networks.
@@ -60,6 +63,8 @@ pub struct Runtimes {
 pub struct RuntimeNeeds {
     is_docker: bool,
     has_secrets: bool,
+    /// It names a volume of the cluster.
+    has_volumes: bool,
     /// Its namespace confines it, and lets it use these networks of hosts.
     confined_to: Option<BTreeSet<String>>,
     has_namespaces: bool,
@@ -92,6 +97,7 @@ impl Runtimes {
         (!entries.is_empty()).then(|| Self {
             is_described: entries.iter().any(|it| it != WITHOUT_SECRETS),
             lacks_secrets: has(WITHOUT_SECRETS),
+            has_volumes: has(meros_volumes::AGENT_RUNTIME),
             for_namespaces: Abilities::of(entries),
             has_built_in: has("commands"),
             has_images: has("images"),
@@ -169,6 +175,13 @@ impl RuntimeNeeds {
         Self { has_secrets: true, has_namespaces: self.has_namespaces || is_file, ..self }
     }
 
+    /// The same with a volume of the cluster at this path.
+    #[must_use]
+    pub fn with_volume(self, path: &str) -> Self {
+        let has_namespaces = self.has_namespaces || path.starts_with('/');
+        Self { has_volumes: true, has_namespaces, ..self }
+    }
+
     /// The same for a task that its namespace confines, and lets use these networks of hosts. `None`: it doesn't.
     #[must_use]
     pub fn confined(self, networks: Option<&BTreeSet<String>>) -> Self {
@@ -180,6 +193,7 @@ impl RuntimeNeeds {
     pub fn and(self, other: Self) -> Self {
         Self {
             has_secrets: self.has_secrets || other.has_secrets,
+            has_volumes: self.has_volumes || other.has_volumes,
             has_namespaces: self.has_namespaces || other.has_namespaces,
             architecture: self.architecture.or(other.architecture),
             built_in_refusal: self.built_in_refusal.or(other.built_in_refusal),
@@ -194,6 +208,11 @@ impl RuntimeNeeds {
         if self.has_secrets && runtimes.lacks_secrets {
             return Some(
                 "it has secrets, which need an agent of release 0.3.0 or later".to_owned(),
+            );
+        }
+        if self.has_volumes && !runtimes.has_volumes {
+            return Some(
+                "it has named volumes, which need an agent of release 0.3.0 or later".to_owned(),
             );
         }
         if let Some(why) =
@@ -340,7 +359,7 @@ impl RuntimeNeeds {
             ..Self::default()
         };
         let has_driver = |volume: &v1::Volume| match &volume.source {
-            Some(source) => source.docker_volume.is_some(),
+            Some(source) => source.docker_volume.is_some() && !is_reference(volume),
             None => volume.host_path.is_none() && volume.image.is_none(),
         };
         if docker.is_some_and(|it| it.privileged()) {
@@ -360,7 +379,8 @@ impl RuntimeNeeds {
             needs.built_in_refusal.get_or_insert_with(|| why.to_owned());
             needs.daemon_refusal.get_or_insert_with(|| why.to_owned());
         }
-        needs
+        let named = info.volumes.iter().filter(|it| is_reference(it));
+        named.fold(needs, |needs, it| needs.with_volume(it.container_path()))
     }
 
     fn add_built_in_option(&mut self, name: &str, value: &str) {

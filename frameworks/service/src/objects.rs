@@ -11,6 +11,7 @@ use futures_util::stream::{self, StreamExt};
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::secret::{Config, Secret};
 use meros_objects::kinds::secret_claim::SecretClaim;
+use meros_objects::kinds::volume::Volume;
 use meros_objects::{Event, Key, Kind, Object, Spec};
 use meros_runtime::inbox::Inbox;
 use meros_sdk::http::{Method, StatusCode, Streaming};
@@ -22,7 +23,8 @@ use tracing::{debug, warn};
 use crate::OperatorClient;
 use crate::operator::Outcome;
 
-const KINDS: [Kind; 4] = [Namespace::KIND, Secret::KIND, Config::KIND, SecretClaim::KIND];
+const KINDS: [Kind; 5] =
+    [Namespace::KIND, Secret::KIND, Config::KIND, SecretClaim::KIND, Volume::KIND];
 /// The pause after a watch has ended or failed.
 const RETRY: Duration = Duration::from_millis(500);
 /// The same after the master has refused the credential.

@@ -25,7 +25,7 @@ pub enum VolumeSource<'a> {
     Host(&'a str),
     /// This path in the sandbox of a pod's executor.
     Pod(&'a str),
-    /// A volume that a Docker volume driver provides.
+    /// A volume that a Docker volume driver provides, or with [`NAMED_PROVIDER`](crate::NAMED_PROVIDER) the cluster.
     Driver {
         /// The driver.
         driver: &'a str,

@@ -29,11 +29,12 @@ mod templates;
 
 pub use budget::Budget;
 pub use container::{
-    Container, DiskType, ExternalVolume, PersistentVolume, PortMapping, Volume, VolumeSource,
+    Container, DiskType, ExternalVolume, NamedVolume, PersistentVolume, PortMapping, Volume,
+    VolumeSource,
 };
 pub use meros_task::{
-    ContainerNetwork, Docker, Engine, Fetch, Image, Ipc, IpcMode, Limit, Networking, Parameter,
-    ResourceLimits, Seccomp,
+    ContainerNetwork, Docker, Engine, Fetch, Image, Ipc, IpcMode, Limit, NAMED_PROVIDER,
+    Networking, Parameter, ResourceLimits, Seccomp, check_named_volume,
 };
 pub use ordered::{Ordered, StopHook};
 pub use pod::{ExecutorResources, Mount, Pod, PodContainer};
@@ -253,6 +254,30 @@ impl RunSpec {
             VolumeSource::Persistent(persistent) => Some((&*volume.container_path, persistent)),
             _ => None,
         })
+    }
+
+    /// The volumes of the cluster that it uses.
+    pub fn named_volumes(&self) -> impl Iterator<Item = &NamedVolume> {
+        self.volumes().iter().filter_map(|volume| match &volume.source {
+            VolumeSource::Named(named) => Some(named),
+            _ => None,
+        })
+    }
+
+    /// Whether it uses any.
+    pub fn has_named_volumes(&self) -> bool {
+        self.named_volumes().next().is_some()
+    }
+
+    /// How many of its instances may differ in their named volumes.
+    pub(crate) fn distinct_volume_users(&self) -> usize {
+        let is_numbered = self.ordered.is_some() && self.named_volumes().any(|it| !it.shared);
+        if is_numbered { usize::MAX } else { 1 }
+    }
+
+    /// Whether its volumes may keep its instances on their agents.
+    pub fn is_bound_by_volumes(&self) -> bool {
+        self.is_resident() || self.has_named_volumes()
     }
 
     /// The name of its priority class, which is one of its labels.

@@ -61,6 +61,7 @@ impl Core for Marathon {
                 let changed = self.objects.apply(&event);
                 self.secrets_changed(now, &event, &changed);
                 self.namespaces_changed(&changed, out);
+                self.volumes_changed(&changed);
             }
             Input::Master(MasterEvent::Offers(mut offers)) => {
                 offers.iter_mut().for_each(|offer| self.agents.complete(&mut offer.agent));
@@ -84,6 +85,7 @@ impl Core for Marathon {
             self.act_on(now, timer, out);
         }
         self.settle(now, out);
+        self.review_circles();
         self.refresh_demand(now);
         self.match_offers(now, out);
         self.settle(now, out);

@@ -40,7 +40,7 @@ use crate::secrets::SecretUse;
 use crate::timers::Timers;
 use crate::version::{Version, Versions};
 use crate::view::{TaskFailure, VersionsOfApp, View};
-use crate::volumes::{Overdue, Releases};
+use crate::volumes::{NamedVolumes, Overdue, Releases};
 
 /// The records and effects of a batch.
 pub(crate) type Out = Outputs<Record, Effect>;
@@ -65,6 +65,7 @@ pub struct Marathon {
     pub(crate) kills: Kills,
     pub(crate) releases: Releases,
     pub(crate) overdue: Overdue,
+    pub(crate) named: NamedVolumes,
     pub(crate) vacancies: Vacancies,
     pub(crate) placer: Placer,
     pub(crate) demand: ReportedDemand,
@@ -125,6 +126,7 @@ impl Marathon {
             kills: Kills::default(),
             releases: Releases::default(),
             overdue: Overdue::default(),
+            named: NamedVolumes::default(),
             vacancies: Vacancies::default(),
             placer: Placer::default(),
             demand: ReportedDemand::default(),

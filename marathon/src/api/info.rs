@@ -86,6 +86,8 @@ fn marathon_config(api: &Api) -> Value {
     let origins = &config.service.http.access_control_allow_origin;
     let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let prefix = (!core.env_prefix.is_empty()).then_some(core.env_prefix.as_str());
+    let lacks_volumes = api.term.objects.read(|it| it.is_known() && !it.has_objects());
+    let features = if lacks_volumes { &["secrets"][..] } else { &["secrets", "named_volumes"] };
     json!({
         "access_control_allow_origin": (!origins.is_empty()).then_some(origins),
         "checkpoint": true,
@@ -94,7 +96,7 @@ fn marathon_config(api: &Api) -> Value {
         "env_vars_prefix": prefix,
         "executor": "//cmd",
         "failover_timeout": config.service.failover_timeout.as_secs(),
-        "features": ["secrets"],
+        "features": features,
         "framework_name": config.service.framework_name,
         "ha": api.term.abdicated.is_some(),
         "hostname": config.service.hostname,

@@ -133,6 +133,10 @@ fn fill_from(namespace: &Namespace, body: &mut AppBody) {
     }
 }
 
+/// The default for volumes that only one task at a time can use.
+const ONE_AT_A_TIME: UpgradeStrategy =
+    UpgradeStrategy { minimum_health_capacity: 0.5, maximum_over_capacity: 0.0 };
+
 /// The defaults of an app or a pod with `volumes`.
 pub(crate) fn blank(
     id: &str,
@@ -147,10 +151,12 @@ pub(crate) fn blank(
     let reserved_for = existing.filter(|old| old.is_resident()).map(|old| &*old.role);
     let mut spec = RunSpec::new(id.clone(), reserved_for.unwrap_or(defaults.roles(&id)[0]));
     if volumes.iter().any(|volume| !matches!(volume.source, VolumeSource::Host(_))) {
-        // Only one task at a time can use them.
-        spec.upgrade = UpgradeStrategy { minimum_health_capacity: 0.5, maximum_over_capacity: 0.0 };
+        spec.upgrade = ONE_AT_A_TIME;
     }
-    if volumes.iter().any(|volume| matches!(volume.source, VolumeSource::Persistent(_))) {
+    if volumes
+        .iter()
+        .any(|volume| matches!(volume.source, VolumeSource::Persistent(_) | VolumeSource::Named(_)))
+    {
         spec.unreachable = UnreachableStrategy::Disabled;
     }
     spec
@@ -183,6 +189,14 @@ fn finish(
     if let Some(container) = &mut body.container {
         base.secrets.files = std::mem::take(&mut container.secret_files);
         base.secrets.pull = container.pull_secret.take();
+        // A partial update that adds the first one brings its defaults along.
+        let is_named = |it: &Volume| matches!(it.source, VolumeSource::Named(_));
+        if container.volumes.iter().any(is_named) && !base.has_named_volumes() {
+            base.unreachable = UnreachableStrategy::Disabled;
+            if base.upgrade.maximum_over_capacity > 0.0 {
+                base.upgrade = ONE_AT_A_TIME;
+            }
+        }
     }
     let surroundings = Surroundings::of(&base, &mut body, defaults, &mut faults);
     let mut spec = overlay(base, body, &mut faults);

@@ -48,6 +48,7 @@ pub(crate) fn app(
     extensions::validate(app, faults);
     services::validate(app, faults);
     resident(app, faults);
+    super::model::named_volume::validate(app, faults);
     restart(app, faults);
     templates(app, faults);
     image_check(app, faults);

@@ -40,7 +40,11 @@ impl Batch {
         }
         self.avoidance.note_offer(&offer.agent.id);
         let has_pinned = |id| self.runs[&id].ready_on(&offer.agent.id).is_some();
-        let mut matching = self.queue.begin(offer, clock.wall, has_pinned);
+        let has_volumes = |role: &str, names: &[String]| {
+            let namespace = self.objects.table().namespace_of_role(role);
+            self.volumes.place(namespace, names).allows(&offer.agent.id)
+        };
+        let mut matching = self.queue.begin(offer, clock.wall, has_pinned, has_volumes);
         while let Some((id, resources)) = self.queue.next_fit(&mut matching, &mut self.rng) {
             if !self.admit_launch(id) {
                 continue;
@@ -69,6 +73,8 @@ impl Batch {
             let run = &self.runs[&id];
             let task = task_info(&run.info, &run.live[&index], &offer.agent, &resources);
             launches.push(Arc::new(self.with_own_network(&run.info.spec, task)));
+            let (spec, task) = (Arc::clone(&run.info.spec), run.info.task_id(&run.live[&index]));
+            self.pin_volumes(&spec, &task, &offer.agent);
             self.watch_attempt(id, index);
             self.update_queue(id);
             if launches.len() == LAUNCHES_PER_OFFER {
@@ -147,6 +153,9 @@ impl Batch {
             known.is_some_and(|(id, _)| self.runs[&id].info.state != RunState::Stopping);
         if let Some((id, index)) = known {
             self.apply_status(id, index, &update);
+        }
+        if self.volumes.note_status(&update) {
+            self.queue.review_volumes();
         }
         let TaskUpdate { task, agent, uuid, .. } = update;
         if is_alive && !is_wanted {

@@ -46,7 +46,8 @@ impl DemandSource<ClassKey> for Batch {
         let runs = || self.queue.runs_of(key).filter_map(|id| self.runs.get(&id));
         let pinned = runs().next().filter(|run| run.info.spec.every_agent);
         let count = runs().take(Waiting::COUNT_MAX).map(Run::launchable).sum();
-        let mut waiting = self.queue.describe(key, count, &self.agent_feed)?;
+        let place = self.volume_place(&runs().next()?.info.spec);
+        let mut waiting = self.queue.describe(key, count, &self.agent_feed, &place)?;
         if let Some(run) = pinned {
             waiting.agents = Qualifying::only(run.ready.iter().filter_map(|(it, _)| it.as_ref()));
             waiting.one_per_agent = true;

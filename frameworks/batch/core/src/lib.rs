@@ -20,6 +20,7 @@ mod refusal;
 pub mod run;
 pub mod spec;
 mod validate;
+mod volumes;
 mod zones;
 
 mod attempts;

@@ -9,7 +9,7 @@ use meros_proto::ids::{FrameworkId, TaskId};
 use meros_proto::machine::{Core, Outputs};
 use meros_proto::time::{Mono, Now};
 use meros_service_core::{
-    AgentFeed, AwaitedClaims, Call, Claims, MasterEvent, Mirror, ReplyTo, Timers,
+    AgentFeed, AwaitedClaims, Call, Claims, MasterEvent, Mirror, ReplyTo, Timers, VolumePlaces,
 };
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -93,6 +93,7 @@ pub struct Batch {
     pub(crate) is_connected: bool,
     pub(crate) agent_feed: AgentFeed,
     pub(crate) objects: Mirror,
+    pub(crate) volumes: VolumePlaces,
     pub(crate) claims: Claims<String>,
     pub(crate) awaited_claims: AwaitedClaims,
     pub(crate) requires_namespaces: bool,
@@ -129,6 +130,7 @@ impl Batch {
             is_connected: false,
             agent_feed: AgentFeed::default(),
             objects: Mirror::default(),
+            volumes: VolumePlaces::default(),
             claims: Claims::new("", "job"),
             awaited_claims: AwaitedClaims::new(),
             requires_namespaces: false,
@@ -215,6 +217,9 @@ impl Batch {
                 let changed = self.objects.apply(&event);
                 self.namespaces_changed(&changed, was_waiting);
                 self.secrets_changed(&event, &changed);
+                if self.volumes.follow(&self.objects, &changed) {
+                    self.queue.review_volumes();
+                }
             }
         }
     }

@@ -17,7 +17,7 @@ use meros_proto::extension::Feature;
 use meros_proto::ids::AgentId;
 use meros_proto::resources::{Name, Resources, Scalar};
 use meros_proto::time::{Mono, Timestamp};
-use meros_service_core::{AgentFeed, Call, DemandReporter, Qualifying, Waiting};
+use meros_service_core::{AgentFeed, Call, DemandReporter, Qualifying, VolumePlace, Waiting};
 use rand::rngs::StdRng;
 
 use crate::Millis;
@@ -39,6 +39,8 @@ struct Needs {
     resources: ResourceNeeds,
     constraints: Vec<[String; 3]>,
     runtime: RuntimeNeeds,
+    /// The names of volumes of the cluster.
+    volumes: Vec<String>,
     /// A run on every agent has a class of its own.
     pinned_run: Option<RunId>,
     avoided: BTreeSet<AgentId>,
@@ -83,6 +85,7 @@ enum Rejection {
     Unsupported(String),
     Maintenance,
     Region,
+    Volume,
     Avoided,
 }
 
@@ -126,6 +129,14 @@ impl LaunchQueue {
         self.needs_revive = true;
     }
 
+    /// A volume has another agent, or none any more.
+    pub(crate) fn review_volumes(&mut self) {
+        for class in self.classes.values().filter(|it| !it.key.needs.volumes.is_empty()) {
+            self.reporter.touch(&class.key);
+            self.needs_revive = true;
+        }
+    }
+
     pub(crate) fn add(&mut self, run: &RunInfo, avoided: impl FnOnce() -> BTreeSet<AgentId>) {
         if let Some((needs, _)) = self.members.get(&run.id) {
             // It may have more or fewer tasks to launch.
@@ -147,6 +158,7 @@ impl LaunchQueue {
             resources,
             constraints: task.constraints.clone(),
             runtime,
+            volumes: task.volume_names(),
             pinned_run: run.spec.every_agent.then_some(run.id),
             avoided: avoided(),
             priority_class: run.spec.priority_class().map(str::to_owned),
@@ -196,12 +208,13 @@ impl LaunchQueue {
 
     /// Finds the classes that may use `offer`: only its own, if it was held for one.
     /// `has_pinned` says whether a run on every
-    /// agent has a task for this one.
+    /// agent has a task for this one, and `has_volumes` whether a task in a role can use these volumes there.
     pub(crate) fn begin<'a>(
         &mut self,
         offer: &'a Offer,
         now: Timestamp,
         has_pinned: impl Fn(RunId) -> bool,
+        has_volumes: impl Fn(&str, &[String]) -> bool,
     ) -> Matching<'a> {
         let is_in_maintenance =
             offer.maintenance.is_some_and(|window| window.is_on(now, Duration::ZERO));
@@ -221,6 +234,7 @@ impl LaunchQueue {
                         .outage(&offer.agent)
                         .map(|why| Rejection::Unsupported(why.to_owned()))
                 })
+                .or((!has_volumes(&needs.role, &needs.volumes)).then_some(Rejection::Volume))
                 .or(is_in_maintenance.then_some(Rejection::Maintenance))
                 .or(needs.avoided.contains(&offer.agent.id).then_some(Rejection::Avoided));
             match rejection {
@@ -286,18 +300,21 @@ impl LaunchQueue {
         key: &ClassKey,
         count: usize,
         feed: &AgentFeed,
+        place: &VolumePlace,
     ) -> Option<Waiting> {
         let (needs, class, region) =
             (&key.needs, self.classes.get(&key.needs)?, self.region.as_deref());
         let agents = match needs.constraints.is_empty()
             && needs.avoided.is_empty()
+            && *place == VolumePlace::Anywhere
             && region.is_none()
             && feed.refusals(&needs.runtime).is_empty()
             && feed.outages(&needs.runtime).is_empty()
         {
             true => Qualifying::default(),
             false => Qualifying::those(feed, |agent| {
-                exclusion(&class.rules, agent, region).is_none()
+                place.allows(&agent.id)
+                    && exclusion(&class.rules, agent, region).is_none()
                     && class.rules.outage(agent).is_none()
                     && !needs.avoided.contains(&agent.id)
             }),
@@ -372,6 +389,7 @@ impl Rejection {
             Self::Unsupported(why) => format!("unable to run it ({why})"),
             Self::Maintenance => "in maintenance".into(),
             Self::Avoided => "passed over for a moment, because the job failed there".into(),
+            Self::Volume => "without its volumes".into(),
             Self::Region => "in another region".into(),
         }
     }

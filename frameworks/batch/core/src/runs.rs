@@ -68,7 +68,9 @@ impl Batch {
                     }
                 })
             });
-        whole.into_iter().chain(secret).chain(delayed.take(EXPLAINED_MAX)).collect()
+        let place = run.wants_offer().then(|| self.volume_place(&run.info.spec));
+        let volume = place.and_then(|it| it.explain(&self.agent_feed));
+        whole.into_iter().chain(secret).chain(volume).chain(delayed.take(EXPLAINED_MAX)).collect()
     }
 
     pub(crate) fn add_run(&mut self, info: RunInfo) {

@@ -186,6 +186,18 @@ pub struct Docker {
     pub volumes: Vec<Volume>,
 }
 
+impl Template {
+    /// The volumes of the cluster that it uses.
+    pub fn named_volumes(&self) -> impl Iterator<Item = &ExternalVolume> {
+        let all = self.docker.iter().flat_map(|it| &it.volumes).flat_map(|it| &it.external);
+        all.filter(|it| it.provider == meros_task::NAMED_PROVIDER)
+    }
+
+    pub(crate) fn volume_names(&self) -> Vec<String> {
+        self.named_volumes().map(|it| it.name.clone()).collect()
+    }
+}
+
 impl Docker {
     /// Joins `names`. One is kept in `network`, as earlier releases stored it.
     #[must_use]
@@ -209,7 +221,7 @@ pub struct Volume {
     pub mode: VolumeMode,
 }
 
-/// A volume of a Docker volume driver.
+/// A volume of a Docker volume driver, or with the provider `meros` one of the cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ExternalVolume {
     pub name: String,

@@ -56,6 +56,11 @@ pub(crate) fn job(spec: &JobSpec, old: Option<&JobSpec>, now: Millis) -> Result<
         "/completions",
         "can't be combined with everyAgent",
     )?;
+    Refusal::unless(
+        !spec.every_agent || task.named_volumes().next().is_none(),
+        "/everyAgent",
+        "can't be combined with a named volume, which is on one agent",
+    )?;
     let label = meros_task::PRIORITY_CLASS_LABEL;
     for (path, class) in [
         ("/priorityClass".into(), spec.priority_class.as_ref()),
@@ -122,6 +127,9 @@ fn template(task: &Template) -> Result<(), Refusal> {
         "/task/docker/volumes",
         "hostPath can't be combined with external",
     )?;
+    task.named_volumes()
+        .try_for_each(|it| meros_task::check_named_volume(&it.name, &it.options))
+        .map_err(|why| Refusal::invalid("/task/docker/volumes", &why))?;
     let is_variable = |name: &String| !name.is_empty() && !name.contains(['=', '\0']);
     Refusal::unless(
         task.env.keys().all(is_variable),

@@ -32,6 +32,20 @@ pub enum AgentState {
     Gone,
 }
 
+impl AgentState {
+    /// Follows an agent's name in a sentence that says why a task waits for it.
+    pub fn aside(self) -> &'static str {
+        match self {
+            Self::Active => "",
+            Self::Disconnected | Self::Recovered => ", which is disconnected",
+            Self::Deactivated => ", which is deactivated until `meros agent reactivate`",
+            Self::Draining => ", which is drained until `meros agent reactivate`",
+            Self::Unreachable => ", which is unreachable",
+            Self::Gone => ", which is gone",
+        }
+    }
+}
+
 /// An agent that the master knows.
 #[derive(Debug, Clone, PartialEq)]
 pub struct KnownAgent {

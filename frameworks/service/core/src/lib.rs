@@ -13,6 +13,7 @@ mod mirror;
 mod stable_hash;
 mod timers;
 mod update;
+mod volumes;
 
 pub use agent_feed::{AgentChanges, AgentFeed, AgentState, KnownAgent};
 pub use call::{Call, tasks_of};
@@ -27,3 +28,4 @@ pub use mirror::{Mirror, ObjectEvent};
 pub use stable_hash::stable_hash;
 pub use timers::Timers;
 pub use update::{CheckResult, IpAddress, TaskUpdate};
+pub use volumes::{VolumeHome, VolumePlace, VolumePlaces};

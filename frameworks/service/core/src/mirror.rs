@@ -1,4 +1,4 @@
-//! A framework's copy of the masters' objects: namespaces, secrets, configs and claims.
+//! A framework's copy of the masters' objects: namespaces, secrets, configs, claims and volumes.
 
 use std::sync::Arc;
 

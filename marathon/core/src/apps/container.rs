@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meros_task::{Docker, Engine, Image, Ipc, Seccomp};
+use meros_task::{Docker, Engine, Image, Ipc, Parameter, Seccomp};
 use serde::{Deserialize, Serialize};
 
 use super::{IMPLIED_PORT, Protocol};
@@ -84,6 +84,29 @@ pub enum VolumeSource {
     External(ExternalVolume),
     /// Disk space of the agent that outlives the tasks.
     Persistent(PersistentVolume),
+    /// A volume of the cluster, which outlives the app.
+    Named(NamedVolume),
+}
+
+/// A volume of the cluster, in the app's namespace.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedVolume {
+    /// In an ordered app an instance's number is added, unless it is `shared`.
+    pub name: String,
+    /// They describe it if it has to be created. Sorted by key.
+    pub options: Vec<Parameter>,
+    /// Whether all numbers of an ordered app use one volume.
+    pub shared: bool,
+}
+
+impl NamedVolume {
+    /// The volume that the instance with this number uses.
+    pub fn name_for(&self, number: Option<u32>) -> String {
+        match number.filter(|_| !self.shared) {
+            Some(number) => format!("{}-{number}", self.name),
+            None => self.name.clone(),
+        }
+    }
 }
 
 /// A volume on the agent of an instance.

@@ -1,7 +1,7 @@
 //! Pods: containers that start together on one agent, as a Mesos task group.
 //!
 //! A pod's own [`RunSpec`] has what concerns whole instances: scaling, placement, the ports of all
-//! containers in order, and the persistent volumes under their names. Its one health check stands
+//! containers in order, and the persistent and named volumes under their names. Its one health check stands
 //! for those of all containers.
 
 use serde::{Deserialize, Serialize};

@@ -24,7 +24,7 @@ impl Marathon {
     ) -> Result<Vec<InstanceId>, ChangeError> {
         let spec = &self.root.apps[app];
         let refuse = |why| Err(ChangeError::Invalid(vec![Violation::new("/", why)]));
-        if spec.global || spec.is_resident() {
+        if spec.global || spec.is_bound_by_volumes() {
             return refuse("its instances are bound to their agents");
         }
         // The new deployment takes the update over, which spreads the new instances.

@@ -146,7 +146,7 @@ fn volumes_of(spec: &RunSpec) -> impl Iterator<Item = &ExternalVolume> {
     let volumes = spec.container.iter().flat_map(|container| &container.volumes);
     volumes.filter_map(|volume| match &volume.source {
         VolumeSource::External(external) => Some(external),
-        VolumeSource::Host(_) | VolumeSource::Persistent(_) => None,
+        VolumeSource::Host(_) | VolumeSource::Persistent(_) | VolumeSource::Named(_) => None,
     })
 }
 

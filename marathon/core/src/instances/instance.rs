@@ -178,6 +178,11 @@ impl Instance {
         self.slot.filter(|_| self.spec.ordered.is_some())
     }
 
+    /// The volumes of the cluster that it uses.
+    pub fn volume_names(&self) -> Vec<String> {
+        self.spec.named_volumes().map(|it| it.name_for(self.number())).collect()
+    }
+
     /// Whether it may have data on an agent.
     pub fn has_data(&self) -> bool {
         self.reservation.as_ref().is_some_and(|it| it.is_used)

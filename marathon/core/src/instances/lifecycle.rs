@@ -60,6 +60,7 @@ impl Marathon {
             // Its instance has another task by now, or nobody can reach it.
             _ => {}
         }
+        self.unpin_volumes(&update);
         self.keep_place(now, &update);
         if let (true, Some(agent), Some(uuid)) =
             (self.connection.is_up(), update.agent, update.uuid)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meros_placement::Agent;
 use meros_proto::time::{Now, Timestamp};
-use meros_service_core::AgentState;
+use meros_service_core::{AgentState, VolumeHome};
 
 use super::affinity::{location, own_relations};
 use super::vacancies::Cause;
@@ -16,7 +16,7 @@ use crate::state::Marathon;
 /// The number of blockers that are shown for an app.
 const BLOCKERS_MAX: usize = 100;
 /// An instance that has waited less for an agent in good order is just restarting there.
-const RESTART_TIME: Duration = Duration::from_secs(5);
+pub(crate) const RESTART_TIME: Duration = Duration::from_secs(5);
 
 /// One reason why an instance waits.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +29,13 @@ pub enum Blocker {
         state: Option<AgentState>,
         /// The route of the instance, by which it can be wiped.
         wipe_path: String,
+    },
+    /// An instance can run only where a volume of the cluster is.
+    NamedVolume {
+        /// For people.
+        why: String,
+        /// `None`: no agent will do.
+        home: Option<VolumeHome>,
     },
     /// An agent has no room for the instance of a global app.
     Full(Agent),
@@ -58,20 +65,7 @@ impl fmt::Display for Blocker {
         let named = |agent: &Agent| format!("{} (agent {})", agent.hostname, agent.id);
         match self {
             Self::Volume { agent, state, wipe_path } => {
-                let state = match state {
-                    None | Some(AgentState::Active) => "",
-                    Some(AgentState::Disconnected | AgentState::Recovered) => {
-                        ", which is disconnected"
-                    }
-                    Some(AgentState::Deactivated) => {
-                        ", which is deactivated until `meros agent reactivate`"
-                    }
-                    Some(AgentState::Draining) => {
-                        ", which is drained until `meros agent reactivate`"
-                    }
-                    Some(AgentState::Unreachable) => ", which is unreachable",
-                    Some(AgentState::Gone) => ", which is gone",
-                };
+                let state = state.map_or("", AgentState::aside);
                 write!(f, "an instance waits for its data on {}{state}; ", named(agent))?;
                 let name = wipe_path.rsplit('/').next().unwrap_or_default();
                 write!(
@@ -80,6 +74,7 @@ impl fmt::Display for Blocker {
                 )?;
                 write!(f, ", or DELETE {wipe_path}?wipe=true")
             }
+            Self::NamedVolume { why, .. } => f.write_str(why),
             Self::Full(agent) => write!(f, "{} has no room for its instance", named(agent)),
             Self::Outdated(agent) => {
                 write!(f, "{} keeps its old instance: it has no room for the new one", named(agent))
@@ -156,6 +151,7 @@ impl Marathon {
             .chain(unsupported)
             .chain(absent)
             .chain(volumes)
+            .chain(self.volume_blockers(now, &spec.id))
             .chain(vacancies)
             .take(BLOCKERS_MAX)
             .collect()

@@ -127,7 +127,9 @@ impl Marathon {
             && spec.placement.strategy == Strategy::Spread
             && self.placer.presence.active_count() > 1
             && self.instances.of_agent(agent, &spec.id).next().is_some();
-        !spec.global && (joins_others || self.keeps_failing_on(now, spec, agent))
+        !spec.global
+            && !spec.has_named_volumes()
+            && (joins_others || self.keeps_failing_on(now, spec, agent))
     }
 
     /// Sends what has changed in this round.
@@ -181,14 +183,14 @@ impl Marathon {
         let mut round = self.round_of(offers);
         let mut candidate = self.candidate(&mut round, Arc::clone(&spec), Change::default());
         for at in 0..round.offers.len() {
-            let Some(instance) = self.unplaced(&spec).next().cloned() else { break };
-            let open = &round.offers[at];
+            let (open, next) = (&round.offers[at], self.next_instances(&spec));
+            let Some(instance) = next.for_agent(&open.offer.agent.id) else { continue };
             if open.offer.role != spec.role || !self.may_use(open) {
                 continue;
             }
             let taken = self.fits(now, &mut round, &candidate, at);
             let open = &mut round.offers[at];
-            match taken.and_then(|taken| self.start_on(now, &instance, open, taken, out)) {
+            match taken.and_then(|taken| self.start_on(now, instance, open, taken, out)) {
                 Ok(()) => {
                     let offer: Arc<Offer> = Arc::clone(&open.offer);
                     self.queue.stats_mut(&spec.id, now.wall).used(&offer.agent.id, now.wall);
@@ -209,7 +211,7 @@ impl Marathon {
     }
 
     /// The waiting instances of the revision of `spec` that may go to any agent.
-    pub(super) fn unplaced(
+    pub(crate) fn unplaced(
         &self,
         spec: &RunSpec,
     ) -> impl Iterator<Item = &Arc<Instance>> + use<'_> {
@@ -226,7 +228,10 @@ impl Marathon {
     }
 
     fn qualifying(&mut self, spec: &Arc<RunSpec>) -> Qualifying {
+        let next = spec.has_named_volumes().then(|| self.next_instances(spec));
+        let homes = next.filter(|it| it.free.is_none()).map(|it| it.bound);
         if spec.constraints.is_empty()
+            && homes.is_none()
             && spec.placement.affinities.is_empty()
             && self.connection.region().is_none()
             && self.demand.gpu_agents.is_empty()
@@ -237,14 +242,17 @@ impl Marathon {
         }
         let mut round = Round::default();
         let it = self.candidate(&mut round, Arc::clone(spec), Change::default());
-        Qualifying::those(&self.agents, |agent: &Agent| {
+        let mut qualifies = |agent: &Agent| {
             let total = self.agents.get(&agent.id).map(|known| &known.total);
             !it.rules.excludes(agent, self.connection.region())
                 && it.rules.outage(agent).is_none()
                 && it.rules.broken(agent, &it.neighbours).is_none()
                 && !total.is_some_and(|total| self.is_kept_for_gpus(total, spec))
                 && round.locations.allow(&self.instances, &it.relations, agent)
-        })
+        };
+        let Some(homes) = homes else { return Qualifying::those(&self.agents, qualifies) };
+        let agents = homes.keys().filter_map(|id| self.agents.get(id)?.agent.as_ref());
+        Qualifying::only(agents.filter(|it| qualifies(it)).map(|it| &it.id))
     }
 }
 

@@ -17,6 +17,7 @@ use crate::config::GpuScheduling;
 use crate::connection::Change;
 use crate::instances::{Condition, ContainerTask, Instance, Task};
 use crate::output::Call;
+use crate::path_id::PathId;
 use crate::state::{Marathon, Out};
 use crate::tasks;
 use crate::timers::Timer;
@@ -29,6 +30,8 @@ pub(crate) struct OpenOffer {
     pub(super) compared: Option<Change>,
     /// All but the launches of single tasks.
     pub(crate) operations: Vec<Operation>,
+    /// The apps that have a reservation in it, and can't use that for a reason that is noted.
+    pub(crate) explained: Vec<PathId>,
     launches: Vec<v1::TaskInfo>,
 }
 
@@ -39,6 +42,7 @@ impl OpenOffer {
             free: offer.resources.clone(),
             offer: Arc::new(offer),
             operations: Vec::new(),
+            explained: Vec::new(),
             launches: Vec::new(),
         }
     }
@@ -186,6 +190,7 @@ impl Marathon {
         open.free -= &taken.resources;
         instance.task = Some(task);
         let instance = Arc::new(instance);
+        self.pin_volumes(&instance);
         self.store(now, &instance, out);
         self.watch_launch(now, &instance);
         self.launch_went_on(now, &instance.spec);

@@ -107,11 +107,11 @@ impl Marathon {
         if self.waiting_of(&spec).next().is_none() {
             return false;
         }
-        let instance = self.unplaced(&spec).next().cloned();
+        let next = self.next_instances(&spec);
         while let Some(choice) = self.next_choice(now, round, candidate) {
             let open = &round.offers[choice.at];
-            let Some(instance) = &instance else {
-                if open.uses() == 0 {
+            let Some(instance) = next.for_agent(&open.offer.agent.id) else {
+                if open.uses() == 0 && !open.explained.contains(&spec.id) {
                     let reasons = vec![NoMatch::NoCorrespondingReservationFound];
                     self.note_unused(now, open, &spec, reasons);
                 }
@@ -120,8 +120,12 @@ impl Marathon {
             if !self.may_use(open) {
                 continue;
             }
+            let has_choice = !next.bound.contains_key(&open.offer.agent.id);
             let taken = self.fits(now, round, candidate, choice.at);
-            if taken.is_ok() && !self.spread_admits(now, round, candidate, instance, choice.rank) {
+            if taken.is_ok()
+                && has_choice
+                && !self.spread_admits(now, round, candidate, instance, choice.rank)
+            {
                 return false;
             }
             let open = &mut round.offers[choice.at];

@@ -46,7 +46,7 @@ impl Marathon {
     pub fn instance_to_move(&mut self, now: Now, app: &PathId) -> Option<InstanceId> {
         let before = self.placer.moves.0.remove(app);
         let spec = Arc::clone(self.root.apps.get(app)?);
-        if spec.global || spec.is_resident() || spec.placement.strategy == Strategy::Pack {
+        if spec.global || spec.is_bound_by_volumes() || spec.placement.strategy == Strategy::Pack {
             return None;
         }
         let running = self.instances.of(app).filter(|it| it.counts());

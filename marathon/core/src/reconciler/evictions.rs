@@ -141,7 +141,7 @@ impl Marathon {
     ) -> Result<(), Wait> {
         let instance = self.instances.get(id).filter(|it| it.task.is_some()).ok_or(Wait::NoTask)?;
         if reason == Reason::Rebalance {
-            if instance.spec.global || instance.spec.is_resident() {
+            if instance.spec.global || instance.spec.is_bound_by_volumes() {
                 return Err(Wait::Bound);
             }
             if self.is_between_revisions(id.app()) {

@@ -229,7 +229,7 @@ impl Marathon {
         if self.may_be_confined(successor) {
             return true;
         }
-        let can_move = !successor.global && !successor.is_resident();
+        let can_move = !successor.global && !successor.is_bound_by_volumes();
         let runs_elsewhere =
             can_move && self.instances.tally(&successor.id, successor.revision()..).up > 0;
         match self.reconciler.fetches.check(now.mono, successor, &agent, runs_elsewhere) {

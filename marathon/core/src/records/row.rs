@@ -165,6 +165,7 @@ fn needs_format_4(spec: &RunSpec) -> bool {
         spec.budget.is_some(),
         spec.health_checks.iter().any(|it| matches!(it.kind, HealthCheckKind::Program { .. })),
         spec.global && spec.may_end(),
+        spec.has_named_volumes(),
         spec.ordered.is_some(),
         !spec.placement.is_default(),
         !spec.secrets.is_empty(),

@@ -3,7 +3,7 @@
 use meros_placement::RuntimeNeeds;
 use meros_proto::ids::TaskId;
 use meros_proto::v1;
-use meros_task::{Container, Parameter, PublishedPort, Volume};
+use meros_task::{Container, NAMED_PROVIDER, Parameter, PublishedPort, Volume};
 
 use super::Launch;
 use crate::apps::{self, RunSpec, VolumeSource};
@@ -26,7 +26,17 @@ pub(crate) fn runtime_needs(spec: &RunSpec) -> RuntimeNeeds {
     let own = if spec.gpus > 0 { own.with_gpus() } else { own };
     let all = spec.containers().iter().map(|it| of(&it.task, true)).fold(own, RuntimeNeeds::and);
     let all = spec.used_secrets().iter().fold(all, |all, it| all.with_secret(it.file.is_some()));
-    all.run_as(spec.user.as_deref())
+    let mounts = spec.containers().iter().flat_map(|it| &it.mounts);
+    let named = mounts.filter(|it| named_in_pod(spec, &it.volume).is_some());
+    named.fold(all, |all, it| all.with_volume(&it.path)).run_as(spec.user.as_deref())
+}
+
+/// The pod's volume `name`, if it is one of the cluster.
+pub(super) fn named_in_pod<'a>(
+    pod: &'a RunSpec,
+    name: &str,
+) -> Option<meros_task::VolumeSource<'a>> {
+    Some(volume(pod.volumes().iter().find(|it| it.container_path == name)?)?.source)
 }
 
 fn of_spec<'a>(
@@ -41,7 +51,8 @@ fn of_spec<'a>(
     let container = spec.container.as_ref().unwrap_or(&plain);
     Some(Container {
         engine: container.engine.clone(),
-        volumes: spec.volumes().iter().filter_map(volume).collect(),
+        // Those of a pod are mounted by its containers.
+        volumes: spec.volumes().iter().filter(|_| spec.pod.is_none()).filter_map(volume).collect(),
         networking: Some(spec.networking.clone()),
         bridge_name,
         ports: ports.iter().copied().flat_map(published).collect(),
@@ -87,6 +98,11 @@ fn volume(volume: &apps::Volume) -> Option<Volume<'_>> {
         VolumeSource::External(it) => {
             meros_task::VolumeSource::Driver { driver: &it.driver, name: &it.name, options: None }
         }
+        VolumeSource::Named(it) => meros_task::VolumeSource::Driver {
+            driver: NAMED_PROVIDER,
+            name: &it.name,
+            options: Some(&it.options),
+        },
     };
     Some(Volume { container_path: &volume.container_path, read_only: volume.read_only, source })
 }

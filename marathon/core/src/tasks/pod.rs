@@ -7,7 +7,7 @@ use meros_proto::v1::offer::{Operation, operation};
 use meros_task::{Volume, VolumeSource, environment, labels, name_app};
 
 use super::{Launch, checks, container, env, share_of, task_info};
-use crate::apps::Mount;
+use crate::apps::{Mount, RunSpec};
 use crate::instances::{InstanceId, Task};
 use crate::ports::assigned;
 
@@ -49,7 +49,8 @@ pub(crate) fn launch_group(
         let isolation = info.container.get_or_insert_default();
         isolation.set_type(v1::container_info::Type::Mesos);
         let is_directory = |mount: &&Mount| secrets.files.iter().all(|it| it.0 != mount.path);
-        isolation.volumes.splice(..0, container.mounts.iter().filter(is_directory).map(volume));
+        let directories = container.mounts.iter().filter(is_directory);
+        isolation.volumes.splice(..0, directories.map(|it| volume(pod.spec, it)));
         // The executor has the network.
         isolation.network_infos.clear();
         if pod.spec.pod.as_ref().is_some_and(|it| it.limits_containers) {
@@ -82,7 +83,8 @@ pub(crate) fn launch_group(
     }
 }
 
-fn volume(mount: &Mount) -> v1::Volume {
+fn volume(pod: &RunSpec, mount: &Mount) -> v1::Volume {
     let source = mount.host.as_deref().map_or(VolumeSource::Pod(&mount.volume), VolumeSource::Host);
+    let source = container::named_in_pod(pod, &mount.volume).unwrap_or(source);
     Volume { container_path: &mount.path, read_only: mount.read_only, source }.into()
 }

@@ -1,14 +1,26 @@
-//! What the placeholders of Swarm's templates stand for in one task.
+//! What differs among the tasks of one definition: Swarm's templates, and the volumes of numbers.
 
 use std::borrow::Cow;
 
 use meros_proto::placeholders::Field;
 
-use crate::apps::RunSpec;
+use crate::apps::{RunSpec, VolumeSource};
 use crate::instances::{Instance, Task};
 
 /// The definition from which `task`, the next one of `instance`, is described.
 pub(crate) fn expanded<'a>(instance: &'a Instance, task: &Task) -> Cow<'a, RunSpec> {
+    let mut spec = with_placeholders(instance, task);
+    if instance.number().is_some() && spec.has_named_volumes() {
+        for volume in spec.to_mut().container.iter_mut().flat_map(|it| &mut it.volumes) {
+            if let VolumeSource::Named(named) = &mut volume.source {
+                named.name = named.name_for(instance.number());
+            }
+        }
+    }
+    spec
+}
+
+fn with_placeholders<'a>(instance: &'a Instance, task: &Task) -> Cow<'a, RunSpec> {
     let Instance { id, spec, incarnation, .. } = instance;
     if !spec.has_templates() {
         return Cow::Borrowed(&**spec);

@@ -8,13 +8,17 @@
 //!
 //! Invariant: only volumes with a stored [`Release`] are destroyed. Those of unknown instances stay,
 //! because a restored backup may just have forgotten them.
+//!
+//! The volumes of the cluster belong to no instance, and Marathon never destroys one: see `named`.
 
 mod disks;
+mod named;
 mod operations;
 mod overdue;
 mod releases;
 mod reservations;
 
+pub(crate) use named::NamedVolumes;
 pub(crate) use overdue::Overdue;
 pub use releases::Release;
 pub(crate) use releases::Releases;

@@ -148,6 +148,7 @@ impl Marathon {
                 && let Err(reasons) = self.launch_reserved(now, &instance, &own, open, out)
             {
                 self.note_unused(now, open, &instance.spec, reasons);
+                open.explained.push(id.app().clone());
             }
         }
     }
@@ -164,6 +165,9 @@ impl Marathon {
         let missing = || vec![NoMatch::NoCorrespondingReservationFound];
         if self.is_in_maintenance(now, &open.offer) {
             return Err(vec![NoMatch::AgentMaintenance]);
+        }
+        if !self.volume_place(instance).allows(&open.offer.agent.id) {
+            return Err(missing());
         }
         for (path, wanted) in instance.spec.persistent_volumes() {
             let id = instance.id.volume(path);

@@ -19,6 +19,7 @@ mod invariants;
 mod kills;
 mod lost_volumes;
 mod master;
+mod named_volumes;
 mod objects;
 mod offers;
 mod ordered;

@@ -12,6 +12,7 @@ pub(crate) mod fetch;
 pub(crate) mod health_check;
 pub(crate) mod labels;
 pub(crate) mod literal;
+pub(crate) mod named_volume;
 pub(crate) mod network;
 pub(crate) mod ordered;
 pub(crate) mod persistent_volume;

@@ -50,11 +50,12 @@ pub(super) fn validate(spec: &RunSpec, faults: &mut Faults) {
     if spec.global && !spec.placement.is_default() {
         faults.add("/placement", "a global app runs on every agent that meets its constraints");
     }
-    if spec.placement.rebalance && (spec.is_resident() || spec.placement.strategy == Strategy::Pack)
+    if spec.placement.rebalance
+        && (spec.is_bound_by_volumes() || spec.placement.strategy == Strategy::Pack)
     {
         faults.add(
             "/placement/rebalance",
-            "not allowed with persistent volumes or the strategy pack",
+            "not allowed with persistent or named volumes, or the strategy pack",
         );
     }
     for (name, is_anti) in [("affinity", false), ("antiAffinity", true)] {

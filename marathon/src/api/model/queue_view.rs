@@ -63,6 +63,15 @@ impl<'a> QueueItemView<'a> {
 fn blocker(blocker: &Blocker) -> Value {
     let (reason, agent) = match blocker {
         Blocker::Volume { agent, .. } => ("volume", agent),
+        Blocker::NamedVolume { why, home } => {
+            let mut shown = json!({"reason": "namedVolume", "message": why});
+            if let Some(home) = home {
+                shown["volume"] = json!(home.volume);
+                (shown["agentId"], shown["hostname"]) =
+                    (json!(home.agent.as_str()), json!(home.hostname));
+            }
+            return shown;
+        }
         Blocker::Full(agent) => ("full", agent),
         Blocker::Outdated(agent) => ("outdated", agent),
         Blocker::Backoff(agent, _) => ("backoff", agent),

@@ -5,6 +5,7 @@ use meros_service::json::{At, boolean, nonempty_text};
 use serde::Serialize;
 
 use super::literal::one_of;
+use super::named_volume::{NamedView, is_named, named};
 use super::persistent_volume::{PersistentView, persistent};
 use super::unsupported::Unsupported;
 
@@ -34,6 +35,7 @@ pub(crate) fn volume(at: At<'_>) -> Option<VolumeBody> {
     let read_only = fields.required("mode", one_of(&[("RO", true), ("RW", false)]));
     let source = match (fields.at("persistent"), fields.at("external")) {
         (Some(at), _) => VolumeSource::Persistent(persistent(at)?),
+        (None, Some(at)) if is_named(at.value()) => VolumeSource::Named(named(at)?),
         (None, Some(at)) => match external(at)? {
             Ok(external) => VolumeSource::External(external),
             Err(unsupported) => {
@@ -85,6 +87,8 @@ enum SourceView<'a> {
     HostPath(&'a str),
     Persistent(PersistentView<'a>),
     External(ExternalView<'a>),
+    #[serde(rename = "external")]
+    Named(NamedView<'a>),
     Secret(&'a str),
 }
 
@@ -118,6 +122,7 @@ impl<'a> VolumeView<'a> {
                 VolumeSource::Persistent(volume) => {
                     SourceView::Persistent(PersistentView::new(volume))
                 }
+                VolumeSource::Named(volume) => SourceView::Named(NamedView::new(volume)),
                 VolumeSource::External(external) => SourceView::External(ExternalView {
                     name: &external.name,
                     provider: "dvdi",

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_marathon_core::apps::{
-    Backoff, Container, Ipc, Mount, PersistentVolume, Pod, PodContainer, RunSpec, Volume,
-    VolumeSource,
+    Backoff, Container, Ipc, Mount, NamedVolume, PersistentVolume, Pod, PodContainer, RunSpec,
+    Volume, VolumeSource,
 };
 use meros_service::http::ApiError;
 use meros_service::json::{
@@ -21,6 +21,7 @@ use crate::api::model::app_view::{
 use crate::api::model::container::{LinuxInfo, linux_info};
 use crate::api::model::labels::labels;
 use crate::api::model::literal::one_of;
+use crate::api::model::named_volume::{NamedView, is_named, named};
 use crate::api::model::network::{NetworkBody, NetworkMode, NetworkView, network};
 use crate::api::model::persistent_volume::{self, PersistentView, persistent};
 use crate::api::model::{self, extensions, fetch, secrets};
@@ -69,10 +70,11 @@ pub(crate) struct PodBody {
     ipc: Option<Ipc>,
 }
 
-/// Without `persistent`, `host` and `secret` it ends with its instance.
+/// Without `persistent`, `external`, `host` and `secret` it ends with its instance.
 struct PodVolume {
     name: String,
     persistent: Option<PersistentVolume>,
+    external: Option<NamedVolume>,
     host: Option<String>,
     secret: Option<String>,
 }
@@ -164,7 +166,11 @@ fn constraint(at: At<'_>) -> Option<Vec<String>> {
 
 fn volume(at: At<'_>) -> Option<PodVolume> {
     let fields = at.fields()?;
-    refuse(&fields, &["external"]);
+    let external = fields.at("external").filter(|at| is_named(at.value()));
+    if external.is_none() {
+        refuse(&fields, &["external"]);
+    }
+    let external = external.and_then(named);
     let (persistent, host) =
         (fields.optional("persistent", persistent), fields.optional("host", nonempty_text));
     if host.as_ref().is_some_and(|path| persistent.is_some() || !path.starts_with('/')) {
@@ -174,7 +180,10 @@ fn volume(at: At<'_>) -> Option<PodVolume> {
     if secret.is_some() && (persistent.is_some() || host.is_some()) {
         fields.at("secret")?.breaks("can't be combined with host or persistent");
     }
-    Some(PodVolume { name: fields.required("name", name)?, persistent, host, secret })
+    if external.is_some() && (persistent.is_some() || host.is_some() || secret.is_some()) {
+        fields.at("external")?.breaks("can't be combined with host, persistent or secret");
+    }
+    Some(PodVolume { name: fields.required("name", name)?, persistent, external, host, secret })
 }
 
 impl PodBody {
@@ -187,14 +196,15 @@ impl PodBody {
         defaults: &AppDefaults<'_>,
         existing: Option<&RunSpec>,
     ) -> Result<RunSpec, ApiError> {
-        let persistent = |PodVolume { name, persistent: volume, .. }: &PodVolume| {
+        let lasting = |PodVolume { name, persistent, external, .. }: &PodVolume| {
+            let named = external.clone().map(VolumeSource::Named);
             Some(Volume {
                 container_path: name.clone(),
                 read_only: false,
-                source: VolumeSource::Persistent(volume.clone()?),
+                source: persistent.clone().map(VolumeSource::Persistent).or(named)?,
             })
         };
-        let volumes: Vec<_> = self.volumes.iter().filter_map(persistent).collect();
+        let volumes: Vec<_> = self.volumes.iter().filter_map(lasting).collect();
         let mut found = Faults::default();
         let mut base = normalise::blank(&self.id, &volumes, defaults, existing, &mut found);
         base.container = (!volumes.is_empty()).then(|| Container { volumes, ..Container::plain() });
@@ -229,7 +239,10 @@ impl PodBody {
         spec.kill_grace = tasks().filter_map(|task| task.kill_grace).max();
         let volumes = self.volumes.iter().map(|it| {
             let persistent = it.persistent.as_ref().map(PersistentView::new);
-            pruned(json!({"name": it.name, "host": it.host, "secret": it.secret, "persistent": persistent}))
+            let external = it.external.as_ref().map(NamedView::new);
+            pruned(json!({
+                "name": it.name, "host": it.host, "secret": it.secret, "persistent": persistent, "external": external,
+            }))
         });
         let document = json!({"containers": shown, "volumes": Vec::from_iter(volumes), "legacySharedCgroups": self.shares_cgroups});
         spec.pod = Some(Pod {

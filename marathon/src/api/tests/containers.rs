@@ -196,6 +196,50 @@ fn volumes_are_shown_as_they_were_sent() {
     check(&two, "Object is not valid", &[("/instances", message)]);
 }
 
+fn with_named_volume(external: Value, fields: Value) -> Value {
+    let volume = json!({"containerPath": "/data", "mode": "RW", "external": external});
+    let mut body = with_image(json!({"container": {"volumes": [volume]}}));
+    merge(&mut body["container"]["volumes"][0]["external"], json!({"provider": "meros"}));
+    merge(&mut body, fields);
+    body
+}
+
+#[test]
+fn a_named_volume_needs_only_a_name_and_brings_its_defaults() {
+    for kind in ["DOCKER", "MESOS"] {
+        let fields = json!({"instances": 2, "container": {"type": kind}});
+        let body = with_named_volume(json!({"name": "db"}), fields);
+        let plain = created(&with_image(json!({}))).unwrap();
+        for shown in [shown(&body), view(&updated(&plain, &body).unwrap())] {
+            let external =
+                json!({"name": "db", "provider": "meros", "options": {}, "shared": false});
+            assert_eq!(shown["container"]["volumes"][0]["external"], external);
+            assert_eq!(shown["upgradeStrategy"]["maximumOverCapacity"], 0);
+            assert_eq!(shown["unreachableStrategy"], "disabled");
+        }
+    }
+}
+
+#[test]
+fn a_named_volume_that_cannot_work_is_refused() {
+    let db = || json!({"name": "db"});
+    for (external, fields, part) in [
+        (json!({"name": "../db"}), json!({}), "no valid name"),
+        (json!({"name": "db", "options": {"type": "nfs"}}), json!({}), "opt.KEY"),
+        (json!({"name": "db", "options": {"grant": "x"}}), json!({}), "only masters"),
+        (json!({"name": "db", "size": 1}), json!({}), "must be absent"),
+        (json!({"name": "a".repeat(127)}), json!({"ordered": true}), "too long"),
+        (db(), json!({"global": true}), "a global app"),
+        (db(), json!({"unreachableStrategy": {"inactiveAfterSeconds": 0}}), "must be disabled"),
+        (db(), json!({"ordered": {"volumesOnScaleDown": "delete"}}), "must be keep"),
+        (db(), json!({"placement": {"rebalance": true}}), "named volumes"),
+    ] {
+        let refusal =
+            format!("{:?}", created(&with_named_volume(external, fields)).expect_err(part));
+        assert!(refusal.contains(part), "{refusal}");
+    }
+}
+
 #[test]
 fn a_container_of_the_wrong_shape_is_refused_with_its_path() {
     let container = |fields: Value| with_image(json!({"container": fields}));

@@ -43,9 +43,11 @@ fn rejection(item: &Value, line: &Value) -> Option<String> {
 /// Describes an agent that was turned down for `reason` when it was offered to `item`.
 pub(crate) fn in_words<'a>(item: &Value, reason: &'a str) -> &'a str {
     let is_unsupported = items(&item["blockers"]).any(|it| it["reason"] == "unsupported");
+    let has_volume = items(&item["blockers"]).any(|it| it["reason"] == "namedVolume");
     match reason {
         // Marathon counts both under one reason.
         "UnfulfilledConstraint" if is_unsupported => "unable to run it or against the constraints",
+        "NoCorrespondingReservationFound" if has_volume => "without its volume",
         "UnfulfilledRole" => "offered to another role",
         "UnfulfilledConstraint" => "against the constraints",
         "NoCorrespondingReservationFound" => "without the reservation",

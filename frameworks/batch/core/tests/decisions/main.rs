@@ -12,4 +12,5 @@ mod secrets;
 mod space;
 mod space_histories;
 mod triggers;
+mod volumes;
 mod world;

@@ -1,0 +1,27 @@
+//! Where the volumes of the cluster let a job's tasks run.
+
+use meros_placement::Agent;
+use meros_proto::ids::TaskId;
+use meros_service_core::VolumePlace;
+
+use crate::machine::Batch;
+use crate::spec::JobSpec;
+
+impl Batch {
+    pub(crate) fn volume_place(&self, spec: &JobSpec) -> VolumePlace {
+        let namespace = self.objects.table().namespace_of_role(self.role_of(spec));
+        self.volumes.place(namespace, &spec.task.volume_names())
+    }
+
+    /// A task of `spec` is being launched.
+    pub(crate) fn pin_volumes(&mut self, spec: &JobSpec, task: &TaskId, agent: &Agent) {
+        let names = spec.task.volume_names();
+        if names.is_empty() {
+            return;
+        }
+        let namespace = self.objects.table().namespace_of_role(self.role_of(spec)).to_owned();
+        if self.volumes.note_launch(task, agent, &namespace, &names) {
+            self.queue.review_volumes();
+        }
+    }
+}
