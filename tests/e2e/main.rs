@@ -63,6 +63,7 @@ mod app_restarts;
 mod app_rollouts;
 mod app_run;
 mod app_updates;
+mod app_volumes;
 mod app_waiting;
 mod cli;
 mod client_habits;

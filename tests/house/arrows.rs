@@ -164,10 +164,17 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-runtime",
         ],
     ),
-    ("meros-draft", &["meros-proto", "meros-secrets", "meros-services"]),
+    ("meros-draft", &["meros-proto", "meros-secrets", "meros-services", "meros-volumes"]),
     (
         "meros-compose",
-        &["meros-draft", "meros-proto", "meros-runtime", "meros-secrets", "meros-services"],
+        &[
+            "meros-draft",
+            "meros-proto",
+            "meros-runtime",
+            "meros-secrets",
+            "meros-services",
+            "meros-volumes",
+        ],
     ),
     (
         "meros-cli",

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use meros_draft::json::{items, text};
+use meros_draft::named_volumes;
 use meros_draft::networks::{DEFAULT, names};
 use meros_proto::labels::{COMPOSE_DEFAULTS, COMPOSE_SERVICE, DNS_SEARCH};
 use serde_json::Value;
@@ -45,6 +46,12 @@ pub struct Deployed {
     pub stores_configs: bool,
     /// The services whose definitions contain configs, and refer to none.
     embedding: BTreeSet<String>,
+    /// Whether it has volumes of its own.
+    pub has_volumes: bool,
+    /// Those of them that are known in the project's namespace.
+    pub volumes: BTreeSet<String>,
+    /// Docker's own volumes that the project's services use.
+    pub(crate) docker_volumes: BTreeSet<String>,
     /// Marathon's framework name, which is part of its apps' DNS names.
     pub marathon: String,
 }
@@ -65,6 +72,9 @@ impl Default for Deployed {
             runs_jobs: true,
             stores_configs: true,
             embedding: BTreeSet::new(),
+            has_volumes: true,
+            volumes: BTreeSet::new(),
+            docker_volumes: BTreeSet::new(),
             marathon: "marathon".to_owned(),
         }
     }
@@ -86,7 +96,17 @@ impl Deployed {
         let bridged = fabrics.iter().filter(|it| **it == Fabric::Bridges).count();
         let most =
             if 2 * bridged >= fabrics.len() { Fabric::Bridges } else { Fabric::ClusterNetworks };
-        let apps = members.filter(|it| it.get("task").is_none());
+        let lists = |of_app, of_job| {
+            members
+                .clone()
+                .filter_map(move |it: &'a Value| it.pointer(of_app).or(it.pointer(of_job)))
+        };
+        let volumes =
+            lists("/container/volumes", "/task/docker/volumes").flat_map(named_volumes::names);
+        let docker_volumes = lists("/container/docker/parameters", "/task/docker/parameters")
+            .flat_map(items)
+            .filter_map(|it| named_volumes::of_docker(text(&it["key"]), text(&it["value"])));
+        let apps = members.clone().filter(|it| it.get("task").is_none());
         let entry = |app: &Value| {
             let defaults = Defaults::named(text(&app["labels"][COMPOSE_DEFAULTS]));
             Some((app["labels"][COMPOSE_SERVICE].as_str()?.to_owned(), defaults))
@@ -94,6 +114,8 @@ impl Deployed {
         Self {
             apps: apps.filter_map(entry).collect(),
             embedding: embedding.collect(),
+            volumes: volumes.map(str::to_owned).collect(),
+            docker_volumes: docker_volumes.collect(),
             fabric: (!fabrics.is_empty()).then_some(most),
             ..Self::default()
         }

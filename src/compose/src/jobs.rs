@@ -157,7 +157,7 @@ fn task(service: &mut Service<'_>, app: &Value) -> Checked<Value> {
         Attachment::Cluster(all) => all.keys().cloned().collect(),
     };
     meros_draft::networks::set_of_job(&mut docker, &networks);
-    docker["volumes"] = items(&app["container"]["volumes"]).cloned().collect();
+    docker["volumes"] = meros_draft::named_volumes::for_job(&app["container"]["volumes"]);
     let (constraints, others): (Vec<_>, Vec<_>) =
         items(&app["constraints"]).partition(|it| matches!(text(&it[1]), "IS" | "LIKE" | "UNLIKE"));
     if !others.is_empty() {

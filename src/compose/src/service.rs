@@ -13,7 +13,7 @@ use meros_proto::labels::{COMPOSE_DEFAULTS, DNS_OWN_NAMES, ENV_PREFIX, LINKS};
 use meros_services::labels;
 use serde_json::{Value, json};
 
-use crate::defaults::{Defaults, KEPT};
+use crate::defaults::{Defaults, Deployed, KEPT};
 use crate::jobs::Kind;
 use crate::names::ServiceNames;
 use crate::node::{Content, Node};
@@ -40,6 +40,7 @@ pub(crate) struct Service<'a> {
     pub(crate) node: &'a Node,
     pub(crate) names: &'a ServiceNames,
     pub(crate) project: &'a Project,
+    pub(crate) deployed: &'a Deployed,
     pub(crate) kind: Kind,
     pub(crate) defaults: Defaults,
     pub(crate) draft: Draft,

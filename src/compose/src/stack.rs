@@ -91,6 +91,7 @@ impl Stack {
                 node,
                 names: &names.0[name],
                 project,
+                deployed,
                 kind,
                 defaults,
                 draft: Draft::default(),

@@ -3,17 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_draft::units::mebibytes;
-use meros_draft::{mounts, push};
+use meros_draft::{mounts, named_volumes, push};
+use meros_proto::placeholders;
 use serde_json::json;
 
 use crate::defaults::{Defaults, KEPT};
-use crate::node::{Node, switch};
+use crate::named_volumes::{Choice, Declared};
+use crate::node::{Node, count, switch};
+use crate::ordered;
 use crate::project::Project;
 use crate::report::Checked;
 use crate::service::Service;
 
 /// The key of a top-level volume that makes it a persistent volume of Marathon.
-const SIZE: &str = "x-meros-size";
+pub(crate) const SIZE: &str = "x-meros-size";
 
 /// One of a service's `volumes`, in either syntax.
 struct Mount<'a> {
@@ -123,7 +126,7 @@ pub(crate) fn has_persistent(project: &Project, service: &Node) -> bool {
     })
 }
 
-fn source_of(item: &Node) -> &str {
+pub(crate) fn source_of(item: &Node) -> &str {
     let source = item.get("source").unwrap_or(item).text().unwrap_or_default();
     source.split(':').next().unwrap_or_default()
 }
@@ -254,7 +257,6 @@ fn csv(fields: Vec<String>) -> String {
     Vec::from_iter(fields.into_iter().map(quote)).join(",")
 }
 
-/// A volume of Docker under the name that Swarm and Compose give it, so that existing data is found.
 fn named(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
     let (project, key) = (service.project, mount.source);
     let volume = definition(service, "volumes", key, mount.node)?;
@@ -262,22 +264,44 @@ fn named(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
     if let Some(size) = volume.parse_at(SIZE, mebibytes)? {
         return persistent(service, mount, volume, size);
     }
-    let mut name = docker_name(project, key, Some(volume))?;
-    // Two teams may have projects of one name, and a daemon has one set of volumes.
-    if let Some(namespace) = project.namespace().filter(|_| !is_external(volume).unwrap_or(false)) {
-        name = format!("{namespace}.{name}");
+    let declared = Declared::new(project, key, volume);
+    let reference = match declared.choose(service.deployed, mount.no_copy)? {
+        Choice::Cluster(reference) => reference,
+        Choice::Docker(why) => {
+            return of_docker(service, mount, volume, &declared.name_in_docker()?, &why);
+        }
+    };
+    declared.check_sharing(service.name, mount.node)?;
+    if placeholders::are_in(mount.target) {
+        return Err(mount.node.message("the target of a named volume can't have a template"));
     }
+    let is_shared = ordered::is_on(service.node) && declared.is_shared()?;
+    let replicas = service.node.get("deploy.replicas").or(service.node.get("scale"));
+    if replicas.is_some_and(|it| it.parse(count).is_ok_and(|it| it > 1))
+        && (is_shared || !ordered::is_on(service.node))
+        && !reference.spec.is_shared()
+    {
+        service.report.warn(mount.node, "all replicas run on the agent that has this volume");
+    }
+    let (modes, place) = ((mount.is_read_only, is_shared), mount.node.place());
+    named_volumes::add(&mut service.draft, &reference, mount.target, modes, &place);
+    Ok(())
+}
+
+/// Docker's own volume `name`, for the reason `why`.
+fn of_docker(
+    service: &mut Service<'_>,
+    mount: &Mount<'_>,
+    volume: &Node,
+    name: &str,
+    why: &str,
+) -> Checked {
     let driver = volume.text_at("driver")?.unwrap_or("local");
     let options = volume.entries_at("driver_opts")?;
     if driver == "local" && options.is_empty() {
-        let why = "needs Docker, and its data stays on an agent that the service may leave";
-        service.report.warn(
-            volume,
-            format_args!(
-                "{why}: add a placement constraint, or '{SIZE}: 1g' for a persistent volume"
-            ),
-        );
-        service.parameter("volume", &mount.short_form(&name));
+        let what = "is Docker's own volume, which needs Docker and is empty on another agent";
+        service.report.warn(volume, format_args!("{what}: {why}"));
+        service.parameter("volume", &mount.short_form(name));
         return Ok(());
     }
     let mut fields = vec![

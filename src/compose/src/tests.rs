@@ -6,6 +6,7 @@ mod jobs;
 mod mapping;
 mod networks;
 mod search;
+mod volumes;
 
 use std::fs;
 

@@ -104,6 +104,15 @@ impl Draft {
         Ok(())
     }
 
+    /// The values of the options `key`.
+    pub fn parameters(&self, key: &str) -> Vec<String> {
+        if let Some((_, values)) = self.option_label(key) {
+            return values;
+        }
+        let all = items(&self.get("container")["docker"]["parameters"]);
+        all.filter(|it| it["key"] == key).map(|it| text(&it["value"]).to_owned()).collect()
+    }
+
     /// Removes the options `key` whose value `is_meant`; returns whether there was one.
     pub fn remove_parameters(
         &mut self,

@@ -13,6 +13,7 @@ pub mod constraints;
 pub mod fields;
 pub mod health;
 pub mod mounts;
+pub mod named_volumes;
 pub mod networks;
 pub mod ordered;
 pub mod ports;

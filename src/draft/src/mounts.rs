@@ -1,10 +1,12 @@
-//! `--volume` and `--mount`: directories of the agent, Docker's volumes and memory in an app's containers.
+//! `--volume` and `--mount`: directories of the agent, named volumes and memory in an app's containers.
 
 use meros_proto::docker_values::{boolean, fields};
+use meros_proto::{docker_mounts, placeholders};
+use meros_volumes::Reference;
 use serde_json::{Value, json};
 
 use crate::json::{items, text};
-use crate::{Draft, Mistake, push};
+use crate::{Draft, Mistake, named_volumes, push};
 
 /// Options of `--volume` beside `ro` and `rw`.
 const VOLUME_OPTIONS: &str =
@@ -109,14 +111,62 @@ impl Mount {
         }
     }
 
-    /// Adds the mount to an app, in the place of another one with its target.
+    /// Whether a volume of the cluster could stand for it.
+    pub fn names_volume(&self) -> bool {
+        self.in_cluster().is_some()
+    }
+
+    /// That volume, and whether it is read-only.
+    fn in_cluster(&self) -> Option<(Reference, bool)> {
+        let Form::Parameter(key, value) = &self.form else { return None };
+        let name = named_volumes::of_docker(key, value).filter(|_| !placeholders::are_in(value))?;
+        if *key == "volume" {
+            let has =
+                |word| value.split(':').skip(2).flat_map(|it| it.split(',')).any(|it| it == word);
+            return Some((
+                named_volumes::reference(&name, None, [], has("nocopy")).ok()?,
+                has("ro"),
+            ));
+        }
+        let docker_mounts::Mount { volume, read_only, .. } =
+            docker_mounts::Mount::parse(value).ok()?;
+        let options = volume.driver_options.iter().map(|it| (&**it.0, &**it.1));
+        let (driver, nocopy) = (volume.driver.as_deref(), volume.no_copy == Some(true));
+        let reference = named_volumes::reference(&name, driver, options, nocopy).ok()?;
+        (volume.subpath.is_none() && volume.labels.is_empty())
+            .then_some((reference, read_only == Some(true)))
+    }
+
+    /// Adds the mount to an app, in the place of another one with its target. If the cluster `has_volumes`, a name
+    /// means one of those, unless the app is global or has Docker's volume of that name.
     ///
     /// # Errors
     /// The app has no image.
-    pub fn add_to(&self, draft: &mut Draft) -> Result<(), Mistake> {
+    pub fn add_to(&self, draft: &mut Draft, has_volumes: bool) -> Result<(), Mistake> {
         let Self { option, target, form } = self;
         draft.docker(option)?;
+        let is_dockers = |name: &str| {
+            let has = |key| {
+                draft
+                    .parameters(key)
+                    .iter()
+                    .any(|it| named_volumes::of_docker(key, it).as_deref() == Some(name))
+            };
+            has("volume") || has("mount")
+        };
+        let named = self
+            .in_cluster()
+            .filter(|it| has_volumes && !draft.is_global() && !is_dockers(&it.0.name));
+        // Only a definition's file can say so, and another path or mode must not change the volume.
+        let is_shared =
+            items(&draft.get("container")["volumes"]).map(|it| &it["external"]).any(|it| {
+                it["shared"] == true && named.as_ref().is_some_and(|own| it["name"] == own.0.name)
+            });
         remove(draft, target, option);
+        if let Some((volume, is_read_only)) = named {
+            named_volumes::add(draft, &volume, target, (is_read_only, is_shared), option);
+            return Ok(());
+        }
         match form {
             Form::Directory { path, is_read_only } => {
                 add_directory(draft, path, target, *is_read_only, option);
@@ -208,7 +258,7 @@ mod tests {
     fn mounted(mounts: &[Result<Mount, String>]) -> Draft {
         let mut draft = Draft::of(json!({"container": {"docker": {"image": "x"}}}));
         for mount in mounts {
-            mount.as_ref().expect("a mount").add_to(&mut draft).expect("it has an image");
+            mount.as_ref().expect("a mount").add_to(&mut draft, false).expect("it has an image");
         }
         draft
     }
@@ -233,6 +283,28 @@ mod tests {
             "volumes": [{"containerPath": "/data", "hostPath": "/new", "mode": "RW"}],
         });
         assert_eq!(*draft.get("container"), wanted);
+    }
+
+    #[test]
+    fn a_name_means_a_volume_of_the_cluster_unless_only_dockers_will_do() {
+        let nfs = "src=n,dst=/n,volume-opt=type=nfs,volume-opt=o=addr=h,volume-opt=device=:/a";
+        let of_nfs = json!({"opt.type": "nfs", "opt.o": "addr=h", "opt.device": ":/a"});
+        for (typed, is_global, expected) in [
+            (volume("new:/n"), false, json!(["RW", {}])),
+            (volume("new:/n:ro,nocopy"), false, json!(["RO", {"nocopy": "true"}])),
+            (mount("src=new,dst=/n,readonly"), false, json!(["RO", {}])),
+            (mount(nfs), false, json!(["RW", of_nfs])),
+            (volume("old:/old:ro"), false, json!([null, null])),
+            (volume("new:/n"), true, json!([null, null])),
+            (volume("d{{.Task.Slot}}:/n"), false, json!([null, null])),
+            (mount("src=new,dst=/n,volume-subpath=a"), false, json!([null, null])),
+        ] {
+            let (typed, mut draft) = (typed.unwrap(), mounted(&[volume("old:/old")]));
+            draft.set("global", is_global, "");
+            typed.add_to(&mut draft, true).unwrap();
+            let found = &draft.get("container")["volumes"][0];
+            assert_eq!(json!([found["mode"], found["external"]["options"]]), expected, "{typed:?}");
+        }
     }
 
     #[test]

@@ -183,10 +183,10 @@ fn keys_become_options_of_docker() {
         ),
         (
             "volumes: ['data:/d:ro', 'old:/o', /anonymous, /d/below]",
-            "volume=s_data:/d:ro volume=/d/below volume=old:/o:rw",
+            "volume=/d/below volume=old:/o:rw",
         ),
         ("network_mode: none", "network=none"),
-        ("volumes: ['/a:/a:ro,z', 'data:/d:Z']", "volume=/a:/a:ro,z volume=s_data:/d:rw,Z"),
+        ("volumes: ['/a:/a:ro,z', 'old:/d:Z']", "volume=/a:/a:ro,z volume=old:/d:rw,Z"),
         (
             "volumes: [{type: bind, source: /a, target: /b, bind: {create_host_path: false}}]",
             "mount=type=bind,source=/a,target=/b",
@@ -332,7 +332,8 @@ fn what_works_differently_is_reported() {
         ("networks: [closed]", "isn't internal"),
         ("networks: {front: {aliases: [a..b]}}", "won't resolve"),
         ("volumes: ['./d:/d']", "must exist on the agents"),
-        ("volumes: ['data:/d']", "volumes.data: needs Docker"),
+        ("volumes: ['old:/d']", "volumes.old: is Docker's own volume"),
+        ("volumes: ['data:/d'], scale: 2", "all replicas run on the agent"),
         ("volumes: ['kept:/k'], deploy: {update_config: {order: start-first}}", "stops first"),
         ("volumes: ['/a:/a:r']", "the option \"r\" is ignored"),
         ("command: a && b", "no shell runs it"),

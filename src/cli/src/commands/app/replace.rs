@@ -1,7 +1,7 @@
 //! `meros app replace`: gives up one number's instance in an ordered app.
 
 use meros_draft::json::{items, text};
-use meros_draft::{has_persistent_volume, ordered};
+use meros_draft::{has_persistent_volume, named_volumes, ordered};
 use meros_sdk::http::Method;
 use serde_json::json;
 
@@ -42,6 +42,9 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     };
     if has_persistent_volume(&app["container"]) {
         concern.push_str("; the data in its persistent volumes is deleted");
+    }
+    if named_volumes::names(&app["container"]["volumes"]).next().is_some() {
+        concern.push_str("; its named volumes stay until `meros volume remove`");
     }
     flags.confirmation.require(&concern)?;
     let body = json!({"ids": [task["id"]]});

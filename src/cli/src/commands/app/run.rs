@@ -52,7 +52,9 @@ pub(super) struct Flags {
 }
 
 /// Creates the app.
-pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
+pub(super) async fn run(mut flags: Flags) -> Result<(), Failure> {
+    let marathon = Api::marathon(&flags.change.cluster.marathon);
+    flags.settings.ask(&marathon).await;
     let sizes = default_task(&flags.change.cluster.master, flags.name.as_deref()).await;
     let mut draft = define(&flags, &sizes)?;
     let login = flags.settings.apply_login(&mut draft)?;
@@ -77,7 +79,6 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
         name_field: &|path| draft.option(path),
         ..ChangeRequest::for_app(Method::POST, &id, Some(app))
     };
-    let marathon = Api::marathon(&flags.change.cluster.marathon);
     let waits = flags.change.waits();
     let made = flags.change.quiet(flags.settings.quiet).make(request).await;
     if made.is_ok() && waits && has_ports {

@@ -77,6 +77,9 @@ fn print_facts(state: &AppState, status: &Status, definition: &Value, networks: 
     ]);
     let volumes = removal::persistent_volumes(definition);
     facts::print(volumes.iter().map(|volume| ("volume", format!("{volume}, persistent"))));
+    let lists = [&definition["container"]["volumes"], &definition["volumes"]];
+    let named = lists.into_iter().flat_map(meros_draft::named_volumes::names);
+    facts::print(named.map(|name| ("volume", name.to_owned())));
     if items(&app["healthChecks"]).next().is_some() {
         let (healthy, unhealthy) = (&app["tasksHealthy"], &app["tasksUnhealthy"]);
         facts::print([("health", format!("{healthy} healthy, {unhealthy} unhealthy"))]);

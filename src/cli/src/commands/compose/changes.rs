@@ -3,8 +3,8 @@
 //! Removing an app deletes its persistent volumes, so such an app is suspended instead, unless the user asks for
 //! that.
 
-use meros_draft::has_persistent_volume;
 use meros_draft::json::{items, text};
+use meros_draft::{has_persistent_volume, named_volumes};
 use meros_objects::Key;
 use meros_sdk::http::Method;
 use meros_secrets::Reference;
@@ -27,9 +27,9 @@ pub(super) struct ChangeFlags {
     /// Only print what would change
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Also remove services with persistent volumes, and delete their data
+    /// Also remove services with persistent volumes, and delete their data. `down` deletes the named volumes too
     #[arg(short, long)]
-    volumes: bool,
+    pub(super) volumes: bool,
     #[command(flatten)]
     pub(super) change: Change,
 }
@@ -85,14 +85,14 @@ pub(super) async fn down(
     mut running: Running,
     batch: &Api,
     is_whole: bool,
-    flags: ChangeFlags,
+    flags: &ChangeFlags,
 ) -> Result<(), Failure> {
     let Some(unread) = running.missed_jobs(&flags.change.cluster).await else {
-        remove_all(&running, batch, &flags).await?;
-        return if is_whole { remove_values(&running, &flags).await } else { Ok(()) };
+        remove_all(&running, batch, flags).await?;
+        return if is_whole { remove_values(&running, flags).await } else { Ok(()) };
     };
     if running.apps().next().is_some() {
-        remove_all(&running, batch, &flags).await?;
+        remove_all(&running, batch, flags).await?;
     }
     Err(unread.about(&format!("the jobs of {} weren't removed", running.id)))
 }
@@ -220,7 +220,6 @@ fn shortened(line: &str) -> String {
 }
 
 fn has_docker_volume(app: &Value) -> bool {
-    let mut parameters = items(&app["container"]["docker"]["parameters"]);
-    parameters
-        .any(|it| it["key"] == "mount" || it["key"] == "volume" && text(&it["value"]).contains(':'))
+    items(&app["container"]["docker"]["parameters"])
+        .any(|it| named_volumes::of_docker(text(&it["key"]), text(&it["value"])).is_some())
 }

@@ -14,12 +14,14 @@ mod projects;
 mod running;
 mod up;
 mod values;
+mod volumes;
 
 use std::path::PathBuf;
 
 use clap::Subcommand;
 use meros_compose::{
-    Deployed, Project, ProjectFlags, Report, Selection, Sources, Stack, group_id, names_files,
+    Deployed, OwnVolumes, Project, ProjectFlags, Report, Selection, Sources, Stack, group_id,
+    names_files,
 };
 
 use self::running::Running;
@@ -155,7 +157,19 @@ pub(crate) async fn run(Flags { mut shared, verb }: Flags) -> Result<(), Failure
         }
         Verb::Down { operands, flags, .. } => {
             let running = shared.running(&operands, &flags.change.cluster, &batch).await?;
-            changes::down(running, &batch, operands.services().is_empty(), flags).await
+            let (id, services) = (running.id.clone(), operands.services());
+            changes::down(running, &batch, services.is_empty(), &flags).await?;
+            // Only the files say which volumes are the project's own.
+            match flags.volumes.then(|| shared.project(&operands)) {
+                Some(Ok((project, _))) => {
+                    volumes::remove(&id, &OwnVolumes::of(&project, &services), &flags).await?;
+                }
+                Some(Err(_)) => errln!(
+                    "warning: without the project's files its named volumes are kept; `meros volume remove` deletes them"
+                ),
+                None => {}
+            }
+            Ok(())
         }
         Verb::Restart { operands, change } => {
             let running = shared.running(&operands, &change.cluster, &batch).await?;

@@ -129,6 +129,15 @@ impl Running {
             || has_secrets
                 && project.has_configs()
                 && super::values::can_store(&cluster.master, &self.id).await;
+        deployed.has_volumes = meros_draft::named_volumes::are_supported(&info);
+        if deployed.has_volumes && project.has_volumes() {
+            let found = match super::volumes::all(&cluster.master, &self.id).await {
+                // Other volumes need no access to the masters.
+                Err(_) if !project.has_external_volumes() => Vec::new(),
+                found => found?,
+            };
+            deployed.volumes.extend(found.into_iter().map(|it| it.key.name));
+        }
         if deployed.fabric.is_none() && joining::is_default(&cluster.master).await? {
             deployed.fabric = Some(Fabric::ClusterNetworks);
         }

@@ -9,8 +9,9 @@ use std::time::{Duration, SystemTime};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use meros_draft::constraints::{Constraint, constraint};
+use meros_draft::mounts::{self, Mount};
 use meros_draft::secrets::{self, Attachment};
-use meros_draft::{Draft, units};
+use meros_draft::{Draft, named_volumes, units};
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -73,6 +74,12 @@ struct Settings {
     /// Join networks; or bridge, host or none [default: host, or bridge where a namespace forbids that]
     #[arg(long, value_name = "NETWORK", requires = "image", value_delimiter = ',', value_parser = network)]
     network: Vec<String>,
+    /// Mount a directory of the agent, or a volume by its name
+    #[arg(short, long, requires = "image", value_name = "SOURCE:TARGET[:ro]", value_parser = mounts::volume)]
+    volume: Vec<Mount>,
+    /// Mount something, as `meros app run` does
+    #[arg(long, requires = "image", value_name = "MOUNT", value_parser = mounts::mount)]
+    mount: Vec<Mount>,
     /// Set a variable
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<(String, String)>,
@@ -201,6 +208,10 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
     let is_temporary = settings.name.is_none() && settings.cron.is_none();
     let schedule = settings.cron.map(|cron| json!({"cron": cron, "timeZone": settings.time_zone}));
     let mut app = Draft::of(json!({"container": {"docker": {"image": settings.image}}}));
+    for mount in settings.volume.iter().chain(&settings.mount) {
+        mount.add_to(&mut app, !settings.every_agent)?;
+    }
+    let container = app.get("container").clone();
     settings.secret.iter().chain(&settings.config).for_each(|it| it.add_to(&mut app, ""));
     let mut task = json!({
         "args": command,
@@ -209,9 +220,12 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
         "mem": settings.memory,
         "env": Value::from_iter(settings.env),
         "constraints": Value::from_iter(constraints),
-        "docker": settings.image.map(|image| json!({"image": image})),
+        "docker": settings.image.map(|_| container["docker"].clone()),
         "timeLimitSeconds": settings.time_limit.map(|limit| limit.as_secs_f64()),
     });
+    if container["volumes"].is_array() {
+        task["docker"]["volumes"] = named_volumes::for_job(&container["volumes"]);
+    }
     meros_draft::networks::set_of_job(&mut task["docker"], &settings.network);
     secrets::move_to_task(&app.definition(), &mut task);
     if let [path, args @ ..] = command

@@ -21,6 +21,7 @@ use meros_draft::templates;
 use meros_proto::labels::TEMPLATES;
 
 use super::placement::PlacementFlags;
+use crate::client::api::Api;
 use crate::commands::registry_auth::{self, Login};
 use crate::failure::Failure;
 use crate::output::terminal::escape;
@@ -83,6 +84,11 @@ pub(super) struct Settings {
 pub(super) const PREFERENCE: &str = "spread=node.labels.NAME";
 
 impl Settings {
+    /// Asks for what [`Settings::apply`] has to know of the cluster.
+    pub(super) async fn ask(&mut self, marathon: &Api) {
+        self.storage.ask(marathon).await;
+    }
+
     /// Changes what was named; everything else stays. `arguments` are those for the entry point.
     ///
     /// # Errors

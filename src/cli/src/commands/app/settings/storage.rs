@@ -5,10 +5,11 @@ use std::io::Read as _;
 
 use meros_draft::mounts::{Mount, mount, volume};
 use meros_draft::secrets::{self, Attachment, Target};
-use meros_draft::{Draft, configs};
+use meros_draft::{Draft, configs, named_volumes};
 use meros_proto::docker_values::fields;
 
 use super::warn;
+use crate::client::api::Api;
 use crate::failure::Failure;
 
 /// As much as a `data:` URI holds.
@@ -16,7 +17,7 @@ const CONFIG_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct StorageFlags {
-    /// Mount a directory of the agent, or a Docker volume by its name
+    /// Mount a directory of the agent, or a volume by its name
     #[arg(short, long, help_heading = "Storage", value_name = "SOURCE:TARGET[:ro]", value_parser = volume)]
     volume: Vec<Mount>,
     /// Mount something: type=bind|volume|tmpfs,source=SOURCE,target=PATH,readonly, and Docker's other parts
@@ -28,6 +29,9 @@ pub(super) struct StorageFlags {
     /// Give it a config, as /NAME, with the same parts. source=./FILE sends a local file along with the app
     #[arg(long, help_heading = "Storage", visible_alias = "config-add", value_name = "NAME|source=NAME,target=PATH", value_parser = config)]
     config: Vec<Config>,
+    /// Set by [`StorageFlags::ask`].
+    #[arg(skip)]
+    has_cluster_volumes: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -37,9 +41,17 @@ enum Config {
 }
 
 impl StorageFlags {
+    /// Finds out what the name of a volume means in this cluster.
+    pub(super) async fn ask(&mut self, marathon: &Api) {
+        if self.volume.iter().chain(&self.mount).any(Mount::names_volume) {
+            let info = marathon.get("/v2/info").await.unwrap_or_default();
+            self.has_cluster_volumes = named_volumes::are_supported(&info);
+        }
+    }
+
     pub(super) fn apply(&self, draft: &mut Draft) -> Result<(), Failure> {
         for mount in self.volume.iter().chain(&self.mount) {
-            mount.add_to(draft)?;
+            mount.add_to(draft, self.has_cluster_volumes)?;
         }
         self.secret.iter().for_each(|it| it.add_to(draft, "--secret"));
         for config in &self.config {

@@ -138,7 +138,7 @@ struct Edit {
 }
 
 /// Changes the app, pod or group.
-pub(super) async fn run(scope: Scope, flags: Flags) -> Result<(), Failure> {
+pub(super) async fn run(scope: Scope, mut flags: Flags) -> Result<(), Failure> {
     let marathon = Api::marathon(&flags.change.cluster.marathon);
     let found = Found::find(&marathon, scope, &flags.id).await?;
     match flags.dry_run {
@@ -146,6 +146,7 @@ pub(super) async fn run(scope: Scope, flags: Flags) -> Result<(), Failure> {
         false => found.confirm(&flags.id, flags.change.confirmation)?,
     }
     flags.typed.check(&found)?;
+    flags.settings.ask(&marathon).await;
     let mut edits = match found.kind {
         Kind::Group => group::edits(&flags, &found)?,
         _ => found.members().into_iter().map(|it| flags.edit(it)).collect::<Result<_, _>>()?,

@@ -1,0 +1,38 @@
+//! The cluster's volumes in a project's namespace. Tasks create them, and `down --volumes` removes them.
+
+use meros_compose::OwnVolumes;
+use meros_objects::kinds::volume::Volume;
+use meros_objects::{Object, Spec};
+use meros_sdk::http::StatusCode;
+
+use super::changes::ChangeFlags;
+use super::values;
+use crate::commands::objects::{Objects, namespace_of};
+use crate::failure::Failure;
+
+/// Masters without objects have none.
+pub(super) async fn all(master: &str, project: &str) -> Result<Vec<Object>, Failure> {
+    let namespace = namespace_of(master, project).await?;
+    match Objects::new(master, Volume::KIND, Some(namespace)).all().await {
+        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Ok(Vec::new()),
+        all => all,
+    }
+}
+
+/// Removes those of the project, once its services are gone.
+pub(super) async fn remove(
+    project: &str,
+    own: &OwnVolumes,
+    flags: &ChangeFlags,
+) -> Result<(), Failure> {
+    if own.is_empty() {
+        return Ok(());
+    }
+    let master = &flags.change.cluster.master;
+    let found = all(master, project).await?.into_iter().filter(|it| own.contains(&it.key.name));
+    let found = Vec::from_iter(found.map(|it| (Volume::KIND, it)));
+    if !flags.change.format.is_data() {
+        found.iter().for_each(|(_, it)| outln!("remove volume {}", it.key.name));
+    }
+    if flags.dry_run { Ok(()) } else { values::remove(master, &found, flags.change.waits()).await }
+}
