@@ -447,6 +447,44 @@ paths:
             application/json:
               schema: {anyOf: [{$ref: marathon-definitions.yaml#/Tasks}, {$ref: marathon-definitions.yaml#/Started}]}
         default: {$ref: '#/components/responses/Error'}
+  /v2/orphans:
+    get:
+      operationId: findOrphans
+      summary: Say which of these instances Marathon doesn't know. Only in Meros
+      parameters:
+      - {name: instance, in: query, description: The label marathon_task_id of a reservation, schema: {type: array, items: {type: string}}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [orphans]
+                properties:
+                  orphans: {type: array, items: {type: object, properties: {instance: {type: string}, appId: {type: string}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /v2/orphans/adopt:
+    post:
+      operationId: adoptOrphan
+      summary: Give an app or a pod a forgotten instance back, stopped and with its persistent volumes. Only in Meros
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [instance, agent]
+              properties:
+                instance: {type: string}
+                agent: {type: string, description: The id of the agent with its volumes}
+                number: {type: integer, description: In an ordered app}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, properties: {instance: {type: string}, appId: {type: string}}}
+        default: {$ref: '#/components/responses/Error'}
   /v2/deployments:
     get:
       operationId: listDeployments

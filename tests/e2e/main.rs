@@ -58,6 +58,7 @@ mod app_docker;
 mod app_groups;
 mod app_mounts;
 mod app_options;
+mod app_orphans;
 mod app_pulls;
 mod app_restarts;
 mod app_rollouts;

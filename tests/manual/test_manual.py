@@ -173,6 +173,7 @@ class Manual(unittest.TestCase):
         api.remaining_reads()
         api.names.update(task=api("listAppTasks")["tasks"][0]["id"], instance=api("getPodStatus")["instances"][0]["id"])
         api.each("killTask killPodInstance killAppTasks restartApp rebalanceApp")
+        api("adoptOrphan", {"instance": api.names["instance"], "agent": "none"}, refused=422)
         api("killTasks", {"ids": []})
         api("killPodInstances", [])
         api.each("deleteApp deletePod deleteGroup")

@@ -41,6 +41,10 @@ impl Core for Marathon {
                 let result = self.reset_delay(&app);
                 out.effect(Effect::Reply { to: reply, answer: Answer::DelayReset(result) });
             }
+            Input::Adopt { reply, wish } => {
+                let answer = Answer::Adopted(self.adopt_instance(now, wish, out));
+                out.effect(Effect::Reply { to: reply, answer });
+            }
             Input::View { reply } => {
                 let answer = Answer::View(self.view(now));
                 out.effect(Effect::Reply { to: reply, answer });

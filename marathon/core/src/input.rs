@@ -13,6 +13,7 @@ use crate::groups::{Group, Root};
 use crate::health::{ProbeId, ProbeOutcome, ReadinessOutcome};
 use crate::path_id::PathId;
 use crate::version::Version;
+use crate::volumes::Adoption;
 
 /// Events and requests that change Marathon's state, or read it.
 #[derive(Debug, Clone)]
@@ -66,6 +67,13 @@ pub enum Input {
         reply: ReplyTo,
         /// The app.
         app: PathId,
+    },
+    /// A user wants an app to have the volumes of a forgotten instance.
+    Adopt {
+        /// Who waits for [`Answer::Adopted`](crate::output::Answer::Adopted).
+        reply: ReplyTo,
+        /// Which.
+        wish: Adoption,
     },
     /// Requests a snapshot.
     View {

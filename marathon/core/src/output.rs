@@ -45,6 +45,8 @@ pub enum Answer {
     Killed(Result<KillDone, ChangeError>),
     /// To the resetting of a delay.
     DelayReset(Result<(), ChangeError>),
+    /// To an adoption.
+    Adopted(Result<(), ChangeError>),
     /// To a look.
     View(Arc<View>),
     /// To a question about a namespace's space. `None`: there is no such namespace.

@@ -8,6 +8,7 @@ use meros_marathon_core::input::{Input, KillMode, KillTargets, PutGroup, ReplyTo
 use meros_marathon_core::output::{Answer, ChangeDone, ChangeError, KillDone, Space};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::view::View;
+use meros_marathon_core::volumes::Adoption;
 use meros_plugin_api::authz::Action;
 use meros_proto::caller::Caller;
 use meros_runtime::inbox::{Inbox, Refused};
@@ -163,6 +164,17 @@ impl Api {
         let caller = caller.clone();
         match self.ask(|reply| Input::ResetDelay { caller, reply, app }).await? {
             Answer::DelayReset(result) => result.map_err(refused),
+            _ => Err(unexpected_answer()),
+        }
+    }
+
+    /// Has a forgotten instance stored again.
+    ///
+    /// # Errors
+    /// As [`Self::reset_delay`].
+    pub(crate) async fn adopt(&self, wish: Adoption) -> Result<(), ApiError> {
+        match self.ask(|reply| Input::Adopt { reply, wish }).await? {
+            Answer::Adopted(result) => result.map_err(refused),
             _ => Err(unexpected_answer()),
         }
     }

@@ -22,6 +22,7 @@ mod kills;
 mod logging;
 mod members;
 pub(crate) mod metrics;
+mod orphans;
 mod pages;
 mod pods;
 mod preview;

@@ -330,8 +330,11 @@ impl MarathonProcess {
                 }
                 kernel.counts.add("tasks were killed");
             }
-            Answer::Killed(Err(_)) | Answer::DelayReset(_) | Answer::View(_) | Answer::Space(_) => {
-            }
+            Answer::Killed(Err(_))
+            | Answer::DelayReset(_)
+            | Answer::Adopted(_)
+            | Answer::View(_)
+            | Answer::Space(_) => {}
         }
     }
 

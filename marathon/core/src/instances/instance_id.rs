@@ -32,6 +32,12 @@ impl InstanceId {
         Some(Self { app, text: text.into() })
     }
 
+    /// Reads the id of an instance that may get tasks: its unique part has to be a UUID.
+    pub fn parse_foreign(text: &str) -> Option<Self> {
+        Self::parse(text)
+            .filter(|it| it.uuid().len() == 36 && uuid::Uuid::try_parse(it.uuid()).is_ok())
+    }
+
     /// The instance whose task is called `task`: `<instance>._app.<incarnation>`, or
     /// `<instance>._app`.
     pub fn of_task(task: &str) -> Option<Self> {
@@ -106,6 +112,13 @@ mod tests {
         assert_eq!(InstanceId::of_task(id.task(3).as_str()), Some(id.clone()));
         assert_eq!(InstanceId::of_task(&format!("{id}._app")), Some(id.clone()));
         assert_eq!(InstanceId::parse(id.as_str()), Some(id));
+    }
+
+    #[test]
+    fn an_id_from_outside_needs_a_uuid() {
+        let id = InstanceId::new(PathId::parse("/a").unwrap(), 1);
+        assert_eq!(InstanceId::parse_foreign(id.as_str()), Some(id));
+        assert_eq!(InstanceId::parse_foreign("a.instance-x/ y"), None);
     }
 
     #[test]

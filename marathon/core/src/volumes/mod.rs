@@ -7,10 +7,11 @@
 //! Operations are never confirmed. Each offer shows what exists, and the next step follows from that.
 //!
 //! Invariant: only volumes with a stored [`Release`] are destroyed. Those of unknown instances stay,
-//! because a restored backup may just have forgotten them.
+//! because a restored backup may just have forgotten them. An [`Adoption`] takes them back.
 //!
 //! The volumes of the cluster belong to no instance, and Marathon never destroys one: see `named`.
 
+mod adoption;
 mod disks;
 mod named;
 mod operations;
@@ -18,6 +19,7 @@ mod overdue;
 mod releases;
 mod reservations;
 
+pub use adoption::Adoption;
 pub(crate) use named::NamedVolumes;
 pub(crate) use overdue::Overdue;
 pub use releases::Release;

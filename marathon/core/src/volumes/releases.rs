@@ -55,6 +55,10 @@ impl Releases {
             .insert(id, (release, None));
     }
 
+    pub(super) fn contains(&self, id: &InstanceId) -> bool {
+        self.by_app.get(id.app()).is_some_and(|it| it.contains(id))
+    }
+
     pub(crate) fn count(&self, app: &PathId) -> usize {
         self.by_app.get(app).map_or(0, BTreeSet::len)
     }

@@ -4,7 +4,7 @@ mod drain;
 mod list;
 mod reserve;
 pub(crate) mod show;
-mod volumes;
+pub(crate) mod volumes;
 pub(crate) mod which;
 
 use std::collections::BTreeMap;

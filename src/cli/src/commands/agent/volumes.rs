@@ -110,17 +110,23 @@ fn resizing(volume: Value, wanted: f64) -> Option<(&'static str, Value)> {
         return is_smaller
             .then(|| ("shrink_volume", json!({"volume": volume, "subtract": difference})));
     }
-    let mut addition = volume.clone();
+    let mut addition = without_volume(&volume);
     addition["scalar"] = difference;
-    match volume["disk"].get("source") {
-        Some(source) => addition["disk"] = json!({"source": source}),
-        None => drop(addition.as_object_mut()?.remove("disk")),
-    }
     Some(("grow_volume", json!({"volume": volume, "addition": addition})))
 }
 
+/// What a resource is once its volume is destroyed.
+pub(crate) fn without_volume(resource: &Value) -> Value {
+    let mut plain = resource.clone();
+    match resource["disk"].get("source") {
+        Some(source) => plain["disk"] = json!({"source": source}),
+        None => drop(plain.as_object_mut().and_then(|it| it.remove("disk"))),
+    }
+    plain
+}
+
 /// Endpoints show a reservation in its old form too, which a request must not have beside the new one.
-fn as_request(resource: &Value) -> Value {
+pub(crate) fn as_request(resource: &Value) -> Value {
     let mut resource = resource.clone();
     if let Some(fields) = resource.as_object_mut().filter(|it| it.contains_key("reservations")) {
         fields.retain(|key, _| key != "role" && key != "reservation");
@@ -130,16 +136,20 @@ fn as_request(resource: &Value) -> Value {
 
 /// The volumes in an agent's object of `/slaves`.
 pub(super) fn all(agent: &Value) -> impl Iterator<Item = &Value> {
-    let by_role = agent["reserved_resources_full"].as_object();
-    let reserved = by_role.into_iter().flat_map(|roles| roles.values()).flat_map(items);
-    reserved.filter(|it| !name(it).is_empty())
+    reserved(agent).filter(|it| !name(it).is_empty())
 }
 
-pub(super) fn name(volume: &Value) -> &str {
+/// All of its reserved resources.
+pub(crate) fn reserved(agent: &Value) -> impl Iterator<Item = &Value> {
+    let by_role = agent["reserved_resources_full"].as_object();
+    by_role.into_iter().flat_map(|roles| roles.values()).flat_map(items)
+}
+
+pub(crate) fn name(volume: &Value) -> &str {
     text(&volume["disk"]["persistence"]["id"])
 }
 
 /// In MiB.
-pub(super) fn size(volume: &Value) -> f64 {
+pub(crate) fn size(volume: &Value) -> f64 {
     volume["scalar"]["value"].as_f64().unwrap_or_default()
 }

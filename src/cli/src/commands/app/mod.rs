@@ -9,6 +9,7 @@ pub(crate) mod found;
 pub(crate) mod groups;
 mod list;
 mod listening;
+mod orphans;
 mod placement;
 pub(crate) mod pods;
 mod published;
@@ -101,6 +102,8 @@ Examples:
   meros app replace db/2")]
     Replace(replace::Flags),
     #[command(flatten)]
+    Orphans(orphans::Verb),
+    #[command(flatten)]
     Shared(verbs::Verb),
 }
 
@@ -131,6 +134,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         }
         Verb::List(flags) => list::run(Scope::Any, flags).await,
         Verb::Replace(flags) => replace::run(flags).await,
+        Verb::Orphans(verb) => orphans::run(verb).await,
         Verb::Shared(verb) => Box::pin(verbs::run(Scope::Any, verb)).await,
     }
 }
