@@ -46,8 +46,10 @@ where
     if !request.headers().contains_key(PROOF_HEADER) {
         return next(request).await;
     }
-    // A session can't begin another one, which would outlast it. Nor may its end interrupt the signing out.
-    let credential = credential_of(&request).filter(|_| request.uri().path() != PATH);
+    // A session can't begin another one, which would outlast it. Nor may its end interrupt signing out or in.
+    let below = request.uri().path().strip_prefix(PATH);
+    let needs_none = below.is_some_and(|it| it.is_empty() || it.starts_with('/'));
+    let credential = credential_of(&request).filter(|_| !needs_none);
     let mut derived = HeaderMap::new();
     derived.extend(credential.map(|it| (header::AUTHORIZATION, it)));
     let revocation = Revocation::of(&derived);
@@ -171,6 +173,25 @@ mod tests {
             [(&*cookie, &*proof, 100), (&cookie, &other, 0), (&cookie, "", 0), ("", &proof, 0)]
         {
             assert_eq!(open(cookie, proof, now), None);
+        }
+    }
+
+    #[tokio::test]
+    async fn the_end_of_a_former_session_does_not_interrupt_signing_in() {
+        const FORMER: &str = "Bearer former";
+        let (cookie, proof) = seal(FORMER.as_bytes(), u64::MAX);
+        for (path, status) in
+            [("/api/v1", 401), ("/session/authorize", 200), ("/session/token", 200)]
+        {
+            let request = Request::post(path)
+                .header(header::COOKIE, format!("meros-0={cookie}"))
+                .header(PROOF_HEADER, &proof);
+            let answer = around(request.body(()).unwrap(), |_| async {
+                meros_runtime::revocation::revoke(|it| it == FORMER);
+                tokio::task::yield_now().await;
+                Ok(Answer::default())
+            });
+            assert_eq!(answer.await.unwrap().status(), status, "{path}");
         }
     }
 }
