@@ -1,0 +1,98 @@
+"""The client of test_databases.py, which runs in a container.
+
+usage: database_client.py postgres|zookeeper write         adds numbers forever, and the acknowledged ones to /tmp/written
+       database_client.py postgres|zookeeper lost MEMBER   prints the acknowledged numbers that this member doesn't have
+       database_client.py postgres|zookeeper leader        prints the name of the member that leads
+"""
+
+import contextlib
+import itertools
+import socket
+import sys
+import time
+from pathlib import Path
+
+import psycopg2
+from kazoo.client import KazooClient
+
+WRITTEN = Path("/tmp/written")
+
+
+class Postgres:
+    members = ("db-0", "db-1", "db-2")
+
+    def __init__(self, member=None):
+        # A host that is switched off sends no reset.
+        patience = {"connect_timeout": 2, "tcp_user_timeout": 5000, "keepalives_idle": 2, "keepalives_interval": 1}
+        role = "any" if member else "read-write"
+        self.connection = psycopg2.connect(
+            host=member or ",".join(self.members), user="postgres", target_session_attrs=role, **patience
+        )
+        self.connection.autocommit = True
+        self.cursor, self.close = self.connection.cursor(), self.connection.close
+
+    def write(self, number):
+        self.cursor.execute(f"create table if not exists numbers (number int); insert into numbers values ({number})")
+
+    def read(self):
+        self.cursor.execute("table numbers")
+        return {str(row[0]) for row in self.cursor}
+
+    def leader(self):
+        return self.connection.info.host
+
+
+class ZooKeeper:
+    members = ("zk-0", "zk-1", "zk-2")
+
+    def __init__(self, member=None):
+        self.client = KazooClient(member or ",".join(self.members), timeout=6)
+        self.close = self.client.stop
+        self.client.start(timeout=10)
+
+    def write(self, number):
+        self.client.create_async(f"/{number}").get(timeout=5)
+
+    def read(self):
+        return set(self.client.get_children("/"))
+
+    def leader(self):
+        for member in self.members:
+            with socket.create_connection((member, 2181), timeout=3) as server:
+                server.sendall(b"srvr")
+                if "Mode: leader" in server.makefile().read():
+                    return member
+        sys.exit("no server leads")
+
+
+def write(database):
+    numbers = itertools.count()
+    with WRITTEN.open("a", buffering=1) as written:
+        while True:
+            try:
+                with contextlib.closing(database()) as client:
+                    for number in numbers:
+                        client.write(number)
+                        print(number, file=written)
+                        time.sleep(0.05)
+            except Exception as error:  # noqa: BLE001 - whatever failed, the write wasn't acknowledged
+                print(repr(error), flush=True)
+                time.sleep(0.5)
+
+
+def main(kind, order, member=None):
+    database = {"postgres": Postgres, "zookeeper": ZooKeeper}[kind]
+    if order == "write":
+        write(database)
+    acknowledged = set(WRITTEN.read_text().split())
+    with contextlib.closing(database(member)) as client:
+        if order == "leader":
+            print(client.leader())
+        else:
+            # A follower may be a moment behind.
+            time.sleep(1)
+            print("lost:", *sorted(acknowledged - client.read()))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
