@@ -49,7 +49,7 @@ test("empty", async () => {
   await page.goto(urls.master);
   await sees(page, "Open batch");
   await sees(page, "Open marathon");
-  assert.equal(await checkAll("empty", []), 21);
+  assert.equal(await checkAll("empty", []), 22);
 });
 
 test("busy", async () => {
@@ -65,7 +65,7 @@ test("busy", async () => {
     { id: "report", description: "Mails the daily figures", task: { cmd: "sleep 600" }, after: { jobs: ["export"] } },
   ]);
   await cluster.run("job", "run", "export");
-  assert.equal(await checkAll("busy", []), 29);
+  assert.equal(await checkAll("busy", []), 30);
 });
 
 test("failing", async () => {
@@ -85,5 +85,5 @@ test("failing", async () => {
   lost.child.kill();
   await page.goto(`${urls.marathon}/ui/app?id=/accounts`);
   await sees(page, MARKUP);
-  assert.equal(await checkAll("failing", [`${urls.marathon}/ui/app?id=/search`, `${urls.batch}/ui/run?id=${waiting.id}`]), 29);
+  assert.equal(await checkAll("failing", [`${urls.marathon}/ui/app?id=/search`, `${urls.batch}/ui/run?id=${waiting.id}`]), 30);
 });
