@@ -30,6 +30,24 @@ pub(crate) struct Scheduler {
     held: Vec<Value>,
     /// FAILURE events that arrived while the test waited for other events.
     failures: VecDeque<Value>,
+    /// The uuids of the updates that it has acknowledged.
+    acknowledged: Vec<Value>,
+    /// Those of its former connection, which an agent repeats after a crash.
+    repeats: Vec<Value>,
+}
+
+/// What a scheduler remembers without a connection.
+pub(crate) struct Away {
+    framework: String,
+    acknowledged: Vec<Value>,
+}
+
+impl Away {
+    /// Subscribes again. Updates that it has had are acknowledged again, and not returned.
+    pub(crate) async fn resubscribe(self, master: SocketAddr, info: &Value) -> Scheduler {
+        let scheduler = Scheduler::resubscribe(master, &self.framework, info).await;
+        Scheduler { repeats: self.acknowledged, ..scheduler }
+    }
 }
 
 impl Scheduler {
@@ -68,7 +86,13 @@ impl Scheduler {
             stream,
             held: Vec::new(),
             failures: VecDeque::new(),
+            acknowledged: Vec::new(),
+            repeats: Vec::new(),
         }
+    }
+
+    pub(crate) fn disconnect(self) -> Away {
+        Away { framework: self.framework, acknowledged: self.acknowledged }
     }
 
     /// Waits for the next event except heartbeats. `None`: the stream has ended.
@@ -129,15 +153,19 @@ impl Scheduler {
 
     /// Waits for the next status update, and acknowledges it if necessary.
     pub(crate) async fn status(&mut self) -> Value {
-        let event = self.event("UPDATE").await;
-        let status = event["update"]["status"].clone();
-        if status["uuid"].is_string() {
-            let call = json!({"type": "ACKNOWLEDGE", "acknowledge": {
-                "agent_id": status["agent_id"], "task_id": status["task_id"], "uuid": status["uuid"],
-            }});
-            self.accepted(call).await;
+        loop {
+            let status = self.event("UPDATE").await["update"]["status"].take();
+            if status["uuid"].is_string() {
+                let call = json!({"type": "ACKNOWLEDGE", "acknowledge": {
+                    "agent_id": status["agent_id"], "task_id": status["task_id"], "uuid": status["uuid"],
+                }});
+                self.accepted(call).await;
+                self.acknowledged.push(status["uuid"].clone());
+            }
+            if !self.repeats.contains(&status["uuid"]) {
+                return status;
+            }
         }
-        status
     }
 
     /// Reads status updates until this state. Returns the last one.

@@ -51,8 +51,7 @@ async fn data_outlives_tasks_and_agents_and_goes_only_on_request() {
     first.process.ended().await;
     registered(master, 0).await;
     let second = roles.agent(2, &[]).await;
-    let id = scheduler.framework.clone();
-    drop(scheduler);
+    let away = scheduler.disconnect();
     let mut other = Scheduler::subscribe(master.address, framework("other")).await;
     let refusal = run(&mut other, "elsewhere", task("true", "db"), "TASK_FAILED").await;
     assert!(refusal.contains("is on the agent 127.0.0.1"), "{refusal}");
@@ -60,7 +59,7 @@ async fn data_outlives_tasks_and_agents_and_goes_only_on_request() {
     second.stop().await;
     let first = roles.agent(1, &[]).await;
     registered(master, 1).await;
-    let mut scheduler = Scheduler::resubscribe(master.address, &id, &framework("*")).await;
+    let mut scheduler = away.resubscribe(master.address, &framework("*")).await;
     run(&mut scheduler, "brief", task("true", "brief"), "TASK_FINISHED").await;
     released(master, "brief").await;
     assert_eq!(list(&status(master, "db").await["claims"]).len(), 1);

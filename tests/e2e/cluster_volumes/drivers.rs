@@ -103,11 +103,10 @@ async fn a_plugin_mounts_once_for_all_tasks_and_delays_only_its_own() {
 
     agent.process.signal(Signal::KILL);
     agent.process.ended().await;
-    let id = scheduler.framework.clone();
-    drop(scheduler);
+    let away = scheduler.disconnect();
     registered(master, 0).await;
     roles.agents.push(roles.agent(1, &flags).await);
-    let mut scheduler = Scheduler::resubscribe(master.address, &id, &framework("*")).await;
+    let mut scheduler = away.resubscribe(master.address, &framework("*")).await;
     run(&mut scheduler, "reader", task("grep one data/file", "db"), "TASK_FINISHED").await;
     assert_eq!(local.calls("db"), "Create Mount");
     scheduler.accepted(kill("writer")).await;
