@@ -88,6 +88,17 @@ impl Extended {
         }
     }
 
+    /// The names and values, in the same order on every file system.
+    pub(crate) fn sorted(mut self) -> Vec<(Vec<u8>, Vec<u8>)> {
+        self.0.sort_unstable();
+        self.0
+    }
+
+    pub(crate) fn remove_all(file: impl AsFd) -> Result<(), Errno> {
+        let path = path_of(&file);
+        Self::of_file(&file)?.0.iter().try_for_each(|it| fs::removexattr(&path, &*it.0))
+    }
+
     pub(crate) fn apply(&self, file: impl AsFd) -> Result<(), Errno> {
         let path = path_of(file);
         self.0.iter().try_for_each(|it| fs::setxattr(&path, &*it.0, &it.1, XattrFlags::empty()))
