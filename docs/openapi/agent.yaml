@@ -100,6 +100,28 @@ paths:
       responses:
         '200': {$ref: '#/components/responses/Session'}
         default: {$ref: '#/components/responses/Error'}
+  /sessions/volume-source:
+    post:
+      operationId: sendVolume
+      summary: Open the source's session for one round of a volume's move. Its output is the input of the target's session, and the reverse
+      parameters:
+      - {$ref: '#/components/parameters/volumeSession'}
+      - {$ref: '#/components/parameters/volume'}
+      - {$ref: '#/components/parameters/grant'}
+      responses:
+        '200': {$ref: '#/components/responses/Session'}
+        default: {$ref: '#/components/responses/Error'}
+  /sessions/volume-target:
+    post:
+      operationId: receiveVolume
+      summary: Open the target's session for one round of a volume's move. A round after the stop of the tasks ends the move
+      parameters:
+      - {$ref: '#/components/parameters/volumeSession'}
+      - {$ref: '#/components/parameters/volume'}
+      - {$ref: '#/components/parameters/grant'}
+      responses:
+        '200': {$ref: '#/components/responses/Session'}
+        default: {$ref: '#/components/responses/Error'}
 components:
   securitySchemes:
     basic: {type: http, scheme: basic}

@@ -398,7 +398,7 @@ paths:
       summary: Show an object
       parameters:
         - {name: space, in: query, schema: {type: boolean}, description: 'Adds `status.space` to a namespace: what its objects and stores use'}
-        - {name: grant, in: query, schema: {type: string}, description: "An agent's id. Adds `grant` to a volume, with which that agent exports or imports it. Needs the right to change the volume"}
+        - {name: grant, in: query, schema: {type: string}, description: "An agent's id. Adds `grant` to a volume, with which that agent exports, imports or moves it. Needs the right to change the volume"}
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Object'}}}}
         default: {$ref: '#/components/responses/Error'}
@@ -420,6 +420,27 @@ paths:
         - {name: version, in: query, schema: {type: integer}, description: Only if it has this version}
       responses:
         '204': {description: Removed}
+        default: {$ref: '#/components/responses/Error'}
+  /objects/volumes/{name}/move:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+      - {$ref: '#/components/parameters/namespace'}
+    post:
+      operationId: moveVolume
+      summary: Begin a volume's move, stop its tasks, or cancel it. Each step may be repeated
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [step]
+              properties:
+                step: {type: string, enum: [begin, stop, cancel]}
+                agent: {type: string, description: "For `begin`: the target's id"}
+                keepSeconds: {type: integer, description: 'For `begin`: how long the source keeps its copy'}
+                id: {type: string, description: "For `stop` and `cancel`: the volume's `status.move.id`"}
+      responses:
+        '200': {description: The volume, content: {application/json: {schema: {$ref: '#/components/schemas/Object'}}}}
         default: {$ref: '#/components/responses/Error'}
   /priority-classes:
     get:

@@ -119,6 +119,7 @@ async fn the_list_of_contexts_follows_changes() {
 async fn names_are_completed_from_the_cluster() {
     let dev = start().await;
     deploy(&dev.marathon, &sleeper("/shop/web", 1)).await;
+    run(&dev.home, "volume create db").await;
     for (line, expected) in [
         ("app sca", "scale"),
         ("app scale sh", "shop/web"),
@@ -126,6 +127,8 @@ async fn names_are_completed_from_the_cluster() {
         ("logs shop_", "shop_web.instance-"),
         ("drain ", "127.0.0.1"),
         ("agent drain ", "127.0.0.1"),
+        ("volume move d", "db"),
+        ("volume move db --to ", "127.0.0.1"),
         ("apps rm sh", "shop/web"),
         ("why mar", "marathon"),
         ("tasks --context d", "dev"),

@@ -209,7 +209,7 @@ class Manual(unittest.TestCase):
         # It authenticates nobody.
         for name in ("copyOut", "copyIn", "connect"):
             api(name, query=f"id={executors[0]['container']}.session&path=stdout&port=80", refused=403)
-        for name in ("exportVolume", "importVolume"):
+        for name in ("exportVolume", "importVolume", "sendVolume", "receiveVolume"):
             api(name, query="id=volumes.session&name=a&grant=a", refused=403)
         api.remaining_reads()
         self.assertEqual(api.unused, set())
@@ -226,6 +226,9 @@ class Manual(unittest.TestCase):
         api("removePriorityClass", query="name=high")
         api("putObject", {"version": 0, "spec": {"description": "a"}})
         api.each("getObject listObjects removeObject")
+        meros("volume", "create", "shop")
+        api("moveVolume", {"step": "begin", "agent": agent, "keepSeconds": 0}, refused=409)
+        api("moveVolume", {"step": "cancel", "id": "a"})
         # No task is in a network.
         api("explainConnection", query="from=/a&to=/b&port=80", refused=404)
         api("whoami")

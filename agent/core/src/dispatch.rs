@@ -263,6 +263,7 @@ impl Core for Agent {
             Input::OverDisk { container, used_bytes } => {
                 self.over_disk(now, &container, used_bytes, out);
             }
+            Input::Evict(containers) => self.evict(now, &containers, out),
             Input::Stop => self.stop(now, out),
             Input::StopForHost => self.leave(now, Leaving::with_host(), out),
             Input::CleanUp => self.leave(now, Leaving::cleaning_up(), out),

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use meros_proto::ids::FrameworkId;
+use meros_proto::ids::{ContainerId, FrameworkId};
 use meros_proto::time::{Now, Timestamp};
 use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
@@ -49,7 +49,35 @@ impl Agent {
             return;
         }
         info(out, format!("draining; ending {} tasks", live.len()));
-        for key in live {
+        self.end_as_drained(now, live, max_grace, for_good, out);
+    }
+
+    /// Ends the tasks in these containers, each with its own grace, and an executor that has none left.
+    pub(crate) fn evict(&mut self, now: Now, containers: &[ContainerId], out: &mut Out) {
+        for container in containers {
+            let is_inside = |task: &Task| {
+                task.container == *container || task.container.parent().as_ref() == Some(container)
+            };
+            let live = self.tasks.iter().filter(|(_, task)| task.is_live() && is_inside(task));
+            let live: Vec<TaskKey> = live.map(|(key, _)| key.clone()).collect();
+            let executor = self.executors.iter().find(|(_, it)| it.container == *container);
+            let idle = executor.filter(|(_, it)| live.is_empty() && !it.is_ending());
+            if let Some(key) = idle.map(|(key, _)| key.clone()) {
+                self.shut_down_executor(now, &key, Reason::ExecutorTerminated, out);
+            }
+            self.end_as_drained(now, live, None, false, out);
+        }
+    }
+
+    fn end_as_drained(
+        &mut self,
+        now: Now,
+        tasks: Vec<TaskKey>,
+        max_grace: Option<Duration>,
+        for_good: bool,
+        out: &mut Out,
+    ) {
+        for key in tasks {
             let Some(task) = self.tasks.get(&key) else { continue };
             let why = Why::Drained { for_good };
             let own = task.spec.kill_grace;

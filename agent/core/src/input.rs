@@ -107,6 +107,8 @@ pub enum Input {
         /// So much is in one of its directories.
         used_bytes: u64,
     },
+    /// The tasks of these containers are to end as in a drain, since a volume of theirs moves.
+    Evict(Vec<ContainerId>),
     /// A request for the state.
     View {
         /// Who.

@@ -53,7 +53,7 @@ use crate::mailbox::Mailbox;
 use crate::runtimes::Runtimes;
 use crate::sandbox::gc::GcMetrics;
 use crate::sandbox::sizes::Sizes;
-use crate::volumes::{Volumes, Way};
+use crate::volumes::Volumes;
 
 pub(crate) use answer::Answer;
 pub(crate) use serve::{Answers, ForExecutors, serve};
@@ -263,10 +263,10 @@ impl Api {
             ["sessions", kind @ ("copy-in" | "copy-out" | "port")] => {
                 Box::pin(self.transfer(kind, request)).await.unwrap_or_else(|refusal| refusal)
             }
-            ["sessions", kind @ ("volume-in" | "volume-out")] => {
-                let way = if *kind == "volume-in" { Way::In } else { Way::Out };
-                Box::pin(self.copy_volume(way, request)).await.unwrap_or_else(|refusal| refusal)
-            }
+            [
+                "sessions",
+                kind @ ("volume-in" | "volume-out" | "volume-source" | "volume-target"),
+            ] => Box::pin(self.copy_volume(kind, request)).await.unwrap_or_else(|refusal| refusal),
             known if legacy::is_endpoint(known) && !reads => {
                 let refusal = media::unexpected_method("GET", &request.method);
                 Answer::text(StatusCode::METHOD_NOT_ALLOWED, refusal).with("allow", "GET, HEAD")
@@ -353,6 +353,8 @@ const OWN_ENDPOINTS: &[&str] = &[
     "sessions/port",
     "sessions/volume-in",
     "sessions/volume-out",
+    "sessions/volume-source",
+    "sessions/volume-target",
 ];
 
 /// Whether an agent answers at `path`, so that a firewall rule for it has an effect.

@@ -316,7 +316,8 @@ async fn run_role(
     let mut upkeep = Upkeep::default();
     upkeep.spawn("health checks", |done| checker.run(done));
     upkeep.spawn("preparation", |done| preparer.run(done));
-    let tending = Arc::clone(&volumes).run(for_volumes, host.hostname.clone());
+    let tending =
+        Arc::clone(&volumes).run(for_volumes, host.hostname.clone(), inbox.clone().into());
     upkeep.spawn("volumes", async |done| _ = done.run_until_cancelled(tending).await);
     if let Some(opened) = opened {
         upkeep.spawn("networks", |done| opened.run(leader, inbox.clone(), done));

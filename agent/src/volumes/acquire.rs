@@ -75,6 +75,7 @@ impl Volumes {
         }
         // Other kinds need a privilege, which the leader checks for each task.
         let kept = slot.claimed.as_ref().filter(|_| wish.reference.spec.is_directory());
+        let kept = kept.filter(|_| !self.leader.stopped().contains(&wish.name));
         let record = match kept.filter(|it| it.0.strong_count() > 0) {
             Some((_, record)) => record.clone(),
             None => self.claim(&wish).await?,
@@ -92,7 +93,7 @@ impl Volumes {
         self.mount(&mut slot, record).await
     }
 
-    async fn make_key(&self) -> Result<(), String> {
+    pub(super) async fn make_key(&self) -> Result<(), String> {
         let _turn = self.making_key.lock().await;
         if !self.key.initialized() {
             // The turn rules out another.

@@ -4,7 +4,8 @@
 //! | --- | --- |
 //! | `key` | random bytes, by which the masters know this work directory under any agent's id |
 //! | `volumes/ID/volume.json` | a [`Record`] |
-//! | `volumes/ID/data` | the files of a volume that is a directory |
+//! | `volumes/ID/moved.json` | the same after the volume has moved away. Nothing reads it |
+//! | `volumes/ID/data` | the files of a volume that is a directory. Without a record, they are never mounted |
 //! | `mounts/ID` | a mount point. Nothing here is ever removed with its contents |
 //! | `containers/CONTAINER.json` | the container's [`Mount`]s |
 
@@ -130,6 +131,14 @@ impl Folder {
     pub(super) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         fs::rename(self.of(from), self.of(to))?;
         whole_file::sync_folder(&self.of(to))
+    }
+
+    /// Keeps a volume's data from being mounted again, whatever the masters say later.
+    pub(super) fn retire(&self, id: &str) -> io::Result<()> {
+        meros_volumes::check_name(id).map_err(io::Error::other)?;
+        let record = self.of(id).join(RECORD);
+        let renamed = unless_missing(fs::rename(&record, record.with_file_name("moved.json")))?;
+        renamed.map_or(Ok(()), |()| whole_file::sync_folder(&record))
     }
 
     /// Removes a volume's data, and then its record.

@@ -8,7 +8,9 @@ use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::identity::Identities;
 use meros_volume_link::confirmation::Step;
 use meros_volume_link::volumes_client::VolumesClient;
-use meros_volume_link::{Agent, ClaimRequest, Claimed, Confirmation, Duties, KEEP_ALIVE, Volume};
+use meros_volume_link::{
+    Agent, AttendRequest, ClaimRequest, Claimed, Confirmation, Duties, KEEP_ALIVE, Move, Volume,
+};
 use meros_volumes::Reference;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -16,6 +18,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use tracing::warn;
 
+use super::folder::Name;
 use crate::containerizer::lock;
 use crate::link::Registration;
 
@@ -44,16 +47,36 @@ pub(super) struct Leader {
 
 impl Leader {
     pub(super) async fn claim(&self, reference: &Reference) -> Result<Claimed, String> {
-        let request = |agent| ClaimRequest {
-            agent: Some(agent),
-            name: reference.name.clone(),
-            options: reference.options().into_iter().collect(),
-        };
         self.call(|mut client, agent| {
-            let request = request(agent);
+            let request = request_for(agent, reference);
             async move { client.claim(request).await }
         })
         .await
+    }
+
+    pub(super) async fn attend(
+        &self,
+        reference: &Reference,
+        is_target: bool,
+    ) -> Result<Move, String> {
+        self.call(|mut client, agent| {
+            let request =
+                AttendRequest { reference: Some(request_for(agent, reference)), is_target };
+            async move { client.attend(request).await }
+        })
+        .await
+    }
+
+    /// The volumes whose tasks a move stops.
+    pub(super) fn stopped(&self) -> Vec<Name> {
+        let duties = self.duties.borrow();
+        duties
+            .claims
+            .iter()
+            .filter(|it| it.must_end)
+            .flat_map(|it| &it.volume)
+            .map(name_of)
+            .collect()
     }
 
     pub(super) async fn confirm(&self, volume: &Volume, step: Step) -> Result<(), String> {
@@ -158,6 +181,15 @@ impl Leader {
         }
         Err(Status::unavailable("the master ended the stream"))
     }
+}
+
+pub(super) fn name_of(volume: &Volume) -> Name {
+    (volume.namespace.clone(), volume.name.clone())
+}
+
+fn request_for(agent: Agent, reference: &Reference) -> ClaimRequest {
+    let options = reference.options().into_iter().collect();
+    ClaimRequest { agent: Some(agent), name: reference.name.clone(), options }
 }
 
 fn is_refusal(status: &Status) -> bool {

@@ -2,7 +2,8 @@
 //!
 //! A container [`acquire`]s its volumes: they are claimed at the [`leader`], and one of the [`drivers`] makes each a
 //! path of the host. [`upkeep`] gives back what no container has, and deletes what was removed. What the agent has to
-//! remember is in its [`folder`]. Exports and imports ([`archives`]) claim a volume as a container does.
+//! remember is in its [`folder`]. Exports and imports ([`archives`]) claim a volume as a container does, and
+//! [`moves`] copy it without a claim.
 //!
 //! Invariants: a volume is mounted only under a claim, and a claim is released only after the unmount. Data is deleted
 //! only on the leader's order. Each volume has a lock of its own, so one that hangs delays no other.
@@ -12,6 +13,7 @@ mod archives;
 mod drivers;
 mod folder;
 mod leader;
+mod moves;
 mod state;
 mod upkeep;
 
@@ -19,4 +21,5 @@ pub(crate) use acquire::granted_namespace;
 pub(crate) use archives::Way;
 pub(crate) use drivers::Drivers;
 pub(crate) use folder::{Mount, kept_in};
+pub(crate) use moves::Side;
 pub(crate) use state::Volumes;

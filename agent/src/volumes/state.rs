@@ -115,6 +115,16 @@ impl Volumes {
         slot.lock_owned().await
     }
 
+    /// Runs `work` while nothing else writes or deletes the folder with this id.
+    pub(super) async fn alone_in<T>(&self, id: &str, work: impl Future<Output = T>) -> T {
+        // No namespace has this name.
+        let name = (String::new(), id.to_owned());
+        let slot = self.slot(&name).await;
+        let result = work.await;
+        self.drop_slot(&name, slot);
+        result
+    }
+
     /// Gives up the lock of an empty slot, and forgets it unless somebody waits for it.
     pub(super) fn drop_slot(&self, name: &Name, slot: OwnedMutexGuard<Slot>) {
         let mut slots = lock(&self.slots);
@@ -145,6 +155,13 @@ impl Uses {
 
     pub(super) fn has_container(&self, container: &ContainerId) -> bool {
         self.by_container.contains_key(container)
+    }
+
+    pub(super) fn containers_of(
+        &self,
+        name: &Name,
+    ) -> impl Iterator<Item = &ContainerId> + use<'_> {
+        self.by_volume.get(name).into_iter().flatten()
     }
 
     pub(super) fn has_volume(&self, name: &Name) -> bool {

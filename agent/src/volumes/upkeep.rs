@@ -1,9 +1,11 @@
 //! Compares the leader's duties with the containers: releases what none has, and deletes what was removed.
+//! It also stops the tasks of a volume that moves.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_agent_core::Input;
 use meros_volume_link::confirmation::Step;
 use meros_volume_link::{Agent, Volume};
 use meros_volumes::Storage;
@@ -12,8 +14,10 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::folder::{Name, Record};
+use super::leader::name_of;
 use super::state::Volumes;
 use crate::containerizer::lock;
+use crate::mailbox::Mailbox;
 
 /// A task that restarts within this time needs no new claim. It also spaces out repeated jobs.
 const LINGER: Duration = Duration::from_secs(2);
@@ -28,9 +32,40 @@ enum Job {
 
 impl Volumes {
     /// Works until it is dropped.
-    pub(crate) async fn run(self: Arc<Self>, way: crate::networks::Leader, hostname: String) {
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        way: crate::networks::Leader,
+        hostname: String,
+        core: Mailbox,
+    ) {
         let agent = Agent { id: String::new(), hostname, key: self.key.wait().await.clone() };
-        tokio::join!(self.leader.follow(way, agent), self.start_jobs());
+        tokio::join!(self.leader.follow(way, agent), self.start_jobs(), self.follow_moves(core));
+    }
+
+    async fn follow_moves(&self, core: Mailbox) {
+        let (mut duties, mut retired) = (self.leader.duties.subscribe(), HashSet::new());
+        loop {
+            // A container that comes later asks the leader, which refuses it.
+            for name in self.leader.stopped() {
+                let containers = lock(&self.uses).containers_of(&name).cloned().collect();
+                // It fails when the agent stops.
+                let _ = core.send(Input::Evict(containers)).await;
+            }
+            let ids = HashSet::from_iter(
+                self.leader.duties.borrow().retired.iter().map(|it| it.id.clone()),
+            );
+            retired.retain(|it| ids.contains(it));
+            for id in &ids - &retired {
+                let own = id.clone();
+                match self.folder.run(move |it| it.retire(&own)).await {
+                    Ok(()) => drop(retired.insert(id)),
+                    Err(reason) => warn!(id, reason, "could not mark a volume as moved away"),
+                }
+            }
+            if duties.changed().await.is_err() {
+                return;
+            }
+        }
     }
 
     async fn start_jobs(self: &Arc<Self>) {
@@ -99,7 +134,8 @@ impl Volumes {
             Storage::Plugin(_) => Some(self.slot(&name_of(&volume)).await),
             _ => None,
         };
-        self.delete(&volume).await
+        // A cancelled move may still write to its copy.
+        self.alone_in(id, self.delete(&volume)).await
     }
 
     /// A plugin's volume must be locked.
@@ -114,8 +150,4 @@ impl Volumes {
         }
         self.leader.confirm(volume, Step::Deleted(true)).await
     }
-}
-
-fn name_of(volume: &Volume) -> Name {
-    (volume.namespace.clone(), volume.name.clone())
 }

@@ -14,7 +14,7 @@ mod rows;
 mod space;
 mod transaction;
 
-pub(crate) use controllers::volume::create as create_volume;
+pub(crate) use controllers::volume::{create as create_volume, delete_copy, delete_on};
 pub(crate) use error::ObjectError;
 pub(crate) use handle::Objects;
 pub(crate) use rows::is_token;

@@ -1,4 +1,5 @@
 //! `/objects/KINDS` and `/objects/KINDS/NAME`: the same routes for all kinds, on every master.
+//! Volumes also have `/objects/volumes/NAME/move`.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -10,7 +11,8 @@ use http::{Method, StatusCode};
 use meros_access::{Guard, Subject, not_authorized};
 use meros_namespaces::Limit;
 use meros_objects::kinds::namespace::Namespace;
-use meros_objects::{DEFAULT_NAMESPACE, Event, Key, Kind, Object, check_label_name};
+use meros_objects::kinds::volume::Volume;
+use meros_objects::{DEFAULT_NAMESPACE, Event, Key, Kind, Object, Spec, check_label_name};
 use meros_plugin_api::authz::{self, Action};
 use meros_proto::caller::Caller;
 use meros_proto::spelling::suggestion;
@@ -110,10 +112,15 @@ impl ObjectRoutes {
             let is_watch = request.query.flag("watch", false);
             return Ok(if is_watch { selection.watch() } else { selection.list() });
         }
+        let moved = name.strip_suffix("/move").filter(|_| kind.name == Volume::KIND.name);
+        let name = moved.unwrap_or(name);
         (kind.check_name)(name).map_err(ObjectError::Invalid)?;
         let default = if kind.is_namespaced { DEFAULT_NAMESPACE } else { "" };
         let namespace = namespace.unwrap_or(default).to_owned();
         let key = Key { kind: kind.name.into(), namespace, name: name.into() };
+        if moved.is_some() {
+            return self.order_move(&key, &mut request).await;
+        }
         if controller.grants_rights()
             && !is_read(&request.method)
             && Subject::of(&request.caller).is_none()
@@ -158,6 +165,24 @@ impl ObjectRoutes {
             }
             _ => Err(Rejection::method("GET, PUT, DELETE", &request.method)),
         }
+    }
+
+    async fn order_move(&self, key: &Key, request: &mut Request) -> Result<Response, Rejection> {
+        if request.method != Method::POST {
+            return Err(Rejection::method("POST", &request.method));
+        }
+        // The answer shows the volume.
+        self.check(&request.caller, Action::UpdateObject, key)?;
+        self.check(&request.caller, Action::ViewObject, key)?;
+        let body = request.take_body_up_to(request::SHORT_BODY_BYTES_MAX).await?;
+        let order = serde_json::from_slice(&body)
+            .map_err(|error| ObjectError::Invalid(format!("the body is invalid: {error}")))?;
+        let change = self.objects.change(|it| crate::volumes::order_move(it, key, &order));
+        let (mut object, revision) = change.await?;
+        if object.version == 0 {
+            object.version = revision;
+        }
+        Ok(json(StatusCode::OK, &object))
     }
 
     fn controller(&self, plural: &str) -> Result<&dyn Controller, Rejection> {

@@ -5,15 +5,19 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use meros_objects::kinds::volume::Volume;
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Event, Key, Object, Spec, Table};
+use meros_proto::time::Timestamp;
 use meros_volume_link::{self as link, Claim, Duties};
 use tokio::sync::watch;
+
+/// A claim's number, and whether it must end.
+type Held = (u64, bool);
 
 #[derive(Default)]
 pub(super) struct Index {
     /// By disk: the objects that name it.
     keys: HashMap<String, BTreeSet<Key>>,
-    /// The reverse, with the numbers of claims.
-    disks: BTreeMap<Key, BTreeMap<String, Option<u64>>>,
+    /// The reverse, with the claims.
+    disks: BTreeMap<Key, BTreeMap<String, Option<Held>>>,
     /// By disk: the id of the agent that has joined last, and its signal.
     joined: HashMap<String, (String, watch::Sender<()>)>,
 }
@@ -39,7 +43,7 @@ impl Index {
         true
     }
 
-    fn set(&mut self, key: &Key, new: BTreeMap<String, Option<u64>>) {
+    fn set(&mut self, key: &Key, new: BTreeMap<String, Option<Held>>) {
         let old = self.disks.remove(key).unwrap_or_default();
         for disk in old.keys().chain(new.keys()).filter(|it| old.get(*it) != new.get(*it)) {
             let keys = self.keys.entry(disk.clone()).or_default();
@@ -75,22 +79,30 @@ impl Index {
     }
 }
 
-fn disks_of(object: &Object) -> BTreeMap<String, Option<u64>> {
+fn disks_of(object: &Object) -> BTreeMap<String, Option<Held>> {
     if object.key.kind != Volume::KIND.name {
         return deletion(object).map(|(disk, _)| (disk, None)).into_iter().collect();
     }
     let status = object.volume_status();
-    let claims = status.claims.into_iter().map(|it| (it.disk, Some(it.number)));
+    let must_end = status.is_stopped();
+    let claims = status.claims.into_iter().map(|it| (it.disk, Some((it.number, must_end))));
     status.agent.map(|it| (it.disk, None)).into_iter().chain(claims).collect()
 }
 
 /// `keys` are those of `disk` in the index.
-pub(super) fn duties(table: &Table, disk: &str, keys: &[Key]) -> Duties {
+pub(super) fn duties(table: &Table, disk: &str, keys: &[Key], now: Timestamp) -> Duties {
     let mut duties = Duties::default();
     for object in keys.iter().filter_map(|key| table.get(key)) {
-        duties.deletions.extend(deletion(object).map(|it| it.1));
-        if let Some(claim) = object.volume_status().claim_of(disk) {
-            duties.claims.push(Claim { volume: Some(described(object)), number: claim.number });
+        let after = object.spec().and_then(|it: VolumeDeletion| Timestamp::parse(&it.after?));
+        let list = match after.is_some_and(|it| now < it) {
+            true => &mut duties.retired,
+            false => &mut duties.deletions,
+        };
+        list.extend(deletion(object).map(|it| it.1));
+        let status = object.volume_status();
+        if let Some(claim) = status.claim_of(disk) {
+            let (volume, must_end) = (Some(described(object)), status.is_stopped());
+            duties.claims.push(Claim { volume, number: claim.number, must_end });
         }
     }
     duties
@@ -103,7 +115,7 @@ pub(super) fn described(volume: &Object) -> link::Volume {
 
 /// The disk and the volume of a deletion.
 pub(super) fn deletion(object: &Object) -> Option<(String, link::Volume)> {
-    let VolumeDeletion { namespace, name, volume, agent } = object.spec()?;
+    let VolumeDeletion { namespace, name, volume, agent, .. } = object.spec()?;
     let (id, spec) = (object.key.name.clone(), serde_json::json!(volume).to_string());
     Some((agent.disk, link::Volume { id, namespace, name, spec }))
 }

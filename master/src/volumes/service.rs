@@ -9,19 +9,20 @@ use meros_access::Guard;
 use meros_objects::kinds::volume::{Home, Volume};
 use meros_objects::{Key, Object, Spec};
 use meros_proto::ids::AgentId;
+use meros_runtime::clock::Clock;
 use meros_runtime::server::Connection;
 use meros_runtime::tls::token::Digest;
 use meros_volume_link::volumes_server::{self, VolumesServer};
 use meros_volume_link::{
-    Agent, ClaimRequest, Claimed, Confirmation, Confirmed, Duties, KEEP_ALIVE,
+    Agent, AttendRequest, ClaimRequest, Claimed, Confirmation, Confirmed, Duties, KEEP_ALIVE, Move,
 };
 use meros_volumes::{Claim, Reference};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
-use super::claims;
 use super::duties::{Index, duties};
+use super::{claims, moves};
 use crate::agents::known::{authenticate, is_known};
 use crate::api::authorize::admits_agent;
 use crate::log::raft::{Node, Registry};
@@ -85,16 +86,12 @@ impl volumes_server::Volumes for VolumeService {
     }
 
     async fn claim(&self, request: Request<ClaimRequest>) -> Result<Response<Claimed>, Status> {
-        let ClaimRequest { agent, name, options } = request.get_ref();
-        let (id, agent) = self.admit(&request, agent.as_ref())?;
-        let reference = Reference::parse(name, options.iter().map(|it| (&**it.0, &**it.1)));
-        let reference = reference.map_err(Status::invalid_argument)?;
-        let namespace = self.secrets.granted_namespace(&id, &reference).await.map_err(status_of)?;
+        let (agent, namespace, reference) = self.granted(&request, request.get_ref()).await?;
         let change = self.objects().change(|it| claims::claim(it, &agent, &namespace, &reference));
         let (claimed, _) = change.await.map_err(status_of)?;
         // The search for removed agents may have run in between.
         if let Err(removed) = self.admit(&request, request.get_ref().agent.as_ref()) {
-            self.end_claims_of_removed(&Key::of::<Volume>(&namespace, name)).await?;
+            self.end_claims_of_removed(&Key::of::<Volume>(&namespace, &reference.name)).await?;
             return Err(removed);
         }
         Ok(Response::new(claimed))
@@ -109,9 +106,32 @@ impl volumes_server::Volumes for VolumeService {
         let change = self.objects().change(|it| claims::confirm(it, &agent.disk, volume, *step));
         change.await.map(|_| Response::new(Confirmed {})).map_err(status_of)
     }
+
+    async fn attend(&self, request: Request<AttendRequest>) -> Result<Response<Move>, Status> {
+        let AttendRequest { reference: Some(reference), is_target } = request.get_ref() else {
+            return Err(Status::invalid_argument("it needs a reference"));
+        };
+        let (agent, namespace, reference) = self.granted(&request, reference).await?;
+        let key = Key::of::<Volume>(&namespace, &reference.name);
+        let change = self.objects().change(|it| moves::attend(it, &key, &agent, *is_target));
+        change.await.map(|it| Response::new(it.0)).map_err(status_of)
+    }
 }
 
 impl VolumeService {
+    /// The agent, and the namespace for which its reference has a grant.
+    async fn granted<T: Sync>(
+        &self,
+        request: &Request<T>,
+        ClaimRequest { agent, name, options }: &ClaimRequest,
+    ) -> Result<(Home, String, Reference), Status> {
+        let (id, agent) = self.admit(request, agent.as_ref())?;
+        let reference = Reference::parse(name, options.iter().map(|it| (&**it.0, &**it.1)));
+        let reference = reference.map_err(Status::invalid_argument)?;
+        let namespace = self.secrets.granted_namespace(&id, &reference).await.map_err(status_of)?;
+        Ok((agent, namespace, reference))
+    }
+
     fn admit<T>(
         &self,
         request: &Request<T>,
@@ -139,7 +159,9 @@ impl VolumeService {
         // The index may not have had all objects when the agent joined.
         Some(self.hand_over(agent).await.map(|()| {
             let keys = self.index().keys_of(&agent.disk);
-            self.objects().read(|it| duties(&it.table, &agent.disk, &keys))
+            // A deletion that becomes due is sent with the next keep-alive.
+            let now = Clock::start().now().wall;
+            self.objects().read(|it| duties(&it.table, &agent.disk, &keys, now))
         }))
     }
 

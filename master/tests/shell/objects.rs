@@ -175,7 +175,11 @@ fn stored_networks_rules_pools_and_subnets_are_found_again() {
 
 #[test]
 fn stored_volumes_are_read_completely() {
-    let sample = include_str!("../../../tests/formats/0.3.0/volume-objects.json");
+    check_volume_sample(include_str!("../../../tests/formats/0.3.0/volume-objects.json"));
+    check_volume_sample(include_str!("../../../tests/formats/0.3.0/volume-moves.json"));
+}
+
+fn check_volume_sample(sample: &str) {
     let rows: BTreeMap<String, Object> = serde_json::from_str(sample).expect("objects");
     let (volume, deletion) = (&rows["1/volume/shop/db"], &rows["1/volume-deletion//77ab"]);
     assert_eq!(json!(volume.spec::<Volume>()), volume.spec);

@@ -1,10 +1,12 @@
 //! The cluster's volumes: what describes one ([`Volume`]), where it is ([`Status`]), and how a task names it
 //! ([`Reference`]). This crate knows no store and no files.
 
+mod moves;
 mod reference;
 mod spec;
 mod status;
 
+pub use moves::{Move, MoveOrder};
 pub use reference::{DRIVER, Reference, add_grants, is_reference, remove_grants};
 pub use spec::{LOCAL, Storage, Volume, check_name};
 pub use status::{Claim, Home, Status};

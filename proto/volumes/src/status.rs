@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::Move;
+
 /// The most agents that use a volume at once.
 const CLAIMS_MAX: usize = 1_000;
 
@@ -11,7 +13,7 @@ const CLAIMS_MAX: usize = 1_000;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Status {
-    /// Random, so that it differs if the volume was removed and created again.
+    /// Random, so that it differs if the volume was removed and created again. A move changes it too.
     pub id: String,
     /// Where its data is. Absent until its first use, and if it is `shared`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -22,13 +24,16 @@ pub struct Status {
     /// Its data is on no host, so it has an `agent` only while that claims it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub movable: bool,
-    /// 0 until an agent has created its storage. From then on, missing data is an error.
+    /// 0 until an agent has created its storage. From then on, missing data is an error. Each move adds 1.
     pub generation: u64,
     /// The agents that may have it mounted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<Claim>,
     /// The number of the last claim.
     pub last_claim: u64,
+    /// Its unfinished move to another agent.
+    #[serde(rename = "move", skip_serializing_if = "Option::is_none")]
+    pub moving: Option<Move>,
 }
 
 /// The agent that has a volume's data.
@@ -73,6 +78,9 @@ impl Status {
     /// # Errors
     /// Why the agent can't have it, as the end of a sentence about the volume.
     pub fn claim(&mut self, by: &Home) -> Result<u64, String> {
+        if let Some(moving) = self.moving.as_ref().filter(|it| it.stops_tasks) {
+            return Err(format!("is being moved to {}", moving.target()));
+        }
         match &self.agent {
             Some(home) if home.id != by.id => {
                 return Err(format!("is on the agent {} ({})", home.hostname, home.id));

@@ -90,7 +90,7 @@ pub(crate) enum Verb {
     /// List, create, update or remove configs, which tasks get as they do secrets
     #[command(subcommand)]
     Config(secret::ConfigOrder),
-    /// List, create, export, import or remove volumes, whose data outlives tasks
+    /// List, create, move, export, import or remove volumes, whose data outlives tasks
     #[command(subcommand)]
     Volume(volume::Order),
     /// List the plugins of all roles; test a plugin, or print its protocol

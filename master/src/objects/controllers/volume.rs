@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_objects::kinds::namespace::Namespace;
-use meros_objects::kinds::volume::{Status, Volume};
+use meros_objects::kinds::volume::{Home, Move, Status, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Kind, Object, Spec};
 use meros_proto::ids::AgentId;
@@ -115,19 +115,37 @@ pub(super) fn order_deletion(
     transaction: &mut Transaction<'_>,
     old: &Object,
 ) -> Result<(), ObjectError> {
-    let (Key { namespace, name, .. }, status) = (old.key.clone(), old.volume_status());
+    let status = old.volume_status();
     if let Some(claim) = status.claims.first() {
         return Err(ObjectError::Conflict(format!(
             "the agent {} ({}) has not released the {}: if it won't return, mark it as gone with `meros agent remove`",
             claim.hostname, claim.agent, old.key
         )));
     }
-    if let Some((agent, volume)) = status.agent.zip(old.spec()) {
-        let spec = json!(VolumeDeletion { namespace, name, volume, agent });
-        let key = Key::of::<VolumeDeletion>("", &status.id);
-        transaction.put(Object { key, spec, ..Object::default() });
+    if let Some(agent) = status.agent {
+        delete_on(transaction, old, (&status.id, agent), None);
     }
+    delete_copy(transaction, old, status.moving);
     Ok(())
+}
+
+/// Has the target of an unfinished move delete what it has got.
+pub(crate) fn delete_copy(transaction: &mut Transaction<'_>, of: &Object, ended: Option<Move>) {
+    if let Some(Move { id, to, round: 1.., .. }) = ended {
+        delete_on(transaction, of, (&id, to), None);
+    }
+}
+
+/// Has an agent delete the data that it has of a volume under this id.
+pub(crate) fn delete_on(
+    transaction: &mut Transaction<'_>,
+    of: &Object,
+    (id, agent): (&str, Home),
+    after: Option<String>,
+) {
+    let (Key { namespace, name, .. }, Some(volume)) = (of.key.clone(), of.spec()) else { return };
+    let spec = json!(VolumeDeletion { namespace, name, volume, agent, after });
+    transaction.put(Object { key: Key::of::<VolumeDeletion>("", id), spec, ..Object::default() });
 }
 
 /// An operator may remove that of a lost disk.

@@ -1,4 +1,4 @@
-//! What stays of a removed volume, under its id, until its agent has deleted the data.
+//! What stays of a removed volume or of a move's other copy, under its id, until its agent has deleted the data.
 
 use meros_volumes::{Home, Volume};
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,9 @@ pub struct VolumeDeletion {
     pub volume: Volume,
     /// Who has its data.
     pub agent: Home,
+    /// The volume has moved away, and the data is kept until this time (RFC 3339).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
 }
 
 impl Spec for VolumeDeletion {
@@ -26,7 +29,11 @@ impl Spec for VolumeDeletion {
         is_namespaced: false,
         check_name,
         normalize: Self::normalize,
-        columns: &[("VOLUME", "/spec/name"), ("AGENT", "/spec/agent/hostname")],
+        columns: &[
+            ("VOLUME", "/spec/name"),
+            ("AGENT", "/spec/agent/hostname"),
+            ("KEPT UNTIL", "/spec/after"),
+        ],
     };
 
     fn validate(&self) -> Result<(), String> {

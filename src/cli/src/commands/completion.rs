@@ -26,6 +26,7 @@ pub struct Flags {
 /// A list in an API: the role, the path, the list's place in the response, and the key of the name.
 type Names = (&'static str, &'static str, &'static str, &'static str);
 
+const AGENTS: Names = ("master", "/slaves", "/slaves", "hostname");
 const APPS: Names = ("marathon", "/v2/apps", "/apps", "id");
 const PODS: Names = ("marathon", "/v2/pods", "", "id");
 const JOBS: Names = ("batch", "/v1/batch/jobs?limit=5000", "/jobs", "id");
@@ -59,7 +60,9 @@ fn with_names(command: Command, verb: &str, root: fn() -> Command) -> Command {
     let command = command.mut_subcommands(|inner| with_names(inner, verb, root));
     command.mut_args(|arg| {
         let lists: &[Names] = match (verb, arg.get_id().as_str()) {
+            ("volume", "to" | "agent") => &[AGENTS],
             _ if !arg.is_positional() => return arg,
+            ("volume", "name" | "names") => &[("master", "/objects/volumes", "", "name")],
             ("context", "name") => {
                 return arg.add(ArgValueCandidates::new(|| candidates(context::names())));
             }
@@ -71,7 +74,7 @@ fn with_names(command: Command, verb: &str, root: fn() -> Command) -> Command {
                 &[("marathon", "/v2/groups?embed=group.groups", "/groups", "id")]
             }
             (_, "job") => &[JOBS],
-            (_, "agent") => &[("master", "/slaves", "/slaves", "hostname")],
+            (_, "agent") => &[AGENTS],
             (_, "framework") => &[FRAMEWORKS],
             (_, "role") => &[("master", "/roles", "/roles", "name")],
             _ => return arg,

@@ -94,6 +94,19 @@ impl Objects {
         Ok(cell(&answer["grant"]))
     }
 
+    /// Sends an order to a path below the object. Returns the object.
+    pub(crate) async fn post(
+        &self,
+        name: &str,
+        below: &str,
+        body: &Value,
+    ) -> Result<Object, Failure> {
+        (self.kind.check_name)(name).map_err(Failure::new)?;
+        let path = self.path(&format!("/{name}/{below}"));
+        let object = self.master.call(Method::POST, &path, Some(body)).await?;
+        serde_json::from_value(object).map_err(|error| Failure::new(error.to_string()))
+    }
+
     pub(crate) async fn all(&self) -> Result<Vec<Object>, Failure> {
         self.master.get(&self.path("")).await
     }

@@ -116,7 +116,7 @@ pub(super) async fn import(Import { name, file, agent, place }: Import) -> Resul
 }
 
 /// The connected agent of this name, or else the only active one.
-async fn choose(place: &Place, name: Option<&str>) -> Result<Agent, Failure> {
+pub(super) async fn choose(place: &Place, name: Option<&str>) -> Result<Agent, Failure> {
     let mut agents = Agents::of(&Api::master(&place.cluster.master)).await?.slaves;
     agents.retain(|it| match name {
         Some(name) => it.names().contains(&name) && it.state() != State::Disconnected,
@@ -127,13 +127,14 @@ async fn choose(place: &Place, name: Option<&str>) -> Result<Agent, Failure> {
         (Err(none), Some(name)) if none.is_empty() => format!("the agent {name} is not connected"),
         (Err(none), None) if none.is_empty() => "no agent is active".to_owned(),
         (Err(several), _) => {
-            format!("{} agents could get the data: give one's id with --agent", several.len())
+            let flag = if name.is_some() { "" } else { " with --agent" };
+            format!("{} agents could get the data: give one's id{flag}", several.len())
         }
     };
     Err(Failure::new(what).hint("`meros agent list` shows them"))
 }
 
-async fn open(
+pub(super) async fn open(
     kind: &str,
     name: &str,
     agent: &Agent,

@@ -1,12 +1,13 @@
 //! `meros volume`.
 
 mod archives;
+mod moves;
 
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use meros_draft::units;
-use meros_objects::kinds::volume::Volume;
+use meros_objects::kinds::volume::{Status, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{DEFAULT_NAMESPACE, Object, Spec};
 use serde_json::json;
@@ -27,7 +28,7 @@ pub(crate) enum Order {
         /// Only those of this namespace
         #[arg(long, short = 'n', value_name = "NAME")]
         namespace: Option<String>,
-        /// List the removed volumes whose agents have yet to delete the data
+        /// List the removed and moved volumes whose agents have yet to delete the data
         #[arg(long, conflicts_with = "namespace")]
         removed: bool,
         #[command(flatten)]
@@ -46,6 +47,8 @@ pub(crate) enum Order {
         #[command(flatten)]
         format: Format,
     },
+    /// Move a volume to another agent. Its tasks stop for the last part of the copy, and start there
+    Move(moves::Flags),
     /// Write a volume's files as a tar archive
     Export(archives::Export),
     /// Give a new volume the files of a tar archive
@@ -96,6 +99,7 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         Order::Show { name, place, format } => {
             place.objects(Volume::KIND).show(&name, format).await
         }
+        Order::Move(flags) => moves::run(flags).await,
         Order::Export(flags) => archives::export(flags).await,
         Order::Import(flags) => archives::import(flags).await,
         Order::Remove { names, confirmation, place } => {
@@ -179,13 +183,19 @@ fn row(volume: &Object) -> Vec<String> {
         _ if spec.driver == "local" && !spec.is_directory() => "bind".to_owned(),
         _ => spec.driver,
     };
-    let state = match (status.claims.len(), status.generation) {
-        (0, 0) => "new",
-        (0, _) => "unused",
-        _ => "in use",
-    };
+    let state = state_of(&status);
     let anywhere = if status.shared || status.movable { "any" } else { "" };
     let agent = status.agent.map_or(anywhere.to_owned(), |it| it.hostname);
     let (name, namespace) = (volume.key.name.clone(), volume.key.namespace.clone());
-    vec![name, namespace, driver, agent, state.to_owned(), age_of(&volume.created)]
+    vec![name, namespace, driver, agent, state, age_of(&volume.created)]
+}
+
+pub(super) fn state_of(status: &Status) -> String {
+    match (&status.moving, status.claims.len(), status.generation) {
+        (Some(it), ..) if it.stops_tasks => format!("moving to {}, tasks stopped", it.target()),
+        (Some(it), ..) => format!("moving to {}", it.target()),
+        (None, 0, 0) => "new".to_owned(),
+        (None, 0, _) => "unused".to_owned(),
+        _ => "in use".to_owned(),
+    }
 }

@@ -103,6 +103,13 @@ async fn print(cluster: &Cluster, kind: Kind, object: &Object) {
         }
         if kind.name == Token::KIND.name {
             facts::print([("state", token_state(object).to_owned())]);
+        } else if kind.name == Volume::KIND.name {
+            let status = object.volume_status();
+            let hint = status.moving.as_ref().map_or(
+                "",
+                |_| "; if `meros volume move` has ended, repeat it, or run it with --cancel",
+            );
+            facts::print([("state", crate::commands::volume::state_of(&status) + hint)]);
         } else if [Secret::KIND.name, Config::KIND.name].contains(&kind.name) {
             facts::print([("used by", users(cluster, object).await)]);
         }

@@ -1,0 +1,162 @@
+//! The steps of a volume's move to another agent: begin, copy, stop the tasks, copy the rest, switch.
+//!
+//! Invariants: the copy has an id of its own, which the switch makes the volume's. So no earlier copy is ever found
+//! again. Only the end of a move lets tasks start again, so a source without claims stays as it is under that id.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Home, Status};
+
+/// An unfinished move.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Move {
+    /// That of the copy.
+    pub id: String,
+    /// The target. It has only its id until it begins to copy.
+    pub to: Home,
+    /// How often the target has begun to copy. Only the last round can end the move.
+    pub round: u64,
+    /// The volume's tasks are stopped, and none can start.
+    pub stops_tasks: bool,
+    /// How long the source keeps its files after the switch.
+    pub keep_seconds: u32,
+}
+
+/// What a user asks of the masters. Each may be repeated.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "step", rename_all = "camelCase", rename_all_fields = "camelCase")]
+#[serde(deny_unknown_fields)]
+pub enum MoveOrder {
+    /// Begins a move, or goes on with the one to this agent.
+    Begin {
+        /// The target's id.
+        agent: String,
+        /// As in [`Move`].
+        keep_seconds: u32,
+    },
+    /// Stops the tasks.
+    Stop {
+        /// The move's.
+        id: String,
+    },
+    /// Ends the move, if it is unfinished.
+    Cancel {
+        /// The move's.
+        id: String,
+    },
+}
+
+impl Move {
+    /// For messages.
+    pub fn target(&self) -> &str {
+        if self.to.hostname.is_empty() { &self.to.id } else { &self.to.hostname }
+    }
+}
+
+/// Each error is the end of a sentence about the volume.
+impl Status {
+    /// Whether a move keeps its tasks from running.
+    pub fn is_stopped(&self) -> bool {
+        self.moving.as_ref().is_some_and(|it| it.stops_tasks)
+    }
+
+    /// Whether a move has stopped its tasks, and the last one has ended.
+    pub fn is_frozen(&self) -> bool {
+        self.is_stopped() && self.claims.is_empty()
+    }
+
+    /// Begins a move whose copy gets `id`, unless there is one to that agent.
+    ///
+    /// # Errors
+    /// It has nothing to move there, or has another move.
+    pub fn begin_move(&mut self, id: &str, agent: &str, keep_seconds: u32) -> Result<(), String> {
+        let home = self.agent.as_ref().filter(|_| self.generation > 0).ok_or("has no data yet")?;
+        if home.id == agent {
+            return Err(format!("is on the agent {} already", home.hostname));
+        }
+        let to = Home { id: agent.to_owned(), ..Home::default() };
+        let moving = self.moving.get_or_insert(Move { id: id.to_owned(), to, ..Move::default() });
+        if moving.to.id != agent {
+            return Err(format!("is being moved to {}: cancel that move first", moving.target()));
+        }
+        moving.keep_seconds = keep_seconds;
+        Ok(())
+    }
+
+    /// The target begins to copy.
+    ///
+    /// # Errors
+    /// That agent is no target.
+    pub fn begin_round(&mut self, by: &Home) -> Result<(), String> {
+        let is_source = self.agent.as_ref().is_some_and(|it| it.disk == by.disk);
+        let moving = self.moving.as_mut().filter(|it| it.to.id == by.id && !is_source);
+        let moving = moving.ok_or("is not being moved to this agent")?;
+        if moving.round > 0 && moving.to.disk != by.disk {
+            return Err("was being moved to another work directory of this agent".to_owned());
+        }
+        (moving.to, moving.round) = (by.clone(), moving.round + 1);
+        Ok(())
+    }
+
+    /// Stops the tasks for the move `id`.
+    ///
+    /// # Errors
+    /// That move has ended, or nothing was copied.
+    pub fn stop_for_move(&mut self, id: &str) -> Result<(), String> {
+        let moving = self.moving.as_mut().filter(|it| it.id == id).ok_or("has no such move")?;
+        if moving.round == 0 {
+            return Err("has not been copied yet".to_owned());
+        }
+        moving.stops_tasks = true;
+        Ok(())
+    }
+
+    /// Makes the copy `id` the volume. Returns the move.
+    ///
+    /// # Errors
+    /// The move has ended, a later round has begun, or a task may have changed the source.
+    pub fn switch(&mut self, id: &str, disk: &str, round: u64) -> Result<Move, String> {
+        let is_frozen = self.is_frozen();
+        let is_due =
+            |it: &mut Move| is_frozen && (&*it.id, &*it.to.disk, it.round) == (id, disk, round);
+        let moving = self.moving.take_if(is_due).ok_or("has no move that this copy completes")?;
+        (self.id, self.agent) = (moving.id.clone(), Some(moving.to.clone()));
+        self.generation += 1;
+        Ok(moving)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_round_of_a_volume_without_tasks_switches() {
+        let home = |id: &str| Home { id: id.into(), hostname: id.into(), disk: id.into() };
+        let (source, target, mut status) = (home("a"), home("b"), Status::default());
+        status.claim(&source).unwrap();
+        assert!(status.begin_move("copy", "b", 0).is_err());
+        status.set_created("a", false);
+        assert!(status.begin_move("copy", "a", 0).is_err());
+        status.begin_move("copy", "b", 0).unwrap();
+        status.begin_move("repeated", "b", 0).unwrap();
+        assert!(status.begin_move("other", "c", 0).is_err());
+        assert!(status.stop_for_move("copy").is_err() && status.begin_round(&home("c")).is_err());
+        status.begin_round(&target).unwrap();
+        status.end_claims(|_| true);
+        assert!(status.switch("copy", "b", 1).is_err(), "a task could have started");
+        status.claim(&source).unwrap();
+        status.stop_for_move("copy").unwrap();
+        assert!(status.claim(&source).is_err() && status.claim(&target).is_err());
+        assert!(status.switch("copy", "b", 1).is_err(), "a task still runs");
+        status.end_claims(|_| true);
+        status.begin_round(&target).unwrap();
+        for (id, disk, round) in [("copy", "b", 1), ("copy", "c", 2), ("other", "b", 2)] {
+            assert!(status.switch(id, disk, round).is_err());
+        }
+        status.switch("copy", "b", 2).unwrap();
+        assert_eq!((&*status.id, status.generation), ("copy", 2));
+        assert!(status.claim(&source).is_err() && status.claim(&target).is_ok());
+    }
+}
