@@ -293,3 +293,42 @@ async fn a_member_runs_on_docker_through_the_one_address() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn only_its_deployers_move_a_volume_between_agents_that_require_tls() {
+    let home = Home::new();
+    let mut master = start(&home, "master", "master", "--init").await;
+    let join = master.process.says("    meros agent --join ").await;
+    let more = format!("--join {join} --tls require --resources cpus:1;mem:512");
+    let _agents =
+        [start(&home, "agent", "one", &more).await, start(&home, "agent", "two", &more).await];
+    let ids = until("two agents", async || {
+        let ids = admin(&home, &master, "agent list -q").await;
+        if ids.lines().count() == 2 { Ok(ids) } else { Err(ids) }
+    })
+    .await;
+    let (from, to) = ids.split_once('\n').expect("two lines");
+    for namespace in ["shop", "blog"] {
+        admin(&home, &master, &format!("namespace create {namespace}")).await;
+    }
+    let (mut archive, file) = (tar::Builder::new(Vec::new()), home.write("file", "in a volume"));
+    archive.append_path_with_name(file, "file").expect("it was written");
+    let archive = archive.into_inner().expect("it is in memory");
+    let archive = home.write("site.tar", String::from_utf8_lossy(&archive));
+    admin(&home, &master, &format!("volume import site {archive} -n shop --agent {from}")).await;
+    for (holder, code) in [
+        ("a -n shop --policy viewer", 1),
+        ("b -n blog --policy admin", 1),
+        ("c -n shop --policy deployer", 0),
+    ] {
+        let token = admin(&home, &master, &format!("token create {holder}")).await;
+        let ended =
+            run(&home, &master, Some(&token), &format!("volume move site -n shop --to {to}")).await;
+        assert_eq!(ended.code, Some(code), "{ended:?}");
+        assert!(
+            ended.stdout.contains("is moved to") || ended.stderr.contains("Not authorized"),
+            "{ended:?}"
+        );
+    }
+    assert!(admin(&home, &master, "volume export site - -n shop").await.contains("in a volume"));
+}

@@ -4,6 +4,7 @@ mod archives;
 mod directories;
 mod drivers;
 mod images;
+mod moves;
 
 use std::path::PathBuf;
 
