@@ -21,13 +21,13 @@ class Databases(Hosts):
     last_error = ""
 
     def test_postgres_with_patroni_and_etcd(self):
-        self.run_through_faults("postgres", "db", change="PATRONI_LOG_LEVEL=WARNING")
+        self.run_through_faults("postgres", "db", ["data"], change="PATRONI_LOG_LEVEL=WARNING")
 
     @unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
     def test_zookeeper(self):
-        self.run_through_faults("zookeeper", "zk", change="ZOOKEEPER_HEAP=200m")
+        self.run_through_faults("zookeeper", "zk", ["data", "log"], change="ZOOKEEPER_HEAP=200m")
 
-    def run_through_faults(self, project, service, change):
+    def run_through_faults(self, project, service, volumes, change):
         self.project, self.service, self.app = project, service, f"/{project}/{service}"
         with self.logs_on_failure(), self.output_on_failure():
             self.set_up()
@@ -63,6 +63,12 @@ class Databases(Hosts):
                 host.switch_on()
             self.recover(replaced=before)
 
+            number, _, task = self.leader()
+            for volume in volumes:
+                meros(self.one, f"volume move {project}_{volume}-{number} --to {self.one.address}")
+            self.recover(replaced={task})
+            self.assertEqual(self.members()[number]["host"], self.one.address)
+
     def set_up(self):
         one, self.agents = self.one, [self.two, self.three, self.lan.add("host-4", 4)]
         one.start(SETUP, f"{MEROS} init --foreground {IMAGES}")
@@ -71,7 +77,7 @@ class Databases(Hosts):
             host.enable(SETUP, f"{MEROS} join {token} --foreground {IMAGES}")
         for host in self.agents:
             wait_until_ready(host)
-        # The only master must outlast all faults, so its host gets no member.
+        # The only master must outlast all faults, so its host gets no member at first.
         meros(one, f"agent deactivate {one.address}")
         self.up()
         wait_for("three healthy members", lambda: len(self.ids()) == 3, PATIENCE)
