@@ -122,6 +122,8 @@ class Databases(Hosts):
     def recover(self, replaced=frozenset()):
         """Waits for three healthy members that aren't among `replaced`, and each has all acknowledged writes."""
         wait_for("three healthy members", lambda: len(self.ids() - replaced) == 3, PATIENCE)
+        # It would refuse the next change.
+        wait_for("the end of the deployment", lambda: json.loads(meros(self.one, "deployment list --json")) == [], PATIENCE)
         self.writes_go_on()
         for number in range(3):
             lost = f"python3 /client.py {self.project} lost {self.service}-{number}"
