@@ -1,7 +1,7 @@
 //! The gRPC service `meros.volumes.v1.Volumes`, and the end of removed agents' claims.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
@@ -25,6 +25,7 @@ use super::duties::{Index, duties};
 use super::{claims, moves};
 use crate::agents::known::{authenticate, is_known};
 use crate::api::authorize::admits_agent;
+use crate::connections::lock;
 use crate::log::raft::{Node, Registry};
 use crate::networks::Networks;
 use crate::objects::{ObjectError, Objects};
@@ -239,7 +240,7 @@ impl VolumeService {
 
     /// Don't read objects while this is held: [`Self::follow_objects`] takes both in the other order.
     fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.index)
     }
 }
 
