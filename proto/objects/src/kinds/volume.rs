@@ -1,6 +1,6 @@
 //! Volumes. What their specs and statuses mean is in `meros-volumes`.
 
-pub use meros_volumes::{Home, Move, MoveOrder, Status, Volume};
+pub use meros_volumes::{Home, Move, MoveOrder, Status, Storage, Volume};
 use serde::Deserialize;
 
 use crate::{Key, Kind, Object, Spec, Table};

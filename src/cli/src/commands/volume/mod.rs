@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use meros_draft::units;
-use meros_objects::kinds::volume::{Status, Volume};
+use meros_objects::kinds::volume::{Status, Storage, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{DEFAULT_NAMESPACE, Object, Spec};
 use serde_json::json;
@@ -107,9 +107,11 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
             let mut with_data = Vec::new();
             for name in &names {
                 let volume = objects.get(name).await?;
-                let is_bound =
-                    |it: Volume| it.options.contains_key("device") && it.driver == "local";
-                if volume.volume_status().agent.is_some() && !volume.spec().is_some_and(is_bound) {
+                let keeps_data = |it: Volume| {
+                    matches!(it.storage(), Ok(Storage::HostPath(_) | Storage::Nfs { .. }))
+                };
+                if volume.volume_status().agent.is_some() && !volume.spec().is_some_and(keeps_data)
+                {
                     with_data.push(name.as_str());
                 }
             }
@@ -178,9 +180,9 @@ async fn list(namespace: Option<String>, listing: &Listing, quiet: Quiet) -> Res
 
 fn row(volume: &Object) -> Vec<String> {
     let (spec, status) = (volume.spec::<Volume>().unwrap_or_default(), volume.volume_status());
-    let driver = match spec.options.get("type").filter(|_| spec.driver == "local") {
-        Some(kind) if kind.starts_with("nfs") => "nfs".to_owned(),
-        _ if spec.driver == "local" && !spec.is_directory() => "bind".to_owned(),
+    let driver = match spec.storage() {
+        Ok(Storage::Nfs { .. }) => "nfs".to_owned(),
+        Ok(Storage::HostPath(_)) => "bind".to_owned(),
         _ => spec.driver,
     };
     let state = state_of(&status);
