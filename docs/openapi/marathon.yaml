@@ -447,6 +447,34 @@ paths:
             application/json:
               schema: {anyOf: [{$ref: marathon-definitions.yaml#/Tasks}, {$ref: marathon-definitions.yaml#/Started}]}
         default: {$ref: '#/components/responses/Error'}
+  /v2/relocations:
+    get:
+      operationId: findRelocations
+      summary: List the instances whose named volumes are on an agent, and the other agents that suit them. Only in Meros
+      parameters:
+      - {name: agent, in: query, required: true, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [relocations]
+                properties:
+                  relocations:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        appId: {type: string}
+                        namespace: {type: string}
+                        volumes: {type: array, items: {type: string}}
+                        instances: {type: integer, description: How many have these volumes}
+                        cpus: {type: number}
+                        mem: {type: number}
+                        agents: {type: array, items: {type: string}, description: 'Active ones that meet the constraints, with or without room'}
+        default: {$ref: '#/components/responses/Error'}
   /v2/orphans:
     get:
       operationId: findOrphans

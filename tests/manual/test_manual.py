@@ -170,6 +170,7 @@ class Manual(unittest.TestCase):
         api("previewRollback", query="to=1")
         api("rollBack", query="to=1")
         api("getSpace", refused=404)
+        api("findRelocations", query="agent=a")
         api.remaining_reads()
         api.names.update(task=api("listAppTasks")["tasks"][0]["id"], instance=api("getPodStatus")["instances"][0]["id"])
         api.each("killTask killPodInstance killAppTasks restartApp rebalanceApp")

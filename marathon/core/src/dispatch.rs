@@ -45,6 +45,10 @@ impl Core for Marathon {
                 let answer = Answer::Adopted(self.adopt_instance(now, wish, out));
                 out.effect(Effect::Reply { to: reply, answer });
             }
+            Input::Relocations { reply, agent } => {
+                let answer = Answer::Relocations(self.relocations(now, &agent));
+                out.effect(Effect::Reply { to: reply, answer });
+            }
             Input::View { reply } => {
                 let answer = Answer::View(self.view(now));
                 out.effect(Effect::Reply { to: reply, answer });

@@ -75,6 +75,13 @@ pub enum Input {
         /// Which.
         wish: Adoption,
     },
+    /// Asks where the instances could run whose named volumes are on an agent.
+    Relocations {
+        /// Who waits for [`Answer::Relocations`](crate::output::Answer::Relocations).
+        reply: ReplyTo,
+        /// That agent.
+        agent: meros_proto::ids::AgentId,
+    },
     /// Requests a snapshot.
     View {
         /// Who waits for [`Answer::View`](crate::output::Answer::View).

@@ -47,6 +47,8 @@ pub enum Answer {
     DelayReset(Result<(), ChangeError>),
     /// To an adoption.
     Adopted(Result<(), ChangeError>),
+    /// To a question about the volumes of an agent.
+    Relocations(Vec<crate::offers::relocation::Relocation>),
     /// To a look.
     View(Arc<View>),
     /// To a question about a namespace's space. `None`: there is no such namespace.

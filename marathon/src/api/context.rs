@@ -5,12 +5,14 @@ use std::sync::Arc;
 use http::StatusCode;
 use meros_marathon_core::deployment::DeploymentId;
 use meros_marathon_core::input::{Input, KillMode, KillTargets, PutGroup, ReplyTo, RootChange};
+use meros_marathon_core::offers::relocation::Relocation;
 use meros_marathon_core::output::{Answer, ChangeDone, ChangeError, KillDone, Space};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::view::View;
 use meros_marathon_core::volumes::Adoption;
 use meros_plugin_api::authz::Action;
 use meros_proto::caller::Caller;
+use meros_proto::ids::AgentId;
 use meros_runtime::inbox::{Inbox, Refused};
 use meros_service::http::ApiError;
 use meros_service::json::Faults;
@@ -175,6 +177,13 @@ impl Api {
     pub(crate) async fn adopt(&self, wish: Adoption) -> Result<(), ApiError> {
         match self.ask(|reply| Input::Adopt { reply, wish }).await? {
             Answer::Adopted(result) => result.map_err(refused),
+            _ => Err(unexpected_answer()),
+        }
+    }
+
+    pub(crate) async fn relocations(&self, agent: AgentId) -> Result<Vec<Relocation>, ApiError> {
+        match self.ask(|reply| Input::Relocations { reply, agent }).await? {
+            Answer::Relocations(all) => Ok(all),
             _ => Err(unexpected_answer()),
         }
     }

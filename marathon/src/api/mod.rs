@@ -27,6 +27,7 @@ mod pages;
 mod pods;
 mod preview;
 mod queue;
+mod relocations;
 mod space;
 mod statuses;
 mod tasks;

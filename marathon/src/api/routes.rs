@@ -14,7 +14,7 @@ use meros_service::http::{ApiError, Reply, Request};
 use super::context::Api;
 use super::{
     apps, changes, deployments, events, groups, hints, ids, info, kills, logging, members, metrics,
-    orphans, pages, pods, preview, queue, revisions, space, statuses, tasks,
+    orphans, pages, pods, preview, queue, relocations, revisions, space, statuses, tasks,
 };
 
 impl Handler for Api {
@@ -46,6 +46,7 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         ["v2", "members"] if method == Method::PATCH => members::patch(api, &request).await,
         ["v2", "tasks"] if get => tasks::list(Arc::clone(api), request).await,
         ["v2", "tasks", "delete"] if method == Method::POST => kills::many(api, &request).await,
+        ["v2", "relocations"] if get => relocations::find(api, &request).await,
         ["v2", "orphans"] if get => orphans::find(api, &request).await,
         ["v2", "orphans", "adopt"] if method == Method::POST => orphans::adopt(api, &request).await,
         ["v2", "deployments"] if get => deployments::list(api, &request).await,
@@ -84,7 +85,7 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         | ["v2", "deployments", _, "resume"]
         | ["metrics", "prometheus"]
         | ["v2", "tasks" | "deployments" | "queue" | "info" | "leader" | "plugins" | "events"]
-        | ["v2", "statuses" | "members" | "orphans"]
+        | ["v2", "statuses" | "members" | "orphans" | "relocations"]
         | ["v2", "orphans", "adopt"]
         | ["v2", "tasks", "delete"]
         | ["v2", "deployments" | "space", _]

@@ -334,6 +334,7 @@ impl MarathonProcess {
             | Answer::DelayReset(_)
             | Answer::Adopted(_)
             | Answer::View(_)
+            | Answer::Relocations(_)
             | Answer::Space(_) => {}
         }
     }

@@ -16,6 +16,7 @@ pub(crate) mod matching;
 mod moves;
 pub(crate) mod placer;
 mod presence;
+pub mod relocation;
 pub(crate) mod resources;
 mod rooms;
 mod spread;

@@ -163,7 +163,7 @@ impl Marathon {
     }
 
     /// The master goes by a task's role.
-    fn namespace_of<'a>(&'a self, spec: &'a RunSpec) -> &'a str {
+    pub(crate) fn namespace_of<'a>(&'a self, spec: &'a RunSpec) -> &'a str {
         self.objects.table().namespace_of_role(&spec.role)
     }
 
