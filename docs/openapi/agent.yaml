@@ -100,27 +100,17 @@ paths:
       responses:
         '200': {$ref: '#/components/responses/Session'}
         default: {$ref: '#/components/responses/Error'}
-  /sessions/volume-source:
-    post:
-      operationId: sendVolume
-      summary: Open the source's session for one round of a volume's move. Its output is the input of the target's session, and the reverse
-      parameters:
-      - {$ref: '#/components/parameters/volumeSession'}
-      - {$ref: '#/components/parameters/volume'}
-      - {$ref: '#/components/parameters/grant'}
-      responses:
-        '200': {$ref: '#/components/responses/Session'}
-        default: {$ref: '#/components/responses/Error'}
-  /sessions/volume-target:
+  /volumes/incoming:
     post:
       operationId: receiveVolume
-      summary: Open the target's session for one round of a volume's move. A round after the stop of the tasks ends the move
+      summary: Take a volume that another agent sends in a move. Only agents call it
       parameters:
-      - {$ref: '#/components/parameters/volumeSession'}
+      - {name: Meros-Move-Ticket, in: header, description: A secret that the source has made known to the leading master, schema: {type: string}}
+      - {name: namespace, in: query, required: true, schema: {type: string}}
       - {$ref: '#/components/parameters/volume'}
-      - {$ref: '#/components/parameters/grant'}
+      - {name: copy, in: query, required: true, description: The id of the move, schema: {type: string}}
       responses:
-        '200': {$ref: '#/components/responses/Session'}
+        '200': {description: A stream with the listings of the copy}
         default: {$ref: '#/components/responses/Error'}
 components:
   securitySchemes:

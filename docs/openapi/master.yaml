@@ -427,7 +427,7 @@ paths:
       - {$ref: '#/components/parameters/namespace'}
     post:
       operationId: moveVolume
-      summary: Begin a volume's move, stop its tasks, or cancel it. Each step may be repeated
+      summary: Begin a volume's move, or cancel it. Each step may be repeated
       requestBody:
         content:
           application/json:
@@ -435,10 +435,12 @@ paths:
               type: object
               required: [step]
               properties:
-                step: {type: string, enum: [begin, stop, cancel]}
+                step: {type: string, enum: [begin, cancel]}
                 agent: {type: string, description: "For `begin`: the target's id"}
                 keepSeconds: {type: integer, description: 'For `begin`: how long the source keeps its copy'}
-                id: {type: string, description: "For `stop` and `cancel`: the volume's `status.move.id`"}
+                with: {type: array, items: {type: string}, description: 'For `begin`: further volumes that stop and switch with it'}
+                waitsForTasks: {type: boolean, description: 'For `begin`: stop no task, and go on when the last one has ended'}
+                id: {type: string, description: "For `cancel`: the volume's `status.move.id`"}
       responses:
         '200': {description: The volume, content: {application/json: {schema: {$ref: '#/components/schemas/Object'}}}}
         default: {$ref: '#/components/responses/Error'}

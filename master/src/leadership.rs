@@ -115,12 +115,6 @@ impl Leadership {
         let (objects, first_pool) = (secrets.objects().clone(), config.network_pool.clone());
         let (networks, leading_networks) = Networks::new(objects, node.clone(), term, first_pool);
         let members = networks::service(Arc::clone(&networks), guard.clone());
-        let (volumes, tending_volumes) = volumes::service(
-            Arc::clone(&secrets),
-            Arc::clone(&networks),
-            node.clone(),
-            guard.clone(),
-        );
         let api = Arc::new(Api {
             identity: Arc::clone(&identity),
             inbox: runner.inbox(),
@@ -142,6 +136,7 @@ impl Leadership {
             tasks: tasks.clone(),
         });
         api.secrets.lead(&api);
+        let (volumes, tending_volumes) = volumes::service(Arc::clone(&api));
         let links = AgentLinkServer::new(AgentLinkService::new(Arc::clone(&api)))
             .max_decoding_message_size(LINK_MESSAGE_BYTES_MAX);
         let stopping = CancellationToken::new();

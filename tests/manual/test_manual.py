@@ -210,8 +210,9 @@ class Manual(unittest.TestCase):
         # It authenticates nobody.
         for name in ("copyOut", "copyIn", "connect"):
             api(name, query=f"id={executors[0]['container']}.session&path=stdout&port=80", refused=403)
-        for name in ("exportVolume", "importVolume", "sendVolume", "receiveVolume"):
+        for name in ("exportVolume", "importVolume"):
             api(name, query="id=volumes.session&name=a&grant=a", refused=403)
+        api("receiveVolume", query="namespace=a&name=a&copy=a", refused=401)
         api.remaining_reads()
         self.assertEqual(api.unused, set())
 

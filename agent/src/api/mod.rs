@@ -25,6 +25,7 @@ mod target;
 pub(crate) mod tokenless;
 mod transfers;
 mod viewer;
+mod volume_moves;
 mod volumes;
 
 use std::sync::{Arc, OnceLock, PoisonError};
@@ -242,7 +243,8 @@ impl Api {
     }
 
     async fn read_and_route(&self, path: &[&str], request: &mut Request) -> Answer {
-        if let Some(unread) = request.unread.take() {
+        // That caller isn't authenticated yet.
+        if let Some(unread) = request.unread.take().filter(|_| path != ["volumes", "incoming"]) {
             match unread.into_inner().unwrap_or_else(PoisonError::into_inner).await {
                 Ok(body) => request.body = body,
                 Err(error) => return serve::refusal(&error),
@@ -263,10 +265,12 @@ impl Api {
             ["sessions", kind @ ("copy-in" | "copy-out" | "port")] => {
                 Box::pin(self.transfer(kind, request)).await.unwrap_or_else(|refusal| refusal)
             }
-            [
-                "sessions",
-                kind @ ("volume-in" | "volume-out" | "volume-source" | "volume-target"),
-            ] => Box::pin(self.copy_volume(kind, request)).await.unwrap_or_else(|refusal| refusal),
+            ["sessions", kind @ ("volume-in" | "volume-out")] => {
+                Box::pin(self.copy_volume(kind, request)).await.unwrap_or_else(|refusal| refusal)
+            }
+            ["volumes", "incoming"] => {
+                Box::pin(self.receive_volume(request)).await.unwrap_or_else(|refusal| refusal)
+            }
             known if legacy::is_endpoint(known) && !reads => {
                 let refusal = media::unexpected_method("GET", &request.method);
                 Answer::text(StatusCode::METHOD_NOT_ALLOWED, refusal).with("allow", "GET, HEAD")
@@ -315,6 +319,8 @@ impl Request {
 fn realm_of(path: &[&str], is_cluster: bool) -> Option<Realm> {
     Some(match path {
         ["health"] => return None,
+        // The leader checks its ticket.
+        ["volumes", "incoming"] => return None,
         ["version"] if !is_cluster => return None,
         ["api", "v1", "executor"] => Realm::AgentExecutor,
         ["api", "v1"] | ["logging", "toggle"] | ["sessions", ..] => Realm::AgentReadWrite,
@@ -353,8 +359,7 @@ const OWN_ENDPOINTS: &[&str] = &[
     "sessions/port",
     "sessions/volume-in",
     "sessions/volume-out",
-    "sessions/volume-source",
-    "sessions/volume-target",
+    "volumes/incoming",
 ];
 
 /// Whether an agent answers at `path`, so that a firewall rule for it has an effect.

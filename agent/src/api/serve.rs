@@ -19,6 +19,7 @@ use super::answer::Answer;
 use super::session_input::Records;
 use super::sessions::RECORDIO;
 use super::{Api, Request, plain};
+use crate::volumes::MOVE_MEDIA_TYPE;
 
 /// What answers requests: one agent, or the herd that it belongs to.
 pub(crate) trait Answers: Send + Sync + 'static {
@@ -89,13 +90,14 @@ fn request(
     body: impl Stream<Item = Result<impl Buf, warp::Error>> + Send + 'static,
     stopping: CancellationToken,
 ) -> Request {
-    let (unread, records) = if headers.get("content-type").is_some_and(|it| it == RECORDIO) {
-        (None, Some(Records::new(body)))
-    } else {
-        let headers = headers.clone();
-        let reading = async move { read_body(&headers, body, BODY_BYTES_MAX).await };
-        (Some(Mutex::new(reading.boxed())), None)
-    };
+    let (unread, records) =
+        if headers.get("content-type").is_some_and(|it| it == RECORDIO || it == MOVE_MEDIA_TYPE) {
+            (None, Some(Records::new(body)))
+        } else {
+            let headers = headers.clone();
+            let reading = async move { read_body(&headers, body, BODY_BYTES_MAX).await };
+            (Some(Mutex::new(reading.boxed())), None)
+        };
     let (path, query, raw_query) = (path.as_str().to_owned(), Query::parse(&query), query);
     let peer = Some(connection.peer).filter(|peer| !peer.ip().is_unspecified());
     let caller = Caller::anonymous(peer);

@@ -32,6 +32,11 @@ impl Records {
         Self(Mutex::new((chunks, Decoder::new(RECORD_BYTES_MAX))))
     }
 
+    /// The body as it is, for one with another framing.
+    pub(super) async fn take_chunks(&self) -> Chunks {
+        std::mem::replace(&mut self.0.lock().await.0, futures_util::stream::empty().boxed())
+    }
+
     async fn next(&self, encoding: Encoding) -> Result<Option<AttachContainerInput>, Answer> {
         let (chunks, decoder) = &mut *self.0.lock().await;
         loop {

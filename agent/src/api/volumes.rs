@@ -1,4 +1,4 @@
-//! `/sessions/volume-*`: sessions for `meros volume export`, `import` and `move`.
+//! `/sessions/volume-*`: sessions for `meros volume export` and `import`.
 //!
 //! The caller needs the rights to change the volume, and to run a command as root in a task of its namespace.
 
@@ -11,7 +11,7 @@ use super::answer::{invalid, lacks};
 use super::sessions::output_encoding;
 use super::transfers::{ROOT, required, session_id};
 use super::{Answer, Api, Request};
-use crate::volumes::{Side, Way, granted_namespace};
+use crate::volumes::{Way, granted_namespace};
 
 /// Stands for a container in the ids of these sessions.
 const PARENT: &str = "volumes";
@@ -33,7 +33,7 @@ impl Api {
         let namespace = granted_namespace(&reference).ok_or_else(|| invalid("'grant' is none"))?;
         let stored = Object::Stored { kind: "volume", namespace: Some(namespace), name };
         if !self.may(request, Action::UpdateObject, &stored) {
-            return Err(lacks(Action::UpdateObject, "export, import or move this volume"));
+            return Err(lacks(Action::UpdateObject, "export or import this volume"));
         }
         for action in [Action::ExecInContainer, Action::ExecAsUser] {
             self.permit(request, action, ROOT, Some(namespace))?;
@@ -41,13 +41,10 @@ impl Api {
         let (media_type, encoding) = output_encoding(request)?;
         let open = self.reserve(request, id, (ROOT, Some(namespace)), true)?;
         info!(namespace, name, principal = ?request.caller.principal, kind, "copy a volume");
-        let session = match kind {
-            "volume-in" => volumes.copy(namespace, reference.clone(), Way::In).await,
-            "volume-out" => volumes.copy(namespace, reference.clone(), Way::Out).await,
-            "volume-source" => volumes.take_part(reference.clone(), Side::Source).await,
-            _ => volumes.take_part(reference.clone(), Side::Target).await,
-        };
-        let session = session
+        let way = if kind == "volume-in" { Way::In } else { Way::Out };
+        let session = volumes
+            .copy(namespace, reference.clone(), way)
+            .await
             .map_err(|why| Answer::text(StatusCode::CONFLICT, format!("volume '{name}': {why}")))?;
         let records = open.serve(session, false, encoding).await;
         Ok(Answer::events(media_type, records).with("message-content-type", encoding.media_type()))

@@ -1,8 +1,8 @@
 //! Sends files of a container as a tar archive, or unpacks one into it.
 
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, BufRead, BufWriter, Read, Write};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use meros_archive::{Links, Root, Unpacking, pack, unpack};
 use meros_plugin_api::container_runtime::{Output, Session, SessionEnd};
 use meros_proto::containers::ExitStatus;
@@ -66,25 +66,36 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn of(input: mpsc::Receiver<Bytes>) -> Self {
+    pub(crate) fn of(input: mpsc::Receiver<Bytes>) -> Self {
         Self { input, rest: Bytes::new() }
+    }
+}
+
+impl BufRead for Reader {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        while self.rest.is_empty()
+            && let Some(piece) = self.input.blocking_recv()
+        {
+            self.rest = piece;
+        }
+        Ok(&self.rest)
+    }
+
+    fn consume(&mut self, length: usize) {
+        self.rest.advance(length);
     }
 }
 
 impl Read for Reader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.rest.is_empty() {
-            let Some(piece) = self.input.blocking_recv() else { return Ok(0) };
-            self.rest = piece;
-        }
-        let piece = self.rest.split_to(buffer.len().min(self.rest.len()));
-        buffer[..piece.len()].copy_from_slice(&piece);
-        Ok(piece.len())
+        let length = self.fill_buf()?.read(buffer)?;
+        self.consume(length);
+        Ok(length)
     }
 }
 
 /// Sends each write as the message that the function makes of it.
-pub(crate) struct Writer<T>(pub(super) mpsc::Sender<T>, pub(super) fn(Bytes) -> T);
+pub(crate) struct Writer<T>(pub(crate) mpsc::Sender<T>, pub(crate) fn(Bytes) -> T);
 
 impl<T> Writer<T> {
     /// Whether the client has left.

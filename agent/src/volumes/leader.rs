@@ -7,9 +7,11 @@ use std::time::Duration;
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::identity::Identities;
 use meros_volume_link::confirmation::Step;
+use meros_volume_link::move_report::Progress;
 use meros_volume_link::volumes_client::VolumesClient;
 use meros_volume_link::{
-    Agent, AttendRequest, ClaimRequest, Claimed, Confirmation, Duties, KEEP_ALIVE, Move, Volume,
+    Agent, ClaimRequest, Claimed, Confirmation, Duties, KEEP_ALIVE, Move, MoveReport, Target,
+    Ticket, Volume,
 };
 use meros_volumes::Reference;
 use tokio::sync::watch;
@@ -54,29 +56,44 @@ impl Leader {
         .await
     }
 
-    pub(super) async fn attend(
-        &self,
-        reference: &Reference,
-        is_target: bool,
-    ) -> Result<Move, String> {
+    pub(super) async fn depart(&self, ticket: &Ticket) -> Result<Target, String> {
         self.call(|mut client, agent| {
-            let request =
-                AttendRequest { reference: Some(request_for(agent, reference)), is_target };
+            let request = Ticket { agent: Some(agent), ..ticket.clone() };
+            async move { client.depart(request).await }
+        })
+        .await
+    }
+
+    pub(super) async fn attend(&self, ticket: &Ticket) -> Result<Move, String> {
+        self.call(|mut client, agent| {
+            let request = Ticket { agent: Some(agent), ..ticket.clone() };
             async move { client.attend(request).await }
         })
         .await
+    }
+
+    pub(super) async fn report(&self, copy: &Volume, progress: Progress) -> Result<(), String> {
+        let reported = self.call(|mut client, agent| {
+            let (copy, progress) = (Some(copy.clone()), Some(progress.clone()));
+            async move { client.report(MoveReport { agent: Some(agent), copy, progress }).await }
+        });
+        reported.await.map(drop)
     }
 
     /// The volumes whose tasks a move stops.
     pub(super) fn stopped(&self) -> Vec<Name> {
         let duties = self.duties.borrow();
         duties
-            .claims
+            .moves
             .iter()
-            .filter(|it| it.must_end)
+            .filter(|it| it.is_stopped)
             .flat_map(|it| &it.volume)
             .map(name_of)
             .collect()
+    }
+
+    pub(super) fn is_moving(&self, name: &Name) -> bool {
+        self.duties.borrow().moves.iter().flat_map(|it| &it.volume).any(|it| name_of(it) == *name)
     }
 
     pub(super) async fn confirm(&self, volume: &Volume, step: Step) -> Result<(), String> {

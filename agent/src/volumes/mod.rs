@@ -21,5 +21,5 @@ pub(crate) use acquire::granted_namespace;
 pub(crate) use archives::Way;
 pub(crate) use drivers::Drivers;
 pub(crate) use folder::{Mount, kept_in};
-pub(crate) use moves::Side;
+pub(crate) use moves::{MOVE_MEDIA_TYPE, TICKET_HEADER};
 pub(crate) use state::Volumes;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_agent_core::Input;
+use meros_runtime::client::role::RoleClient;
 use meros_volume_link::confirmation::Step;
 use meros_volume_link::{Agent, Volume};
 use meros_volumes::Storage;
@@ -21,6 +22,7 @@ use crate::mailbox::Mailbox;
 
 /// A task that restarts within this time needs no new claim. It also spaces out repeated jobs.
 const LINGER: Duration = Duration::from_secs(2);
+const LINGER_IN_MOVE: Duration = Duration::from_millis(1);
 const RETRY_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -39,7 +41,13 @@ impl Volumes {
         core: Mailbox,
     ) {
         let agent = Agent { id: String::new(), hostname, key: self.key.wait().await.clone() };
-        tokio::join!(self.leader.follow(way, agent), self.start_jobs(), self.follow_moves(core));
+        let sending = self.send_moving(RoleClient::new(way.identities.clone()));
+        tokio::join!(
+            self.leader.follow(way, agent),
+            self.start_jobs(),
+            self.follow_moves(core),
+            sending
+        );
     }
 
     async fn follow_moves(&self, core: Mailbox) {
@@ -92,7 +100,8 @@ impl Volumes {
     }
 
     async fn persist_in(self: Arc<Self>, job: Job) -> Job {
-        let mut pause = LINGER;
+        let is_awaited = matches!(&job, Job::Release(name) if self.leader.is_moving(name));
+        let mut pause = if is_awaited { LINGER_IN_MOVE } else { LINGER };
         loop {
             sleep(pause).await;
             let done = match &job {
@@ -103,7 +112,7 @@ impl Volumes {
                 Ok(()) => return job,
                 Err(reason) => warn!(?job, reason, "could not clean up after a volume"),
             }
-            pause = RETRY_MAX.min(pause * 2);
+            pause = (pause * 2).clamp(LINGER, RETRY_MAX);
         }
     }
 

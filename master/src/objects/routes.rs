@@ -11,7 +11,7 @@ use http::{Method, StatusCode};
 use meros_access::{Guard, Subject, not_authorized};
 use meros_namespaces::Limit;
 use meros_objects::kinds::namespace::Namespace;
-use meros_objects::kinds::volume::Volume;
+use meros_objects::kinds::volume::{MoveOrder, Volume};
 use meros_objects::{DEFAULT_NAMESPACE, Event, Key, Kind, Object, Spec, check_label_name};
 use meros_plugin_api::authz::{self, Action};
 use meros_proto::caller::Caller;
@@ -177,6 +177,12 @@ impl ObjectRoutes {
         let body = request.take_body_up_to(request::SHORT_BODY_BYTES_MAX).await?;
         let order = serde_json::from_slice(&body)
             .map_err(|error| ObjectError::Invalid(format!("the body is invalid: {error}")))?;
+        if let MoveOrder::Begin { with, .. } = &order {
+            for name in with {
+                let other = Key { name: name.clone(), ..key.clone() };
+                self.check(&request.caller, Action::UpdateObject, &other)?;
+            }
+        }
         let change = self.objects.change(|it| crate::volumes::order_move(it, key, &order));
         let (mut object, revision) = change.await?;
         if object.version == 0 {

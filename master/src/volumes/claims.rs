@@ -37,7 +37,7 @@ pub(super) fn claim(
         *disk == agent.disk && it.namespace == key.namespace && it.name == key.name
     });
     let claimed = Claimed {
-        claim: Some(Claim { volume: Some(described(&object)), number, must_end: false }),
+        claim: Some(Claim { volume: Some(described(&object)), number }),
         is_new,
         is_shared: status.shared,
         deletions: deletions.map(|it| it.1).collect(),
@@ -69,7 +69,6 @@ pub(super) fn confirm(
                 }
             });
         }
-        Step::Copied(round) => super::moves::switch(transaction, &key, (&volume.id, disk, round))?,
         Step::Deleted(_) => {
             let order = transaction.table.spec::<VolumeDeletion>("", &volume.id);
             if order.is_some_and(|it| it.agent.disk == disk) {

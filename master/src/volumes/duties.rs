@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use meros_objects::kinds::volume::Volume;
+use meros_objects::kinds::volume::{Status, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Event, Key, Object, Spec, Table};
 use meros_proto::time::Timestamp;
 use meros_volume_link::{self as link, Claim, Duties};
 use tokio::sync::watch;
 
-/// A claim's number, and whether it must end.
-type Held = (u64, bool);
+/// What an agent has to hear of at once: its claim's number, and a move's id with whether it stops the tasks.
+type Held = (Option<u64>, Option<(String, bool)>);
 
 #[derive(Default)]
 pub(super) struct Index {
@@ -84,9 +84,10 @@ fn disks_of(object: &Object) -> BTreeMap<String, Option<Held>> {
         return deletion(object).map(|(disk, _)| (disk, None)).into_iter().collect();
     }
     let status = object.volume_status();
-    let must_end = status.is_stopped();
-    let claims = status.claims.into_iter().map(|it| (it.disk, Some((it.number, must_end))));
-    status.agent.map(|it| (it.disk, None)).into_iter().chain(claims).collect()
+    let moving = status.moving.clone().map(|it| (it.id, it.stops_tasks));
+    let held = |number| Some((number, moving.clone()));
+    let claims = status.claims.into_iter().map(|it| (it.disk, held(Some(it.number))));
+    status.agent.map(|it| (it.disk, held(None))).into_iter().chain(claims).collect()
 }
 
 /// `keys` are those of `disk` in the index.
@@ -101,8 +102,10 @@ pub(super) fn duties(table: &Table, disk: &str, keys: &[Key], now: Timestamp) ->
         list.extend(deletion(object).map(|it| it.1));
         let status = object.volume_status();
         if let Some(claim) = status.claim_of(disk) {
-            let (volume, must_end) = (Some(described(object)), status.is_stopped());
-            duties.claims.push(Claim { volume, number: claim.number, must_end });
+            duties.claims.push(Claim { volume: Some(described(object)), number: claim.number });
+        }
+        if status.agent.as_ref().is_some_and(|it| it.disk == disk) {
+            duties.moves.extend(move_of(object, &status));
         }
     }
     duties
@@ -111,6 +114,17 @@ pub(super) fn duties(table: &Table, disk: &str, keys: &[Key], now: Timestamp) ->
 pub(super) fn described(volume: &Object) -> link::Volume {
     let (Key { namespace, name, .. }, id) = (volume.key.clone(), volume.volume_status().id);
     link::Volume { id, namespace, name, spec: volume.spec.to_string() }
+}
+
+pub(super) fn move_of(volume: &Object, status: &Status) -> Option<link::Move> {
+    let moving = status.moving.as_ref()?;
+    Some(link::Move {
+        volume: Some(described(volume)),
+        copy: moving.id.clone(),
+        round: moving.round,
+        is_stopped: status.is_stopped(),
+        is_frozen: status.is_frozen(),
+    })
 }
 
 /// The disk and the volume of a deletion.

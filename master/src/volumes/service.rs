@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
-use meros_access::Guard;
+use meros_master_core::{Answer, Input};
 use meros_objects::kinds::volume::{Home, Volume};
 use meros_objects::{Key, Object, Spec};
 use meros_proto::ids::AgentId;
@@ -14,7 +14,8 @@ use meros_runtime::server::Connection;
 use meros_runtime::tls::token::Digest;
 use meros_volume_link::volumes_server::{self, VolumesServer};
 use meros_volume_link::{
-    Agent, AttendRequest, ClaimRequest, Claimed, Confirmation, Confirmed, Duties, KEEP_ALIVE, Move,
+    Agent, ClaimRequest, Claimed, Confirmation, Confirmed, Duties, KEEP_ALIVE, Move, MoveReport,
+    Target, Ticket,
 };
 use meros_volumes::{Claim, Reference};
 use tokio::sync::watch;
@@ -24,12 +25,11 @@ use tonic::{Request, Response, Status};
 use super::duties::{Index, duties};
 use super::{claims, moves};
 use crate::agents::known::{authenticate, is_known};
+use crate::api::Api;
 use crate::api::authorize::admits_agent;
 use crate::connections::lock;
-use crate::log::raft::{Node, Registry};
-use crate::networks::Networks;
+use crate::log::raft::Registry;
 use crate::objects::{ObjectError, Objects};
-use crate::secrets::Secrets;
 
 const REQUEST_BYTES_MAX: usize = 32 << 10;
 const KEY_BYTES_MIN: usize = 16;
@@ -37,22 +37,13 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(crate) struct VolumeService {
-    secrets: Arc<Secrets>,
-    /// Knows whether this master still leads.
-    networks: Arc<Networks>,
-    masters: Node<Registry>,
-    guard: Guard,
+    api: Arc<Api>,
     index: Arc<Mutex<Index>>,
 }
 
 /// The future keeps the service current while this master leads.
-pub(crate) fn service(
-    secrets: Arc<Secrets>,
-    networks: Arc<Networks>,
-    masters: Node<Registry>,
-    guard: Guard,
-) -> (VolumesServer<VolumeService>, impl Future<Output = ()>) {
-    let service = VolumeService { secrets, networks, masters, guard, index: Arc::default() };
+pub(crate) fn service(api: Arc<Api>) -> (VolumesServer<VolumeService>, impl Future<Output = ()>) {
+    let service = VolumeService { api, index: Arc::default() };
     let server = VolumesServer::new(service.clone()).max_decoding_message_size(REQUEST_BYTES_MAX);
     (server, async move {
         tokio::join!(service.follow_objects(), service.follow_departures());
@@ -67,7 +58,7 @@ impl volumes_server::Volumes for VolumeService {
         let (_, agent) = self.admit(&request, Some(request.get_ref()))?;
         let other = self.index().agent_of(&agent.disk).map(str::to_owned);
         let is_present =
-            |id: &String| self.masters.read_state(|it| is_known(it, id)).unwrap_or(true);
+            |id: &String| self.api.masters.read_state(|it| is_known(it, id)).unwrap_or(true);
         if let Some(other) = other.filter(|it| *it != agent.id).filter(is_present) {
             return Err(Status::failed_precondition(format!(
                 "the agent {other} has the same volumes: one work directory is a copy of the other"
@@ -78,7 +69,7 @@ impl volumes_server::Volumes for VolumeService {
         // The first duties say that the agent may claim.
         self.hand_over(&agent).await?;
         changes.mark_changed();
-        let (own, networks) = (self.clone(), Arc::clone(&self.networks));
+        let (own, networks) = (self.clone(), Arc::clone(&self.api.networks));
         let all = stream::unfold((own, agent, changes), async |(own, agent, mut changes)| {
             let next = own.next_duties(&agent, &mut changes).await?;
             Some((next, (own, agent, changes)))
@@ -108,14 +99,29 @@ impl volumes_server::Volumes for VolumeService {
         change.await.map(|_| Response::new(Confirmed {})).map_err(status_of)
     }
 
-    async fn attend(&self, request: Request<AttendRequest>) -> Result<Response<Move>, Status> {
-        let AttendRequest { reference: Some(reference), is_target } = request.get_ref() else {
-            return Err(Status::invalid_argument("it needs a reference"));
+    async fn depart(&self, request: Request<Ticket>) -> Result<Response<Target>, Status> {
+        let (_, agent) = self.admit(&request, request.get_ref().agent.as_ref())?;
+        let change = self.objects().change(|it| moves::depart(it, &agent, request.get_ref()));
+        let (id, _) = change.await.map_err(status_of)?;
+        let agent = AgentId::parse(&id).map_err(|it| Status::invalid_argument(it.to_string()))?;
+        let asked = self.api.ask(false, |reply| Input::ViewAgent { reply, agent }).await;
+        let Ok(Answer::Agent(Some(target))) = asked else {
+            return Err(Status::failed_precondition(format!("the agent {id} is not registered")));
         };
-        let (agent, namespace, reference) = self.granted(&request, reference).await?;
-        let key = Key::of::<Volume>(&namespace, &reference.name);
-        let change = self.objects().change(|it| moves::attend(it, &key, &agent, *is_target));
+        let address = target.spec.pid.rsplit('@').next().unwrap_or_default().to_owned();
+        Ok(Response::new(Target { id, address, has_tls: target.spec.tls.is_some() }))
+    }
+
+    async fn attend(&self, request: Request<Ticket>) -> Result<Response<Move>, Status> {
+        let (_, agent) = self.admit(&request, request.get_ref().agent.as_ref())?;
+        let change = self.objects().change(|it| moves::attend(it, &agent, request.get_ref()));
         change.await.map(|it| Response::new(it.0)).map_err(status_of)
+    }
+
+    async fn report(&self, request: Request<MoveReport>) -> Result<Response<Confirmed>, Status> {
+        let (_, agent) = self.admit(&request, request.get_ref().agent.as_ref())?;
+        let change = self.objects().change(|it| moves::report(it, &agent, request.get_ref()));
+        change.await.map(|_| Response::new(Confirmed {})).map_err(status_of)
     }
 }
 
@@ -129,7 +135,8 @@ impl VolumeService {
         let (id, agent) = self.admit(request, agent.as_ref())?;
         let reference = Reference::parse(name, options.iter().map(|it| (&**it.0, &**it.1)));
         let reference = reference.map_err(Status::invalid_argument)?;
-        let namespace = self.secrets.granted_namespace(&id, &reference).await.map_err(status_of)?;
+        let namespace =
+            self.api.secrets.granted_namespace(&id, &reference).await.map_err(status_of)?;
         Ok((agent, namespace, reference))
     }
 
@@ -139,7 +146,7 @@ impl VolumeService {
         agent: Option<&Agent>,
     ) -> Result<(AgentId, Home), Status> {
         let connection = request.extensions().get::<Connection>();
-        let connection = connection.filter(|it| admits_agent(&self.guard, it));
+        let connection = connection.filter(|it| admits_agent(&self.api.guard, it));
         let connection = connection
             .ok_or_else(|| Status::permission_denied("not permitted to act as an agent"))?;
         let Agent { id, hostname, key } = agent
@@ -147,7 +154,7 @@ impl VolumeService {
             .ok_or_else(|| Status::invalid_argument("it needs an agent with a key"))?;
         let hostname = hostname.chars().filter(|it| !it.is_control()).take(255).collect();
         let home = Home { id: id.clone(), hostname, disk: Digest::of(key).to_string() };
-        Ok((authenticate(&self.masters, connection, id)?, home))
+        Ok((authenticate(&self.api.masters, connection, id)?, home))
     }
 
     /// `None` ends the stream.
@@ -193,7 +200,7 @@ impl VolumeService {
 
     /// Returns only if the registry has failed.
     async fn follow_departures(&self) {
-        let Ok(mut departures) = self.masters.read_state(Registry::departures) else { return };
+        let Ok(mut departures) = self.api.masters.read_state(Registry::departures) else { return };
         self.objects().until_supported().await;
         loop {
             if self.review_claims().await.is_err() {
@@ -223,7 +230,7 @@ impl VolumeService {
         let mut ended = status.unwrap_or_default().claims;
         ended.retain(|it| self.is_of_removed(it));
         // The registry of a deposed leader lacks the latest agents.
-        self.networks.confirm_leadership().await?;
+        self.api.networks.confirm_leadership().await?;
         let change = self.objects().change(|transaction| {
             Ok(claims::update(transaction, key, |it| it.end_claims(|it| ended.contains(it))))
         });
@@ -231,11 +238,11 @@ impl VolumeService {
     }
 
     fn is_of_removed(&self, claim: &Claim) -> bool {
-        self.masters.read_state(|it| !is_known(it, &claim.agent)).unwrap_or(false)
+        self.api.masters.read_state(|it| !is_known(it, &claim.agent)).unwrap_or(false)
     }
 
     fn objects(&self) -> &Objects {
-        self.secrets.objects()
+        self.api.secrets.objects()
     }
 
     /// Don't read objects while this is held: [`Self::follow_objects`] takes both in the other order.

@@ -1,5 +1,6 @@
 //! Extended attributes, as pax records.
 
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 
@@ -8,6 +9,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode, percent_encode};
 use rustix::fs::{self, XattrFlags};
 use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
 use tar::{Builder, Entry};
 
 use crate::root::path_of;
@@ -22,10 +24,19 @@ const CAPABILITIES: &[u8] = b"security.capability";
 const BYTES_MAX: usize = 64 << 10;
 
 /// Those of one file, with their names.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Extended(Vec<(Vec<u8>, Vec<u8>)>);
 
 impl Extended {
+    /// As [`Self::of_file`], but faster.
+    pub(crate) fn of_open_file(file: &File) -> Result<Self, Errno> {
+        match fs::flistxattr(file, &mut [0_u8; 1]) {
+            Ok(0) => Ok(Self::default()),
+            _ => Self::of_file(file),
+        }
+    }
+
+    /// In the same order on every file system.
     pub(crate) fn of_file(file: impl AsFd) -> Result<Self, Errno> {
         let path = path_of(file);
         // Most files have none, and need no buffers. No name fits this one.
@@ -43,6 +54,7 @@ impl Extended {
                 length => all.push((name.to_vec(), value[..length?].to_vec())),
             }
         }
+        all.sort_unstable();
         Ok(Self(all))
     }
 
@@ -64,7 +76,6 @@ impl Extended {
                 all.push((Vec::from_iter(percent_decode(name)), value));
             }
         }
-        all.retain(|it| is_portable(&it.0));
         Ok(Self(all))
     }
 
@@ -88,20 +99,14 @@ impl Extended {
         }
     }
 
-    /// The names and values, in the same order on every file system.
-    pub(crate) fn sorted(mut self) -> Vec<(Vec<u8>, Vec<u8>)> {
-        self.0.sort_unstable();
-        self.0
-    }
-
     pub(crate) fn remove_all(file: impl AsFd) -> Result<(), Errno> {
         let path = path_of(&file);
         Self::of_file(&file)?.0.iter().try_for_each(|it| fs::removexattr(&path, &*it.0))
     }
 
     pub(crate) fn apply(&self, file: impl AsFd) -> Result<(), Errno> {
-        let path = path_of(file);
-        self.0.iter().try_for_each(|it| fs::setxattr(&path, &*it.0, &it.1, XattrFlags::empty()))
+        let mut portable = self.0.iter().filter(|it| is_portable(&it.0));
+        portable.try_for_each(|it| fs::setxattr(path_of(&file), &*it.0, &it.1, XattrFlags::empty()))
     }
 }
 

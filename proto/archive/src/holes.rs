@@ -16,13 +16,12 @@ const BLOCK_BYTES: u64 = 512;
 const PARTS_MAX: usize = 20_000;
 pub(crate) const SHORTENED: &str = "it was shortened while it was read";
 
-/// `header` has the file's length. `fills`: what the file loses meanwhile is written as zeros.
+/// `header` has the file's length.
 pub(crate) fn append_sparse(
     builder: &mut Builder<impl Write>,
     mut header: Header,
     name: &Path,
     file: &File,
-    fills: bool,
 ) -> io::Result<()> {
     let length = header.size()?;
     let parts = parts_with_data(file, length)?;
@@ -38,12 +37,12 @@ pub(crate) fn append_sparse(
         more.set_is_extended(!unlisted.is_empty());
         lists.extend_from_slice(more.as_bytes());
     }
-    let data = Data { file, parts: parts.into_iter(), current: 0..0, fills };
+    let data = Data { file, parts: parts.into_iter(), current: 0..0 };
     builder.append_data(&mut header, name, lists.chain(data))
 }
 
 /// The last one ends at `length`, and may be empty.
-pub(crate) fn parts_with_data(file: &File, length: u64) -> io::Result<Vec<Range<u64>>> {
+fn parts_with_data(file: &File, length: u64) -> io::Result<Vec<Range<u64>>> {
     let find = |what| match seek(file, what) {
         Err(Errno::NXIO) => Ok(length),
         found => found.map(|it| it.min(length)),
@@ -75,7 +74,6 @@ struct Data<'a> {
     file: &'a File,
     parts: std::vec::IntoIter<Range<u64>>,
     current: Range<u64>,
-    fills: bool,
 }
 
 impl Read for Data<'_> {
@@ -85,12 +83,12 @@ impl Read for Data<'_> {
             self.current = next;
         }
         let wanted = (self.current.end - self.current.start).min(buffer.len() as u64) as usize;
-        let length = match self.file.read_at(&mut buffer[..wanted], self.current.start)? {
-            0 if self.fills => io::repeat(0).read(&mut buffer[..wanted])?,
-            0 if wanted > 0 => return Err(io::Error::other(SHORTENED)),
-            length => length,
-        };
-        self.current.start += length as u64;
-        Ok(length)
+        match self.file.read_at(&mut buffer[..wanted], self.current.start)? {
+            0 if wanted > 0 => Err(io::Error::other(SHORTENED)),
+            length => {
+                self.current.start += length as u64;
+                Ok(length)
+            }
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Copies files as `docker cp` does: one side [`pack`]s a tar archive, and the other [`unpack`]s it.
 //! For volumes, [`pack_exactly`] and [`unpack_exactly`] also keep holes and extended attributes, and
-//! [`send_changes`] and [`receive_changes`] make one folder equal to another.
+//! [`changes`] makes one folder equal to another.
 //!
 //! Neither side trusts the other, nor the processes that change its files meanwhile. All calls block, and have the
 //! rights of the calling thread.
@@ -8,7 +8,7 @@
 //! Invariants: the given path is resolved inside its [`Root`], and below that path no link is followed. Devices and
 //! the kernel's own file systems are never opened.
 
-mod changes;
+pub mod changes;
 mod pack;
 mod repack;
 mod root;
@@ -18,13 +18,11 @@ mod destination;
 mod extended;
 mod folders;
 mod holes;
-mod listing;
 mod reader;
 
 #[cfg(test)]
 mod tests;
 
-pub use changes::{Round, receive_changes, send_changes};
 pub use pack::{Links, name_of, pack, pack_exactly};
 pub use repack::{Repacking, repack};
 pub use root::Root;

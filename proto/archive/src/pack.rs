@@ -51,7 +51,7 @@ pub fn pack(root: &Root, path: &str, links: Links, out: impl Write) -> io::Resul
     if entry_type(&top.metadata()?).is_none() {
         return Err(about(path, io::Error::other("sockets and devices can't be copied")));
     }
-    write_tree(top, name_of(path), false, None, out)
+    write_tree(top, name_of(path), false, out)
 }
 
 /// Packs the contents of a folder, also with holes and extended attributes.
@@ -59,40 +59,14 @@ pub fn pack(root: &Root, path: &str, links: Links, out: impl Write) -> io::Resul
 /// # Errors
 /// As for [`pack`].
 pub fn pack_exactly(folder: &Path, out: impl Write) -> io::Result<()> {
-    write_tree(Root::Own.find(folder, OFlags::DIRECTORY)?.into(), ".", true, None, out)
+    write_tree(Root::Own.find(folder, OFlags::DIRECTORY)?.into(), ".", true, out)
 }
 
-/// What a receiver knows of a name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Listed {
-    Folder,
-    Wanted,
-    Present,
-}
-
-/// By the names in an archive. Others have appeared later, and are left out.
-pub(crate) type Selection = HashMap<PathBuf, Listed>;
-
-/// Packs exactly the listed folders and the wanted files. A file that is shortened meanwhile is filled with zeros.
-pub(crate) fn pack_selected(folder: &Path, names: &Selection, out: impl Write) -> io::Result<()> {
-    write_tree(Root::Own.find(folder, OFlags::DIRECTORY)?.into(), ".", true, Some(names), out)
-}
-
-fn write_tree(
-    top: File,
-    name: &str,
-    is_exact: bool,
-    selection: Option<&Selection>,
-    mut out: impl Write,
-) -> io::Result<()> {
+fn write_tree(top: File, name: &str, is_exact: bool, mut out: impl Write) -> io::Result<()> {
     let mut linked = HashMap::new();
     // A builder that is dropped writes the end of the archive.
     let mut builder = ManuallyDrop::new(Builder::new(&mut out));
-    Packer { builder: &mut builder, linked: &mut linked, is_exact, selection }.add(
-        top,
-        name.as_ref(),
-        0,
-    )?;
+    Packer { builder: &mut builder, linked: &mut linked, is_exact }.add(top, name.as_ref(), 0)?;
     builder.finish()?;
     out.flush()
 }
@@ -102,7 +76,6 @@ struct Packer<'a, W: Write> {
     /// The first name of each file that has several, by device and inode.
     linked: &'a mut HashMap<(u64, u64), PathBuf>,
     is_exact: bool,
-    selection: Option<&'a Selection>,
 }
 
 impl<W: Write> Packer<'_, W> {
@@ -128,16 +101,6 @@ impl<W: Write> Packer<'_, W> {
     fn add_entry(&mut self, found: &File, name: &Path) -> io::Result<Vec<PathBuf>> {
         let metadata = found.metadata()?;
         let Some(kind) = entry_type(&metadata) else { return Ok(Vec::new()) };
-        match (self.selection.map(|it| it.get(name)), kind.is_dir()) {
-            (None, _)
-            | (Some(Some(Listed::Folder)), true)
-            | (Some(Some(Listed::Wanted)), false) => {}
-            (Some(Some(Listed::Present)), false) if kind.is_file() => {
-                self.earlier_name(&metadata, name);
-                return Ok(Vec::new());
-            }
-            _ => return Ok(Vec::new()),
-        }
         let mut header = Header::new_gnu();
         header.set_entry_type(kind);
         header.set_mode(metadata.mode() & 0o7777);
@@ -177,34 +140,27 @@ impl<W: Write> Packer<'_, W> {
         mut header: Header,
         name: &Path,
     ) -> io::Result<()> {
-        if let Some(first) = self.earlier_name(metadata, name) {
-            header.set_entry_type(EntryType::Link);
-            return self.builder.append_link(&mut header, name, first);
+        let identity = (metadata.dev(), metadata.ino());
+        if metadata.nlink() > 1 {
+            if let Some(first) = self.linked.get(&identity) {
+                header.set_entry_type(EntryType::Link);
+                return self.builder.append_link(&mut header, name, first);
+            }
+            if self.linked.len() < if self.is_exact { EXACTLY_LINKED_MAX } else { LINKED_MAX } {
+                self.linked.insert(identity, name.to_owned());
+            }
         }
-        let fills = self.selection.is_some();
         header.set_size(metadata.len());
         let file = File::open(path_of(found))?;
         if self.is_exact && metadata.blocks() < metadata.len() / 512 {
-            return append_sparse(self.builder, header, name, &file, fills);
+            return append_sparse(self.builder, header, name, &file);
         }
-        let zeros = io::repeat(0).take(if fills { u64::MAX } else { 0 });
-        let mut contents = file.chain(zeros).take(metadata.len());
+        let mut contents = file.take(metadata.len());
         self.builder.append_data(&mut header, name, &mut contents)?;
         match contents.limit() {
             0 => Ok(()),
             _ => Err(io::Error::other(SHORTENED)),
         }
-    }
-
-    /// Notes `name` if it is the file's first.
-    fn earlier_name(&mut self, metadata: &Metadata, name: &Path) -> Option<PathBuf> {
-        let identity = (metadata.nlink() > 1).then(|| (metadata.dev(), metadata.ino()))?;
-        let first = self.linked.get(&identity).cloned();
-        let most = if self.is_exact { EXACTLY_LINKED_MAX } else { LINKED_MAX };
-        if first.is_none() && self.linked.len() < most {
-            self.linked.insert(identity, name.to_owned());
-        }
-        first
     }
 }
 
@@ -221,7 +177,7 @@ pub(crate) fn append_symlink(
     }
 }
 
-pub(crate) fn entry_type(metadata: &Metadata) -> Option<EntryType> {
+fn entry_type(metadata: &Metadata) -> Option<EntryType> {
     match FileType::from_raw_mode(metadata.mode()) {
         FileType::RegularFile => Some(EntryType::Regular),
         FileType::Directory => Some(EntryType::Directory),

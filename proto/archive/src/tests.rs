@@ -6,8 +6,7 @@ use tar::{Builder, EntryType, Header};
 use tempfile::TempDir;
 
 use crate::{
-    Links, Repacking, Root, Round, Unpacking, name_of, pack, pack_exactly, receive_changes, repack,
-    send_changes, unpack, unpack_exactly,
+    Links, Repacking, Root, Unpacking, name_of, pack, pack_exactly, repack, unpack, unpack_exactly,
 };
 
 /// `a/` is a folder, `a=text` a file and `a>b` a link.
@@ -285,86 +284,5 @@ fn an_exact_copy_takes_no_attribute_of_a_host_and_no_holes_that_it_would_misread
         let result = unpack_exactly(dir.path(), &builder.into_inner().unwrap()[..]);
         assert_eq!(result.is_ok(), is_taken, "{result:?}");
         assert!(rustix::fs::getxattr(dir.path().join("f"), "trusted.a", &mut [0_u8; 8]).is_err());
-    }
-}
-
-/// Runs a function before its first read: between a sender's listing and its archive.
-struct Late<F, R>(Option<F>, R);
-
-impl<F: FnOnce(), R: std::io::Read> std::io::Read for Late<F, R> {
-    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        if let Some(change) = self.0.take() {
-            change();
-        }
-        self.1.read(buffer)
-    }
-}
-
-fn round(
-    from: &Path,
-    to: &Path,
-    is_last: bool,
-    meanwhile: impl FnOnce() + Send,
-) -> std::io::Result<bool> {
-    let ((data, sent), (wishes, wished)) = (std::io::pipe()?, std::io::pipe()?);
-    let (round, wishes) = (Round { copy: "c", is_last }, Late(Some(meanwhile), wishes));
-    std::thread::scope(|scope| {
-        scope.spawn(move || send_changes(from, round, wishes, sent));
-        receive_changes(to, "c", data, wished)
-    })
-}
-
-#[test]
-fn a_later_round_sends_only_what_differs_and_ends_with_equal_folders() {
-    let (from, to) = (tree("a=1 b/ b/c=2 d=3 e>a f/ f/g/ f/g/h=4 same=5"), tree(""));
-    let (from, to) = (from.path(), to.path());
-    let change = |script: &str| {
-        let status =
-            std::process::Command::new("sh").args(["-ec", script]).current_dir(from).status();
-        assert!(status.unwrap().success());
-    };
-    change("ln a linked; ln b/c parted; chmod 500 f/g");
-    let has_attributes =
-        rustix::fs::setxattr(from.join("b"), "user.a", b"1", rustix::fs::XattrFlags::empty())
-            .is_ok();
-    assert!(!round(from, to, false, || change("rm d; mkdir d; echo >d/new; ln same x")).unwrap());
-    let inode = |name| to.join(name).metadata().unwrap().ino();
-    // So that its number isn't used again.
-    let same = File::open(to.join("same")).unwrap();
-    // Only its contents show that `a` has changed.
-    change("touch -r a time; printf 9 >a; touch -r time a; rm time parted e; cp -p b/c parted");
-    change("chmod 700 f/g; rm -r f; ln -s b f; printf 6 >e");
-    if has_attributes {
-        rustix::fs::removexattr(from.join("b"), "user.a").unwrap();
-    }
-    assert!(round(from, to, true, || ()).unwrap());
-    assert_eq!(listing(to, ""), listing(from, ""));
-    assert_eq!([inode("same"), inode("x")], [same.metadata().unwrap().ino(); 2]);
-    assert!(inode("a") == inode("linked") && inode("b/c") != inode("parted"));
-
-    change("printf 7 >e");
-    let failure = round(from, to, true, || change("printf 8 >e")).unwrap_err();
-    assert!(failure.to_string().starts_with("./e: the copy differs"), "{failure}");
-}
-
-#[test]
-fn a_file_that_is_shortened_during_a_round_is_repaired_by_the_next() {
-    use std::io::{Read as _, pipe};
-    // Without and with a hole.
-    for length in [4 << 20, 64 << 20] {
-        let (from, to) = (tree(""), tree(""));
-        let (from, to) = (from.path(), to.path());
-        let file = File::create(from.join("a")).unwrap();
-        file.write_all_at(&vec![b'x'; 4 << 20], 0).unwrap();
-        file.set_len(length).unwrap();
-        let ((data, sent), (wishes, wished)) = (pipe().unwrap(), pipe().unwrap());
-        let first = Round { copy: "c", is_last: false };
-        std::thread::scope(|scope| {
-            scope.spawn(move || send_changes(from, first, wishes, sent).unwrap());
-            let rest = Late(Some(|| file.set_len(2).unwrap()), data.try_clone().unwrap());
-            receive_changes(to, "c", data.take(100_000).chain(rest), wished).unwrap();
-        });
-        assert!(round(from, to, true, || ()).unwrap());
-        assert_eq!(listing(to, ""), "a=xx");
     }
 }

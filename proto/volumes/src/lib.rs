@@ -6,7 +6,7 @@ mod reference;
 mod spec;
 mod status;
 
-pub use moves::{Move, MoveOrder};
+pub use moves::{Move, MoveOrder, TOGETHER_MAX, advance_moves};
 pub use reference::{DRIVER, Reference, add_grants, is_reference, remove_grants};
 pub use spec::{LOCAL, Storage, Volume, check_name};
 pub use status::{Claim, Home, Status};

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Home, Status};
 
+/// The most volumes that move together. Their switch is one transaction.
+pub const TOGETHER_MAX: usize = 32;
+
 /// An unfinished move.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -21,6 +24,16 @@ pub struct Move {
     pub stops_tasks: bool,
     /// How long the source keeps its files after the switch.
     pub keep_seconds: u32,
+    /// The names of the volumes that are stopped, switched and cancelled together, with its own.
+    pub together: Vec<String>,
+    /// The move stops no task. It goes on when the last one has ended, as in a drain.
+    pub waits_for_tasks: bool,
+    /// The digest of the secret by which the target recognizes the source.
+    pub ticket: String,
+    /// The target has all but the latest changes.
+    pub is_ready: bool,
+    /// The round in which the copy was completed, or 0.
+    pub completed_round: u64,
 }
 
 /// What a user asks of the masters. Each may be repeated.
@@ -34,11 +47,12 @@ pub enum MoveOrder {
         agent: String,
         /// As in [`Move`].
         keep_seconds: u32,
-    },
-    /// Stops the tasks.
-    Stop {
-        /// The move's.
-        id: String,
+        /// Further volumes of the same namespace and agent.
+        #[serde(default)]
+        with: Vec<String>,
+        /// As in [`Move`].
+        #[serde(default)]
+        waits_for_tasks: bool,
     },
     /// Ends the move, if it is unfinished.
     Cancel {
@@ -80,7 +94,7 @@ impl Status {
         if moving.to.id != agent {
             return Err(format!("is being moved to {}: cancel that move first", moving.target()));
         }
-        moving.keep_seconds = keep_seconds;
+        (moving.keep_seconds, self.move_failure) = (keep_seconds, None);
         Ok(())
     }
 
@@ -127,13 +141,74 @@ impl Status {
     }
 }
 
+/// Takes the next step of volumes that move together, once all of them are far enough.
+///
+/// # Errors
+/// As for the steps. Then none of the statuses may be stored.
+pub fn advance_moves(all: &mut [Status]) -> Result<(), String> {
+    let is_ready = |status: &Status| {
+        let moving = status.moving.as_ref();
+        moving.is_some_and(|it| it.is_ready && (!it.waits_for_tasks || status.claims.is_empty()))
+    };
+    if !all.iter().all(is_ready) {
+        return Ok(());
+    }
+    let are_complete =
+        all.iter().flat_map(|it| &it.moving).all(|it| it.completed_round == it.round);
+    for status in all {
+        let Move { id, to, round, .. } = status.moving.clone().unwrap_or_default();
+        match are_complete {
+            true => drop(status.switch(&id, &to.disk, round)?),
+            false => status.stop_for_move(&id)?,
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn home(id: &str) -> Home {
+        Home { id: id.into(), hostname: id.into(), disk: id.into() }
+    }
+
+    #[test]
+    fn volumes_that_move_together_stop_and_switch_together() {
+        for waits_for_tasks in [false, true] {
+            let mut all = ["x", "y"].map(|copy| {
+                let mut status = Status::default();
+                status.claim(&home("a")).unwrap();
+                status.set_created("a", false);
+                status.begin_move(copy, "b", 0).unwrap();
+                status.begin_round(&home("b")).unwrap();
+                status.moving.as_mut().unwrap().waits_for_tasks = waits_for_tasks;
+                status
+            });
+            // Whether they are stopped, and their generation.
+            let mut after = |at: usize, change: fn(&mut Status)| {
+                change(&mut all[at]);
+                advance_moves(&mut all).unwrap();
+                let [one, other] = all.each_ref().map(|it| (it.is_stopped(), it.generation));
+                assert_eq!(one, other);
+                one
+            };
+            let ready = |it: &mut Status| it.moving.as_mut().unwrap().is_ready = true;
+            let complete =
+                |it: &mut Status| it.moving.iter_mut().for_each(|it| it.completed_round = it.round);
+            assert_eq!(after(0, ready), (false, 1));
+            assert_eq!(after(1, ready), (!waits_for_tasks, 1));
+            assert_eq!(after(0, |it| it.end_claims(|_| true)), (!waits_for_tasks, 1));
+            assert_eq!(after(1, |it| it.end_claims(|_| true)), (true, 1));
+            assert_eq!(after(0, complete), (true, 1));
+            after(0, |it| it.begin_round(&home("b")).unwrap());
+            assert_eq!(after(1, complete), (true, 1), "the first one's copy may be changing");
+            assert_eq!(after(0, complete), (false, 2));
+        }
+    }
+
     #[test]
     fn only_the_last_round_of_a_volume_without_tasks_switches() {
-        let home = |id: &str| Home { id: id.into(), hostname: id.into(), disk: id.into() };
         let (source, target, mut status) = (home("a"), home("b"), Status::default());
         status.claim(&source).unwrap();
         assert!(status.begin_move("copy", "b", 0).is_err());

@@ -34,6 +34,9 @@ pub struct Status {
     /// Its unfinished move to another agent.
     #[serde(rename = "move", skip_serializing_if = "Option::is_none")]
     pub moving: Option<Move>,
+    /// Why its last move was cancelled, if an agent did that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub move_failure: Option<String>,
 }
 
 /// The agent that has a volume's data.

@@ -3,7 +3,9 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::time::Duration;
 
+use meros_sdk::http::{HttpClient, Method};
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -95,12 +97,6 @@ impl Cluster {
         self.roles.home.write("hold", "");
         let command = self.begin("volume move db --to 127.0.0.2");
         self.until_shown("volume ls", "moving to 127.0.0.2, tasks stopped").await;
-        // The target counts 2 for each of its sessions.
-        until("the last round", async || {
-            let status = status(&self.roles.master.api, "db").await;
-            if status["move"]["round"] == 4 { Ok(()) } else { Err(status) }
-        })
-        .await;
         command
     }
 
@@ -219,27 +215,41 @@ async fn a_task_that_writes_all_the_time_loses_no_line_and_no_old_copy_returns()
 }
 
 #[tokio::test]
-async fn an_interrupted_move_is_cancelled_and_the_tasks_run_on_the_source() {
+async fn a_move_outlasts_its_command_and_is_cancelled_if_the_target_stays_silent() {
     let mut cluster = Cluster::start().await;
     let task = cluster.writes_on(1).await;
     // Before the first round.
     cluster.roles.agents[1].process.signal(Signal::STOP);
-    let mut command = cluster.begin("volume move db --to 127.0.0.2");
-    cluster.until_shown("volume ls", "moving to").await;
-    kill(&mut command).await;
-    cluster.crash_agent(2).await;
+    check(&cluster.run("volume move db --to 127.0.0.2 --no-wait").await, 0, &["moving"]);
     assert_eq!(cluster.writes_on(1).await, task);
+    cluster.roles.home.write("hold", "");
+    cluster.crash_agent(2).await;
+    cluster.until_shown("volume ls", "tasks stopped").await;
 
-    // The command goes on with that move, and loses an agent in the last round.
-    for agent in [2, 1] {
-        let mut command = cluster.begin_held_move().await;
-        cluster.crash_agent(agent).await;
-        check(&command.ended().await, 1, &["the volume stays where it was"]);
-        cluster.let_task_end();
-        cluster.writes_on(1).await;
-    }
+    // All but the ticket can be read from the volume.
+    let moving = &status(&cluster.roles.master.api, "db").await["move"];
+    let (target, copy) = (cluster.roles.agents[1].address(), text(&moving["id"]));
+    let url = format!("http://{target}/volumes/incoming?namespace=default&name=db&copy={copy}");
+    let headers = [
+        ("Content-Type", "application/vnd.meros.volume-changes"),
+        ("Meros-Move-Ticket", "guessed"),
+    ];
+    let answer = HttpClient::new().request(Method::POST, &url, &headers, "").await;
+    assert_eq!(answer.expect("it answers").text(), "there is no such move");
+
+    let mut command = cluster.begin("volume move db --to 127.0.0.2");
+    command.says("moving the").await;
+    cluster.roles.agents[1].process.signal(Signal::STOP);
+    cluster.let_task_end();
+    // Most of the time for which the source waits.
+    tokio::time::sleep(Duration::from_secs(25)).await;
+    check(&command.ended().await, 1, &["stopped answering", "the volume stays where it was"]);
+    cluster.writes_on(1).await;
+    // It finds the last round in its socket.
+    cluster.roles.agents[1].process.signal(Signal::CONT);
     all_deleted(&cluster.roles.master.api).await;
     assert_eq!(cluster.copies_on(2), 0);
+    cluster.writes_on(1).await;
     cluster.stop_after_crashes().await;
 }
 
@@ -247,27 +257,77 @@ async fn an_interrupted_move_is_cancelled_and_the_tasks_run_on_the_source() {
 async fn a_move_that_has_stopped_the_tasks_says_so_and_goes_on_after_crashes_of_all() {
     let mut cluster = Cluster::start().await;
     cluster.writes_on(1).await;
-    for is_cancelled in [true, false] {
-        kill(&mut cluster.begin_held_move().await).await;
-        if !is_cancelled {
-            cluster.crash_master().await;
-            cluster.crash_agent(1).await;
-            cluster.crash_agent(2).await;
-        }
-        cluster.let_task_end();
-        cluster.until_shown("why writer", "the volume db is being moved to 127.0.0.2").await;
-        cluster.until_shown("why db", "tasks stopped").await;
-        check(&cluster.run("volume export db -").await, 1, &["is being moved"]);
-        check(&cluster.run("volume move db --to 127.0.0.1").await, 1, &["already"]);
-        if is_cancelled {
-            check(&cluster.run("volume move db --cancel").await, 0, &["is cancelled"]);
-            cluster.writes_on(1).await;
-        }
-    }
-    check(&cluster.run("volume move db --to 127.0.0.2").await, 0, &["is moved to"]);
+    kill(&mut cluster.begin_held_move().await).await;
+    cluster.roles.agents[1].process.signal(Signal::STOP);
+    cluster.let_task_end();
+    cluster.until_shown("why writer", "the volume db is being moved to 127.0.0.2").await;
+    cluster.until_shown("why db", "tasks stopped").await;
+    check(&cluster.run("volume export db -").await, 1, &["is being moved"]);
+    check(&cluster.run("volume move db --to 127.0.0.1").await, 1, &["already"]);
+    check(&cluster.run("volume move db --cancel").await, 0, &["is cancelled"]);
+    cluster.roles.agents[1].process.signal(Signal::CONT);
+    cluster.writes_on(1).await;
+
+    let mut command = cluster.begin_held_move().await;
+    cluster.crash_master().await;
+    cluster.crash_agent(1).await;
+    cluster.crash_agent(2).await;
+    cluster.let_task_end();
+    check(&command.ended().await, 0, &["is moved to"]);
     cluster.crash_agent(2).await;
     cluster.writes_on(2).await;
     cluster.stop_after_crashes().await;
+}
+
+#[tokio::test]
+async fn a_drain_takes_volumes_where_their_instances_can_run_and_keeps_the_budget() {
+    let mut cluster = Cluster::start().await;
+    let volumes = ["a", "b"].map(|it| json!({"containerPath": it, "mode": "RW", "external": {"name": it, "provider": "meros"}}));
+    let mut pair = json!({
+        "id": "/pair", "cmd": "printf x | tee -a a/starts b/starts; exec sleep 600", "cpus": 0.1, "mem": 32,
+        "instances": 2, "ordered": {}, "constraints": [["hostname", "UNIQUE"]], "disruptionBudget": {"minAvailable": 2},
+        "portDefinitions": [], "container": {"type": "MESOS", "volumes": volumes},
+    });
+    deploy(&cluster.marathon.api, &pair).await;
+    let tasks = running(&cluster.marathon.api, "pair", 2).await;
+    let leaving = tasks.iter().find(|it| it["host"] == "127.0.0.1").expect("each agent has one");
+    let number = u8::from(
+        status(&cluster.roles.master.api, "a-0").await["agent"]["hostname"] != "127.0.0.1",
+    );
+    let drain = "agent drain 127.0.0.1 --move-volumes";
+    let task = cluster.writes_on(1).await;
+    check(&cluster.run(drain).await, 1, &["no agent can take", "needs of /pair"]);
+    check(&cluster.run(&format!("volume move a-{number} --to 127.0.0.2")).await, 1, &["--force"]);
+    assert_eq!(cluster.writes_on(1).await, task);
+
+    cluster.roles.agents.push(cluster.roles.agent(3, FLAGS).await);
+    registered(&cluster.roles.master.api, 3).await;
+    let (master, mut command) = (&cluster.roles.master.api, cluster.begin(drain));
+    let home = until("the writer's move", async || {
+        let status = status(master, "db").await;
+        (2..=3).find(|it| status["agent"]["hostname"] == format!("127.0.0.{it}")).ok_or(status)
+    })
+    .await;
+    cluster.writes_on(home).await;
+    cluster.until_shown("volume ls", "moving to 127.0.0.3 once its tasks end").await;
+    assert!(
+        running(&cluster.marathon.api, "pair", 2).await.iter().any(|it| it["id"] == leaving["id"])
+    );
+
+    pair["disruptionBudget"]["minAvailable"] = 1.into();
+    cluster.marathon.api.put("/v2/apps/pair", &pair).await.expect(200);
+    check(&command.ended().await, 0, &["are moved to"]);
+    for name in ["a", "b"] {
+        let id = &status(master, &format!("{name}-{number}")).await["id"];
+        let starts = cluster.folder(3).join(format!("volumes/{}/data/starts", text(id)));
+        until("its second start", async || {
+            let starts = fs::read_to_string(&starts).unwrap_or_default();
+            if starts == "xx" { Ok(()) } else { Err(starts) }
+        })
+        .await;
+    }
+    cluster.marathon.stop().await;
+    cluster.roles.stop().await;
 }
 
 /// A small file system, until it is dropped.

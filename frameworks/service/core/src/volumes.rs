@@ -149,10 +149,7 @@ impl VolumePlaces {
     fn common_home(&self, namespace: &str, names: &[String]) -> VolumePlace {
         let moving = |name| Some((name, self.moving.get(&Key::of::<Volume>(namespace, name))?));
         if let Some((name, target)) = names.iter().map(String::as_str).find_map(moving) {
-            return VolumePlace::Nowhere(format!(
-                "the volume {name} is being moved to {target}; if that command has ended, repeat it, \
-                 or run `meros volume move --namespace {namespace} {name} --cancel`"
-            ));
+            return VolumePlace::Nowhere(format!("the volume {name} is being moved to {target}"));
         }
         let mut homes = names.iter().filter_map(|it| self.home(&Key::of::<Volume>(namespace, it)));
         let Some(first) = homes.next() else { return VolumePlace::Anywhere };

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::client::credential::Credential;
+use crate::client::outage::outlast;
 use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::listing::Quiet;
@@ -86,11 +87,30 @@ impl Objects {
         self.master.get(&self.path_of(name)?).await
     }
 
+    /// Waits until the object is as wanted, also through a failover.
+    pub(crate) async fn until(
+        &self,
+        name: &str,
+        is_wanted: impl Fn(&Object) -> bool,
+    ) -> Result<Object, Failure> {
+        let path = with_query(&self.path(""), "watch=true");
+        loop {
+            let open = async || self.master.stream(Method::GET, &path, &[], String::new()).await;
+            let mut changes = outlast(open).await?;
+            // The stream begins with all objects.
+            while let Some(Ok(Some(_))) = self.master.unless_silent(changes.chunk()).await {
+                let object = outlast(async || self.get(name).await).await?;
+                if is_wanted(&object) {
+                    return Ok(object);
+                }
+            }
+        }
+    }
+
     /// What lets an agent use the object for this caller.
     pub(crate) async fn grant(&self, name: &str, agent: &str) -> Result<String, Failure> {
         let (path, agent) = (self.path_of(name)?, crate::client::session::encoded(agent));
-        let separator = if path.contains('?') { '&' } else { '?' };
-        let answer: Value = self.master.get(&format!("{path}{separator}grant={agent}")).await?;
+        let answer: Value = self.master.get(&with_query(&path, &format!("grant={agent}"))).await?;
         Ok(cell(&answer["grant"]))
     }
 
@@ -144,6 +164,10 @@ impl Objects {
         let query = namespace.map(|it| format!("?namespace={it}")).unwrap_or_default();
         format!("/objects/{}{rest}{query}", self.kind.plural)
     }
+}
+
+fn with_query(path: &str, query: &str) -> String {
+    format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' })
 }
 
 /// The namespace of an app, a group or a job: the first part of its id, if a namespace has that name.

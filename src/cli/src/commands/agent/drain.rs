@@ -13,9 +13,11 @@ use super::which::Which;
 use crate::client::api::Api;
 use crate::client::outage::outlast;
 use crate::cluster::agents::{Agent, Agents, State};
+use crate::commands::volume::{self, Evacuation};
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::numbers::number;
+use crate::output::print::with_progress;
 use crate::output::terminal::escape;
 
 /// How often the progress is checked.
@@ -36,12 +38,22 @@ pub(crate) struct Flags {
     /// Mark the agent as gone once it is drained: it can't return under its id
     #[arg(long)]
     gone: bool,
+    /// Move its named volumes to other agents, so that their tasks go on there. They are copied before the drain begins
+    #[arg(long)]
+    move_volumes: bool,
     /// Don't wait until the agent is drained
     #[arg(long)]
     no_wait: bool,
     /// Stop the drain, and offer the agent again
-    #[arg(long, conflicts_with_all = ["deadline", "grace", "gone", "no_wait"])]
+    #[arg(long, conflicts_with_all = ["deadline", "grace", "gone", "move_volumes", "no_wait"])]
     cancel: bool,
+}
+
+impl Flags {
+    /// An agent has to outlast its tasks if it sends their volumes.
+    fn is_gone_at_once(&self) -> bool {
+        self.gone && !self.move_volumes
+    }
 }
 
 /// Drains the agent, and waits until it is drained.
@@ -49,6 +61,10 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = flags.which.master();
     let (agent, others) = flags.which.find_with_others(&master).await?;
     if flags.cancel {
+        let had_moves = Evacuation::cancel(&flags.which.cluster, &agent.id).await?;
+        if had_moves && agent.state() != State::Draining {
+            return Ok(());
+        }
         let answer = post(&master, "/agents/cancel-drain", &json!({ "agent_id": agent.id })).await;
         answer.map_err(|failure| match agent.state() {
             State::Drained => {
@@ -59,19 +75,50 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         outln!("agent {} on {} is offered again", agent.id, escape(&agent.hostname));
         return Ok(());
     }
-    if flags.gone {
+    if flags.gone && flags.move_volumes && flags.no_wait {
+        return Err(Failure::new("with --move-volumes, --gone has to wait: leave out --no-wait"));
+    }
+    if flags.is_gone_at_once() {
         confirm_data_loss(&master, &agent, flags.which.confirmation).await?;
     }
     if flags.deadline.is_none() {
         confirm_last_agent(&agent, &others, flags.which.confirmation)?;
     }
-    start(&master, &agent.id, &flags).await?;
+    let evacuation = match flags.move_volumes {
+        true => Evacuation::prepare(&flags.which.cluster, &agent, others).await?,
+        false => Evacuation::default(),
+    };
+    if let Err(refusal) = start(&master, &agent.id, &flags).await {
+        if flags.move_volumes {
+            Evacuation::cancel(&flags.which.cluster, &agent.id).await?;
+        }
+        return Err(refusal);
+    }
     outln!("draining agent {} on {}", agent.id, escape(&agent.hostname));
+    if !flags.move_volumes && !flags.gone {
+        warn_of_volumes(&master, &agent, "; --move-volumes takes them along").await;
+    }
     if flags.no_wait {
-        Ok(())
-    } else {
-        crate::output::print::with_progress("draining", follow(&master, &agent.id, flags.gone))
-            .await
+        return Ok(());
+    }
+    with_progress("draining", follow(&master, &agent.id, flags.is_gone_at_once())).await?;
+    evacuation.finish().await?;
+    if flags.move_volumes && flags.gone {
+        confirm_data_loss(&master, &agent, flags.which.confirmation).await?;
+        master.operator_call("mark_agent_gone", super::naming(&agent)).await?;
+        outln!("agent {} is gone", agent.id);
+    } else if flags.move_volumes {
+        warn_of_volumes(&master, &agent, "").await;
+    }
+    Ok(())
+}
+
+async fn warn_of_volumes(master: &Api, agent: &Agent, hint: &str) {
+    let names = volume::on_agent(master, &agent.id).await.join(", ");
+    if !names.is_empty() {
+        errln!(
+            "warning: the volumes {names} stay on this agent, and their tasks wait for it{hint}"
+        );
     }
 }
 
@@ -82,11 +129,11 @@ async fn start(master: &Api, agent: &str, flags: &Flags) -> Result<Value, Failur
             "agent_id": agent,
             "deadline_seconds": deadline.as_secs_f64(),
             "max_grace_period_seconds": flags.grace.map(|grace| grace.as_secs_f64()),
-            "mark_gone": flags.gone,
+            "mark_gone": flags.is_gone_at_once(),
         });
         return post(master, "/agents/drain", &body).await;
     }
-    let mut drain = json!({ "agent_id": { "value": agent }, "mark_gone": flags.gone });
+    let mut drain = json!({ "agent_id": { "value": agent }, "mark_gone": flags.is_gone_at_once() });
     if let Some(grace) = flags.grace {
         drain["max_grace_period"] =
             json!({ "seconds": grace.as_secs(), "nanos": grace.subsec_nanos() });
@@ -131,7 +178,7 @@ async fn confirm_data_loss(
     agent: &Agent,
     confirmation: Confirmation,
 ) -> Result<(), Failure> {
-    crate::commands::volume::confirm_leaving(master, &agent.id, confirmation).await?;
+    volume::confirm_leaving(master, &agent.id, confirmation).await?;
     let details = super::details(master, agent).await?;
     let volumes = Vec::from_iter(super::volumes::all(&details).map(super::volumes::name));
     if volumes.is_empty() {

@@ -18,7 +18,7 @@ pub(crate) struct Which {
     #[command(flatten)]
     pub(super) confirmation: Confirmation,
     #[command(flatten)]
-    cluster: Cluster,
+    pub(super) cluster: Cluster,
 }
 
 impl Which {

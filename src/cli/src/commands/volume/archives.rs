@@ -134,7 +134,7 @@ pub(super) async fn choose(place: &Place, name: Option<&str>) -> Result<Agent, F
     Err(Failure::new(what).hint("`meros agent list` shows them"))
 }
 
-pub(super) async fn open(
+async fn open(
     kind: &str,
     name: &str,
     agent: &Agent,

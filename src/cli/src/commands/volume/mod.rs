@@ -1,7 +1,11 @@
 //! `meros volume`.
 
 mod archives;
+mod evacuation;
+mod groups;
 mod moves;
+
+pub(super) use evacuation::Evacuation;
 
 use std::collections::BTreeMap;
 
@@ -195,6 +199,9 @@ fn row(volume: &Object) -> Vec<String> {
 pub(super) fn state_of(status: &Status) -> String {
     match (&status.moving, status.claims.len(), status.generation) {
         (Some(it), ..) if it.stops_tasks => format!("moving to {}, tasks stopped", it.target()),
+        (Some(it), ..) if it.is_ready && it.waits_for_tasks => {
+            format!("moving to {} once its tasks end", it.target())
+        }
         (Some(it), ..) => format!("moving to {}", it.target()),
         (None, 0, 0) => "new".to_owned(),
         (None, 0, _) => "unused".to_owned(),

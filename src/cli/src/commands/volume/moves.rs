@@ -1,117 +1,161 @@
-//! `meros volume move`. It orders the steps at the master, and passes the data between the two agents.
-//!
-//! It keeps no state, so it can be repeated. After a failure it cancels the move, so that the tasks run again.
+//! `meros volume move`. It begins a move and waits for its end. The agents do the rest, also without the command.
 
 use std::time::Duration;
 
 use meros_draft::units;
-use meros_objects::kinds::volume::{MoveOrder, Status, Volume};
-use meros_objects::{Key, Spec};
+use meros_objects::kinds::volume::{Move, MoveOrder, Status, Volume};
+use meros_objects::{Object, Spec};
 use serde_json::json;
-use tokio::io::{AsyncWriteExt, duplex};
 
-use super::archives::{choose, open};
-use crate::client::session::{PIECE_BYTES, Session, Transfer};
+use super::archives::choose;
+use super::groups::{self, Group};
 use crate::cluster::agents::{Agent, State};
-use crate::commands::objects::Place;
+use crate::commands::objects::{Objects, Place};
 use crate::failure::Failure;
 use crate::output::print::with_progress;
 use crate::output::terminal::escape;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
-    /// The volume's name
-    name: String,
-    /// The id or host name of the agent that gets it
+    /// Volumes of one agent. Those that an app or pod uses with them move too
+    #[arg(required = true)]
+    names: Vec<String>,
+    /// The id or host name of the agent that gets them
     #[arg(long, value_name = "AGENT", required_unless_present = "cancel")]
     to: Option<String>,
-    /// How long the old agent keeps its copy, which no task gets again
-    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = units::duration)]
-    keep: Duration,
+    /// How long the old agent keeps its copy, which no task gets again [default: 24h]
+    #[arg(long, value_name = "TIME", value_parser = units::duration)]
+    keep: Option<Duration>,
+    /// Move them even if their instances can't run on that agent
+    #[arg(long)]
+    force: bool,
+    /// Don't wait until they have moved
+    #[arg(long)]
+    no_wait: bool,
     /// End an unfinished move. The volume stays where it is, and its tasks run there
-    #[arg(long, conflicts_with_all = ["to", "keep"])]
+    #[arg(long, conflicts_with_all = ["to", "keep", "force", "no_wait"])]
     cancel: bool,
     #[command(flatten)]
     place: Place,
 }
 
+const KEPT_FOR: Duration = Duration::from_secs(24 * 3_600);
+
+/// The move of a group, which the masters have accepted.
+pub(super) struct Begun {
+    volumes: Objects,
+    names: Vec<String>,
+    title: String,
+    /// Its id, and its title.
+    target: (String, String),
+}
+
 pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
-    let (name, place) = (&flags.name, &flags.place);
-    let status = place.objects(Volume::KIND).get(name).await?.volume_status();
-    let title = Key::of::<Volume>(place.namespace(), name);
-    let Some(to) = &flags.to else {
-        let none = || Failure::new(format!("the {title} is not being moved"));
-        let id = status.moving.ok_or_else(none)?.id;
-        if flags.order(MoveOrder::Cancel { id: id.clone() }).await?.id == id {
-            return Err(Failure::new(format!("the move of the {title} has finished meanwhile")));
-        }
-        outln!("the move of the {title} is cancelled");
-        return Ok(());
-    };
-    let target = choose(place, Some(to)).await?;
-    let shown = escape(&target.title()).to_string();
-    let home = status.agent.map(|it| it.id);
-    if home.as_ref() == Some(&target.id) && status.moving.is_none() {
-        outln!("{title} is on agent {shown} already");
-        return Ok(());
+    let (place, volumes) = (&flags.place, flags.place.objects(Volume::KIND));
+    let Some(to) = &flags.to else { return cancel_named(&volumes, &flags.names).await };
+    let (target, mut source) = (choose(place, Some(to)).await?, None);
+    for name in &flags.names {
+        let volume = volumes.get(name).await?;
+        let (key, status) = (&volume.key, volume.volume_status());
+        let home = status.agent.unwrap_or_default().id;
+        let why = if !volume.spec().is_some_and(|it: Volume| it.is_directory()) {
+            format!("the {key} has a driver or options: only a directory of an agent can be moved")
+        } else if status.generation == 0 {
+            format!("no agent has data of the {key}")
+        } else if let Some(other) = status.moving.filter(|it| it.to.id != target.id) {
+            format!("the {key} is being moved to {} already: --cancel ends that", other.target())
+        } else if home == target.id {
+            outln!("{key} is on agent {} already", escape(&target.title()));
+            continue;
+        } else if *source.get_or_insert_with(|| home.clone()) != home {
+            "the volumes are on several agents: move those of each by themselves".to_owned()
+        } else {
+            continue;
+        };
+        return Err(Failure::new(why));
     }
+    let Some(source) = source else { return Ok(()) };
     if !matches!(target.state(), State::Active | State::DockerDown) {
-        return Err(Failure::new(format!("the agent {shown} takes no tasks"))
+        return Err(Failure::new(format!("the agent {} takes no tasks", target.title()))
             .hint("`meros agent list` shows its state"));
     }
-    let home = home.ok_or_else(|| Failure::new(format!("no agent has data of the {title}")))?;
-    let source = choose(place, Some(&home)).await?;
-    let keep_seconds = units::seconds(flags.keep).try_into().unwrap_or(u32::MAX);
-    let begun = flags.order(MoveOrder::Begin { agent: target.id.clone(), keep_seconds }).await?;
-    let moving = begun.moving.ok_or_else(|| Failure::new("the master has begun no move"))?;
-    let (id, agents) = (moving.id, [&source, &target]);
-    let steps = async {
-        if !moving.stops_tasks {
-            with_progress("copying", flags.round(agents)).await?;
-            flags.order(MoveOrder::Stop { id: id.clone() }).await?;
-        }
-        with_progress("stopping its tasks, and copying the rest", flags.round(agents)).await
-    };
-    let failure = steps.await.err().unwrap_or_else(|| Failure::new("the move was interrupted"));
-    // This changes nothing after the switch, so its answer says where the volume is.
-    match flags.order(MoveOrder::Cancel { id: id.clone() }).await {
-        Ok(status) if status.id == id => outln!("{title} is moved to agent {shown}"),
-        Ok(_) => {
-            return Err(failure.hint("the move is cancelled, and the volume stays where it was"));
-        }
-        Err(unanswered) => {
-            let what = format!("{}; then: {}", failure.what(), unanswered.what());
-            return Err(Failure::new(what)
-                .hint("its tasks may be stopped: repeat this command, or run it with --cancel"));
-        }
+    choose(place, Some(&source)).await?;
+    let mut all = groups::on_agent(&place.cluster.marathon, &source, &volumes.all().await?).await;
+    let group = groups::take_joined(&mut all, place.namespace(), &flags.names);
+    let group = group.ok_or_else(|| Failure::new("the volume was moved or removed meanwhile"))?;
+    if let Some(why) = group.objection(&target).filter(|_| !flags.force) {
+        return Err(Failure::new(why).hint("with --force the volume moves, and its instances wait"));
+    }
+    let begun = Begun::begin(&place.cluster.master, &group, &target, flags.keep, false).await?;
+    if flags.no_wait {
+        return Ok(());
+    }
+    with_progress("copying", begun.until(|it| it.stops_tasks)).await?;
+    with_progress("stopping the tasks, and copying the rest", begun.finish()).await
+}
+
+async fn cancel_named(volumes: &Objects, names: &[String]) -> Result<(), Failure> {
+    let mut moves = Vec::new();
+    for name in names {
+        let volume = volumes.get(name).await?;
+        let none = || Failure::new(format!("the {} is not being moved", volume.key));
+        moves.push((name, volume.volume_status().moving.ok_or_else(none)?.id));
+    }
+    for (name, id) in moves {
+        cancel(volumes, name, &id).await?;
     }
     Ok(())
 }
 
-impl Flags {
-    async fn order(&self, order: MoveOrder) -> Result<Status, Failure> {
-        let volumes = self.place.objects(Volume::KIND);
-        Ok(volumes.post(&self.name, "move", &json!(order)).await?.volume_status())
+pub(super) async fn cancel(volumes: &Objects, name: &str, id: &str) -> Result<(), Failure> {
+    let volume = volumes.post(name, "move", &json!(MoveOrder::Cancel { id: id.into() })).await?;
+    if volume.volume_status().id == id {
+        return Err(Failure::new(format!("the move of the {} has finished meanwhile", volume.key)));
     }
-
-    /// The one that begins after the tasks were stopped ends with the switch.
-    async fn round(&self, [source, target]: [&Agent; 2]) -> Result<(), Failure> {
-        let (sender, data) = open("volume-source", &self.name, source, &self.place).await?;
-        let (receiver, wishes) = open("volume-target", &self.name, target, &self.place).await?;
-        tokio::try_join!(pass(target, wishes, &sender), pass(source, data, &receiver)).map(drop)
-    }
+    outln!("the move of the {} is cancelled", volume.key);
+    Ok(())
 }
 
-/// Makes an agent's output the input of the other's session, in pieces that are worth a request.
-async fn pass(from: &Agent, mut output: Transfer, to: &Session) -> Result<(), Failure> {
-    let (mut writer, reader) = duplex(PIECE_BYTES);
-    let failed = |it: Failure| Failure::new(format!("on agent {}: {}", from.title(), it.what()));
-    let reading = async move {
-        while let Some(piece) = output.next().await.map_err(failed)? {
-            writer.write_all(piece.as_ref()).await.map_err(|it| Failure::new(it.to_string()))?;
+impl Begun {
+    pub(super) async fn begin(
+        master: &str,
+        group: &Group,
+        target: &Agent,
+        keep: Option<Duration>,
+        waits_for_tasks: bool,
+    ) -> Result<Self, Failure> {
+        let volumes = Objects::new(master, Volume::KIND, Some(group.namespace.clone()));
+        let keep_seconds = units::seconds(keep.unwrap_or(KEPT_FOR)).try_into().unwrap_or(u32::MAX);
+        let (agent, with) = (target.id.clone(), Vec::from_iter(group.names.clone()));
+        let first = with[0].clone();
+        let order = MoveOrder::Begin { agent, keep_seconds, with, waits_for_tasks };
+        volumes.post(&first, "move", &json!(order)).await?;
+        let (title, shown) = (group.title(), escape(&target.title()).to_string());
+        outln!("moving the {title} to agent {shown}");
+        let names = Vec::from_iter(group.names.clone());
+        Ok(Self { volumes, names, title, target: (target.id.clone(), shown) })
+    }
+
+    /// Waits until all volumes have come this far, or have moved.
+    pub(super) async fn until(&self, is_reached: fn(&Move) -> bool) -> Result<(), Failure> {
+        for name in &self.names {
+            let is_over = |it: &Object| it.volume_status().moving.as_ref().is_none_or(is_reached);
+            let Status { agent, moving, move_failure, .. } =
+                self.volumes.until(name, is_over).await?.volume_status();
+            if moving.map(|it| it.to).or(agent).is_none_or(|it| it.id != self.target.0) {
+                let why =
+                    move_failure.unwrap_or_else(|| "another command has cancelled it".to_owned());
+                return Err(Failure::new(format!("the move has failed: {why}"))
+                    .hint("the volume stays where it was"));
+            }
         }
         Ok(())
-    };
-    tokio::try_join!(reading, to.send_all(reader))?;
-    to.end_input().await
+    }
+
+    pub(super) async fn finish(&self) -> Result<(), Failure> {
+        self.until(|_| false).await?;
+        let verb = if self.names.len() > 1 { "are" } else { "is" };
+        outln!("{} {verb} moved to agent {}", self.title, self.target.1);
+        Ok(())
+    }
 }

@@ -105,11 +105,8 @@ async fn print(cluster: &Cluster, kind: Kind, object: &Object) {
             facts::print([("state", token_state(object).to_owned())]);
         } else if kind.name == Volume::KIND.name {
             let status = object.volume_status();
-            let hint = status.moving.as_ref().map_or(
-                "",
-                |_| "; if `meros volume move` has ended, repeat it, or run it with --cancel",
-            );
-            facts::print([("state", crate::commands::volume::state_of(&status) + hint)]);
+            facts::print([("state", crate::commands::volume::state_of(&status))]);
+            facts::print([("last move", status.move_failure.unwrap_or_default())]);
         } else if [Secret::KIND.name, Config::KIND.name].contains(&kind.name) {
             facts::print([("used by", users(cluster, object).await)]);
         }
