@@ -30,4 +30,3 @@ services:
 
 volumes:
   data:
-    x-meros-size: 1g

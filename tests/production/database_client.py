@@ -1,16 +1,19 @@
 """The client of test_databases.py, which runs in a container.
 
-usage: database_client.py postgres|zookeeper write         adds numbers forever, and the acknowledged ones to /tmp/written
-       database_client.py postgres|zookeeper lost MEMBER   prints the acknowledged numbers that this member doesn't have
-       database_client.py postgres|zookeeper leader        prints the name of the member that leads
+usage: database_client.py DATABASE write         adds numbers forever, and the acknowledged ones to /tmp/written
+       database_client.py DATABASE lost MEMBER   prints the acknowledged numbers that this member doesn't have
+       database_client.py DATABASE leader        prints the name of the member that leads
 """
 
+import base64
 import contextlib
 import itertools
+import json
 import socket
 import sys
 import time
 from pathlib import Path
+from urllib.request import urlopen
 
 import psycopg2
 from kazoo.client import KazooClient
@@ -65,6 +68,32 @@ class ZooKeeper:
         sys.exit("no server leads")
 
 
+class Etcd:
+    members = ("etcd-0", "etcd-1", "etcd-2")
+    turns = itertools.cycle(members)
+
+    def __init__(self, member=None):
+        self.member = member or next(self.turns)
+
+    def call(self, path, **body):
+        with urlopen(f"http://{self.member}:2379/v3/{path}", json.dumps(body).encode(), timeout=5) as answer:
+            return json.load(answer)
+
+    def close(self):
+        pass
+
+    def write(self, number):
+        self.call("kv/put", key=base64.b64encode(str(number).encode()).decode())
+
+    def read(self):
+        found = self.call("kv/range", key="AA==", range_end="AA==", serializable=True)
+        return {base64.b64decode(it["key"]).decode() for it in found["kvs"]}
+
+    def leader(self):
+        leader = self.call("maintenance/status")["leader"]
+        return next(it["name"] for it in self.call("cluster/member/list")["members"] if it["ID"] == leader)
+
+
 def write(database):
     numbers = itertools.count()
     with WRITTEN.open("a", buffering=1) as written:
@@ -81,7 +110,7 @@ def write(database):
 
 
 def main(kind, order, member=None):
-    database = {"postgres": Postgres, "zookeeper": ZooKeeper}[kind]
+    database = {"postgres": Postgres, "zookeeper": ZooKeeper, "etcd": Etcd}[kind]
     if order == "write":
         write(database)
     acknowledged = set(WRITTEN.read_text().split())

@@ -21,13 +21,17 @@ class Databases(Hosts):
     last_error = ""
 
     def test_postgres_with_patroni_and_etcd(self):
-        self.run_through_faults("postgres", "db", ["data"], change="PATRONI_LOG_LEVEL=WARNING")
+        self.run_through_faults("postgres", "db", change="PATRONI_LOG_LEVEL=WARNING")
 
     @unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
     def test_zookeeper(self):
-        self.run_through_faults("zookeeper", "zk", ["data", "log"], change="ZOOKEEPER_HEAP=200m")
+        self.run_through_faults("zookeeper", "zk", change="ZOOKEEPER_HEAP=200m")
 
-    def run_through_faults(self, project, service, volumes, change):
+    @unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
+    def test_etcd(self):
+        self.run_through_faults("etcd", "etcd", change="ETCD_SNAPSHOT_COUNT=50000")
+
+    def run_through_faults(self, project, service, change):
         self.project, self.service, self.app = project, service, f"/{project}/{service}"
         with self.logs_on_failure(), self.output_on_failure():
             self.set_up()
@@ -63,9 +67,9 @@ class Databases(Hosts):
                 host.switch_on()
             self.recover(replaced=before)
 
-            number, _, task = self.leader()
-            for volume in volumes:
-                meros(self.one, f"volume move {project}_{volume}-{number} --to {self.one.address}")
+            # Only the server's host has no member yet.
+            number, host, task = self.leader()
+            meros(self.one, f"agent drain {host.address} --move-volumes")
             self.recover(replaced={task})
             self.assertEqual(self.members()[number]["host"], self.one.address)
 
