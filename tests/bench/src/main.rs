@@ -27,6 +27,7 @@ mod slurm;
 mod spawn;
 mod spawn_images;
 mod state;
+mod volumes;
 
 mod binary;
 mod cluster;
@@ -107,6 +108,8 @@ enum Bench {
     Services(services::Flags),
     /// Networks across hosts, compared with links set up by hand and Swarm's overlay; needs root
     Network(network::Flags),
+    /// Moves of a named volume, compared with tar over TLS, and its cost for a start; needs socat
+    Volumes(volumes::Flags),
 }
 
 impl Bench {
@@ -130,6 +133,7 @@ impl Bench {
             Self::Rude(_) => "rude",
             Self::Services(_) => "services",
             Self::Network(_) => "network",
+            Self::Volumes(_) => "volumes",
         }
     }
 }
@@ -174,6 +178,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Bench::Registry(flags) => registry::run(&flags, &place, &mut report).await?,
         Bench::Services(flags) => services::run(&flags, &place, &mut report).await?,
         Bench::Network(flags) => network::run(&flags, &place, &mut report).await?,
+        Bench::Volumes(flags) => volumes::run(&flags, &place, &mut report).await?,
         Bench::Rude(flags) => rude::run(&flags, &place, &mut report).await?,
     }
     report.print(cli.json);
