@@ -239,7 +239,8 @@ impl Marathon {
         let mut waits = BTreeMap::new();
         for instance in leaving {
             let is_extra = census.successors.contains(&instance.id);
-            let watched = self.successor_of(&instance).and_then(|it| watch_left(now, it));
+            let watched =
+                self.successor_of(&instance).and_then(|it| watch_left(now, it, WATCHED_FOR));
             let is_needed = self.is_needed(&instance, target);
             let verdict = match (is_extra, watched) {
                 (true, _) if is_needed && health::is_up(&instance) => budget.spend(&instance),
@@ -383,11 +384,11 @@ impl Marathon {
 }
 
 /// How much longer a running successor without checks has to last before it counts.
-fn watch_left(now: Now, successor: &Instance) -> Option<Duration> {
+pub(super) fn watch_left(now: Now, successor: &Instance, span: Duration) -> Option<Duration> {
     let spec = &successor.spec;
     let is_unchecked = successor.health_checks() == 0 && spec.readiness_checks.is_empty();
     let started = successor.task.as_ref()?.started_at.filter(|_| is_unchecked)?;
-    let left = (started + WATCHED_FOR).as_nanos().saturating_sub(now.wall.as_nanos());
+    let left = (started + span).as_nanos().saturating_sub(now.wall.as_nanos());
     // After a step of the clock it isn't watched any longer.
-    Some(Duration::from_nanos(left)).filter(|left| !left.is_zero() && *left <= WATCHED_FOR)
+    Some(Duration::from_nanos(left)).filter(|left| !left.is_zero() && *left <= span)
 }

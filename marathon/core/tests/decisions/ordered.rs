@@ -206,6 +206,25 @@ fn a_broken_revision_stops_at_the_highest_number_and_the_next_update_repairs_it(
 }
 
 #[test]
+fn a_revision_without_checks_that_fails_soon_after_its_start_stops_no_further_number() {
+    let mut cluster = Cluster::with(plain(3));
+    cluster.world.change(put(changed(plain(3), 1)), false).unwrap();
+    for _ in 0..3 {
+        let mut story = String::new();
+        for _ in 0..60 {
+            story += &cluster.watch(Duration::from_secs(1));
+            if story.contains("=2v1") {
+                break;
+            }
+        }
+        story += &cluster.watch(Duration::from_secs(1));
+        assert!(story.ends_with("=2v1") && !story.contains("-1"), "{story}");
+        assert!(cluster.kill(2, KillMode::Relaunch));
+    }
+    assert_eq!(cluster.watch(MINUTE), "-2v1 +2v1 =2v1 -1 +1v1 =1v1 -0 +0v1 =0v1");
+}
+
+#[test]
 fn an_unreachable_number_waits_for_its_end_or_for_a_user() {
     let mut cluster = Cluster::with(plain(1));
     let agent = cluster.number(0).agent().unwrap().id.clone();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use meros_proto::extension::CommandResult;
 use meros_proto::ids::{AgentId, TaskId};
@@ -15,8 +16,12 @@ use crate::health;
 use crate::instances::{Condition, Goal, Instance, InstanceId};
 use crate::output::{Call, Effect};
 use crate::path_id::PathId;
+use crate::reconciler::evictions::watch_left;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
+
+/// An instance without checks is up as soon as it runs. It has this time to fail before the next number is stopped.
+const WATCHED_FOR: Duration = Duration::from_secs(5);
 
 /// One review of an app.
 struct Review<'a> {
@@ -54,12 +59,21 @@ impl Marathon {
         let reachable = target.instances.saturating_sub(partition) as usize;
         let stage = self.stage(now, target, (target.instances as usize, reachable))?;
         let policy = self.reconciler.of(&target.id).policy(target);
+        let on_trial = self.census(target).new.up.saturating_sub(stage.proven);
+        let new = self
+            .instances
+            .of(&target.id)
+            .filter(|it| it.spec.version >= target.revision() && health::is_up(it));
+        let watched = Vec::from_iter(new.filter_map(|it| watch_left(now, it, WATCHED_FOR)));
+        if let Some(left) = watched.iter().min() {
+            self.timers.set_once(Timer::Successor(target.id.clone()), now.mono + *left);
+        }
         let pace = Pace {
             partition,
             at_once: policy.and_then(|it| it.parallelism).map_or(1, |it| it as usize),
-            on_trial: self.census(target).new.up.saturating_sub(stage.proven),
+            on_trial: on_trial.max(watched.len()),
         };
-        Ok(self.take_steps(now, target, Some(pace), out) && stage.may_finish && pace.on_trial == 0)
+        Ok(self.take_steps(now, target, Some(pace), out) && stage.may_finish && on_trial == 0)
     }
 
     /// The instance of a removed app that stops next, once the higher ones have ended. `None`: all stop at once.
