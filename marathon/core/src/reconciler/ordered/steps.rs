@@ -336,9 +336,13 @@ impl Review<'_> {
             let Some(task) = &instance.task else { continue };
             let (name, host) = (name(*number), &task.agent.hostname);
             if task.condition.ignores_kills() {
+                // Only that ends the agent's claims.
+                let remedy = match instance.spec.has_named_volumes() {
+                    true => format!("`meros agent remove {}`", task.agent.id),
+                    false => replace(*number),
+                };
                 return Some(format!(
-                    "{name} is unreachable on {host}, where it may still run; if it has ended for good: {}",
-                    replace(*number)
+                    "{name} is unreachable on {host}, where it may still run; if it has ended for good: {remedy}"
                 ));
             }
             if self.seen.hooks.has(&task.id) {
