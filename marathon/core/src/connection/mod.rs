@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meros_proto::ids::FrameworkId;
+use meros_proto::ids::{AgentId, FrameworkId};
 use meros_proto::time::{Mono, Now};
 
 use crate::events::EventKind;
+use crate::instances::Task;
 use crate::output::{Call, Effect};
 use crate::records::Record;
 use crate::state::{Marathon, Out};
@@ -115,14 +116,16 @@ impl Marathon {
             return;
         }
         self.forget_reports();
-        let known = self.instances.all().filter_map(|instance| instance.task.as_ref());
-        let tasks: Vec<_> = known
-            .flat_map(|task| task.live_ids().map(|id| (id.clone(), Some(task.agent.id.clone()))))
-            .collect();
-        if !tasks.is_empty() {
-            out.effect(Effect::Call(Call::Reconcile { tasks }));
-        }
+        ask_for_tasks(self.instances.all().filter_map(|it| it.task.as_ref()), out);
         out.effect(Effect::Call(Call::Reconcile { tasks: Vec::new() }));
+    }
+
+    /// Asks for the tasks on those of `agents` that are gone. A master reports no end of tasks that it never knew,
+    /// because their agent hasn't registered since it leads.
+    pub(crate) fn reconcile_gone(&self, agents: &[AgentId], out: &mut Out) {
+        let gone = agents.iter().filter(|it| self.connection.is_up() && self.is_gone(it));
+        let there = gone.flat_map(|it| self.instances.all_of_agent(it));
+        ask_for_tasks(there.filter_map(|it| it.task.as_ref()), out);
     }
 
     /// Subscribes to the roles of new apps. Roles are never given up while connected: offers of
@@ -138,6 +141,15 @@ impl Marathon {
         let roles: Vec<String> = self.connection.roles.iter().cloned().collect();
         let suppressed = self.connection.demand.suppressed();
         out.effect(Effect::Call(Call::ChangeRoles { roles, suppressed }));
+    }
+}
+
+fn ask_for_tasks<'a>(known: impl Iterator<Item = &'a Task>, out: &mut Out) {
+    let tasks: Vec<_> = known
+        .flat_map(|task| task.live_ids().map(|id| (id.clone(), Some(task.agent.id.clone()))))
+        .collect();
+    if !tasks.is_empty() {
+        out.effect(Effect::Call(Call::Reconcile { tasks }));
     }
 }
 

@@ -111,6 +111,7 @@ impl Marathon {
                 waiting.for_each(|app| self.queue.forget_offer(app, id));
             }
         }
+        self.reconcile_gone(changed, out);
         self.review_coverage(now, changed, out);
         self.give_up_volumes(now, changed, out);
     }

@@ -111,6 +111,15 @@ fn a_task_that_ends_after_its_agent_is_gone_leaves_its_volume_too() {
 }
 
 #[test]
+fn the_master_is_asked_at_once_for_a_task_whose_agent_is_gone() {
+    let (mut world, old) = running_database();
+    world.calls.clear();
+    set_first_agent(&mut world, Gone);
+    let asks = |it: &Call| matches!(it, Call::Reconcile { tasks } if tasks.iter().any(|it| it.0 == task_of(&old)));
+    assert!(world.calls.iter().any(asks), "{:?}", world.calls);
+}
+
+#[test]
 fn a_parked_volume_on_a_gone_agent_is_not_used_again_even_if_marathon_was_down() {
     let (mut world, old) = running_database();
     world.change(RootChange::ScaleApp { app: id("/db"), instances: 0 }, true).unwrap();
