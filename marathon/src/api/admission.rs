@@ -72,7 +72,11 @@ async fn admit_one(
         return Ok(false);
     }
     let (shown, previous) = (definition(spec), stored.map(|it| definition(it)));
-    if previous.as_ref() == Some(&shown) {
+    // Stopping must work while a plugin is broken, as deleting does.
+    let is_suspended = |it: &Arc<RunSpec>| {
+        spec.instances == 0 && definition(&RunSpec { instances: 0, ..RunSpec::clone(it) }) == shown
+    };
+    if previous.as_ref() == Some(&shown) || stored.is_some_and(is_suspended) {
         return Ok(false);
     }
     let (is_pod, stored) = (spec.pod.is_some(), stored.map(AsRef::as_ref));

@@ -126,6 +126,13 @@ async fn nothing_is_stored_while_a_plugin_hangs_or_is_refused() {
     health(api, MARATHON, "*", Value::is_null).await;
     health(api, MARATHON, "hasty", Value::is_null).await;
     api.post("/v2/apps", &wishing("/a", "none")).await.expect(201);
+    api.patch("/v2/apps/a?force=true", &json!({"instances": 1, "cpus": 99})).await.expect(200);
+    install(&roles.home, "admission/hasty", 0o775);
+    health(api, MARATHON, "hasty", |it| it["state"] == "refused").await;
+    let status = roles.run(&marathon.address(), "status").ended().await;
+    assert!(status.stdout.contains("no app can be changed"), "{status:?}");
+    refused(api, "PATCH /v2/apps/a", &json!({"instances": 0, "mem": 77}), 424, "hasty").await;
+    api.patch("/v2/apps/a?force=true", &json!({"instances": 0})).await.expect(200);
     marathon.stop_allowing(&["a plugin is refused", "a plugin has failed"]).await;
     roles.stop().await;
 }

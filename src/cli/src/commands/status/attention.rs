@@ -78,6 +78,11 @@ pub(super) async fn find(
     // Mesos and earlier releases have no networks.
     all.extend(findings.take("networks", Hosts::read(master).await, false).problems(agents));
     all.extend(items(&summary["frameworks"]).filter_map(of_framework));
+    if let Ok(marathon) = marathon {
+        // Members of a namespace may not see them.
+        let plugins: Value = marathon.get("/v2/plugins").await.unwrap_or_default();
+        all.extend(items(&plugins["plugins"]).filter_map(|it| of_plugin(&it["info"])));
+    }
     all.extend(apps.iter().filter_map(of_app));
     all.extend(jobs.iter().filter_map(of_job));
     Findings { problems: all, ..findings }
@@ -140,6 +145,12 @@ fn of_agent(agent: &Agent) -> Option<Problem> {
 
 fn of_framework(it: &Value) -> Option<Problem> {
     attention::of_framework(text(&it["id"]), text(&it["name"]), it["connected"] != false)
+}
+
+fn of_plugin(plugin: &Value) -> Option<Problem> {
+    let state = plugin["state"].as_str().filter(|it| *it != "running")?.to_owned();
+    let detail = format!("no app can be changed: {}", text(&plugin["error"]));
+    Some(Problem { kind: "plugin", name: text(&plugin["name"]).to_owned(), state, detail })
 }
 
 fn of_app(app: &Status) -> Option<Problem> {
