@@ -143,12 +143,17 @@ impl OwnVolumes {
         self.names.is_empty()
     }
 
-    pub fn contains(&self, name: &str) -> bool {
-        let is_number = |it: &str| it.parse::<u32>().is_ok_and(|number| number.to_string() == it);
-        let base = name.rsplit_once('-').filter(|it| is_number(it.1)).map(|it| it.0);
-        self.names.iter().any(|(own, is_numbered)| match is_numbered {
-            true => base == Some(own),
-            false => name == own,
-        })
+    /// Those that exist. Numbers count up to the first missing one, so `data-2024` is some other volume.
+    pub fn names(&self, exists: impl Fn(&str) -> bool) -> Vec<String> {
+        let mut all = Vec::new();
+        for (name, is_numbered) in &self.names {
+            match is_numbered {
+                true => all.extend(
+                    (0..).map(|number| format!("{name}-{number}")).take_while(|it| exists(it)),
+                ),
+                false => all.extend(exists(name).then(|| name.clone())),
+            }
+        }
+        all
     }
 }

@@ -93,10 +93,19 @@ fn a_project_owns_what_it_declares_and_the_volumes_of_its_numbers() {
     let (project, _) = sources.into_project().unwrap();
     let owned = |services: &[String]| {
         let own = OwnVolumes::of(&project, services);
-        let all =
-            ["s_data-0", "s_data-12", "s_data-01", "s_data-x", "mine", "mine-1", "old", "s_all"];
-        Vec::from_iter(all.into_iter().filter(|it| own.contains(it)))
+        let all = [
+            "s_data-0",
+            "s_data-1",
+            "s_data-2024",
+            "s_data-02",
+            "s_data-x",
+            "mine",
+            "mine-1",
+            "old",
+            "s_all",
+        ];
+        own.names(|it| all.contains(&it))
     };
-    assert_eq!(owned(&[]), ["s_data-0", "s_data-12", "mine", "s_all"]);
+    assert_eq!(owned(&[]), ["s_data-0", "s_data-1", "mine", "s_all"]);
     assert_eq!(owned(&["b".to_owned()]), ["mine"]);
 }

@@ -1,5 +1,7 @@
 //! The cluster's volumes in a project's namespace. Tasks create them, and `down --volumes` removes them.
 
+use std::collections::BTreeMap;
+
 use meros_compose::OwnVolumes;
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Object, Spec};
@@ -29,7 +31,11 @@ pub(super) async fn remove(
         return Ok(());
     }
     let master = &flags.change.cluster.master;
-    let found = all(master, project).await?.into_iter().filter(|it| own.contains(&it.key.name));
+    let all = all(master, project).await?.into_iter().map(|it| (it.key.name.clone(), it));
+    let mut all = BTreeMap::from_iter(all);
+    // The highest number first, so that a repeated command finds the rest.
+    let names = own.names(|it| all.contains_key(it)).into_iter().rev();
+    let found = names.filter_map(|it| all.remove(&it));
     let found = Vec::from_iter(found.map(|it| (Volume::KIND, it)));
     if !flags.change.format.is_data() {
         found.iter().for_each(|(_, it)| outln!("remove volume {}", it.key.name));
