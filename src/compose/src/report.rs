@@ -2,7 +2,19 @@
 
 use std::fmt::Display;
 
+use meros_proto::spelling::suggestion;
+
 use crate::node::Node;
+
+/// Our own keys. Others that begin like them are probably misspelt.
+const EXTENSIONS: [&str; 6] = [
+    "x-meros-defaults",
+    "x-meros-ordered",
+    "x-meros-shared",
+    "x-meros-signal",
+    "x-meros-size",
+    "x-meros-task-user",
+];
 
 /// An error with its place in the files.
 pub(crate) type Checked<T = ()> = Result<T, String>;
@@ -37,6 +49,9 @@ impl Report {
     pub(crate) fn keys(&mut self, node: &Node, known: &str, ignored: &str) -> Checked {
         for (key, value) in node.entries()? {
             let is_in = |list: &str| list.split_whitespace().any(|other| other == key);
+            if key.starts_with("x-meros") && !EXTENSIONS.contains(&key.as_str()) {
+                self.warn(value, format!("is ignored{}", suggestion(key, EXTENSIONS)));
+            }
             if key.starts_with("x-") || is_in(known) {
                 continue;
             }

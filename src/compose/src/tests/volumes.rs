@@ -109,3 +109,10 @@ fn a_project_owns_what_it_declares_and_the_volumes_of_its_numbers() {
     assert_eq!(owned(&[]), ["s_data-0", "s_data-1", "mine", "s_all"]);
     assert_eq!(owned(&["b".to_owned()]), ["mine"]);
 }
+
+#[test]
+fn a_misspelt_extension_is_named() {
+    let mapped = project("a: {image: x, x-meros-orderd: true}", &Deployed::default());
+    let warnings = &mapped.findings;
+    assert!(warnings.contains("did you mean 'x-meros-ordered'"), "{warnings:?}");
+}
