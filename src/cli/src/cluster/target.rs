@@ -70,6 +70,15 @@ impl Target {
             task.container().is_some_and(|it| it["value"].as_str() == own)
                 && container_of(task).is_some_and(|id| id.as_str() == wanted)
         };
+        let by_number = || {
+            let (app, number) = path.rsplit_once(['/', '-'])?;
+            let all = tasks.iter().filter(|it| {
+                it.number() == Some(number) && app_of(&it.id).is_some_and(|it| it == app)
+            });
+            Some(Self::Instance(
+                all.min_by_key(|it| it.has_ended())?.id.rsplit_once("._app.")?.0.to_owned(),
+            ))
+        };
         let meanings = [
             task(&|id| id == wanted),
             Some(Self::App(path.clone())),
@@ -80,7 +89,8 @@ impl Target {
             Some(Self::Job(wanted.to_owned())),
             Some(Self::Job(job_of_service(wanted))),
             last.parse().ok().map(|run| Self::Run { job: above.to_owned(), run }),
-            Some(Self::Group(path)),
+            Some(Self::Group(path.clone())),
+            by_number(),
             tasks.iter().find(is_container).map(|it| Self::Task(it.id.clone())),
             Some(Self::Part(wanted.to_owned())),
         ];

@@ -2,6 +2,8 @@
 
 use std::io::IsTerminal;
 
+use meros_draft::json::text;
+
 use super::running::{Running, service_of};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
@@ -16,9 +18,9 @@ pub(super) struct Flags {
     /// The program and its arguments
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<String>,
-    /// Which of the service's running tasks, from the oldest
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
-    index: u16,
+    /// Which of the service's running tasks, from 1 for the oldest. In an ordered service, its number
+    #[arg(long, value_name = "N")]
+    index: Option<u16>,
     /// Give the command no terminal, even if this one has one
     #[arg(short = 'T', long, alias = "no-TTY")]
     no_tty: bool,
@@ -40,7 +42,11 @@ pub(super) async fn run(id: &str, batch: &Api, flags: Flags) -> Result<(), Failu
     // Its steps of `pre_start` may have other images.
     running.jobs.all.retain(|job| service_of(job) == Some(service));
     let tasks = running.tasks(batch).await?;
-    let Some(task) = tasks.get(usize::from(*index) - 1) else {
+    let ordered = running.apps().find(|it| it["labels"]["MEROS_ORDERED"].is_string());
+    let member = ordered.zip(*index).map(|(app, number)| format!("{}/{number}", text(&app["id"])));
+    let index = index.unwrap_or(1);
+    let Some(task) = member.as_ref().or_else(|| tasks.get(usize::from(index).checked_sub(1)?))
+    else {
         let what = match tasks.len() {
             0 => format!("{service} has no running task"),
             count => format!("{service} has no running task with --index {index}, only {count}"),
