@@ -94,6 +94,7 @@ paths:
       operationId: importVolume
       summary: Open a session whose input, a tar archive, becomes the data of a new volume when the input ends
       parameters:
+      - {name: host_owners, in: query, description: "Don't shift owners by `--userns-remap`", schema: {type: boolean}}
       - {$ref: '#/components/parameters/volumeSession'}
       - {$ref: '#/components/parameters/volume'}
       - {$ref: '#/components/parameters/grant'}

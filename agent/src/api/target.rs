@@ -27,6 +27,7 @@ pub(crate) struct ContainerAccess {
     pub(crate) launched: Arc<ApiContainers>,
     pub(crate) settings: Arc<LaunchSettings>,
     pub(crate) is_anonymous_allowed: bool,
+    pub(crate) userns_remap: Option<u32>,
 }
 
 pub(super) struct Target {

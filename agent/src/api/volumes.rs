@@ -22,7 +22,7 @@ impl Api {
         kind: &str,
         request: &Request,
     ) -> Result<Answer, Answer> {
-        let (_, id) = self.access(request, Some(&session_id(request)?.to_proto()))?;
+        let (access, id) = self.access(request, Some(&session_id(request)?.to_proto()))?;
         let volumes = self.volumes.as_ref().ok_or_else(|| invalid("This agent has no volumes"))?;
         if id.parent().is_none_or(|it| it.as_str() != PARENT) {
             return Err(invalid(format!("'id' must be {PARENT}.NAME")));
@@ -41,7 +41,8 @@ impl Api {
         let (media_type, encoding) = output_encoding(request)?;
         let open = self.reserve(request, id, (ROOT, Some(namespace)), true)?;
         info!(namespace, name, principal = ?request.caller.principal, kind, "copy a volume");
-        let way = if kind == "volume-in" { Way::In } else { Way::Out };
+        let first_id = access.userns_remap.filter(|_| !request.query.flag("host_owners", false));
+        let way = if kind == "volume-in" { Way::In(first_id.unwrap_or(0)) } else { Way::Out };
         let session = volumes
             .copy(namespace, reference.clone(), way)
             .await

@@ -264,6 +264,7 @@ async fn run_role(
         ),
         containerizer: containerizer.clone(),
         settings: Arc::clone(&settings),
+        userns_remap: config.containers.userns_remap,
         is_anonymous_allowed: config.anonymous_exec,
     };
     let mut performer = Performer {

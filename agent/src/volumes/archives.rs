@@ -24,7 +24,8 @@ const HAS_DATA: &str = "it has data already: import into a new volume";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
     Out,
-    In,
+    /// With the host's id for root in the archives of other programs.
+    In(u32),
 }
 
 /// Counts as a container of the volume until it is dropped. It isn't recorded, since no session outlasts the agent.
@@ -65,10 +66,10 @@ impl Volumes {
         let opened = opened.map_err(|panic| panic.to_string())??;
         let slot = match (way, opened.is_new) {
             (Way::Out, true) => return Err("it has no data yet".to_owned()),
-            (Way::In, false) => return Err(HAS_DATA.to_owned()),
+            (Way::In(_), false) => return Err(HAS_DATA.to_owned()),
             (Way::Out, false) => None,
             // Tasks wait for the data.
-            (Way::In, true) => Some(self.slot(&name).await),
+            (Way::In(_), true) => Some(self.slot(&name).await),
         };
         let started = transfer::start(|input, output| async move {
             let _held = (slot, user);
@@ -76,7 +77,7 @@ impl Volumes {
                 Way::Out => owner::act(|| {
                     pack_exactly(&opened.path, BufWriter::with_capacity(PIECE_BYTES, output))
                 }),
-                Way::In => import(&opened.path, &id, input, &output),
+                Way::In(first_id) => import(&opened.path, &id, first_id, input, &output),
             };
             rights::with(&None, copy).await
         });
@@ -87,11 +88,12 @@ impl Volumes {
 fn import(
     directory: &Path,
     id: &ContainerId,
+    first_id: u32,
     mut input: Reader,
     output: &Writer<Output>,
 ) -> io::Result<()> {
     let seed = Seed::begin(directory, id.as_str())?.ok_or_else(|| io::Error::other(HAS_DATA))?;
-    owner::act(|| unpack_exactly(seed.path(), &mut input))?;
+    owner::act(|| unpack_exactly(seed.path(), first_id, &mut input))?;
     // A client learns only at the end of a compressed file whether that is damaged, and leaves then.
     io::copy(&mut input, &mut io::sink())?;
     if output.is_closed() {

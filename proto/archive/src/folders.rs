@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::chown;
 
 use rustix::fs::{self, AtFlags, CWD, FileType, Gid, Mode, Timespec, Timestamps, Uid};
 use rustix::io::Errno;
@@ -21,6 +22,8 @@ pub(crate) struct Attributes {
 pub(crate) struct Folders<'a> {
     base: BorrowedFd<'a>,
     open: Vec<Folder>,
+    /// The user and group of folders that the archive doesn't describe, instead of the caller.
+    owner: Option<u32>,
 }
 
 struct Folder {
@@ -48,8 +51,13 @@ impl Attributes {
 }
 
 impl<'a> Folders<'a> {
-    pub(crate) fn below(base: BorrowedFd<'a>) -> Self {
-        Self { base, open: Vec::new() }
+    pub(crate) fn below(base: BorrowedFd<'a>, owner: Option<u32>) -> io::Result<Self> {
+        let folders = Self { base, open: Vec::new(), owner };
+        folders.give_away().map(|()| folders)
+    }
+
+    fn give_away(&self) -> io::Result<()> {
+        self.owner.map_or(Ok(()), |it| chown(path_of(self.current()), Some(it), Some(it)))
     }
 
     /// Opens a folder, and creates those on the way that are missing.
@@ -65,6 +73,9 @@ impl<'a> Folders<'a> {
             };
             let file = open_folder(self.current(), name)?;
             self.open.push(Folder { name: name.clone(), file, is_new, attributes: None });
+            if is_new {
+                self.give_away()?;
+            }
         }
         Ok(self.current())
     }

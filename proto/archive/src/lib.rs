@@ -30,3 +30,5 @@ pub use unpack::{Unpacking, unpack, unpack_exactly};
 
 /// Each level of folders takes a descriptor.
 const DEPTH_MAX: usize = 256;
+/// The name of an empty global header at the start of an exact archive. Other programs pass over it.
+const HOST_OWNERS: &str = "meros-host-owners";

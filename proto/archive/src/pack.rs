@@ -13,10 +13,10 @@ use rustix::fs::{FileType, OFlags};
 use rustix::io::Errno;
 use tar::{Builder, EntryType, Header};
 
-use crate::DEPTH_MAX;
 use crate::extended::Extended;
 use crate::holes::{SHORTENED, append_sparse};
 use crate::root::{Root, about, find_in, is_of_kernel, path_of, refuse_kernel};
+use crate::{DEPTH_MAX, HOST_OWNERS};
 
 /// Further files with several names are written once for each name.
 const LINKED_MAX: usize = 10_000;
@@ -58,7 +58,13 @@ pub fn pack(root: &Root, path: &str, links: Links, out: impl Write) -> io::Resul
 ///
 /// # Errors
 /// As for [`pack`].
-pub fn pack_exactly(folder: &Path, out: impl Write) -> io::Result<()> {
+pub fn pack_exactly(folder: &Path, mut out: impl Write) -> io::Result<()> {
+    let mut mark = Header::new_ustar();
+    mark.set_entry_type(EntryType::XGlobalHeader);
+    mark.set_path(HOST_OWNERS)?;
+    mark.set_size(0);
+    mark.set_cksum();
+    out.write_all(mark.as_bytes())?;
     write_tree(Root::Own.find(folder, OFlags::DIRECTORY)?.into(), ".", true, out)
 }
 

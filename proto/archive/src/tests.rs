@@ -257,7 +257,7 @@ fn an_exact_copy_keeps_holes_and_attributes_and_gnu_tar_reads_it() {
 
     let mut archive = tempfile::NamedTempFile::new().unwrap();
     pack_exactly(source.path(), &mut archive).unwrap();
-    unpack_exactly(own.path(), archive.reopen().unwrap()).unwrap();
+    unpack_exactly(own.path(), 0, archive.reopen().unwrap()).unwrap();
     let mut tar = std::process::Command::new("tar");
     let ended = tar.arg("-xpf").arg(archive.path()).current_dir(&gnu).output().unwrap();
     assert!(ended.status.success(), "{ended:?}");
@@ -281,8 +281,28 @@ fn an_exact_copy_takes_no_attribute_of_a_host_and_no_holes_that_it_would_misread
         let (mut builder, dir) = (Builder::new(Vec::new()), tree(""));
         builder.append_pax_extensions([(key, &b"1"[..])]).unwrap();
         builder.append_path_with_name(tree("f=1").path().join("f"), "f").unwrap();
-        let result = unpack_exactly(dir.path(), &builder.into_inner().unwrap()[..]);
+        let result = unpack_exactly(dir.path(), 0, &builder.into_inner().unwrap()[..]);
         assert_eq!(result.is_ok(), is_taken, "{result:?}");
         assert!(rustix::fs::getxattr(dir.path().join("f"), "trusted.a", &mut [0_u8; 8]).is_err());
     }
+}
+
+#[test]
+fn the_owners_in_other_programs_archives_are_those_of_containers() {
+    let (source, mut own, mut other) = (tree("f=1"), Vec::new(), Builder::new(Vec::new()));
+    if std::os::unix::fs::chown(source.path().join("f"), Some(70), None).is_err() {
+        return eprintln!("skipped: needs root");
+    }
+    pack_exactly(source.path(), &mut own).unwrap();
+    other.append_path_with_name(source.path().join("f"), "d/f").unwrap();
+    let owners = |archive: &[u8], names: &[&str]| {
+        let copy = tree("");
+        unpack_exactly(copy.path(), 200_000, archive).unwrap();
+        Vec::from_iter(names.iter().map(|it| copy.path().join(it).metadata().unwrap().uid()))
+    };
+    assert_eq!(owners(&own, &[".", "f"]), [0, 70]);
+    assert_eq!(
+        owners(&other.into_inner().unwrap(), &[".", "d", "d/f"]),
+        [200_000, 200_000, 200_070]
+    );
 }

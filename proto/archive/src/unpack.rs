@@ -12,6 +12,7 @@ use rustix::fs::{self, AtFlags, FileType, Gid, Mode, OFlags, ResolveFlags, Uid};
 use rustix::io::Errno;
 use tar::{Archive, Entry, EntryType, Header};
 
+use crate::HOST_OWNERS;
 use crate::destination::Destination;
 use crate::extended::Extended;
 use crate::folders::{Attributes, Folders, open_folder};
@@ -38,29 +39,42 @@ pub struct Unpacking {
 /// # Errors
 /// They name the file. The entries before it stay.
 pub fn unpack(root: &Root, unpacking: &Unpacking, input: impl Read) -> io::Result<()> {
-    write_all(root, unpacking, false, input)
+    write_all(root, unpacking, None, input)
 }
 
 /// Unpacks an archive into a folder that nothing else uses, also with holes and extended attributes. The folder gets
 /// the attributes of the entry `.`. Only root keeps owners and capabilities.
 ///
+/// `first_id` is the host's id of a container's root. It is added to the ids that containers have, unless the archive
+/// is one of [`pack_exactly`](crate::pack_exactly).
+///
 /// # Errors
 /// As for [`unpack`].
-pub fn unpack_exactly(folder: &Path, input: impl Read) -> io::Result<()> {
+pub fn unpack_exactly(folder: &Path, first_id: u32, input: impl Read) -> io::Result<()> {
     let root = Root::Directory(Root::Own.find(folder, OFlags::DIRECTORY)?);
     let keeps_owners = rustix::process::geteuid().is_root();
-    write_all(&root, &Unpacking { path: ".".to_owned(), name: None, keeps_owners }, true, input)
+    write_all(
+        &root,
+        &Unpacking { path: ".".to_owned(), name: None, keeps_owners },
+        Some(first_id),
+        input,
+    )
 }
 
+/// An exact copy has a `first_id`.
 fn write_all(
     root: &Root,
     unpacking: &Unpacking,
-    is_exact: bool,
+    first_id: Option<u32>,
     input: impl Read,
 ) -> io::Result<()> {
     let allowance = Allowance::new();
     let mut archive = Archive::new(allowance.reader(input));
     let mut entries = archive.entries()?.peekable();
+    let is_own = first_id.is_some()
+        && matches!(entries.peek(), Some(Ok(it)) if *it.path_bytes() == *HOST_OWNERS.as_bytes());
+    let (is_exact, first_id) =
+        (first_id.is_some(), first_id.filter(|it| *it > 0 && !is_own && unpacking.keeps_owners));
     let is_folder = match entries.peek() {
         Some(Ok(first)) => first.header().entry_type().is_dir(),
         Some(Err(_)) => return entries.try_for_each(|entry| entry.map(drop).map_err(unreadable)),
@@ -72,12 +86,13 @@ fn write_all(
         None => Destination::folder(root, path),
     };
     let destination = destination.map_err(|error| about(path, error))?;
-    let folders = Folders::below(destination.folder.as_fd());
+    let folders = Folders::below(destination.folder.as_fd(), first_id)?;
     let mut unpacker = Unpacker {
         destination: &destination,
         folders,
         keeps_owners: *keeps_owners,
         is_exact,
+        first_id: first_id.unwrap_or(0),
         top: None,
     };
     for entry in entries {
@@ -96,6 +111,7 @@ struct Unpacker<'a> {
     folders: Folders<'a>,
     keeps_owners: bool,
     is_exact: bool,
+    first_id: u32,
     /// Those of the destination itself, in an exact copy.
     top: Option<Attributes>,
 }
@@ -146,7 +162,11 @@ impl Unpacker<'_> {
         if !self.keeps_owners {
             extended.drop_capabilities();
         }
-        let id = |id: u64| u32::try_from(id).ok().filter(|id| *id != u32::MAX).ok_or(Errno::INVAL);
+        let on_host =
+            |id: u64| if id <= u16::MAX.into() { id + u64::from(self.first_id) } else { id };
+        let id = |id: u64| {
+            u32::try_from(on_host(id)).ok().filter(|id| *id != u32::MAX).ok_or(Errno::INVAL)
+        };
         let owner = match self.keeps_owners {
             true => Some((Uid::from_raw(id(header.uid()?)?), Gid::from_raw(id(header.gid()?)?))),
             false => None,

@@ -40,6 +40,9 @@ pub(crate) struct Import {
     /// The id or host name of the agent that gets the data [default: the only active one]
     #[arg(long)]
     agent: Option<String>,
+    /// Don't shift the owners by the agent's --userns-remap: for containers of Docker, and tasks without an image
+    #[arg(long)]
+    host_owners: bool,
     #[command(flatten)]
     place: Place,
 }
@@ -60,7 +63,7 @@ pub(super) async fn export(Export { name, file, place }: Export) -> Result<(), F
     if !status.claims.is_empty() {
         errln!("warning: the {title} is in use, so its files may change while they are read");
     }
-    let (_, mut archive) = open("volume-out", &name, &agent, &place).await?;
+    let (_, mut archive) = open("volume-out", &name, &agent, &place, &[]).await?;
     if file == "-" {
         while let Some(piece) = next(&mut archive, &title).await? {
             raw::print(piece.as_ref())?;
@@ -90,7 +93,9 @@ async fn save(mut archive: Transfer, title: &str, name: &str) -> Result<(), Fail
     new.persist(&path).map_err(|it| it.error).and_then(|_| sync_folder(&path)).map_err(failed)
 }
 
-pub(super) async fn import(Import { name, file, agent, place }: Import) -> Result<(), Failure> {
+pub(super) async fn import(
+    Import { name, file, agent, host_owners, place }: Import,
+) -> Result<(), Failure> {
     let input = (file != "-").then(|| File::open(&file)).transpose();
     let input = input.map_err(|error| Failure::new(format!("read {file}: {error}")))?;
     let volumes = place.objects(Volume::KIND);
@@ -104,7 +109,8 @@ pub(super) async fn import(Import { name, file, agent, place }: Import) -> Resul
         Some(volume) => volume.key.to_string(),
         None => volumes.create(&name, json!({})).await?.key.to_string(),
     };
-    let (session, outcome) = open("volume-in", &name, &agent, &place).await?;
+    let options = [("host_owners", if host_owners { "true" } else { "false" })];
+    let (session, outcome) = open("volume-in", &name, &agent, &place, &options).await?;
     let write = move |writer| match input {
         Some(file) => decompress(BufReader::with_capacity(PIECE_BYTES, file), writer),
         None => decompress(io::stdin().lock(), writer),
@@ -124,7 +130,9 @@ pub(super) async fn choose(place: &Place, name: Option<&str>) -> Result<Agent, F
     });
     let what = match (<[Agent; 1]>::try_from(agents), name) {
         (Ok([agent]), _) => return Ok(agent),
-        (Err(none), Some(name)) if none.is_empty() => format!("the agent {name} is not connected"),
+        (Err(none), Some(name)) if none.is_empty() => {
+            format!("the agent {name} is not connected, or unknown")
+        }
         (Err(none), None) if none.is_empty() => "no agent is active".to_owned(),
         (Err(several), _) => {
             let flag = if name.is_some() { "" } else { " with --agent" };
@@ -139,10 +147,12 @@ async fn open(
     name: &str,
     agent: &Agent,
     place: &Place,
+    options: &[(&str, &str)],
 ) -> Result<(Session, Transfer), Failure> {
     let grant = place.objects(Volume::KIND).grant(name, &agent.id).await?;
     let parent = ContainerId::parse("volumes").expect("it is plain");
     let session = Session::inside(&Rc::new(agent.api().without_timeout()), &parent)?;
-    let transfer = session.open(kind, &[("name", name), ("grant", &grant)]).await?;
+    let query = [&[("name", name), ("grant", grant.as_str())][..], options].concat();
+    let transfer = session.open(kind, &query).await?;
     Ok((session, transfer))
 }
