@@ -1,5 +1,6 @@
 //! The life of an attempt: its launch, the statuses of its task, and what follows from its end.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meros_placement::Offer;
@@ -8,7 +9,7 @@ use meros_proto::task_state::is_terminal;
 use meros_proto::time::Now;
 use meros_proto::v1::task_status::Reason;
 use meros_proto::v1::{TaskInfo, TaskState};
-use meros_service_core::{Call, TaskUpdate, clip};
+use meros_service_core::{AgentState, Call, TaskUpdate, clip};
 use rand::RngExt;
 
 use crate::machine::{Batch, Effect, Timer};
@@ -132,6 +133,23 @@ impl Batch {
         let (task, agent) = self.task_of(id, index);
         self.call(Call::Kill { task, agent, grace: None });
         self.timers.set(Timer::Attempt(id, index), self.now() + ASK_AGAIN);
+    }
+
+    /// Asks for the tasks on those of `agents` that are gone. A new master may never have known them.
+    pub(crate) fn reconcile_gone(&mut self, agents: &[AgentId]) {
+        let is_gone =
+            |id: &&AgentId| self.agent_feed.get(id).is_some_and(|it| it.state == AgentState::Gone);
+        let gone = BTreeSet::from_iter(agents.iter().filter(is_gone));
+        let all = self
+            .tasks
+            .values()
+            .take_while(|_| !gone.is_empty())
+            .map(|(id, index)| self.task_of(*id, *index));
+        let tasks =
+            Vec::from_iter(all.filter(|it| it.1.as_ref().is_some_and(|it| gone.contains(it))));
+        if !tasks.is_empty() {
+            self.call(Call::Reconcile { tasks });
+        }
     }
 
     /// Asks for the state of our tasks, and of all others that the master takes for ours.

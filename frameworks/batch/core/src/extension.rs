@@ -17,7 +17,8 @@ impl Batch {
                 }
             }
             ExtensionEvent::Agents(changes) => {
-                self.agent_feed.apply(changes);
+                let changed = self.agent_feed.apply(changes);
+                self.reconcile_gone(&changed);
                 if self.agent_feed.take_new_runtimes() {
                     self.queue.want_revive();
                 }
