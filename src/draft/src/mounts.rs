@@ -19,7 +19,7 @@ const RUNTIME_PARTS: &str = "bind-propagation bind-recursive bind-nonrecursive b
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mount {
     pub option: String,
-    target: String,
+    pub target: String,
     form: Form,
 }
 
@@ -237,6 +237,9 @@ fn find<'a>(parts: &'a [(String, String)], keys: &[&str]) -> Option<&'a str> {
 fn check_name(name: &str) -> Result<(), String> {
     match name.is_empty() || name.contains('/') {
         true => Err(format!("{name:?} is neither an absolute path nor a volume's name")),
+        false if name.contains(char::is_whitespace) && !placeholders::are_in(name) => {
+            meros_volumes::check_name(name)
+        }
         false => Ok(()),
     }
 }

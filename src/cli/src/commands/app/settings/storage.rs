@@ -1,5 +1,6 @@
 //! `--volume`, `--mount`, `--secret` and `--config`: files from outside the image.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read as _;
 
@@ -50,7 +51,11 @@ impl StorageFlags {
     }
 
     pub(super) fn apply(&self, draft: &mut Draft) -> Result<(), Failure> {
+        let mut by_target = BTreeMap::new();
         for mount in self.volume.iter().chain(&self.mount) {
+            if let Some(earlier) = by_target.insert(&mount.target, &mount.option) {
+                errln!("warning: {earlier} is ignored: {} has the same path", mount.option);
+            }
             mount.add_to(draft, self.has_cluster_volumes)?;
         }
         self.secret.iter().for_each(|it| it.add_to(draft, "--secret"));
