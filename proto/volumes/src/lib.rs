@@ -1,6 +1,7 @@
 //! The cluster's volumes: what describes one ([`Volume`]), where it is ([`Status`]), and how a task names it
 //! ([`Reference`]). This crate knows no store and no files.
 
+pub mod csi;
 mod moves;
 mod reference;
 mod spec;

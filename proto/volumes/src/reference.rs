@@ -1,8 +1,11 @@
 //! How a task names a volume: as one of Docker's, with the driver [`DRIVER`]. Earlier agents refuse that.
+//! Mesos's `CSIVolume` is a reference too.
 
 use meros_proto::v1;
-use meros_proto::v1::volume::source::{DockerVolume, Type};
+use meros_proto::v1::volume::source::csi_volume::StaticProvisioning;
+use meros_proto::v1::volume::source::{CsiVolume, DockerVolume, Type};
 
+use crate::csi::GRANT_KEY;
 use crate::{LOCAL, Volume, check_name};
 
 /// The driver of a Mesos `DockerVolume` that means a volume of the cluster.
@@ -10,7 +13,7 @@ pub const DRIVER: &str = "meros";
 /// The option with the grant.
 const GRANT: &str = "grant";
 /// Comes before the name of an option of the volume's own driver.
-const OPTION_PREFIX: &str = "opt.";
+pub(crate) const OPTION_PREFIX: &str = "opt.";
 
 /// A volume in a task's namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -27,7 +30,15 @@ pub struct Reference {
 
 /// Whether a Mesos volume means a volume of the cluster.
 pub fn is_reference(volume: &v1::Volume) -> bool {
-    docker_volume(volume).is_some()
+    docker_volume(volume).is_some() || csi_volume(volume).is_some()
+}
+
+fn csi_volume(volume: &v1::Volume) -> Option<&CsiVolume> {
+    volume.source.as_ref().filter(|it| it.r#type() == Type::CsiVolume)?.csi_volume.as_ref()
+}
+
+fn csi_storage(volume: &mut v1::Volume) -> Option<&mut StaticProvisioning> {
+    volume.source.as_mut()?.csi_volume.as_mut()?.static_provisioning.as_mut()
 }
 
 fn docker_volume(volume: &v1::Volume) -> Option<&DockerVolume> {
@@ -41,12 +52,17 @@ pub fn add_grants(info: &mut v1::ContainerInfo, issue: impl Fn(&Reference) -> St
         let grant = v1::Parameter { key: Some(GRANT.into()), value: Some(issue(&reference)) };
         if let Some(named) = volume.source.as_mut().and_then(|it| it.docker_volume.as_mut()) {
             named.driver_options.get_or_insert_default().parameter.push(grant);
+        } else if let Some(storage) = csi_storage(volume) {
+            storage.volume_context.insert(GRANT_KEY.to_owned(), grant.value().to_owned());
         }
     }
 }
 
 /// Undoes [`add_grants`].
 pub fn remove_grants(info: &mut v1::ContainerInfo) {
+    for storage in info.volumes.iter_mut().filter_map(csi_storage) {
+        storage.volume_context.remove(GRANT_KEY);
+    }
     let all = info.volumes.iter_mut().filter_map(|it| it.source.as_mut()?.docker_volume.as_mut());
     for named in all.filter(|it| it.driver() == DRIVER) {
         named.driver_options.take_if(|options| {
@@ -59,14 +75,20 @@ pub fn remove_grants(info: &mut v1::ContainerInfo) {
 impl Reference {
     /// Reads and checks the reference in a Mesos volume. `None` if it is another kind of volume.
     pub fn of(volume: &v1::Volume) -> Option<Result<Self, String>> {
-        let named = docker_volume(volume)?;
-        let is_only_source = volume.host_path.is_none()
-            && volume.image.is_none()
-            && volume.source.as_ref().is_some_and(|it| {
-                it.r#type() == Type::DockerVolume
-                    && (it.host_path.is_none() && it.sandbox_path.is_none())
-                    && (it.secret.is_none() && it.csi_volume.is_none())
+        let source = volume.source.as_ref()?;
+        let has_only_drivers = (volume.host_path.is_none() && volume.image.is_none())
+            && (source.host_path.is_none() && source.sandbox_path.is_none())
+            && source.secret.is_none();
+        if let Some(csi) = csi_volume(volume) {
+            return Some(match has_only_drivers && source.docker_volume.is_none() {
+                true => Self::of_csi(csi),
+                false => Err("a CSI volume can't have another source".to_owned()),
             });
+        }
+        let named = docker_volume(volume)?;
+        let is_only_source = has_only_drivers
+            && source.r#type() == Type::DockerVolume
+            && source.csi_volume.is_none();
         if !is_only_source {
             return Some(Err(format!("volume '{:.140}': it has another source", named.name())));
         }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use meros_proto::spelling::suggestion;
 use serde::{Deserialize, Serialize};
 
+use crate::csi;
+
 /// The built-in driver.
 pub const LOCAL: &str = "local";
 /// The longest name of a volume, a driver or an option.
@@ -18,7 +20,7 @@ const LOCAL_OPTIONS: [&str; 3] = ["type", "o", "device"];
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Volume {
-    /// [`LOCAL`], or the name of a Docker volume plugin.
+    /// [`LOCAL`], the name of a Docker volume plugin, or that of a CSI driver after [`csi::PREFIX`].
     pub driver: String,
     /// The driver's.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -49,6 +51,8 @@ pub enum Storage<'a> {
     },
     /// The Docker volume plugin of this name.
     Plugin(&'a str),
+    /// A volume of a CSI driver: see [`Volume::csi`].
+    Csi,
 }
 
 impl Default for Volume {
@@ -74,6 +78,9 @@ impl Volume {
         }
         if self.size == Some(0) {
             return Err("size: it must be at least 1 MiB".to_owned());
+        }
+        if let Some(driver) = self.driver.strip_prefix(csi::PREFIX) {
+            return csi::Options::parse(driver, self).map(|_| Storage::Csi);
         }
         if self.driver != LOCAL {
             check_name(&self.driver).map_err(|why| format!("driver: {why}"))?;

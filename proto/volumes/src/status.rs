@@ -26,6 +26,9 @@ pub struct Status {
     pub movable: bool,
     /// 0 until an agent has created its storage. From then on, missing data is an error. Each move adds 1.
     pub generation: u64,
+    /// What its CSI driver has done.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub csi: Option<crate::csi::State>,
     /// The agents that may have it mounted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<Claim>,

@@ -5,6 +5,8 @@ use serde::Deserialize;
 
 use crate::{Key, Kind, Object, Spec, Table};
 
+pub use meros_volumes::csi;
+
 impl Spec for Volume {
     const KIND: Kind = Kind {
         name: "volume",

@@ -15,7 +15,7 @@ pub struct VolumeDeletion {
     pub name: String,
     /// The volume's spec.
     pub volume: Volume,
-    /// Who has its data.
+    /// Who has its data. Empty for CSI: any agent with the driver deletes it, and the object has the volume's status.
     pub agent: Home,
     /// The volume has moved away, and the data is kept until this time (RFC 3339).
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -33,6 +33,7 @@ impl Spec for VolumeDeletion {
             ("VOLUME", "/spec/name"),
             ("AGENT", "/spec/agent/hostname"),
             ("KEPT UNTIL", "/spec/after"),
+            ("LAST ERROR", "/status/csi/error"),
         ],
     };
 
