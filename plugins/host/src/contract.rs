@@ -84,7 +84,11 @@ impl Protocol for Contract {
         SOCKET_VARIABLE
     }
 
-    fn check<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, Result<Description, String>> {
+    fn check<'a>(
+        &'a self,
+        _: &'a str,
+        socket: &'a Socket,
+    ) -> BoxFuture<'a, Result<Description, String>> {
         Box::pin(async { Ok(description(&handshake(socket, &[VERSION]).await?)) })
     }
 

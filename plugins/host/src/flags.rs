@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use tracing::warn;
 
+use crate::supervision::Folder;
+
 const DEFAULT: &str = "/etc/meros/plugins";
 
 /// The flag that all roles have.
@@ -12,7 +14,7 @@ const DEFAULT: &str = "/etc/meros/plugins";
 #[group(id = "plugins")]
 #[command(next_help_heading = "Plugins")]
 pub struct Flags {
-    /// Run the programs in its folders `task`, `secrets` and `admission` as plugins. Default: /etc/meros/plugins
+    /// Run the programs in its folders `task`, `csi`, `secrets` and `admission` as plugins. Default: /etc/meros/plugins
     #[arg(long, env = "MEROS_PLUGINS_DIR", value_name = "DIR")]
     plugins_dir: Option<PathBuf>,
 }
@@ -20,9 +22,9 @@ pub struct Flags {
 /// A directory with a folder for each point.
 #[derive(Debug, Clone)]
 pub struct Directory {
-    pub(crate) path: PathBuf,
+    path: PathBuf,
     /// Whether its absence is a fault.
-    pub(crate) is_required: bool,
+    is_required: bool,
 }
 
 impl Flags {
@@ -44,6 +46,12 @@ impl Flags {
 }
 
 impl Directory {
+    /// One of its folders, with programs of any name.
+    pub fn folder(&self, name: &str) -> Folder {
+        let (path, needs_parent) = (self.path.join(name), self.is_required);
+        Folder { path, needs_parent, has_sockets: false, check_name: |_| Ok(()) }
+    }
+
     /// One that the operator has named.
     ///
     /// # Errors

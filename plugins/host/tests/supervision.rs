@@ -25,7 +25,11 @@ impl Protocol for Any {
         "SOCKET"
     }
 
-    fn check<'a>(&'a self, _: &'a Socket) -> BoxFuture<'a, Result<Description, String>> {
+    fn check<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a Socket,
+    ) -> BoxFuture<'a, Result<Description, String>> {
         Box::pin(async { Ok(Description::default()) })
     }
 }
@@ -52,8 +56,12 @@ impl Host {
     }
 
     fn start(&self) -> Plugins {
-        let folder =
-            Folder { path: self.at("plugins"), needs_parent: true, check_name: |_| Ok(()) };
+        let folder = Folder {
+            path: self.at("plugins"),
+            needs_parent: true,
+            has_sockets: false,
+            check_name: |_| Ok(()),
+        };
         Plugins::start(folder, &self.at("work"), Arc::new(Any))
     }
 

@@ -20,7 +20,8 @@ use crate::supervision::{Description, Socket, Supervised, printable};
 
 /// Of the protocol.
 pub(crate) const VERSION: u32 = 1;
-pub(crate) const SOCKET_VARIABLE: &str = "MEROS_PLUGIN_SOCKET";
+/// Tells a program where to listen.
+pub const SOCKET_VARIABLE: &str = "MEROS_PLUGIN_SOCKET";
 
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 const VERSION_CHARS_MAX: usize = 64;
@@ -117,7 +118,15 @@ pub(crate) fn description(answer: &HandshakeResponse) -> Description {
     }
 }
 
-async fn unary<Q, A>(socket: &Socket, path: &'static str, request: Request<Q>) -> Result<A, Status>
+/// One gRPC call, on a connection of its own.
+///
+/// # Errors
+/// Those of the connection have a source.
+pub async fn unary<Q, A>(
+    socket: &Socket,
+    path: &'static str,
+    request: Request<Q>,
+) -> Result<A, Status>
 where
     Q: prost::Message + 'static,
     A: prost::Message + Default + 'static,
@@ -140,7 +149,8 @@ where
     Ok(answer.await?.into_inner())
 }
 
-fn text_of(status: &Status) -> String {
+/// A plugin's error as one line.
+pub fn text_of(status: &Status) -> String {
     match status.message() {
         "" => status.code().to_string(),
         message => printable(message),

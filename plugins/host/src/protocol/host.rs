@@ -31,9 +31,8 @@ impl Host {
     pub fn start(point: Point, directory: Option<&Directory>, work_dir: &Path) -> Self {
         let Some(directory) = directory else { return Self::default() };
         let folder = Folder {
-            path: directory.path.join(point.name()),
-            needs_parent: directory.is_required,
             check_name: if point == Point::Secrets { check_scheme } else { |_| Ok(()) },
+            ..directory.folder(point.name())
         };
         Self(Some((point, Arc::new(Plugins::start(folder, work_dir, Arc::new(point))))))
     }
@@ -76,7 +75,11 @@ impl Protocol for Point {
         SOCKET_VARIABLE
     }
 
-    fn check<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, Result<Description, String>> {
+    fn check<'a>(
+        &'a self,
+        _: &'a str,
+        socket: &'a Socket,
+    ) -> BoxFuture<'a, Result<Description, String>> {
         Box::pin(async move {
             let answer = handshake(socket, &[VERSION]).await?;
             let lacking = || format!("its handshake doesn't name the point '{}'", self.name());

@@ -16,12 +16,12 @@ mod v1 {
 }
 
 pub use admission::Verdict;
-pub use call::{CallError, Plugin};
+pub use call::{CallError, Plugin, SOCKET_VARIABLE, text_of, unary};
 pub use host::{Health, Host};
 pub use point::Point;
 pub use v1::{AdmitRequest, Mount, PrepareResponse, Task};
 
-pub(crate) use call::{SOCKET_VARIABLE, VERSION, description, handshake};
+pub(crate) use call::{VERSION, description, handshake};
 
 /// The text of `plugin.proto`.
 pub const PROTO: &str = include_str!("../../proto/plugin.proto");

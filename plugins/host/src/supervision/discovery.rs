@@ -12,6 +12,8 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 
 use super::program::{Program, about, resolve_trusted};
+use super::socket::Socket;
+use super::supervised::Order;
 
 /// Stands for all plugins of a folder that can't be read or trusted.
 pub(super) const ALL: &str = "*";
@@ -21,8 +23,8 @@ const SETTLING: Duration = Duration::from_millis(200);
 /// How often the folder is listed if the system has no inotify watches left.
 const WITHOUT_INOTIFY: Duration = Duration::from_secs(5);
 
-/// Programs by their names, or why each is refused.
-pub(super) type Listing = BTreeMap<String, Result<Program, String>>;
+/// Plugins by their names, or why each is refused.
+pub(super) type Listing = BTreeMap<String, Result<Order, String>>;
 
 /// Where programs are installed.
 #[derive(Debug, Clone)]
@@ -31,6 +33,8 @@ pub struct Folder {
     pub path: PathBuf,
     /// Whether the absence of its parent is a fault.
     pub needs_parent: bool,
+    /// Whether `NAME.sock` is the socket of a plugin that something else runs, or a link to it.
+    pub has_sockets: bool,
     /// The protocol's own rule for names.
     pub check_name: fn(&str) -> Result<(), String>,
 }
@@ -55,8 +59,18 @@ impl Folder {
             if name.starts_with('.') || name.ends_with('~') || entry.path().is_dir() {
                 continue;
             }
-            let named = check_name(&name).and_then(|()| (self.check_name)(&name));
-            listing.insert(name, named.and_then(|()| Program::trusted(&entry.path())));
+            let (name, order) = match name.strip_suffix(".sock").filter(|_| self.has_sockets) {
+                Some(name) => {
+                    let created = fs::metadata(entry.path()).and_then(|it| it.modified()).ok();
+                    (name, Ok(Order::Attach(Socket::at(&entry.path()), created)))
+                }
+                None => (&*name, Program::trusted(&entry.path()).map(Order::Run)),
+            };
+            let order = match listing.contains_key(name) {
+                true => Err("a program and a socket have this name".to_owned()),
+                false => check_name(name).and_then(|()| (self.check_name)(name)).and(order),
+            };
+            listing.insert(name.to_owned(), order);
         }
         Ok(listing)
     }

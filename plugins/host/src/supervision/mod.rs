@@ -1,7 +1,7 @@
 //! Keeps the programs of a folder running, each with a Unix socket. Knows nothing of what is spoken there.
 //!
 //! Start at [`Plugins`], which follows the folder and has a [`Supervised`] for each file in it. A [`Protocol`] says
-//! when a program works.
+//! when a program works. A folder may also have the sockets of programs that something else runs. Those are only checked.
 //!
 //! A process outlives its role, and the next role with the same work directory takes it over:
 //!
@@ -25,11 +25,11 @@ mod socket;
 mod supervised;
 
 pub use discovery::Folder;
-pub use plugins::{Plugins, end_all};
+pub use output::printable;
+pub use plugins::{CSI_WORK_DIR, Plugins, end_all};
 pub use program::Program;
 pub use socket::Socket;
 pub use supervised::{Description, Protocol, State, Status, Supervised};
 
-pub(crate) use output::printable;
 pub(crate) use process::STOP_GRACE;
 pub(crate) use supervised::{Order, START_TIMEOUT};

@@ -44,7 +44,7 @@ pub(super) async fn forward(mut pipe: impl AsyncRead + Unpin, log: impl Fn(&str)
 }
 
 /// A plugin's text as one line of limited length, without control characters.
-pub(crate) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     let short = &text[..text.floor_char_boundary(LINE_BYTES_MAX)];
     short.replace(char::is_control, " ")
 }

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_all};
 use meros_runtime::private;
 use meros_runtime::work_dir::{WorkDir, WorkDirError};
 use tokio::sync::watch;
@@ -17,6 +17,8 @@ use super::discovery::{ALL, Folder, Listing, Watcher};
 use super::process::Process;
 use super::supervised::{Order, Protocol, Supervised};
 
+/// In an agent's work directory: that of its CSI drivers, which must not be taken for its other plugins.
+pub const CSI_WORK_DIR: &str = "csi";
 const STATE: &str = "plugins-v1";
 const PREFIX: &str = "plugin-";
 
@@ -65,6 +67,22 @@ impl Plugins {
         self.known.borrow().values().filter(|it| it.is_installed()).cloned().collect()
     }
 
+    /// Ends when a plugin was added, or the status of one has changed, since this call.
+    pub fn changed(&self) -> impl Future<Output = ()> + use<> {
+        let mut known = self.known.clone();
+        let mut all = Vec::from_iter(known.borrow_and_update().values().map(|it| it.subscribe()));
+        async move {
+            let has_any = !all.is_empty();
+            let any =
+                async { _ = select_all(all.iter_mut().map(|it| Box::pin(it.changed()))).await };
+            tokio::select! {
+                Ok(()) = known.changed() => {}
+                () = any, if has_any => {}
+                else => std::future::pending().await,
+            }
+        }
+    }
+
     /// Ends all processes.
     pub async fn stop(&self) {
         self.stop.cancel();
@@ -111,11 +129,11 @@ impl Owner {
         let mut orders = BTreeMap::new();
         let left = self.locked.iter().flat_map(|it| names_in(it.path()));
         orders.extend(left.chain(self.known.borrow().keys().cloned()).map(|it| (it, Order::Stop)));
-        for (name, program) in listing {
-            let order = match (program, &fault) {
+        for (name, found) in listing {
+            let order = match (found, &fault) {
                 (Err(why), _) => Order::Refuse(why),
                 (Ok(_), Some(why)) => Order::Refuse(why.clone()),
-                (Ok(program), None) => Order::Run(program),
+                (Ok(order), None) => order,
             };
             orders.insert(name, order);
         }
@@ -162,7 +180,8 @@ fn names_in(folder: &Path) -> impl Iterator<Item = String> + use<> {
 
 /// Ends the processes that roles with this work directory have left. None of those roles may run.
 pub async fn end_all(work_dir: &Path) {
-    for folder in fs::read_dir(work_dir.join(STATE)).into_iter().flatten().flatten() {
+    let states = [work_dir.join(STATE), work_dir.join(CSI_WORK_DIR).join(STATE)];
+    for folder in states.into_iter().flat_map(fs::read_dir).flatten().flatten() {
         end_in(&folder.path()).await;
     }
 }

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
 use serde::Serialize;
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use super::process::Process;
-use super::program::Program;
+use super::program::{Program, about};
 use super::socket::Socket;
 
 /// From the start of a program until it has passed its check.
@@ -25,6 +25,8 @@ const RESTART_DELAY_MAX: Duration = Duration::from_secs(30);
 const STABLE_AFTER: Duration = Duration::from_secs(60);
 /// Between attempts to reach a starting program, which has no other way to announce itself.
 const CONNECT_PAUSE: Duration = Duration::from_millis(25);
+/// Between the checks of a socket whose process isn't ours, so that its end can't be seen.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The calls to one plugin that are under way.
 const CALLS_MAX: usize = 64;
 
@@ -34,7 +36,20 @@ pub trait Protocol: Send + Sync {
     fn socket_variable(&self) -> &str;
 
     /// Asks a program that listens whether it works.
-    fn check<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, Result<Description, String>>;
+    fn check<'a>(
+        &'a self,
+        name: &'a str,
+        socket: &'a Socket,
+    ) -> BoxFuture<'a, Result<Description, String>>;
+
+    /// The same for one that has passed that check.
+    fn check_again<'a>(
+        &'a self,
+        name: &'a str,
+        socket: &'a Socket,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move { self.check(name, socket).await.map(drop) })
+    }
 
     /// Takes a line of a program's output.
     fn log(&self, plugin: &str, line: &str) {
@@ -91,6 +106,8 @@ pub struct Status {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Order {
     Run(Program),
+    /// Something else runs it. With the time of the socket's file, which differs after a restart.
+    Attach(Socket, Option<SystemTime>),
     Refuse(String),
     Stop,
 }
@@ -131,7 +148,10 @@ impl Supervised {
 
     /// Where it listens.
     pub fn socket(&self) -> Socket {
-        Socket::in_folder(&self.folder)
+        match &*self.order.borrow() {
+            Order::Attach(socket, _) => socket.clone(),
+            _ => Socket::in_folder(&self.folder),
+        }
     }
 
     /// Waits up to `patience` until it runs. Returns the deadline that it wants for calls.
@@ -169,6 +189,10 @@ impl Supervised {
         self.order.send_if_modified(|old| std::mem::replace(old, order.clone()) != order);
     }
 
+    pub(super) fn subscribe(&self) -> watch::Receiver<Status> {
+        self.status.subscribe()
+    }
+
     pub(crate) async fn wait_for(&self, condition: impl FnMut(&Status) -> bool) -> Status {
         self.status.subscribe().wait_for(condition).await.expect("this has the sender").clone()
     }
@@ -189,6 +213,7 @@ impl Supervised {
                     Order::Run(program) => {
                         match self.keep(&program, &mut process, &protocol).await {}
                     }
+                    Order::Attach(socket, _) => match self.observe(&socket, &*protocol).await {},
                     Order::Refuse(why) => {
                         warn!(plugin = self.name, why, "a plugin is refused");
                         self.set(State::Refused, |it| it.error = Some(why));
@@ -201,6 +226,26 @@ impl Supervised {
                 () = work => {}
                 _ = orders.changed() => {}
             }
+        }
+    }
+
+    /// Checks a socket again and again, with backoff after failures.
+    async fn observe(&self, socket: &Socket, protocol: &dyn Protocol) -> Infallible {
+        let mut delay = RESTART_DELAY_MIN;
+        loop {
+            let attempt = async {
+                socket.check_folder()?;
+                socket.connect().await.map_err(|error| about(&socket.path(), error))?;
+                self.watch(None, false, protocol).await
+            };
+            let Err(why) = attempt.await;
+            if self.status().state == State::Running {
+                warn!(plugin = self.name, why, "a plugin has failed");
+                delay = RESTART_DELAY_MIN;
+            }
+            self.set(State::Failed, |it| it.error = Some(why));
+            sleep(delay).await;
+            delay = RESTART_DELAY_MAX.min(delay * 2);
         }
     }
 
@@ -254,14 +299,14 @@ impl Supervised {
         tokio::select! {
             biased;
             () = process.exited() => Err("it has ended".to_owned()),
-            failure = self.watch(process.pid(), is_reattached, &**protocol) => failure,
+            failure = self.watch(Some(process.pid()), is_reattached, &**protocol) => failure,
         }
     }
 
     /// Checks the process at its start, and whenever it is suspected.
     async fn watch(
         &self,
-        pid: i32,
+        pid: Option<i32>,
         is_reattached: bool,
         protocol: &dyn Protocol,
     ) -> Result<Infallible, String> {
@@ -270,18 +315,21 @@ impl Supervised {
             while socket.connect().await.is_err() {
                 sleep(CONNECT_PAUSE).await;
             }
-            protocol.check(&socket).await
+            protocol.check(&self.name, &socket).await
         };
         let silent = |limit: Duration| format!("it has not answered within {} s", limit.as_secs());
         let Description { version, timeout: wanted } =
             timeout(START_TIMEOUT, first).await.map_err(|_| silent(START_TIMEOUT))??;
         info!(plugin = self.name, pid, version, is_reattached, "a plugin runs");
         self.set(State::Running, |it| {
-            (it.version, it.timeout, it.pid) = (version, wanted, Some(pid));
+            (it.version, it.timeout, it.pid) = (version, wanted, pid);
         });
         loop {
-            self.suspicion.notified().await;
-            timeout(CHECK_TIMEOUT, protocol.check(&socket))
+            tokio::select! {
+                () = self.suspicion.notified() => {}
+                () = sleep(CHECK_INTERVAL), if pid.is_none() => {}
+            }
+            timeout(CHECK_TIMEOUT, protocol.check_again(&self.name, &socket))
                 .await
                 .map_err(|_| silent(CHECK_TIMEOUT))??;
         }
