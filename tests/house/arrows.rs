@@ -36,6 +36,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-web", &["meros-proto", "meros-runtime"]),
     ("meros-plugin-api", &["meros-proto"]),
     ("meros-plugin-host", &["meros-plugin-api", "meros-proto", "meros-runtime"]),
+    ("meros-csi", &["meros-plugin-host", "meros-proto", "meros-volumes"]),
     ("meros-access", &["meros-objects", "meros-plugin-api", "meros-proto", "meros-runtime"]),
     ("meros-launcher", &["meros-proto", "meros-runtime"]),
     ("meros-images", &["meros-namespaces", "meros-plugin-api", "meros-proto", "meros-runtime"]),
@@ -126,6 +127,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "meros-agent",
         &[
+            "meros-csi",
             "meros-agent-network",
             "meros-networks",
             "meros-namespaces",
