@@ -50,8 +50,7 @@ impl Delivery {
         connection: &Connection,
     ) -> (Self, mpsc::Receiver<FromMaster>) {
         let (answers, receiver) = mpsc::channel(1);
-        let is_private =
-            connection.party.is_some() || connection.peer.ip().to_canonical().is_loopback();
+        let is_private = is_private(connection);
         let link =
             Arc::new(Link { grants, is_private, turns: Semaphore::new(VALUES_MAX), answers });
         (Self { link, open: HashMap::new(), sweep_at: 0 }, receiver)
@@ -213,6 +212,11 @@ impl Secrets {
             Err(_) => Err(format!("cannot read '{reference}'")),
         }
     }
+}
+
+/// Whether nobody on the way can read it.
+pub(crate) fn is_private(connection: &Connection) -> bool {
+    connection.party.is_some() || connection.peer.ip().to_canonical().is_loopback()
 }
 
 /// A field of a value that is a JSON object.

@@ -20,7 +20,7 @@ mod upkeep;
 mod usage;
 mod volumes;
 
-pub(crate) use delivery::Delivery;
+pub(crate) use delivery::{Delivery, is_private};
 pub(crate) use handle::{Parts, Secrets, row_of};
 pub(crate) use keys::SEAL_BYTES_MAX;
 pub(crate) use launches::{LinkGrants, refuse, remove_grants};

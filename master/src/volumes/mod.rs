@@ -4,6 +4,7 @@
 //! twice. An index tells each agent its [`duties`]. The steps of [`moves`] are such changes too.
 
 mod claims;
+pub(crate) mod csi;
 mod duties;
 mod moves;
 mod service;

@@ -14,14 +14,15 @@ use meros_runtime::server::Connection;
 use meros_runtime::tls::token::Digest;
 use meros_volume_link::volumes_server::{self, VolumesServer};
 use meros_volume_link::{
-    Agent, ClaimRequest, Claimed, Confirmation, Confirmed, Duties, KEEP_ALIVE, Move, MoveReport,
-    Target, Ticket,
+    Agent, ClaimRequest, Claimed, Confirmation, Confirmed, CsiDrivers, CsiOrders, CsiState,
+    CsiUpdate, Duties, KEEP_ALIVE, Move, MoveReport, Target, Ticket,
 };
 use meros_volumes::{Claim, Reference};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
+use super::csi;
 use super::duties::{Index, duties};
 use super::{claims, moves};
 use crate::agents::known::{authenticate, is_known};
@@ -39,14 +40,16 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct VolumeService {
     api: Arc<Api>,
     index: Arc<Mutex<Index>>,
+    orders: csi::Orders,
 }
 
 /// The future keeps the service current while this master leads.
 pub(crate) fn service(api: Arc<Api>) -> (VolumesServer<VolumeService>, impl Future<Output = ()>) {
-    let service = VolumeService { api, index: Arc::default() };
+    let service = VolumeService { api, index: Arc::default(), orders: csi::Orders::default() };
     let server = VolumesServer::new(service.clone()).max_decoding_message_size(REQUEST_BYTES_MAX);
     (server, async move {
-        tokio::join!(service.follow_objects(), service.follow_departures());
+        let orders = service.orders.follow(service.objects());
+        tokio::join!(service.follow_objects(), service.follow_departures(), orders);
     })
 }
 
@@ -75,6 +78,24 @@ impl volumes_server::Volumes for VolumeService {
             Some((next, (own, agent, changes)))
         });
         Ok(Response::new(Box::pin(all.take_until(async move { networks.ended().await }))))
+    }
+
+    type ServeCsiStream = Pin<Box<dyn Stream<Item = Result<CsiOrders, Status>> + Send>>;
+
+    async fn serve_csi(
+        &self,
+        request: Request<CsiDrivers>,
+    ) -> Result<Response<Self::ServeCsiStream>, Status> {
+        let (_, agent) = self.admit(&request, request.get_ref().agent.as_ref())?;
+        let all = self.orders.serve(agent.disk, &request.get_ref().entries).map(Ok);
+        let networks = Arc::clone(&self.api.networks);
+        Ok(Response::new(Box::pin(all.take_until(async move { networks.ended().await }))))
+    }
+
+    async fn update_csi(&self, request: Request<CsiUpdate>) -> Result<Response<CsiState>, Status> {
+        let (_, agent) = self.admit(&request, request.get_ref().agent.as_ref())?;
+        let state = csi::update(&self.api.secrets, &self.orders, &agent.disk, &request);
+        state.await.map(Response::new).map_err(status_of)
     }
 
     async fn claim(&self, request: Request<ClaimRequest>) -> Result<Response<Claimed>, Status> {

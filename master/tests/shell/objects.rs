@@ -175,6 +175,7 @@ fn stored_networks_rules_pools_and_subnets_are_found_again() {
 
 #[test]
 fn stored_volumes_are_read_completely() {
+    check_volume_sample(include_str!("../../../tests/formats/0.3.0/volume-csi.json"));
     check_volume_sample(include_str!("../../../tests/formats/0.3.0/volume-objects.json"));
     check_volume_sample(include_str!("../../../tests/formats/0.3.0/volume-moves.json"));
 }
@@ -185,4 +186,5 @@ fn check_volume_sample(sample: &str) {
     assert_eq!(json!(volume.spec::<Volume>()), volume.spec);
     assert_eq!(json!(volume.volume_status()), volume.status);
     assert_eq!(json!(deletion.spec::<VolumeDeletion>()), deletion.spec);
+    assert_eq!(json!(deletion.volume_status().csi), deletion.status["csi"]);
 }

@@ -16,6 +16,7 @@ use super::volume::order_deletion;
 use super::{Completion, Controller, Later, ObjectError, Transaction};
 use crate::objects::Objects;
 use crate::secrets::Secrets;
+use crate::volumes::csi;
 
 /// The most namespaces.
 const NAMESPACES_MAX: usize = 10_000;
@@ -163,6 +164,7 @@ fn remove_one(transaction: &mut Transaction<'_>, name: &str) -> Result<bool, Obj
     if object.key.kind == Volume::KIND.name {
         order_deletion(transaction, object)?;
     }
+    csi::rules::check_unused(table, &object.key)?;
     remove_values(transaction, object);
     transaction.remove(&object.key);
     Ok(true)

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::{Completion, Controller, Later, ObjectError, Transaction};
 use crate::secrets::{Secrets, row_of};
+use crate::volumes::csi;
 
 /// So many versions are kept without a claim.
 const VERSIONS_KEPT: usize = 10;
@@ -85,6 +86,7 @@ impl Controller for Values {
             let message = format!("{holder} uses the {} (secret-claim {claim})", old.key);
             return Err(ObjectError::Conflict(message));
         }
+        csi::rules::check_unused(transaction.table, &old.key)?;
         remove_values(transaction, old);
         Ok(())
     }

@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::{Controller, Later, ObjectError, Transaction};
 use crate::secrets::Secrets;
+use crate::volumes::csi;
 
 /// How long a removal waits for the claims of tasks that have ended.
 const RELEASE_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -29,7 +30,7 @@ impl Controller for Volumes {
             return begin(transaction, new, &spec);
         };
         match old.spec().is_some_and(|it| spec.has_storage_of(&it)) {
-            true => Ok(()),
+            true => csi::rules::follow_size(old, new),
             false => Err(ObjectError::Conflict(format!(
                 "the driver and the options of the {} can't be changed",
                 new.key
@@ -106,7 +107,8 @@ fn begin(
         rules.judge_storage(spec).map_err(ObjectError::Forbidden)?;
     }
     let id = uuid::Uuid::new_v4().simple().to_string();
-    new.status = json!(Status { id, shared: spec.is_shared(), ..Status::default() });
+    let csi = csi::rules::begin(transaction.table, spec)?;
+    new.status = json!(Status { id, csi, shared: spec.is_shared(), ..Status::default() });
     Ok(())
 }
 
@@ -122,6 +124,7 @@ pub(super) fn order_deletion(
             claim.hostname, claim.agent, old.key
         )));
     }
+    csi::rules::order_deletion(transaction, old);
     if let Some(agent) = status.agent {
         delete_on(transaction, old, (&status.id, agent), None);
     }
