@@ -544,7 +544,7 @@ components:
             required: [name, point, state, version, restarts]
             properties:
               name: {type: string}
-              point: {enum: [task, secrets, admission]}
+              point: {enum: [task, csi, secrets, admission]}
               state: {enum: [starting, running, failed, refused, stopped]}
               version: {type: string}
               pid: {type: [integer, 'null']}

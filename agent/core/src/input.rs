@@ -80,6 +80,8 @@ pub enum Input {
     DockerInventory(Vec<String>),
     /// The entry of that list that says why no container can join the cluster's networks. `None`: they can again.
     NetworkOutage(Option<String>),
+    /// The entries of that list for the CSI drivers that work.
+    CsiDrivers(Vec<String>),
     /// The built-in runtime can neither start nor watch containers any more.
     LauncherLost {
         /// What is known of it.

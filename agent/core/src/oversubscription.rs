@@ -47,6 +47,11 @@ impl Agent {
         }
     }
 
+    pub(crate) fn set_csi_drivers(&mut self, entries: Vec<String>, out: &mut Out) {
+        self.runtimes.csi_drivers = entries;
+        self.tell_use(out);
+    }
+
     /// Tells the master what has changed of what the agent is good for.
     pub(crate) fn tell_use(&self, out: &mut Out) {
         // A registration that is under way said what held before it.

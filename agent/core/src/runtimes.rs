@@ -19,6 +19,8 @@ pub(crate) struct Runtimes {
     pub(crate) docker_inventory: Vec<String>,
     /// The entry for an outage of the cluster's networks. It is only passed on, too.
     pub(crate) network_outage: Option<String>,
+    /// Likewise, those of the CSI drivers.
+    pub(crate) csi_drivers: Vec<String>,
 }
 
 impl Runtimes {
@@ -31,12 +33,14 @@ impl Runtimes {
             down: BTreeSet::new(),
             docker_inventory: Vec::new(),
             network_outage: None,
+            csi_drivers: Vec::new(),
         }
     }
 
     /// The entries of the agent's list of runtimes that change while it runs. The link has one field for them.
     pub(crate) fn changing_entries(&self) -> Vec<String> {
-        self.network_outage.iter().chain(&self.docker_inventory).cloned().collect()
+        let others = self.network_outage.iter().chain(&self.docker_inventory);
+        others.chain(&self.csi_drivers).cloned().collect()
     }
 
     pub(crate) fn add(&mut self, kind: RuntimeKind) {

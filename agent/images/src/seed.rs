@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use meros_runtime::whole_file::sync_folder;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::io::Errno;
 
 use crate::{Image, owner, tree};
 
@@ -111,8 +112,8 @@ impl Seed {
         if sync_files(&self.path).is_err() {
             rustix::fs::syncfs(File::open(self.path.with_file_name(""))?)?;
         }
-        match renameat_with(CWD, &self.path, CWD, &self.directory, RenameFlags::NOREPLACE) {
-            renamed @ (Ok(()) | Err(rustix::io::Errno::EXIST)) => {
+        match rename_unless_taken(&self.path, &self.directory) {
+            renamed @ (Ok(()) | Err(Errno::EXIST | Errno::NOTEMPTY)) => {
                 remove_marker(&self.directory).map(|()| renamed.is_ok())
             }
             Err(error) => Err(error.into()),
@@ -124,6 +125,15 @@ impl Drop for Seed {
     fn drop(&mut self) {
         // Otherwise the next agent sweeps it.
         let _ = tree::remove(&self.path);
+    }
+}
+
+/// NFS and FUSE lack the flag. There a race can replace a directory, but only an empty one.
+fn rename_unless_taken(from: &Path, to: &Path) -> Result<(), Errno> {
+    match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
+        Err(Errno::INVAL) if to.exists() => Err(Errno::EXIST),
+        Err(Errno::INVAL) => rustix::fs::rename(from, to),
+        result => result,
     }
 }
 

@@ -59,7 +59,11 @@ impl Api {
             ["system", "stats"] => Answer::json(&meros_runtime::metrics::system_stats(), callback),
             ["version"] => Answer::json(&version(), callback),
             ["flags"] => Answer::json(&json!({ "flags": self.flags() }), callback),
-            ["plugins"] => Answer::json(&json!({ "plugins": self.plugins.health() }), callback),
+            ["plugins"] => {
+                let mut all = self.plugins.health();
+                all.extend(self.volumes.iter().flat_map(|it| it.csi_drivers().health()));
+                Answer::json(&json!({ "plugins": all }), callback)
+            }
             _ => {
                 let view = match self.view(request).await {
                     Ok(view) => view,

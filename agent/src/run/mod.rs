@@ -205,8 +205,11 @@ async fn run_role(
             return Err(error);
         }
     };
-    let of_volumes =
-        Drivers { runtimes: runtimes.clone(), plugins_dir: config.volume_plugins_dir.clone() };
+    let of_volumes = Drivers {
+        runtimes: runtimes.clone(),
+        plugins_dir: config.volume_plugins_dir.clone(),
+        csi: meros_csi::Drivers::start(config.plugins_dir.as_ref(), work_dir.path()),
+    };
     let volumes = match Volumes::open(work_dir.file(work_dir::VOLUMES), of_volumes) {
         Ok(volumes) => volumes,
         Err(error) => {
@@ -316,6 +319,8 @@ async fn run_role(
     ));
     let mut upkeep = Upkeep::default();
     upkeep.spawn("health checks", |done| checker.run(done));
+    let csi = Arc::clone(&volumes).serve_csi(inbox.clone().into());
+    upkeep.spawn("CSI", async |done| _ = done.run_until_cancelled(csi).await);
     upkeep.spawn("preparation", |done| preparer.run(done));
     let tending =
         Arc::clone(&volumes).run(for_volumes, host.hostname.clone(), inbox.clone().into());
@@ -337,7 +342,7 @@ async fn run_role(
         .reporting(gc_metrics, recovery_began.elapsed())
         .fetching(fetches)
         .with_plugins(programs)
-        .with_volumes(volumes);
+        .with_volumes(Arc::clone(&volumes));
     let serving = listeners.serve(
         api,
         &host.hostname,
@@ -371,7 +376,7 @@ async fn run_role(
     }
     drop(containerizer);
     match end {
-        End::Stopped(_) => steps.stop().await,
+        End::Stopped(_) => _ = tokio::join!(steps.stop(), volumes.close_csi()),
         End::Kept | End::Failed(_) => steps.detach().await,
     }
     if let Some(it) = networks.filter(|_| runs_networks) {

@@ -119,7 +119,7 @@ impl Volumes {
         let removed = Vec::from_iter(deletions.into_iter().map(|it| it.id));
         let (may_adopt, needs_daemon) = (!wish.is_confined, wish.is_docker);
         let creation = Creation { is_new, is_shared, may_adopt, needs_daemon, removed };
-        let scope = self.drivers.of(&self.folder, &record)?.create(&creation).await?;
+        let scope = self.drivers.of(self, &record)?.create(&creation).await?;
         if is_new {
             let created = Created { is_movable: scope == Scope::Global };
             self.leader.confirm(&volume, Step::Created(created)).await?;
@@ -128,7 +128,7 @@ impl Volumes {
     }
 
     async fn mount(&self, slot: &mut Slot, record: Record) -> Result<Opened, String> {
-        let driver = self.drivers.of(&self.folder, &record)?;
+        let driver = self.drivers.of(self, &record)?;
         if !driver.has_mounts() {
             return driver.mount().await;
         }
@@ -154,7 +154,7 @@ impl Volumes {
     pub(super) async fn unmount(&self, slot: &mut Slot) -> Result<(), String> {
         slot.opened = None;
         if let Some(record) = slot.mounted.clone() {
-            self.drivers.of(&self.folder, &record)?.unmount().await?;
+            self.drivers.of(self, &record)?.unmount().await?;
             self.folder.run(move |it| it.remove(&record.id)).await?;
         }
         slot.mounted = None;

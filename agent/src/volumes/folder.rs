@@ -6,7 +6,7 @@
 //! | `volumes/ID/volume.json` | a [`Record`] |
 //! | `volumes/ID/moved.json` | the same after the volume has moved away. Nothing reads it |
 //! | `volumes/ID/data` | the files of a volume that is a directory. Without a record, they are never mounted |
-//! | `mounts/ID` | a mount point. Nothing here is ever removed with its contents |
+//! | `mounts/ID` | a mount point, or a folder with those of a CSI driver. Nothing here is ever removed with its contents |
 //! | `containers/CONTAINER.json` | the container's [`Mount`]s |
 
 use std::collections::HashMap;

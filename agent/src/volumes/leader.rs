@@ -106,7 +106,7 @@ impl Leader {
     }
 
     /// Repeats a call until a leader answers.
-    async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
+    pub(super) async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         send: impl Fn(VolumesClient<Channel>, Agent) -> F,
     ) -> Result<T, String> {

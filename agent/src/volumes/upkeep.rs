@@ -124,8 +124,14 @@ impl Volumes {
         slot.claimed = None;
         self.unmount(&mut slot).await?;
         lock(&self.uses).mounted.remove(name);
-        // A later claim has another number, so the lock isn't needed for that.
         let claims = self.leader.duties.borrow().claims.clone();
+        for volume in claims.iter().flat_map(|it| &it.volume).filter(|it| name_of(it) == *name) {
+            // One that this release can't read was never mounted.
+            let Ok(record) = Record::of(volume) else { continue };
+            let Ok(driver) = self.drivers.of(self, &record) else { continue };
+            driver.detach().await?;
+        }
+        // A later claim has another number, so the lock isn't needed for the release.
         self.drop_slot(name, slot);
         for claim in claims {
             if let Some(volume) = claim.volume.filter(|it| name_of(it) == *name) {
@@ -151,7 +157,7 @@ impl Volumes {
     pub(super) async fn delete(&self, volume: &Volume) -> Result<(), String> {
         let record = Record::of(volume)?;
         if !lock(&self.uses).deleted.contains(&record.id) {
-            self.drivers.of(&self.folder, &record)?.delete().await?;
+            self.drivers.of(self, &record)?.delete().await?;
             info!(namespace = record.namespace, name = record.name, "deleted a volume");
         }
         if let Storage::Plugin(_) = record.spec.storage()? {

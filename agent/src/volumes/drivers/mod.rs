@@ -1,5 +1,6 @@
 //! What makes a volume a path of the host: one file for each kind of storage.
 
+mod csi;
 mod directory;
 mod host_path;
 mod nfs;
@@ -11,7 +12,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use meros_volumes::Storage;
 
-use super::folder::{Folder, Record};
+use super::folder::Record;
+use super::state::Volumes;
 use crate::runtimes::Runtimes;
 
 /// How long a mount or a plugin's answer may take.
@@ -36,6 +38,11 @@ pub(super) trait Driver: Send + Sync {
 
     /// Also follows a mount that has failed, or that a reboot has ended.
     fn unmount(&self) -> Step<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Comes between the unmount and the release of the claim, and may need the leader.
+    fn detach(&self) -> Step<'_, ()> {
         Box::pin(async { Ok(()) })
     }
 
@@ -88,15 +95,18 @@ pub(crate) struct Drivers {
     pub(crate) runtimes: Runtimes,
     /// Instead of Docker's directories of plugins.
     pub(crate) plugins_dir: Option<PathBuf>,
+    pub(crate) csi: meros_csi::Drivers,
 }
 
 impl Drivers {
     pub(super) fn of<'a>(
         &'a self,
-        folder: &'a Folder,
+        volumes: &'a Volumes,
         record: &'a Record,
     ) -> Result<Box<dyn Driver + 'a>, String> {
+        let folder = &volumes.folder;
         Ok(match record.spec.storage()? {
+            Storage::Csi => Box::new(csi::Csi { volumes, record }),
             Storage::Directory => {
                 Box::new(directory::Directory { folder, record, runtimes: &self.runtimes })
             }
