@@ -13,7 +13,7 @@ use meros_proto::v1::container_info::Type;
 use meros_proto::versions::DOCKER_DOWN;
 use meros_proto::{docker_options, labels, v1};
 use meros_secrets::{WITHOUT_SECRETS, places};
-use meros_volumes::is_reference;
+use meros_volumes::{csi, is_reference};
 
 use crate::daemon::{DaemonNeeds, Inventory};
 use crate::privileges;
@@ -28,6 +28,7 @@ pub struct Runtimes {
     lacks_secrets: bool,
     /// It mounts the cluster's volumes.
     has_volumes: bool,
+    csi_nodes: Vec<csi::Node>,
     for_namespaces: Abilities,
     has_built_in: bool,
     /// The built-in runtime has images, mounts and networks.
@@ -98,6 +99,7 @@ impl Runtimes {
             is_described: entries.iter().any(|it| it != WITHOUT_SECRETS),
             lacks_secrets: has(WITHOUT_SECRETS),
             has_volumes: has(meros_volumes::AGENT_RUNTIME),
+            csi_nodes: entries.iter().filter_map(|it| csi::Node::parse(it)).collect(),
             for_namespaces: Abilities::of(entries),
             has_built_in: has("commands"),
             has_images: has("images"),
@@ -126,6 +128,19 @@ impl Runtimes {
     /// The agent's own.
     pub fn cni_networks(&self) -> &[String] {
         &self.cni_networks
+    }
+
+    /// Its CSI drivers that work.
+    pub fn csi_nodes(&self) -> &[csi::Node] {
+        &self.csi_nodes
+    }
+
+    /// What [`RuntimeNeeds`] depend on, and many agents have in common. A CSI topology may differ on each.
+    pub fn without_csi(self: Arc<Self>) -> Arc<Self> {
+        match self.csi_nodes.is_empty() {
+            true => self,
+            false => Arc::new(Self { csi_nodes: Vec::new(), ..Self::clone(&self) }),
+        }
     }
 
     /// Names the CNI networks of all agents.

@@ -41,9 +41,9 @@ impl Batch {
         }
         self.avoidance.note_offer(&offer.agent.id);
         let has_pinned = |id| self.runs[&id].ready_on(&offer.agent.id).is_some();
-        let has_volumes = |role: &str, names: &[String]| {
+        let has_volumes = |role: &str, uses: &[_]| {
             let namespace = self.objects.table().namespace_of_role(role);
-            self.volumes.place(namespace, names).allows(&offer.agent.id)
+            self.volumes.place_among(&self.agent_feed, namespace, uses).allows(&offer.agent)
         };
         let mut matching = self.queue.begin(offer, clock.wall, has_pinned, has_volumes);
         while let Some((id, resources)) = self.queue.next_fit(&mut matching, &mut self.rng) {

@@ -17,7 +17,9 @@ use meros_proto::extension::Feature;
 use meros_proto::ids::AgentId;
 use meros_proto::resources::{Name, Resources, Scalar};
 use meros_proto::time::{Mono, Timestamp};
-use meros_service_core::{AgentFeed, Call, DemandReporter, Qualifying, VolumePlace, Waiting};
+use meros_service_core::{
+    AgentFeed, Call, DemandReporter, Qualifying, VolumePlace, VolumeUse, Waiting,
+};
 use rand::rngs::StdRng;
 
 use crate::Millis;
@@ -39,8 +41,8 @@ struct Needs {
     resources: ResourceNeeds,
     constraints: Vec<[String; 3]>,
     runtime: RuntimeNeeds,
-    /// The names of volumes of the cluster.
-    volumes: Vec<String>,
+    /// Those of the cluster.
+    volumes: Vec<VolumeUse>,
     /// A run on every agent has a class of its own.
     pinned_run: Option<RunId>,
     avoided: BTreeSet<AgentId>,
@@ -158,7 +160,7 @@ impl LaunchQueue {
             resources,
             constraints: task.constraints.clone(),
             runtime,
-            volumes: task.volume_names(),
+            volumes: task.volume_uses(),
             pinned_run: run.spec.every_agent.then_some(run.id),
             avoided: avoided(),
             priority_class: run.spec.priority_class().map(str::to_owned),
@@ -214,7 +216,7 @@ impl LaunchQueue {
         offer: &'a Offer,
         now: Timestamp,
         has_pinned: impl Fn(RunId) -> bool,
-        has_volumes: impl Fn(&str, &[String]) -> bool,
+        has_volumes: impl Fn(&str, &[VolumeUse]) -> bool,
     ) -> Matching<'a> {
         let is_in_maintenance =
             offer.maintenance.is_some_and(|window| window.is_on(now, Duration::ZERO));
@@ -313,7 +315,7 @@ impl LaunchQueue {
         {
             true => Qualifying::default(),
             false => Qualifying::those(feed, |agent| {
-                place.allows(&agent.id)
+                place.allows(agent)
                     && exclusion(&class.rules, agent, region).is_none()
                     && class.rules.outage(agent).is_none()
                     && !needs.avoided.contains(&agent.id)

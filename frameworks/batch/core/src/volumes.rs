@@ -2,15 +2,24 @@
 
 use meros_placement::Agent;
 use meros_proto::ids::TaskId;
-use meros_service_core::VolumePlace;
+use meros_service_core::{VolumePlace, VolumeUse};
 
 use crate::machine::Batch;
-use crate::spec::JobSpec;
+use crate::spec::{ExternalVolume, JobSpec, Template};
+
+impl Template {
+    pub(crate) fn volume_uses(&self) -> Vec<VolumeUse> {
+        let of = |it: &ExternalVolume| {
+            VolumeUse::new(it.name.clone(), it.options.iter().map(|it| (&*it.key, &*it.value)))
+        };
+        self.named_volumes().map(of).collect()
+    }
+}
 
 impl Batch {
     pub(crate) fn volume_place(&self, spec: &JobSpec) -> VolumePlace {
         let namespace = self.objects.table().namespace_of_role(self.role_of(spec));
-        self.volumes.place(namespace, &spec.task.volume_names())
+        self.volumes.place_among(&self.agent_feed, namespace, &spec.task.volume_uses())
     }
 
     /// A task of `spec` is being launched.

@@ -195,6 +195,7 @@ impl AgentFeed {
         let before = before.as_ref().and_then(runtimes_of);
         self.has_new_runtimes |=
             matches!((&before, &after), (Some(Some(old)), Some(new)) if Some(old) != new.as_ref());
+        let [before, after] = [before, after].map(|it| Some(it?.map(Runtimes::without_csi)));
         after.into_iter().for_each(|it| *self.runtimes.entry(it).or_default() += 1);
         before.into_iter().for_each(|it| *self.runtimes.entry(it).or_insert(1) -= 1);
         self.runtimes.retain(|_, count| *count > 0);

@@ -6,6 +6,7 @@ mod agent_feed;
 mod call;
 mod claims;
 mod clip;
+mod csi_needs;
 mod demand;
 mod event;
 mod extension;
@@ -19,6 +20,7 @@ pub use agent_feed::{AgentChanges, AgentFeed, AgentState, KnownAgent};
 pub use call::{Call, tasks_of};
 pub use claims::{AwaitedClaims, ClaimWrite, Claims, Needed, missing_secret};
 pub use clip::clip;
+pub use csi_needs::{CsiNeeds, VolumeUse};
 pub use demand::{DemandReporter, DemandSource, Qualifying, Waiting};
 pub use event::{MasterEvent, ReplyTo};
 pub use extension::{

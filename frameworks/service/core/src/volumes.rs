@@ -6,13 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meros_objects::kinds::volume::Volume;
-use meros_objects::{Key, Spec};
+use meros_objects::kinds::volume::{Volume, csi};
+use meros_objects::{Key, Object, Spec};
 use meros_placement::Agent;
 use meros_proto::ids::{AgentId, TaskId};
 use meros_proto::v1::TaskState::{TaskKilling, TaskRunning, TaskStaging, TaskStarting};
 
-use crate::{AgentFeed, AgentState, Mirror, TaskUpdate};
+use crate::{AgentFeed, AgentState, CsiNeeds, Mirror, TaskUpdate, VolumeUse};
 
 /// The agents of the volumes.
 #[derive(Debug, Default)]
@@ -21,6 +21,8 @@ pub struct VolumePlaces {
     has_volumes: Option<bool>,
     /// `None`: every agent can use it. Unbound volumes are missing.
     bound: BTreeMap<Key, Option<VolumeHome>>,
+    /// Of the volumes of CSI drivers.
+    needs: BTreeMap<Key, csi::Need>,
     /// Each with the number of its unfinished tasks.
     pins: BTreeMap<Key, (VolumeHome, usize)>,
     pinned_by: BTreeMap<TaskId, BTreeSet<Key>>,
@@ -39,6 +41,8 @@ pub struct VolumeHome {
     pub agent: AgentId,
     /// Its host name.
     pub hostname: String,
+    /// The data is on no host, so another agent can have it after this one.
+    pub is_movable: bool,
 }
 
 /// Where all volumes of a task are usable.
@@ -46,6 +50,8 @@ pub struct VolumeHome {
 pub enum VolumePlace {
     /// On each agent.
     Anywhere,
+    /// On those with certain CSI drivers.
+    Among(CsiNeeds),
     /// On one.
     Only(VolumeHome),
     /// On none, for this reason.
@@ -58,6 +64,10 @@ impl VolumePlaces {
         let has_volumes = Some(mirror.has_objects());
         let mut has_moved = std::mem::replace(&mut self.has_volumes, has_volumes) != has_volumes;
         for key in changed.iter().filter(|it| it.kind == Volume::KIND.name) {
+            has_moved |= match mirror.table().get(key).and_then(|it| need_of(it)) {
+                Some(need) => self.needs.insert(key.clone(), need.clone()) != Some(need),
+                None => self.needs.remove(key).is_some(),
+            };
             let before = self.home(key).cloned();
             let status = mirror.table().volume(&key.namespace, &key.name);
             let moving = status.as_ref().and_then(|it| it.moving.as_ref());
@@ -68,7 +78,8 @@ impl VolumePlaces {
             match status.filter(|it| !it.is_unbound()) {
                 Some(status) => {
                     let home = status.agent.and_then(|it| {
-                        Some(VolumeHome::new(key, it.id.parse().ok()?, it.hostname))
+                        let home = VolumeHome::new(key, it.id.parse().ok()?, it.hostname);
+                        Some(VolumeHome { is_movable: status.movable, ..home })
                     });
                     self.bound.insert(key.clone(), home);
                 }
@@ -92,6 +103,33 @@ impl VolumePlaces {
             Some(true) => return self.common_home(namespace, names),
         };
         VolumePlace::Nowhere(format!("it waits for the volume {first}: {why}"))
+    }
+
+    /// The same with the drivers and the topologies of CSI volumes.
+    pub fn place_among(
+        &self,
+        agents: &AgentFeed,
+        namespace: &str,
+        uses: &[VolumeUse],
+    ) -> VolumePlace {
+        let needs = uses.iter().filter_map(|VolumeUse { name, need }| {
+            let known = self.needs.get(&Key::of::<Volume>(namespace, name));
+            Some((name.clone(), known.or(need.as_ref())?.clone()))
+        });
+        let needs = CsiNeeds(needs.collect());
+        let is_unfit = |id: &AgentId| {
+            agents.get(id).and_then(|it| it.agent.as_ref()).is_some_and(|it| !needs.are_met_by(it))
+        };
+        match &self.place(namespace, &Vec::from_iter(uses.iter().map(|it| it.name.clone()))) {
+            VolumePlace::Anywhere if !needs.0.is_empty() => VolumePlace::Among(needs),
+            VolumePlace::Only(home) if is_unfit(&home.agent) => VolumePlace::Nowhere(format!(
+                "{}, but the volume {} is on {}",
+                needs.explain(),
+                home.volume,
+                home.hostname
+            )),
+            place => place.clone(),
+        }
     }
 
     /// Whether the next use of a volume may bind it to an agent.
@@ -163,25 +201,37 @@ impl VolumePlaces {
     }
 }
 
+fn need_of(volume: &Object) -> Option<csi::Need> {
+    Some(csi::Need::of(&volume.spec::<Volume>()?.csi()?, &volume.volume_status().csi?))
+}
+
 impl VolumeHome {
     fn new(key: &Key, agent: AgentId, hostname: String) -> Self {
-        Self { namespace: key.namespace.clone(), volume: key.name.clone(), agent, hostname }
+        Self {
+            namespace: key.namespace.clone(),
+            volume: key.name.clone(),
+            agent,
+            hostname,
+            is_movable: false,
+        }
     }
 }
 
 impl VolumePlace {
     /// Whether the task can run on this agent.
-    pub fn allows(&self, agent: &AgentId) -> bool {
+    pub fn allows(&self, agent: &Agent) -> bool {
         match self {
             Self::Anywhere => true,
-            Self::Only(home) => home.agent == *agent,
+            Self::Only(home) => home.agent == agent.id,
+            Self::Among(needs) => needs.are_met_by(agent),
             Self::Nowhere(_) => false,
         }
     }
 
     /// For a user who asks why the task waits. `None`: its volumes have no part in that.
     pub fn explain(&self, agents: &AgentFeed) -> Option<String> {
-        let VolumeHome { namespace, volume, agent, hostname } = match self {
+        let VolumeHome { namespace, volume, agent, hostname, is_movable } = match self {
+            Self::Among(needs) => return Some(needs.explain()),
             Self::Anywhere => return None,
             Self::Only(home) => home,
             Self::Nowhere(why) => return Some(why.clone()),
@@ -195,6 +245,10 @@ impl VolumePlace {
         // With the namespace, since another one may have a volume of this name.
         let removal = format!("`meros volume remove --namespace {namespace} {volume}`");
         let hint = match state {
+            Some(AgentState::Unreachable | AgentState::Disconnected) if *is_movable => {
+                format!("; if that host is off, `meros agent remove {agent}` frees the volume")
+            }
+            _ if *is_movable => String::new(),
             Some(AgentState::Unreachable) => {
                 format!("; to give the data up: `meros agent remove {agent}`, then {removal}")
             }
@@ -243,7 +297,8 @@ mod tests {
 
         fn agents(&self, namespace: &str, names: &[&str]) -> Vec<&str> {
             let place = self.1.place(namespace, &Vec::from_iter(names.iter().map(|&it| it.into())));
-            ["x", "y"].into_iter().filter(|it| place.allows(&it.parse().unwrap())).collect()
+            let agent = |id: &str| Agent::new(id.parse().unwrap(), "host", &[], None);
+            ["x", "y"].into_iter().filter(|it| place.allows(&agent(it))).collect()
         }
     }
 

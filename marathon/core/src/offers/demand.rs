@@ -184,7 +184,7 @@ impl Marathon {
         let mut candidate = self.candidate(&mut round, Arc::clone(&spec), Change::default());
         for at in 0..round.offers.len() {
             let (open, next) = (&round.offers[at], self.next_instances(&spec));
-            let Some(instance) = next.for_agent(&open.offer.agent.id) else { continue };
+            let Some(instance) = next.for_agent(&open.offer.agent) else { continue };
             if open.offer.role != spec.role || !self.may_use(open) {
                 continue;
             }
@@ -229,7 +229,7 @@ impl Marathon {
 
     fn qualifying(&mut self, spec: &Arc<RunSpec>) -> Qualifying {
         let next = spec.has_named_volumes().then(|| self.next_instances(spec));
-        let homes = next.filter(|it| it.free.is_none()).map(|it| it.bound);
+        let homes = next.filter(|it| it.free.is_none());
         if spec.constraints.is_empty()
             && homes.is_none()
             && spec.placement.affinities.is_empty()
@@ -251,7 +251,12 @@ impl Marathon {
                 && round.locations.allow(&self.instances, &it.relations, agent)
         };
         let Some(homes) = homes else { return Qualifying::those(&self.agents, qualifies) };
-        let agents = homes.keys().filter_map(|id| self.agents.get(id)?.agent.as_ref());
+        if !homes.among.is_empty() {
+            return Qualifying::those(&self.agents, |it| {
+                homes.for_agent(it).is_some() && qualifies(it)
+            });
+        }
+        let agents = homes.bound.keys().filter_map(|id| self.agents.get(id)?.agent.as_ref());
         Qualifying::only(agents.filter(|it| qualifies(it)).map(|it| &it.id))
     }
 }

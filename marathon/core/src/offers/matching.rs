@@ -110,7 +110,11 @@ impl Marathon {
         let next = self.next_instances(&spec);
         while let Some(choice) = self.next_choice(now, round, candidate) {
             let open = &round.offers[choice.at];
-            let Some(instance) = next.for_agent(&open.offer.agent.id) else {
+            let Some(instance) = next.for_agent(&open.offer.agent) else {
+                // No instance is kept for an agent that lacks a driver.
+                if !next.among.is_empty() && self.agents.is_complete() {
+                    candidate.reject(choice, &open.offer.agent.id, false);
+                }
                 if open.uses() == 0 && !open.explained.contains(&spec.id) {
                     let reasons = vec![NoMatch::NoCorrespondingReservationFound];
                     self.note_unused(now, open, &spec, reasons);

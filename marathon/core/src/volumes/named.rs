@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::{Key, Spec};
+use meros_placement::Agent;
 use meros_proto::ids::AgentId;
 use meros_proto::time::Now;
-use meros_service_core::{AgentState, TaskUpdate, VolumePlace, VolumePlaces};
+use meros_service_core::{AgentState, CsiNeeds, TaskUpdate, VolumePlace, VolumePlaces, VolumeUse};
 
 use crate::apps::RunSpec;
 use crate::instances::Instance;
@@ -34,12 +35,15 @@ pub(crate) struct NamedVolumes {
 #[derive(Debug, Default)]
 pub(crate) struct NextInstances {
     pub(crate) bound: BTreeMap<AgentId, Arc<Instance>>,
+    /// Those that need CSI drivers.
+    pub(crate) among: Vec<(CsiNeeds, Arc<Instance>)>,
     pub(crate) free: Option<Arc<Instance>>,
 }
 
 impl NextInstances {
-    pub(crate) fn for_agent(&self, agent: &AgentId) -> Option<&Arc<Instance>> {
-        self.bound.get(agent).or(self.free.as_ref())
+    pub(crate) fn for_agent(&self, agent: &Agent) -> Option<&Arc<Instance>> {
+        let among = || self.among.iter().find(|it| it.0.are_met_by(agent)).map(|it| &it.1);
+        self.bound.get(&agent.id).or_else(among).or(self.free.as_ref())
     }
 }
 
@@ -51,15 +55,24 @@ impl Marathon {
             return VolumePlace::Anywhere;
         }
         let namespace = self.namespace_of(&instance.spec);
-        let place = places.place(namespace, &names);
-        if place != VolumePlace::Anywhere {
+        let uses = instance.spec.named_volumes().map(|it| {
+            let options = it.options.iter().map(|it| (&*it.key, &*it.value));
+            VolumeUse::new(it.name_for(instance.number()), options)
+        });
+        let place = places.place_among(&self.agents, namespace, &Vec::from_iter(uses));
+        if !matches!(place, VolumePlace::Anywhere | VolumePlace::Among(_)) {
             return place;
         }
         let unbound = names.into_iter().filter(|name| places.is_unbound(namespace, name));
         let circles = unbound.filter_map(|name| self.named.circles.get(&(namespace.into(), name)));
         let mut of_circles = circles.map(|circle| places.place(namespace, circle));
+        let fits = |id: &AgentId| {
+            self.agents.get(id).and_then(|it| it.agent.as_ref()).is_none_or(|it| place.allows(it))
+        };
         // A circle that is divided already says nothing.
-        of_circles.find(|it| matches!(it, VolumePlace::Only(_))).unwrap_or(place)
+        of_circles
+            .find(|it| matches!(it, VolumePlace::Only(home) if fits(&home.agent)))
+            .unwrap_or(place)
     }
 
     pub(crate) fn next_instances(&self, spec: &RunSpec) -> NextInstances {
@@ -70,6 +83,7 @@ impl Marathon {
                 VolumePlace::Only(home) => {
                     next.bound.entry(home.agent).or_insert_with(|| Arc::clone(instance));
                 }
+                VolumePlace::Among(needs) => next.among.push((needs, Arc::clone(instance))),
                 VolumePlace::Nowhere(_) => {}
             }
         }
@@ -155,7 +169,11 @@ impl Marathon {
         let place = self.volume_place(instance);
         let why = place.explain(&self.agents)?;
         let VolumePlace::Only(home) = place else {
-            return Some(Blocker::NamedVolume { why, home: None });
+            let mut agents = self.agents.iter().filter_map(|it| it.1.agent.as_ref());
+            let is_starting = matches!(place, VolumePlace::Among(_))
+                && now.wall < instance.since + RESTART_TIME
+                && agents.any(|it| place.allows(it));
+            return (!is_starting).then_some(Blocker::NamedVolume { why, home: None });
         };
         let is_starting = now.wall < instance.since + RESTART_TIME
             && self.agent_state(&home.agent) == Some(AgentState::Active);

@@ -166,7 +166,7 @@ impl Marathon {
         if self.is_in_maintenance(now, &open.offer) {
             return Err(vec![NoMatch::AgentMaintenance]);
         }
-        if !self.volume_place(instance).allows(&open.offer.agent.id) {
+        if !self.volume_place(instance).allows(&open.offer.agent) {
             return Err(missing());
         }
         for (path, wanted) in instance.spec.persistent_volumes() {
