@@ -4,6 +4,7 @@ mod archives;
 mod evacuation;
 mod groups;
 mod moves;
+mod resize;
 
 pub(super) use evacuation::Evacuation;
 
@@ -51,6 +52,8 @@ pub(crate) enum Order {
         #[command(flatten)]
         format: Format,
     },
+    /// Expand a volume of a CSI driver. For others, change the size that is noted
+    Resize(resize::Flags),
     /// Move a volume to another agent. Its tasks stop for the last part of the copy, and start there
     Move(moves::Flags),
     /// Write a volume's files as a tar archive
@@ -73,7 +76,7 @@ pub(crate) enum Order {
 pub(crate) struct NewVolume {
     /// Its name
     name: String,
-    /// local, or the name of a Docker volume plugin
+    /// local, the name of a Docker volume plugin, or csi:NAME
     #[arg(short, long, default_value = "local")]
     driver: String,
     /// Set an option of the driver. local has type, o and device, as in Docker
@@ -82,7 +85,7 @@ pub(crate) struct NewVolume {
     /// Every agent reaches the same data through this host path or plugin
     #[arg(long)]
     shared: bool,
-    /// Note its expected size, such as 10g. It is not a limit
+    /// Its size, such as 10g. Without a CSI driver it is only a note
     #[arg(long, value_parser = units::mebibytes)]
     size: Option<f64>,
     /// Set a label
@@ -103,6 +106,7 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         Order::Show { name, place, format } => {
             place.objects(Volume::KIND).show(&name, format).await
         }
+        Order::Resize(flags) => resize::run(flags).await,
         Order::Move(flags) => moves::run(flags).await,
         Order::Export(flags) => archives::export(flags).await,
         Order::Import(flags) => archives::import(flags).await,
@@ -114,8 +118,10 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
                 let keeps_data = |it: Volume| {
                     matches!(it.storage(), Ok(Storage::HostPath(_) | Storage::Nfs { .. }))
                 };
-                if volume.volume_status().agent.is_some() && !volume.spec().is_some_and(keeps_data)
-                {
+                let (spec, status) = (volume.spec().unwrap_or_default(), volume.volume_status());
+                let has_data =
+                    status.csi.map_or(status.agent.is_some(), |it| it.owns_storage(&spec));
+                if has_data && !keeps_data(spec) {
                     with_data.push(name.as_str());
                 }
             }
@@ -189,7 +195,7 @@ fn row(volume: &Object) -> Vec<String> {
         Ok(Storage::HostPath(_)) => "bind".to_owned(),
         _ => spec.driver,
     };
-    let state = state_of(&status);
+    let state = state_of(&status) + resize::remark(&status);
     let anywhere = if status.shared || status.movable { "any" } else { "" };
     let agent = status.agent.map_or(anywhere.to_owned(), |it| it.hostname);
     let (name, namespace) = (volume.key.name.clone(), volume.key.namespace.clone());

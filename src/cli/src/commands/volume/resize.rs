@@ -1,0 +1,112 @@
+//! `meros volume resize`. It changes the size in the volume's spec, and reports what the agents make of that.
+
+use std::time::Duration;
+
+use meros_draft::units;
+use meros_objects::kinds::volume::csi::{Resize, ResizeStep};
+use meros_objects::kinds::volume::{Status, Volume};
+use meros_objects::{Object, Spec};
+use meros_sdk::http::StatusCode;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use crate::commands::objects::{Objects, Place};
+use crate::failure::Failure;
+use crate::output::terminal::escape;
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flags {
+    /// The volume's name
+    name: String,
+    /// Its new size, such as 20g
+    #[arg(value_parser = units::mebibytes)]
+    size: f64,
+    /// How long to wait for its driver
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = units::duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    place: Place,
+}
+
+pub(super) async fn run(Flags { name, size, timeout, place }: Flags) -> Result<(), Failure> {
+    let (volumes, size, began) = (place.objects(Volume::KIND), size.ceil() as u64, Instant::now());
+    let mut volume = set_size(&volumes, &name, size).await?;
+    loop {
+        if let Some(outcome) = outcome(&volume.key.to_string(), &volume.volume_status(), size) {
+            outln!("{}", outcome?);
+            return Ok(());
+        }
+        if began.elapsed() >= timeout {
+            return Err(Failure::new(format!("the {} isn't resized yet", volume.key)).hint(
+                "that goes on once its driver answers on an agent that reaches it: see `meros plugin ls`",
+            ));
+        }
+        sleep(LOOK_INTERVAL).await;
+        volume = volumes.get(&name).await?;
+    }
+}
+
+async fn set_size(volumes: &Objects, name: &str, size: u64) -> Result<Object, Failure> {
+    let mut volume = volumes.get(name).await?;
+    loop {
+        let Object { version, labels, mut spec, .. } = volume;
+        spec["size"] = json!(size);
+        match volumes.put(name, &json!({"version": version, "labels": labels, "spec": spec})).await
+        {
+            // Each claim changes the version.
+            Err(failure) if failure.has_status(StatusCode::CONFLICT) => {
+                volume = Some(volumes.get(name).await?)
+                    .filter(|it| it.version != version)
+                    .ok_or(failure)?;
+            }
+            result => return result,
+        }
+    }
+}
+
+/// `None`: an agent has yet to do its part.
+fn outcome(title: &str, status: &Status, size: u64) -> Option<Result<String, Failure>> {
+    let Some(state) = &status.csi else {
+        return Some(Ok(format!(
+            "{title} is noted with {size} MiB; that is no limit, and its storage is unchanged"
+        )));
+    };
+    let Some(volume) = &state.volume else {
+        return Some(Ok(format!(
+            "{title} has no storage yet, and gets {size} MiB with its first task"
+        )));
+    };
+    let has = match volume.bytes {
+        0 => format!("{title} has its old size"),
+        bytes => format!("{title} has {} MiB", bytes >> 20),
+    };
+    Some(match &state.resize {
+        None => Ok(has),
+        Some(_) if state.due_resize(&status.claims).is_some() => return None,
+        Some(Resize { error: Some(why), step, .. }) => {
+            let part = if *step == ResizeStep::Node { "its file system" } else { "it" };
+            Err(Failure::new(format!("the {has}, and {part} hasn't grown: {}", escape(why)))
+                .hint("repeat this command to try again"))
+        }
+        Some(Resize { step: ResizeStep::Node, .. }) => {
+            Ok(format!("{has}; its file system grows when its next task starts"))
+        }
+        Some(_) => {
+            Err(Failure::new(format!("the {has}: its driver can't expand it while it is in use"))
+                .hint(format!(
+                    "it grows to {size} MiB once it is unused: stop its tasks until then"
+                )))
+        }
+    })
+}
+
+/// Follows a volume's state in a list.
+pub(super) fn remark(status: &Status) -> &'static str {
+    match status.csi.as_ref().and_then(|it| it.resize.as_ref()) {
+        Some(Resize { error: Some(_), .. }) => ", resize failed",
+        Some(_) => ", resize pending",
+        None => "",
+    }
+}
