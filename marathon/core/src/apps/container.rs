@@ -97,6 +97,8 @@ pub struct NamedVolume {
     pub options: Vec<Parameter>,
     /// Whether all numbers of an ordered app use one volume.
     pub shared: bool,
+    /// The `external` of the provider `csi` or `dvdi` that it stands for, as JSON.
+    pub written: Option<String>,
 }
 
 impl NamedVolume {

@@ -19,7 +19,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 fn with_volumes(id: &str, instances: u32, names: &[&str]) -> RunSpec {
     let volume = |name: &&str| {
-        let named = NamedVolume { name: (*name).into(), options: Vec::new(), shared: false };
+        let named =
+            NamedVolume { name: (*name).into(), options: Vec::new(), shared: false, written: None };
         let source = VolumeSource::Named(named);
         Volume { container_path: format!("/{name}"), read_only: false, source }
     };

@@ -2,7 +2,7 @@
 
 use meros_marathon_core::apps::{
     Container, Docker, Engine, Image, Ipc, IpcMode, Parameter, PortMapping, RunSpec, Seccomp,
-    Volume, VolumeSource,
+    Volume,
 };
 use meros_service::json::{At, boolean, integer, list, nonempty_text, text};
 use serde::Serialize;
@@ -78,15 +78,9 @@ pub(crate) fn container(at: At<'_>) -> Option<ContainerBody> {
         .map(|(path, message)| Unsupported::because(*path, message))
         .collect();
     let (mut volumes, mut secret_files) = (Vec::new(), Vec::new());
-    for (index, body) in fields.optional("volumes", list(volume)).into_iter().flatten().enumerate()
-    {
+    let bodies = fields.optional("volumes", list(|at| volume(at, in_docker)));
+    for (index, body) in bodies.into_iter().flatten().enumerate() {
         match body {
-            VolumeBody::Volume(volume)
-                if !in_docker && matches!(volume.source, VolumeSource::External(_)) =>
-            {
-                let message = "external volumes are only supported for containers of type DOCKER by this version";
-                unsupported.push(Unsupported::because(format!("/volumes({index})"), message));
-            }
             VolumeBody::Volume(volume) => volumes.push(volume),
             VolumeBody::Secret(path, name) => secret_files.push((path, name)),
             VolumeBody::Unsupported(part) => {

@@ -18,6 +18,7 @@ pub(crate) mod ordered;
 pub(crate) mod persistent_volume;
 mod placement;
 pub(crate) mod port;
+mod provided_volume;
 pub(crate) mod readiness_check;
 pub(crate) mod secrets;
 pub(crate) mod unsupported;

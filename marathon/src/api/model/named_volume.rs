@@ -34,7 +34,7 @@ pub(crate) fn named(at: At<'_>) -> Option<NamedVolume> {
     if let Err(why) = check_named_volume(&name, &options) {
         at.breaks(&why);
     }
-    Some(NamedVolume { name, options, shared })
+    Some(NamedVolume { name, options, shared, written: None })
 }
 
 /// Notes the rules that an app or a pod with such volumes breaks.
@@ -42,6 +42,7 @@ pub(crate) fn validate(spec: &RunSpec, faults: &mut Faults) {
     if !spec.has_named_volumes() {
         return;
     }
+    super::provided_volume::validate(spec, faults);
     let is_numbered = |it: &NamedVolume| spec.ordered.is_some() && !it.shared;
     let deletes = spec.ordered.as_ref().is_some_and(|it| it.deletes_volumes);
     let is_too_long = |it: &NamedVolume| {

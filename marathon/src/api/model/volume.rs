@@ -1,16 +1,15 @@
 //! Volumes of a container: read and shown.
 
-use meros_marathon_core::apps::{ExternalVolume, Volume, VolumeSource};
+use meros_marathon_core::apps::{ExternalVolume, NamedVolume, Volume, VolumeSource};
 use meros_service::json::{At, boolean, nonempty_text};
 use serde::Serialize;
+use serde_json::Value;
 
 use super::literal::one_of;
 use super::named_volume::{NamedView, is_named, named};
 use super::persistent_volume::{PersistentView, persistent};
+use super::provided_volume::{DRIVER, csi, dvdi};
 use super::unsupported::Unsupported;
-
-/// The option that names the driver of an external volume.
-const DRIVER: &str = "dvdi/driver";
 
 /// One of `volumes`; the path of what isn't built begins at the volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +23,7 @@ pub(crate) enum VolumeBody {
 }
 
 /// Reads one of `volumes`. The field that describes it selects its kind.
-pub(crate) fn volume(at: At<'_>) -> Option<VolumeBody> {
+pub(crate) fn volume(at: At<'_>, in_docker: bool) -> Option<VolumeBody> {
     let fields = at.fields()?;
     let container_path = fields.required("containerPath", nonempty_text);
     if let Some(secret) = fields.at("secret") {
@@ -36,6 +35,10 @@ pub(crate) fn volume(at: At<'_>) -> Option<VolumeBody> {
     let source = match (fields.at("persistent"), fields.at("external")) {
         (Some(at), _) => VolumeSource::Persistent(persistent(at)?),
         (None, Some(at)) if is_named(at.value()) => VolumeSource::Named(named(at)?),
+        (None, Some(at)) if at.value()["provider"] == "csi" => {
+            VolumeSource::Named(csi(at, read_only?)?)
+        }
+        (None, Some(at)) if !in_docker && is_dvdi(at.value()) => VolumeSource::Named(dvdi(at)?),
         (None, Some(at)) => match external(at)? {
             Ok(external) => VolumeSource::External(external),
             Err(unsupported) => {
@@ -46,6 +49,10 @@ pub(crate) fn volume(at: At<'_>) -> Option<VolumeBody> {
     };
     let (container_path, read_only) = (container_path?, read_only?);
     Some(VolumeBody::Volume(Volume { container_path, read_only, source }))
+}
+
+fn is_dvdi(external: &Value) -> bool {
+    external["provider"].is_null() || external["provider"] == "dvdi"
 }
 
 /// Reads a volume that a driver provides. Only the driver can be chosen: Docker containers make no
@@ -89,6 +96,8 @@ enum SourceView<'a> {
     External(ExternalView<'a>),
     #[serde(rename = "external")]
     Named(NamedView<'a>),
+    #[serde(rename = "external")]
+    Provided(Value),
     Secret(&'a str),
 }
 
@@ -121,6 +130,9 @@ impl<'a> VolumeView<'a> {
                 VolumeSource::Host(path) => SourceView::HostPath(path),
                 VolumeSource::Persistent(volume) => {
                     SourceView::Persistent(PersistentView::new(volume))
+                }
+                VolumeSource::Named(NamedVolume { written: Some(text), .. }) => {
+                    SourceView::Provided(serde_json::from_str(text).unwrap_or_default())
                 }
                 VolumeSource::Named(volume) => SourceView::Named(NamedView::new(volume)),
                 VolumeSource::External(external) => SourceView::External(ExternalView {

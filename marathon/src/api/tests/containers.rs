@@ -196,6 +196,35 @@ fn volumes_are_shown_as_they_were_sent() {
     check(&two, "Object is not valid", &[("/instances", message)]);
 }
 
+#[test]
+fn the_providers_csi_and_dvdi_mean_volumes_of_the_cluster() {
+    let dvdi = json!({
+        "name": "db", "provider": "dvdi", "size": 10, "shared": false,
+        "options": {"dvdi/driver": "rexray", "dvdi/iops": "100"},
+    });
+    let csi = json!({"name": "host#share", "provider": "csi", "options": {
+        "pluginName": "smb", "volumeContext": {"source": "//host/share"},
+        "capability": {"accessType": "mount", "accessMode": "SINGLE_NODE_WRITER", "fsType": "cifs", "mountFlags": ["a", "b"]},
+        "nodeStageSecret": {"password": "/smb"}, "nodePublishSecret": {},
+    }});
+    let of_csi = "driver=csi:smb opt.csi.access-mode=SINGLE_NODE_WRITER opt.csi.fs-type=cifs opt.csi.handle=host#share \
+                  opt.csi.mount-flags=a,b opt.csi.stage-secret.password=/smb opt.source=//host/share";
+    for (external, expected) in [(dvdi, "driver=rexray opt.iops=100 opt.size=10"), (csi, of_csi)] {
+        let volumes = json!([{"containerPath": "data", "mode": "RW", "external": external}]);
+        let mut body =
+            json!({"id": "/a", "cmd": "true", "container": {"type": "MESOS", "volumes": volumes}});
+        assert_eq!(shown(&body)["container"]["volumes"], volumes);
+        let app = created(&body).expect("it is valid");
+        let volume = app.named_volumes().next().expect("it has one");
+        let options = volume.options.iter().map(|it| format!("{}={}", it.key, it.value));
+        assert_eq!(Vec::from_iter(options).join(" "), expected);
+        body["instances"] = json!(2);
+        let message =
+            format!("must be at most 1, since the external volume {} isn't shared", volume.name);
+        check(&body, "Object is not valid", &[("/instances", &message)]);
+    }
+}
+
 fn with_named_volume(external: Value, fields: Value) -> Value {
     let volume = json!({"containerPath": "/data", "mode": "RW", "external": external});
     let mut body = with_image(json!({"container": {"volumes": [volume]}}));
@@ -380,7 +409,7 @@ fn what_containers_can_not_do_yet_is_refused_and_nothing_else_is_said() {
     let unsupported = "is not supported by this version";
     for (fields, path, message) in [
         (
-            json!({"volumes": [{"containerPath": "/a", "mode": "RW", "external": {"provider": "csi"}}]}),
+            json!({"volumes": [{"containerPath": "/a", "mode": "RW", "external": {"provider": "other"}}]}),
             "/container/volumes(0)/external/provider",
             unsupported,
         ),
