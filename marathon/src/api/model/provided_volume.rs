@@ -15,7 +15,13 @@ pub(super) fn dvdi(at: At<'_>) -> Option<NamedVolume> {
     let fields = at.fields()?;
     fields.at("provider");
     let (name, given) = (fields.required("name", nonempty_text), texts(&fields, "options"));
-    let driver = fields.required("options", |at| at.fields()?.required(DRIVER, nonempty_text))?;
+    // Not by its field, or the other options would be reported as ignored.
+    let driver = fields.required("options", |at| {
+        for key in given.keys().filter(|it| !it.starts_with("dvdi/")) {
+            at.warn(&format!("/{key:.80}"), "is ignored, since it doesn't begin with dvdi/");
+        }
+        given.get(DRIVER).cloned().or_else(|| at.fault("must contain \"dvdi/driver\""))
+    })?;
     let size = fields.optional("size", integer(1, i64::MAX));
     let shared = fields.optional("shared", boolean).unwrap_or(false);
     let of_driver = given.iter().filter(|it| it.0 != DRIVER).filter_map(|(key, value)| {
