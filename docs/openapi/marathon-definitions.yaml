@@ -117,8 +117,9 @@ ExternalVolume:
   type: object
   properties:
     name: {type: string}
-    provider: {type: string, description: '`meros` for a volume of the cluster, `dvdi` for one of a Docker volume driver'}
-    options: {type: object, additionalProperties: {type: string}}
+    provider: {type: string, description: '`meros` for a volume of the cluster, `dvdi` for one of a Docker volume driver, `csi` for existing storage of a CSI driver'}
+    size: {type: integer, description: 'With `dvdi` in a container of type MESOS: the option `size` of the driver'}
+    options: {type: object, additionalProperties: true, description: 'Strings; with `csi` also objects'}
     shared: {type: boolean, description: 'With `meros`: all numbers of an ordered app use one volume'}
 PersistentVolume:
   type: object
