@@ -87,12 +87,12 @@ impl Objects {
         self.master.get(&self.path_of(name)?).await
     }
 
-    /// Waits until the object is as wanted, also through a failover.
-    pub(crate) async fn until(
+    /// Waits until `find` has a result for the object, also through a failover.
+    pub(crate) async fn until<T>(
         &self,
         name: &str,
-        is_wanted: impl Fn(&Object) -> bool,
-    ) -> Result<Object, Failure> {
+        find: impl Fn(&Object) -> Option<T>,
+    ) -> Result<T, Failure> {
         let path = with_query(&self.path(""), "watch=true");
         loop {
             let open = async || self.master.stream(Method::GET, &path, &[], String::new()).await;
@@ -100,8 +100,8 @@ impl Objects {
             // The stream begins with all objects.
             while let Some(Ok(Some(_))) = self.master.unless_silent(changes.chunk()).await {
                 let object = outlast(async || self.get(name).await).await?;
-                if is_wanted(&object) {
-                    return Ok(object);
+                if let Some(found) = find(&object) {
+                    return Ok(found);
                 }
             }
         }

@@ -139,9 +139,10 @@ impl Begun {
     /// Waits until all volumes have come this far, or have moved.
     pub(super) async fn until(&self, is_reached: fn(&Move) -> bool) -> Result<(), Failure> {
         for name in &self.names {
-            let is_over = |it: &Object| it.volume_status().moving.as_ref().is_none_or(is_reached);
-            let Status { agent, moving, move_failure, .. } =
-                self.volumes.until(name, is_over).await?.volume_status();
+            let last = |it: &Object| {
+                Some(it.volume_status()).filter(|it| it.moving.as_ref().is_none_or(is_reached))
+            };
+            let Status { agent, moving, move_failure, .. } = self.volumes.until(name, last).await?;
             if moving.map(|it| it.to).or(agent).is_none_or(|it| it.id != self.target.0) {
                 let why =
                     move_failure.unwrap_or_else(|| "another command has cancelled it".to_owned());

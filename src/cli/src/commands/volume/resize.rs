@@ -8,13 +8,10 @@ use meros_objects::kinds::volume::{Status, Volume};
 use meros_objects::{Object, Spec};
 use meros_sdk::http::StatusCode;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
 
 use crate::commands::objects::{Objects, Place};
 use crate::failure::Failure;
 use crate::output::terminal::escape;
-
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
@@ -31,21 +28,17 @@ pub(crate) struct Flags {
 }
 
 pub(super) async fn run(Flags { name, size, timeout, place }: Flags) -> Result<(), Failure> {
-    let (volumes, size, began) = (place.objects(Volume::KIND), size.ceil() as u64, Instant::now());
-    let mut volume = set_size(&volumes, &name, size).await?;
-    loop {
-        if let Some(outcome) = outcome(&volume.key.to_string(), &volume.volume_status(), size) {
-            outln!("{}", outcome?);
-            return Ok(());
-        }
-        if began.elapsed() >= timeout {
-            return Err(Failure::new(format!("the {} isn't resized yet", volume.key)).hint(
-                "that goes on once its driver answers on an agent that reaches it: see `meros plugin ls`",
-            ));
-        }
-        sleep(LOOK_INTERVAL).await;
-        volume = volumes.get(&name).await?;
-    }
+    let (volumes, size) = (place.objects(Volume::KIND), size.ceil() as u64);
+    let title = set_size(&volumes, &name, size).await?.key.to_string();
+    let ended = volumes.until(&name, |it| outcome(&title, &it.volume_status(), size));
+    let late = |_| {
+        Failure::new(format!("the {title} isn't resized yet")).hint(
+            "that goes on once its driver answers on an agent that reaches it: see `meros plugin ls`",
+        )
+    };
+    let outcome = tokio::time::timeout(timeout, ended).await.map_err(late)??;
+    outln!("{}", outcome?);
+    Ok(())
 }
 
 async fn set_size(volumes: &Objects, name: &str, size: u64) -> Result<Object, Failure> {
