@@ -49,13 +49,6 @@ pub(crate) struct Flags {
     cancel: bool,
 }
 
-impl Flags {
-    /// An agent has to outlast its tasks if it sends their volumes.
-    fn is_gone_at_once(&self) -> bool {
-        self.gone && !self.move_volumes
-    }
-}
-
 /// Drains the agent, and waits until it is drained.
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = flags.which.master();
@@ -78,7 +71,11 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     if flags.gone && flags.move_volumes && flags.no_wait {
         return Err(Failure::new("with --move-volumes, --gone has to wait: leave out --no-wait"));
     }
-    if flags.is_gone_at_once() {
+    // An agent has to outlast its tasks if it sends or detaches their volumes.
+    let attached = volume::attached_to(&master, &agent.id).await;
+    let is_gone_at_once =
+        flags.gone && !flags.move_volumes && (attached.is_empty() || flags.no_wait);
+    if flags.gone && !flags.move_volumes {
         confirm_data_loss(&master, &agent, flags.which.confirmation).await?;
     }
     if flags.deadline.is_none() {
@@ -88,7 +85,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         true => Evacuation::prepare(&flags.which.cluster, &agent, others).await?,
         false => Evacuation::default(),
     };
-    if let Err(refusal) = start(&master, &agent.id, &flags).await {
+    if let Err(refusal) = start(&master, &agent.id, &flags, is_gone_at_once).await {
         if flags.move_volumes {
             Evacuation::cancel(&flags.which.cluster, &agent.id).await?;
         }
@@ -101,10 +98,14 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     if flags.no_wait {
         return Ok(());
     }
-    with_progress("draining", follow(&master, &agent.id, flags.is_gone_at_once())).await?;
+    with_progress("draining", follow(&master, &agent.id, is_gone_at_once)).await?;
     evacuation.finish().await?;
     if flags.move_volumes && flags.gone {
         confirm_data_loss(&master, &agent, flags.which.confirmation).await?;
+    }
+    if flags.gone && !is_gone_at_once {
+        let detached = volume::until_released(&flags.which.cluster.master, &agent.id, attached);
+        with_progress("detaching its volumes", detached).await?;
         master.operator_call("mark_agent_gone", super::naming(&agent)).await?;
         outln!("agent {} is gone", agent.id);
     } else if flags.move_volumes {
@@ -123,17 +124,17 @@ async fn warn_of_volumes(master: &Api, agent: &Agent, hint: &str) {
 }
 
 /// Uses DRAIN_AGENT, which every master knows, unless there is a deadline.
-async fn start(master: &Api, agent: &str, flags: &Flags) -> Result<Value, Failure> {
+async fn start(master: &Api, agent: &str, flags: &Flags, is_gone: bool) -> Result<Value, Failure> {
     if let Some(deadline) = flags.deadline {
         let body = json!({
             "agent_id": agent,
             "deadline_seconds": deadline.as_secs_f64(),
             "max_grace_period_seconds": flags.grace.map(|grace| grace.as_secs_f64()),
-            "mark_gone": flags.is_gone_at_once(),
+            "mark_gone": is_gone,
         });
         return post(master, "/agents/drain", &body).await;
     }
-    let mut drain = json!({ "agent_id": { "value": agent }, "mark_gone": flags.is_gone_at_once() });
+    let mut drain = json!({ "agent_id": { "value": agent }, "mark_gone": is_gone });
     if let Some(grace) = flags.grace {
         drain["max_grace_period"] =
             json!({ "seconds": grace.as_secs(), "nanos": grace.subsec_nanos() });

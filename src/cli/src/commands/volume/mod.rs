@@ -148,6 +148,29 @@ pub(super) async fn on_agent(master: &Api, agent: &str) -> Vec<String> {
     all.into_iter().filter(is_there).map(title).collect()
 }
 
+/// The volumes that an agent has to detach before another one gets them.
+pub(super) async fn attached_to(master: &Api, agent: &str) -> Vec<Object> {
+    let mut all: Vec<Object> = master.get("/objects/volumes").await.unwrap_or_default();
+    all.retain(|it| it.volume_status().movable && is_claimed_by(it, agent));
+    all
+}
+
+pub(super) async fn until_released(
+    master: &str,
+    agent: &str,
+    volumes: Vec<Object>,
+) -> Result<(), Failure> {
+    for Object { key, .. } in volumes {
+        let objects = Objects::new(master, Volume::KIND, Some(key.namespace));
+        objects.until(&key.name, |it| (!is_claimed_by(it, agent)).then_some(())).await?;
+    }
+    Ok(())
+}
+
+fn is_claimed_by(volume: &Object, agent: &str) -> bool {
+    volume.volume_status().claims.iter().any(|it| it.agent == agent)
+}
+
 /// Asks before an agent with the data of volumes is marked as gone.
 pub(super) async fn confirm_leaving(
     master: &Api,
