@@ -25,6 +25,14 @@ impl Key {
     pub fn of<S: Spec>(namespace: &str, name: &str) -> Self {
         Self { kind: S::KIND.name.into(), namespace: namespace.into(), name: name.into() }
     }
+
+    /// As in lists: `shop/db`, or only the name in `default`.
+    pub fn title(&self) -> String {
+        match self.namespace.as_str() {
+            "" | crate::DEFAULT_NAMESPACE => self.name.clone(),
+            namespace => format!("{namespace}/{}", self.name),
+        }
+    }
 }
 
 /// As in messages: `namespace shop`, `secret password in namespace shop`.

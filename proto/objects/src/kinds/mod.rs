@@ -1,5 +1,7 @@
 //! The kinds of objects, one file each.
 
+pub mod backup;
+pub mod backup_destination;
 pub mod identity_provider;
 pub mod keyring;
 pub mod namespace;
@@ -19,6 +21,9 @@ use crate::{Kind, Spec};
 /// All kinds.
 pub const ALL: &[Kind] = &[
     // One line for each kind.
+    backup::Backup::KIND,
+    backup::ClusterBackup::KIND,
+    backup_destination::Destination::KIND,
     identity_provider::IdentityProvider::KIND,
     keyring::Keyring::KIND,
     namespace::Namespace::KIND,
