@@ -1,0 +1,157 @@
+//! The commands of restic, from release 0.14 on.
+
+use std::path::Path;
+use std::process::Output;
+use std::time::{Duration, SystemTime};
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::{sleep, timeout};
+
+use crate::process::{OUTPUT_BYTES, complaint};
+use crate::{Backup, Restic, Saved, Snapshot};
+
+/// How long it may take to open a repository, or to list it. restic itself tries for much longer.
+const OPEN_WAIT_MAX: Duration = Duration::from_secs(120);
+/// The pauses in seconds between attempts to get a lock.
+const LOCK_PAUSES: [u64; 3] = [0, 5, 20];
+/// restic's exit status for a snapshot that lacks files.
+const INCOMPLETE: i32 = 3;
+/// What it says if it can't read a repository's first file.
+const NO_REPOSITORY: [&str; 2] = ["Is there a repository", "does not exist"];
+
+impl Restic {
+    /// Checks that the repository takes snapshots, and creates a missing one.
+    pub async fn open(&self) -> Result<(), String> {
+        let opening = async {
+            match self.run_with_lock(&["cat", "config"]).await {
+                // It replaces no repository.
+                Err(why) if NO_REPOSITORY.iter().any(|it| why.contains(it)) => {
+                    self.run(&["init"]).await
+                }
+                opened => opened,
+            }
+        };
+        in_time(opening).await.map(drop)
+    }
+
+    /// Makes a snapshot whose only entry is `directory`, so that it has its owner and mode too.
+    pub async fn save(&self, volume: &str, directory: &Path) -> Result<Saved, String> {
+        let parts = directory.parent().zip(directory.file_name().and_then(|it| it.to_str()));
+        let (parent, name) = parts.ok_or("its directory has no name")?;
+        let arguments = ["backup", "--json", "--host", volume, "--", name];
+        let began = SystemTime::now();
+        let output = self.output(parent, &arguments, &[]).await?;
+        let saved = summary(&output)?;
+        if !output.status.success()
+            && let Err(why) = check_only_deleted_are_missing(parent, &output, began).await
+        {
+            return Err(self.discard(&saved, why).await);
+        }
+        Ok(saved)
+    }
+
+    /// Makes a snapshot of one file.
+    pub async fn save_file(&self, host: &str, name: &str, data: &[u8]) -> Result<Saved, String> {
+        let arguments = ["backup", "--json", "--host", host, "--stdin", "--stdin-filename", name];
+        let output = self.output(Path::new("/"), &arguments, data).await?;
+        if output.status.success() { summary(&output) } else { Err(complaint(&output)) }
+    }
+
+    /// Removes a snapshot that must not be restored. Returns `why`, with a failure of that.
+    pub async fn discard(&self, Saved { snapshot, .. }: &Saved, why: String) -> String {
+        match in_time(self.run_with_lock(&["forget", snapshot])).await {
+            Ok(_) => why,
+            Err(error) => format!("{why}; don't restore the snapshot {snapshot} ({error})"),
+        }
+    }
+
+    /// Removes the snapshots of a volume that no rule keeps, and their data.
+    pub async fn apply_retention(&self, volume: &str, backup: &Backup) -> Result<(), String> {
+        let rule = |(keep, count)| format!("--keep-{keep:?}={count}").to_lowercase();
+        let rules = Vec::from_iter(backup.keep.iter().map(rule));
+        if rules.is_empty() {
+            return Ok(());
+        }
+        // Not by path, which changes with each move and restore.
+        let mut arguments = vec!["forget", "--prune", "--group-by=host", "--host", volume];
+        arguments.extend(rules.iter().map(String::as_str));
+        let done = self.run_with_lock(&arguments).await;
+        done.map(drop).map_err(|why| format!("it is saved, but old snapshots stay: {why}"))
+    }
+
+    /// Oldest first.
+    pub async fn snapshots(&self) -> Result<Vec<Snapshot>, String> {
+        let printed = in_time(self.run(&["snapshots", "--json", "--no-lock"])).await?;
+        let all: Option<Vec<Snapshot>> = lines(&printed).next();
+        let mut all = all.ok_or("restic has printed no list of snapshots")?;
+        all.sort_by(|one, other| one.time.cmp(&other.time));
+        Ok(all)
+    }
+
+    /// Writes a snapshot's entries into `folder`. Returns false if this restic can't make holes.
+    pub async fn restore(&self, snapshot: &str, folder: &Path) -> Result<bool, String> {
+        let help = self.run(&["restore", "--help"]).await?;
+        let has_holes = String::from_utf8_lossy(&help).contains("--sparse");
+        // A lost host may have left a lock. A prune at the same time can only make this fail.
+        let mut arguments = vec!["restore", "--no-lock", "--target=."];
+        arguments.extend(has_holes.then_some("--sparse").into_iter().chain(["--", snapshot]));
+        let output = self.output(folder, &arguments, &[]).await?;
+        if output.status.success() { Ok(has_holes) } else { Err(complaint(&output)) }
+    }
+
+    /// `unlock` removes the locks of this host's ended processes, and those that nobody has renewed for 30 minutes.
+    async fn run_with_lock(&self, arguments: &[&str]) -> Result<Vec<u8>, String> {
+        for pause in LOCK_PAUSES {
+            match self.run(arguments).await {
+                Err(why) if why.contains("already locked") => {
+                    sleep(Duration::from_secs(pause)).await;
+                }
+                ended => return ended,
+            }
+            self.run(&["unlock"]).await?;
+        }
+        self.run(arguments).await
+    }
+}
+
+async fn in_time<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    let late = |_| format!("the destination has not answered within {OPEN_WAIT_MAX:?}");
+    timeout(OPEN_WAIT_MAX, work).await.map_err(late)?
+}
+
+fn lines<T: DeserializeOwned>(printed: &[u8]) -> impl Iterator<Item = T> {
+    printed.split(|it| *it == b'\n').filter_map(|it| serde_json::from_slice(it).ok())
+}
+
+fn summary(output: &Output) -> Result<Saved, String> {
+    let saved = lines(&output.stdout).find_map(|it: Value| {
+        let snapshot = format!("{:.8}", it["snapshot_id"].as_str()?);
+        Some(Saved { snapshot, bytes: it["total_bytes_processed"].as_u64()? })
+    });
+    saved.ok_or_else(|| complaint(output))
+}
+
+/// A running program deletes files between their listing and their reading, and may create them again.
+/// restic 0.14 names no cause.
+async fn check_only_deleted_are_missing(
+    folder: &Path,
+    output: &Output,
+    began: SystemTime,
+) -> Result<(), String> {
+    let items =
+        lines(&output.stderr).filter_map(|it: Value| Some(folder.join(it["item"].as_str()?)));
+    let (items, is_cut) = (Vec::from_iter(items), output.stderr.len() == OUTPUT_BYTES);
+    if output.status.code() != Some(INCOMPLETE) || items.is_empty() || is_cut {
+        return Err(complaint(output));
+    }
+    for path in items {
+        let found = tokio::fs::symlink_metadata(&path).await;
+        let is_new = found.as_ref().is_ok_and(|it| it.created().is_ok_and(|it| it > began));
+        if !is_new && !found.is_err_and(|it| it.kind() == std::io::ErrorKind::NotFound) {
+            let name = path.strip_prefix(folder).unwrap_or(&path);
+            return Err(format!("restic could not read {name:?}"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,14 @@
+//! Backups with the program restic, for masters and agents.
+//!
+//! The leader sends an agent an [`Order`]. Both use a [`Repository`] through [`Restic`].
+//!
+//! Each backup has a repository of its own, so no namespace can name another's snapshots, and no two schedules compete
+//! for a lock. A snapshot's host is the name of its volume, which stays when the volume moves.
+
+mod commands;
+mod order;
+mod process;
+
+pub use meros_objects::kinds::backup::{Backup, Saved};
+pub use order::{Found, Order, Outcome, PATH, Repository, Snapshot, Work};
+pub use process::Restic;
