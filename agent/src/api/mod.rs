@@ -7,6 +7,7 @@
 //! Start at [`Api::answer`].
 
 mod answer;
+mod backups;
 mod container_calls;
 mod containers;
 mod executor;
@@ -262,6 +263,9 @@ impl Api {
                 StatusCode::NOT_IMPLEMENTED,
                 "This agent takes no resource providers yet",
             ),
+            ["sessions", "backup"] => {
+                Box::pin(self.backup(request)).await.unwrap_or_else(|refusal| refusal)
+            }
             ["sessions", kind @ ("copy-in" | "copy-out" | "port")] => {
                 Box::pin(self.transfer(kind, request)).await.unwrap_or_else(|refusal| refusal)
             }
@@ -286,10 +290,14 @@ impl Api {
 
     /// The core's state; the answer to give instead when it has no time.
     async fn view(&self, request: &Request) -> Result<View, Answer> {
+        self.view_for(request.caller.clone()).await
+    }
+
+    async fn view_for(&self, caller: Caller) -> Result<View, Answer> {
         let (sender, receiver) = oneshot::channel();
         // A caller that went away takes no answer.
         let reply = Reply::new(move |view| drop(sender.send(view)));
-        let input = Input::View { caller: request.caller.clone(), reply };
+        let input = Input::View { caller, reply };
         self.inbox.try_send(input).map_err(|refused| {
             Answer::text(StatusCode::SERVICE_UNAVAILABLE, refused.to_string())
         })?;
@@ -354,6 +362,7 @@ const OWN_ENDPOINTS: &[&str] = &[
     "files/changes",
     "metrics",
     "pulls",
+    "sessions/backup",
     "sessions/copy-in",
     "sessions/copy-out",
     "sessions/port",

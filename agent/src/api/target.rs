@@ -134,7 +134,12 @@ impl Api {
         })
     }
 
-    fn find_in(&self, view: &View, settings: &LaunchSettings, id: &ContainerId) -> Option<Target> {
+    pub(super) fn find_in(
+        &self,
+        view: &View,
+        settings: &LaunchSettings,
+        id: &ContainerId,
+    ) -> Option<Target> {
         let (container, agent) = (id.clone(), view.agent.clone()?);
         let framework_of = |id| view.frameworks.iter().find(|it| it.id == id).cloned();
         let (spec, framework, runtime, pid) =

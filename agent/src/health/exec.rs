@@ -47,7 +47,7 @@ pub(super) async fn run(
 }
 
 /// The answer of `checking`, unless it takes too long.
-pub(super) async fn within(
+pub(crate) async fn within(
     timeout: Option<Duration>,
     checking: impl Future<Output = Answer>,
 ) -> Answer {
@@ -57,7 +57,7 @@ pub(super) async fn within(
 }
 
 /// `None`: the exit status is unknown.
-async fn answer_of_session(mut session: Session) -> Option<Answer> {
+pub(crate) async fn answer_of_session(mut session: Session) -> Option<Answer> {
     session.input = None;
     let first = session.output.recv().await;
     let (mut tail, mut next) = (Tail::default(), first.clone());
@@ -83,7 +83,7 @@ async fn answer_of_session(mut session: Session) -> Option<Answer> {
     })
 }
 
-pub(super) fn not_started(why: &str) -> Answer {
+pub(crate) fn not_started(why: &str) -> Answer {
     Answer::Failed(format!("the command could not be started: {why:.300}"))
 }
 

@@ -14,3 +14,4 @@ mod output;
 mod port;
 
 pub(crate) use checker::{Checker, CheckerHandle, end_old_commands};
+pub(crate) use exec::{answer_of_session, not_started, within};

@@ -42,6 +42,8 @@ impl Listeners {
     /// Serves until the result is stopped.
     pub(super) fn serve(self, api: Api, hostname: &str, security: Option<Security>) -> Upkeep {
         let (api, mut serving) = (Arc::new(api), Upkeep::default());
+        let recovery = Arc::clone(&api).recover_backups();
+        serving.spawn("backups", async |done| _ = done.run_until_cancelled(recovery).await);
         if let Some(listener) = self.executors {
             let api = ForExecutors(Arc::clone(&api));
             serving.spawn("executors' socket", |done| {

@@ -13,6 +13,7 @@ use meros_proto::ids::ContainerId;
 use meros_volumes::Reference;
 
 use super::acquire::Wish;
+use super::drivers::Opened;
 use super::state::Volumes;
 use crate::containerizer::lock;
 use crate::fetcher::rights;
@@ -29,7 +30,7 @@ pub(crate) enum Way {
 }
 
 /// Counts as a container of the volume until it is dropped. It isn't recorded, since no session outlasts the agent.
-struct User {
+pub(super) struct User {
     volumes: Arc<Volumes>,
     id: ContainerId,
 }
@@ -42,6 +43,30 @@ impl Drop for User {
 }
 
 impl Volumes {
+    /// Claims and mounts a volume whose files the agent itself uses.
+    pub(super) async fn open_for_agent(
+        self: &Arc<Self>,
+        namespace: &str,
+        reference: Reference,
+        needs_directory: bool,
+    ) -> Result<(User, Opened), String> {
+        let id = ContainerId::parse(&format!("archive-{:032x}", rand::random::<u128>()));
+        let (id, name) = (id.expect("it is plain"), (namespace.to_owned(), reference.name.clone()));
+        lock(&self.uses).add(&id, vec![name.clone()]);
+        let user = User { volumes: Arc::clone(self), id: id.clone() };
+        let wish = Wish {
+            container: id,
+            name,
+            reference,
+            is_confined: true,
+            is_docker: false,
+            needs_directory,
+        };
+        // A task of its own, so that a client that leaves interrupts no step.
+        let opened = tokio::spawn(Arc::clone(self).open_for(wish)).await;
+        Ok((user, opened.map_err(|panic| panic.to_string())??))
+    }
+
     /// The caller has the right to the volume. The copy ends when the session is dropped.
     pub(crate) async fn copy(
         self: &Arc<Self>,
@@ -49,21 +74,9 @@ impl Volumes {
         reference: Reference,
         way: Way,
     ) -> Result<Session, String> {
-        let id = ContainerId::parse(&format!("archive-{:032x}", rand::random::<u128>()));
-        let (id, name) = (id.expect("it is plain"), (namespace.to_owned(), reference.name.clone()));
-        lock(&self.uses).add(&id, vec![name.clone()]);
-        let user = User { volumes: Arc::clone(self), id: id.clone() };
-        let wish = Wish {
-            container: id.clone(),
-            name: name.clone(),
-            reference,
-            is_confined: true,
-            is_docker: false,
-            needs_directory: true,
-        };
-        // A task of its own, so that a client that leaves interrupts no step.
-        let opened = tokio::spawn(Arc::clone(self).open_for(wish)).await;
-        let opened = opened.map_err(|panic| panic.to_string())??;
+        let name = (namespace.to_owned(), reference.name.clone());
+        let (user, opened) = self.open_for_agent(namespace, reference, true).await?;
+        let id = user.id.clone();
         let slot = match (way, opened.is_new) {
             (Way::Out, true) => return Err("it has no data yet".to_owned()),
             (Way::In(_), false) => return Err(HAS_DATA.to_owned()),

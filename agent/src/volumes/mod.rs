@@ -10,6 +10,7 @@
 
 mod acquire;
 mod archives;
+pub(crate) mod backups;
 mod drivers;
 mod folder;
 mod leader;

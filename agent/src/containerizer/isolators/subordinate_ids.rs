@@ -4,7 +4,7 @@
 
 use std::ffi::CString;
 use std::io::Read;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
@@ -41,6 +41,12 @@ impl SubordinateIds {
             SubordinateIds::map().inspect(|_| meros_images::owner::install(enter))
         });
         FOUND.as_ref().map_err(String::as_str)
+    }
+
+    /// A command that runs its further arguments as root of the namespace.
+    pub(crate) fn entering_command(&self) -> [String; 3] {
+        let user = format!("--user=/proc/{}/fd/{}", std::process::id(), self.namespace.as_raw_fd());
+        ["nsenter".to_owned(), user, "--preserve-credentials".to_owned()]
     }
 
     fn map() -> Result<Self, String> {

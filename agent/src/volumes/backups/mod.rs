@@ -1,0 +1,64 @@
+//! This host's part of backups: it [`save`]s a volume under a claim, between two [`commands`] in its tasks, and
+//! [`restore`]s one under a new id. The leader orders each.
+//!
+//! | path in the folder of volumes | contents |
+//! | --- | --- |
+//! | `backups/cache` | restic's |
+//! | `backups/after/NAMESPACE.NAME` | a command that is owed to quiesced tasks, also by the next agent |
+//! | `backups/restores/RUN/ID` | an unfinished restore. Each start of the agent has another `RUN` |
+
+mod commands;
+mod holes;
+mod restore;
+mod save;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use meros_restic::{Found, Order, Restic, Work};
+use meros_runtime::tls::token::Digest;
+use meros_volumes::{Home, Reference};
+use serde_json::{Value, json};
+
+pub(crate) use self::commands::{Exec, Tasks};
+use super::state::Volumes;
+use crate::containerizer::Privileges;
+
+impl Volumes {
+    /// The caller may act as root of this host. Dropping it ends the work.
+    pub(crate) async fn work_on_backup(
+        self: &Arc<Self>,
+        Order { repository, work }: Order,
+        hostname: &str,
+        tasks: &impl Tasks,
+    ) -> Result<Value, String> {
+        let mut restic = Restic::new(repository, &self.of_backups("cache")).await?;
+        if let Some(ids) = Privileges::get().subordinate_ids() {
+            restic = restic.through(ids.entering_command());
+        }
+        self.make_key().await?;
+        Ok(match work {
+            Work::Save { volume, grant, is_confined, backup } => {
+                let reference = Reference::parse(&volume, [("grant", &*grant)])?;
+                json!(self.save(restic, reference, is_confined, *backup, tasks).await?)
+            }
+            Work::List => {
+                let disk = Digest::of(self.key.wait().await).to_string();
+                let by = Home { hostname: hostname.to_owned(), disk, ..Home::default() };
+                json!(Found { by, snapshots: restic.snapshots().await? })
+            }
+            Work::Restore { snapshot, volume, id } => {
+                self.restore(&restic, &snapshot, volume, id).await.map(|()| Value::Null)?
+            }
+        })
+    }
+
+    /// Ends what an earlier agent has left unfinished.
+    pub(crate) async fn recover_backups(&self, tasks: &impl Tasks) {
+        tokio::join!(self.run_owed_commands(tasks), self.sweep_restores());
+    }
+
+    fn of_backups(&self, name: &str) -> PathBuf {
+        self.folder.0.join("backups").join(name)
+    }
+}

@@ -1,0 +1,80 @@
+//! Makes the folder of a volume from a snapshot. It appears by one rename, when all of it is on the disk.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use meros_images::{owner, tree};
+use meros_restic::Restic;
+use meros_runtime::{private, whole_file};
+use meros_volume_link as link;
+
+use super::holes;
+use crate::volumes::folder::{Folder, Name, Record};
+use crate::volumes::state::Volumes;
+
+/// Tells this process's unfinished restores from those of earlier agents.
+static RUN: LazyLock<String> = LazyLock::new(|| format!("{:016x}", rand::random::<u64>()));
+
+/// Has the layout of the folder of volumes. Dropping it removes what is still there.
+struct Stage(Folder);
+
+impl Drop for Stage {
+    fn drop(&mut self) {
+        let path = self.0.0.clone();
+        // After a failure, the next agent sweeps it.
+        tokio::task::spawn_blocking(move || tree::remove(&path));
+    }
+}
+
+impl Volumes {
+    pub(super) async fn restore(
+        &self,
+        restic: &Restic,
+        snapshot: &str,
+        (namespace, name): Name,
+        id: String,
+    ) -> Result<(), String> {
+        let record = Record::of(&link::Volume { id, namespace, name, spec: "{}".to_owned() })?;
+        let id = record.id.clone();
+        let stage = Stage(Folder(self.of_backups("restores").join(&*RUN).join(&id)));
+        let entries = stage.0.0.join("entries");
+        let entries =
+            stage.0.run(move |_| private::make_folder(&entries).map(|()| entries)).await?;
+        let has_holes = restic.restore(snapshot, &entries).await?;
+        let complete = move |stage: &Folder| {
+            let (restored, data) = (only_directory_in(&entries)?, stage.data(&record.id));
+            stage.write(&record)?;
+            owner::act(|| fs::rename(restored, &data))?;
+            if !has_holes {
+                owner::act(|| holes::punch_below(&data))?;
+            }
+            Ok(rustix::fs::syncfs(File::open(&stage.0)?)?)
+        };
+        stage.0.run(complete).await?;
+        let [from, to] = [&stage.0, &self.folder].map(|it| it.data(&id).with_file_name(""));
+        let publish = move |_: &Folder| {
+            let _stage = stage;
+            fs::rename(from, &to).and_then(|()| whole_file::sync_folder(&to))
+        };
+        self.folder.run(publish).await
+    }
+
+    pub(super) async fn sweep_restores(&self) {
+        let folder = self.of_backups("restores");
+        let sweep = self.folder.run(|_| {
+            let mut earlier = fs::read_dir(folder)?.flatten().filter(|it| it.file_name() != **RUN);
+            earlier.try_for_each(|it| tree::remove(&it.path()))
+        });
+        // They only take space.
+        let _ = sweep.await;
+    }
+}
+
+fn only_directory_in(folder: &Path) -> io::Result<PathBuf> {
+    match &fs::read_dir(folder)?.collect::<io::Result<Vec<_>>>()?[..] {
+        [entry] if entry.file_type()?.is_dir() => Ok(entry.path()),
+        _ => Err(io::Error::other("the snapshot is not that of a volume")),
+    }
+}

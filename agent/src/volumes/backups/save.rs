@@ -1,0 +1,120 @@
+//! Makes a snapshot of a volume.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use meros_restic::{Backup, Outcome, Restic};
+use meros_volumes::Reference;
+use tokio_util::sync::CancellationToken;
+
+use super::commands::{Command, Exec, Tasks};
+use crate::volumes::folder::Name;
+use crate::volumes::granted_namespace;
+use crate::volumes::state::Volumes;
+
+/// restic opens files by their paths. A task could replace a folder by a link meanwhile, and so get the host's files
+/// into its snapshot. This script runs a command for which the kernel follows no links below `$0`.
+const WITHOUT_LINKS: &str = r#"mount --bind "$0" "$0" && mount -o remount,bind,ro,nosymfollow "$0" &&
+findmnt -no OPTIONS "$0" | grep -q nosymfollow && exec "$@"
+echo "a namespace's backup needs the mount option nosymfollow: Linux 5.10 and util-linux 2.38" >&2; exit 1"#;
+
+/// A snapshot for which everything is ready.
+struct Attempt {
+    restic: Restic,
+    directory: PathBuf,
+    before: Command,
+    after: Command,
+    tasks: Vec<Exec>,
+}
+
+impl Volumes {
+    pub(super) async fn save(
+        self: &Arc<Self>,
+        restic: Restic,
+        reference: Reference,
+        is_confined: bool,
+        backup: Backup,
+        tasks: &impl Tasks,
+    ) -> Result<Outcome, String> {
+        let namespace = granted_namespace(&reference).ok_or("its grant is none")?;
+        let name = (namespace.to_owned(), reference.name.clone());
+        let turn = self.backup_turn(&name).await;
+        // No program is quiesced for a destination that doesn't work.
+        restic.open().await?;
+        let (user, opened) = self.open_for_agent(&name.0, reference, false).await?;
+        if opened.is_new {
+            return Err("it has no data yet".to_owned());
+        }
+        // Only the start of a container checks which of them this agent allows.
+        if opened.is_host_path {
+            return Err("it is a path of the host: back that up with the host".to_owned());
+        }
+        let directory = tokio::fs::canonicalize(opened.path).await.map_err(|it| it.to_string())?;
+        let mut reader = restic.clone();
+        if is_confined {
+            reader = reader
+                .through(["unshare", "--mount", "sh", "-c", WITHOUT_LINKS])
+                .through([&directory]);
+        }
+        let containers = match backup.before.is_empty() && backup.after.is_empty() {
+            true => BTreeSet::new(),
+            false => self.writers_of(&name).await?,
+        };
+        let tasks = tasks.enter(&containers).await?;
+        let (argv, timeout_seconds) = (backup.before.clone(), backup.command_timeout_seconds);
+        let before = Command { volume: name.clone(), containers, argv, timeout_seconds };
+        let after = Command { argv: backup.after.clone(), ..before.clone() };
+        let attempt = Attempt { restic: reader, directory, before, after, tasks };
+
+        // A task of its own, so that the command after it also runs if the leader leaves.
+        let (own, stop) = (Arc::clone(self), CancellationToken::new());
+        let _stops = stop.clone().drop_guard();
+        let saving = tokio::spawn(async move {
+            let _claim = user;
+            (own.save_quiesced(&attempt, &stop).await, turn)
+        });
+        let (outcome, _turn) = saving.await.map_err(|panic| panic.to_string())?;
+        let Outcome { saved, error } = outcome?;
+        let retained = restic.apply_retention(&name.1, &backup).await;
+        Ok(Outcome { saved, error: error.or(retained.err()) })
+    }
+
+    async fn save_quiesced(
+        &self,
+        attempt: &Attempt,
+        stop: &CancellationToken,
+    ) -> Result<Outcome, String> {
+        let Attempt { restic, directory, before, after, tasks } = attempt;
+        self.owe(after).await?;
+        let saving = async {
+            before
+                .run(tasks)
+                .await
+                .map_err(|why| format!("the command before it has failed: {why}"))?;
+            restic.save(&before.volume.1, directory).await
+        };
+        let saved = tokio::select! {
+            saved = saving => saved,
+            () = stop.cancelled() => Err("it was cancelled".to_owned()),
+            () = self.until_claim_must_end(&before.volume) => Err("it is being moved".to_owned()),
+        };
+        let was_quiet = before.argv.is_empty()
+            || self.writers_of(&before.volume).await.is_ok_and(|it| it == before.containers);
+        let error = self.run_owed(after, tasks).await.err();
+        let why = match saved {
+            Ok(saved) if was_quiet => return Ok(Outcome { saved, error }),
+            Ok(saved) => {
+                restic.discard(&saved, "a task has started or ended meanwhile".into()).await
+            }
+            Err(why) => why,
+        };
+        Err(error.into_iter().fold(why, |why, error| format!("{why}; {error}")))
+    }
+
+    /// The tasks of a moving volume would stay stopped until the end of the snapshot.
+    async fn until_claim_must_end(&self, name: &Name) {
+        let mut duties = self.leader.duties.subscribe();
+        while !self.leader.stopped().contains(name) && duties.changed().await.is_ok() {}
+    }
+}
