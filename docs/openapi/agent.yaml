@@ -32,6 +32,15 @@ paths:
       responses:
         '200': {description: OK, content: {text/event-stream: {}}}
         default: {$ref: '#/components/responses/Error'}
+  /sessions/backup:
+    post:
+      operationId: orderBackup
+      summary: Save or restore a volume, or list snapshots. Only for the leading master, whose `/backups` users call
+      requestBody:
+        content: {application/json: {schema: {type: object, additionalProperties: true}}}
+      responses:
+        '200': {description: The work has ended, content: {application/json: {schema: {}}}}
+        default: {$ref: '#/components/responses/Error'}
   /sessions/copy-out:
     post:
       operationId: copyOut

@@ -370,6 +370,66 @@ paths:
           description: OK
           content: {application/json: {schema: {type: object, properties: {ended: {type: boolean}}}}}
         default: {$ref: '#/components/responses/Error'}
+  /backups/run:
+    parameters:
+      - {$ref: '#/components/parameters/backup'}
+      - {$ref: '#/components/parameters/namespace'}
+      - {name: cluster, in: query, schema: {type: boolean}, description: It is a backup of the cluster}
+    post:
+      operationId: runBackup
+      summary: Run a backup now, and wait for its end
+      responses:
+        '200':
+          description: The backup's status. The run has failed unless `error` is null
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  due: {type: string}
+                  overdue: {type: string}
+                  runs: {type: integer}
+                  lastSuccess: {type: [string, 'null']}
+                  error: {type: [string, 'null']}
+                  saved: {type: object, additionalProperties: {type: object, properties: {snapshot: {type: string}, bytes: {type: integer}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /backups/snapshots:
+    parameters:
+      - {$ref: '#/components/parameters/backup'}
+      - {$ref: '#/components/parameters/namespace'}
+      - {name: cluster, in: query, schema: {type: boolean}, description: It is a backup of the cluster}
+    get:
+      operationId: listSnapshots
+      summary: List the snapshots of a backup, oldest first
+      parameters:
+        - {name: agent, in: query, schema: {type: string}, description: The id or host name of the agent that reads the destination}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Snapshot'}}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /backups/restore:
+    parameters:
+      - {$ref: '#/components/parameters/backup'}
+      - {$ref: '#/components/parameters/namespace'}
+    post:
+      operationId: restoreVolume
+      summary: Give a volume the data of a snapshot. Closing the connection cancels it
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [volume]
+              properties:
+                volume: {type: string, description: Its name in the backup}
+                snapshot: {type: string, description: 'The beginning of an id. Default: the latest'}
+                to: {type: string, description: Another name for the result}
+                replace: {type: boolean, description: The volume may exist}
+                agent: {type: string, description: An id or host name}
+      responses:
+        '200':
+          description: Restored
+          content: {application/json: {schema: {type: object, properties: {snapshot: {$ref: '#/components/schemas/Snapshot'}, agent: {type: object, properties: {id: {type: string}, hostname: {type: string}}}}}}}
+        default: {$ref: '#/components/responses/Error'}
   /objects/{kinds}:
     parameters:
       - {$ref: '#/components/parameters/kinds'}
@@ -526,6 +586,7 @@ components:
     format: {name: format, in: query, schema: {type: integer}, description: 2 includes the state of frameworks}
     framework_id: {name: framework_id, in: query, required: true, schema: {type: string}, description: A framework's id}
     role: {name: role, in: query, schema: {type: string}, description: Only this role}
+    backup: {name: name, in: query, required: true, schema: {type: string}, description: A backup's name}
     kinds: {name: kinds, in: path, required: true, schema: {type: string}, description: 'A kind of objects, in the plural'}
     namespace: {name: namespace, in: query, schema: {type: string}, description: 'Default: all in lists, otherwise `default`'}
   responses:
@@ -533,6 +594,7 @@ components:
       description: The request was refused or failed
       content: {text/plain: {}}
   schemas:
+    Snapshot: {type: object, properties: {id: {type: string}, time: {type: string}, volume: {type: string}}}
     Plugins:
       type: object
       required: [plugins]

@@ -41,6 +41,16 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations: {summary: The master answers 503.}
+  - alert: MerosBackupFailed
+    expr: meros_backups_failed == 1 or meros_backups_overdue == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations: {summary: 'The backup {{ $labels.backup }} has failed or is overdue. See `meros status`.'}
+  - alert: MerosBackupOld
+    expr: meros_backups_age_secs > 2 * 86400  # for daily backups
+    for: 5m
+    labels: {severity: critical}
+    annotations: {summary: 'The backup {{ $labels.backup }} has not succeeded for {{ $value | humanizeDuration }}.'}
   - alert: MerosDeploymentStuck
     expr: max(marathon_deployments_active_gauge) > 0
     for: 1h

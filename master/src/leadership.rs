@@ -25,6 +25,7 @@ use crate::agents::AgentLinkService;
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::{ViewSource, Views};
 use crate::api::{self, Api};
+use crate::backup::scheduled::{self, Turns};
 use crate::config::Config;
 use crate::connections::Connections;
 use crate::front::Directory;
@@ -95,6 +96,7 @@ impl Leadership {
         let (views, rendering) = Views::start(ViewSource {
             masters: node.clone(),
             store_usage: store.usage(),
+            objects: secrets.objects().clone(),
             inbox: runner.inbox(),
             connections: Arc::clone(&connections),
             identity: Arc::clone(&identity),
@@ -133,6 +135,7 @@ impl Leadership {
             networks,
             namespaces: NamespaceFeed::new(secrets.objects().clone(), runner.inbox()),
             secrets,
+            backup_turns: Turns::default(),
             tasks: tasks.clone(),
         });
         api.secrets.lead(&api);
@@ -144,6 +147,8 @@ impl Leadership {
         tasks.spawn(stopping.clone().run_until_cancelled_owned(Arc::clone(&api.namespaces).run()));
         tasks.spawn(stopping.clone().run_until_cancelled_owned(leading_networks));
         tasks.spawn(stopping.clone().run_until_cancelled_owned(tending_volumes));
+        let backing_up = scheduled::start_runs(Arc::clone(&api));
+        tasks.spawn(stopping.clone().run_until_cancelled_owned(backing_up));
         if let Some(path) = config.whitelist.clone() {
             let mut whitelist = Whitelist::new(path, runner.inbox());
             // Before the first agent can register. Fails only if the core has ended, which `ended`

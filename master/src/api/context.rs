@@ -12,6 +12,7 @@ use tokio_util::task::TaskTracker;
 use crate::api::respond::Rejection;
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::Views;
+use crate::backup::scheduled::Turns;
 use crate::connections::Connections;
 use crate::front::Directory;
 use crate::identity::Identity;
@@ -44,6 +45,8 @@ pub(crate) struct Api {
     pub(crate) secrets: Arc<Secrets>,
     pub(crate) namespaces: Arc<NamespaceFeed>,
     pub(crate) networks: Arc<Networks>,
+    /// For users' restores and lists of snapshots.
+    pub(crate) backup_turns: Turns,
     /// Tasks of event streams and agent links. The role waits for them when it stops.
     pub(crate) tasks: TaskTracker,
 }
@@ -136,9 +139,11 @@ pub(crate) mod tests {
         let guard = Guard::default();
         let masters = crate::log::raft::tests::single_member();
         let store = crate::store::tests::single_member();
+        let secrets = Secrets::for_tests(&store, &masters).await;
         let (views, _) = Views::start(ViewSource {
             masters: masters.clone(),
             store_usage: store.usage(),
+            objects: secrets.objects().clone(),
             inbox: runner.inbox(),
             connections: Arc::clone(&connections),
             identity: Arc::clone(&identity),
@@ -150,7 +155,6 @@ pub(crate) mod tests {
         .expect("a thread");
         let (inbox, tasks) = (runner.inbox(), TaskTracker::new());
         let pattern_limits = PatternLimits::default();
-        let secrets = Secrets::for_tests(&store, &masters).await;
         Api {
             namespaces: NamespaceFeed::new(secrets.objects().clone(), runner.inbox()),
             networks: Networks::new(secrets.objects().clone(), masters.clone(), 1, None).0,
@@ -164,6 +168,7 @@ pub(crate) mod tests {
             counters,
             views,
             pattern_limits,
+            backup_turns: Turns::default(),
             roles: RoleClient::new(masters.identities()),
             masters,
             store,

@@ -25,6 +25,7 @@ use crate::api::{
     priority_classes, quota, resource_operations, respond, scheduler, services, teardown, weights,
     why,
 };
+use crate::backup::scheduled;
 use crate::front::{self, Target};
 use crate::metrics::Counter;
 
@@ -60,6 +61,7 @@ async fn answer(api: Arc<Api>, request: Request) -> Response {
         path @ ("/auth/whoami" | "/auth/can-i") => {
             super::auth::answer(&api, path, &request).unwrap_or_else(Rejection::into_response)
         }
+        path if scheduled::PATHS.contains(&path) => scheduled::answer(&api, path, request).await,
         "/services" => services::answer(&api, request).await,
         path @ ("/networks" | "/networks/why") => {
             networks::answer(&api, path, request).await.unwrap_or_else(Rejection::into_response)
@@ -154,6 +156,7 @@ pub fn has_endpoint(path: &str) -> bool {
             .contains(&path)
         || ["/agents/cancel-drain", "/agents/drain", "/agents/drains"].contains(&path)
         || ["/auth/can-i", "/auth/whoami", "/networks", "/networks/why"].contains(&path)
+        || scheduled::PATHS.contains(&path)
         || path.starts_with("/quota/")
         || path.strip_prefix("/masters/").is_some_and(|order| {
             ["backup", "promote", "recovery-key", "remove", "renew-ca", "tokens", "transfer"]

@@ -11,6 +11,7 @@
 
 mod keys;
 mod recovery_key;
+pub(crate) mod scheduled;
 
 use std::io;
 use std::path::{Path, PathBuf};

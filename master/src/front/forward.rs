@@ -125,6 +125,23 @@ pub(crate) async fn ask_as_master(api: &Api, name: &str, path: &str) -> Option<A
     api.roles.send(&peer, &address, sent).await.ok()
 }
 
+/// Sends an agent an order in the master's own name, with all rights.
+pub(crate) async fn post_to_agent(
+    api: &Api,
+    id: &str,
+    path: &str,
+    body: String,
+) -> Result<Answer, String> {
+    let Route { peer, address, audience } = api.directory.agent(api, id).await?;
+    let mut sent = http::Request::post(path);
+    let master = meros_access::Subject::key_holder().into_caller(None);
+    if let Some(assertion) = api.guard.assertion(audience, &master) {
+        sent = sent.header(header::AUTHORIZATION, assertion);
+    }
+    let sent = sent.body(role::whole(body)).map_err(|it| it.to_string())?;
+    api.roles.send(&peer, &address, sent).await.map_err(|it| it.to_string())
+}
+
 async fn to_agent(api: &Api, id: &str, target: &Target, mut request: Request) -> Response {
     let route = match api.directory.agent(api, id).await {
         Ok(route) => route,

@@ -71,6 +71,7 @@ pub(crate) fn numbers(snapshot: &Snapshot, source: &ViewSource) -> Numbers {
     counters_of_core(snapshot, &mut put);
     resources(snapshot, &mut put);
     roles(snapshot, &mut put);
+    crate::backup::scheduled::put_metrics(&source.objects, snapshot.taken, &mut put);
     numbers
 }
 

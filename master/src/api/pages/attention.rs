@@ -78,6 +78,17 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
     for job in &cx.remote.jobs {
         add(attention::of_job(job, minute), "/ui/job", None);
     }
+    for it in cx.api.objects().read(|it| Vec::from_iter(it.table.backups().cloned())) {
+        let namespace = Some(it.key.namespace.as_str()).filter(|it| !it.is_empty());
+        let stored = Object::Stored { kind: &it.key.kind, namespace, name: &it.key.name };
+        if let Some((state, detail)) = it.backup_status().trouble(cx.snapshot.taken)
+            && cx.api.guard.permits(&cx.request.caller, Action::ViewObject, stored)
+        {
+            let problem =
+                Problem { kind: "backup", name: it.key.title(), state: state.into(), detail };
+            add(Some(problem), namespace.map_or("/ui/masters", |_| "/ui/volumes"), None);
+        }
+    }
     all
 }
 

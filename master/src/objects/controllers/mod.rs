@@ -1,5 +1,6 @@
 //! What each kind does when one of its objects is put or removed, one file each.
 
+mod backup;
 mod identity_provider;
 mod keyring;
 mod namespace;
@@ -14,6 +15,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use meros_objects::kinds::backup::{Backup, ClusterBackup};
 use meros_objects::kinds::secret::{Config, Secret};
 use meros_objects::{Key, Kind, Object, Spec};
 
@@ -83,6 +85,9 @@ pub(super) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Cont
     let objects = secrets.objects().clone();
     vec![
         // One line for each kind.
+        Box::new(backup::Backups(Backup::KIND)),
+        Box::new(backup::Backups(ClusterBackup::KIND)),
+        Box::new(backup::Destinations(Arc::clone(secrets))),
         Box::new(namespace::Namespaces { objects, secrets: Arc::clone(secrets), has_members }),
         Box::new(network::Networks(Arc::clone(secrets))),
         Box::new(network::Rules),

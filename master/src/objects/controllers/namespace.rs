@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_objects::kinds::backup_destination::Destination;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Kind, Object, Spec, Table, kinds};
@@ -146,6 +147,13 @@ impl Namespaces {
 
 /// A grant in a group or in another namespace's token would also hold for a later namespace of that name.
 fn check_outside_members(table: &Table, name: &str) -> Result<(), ObjectError> {
+    // That one could restore this one's backups.
+    let is_open = |it: Destination| it.namespaces.iter().any(|it| it == name);
+    if let Some(it) =
+        table.list(Destination::KIND.name, None).find(|it| it.spec().is_some_and(is_open))
+    {
+        return Err(ObjectError::Conflict(format!("the {} is still open to it", it.key)));
+    }
     match members_of(table, name).find(|it| it.namespace != name) {
         Some(member) => Err(ObjectError::Conflict(format!("the {member} still has rights in it"))),
         None => Ok(()),

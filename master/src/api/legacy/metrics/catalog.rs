@@ -403,6 +403,10 @@ pub(super) const METRICS: &[Metric] = &[
     ),
     Metric::new("registrar/log/recovered", Gauge, "1 once the registry was read."),
     Metric::new("registrar/log/ensemble_size", Gauge, "Masters that keep the registry."),
+    Metric::new("backups/{backup}/age_secs", Gauge, "Time since a backup's last success began."),
+    Metric::new("backups/{backup}/size_bytes", Gauge, "Size of the files in its last snapshots."),
+    Metric::new("backups/{backup}/failed", Gauge, "1 if a backup's last run has failed."),
+    Metric::new("backups/{backup}/overdue", Gauge, "1 if a backup's run should have ended."),
     Metric::new("state_store/size_bytes", Gauge, "Size of the frameworks' keys and values."),
     Metric::new(
         "state_store/history_revisions",

@@ -1,0 +1,185 @@
+//! Gives a volume the data of a snapshot: an agent writes it under a new id, and one change makes that the volume's.
+//!
+//! Invariant: from the beginning of the copy, the volume exists and isn't new, also after a failure. So its tasks wait
+//! or fail, and none starts on an empty one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_objects::kinds::volume::{Home, Status, Volume};
+use meros_objects::{Key, Object};
+use meros_restic::{Found, Repository, Snapshot, Work};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
+use tracing::info;
+
+use super::agents;
+use crate::api::Api;
+use crate::objects::ObjectError::{self, Conflict};
+use crate::objects::{Objects, Transaction, create_volume, delete_on};
+
+/// How long the claims of ended tasks may take to end.
+const RELEASE_WAIT: Duration = Duration::from_secs(10);
+/// How long an agent keeps the data that a restore has replaced.
+const REPLACED_KEPT: Duration = Duration::from_hours(24);
+
+/// The body of the request.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Wish {
+    /// Its name in the backup.
+    pub(super) volume: String,
+    /// Another name for the result.
+    pub(super) to: Option<String>,
+    /// The beginning of an id. The default is the latest.
+    snapshot: Option<String>,
+    /// An id or host name.
+    agent: Option<String>,
+    /// The volume may have had data.
+    #[serde(default)]
+    replace: bool,
+}
+
+/// The caller may change the volume `key`.
+pub(super) async fn restore(
+    api: &Api,
+    repository: &Repository,
+    key: Key,
+    wish: &Wish,
+) -> Result<Value, ObjectError> {
+    let agent = choose_agent(api, &key, wish).await.map_err(Conflict)?;
+    let found: Found =
+        agents::order(api, &agent, repository, Work::List).await.map_err(Conflict)?;
+    let snapshot = choose_snapshot(&found.snapshots, wish).map_err(Conflict)?;
+    let (home, objects) = (Home { id: agent.id.to_string(), ..found.by }, api.objects().clone());
+    let (old, had_data) = once_unused(&objects, &key, |it| reserve(it, &key, &home, wish)).await?;
+
+    let id = uuid::Uuid::new_v4().simple().to_string();
+    let volume = (key.namespace.clone(), key.name.clone());
+    let work = Work::Restore { snapshot: snapshot.id.clone(), volume, id: id.clone() };
+    let () = agents::order(api, &agent, repository, work).await.map_err(Conflict)?;
+    let answer = json!({"snapshot": snapshot, "agent": {"id": home.id, "hostname": home.hostname}});
+    // A task of its own, so that a client that leaves doesn't leave the copy behind.
+    let ending = tokio::spawn(async move {
+        let switched =
+            once_unused(&objects, &key, |it| switch(it, &old, had_data, (&id, &home))).await;
+        let clean_up = objects.change(|it| {
+            if it.table.volume(&key.namespace, &key.name).is_none_or(|it| it.id != id) {
+                delete_on(it, &old, (&id, home.clone()), None);
+            }
+            Ok(())
+        });
+        match &switched {
+            Ok(()) => info!(volume = %key, "restored a volume"),
+            Err(_) => drop(clean_up.await?),
+        }
+        switched
+    });
+    ending.await.map_err(|it| ObjectError::Unavailable(it.to_string()))?.map(|()| answer)
+}
+
+async fn choose_agent(
+    api: &Api,
+    key: &Key,
+    wish: &Wish,
+) -> Result<Arc<meros_master_core::AgentView>, String> {
+    let home = api.objects().read(|it| it.table.volume(&key.namespace, &key.name)?.agent);
+    if let Some(home) = home.filter(|_| wish.agent.is_none())
+        && let Some(agent) = agents::connected(api, &home.id).await
+    {
+        return Ok(agent);
+    }
+    match &agents::find(api, wish.agent.as_deref()).await?[..] {
+        [agent] => Ok(Arc::clone(agent)),
+        all => Err(format!("{} agents could get the data: give one's id with --agent", all.len())),
+    }
+}
+
+fn choose_snapshot<'a>(all: &'a [Snapshot], wish: &Wish) -> Result<&'a Snapshot, String> {
+    let id = wish.snapshot.as_deref().unwrap_or("latest");
+    let fits =
+        |it: &&Snapshot| it.volume == wish.volume && (id == "latest" || it.id.starts_with(id));
+    let mut found = all.iter().rev().filter(fits);
+    match (found.next(), found.next()) {
+        (None, _) => Err(format!("the backup has no snapshot '{id:.64}' of {:.128}", wish.volume)),
+        (_, Some(_)) if id != "latest" => Err(format!("several snapshots begin with '{id}'")),
+        (Some(snapshot), _) => Ok(snapshot),
+    }
+}
+
+/// Makes a change at a moment when the volume has no claims. A task that fails for lack of the data has short ones.
+async fn once_unused<T>(
+    objects: &Objects,
+    key: &Key,
+    decide: impl Fn(&mut Transaction<'_>) -> Result<T, ObjectError>,
+) -> Result<T, ObjectError> {
+    let (((), mut events), deadline) = (objects.subscribe(|_| ()), Instant::now() + RELEASE_WAIT);
+    loop {
+        let change = objects.change(|it| {
+            let mut status = it.table.volume(&key.namespace, &key.name).unwrap_or_default();
+            match status.claims.pop() {
+                _ if status.moving.is_some() => {
+                    Err(Conflict(format!("the {key} is being moved: cancel that first")))
+                }
+                Some(claim) => Ok(Err(claim)),
+                None => decide(it).map(Ok),
+            }
+        });
+        let claim = match change.await?.0 {
+            Ok(result) => return Ok(result),
+            Err(claim) => claim,
+        };
+        if Instant::now() >= deadline || timeout_at(deadline, events.recv()).await.is_err() {
+            return Err(Conflict(format!(
+                "the {key} is in use on {}: stop its tasks, or if that agent is lost, run `meros agent remove {}`",
+                claim.hostname, claim.agent
+            )));
+        }
+    }
+}
+
+/// Makes a new volume one whose data is missing. Returns the volume, and whether it was used before.
+fn reserve(
+    transaction: &mut Transaction<'_>,
+    key: &Key,
+    home: &Home,
+    wish: &Wish,
+) -> Result<(Object, bool), ObjectError> {
+    let object = match transaction.table.get(key) {
+        Some(object) => Object::clone(object),
+        None => create_volume(transaction, key.clone(), &Volume::default())?,
+    };
+    if !object.spec().is_some_and(|it: Volume| it.is_directory()) {
+        return Err(Conflict(format!(
+            "the {key} has a driver or options: restore to another name"
+        )));
+    }
+    match object.volume_status() {
+        status @ Status { generation: 0, .. } => {
+            let status = json!(Status { agent: Some(home.clone()), generation: 1, ..status });
+            Ok((transaction.put(Object { status, ..object }), false))
+        }
+        _ if wish.replace => Ok((object, true)),
+        _ => Err(Conflict(format!("the {key} exists: give --replace, or another name with --to"))),
+    }
+}
+
+fn switch(
+    transaction: &mut Transaction<'_>,
+    old: &Object,
+    had_data: bool,
+    (id, home): (&str, &Home),
+) -> Result<(), ObjectError> {
+    let found = transaction.table.get(&old.key).filter(|it| it.status["id"] == old.status["id"]);
+    let changed = || Conflict(format!("the {} was removed, moved or restored meanwhile", old.key));
+    let object = Object::clone(found.ok_or_else(changed)?);
+    let mut status = object.volume_status();
+    if let Some(former) = status.agent.replace(home.clone()) {
+        let after = had_data.then(|| (transaction.now + REPLACED_KEPT).to_string());
+        delete_on(transaction, &object, (&status.id, former), after);
+    }
+    (status.id, status.generation) = (id.to_owned(), status.generation + 1);
+    transaction.put(Object { status: json!(status), ..object });
+    Ok(())
+}

@@ -1,0 +1,143 @@
+//! `/backups/run`, `/backups/snapshots` and `/backups/restore`. Each answers when its work has ended.
+
+use http::Method;
+use meros_access::not_authorized;
+use meros_objects::kinds::backup::{Backup, ClusterBackup, Status};
+use meros_objects::kinds::volume::Volume;
+use meros_objects::{DEFAULT_NAMESPACE, Key, Object, check_label_name, check_name};
+use meros_plugin_api::authz::{self, Action};
+use meros_restic::{Found, Snapshot, Work};
+use serde_json::{Value, json};
+use warp::reply::Response;
+
+use super::restore::{Wish, restore};
+use super::run::volumes_of;
+use super::{agents, repository};
+use crate::api::Api;
+use crate::api::request::Request;
+use crate::api::respond::{self, Rejection};
+use crate::objects::ObjectError::{self, Conflict, Invalid};
+use crate::objects::Objects;
+
+const RUN: &str = "/backups/run";
+const SNAPSHOTS: &str = "/backups/snapshots";
+pub(crate) const PATHS: [&str; 3] = [RUN, SNAPSHOTS, "/backups/restore"];
+
+pub(crate) async fn answer(api: &Api, path: &str, request: Request) -> Response {
+    let answer = tokio::select! {
+        answer = Box::pin(carry_out(api, path, request)) => answer,
+        () = api.networks.ended() => {
+            let why = "this master leads no more: the next one repeats a run, but no restore";
+            Err(Conflict(why.to_owned()).into())
+        }
+    };
+    answer.map_or_else(Rejection::into_response, |it| {
+        respond::body("application/json", it.to_string().into())
+    })
+}
+
+async fn carry_out(api: &Api, path: &str, mut request: Request) -> Result<Value, Rejection> {
+    let method = if path == SNAPSHOTS { "GET" } else { "POST" };
+    if request.method != method {
+        return Err(Rejection::method(method, &request.method));
+    }
+    let key = key_of(&request).map_err(Invalid)?;
+    check(api, &request, Action::ViewObject, &key)?;
+    if request.method == Method::POST {
+        check(api, &request, Action::UpdateObject, &key)?;
+    }
+    api.objects().catch_up().await?;
+    let (backup, repository) = repository::of(api, &key).await?;
+    if path == RUN {
+        return Ok(json!(run_now(api.objects(), &key).await?));
+    }
+    let _turn = api.backup_turns.take(&key.namespace).await;
+    if path == SNAPSHOTS {
+        let all = snapshots(api, &key, &backup, repository, request.query.filled("agent")).await;
+        return Ok(json!(all.map_err(Conflict)?));
+    }
+    if key.namespace.is_empty() {
+        return Err(Invalid("`meros init --restore` restores a cluster".to_owned()).into());
+    }
+    let wish: Wish = serde_json::from_slice(&request.take_short_body().await?)
+        .map_err(|error| Invalid(format!("the body is invalid: {error}")))?;
+    let volume = Key::of::<Volume>(&key.namespace, wish.to.as_ref().unwrap_or(&wish.volume));
+    meros_volumes::check_name(&volume.name).map_err(Invalid)?;
+    check(api, &request, Action::UpdateObject, &volume)?;
+    Ok(restore(api, &repository, volume, &wish).await?)
+}
+
+fn key_of(Request { query, .. }: &Request) -> Result<Key, String> {
+    let name = query.filled("name").ok_or("it needs the 'name' of a backup")?;
+    let namespace = query.filled("namespace").unwrap_or(DEFAULT_NAMESPACE);
+    check_name(name).and(check_label_name(namespace))?;
+    Ok(match query.flag("cluster", false) {
+        true => Key::of::<ClusterBackup>("", name),
+        false => Key::of::<Backup>(namespace, name),
+    })
+}
+
+fn check(api: &Api, request: &Request, action: Action, key: &Key) -> Result<(), ObjectError> {
+    let namespace = Some(key.namespace.as_str()).filter(|it| !it.is_empty());
+    let object = authz::Object::Stored { kind: &key.kind, namespace, name: &key.name };
+    let refusal = || ObjectError::Forbidden(not_authorized(&format!("use the {key}"), action));
+    api.guard.permits(&request.caller, action, object).then_some(()).ok_or_else(refusal)
+}
+
+/// Returns the status after a run that began after this call.
+async fn run_now(objects: &Objects, key: &Key) -> Result<Status, ObjectError> {
+    let (first, was_due) = make_due(objects, key).await?;
+    let status = until_ended(objects, key, first).await?;
+    if !was_due {
+        return Ok(status);
+    }
+    until_ended(objects, key, make_due(objects, key).await?.0).await
+}
+
+/// Returns the number of the run, and whether it was due already.
+async fn make_due(objects: &Objects, key: &Key) -> Result<(u64, bool), ObjectError> {
+    let change = objects.change(|it| {
+        let object = it.table.get(key).ok_or_else(|| ObjectError::Missing(key.clone()))?;
+        let status = object.backup_status();
+        let (number, was_due) = (status.runs + 1, status.is_due(it.now));
+        if !was_due {
+            let status = json!(Status { due: it.now.to_string(), ..status });
+            it.put(Object { status, ..Object::clone(object) });
+        }
+        Ok((number, was_due))
+    });
+    Ok(change.await?.0)
+}
+
+async fn until_ended(objects: &Objects, key: &Key, run: u64) -> Result<Status, ObjectError> {
+    loop {
+        let (found, mut events) = objects.subscribe(|it| it.table.get(key).cloned());
+        let found = found.ok_or_else(|| ObjectError::Missing(key.clone()))?;
+        if found.status["runs"].as_u64() >= Some(run) {
+            return Ok(found.backup_status());
+        }
+        // Also missed events mean that it may have changed.
+        let _ = events.recv().await;
+    }
+}
+
+async fn snapshots(
+    api: &Api,
+    key: &Key,
+    backup: &Backup,
+    repository: meros_restic::Repository,
+    agent: Option<&str>,
+) -> Result<Vec<Snapshot>, String> {
+    if key.namespace.is_empty() {
+        return repository::on_this_host(api, repository).await?.snapshots().await;
+    }
+    // Other agents may lack restic or the directory.
+    let homes = api.objects().read(|it| {
+        let names = volumes_of(&it.table, &key.namespace, backup).into_iter();
+        Vec::from_iter(names.filter_map(|name| it.table.volume(&key.namespace, &name)?.agent))
+    });
+    let all = agents::find(api, agent).await?;
+    let home = all.iter().find(|it| homes.iter().any(|home| home.id == it.id.as_str()));
+    let found: Found = agents::order(api, home.unwrap_or(&all[0]), &repository, Work::List).await?;
+    Ok(found.snapshots)
+}

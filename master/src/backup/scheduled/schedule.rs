@@ -1,0 +1,108 @@
+//! When backups are due, and one task for each that waits for that.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
+use jiff::ZonedDateTime;
+use jiff::tz::TimeZoneDatabase;
+use meros_objects::kinds::backup::{Backup, Status};
+use meros_objects::{Event, Key};
+use meros_proto::time::Timestamp;
+use meros_runtime::clock::Clock;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::Turns;
+use crate::api::Api;
+
+/// A run is overdue at the schedule's next time, but not before it has taken so long.
+const OVERDUE_MIN: Duration = Duration::from_secs(600);
+/// The wall clock may be set meanwhile.
+const SLEEP_MAX: Duration = Duration::from_secs(600);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// # Errors
+/// The field of the spec and what is wrong with it.
+pub(crate) fn plan_next_run(
+    spec: &Backup,
+    status: &mut Status,
+    now: Timestamp,
+) -> Result<(), String> {
+    let due = time_after(spec, now)?;
+    status.overdue = time_after(spec, due)?.max(due + OVERDUE_MIN).to_string();
+    status.due = due.to_string();
+    Ok(())
+}
+
+/// By the rules of jobs.
+fn time_after(
+    Backup { cron, time_zone, .. }: &Backup,
+    time: Timestamp,
+) -> Result<Timestamp, String> {
+    let zone = TimeZoneDatabase::bundled().get(time_zone);
+    let zone = zone
+        .map_err(|_| format!("unknown time zone '{time_zone:.80}'; an example is Europe/Berlin"))?;
+    let second = jiff::Timestamp::from_second((time.as_millis() / 1_000).cast_signed());
+    let start = ZonedDateTime::new(second.map_err(|it| it.to_string())?, zone);
+    let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed);
+    let parser = parser.sloppy_ranges(true).fixed_time_rule(FixedTimeRule::NoWildcard).build();
+    let next = parser.parse(cron).and_then(|it| it.find_next_occurrence(&start, false));
+    next.map(|it| Timestamp::from_millis(it.timestamp().as_millisecond().cast_unsigned())).map_err(
+        |error| {
+            let why = error.to_string();
+            format!("cron: {}; an example is 30 2 * * MON-FRI", why.trim_end_matches('.'))
+        },
+    )
+}
+
+/// Works while this master leads. Removing a backup ends its run.
+pub(crate) async fn start_runs(api: Arc<Api>) {
+    let (turns, mut all) = (Arc::new(Turns::default()), BTreeMap::new());
+    let wake = |all: &mut BTreeMap<_, _>, key: &Key| {
+        let (changed, _) = all.entry(key.clone()).or_insert_with(|| {
+            let changed = Arc::new(Notify::new());
+            let task =
+                follow(Arc::clone(&api), Arc::clone(&turns), key.clone(), Arc::clone(&changed));
+            (changed, AbortOnDropHandle::new(tokio::spawn(task)))
+        });
+        changed.notify_one();
+    };
+    loop {
+        let (keys, mut events) = api.objects().subscribe(|it| {
+            all.retain(|key, _| it.table.get(key).is_some());
+            Vec::from_iter(it.table.backups().map(|it| it.key.clone()))
+        });
+        keys.iter().for_each(|key| wake(&mut all, key));
+        loop {
+            match events.recv().await {
+                Ok(Event::Put(object)) if object.backup().is_some() => wake(&mut all, &object.key),
+                Ok(Event::Put(_)) => {}
+                Ok(Event::Remove(key)) => drop(all.remove(&key)),
+                Ok(Event::All(_)) | Err(_) => break,
+            }
+        }
+    }
+}
+
+async fn follow(api: Arc<Api>, turns: Arc<Turns>, key: Key, changed: Arc<Notify>) {
+    let time_left = || {
+        let due =
+            api.objects().read(|it| Timestamp::parse(&it.table.get(&key)?.backup_status().due));
+        let now = Clock::start().now().wall.as_nanos();
+        due.map_or(SLEEP_MAX, |it| Duration::from_nanos(it.as_nanos().saturating_sub(now)))
+    };
+    loop {
+        if !time_left().is_zero() {
+            // Either way it is looked up again.
+            let _ = timeout(time_left().min(SLEEP_MAX), changed.notified()).await;
+        } else if api.objects().catch_up().await.is_err() {
+            sleep(RETRY_PAUSE).await;
+        } else if time_left().is_zero() {
+            let _turn = turns.take(&key.namespace).await;
+            super::run::run(&api, &key).await;
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Backups, and their destinations, whose credentials go into a row of their own, encrypted as a secret is.
+
+use std::sync::Arc;
+
+use meros_objects::kinds::backup_destination::Destination;
+use meros_objects::kinds::namespace::Namespace;
+use meros_objects::{Key, Kind, Object, Spec};
+use serde_json::json;
+
+use super::{Completion, Controller, Later, ObjectError, Transaction};
+use crate::backup::scheduled::{CREDENTIALS_ID, destination_of, plan_next_run};
+use crate::secrets::{Secrets, row_of};
+
+/// The most backups of a namespace other than `default`: their statuses grow without a check of its space.
+const BACKUPS_MAX: usize = 100;
+
+pub(super) struct Backups(pub(super) Kind);
+
+impl Controller for Backups {
+    fn kind(&self) -> Kind {
+        self.0
+    }
+
+    fn put(&self, transaction: &mut Transaction<'_>, new: &mut Object) -> Result<(), ObjectError> {
+        let (table, namespace) = (transaction.table, &new.key.namespace);
+        let spec = new.backup().expect("the spec was validated");
+        destination_of(table, &new.key, &spec)?;
+        let old = table.get(&new.key).and_then(|it| it.backup());
+        let is_full = table.total(self.0.name, namespace).count >= BACKUPS_MAX;
+        if old.is_none() && is_full && table.rules(namespace).is_some() {
+            return Err(ObjectError::Forbidden(format!("{namespace} has {BACKUPS_MAX} backups")));
+        }
+        let mut status = new.backup_status();
+        let is_running = status.is_due(transaction.now);
+        plan_next_run(&spec, &mut status, transaction.now).map_err(ObjectError::Invalid)?;
+        // The end of the run plans the next.
+        if !is_running {
+            new.status = json!(status);
+        }
+        Ok(())
+    }
+}
+
+pub(super) struct Destinations(pub(super) Arc<Secrets>);
+
+impl Controller for Destinations {
+    fn kind(&self) -> Kind {
+        Destination::KIND
+    }
+
+    fn prepare_put<'a>(&'a self, new: &mut Object) -> Later<'a, Option<Completion<'a>>> {
+        let mut spec: Destination = new.spec().expect("the spec was validated");
+        let credentials = spec.credentials.take().map(|it| json!(it).to_string());
+        new.spec = json!(spec);
+        Box::pin(async move {
+            self.0.check_protection().map_err(ObjectError::Conflict)?;
+            self.0.prepare_key().await?;
+            let complete: Completion<'_> =
+                Box::new(move |it, new| self.store(it, new, credentials.as_deref()));
+            Ok(Some(complete))
+        })
+    }
+
+    fn put(&self, transaction: &mut Transaction<'_>, new: &mut Object) -> Result<(), ObjectError> {
+        let spec: Destination = new.spec().expect("the spec was validated");
+        let missing = spec.namespaces.iter().find(|it| !transaction.table.has_namespace(it));
+        missing.map_or(Ok(()), |it| Err(ObjectError::Missing(Key::of::<Namespace>("", it))))
+    }
+
+    fn remove(&self, transaction: &mut Transaction<'_>, old: &Object) -> Result<(), ObjectError> {
+        let table = transaction.table;
+        if let Some(user) = table.backups().find(|it| it.spec["destination"] == old.key.name) {
+            return Err(ObjectError::Conflict(format!("the {} uses the {}", user.key, old.key)));
+        }
+        remove_credentials(transaction, old);
+        Ok(())
+    }
+}
+
+impl Destinations {
+    fn store(
+        &self,
+        transaction: &mut Transaction<'_>,
+        new: &mut Object,
+        credentials: Option<&str>,
+    ) -> Result<(), ObjectError> {
+        let Some(credentials) = credentials else {
+            let old =
+                transaction.table.get(&new.key).filter(|it| it.spec["url"] == new.spec["url"]);
+            let why = "credentials: a new URL needs a password, and for S3 an access key";
+            return old.map(drop).ok_or_else(|| ObjectError::Invalid(why.to_owned()));
+        };
+        remove_credentials(transaction, new);
+        let id = uuid::Uuid::new_v4().simple().to_string();
+        let row = row_of(&new.key, &id);
+        let sealed = self.0.seal(transaction.table, &row, credentials.as_bytes())?;
+        transaction.put_row(row, sealed);
+        new.status = json!({CREDENTIALS_ID: id});
+        Ok(())
+    }
+}
+
+fn remove_credentials(transaction: &mut Transaction<'_>, destination: &Object) {
+    if let Some(id) = destination.status[CREDENTIALS_ID].as_str() {
+        transaction.remove_row(row_of(&destination.key, id));
+    }
+}
