@@ -8,7 +8,7 @@ use crate::arguments::{api_in, argument};
 use crate::commands::container;
 use crate::commands::join_token;
 use crate::commands::{
-    agent, app, auth, compose, cp, debug, events, exec, frameworks, job, logs, maintenance,
+    agent, app, auth, backup, compose, cp, debug, events, exec, frameworks, job, logs, maintenance,
     marathon, masters, namespace, network, plugin, port_forward, priorities, quota, roles, secret,
     services, status, task, token, top, version, volume, weights, why,
 };
@@ -93,6 +93,9 @@ pub(crate) enum Verb {
     /// List, create, move, export, import or remove volumes, whose data outlives tasks
     #[command(subcommand)]
     Volume(volume::Order),
+    /// Schedule, run or restore backups of volumes and of the cluster
+    #[command(subcommand)]
+    Backup(backup::Order),
     /// List the plugins of all roles; test a plugin, or print its protocol
     #[command(subcommand)]
     Plugin(plugin::Order),
@@ -163,6 +166,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Secret(order) => secret::run_secret(order).await,
         Verb::Config(order) => secret::run_config(order).await,
         Verb::Volume(order) => volume::run(order).await,
+        Verb::Backup(order) => backup::run(order).await,
         Verb::Namespace(order) => namespace::run(order).await,
         Verb::Framework(order) => frameworks::run(order).await,
         Verb::Token(order) => token::run(order).await,

@@ -3,6 +3,7 @@
 pub(crate) mod agent;
 pub(crate) mod app;
 pub(crate) mod auth;
+pub(crate) mod backup;
 pub mod completion;
 pub(crate) mod compose;
 pub(crate) mod container;

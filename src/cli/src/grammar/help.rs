@@ -20,7 +20,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "container",
         ],
     ),
-    ("Settings of workloads", &["secret", "config", "volume", "network"]),
+    ("Settings of workloads", &["secret", "config", "volume", "backup", "network"]),
     ("Set-up", &["init", "join", "join-token", "leave"]),
     (
         "Cluster",

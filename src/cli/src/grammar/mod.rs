@@ -32,6 +32,7 @@ const NOUNS: &[(&str, &[&str])] = &[
     ("secret", &["secrets"]),
     ("config", &["configs"]),
     ("volume", &["volumes"]),
+    ("backup", &["backups"]),
     ("framework", &["frameworks"]),
     ("role", &["roles"]),
     ("quota", &["quotas"]),
@@ -64,7 +65,6 @@ const SHORTCUTS: &[(&str, [&str; 2])] = &[
     ("reactivate", ["agent", "reactivate"]),
     ("reserve", ["agent", "reserve"]),
     ("unreserve", ["agent", "unreserve"]),
-    ("backup", ["master", "backup"]),
     ("restore", ["master", "restore"]),
 ];
 
@@ -94,6 +94,9 @@ pub fn spell_out(mut root: Command, mut words: Vec<OsString>) -> (Command, Vec<O
     at += usize::from(is_help);
     if let Some((_, whole)) = SHORTCUTS.iter().find(|(short, _)| *short == word(&words, at)) {
         words.splice(at..=at, whole.map(OsString::from));
+    }
+    if is_backup_to_file(&root, &words, at) {
+        words.insert(at, "master".into());
     }
     let typed = word(&words, at).to_owned();
     let Some(noun) = root.find_subcommand(&typed) else { return (root, words) };
@@ -152,12 +155,26 @@ pub(crate) fn with_shortcuts(root: Command) -> Command {
     root.subcommands(copies)
 }
 
+/// `meros backup FILE` is older than the noun.
+fn is_backup_to_file(root: &Command, words: &[OsString], at: usize) -> bool {
+    let noun = root.find_subcommand("backup").filter(|_| word(words, at) == "backup");
+    let old = root.find_subcommand("master").and_then(|it| it.find_subcommand("backup"));
+    let Some((noun, old)) = noun.zip(old) else { return false };
+    let old = old.clone().mut_args(|it| it.global(true));
+    let next = skip_options(words, at + 1, &[root, &old]);
+    match word(words, next) {
+        "-" | "--" => true,
+        it if it == "help" || it.starts_with('-') => false,
+        it => next < words.len() && noun.find_subcommand(it).is_none(),
+    }
+}
+
 fn other_names(noun: &str) -> Option<&'static [&'static str]> {
     NOUNS.iter().find(|(name, _)| *name == noun).map(|(_, others)| *others)
 }
 
 fn with_verb_aliases(mut noun: Command) -> Command {
-    if noun.get_name() == "network" {
+    if ["network", "backup"].contains(&noun.get_name()) {
         noun = noun.mut_subcommands(with_verb_aliases);
     }
     for (verb, shown, hidden) in VERB_ALIASES {

@@ -12,8 +12,8 @@ use crate::client::api::Api;
 use crate::cluster::agents::Agent;
 use crate::cluster::frameworks;
 use crate::cluster::statuses::Status;
-use crate::commands::job;
 use crate::commands::network::Hosts;
+use crate::commands::{backup, job};
 use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::numbers::ago;
@@ -85,6 +85,7 @@ pub(super) async fn find(
     }
     all.extend(apps.iter().filter_map(of_app));
     all.extend(jobs.iter().filter_map(of_job));
+    all.extend(findings.take("backups", backup::list::problems(master).await, false));
     Findings { problems: all, ..findings }
 }
 
@@ -115,7 +116,7 @@ pub(super) fn print(Findings { problems: all, unchecked }: &Findings, format: Fo
     if left_out > 0 {
         outln!("and {left_out} more, which `-o wide` lists");
     }
-    if !all.is_empty() {
+    if all.iter().any(|it| it.kind != "backup") {
         outln!("`meros why NAME` explains");
     }
 }

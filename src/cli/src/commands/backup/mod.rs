@@ -1,0 +1,195 @@
+//! `meros backup`.
+
+mod destination;
+pub(super) mod list;
+mod settings;
+
+use meros_draft::json::{items, text};
+use meros_objects::Spec;
+use meros_objects::kinds::backup::{Backup, ClusterBackup, Status};
+use meros_sdk::http::Method;
+use serde_json::{Value, json};
+
+use self::settings::Settings;
+use super::objects::{Objects, Place};
+use crate::client::api::Api;
+use crate::client::session::encoded;
+use crate::failure::Failure;
+use crate::output::format::Format;
+use crate::output::listing::{Listing, Quiet};
+use crate::output::print::with_progress;
+use crate::output::table::Table;
+use crate::output::terminal::escape;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Order {
+    /// List backups with their state and age
+    List {
+        /// Only those of this namespace
+        #[arg(long, short = 'n', value_name = "NAME")]
+        namespace: Option<String>,
+        #[command(flatten)]
+        listing: Listing,
+        #[command(flatten)]
+        quiet: Quiet,
+    },
+    /// Schedule a backup of volumes, or of the cluster
+    #[command(mut_arg("to", |it| it.required(true)))]
+    Create(Definition),
+    /// Change the given settings of a backup
+    Update(Definition),
+    /// Show a backup with its last run
+    Show {
+        #[command(flatten)]
+        backup: Named,
+        #[command(flatten)]
+        format: Format,
+    },
+    /// Run a backup now, and wait for its end
+    Run(Named),
+    /// List the snapshots of a backup
+    Snapshots {
+        #[command(flatten)]
+        backup: Named,
+        /// The id or host name of the agent that reads the destination [default: that of a volume]
+        #[arg(long)]
+        agent: Option<String>,
+        #[command(flatten)]
+        format: Format,
+    },
+    /// Give a volume the data of a snapshot
+    #[command(mut_arg("of_cluster", |it| it.hide(true)))]
+    Restore(Restore),
+    /// Remove a backup, and end its run. Its snapshots stay
+    Remove(Named),
+    /// List, set or remove the directories and buckets that backups go to
+    #[command(subcommand)]
+    Destination(destination::Order),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Named {
+    /// The backup's name
+    name: String,
+    /// It is a backup of the masters' state, which has no namespace
+    #[arg(long = "cluster", conflicts_with = "namespace")]
+    of_cluster: bool,
+    #[command(flatten)]
+    place: Place,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Definition {
+    #[command(flatten)]
+    backup: Named,
+    #[command(flatten)]
+    settings: Settings,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Restore {
+    #[command(flatten)]
+    backup: Named,
+    /// The name of the volume in the backup, such as data-0
+    volume: String,
+    /// The snapshot's id [default: the latest]
+    #[arg(long, value_name = "ID")]
+    snapshot: Option<String>,
+    /// Restore it under this name
+    #[arg(long, value_name = "VOLUME")]
+    to: Option<String>,
+    /// Replace an existing volume, which is lost or has no running task
+    #[arg(long)]
+    replace: bool,
+    /// The id or host name of the agent that gets the data [default: the volume's, or the only active one]
+    #[arg(long)]
+    agent: Option<String>,
+}
+
+impl Named {
+    fn objects(&self) -> Objects {
+        self.place.objects(if self.of_cluster { ClusterBackup::KIND } else { Backup::KIND })
+    }
+
+    /// `route` may end with parameters. With a body it is a POST.
+    async fn call(&self, route: &str, body: Option<Value>) -> Result<Value, Failure> {
+        let (name, namespace) = (encoded(&self.name), encoded(self.place.namespace()));
+        let path = format!("{route}name={name}&namespace={namespace}&cluster={}", self.of_cluster);
+        let method = if body.is_some() { Method::POST } else { Method::GET };
+        let master = Api::master(&self.place.cluster.master).without_timeout();
+        master.call(method, &path, body.as_ref()).await
+    }
+}
+
+pub(crate) async fn run(order: Order) -> Result<(), Failure> {
+    match order {
+        Order::List { namespace, listing, quiet } => list::print(namespace, &listing, quiet).await,
+        Order::Create(Definition { backup, settings }) => {
+            let spec = json!(settings.apply(Backup::default()));
+            let new = backup.objects().create(&backup.name, spec).await?;
+            let due = minute(text(&new.status["due"]));
+            outln!("{} is created, and runs at {due}; try it now with `meros backup run`", new.key);
+            Ok(())
+        }
+        Order::Update(Definition { backup, settings }) => {
+            let mut object = backup.objects().get(&backup.name).await?;
+            let old = object.backup().ok_or_else(|| Failure::new("it is of a later release"))?;
+            (object.spec, object.status) = (json!(settings.apply(old)), Value::Null);
+            outln!("{} is updated", backup.objects().put(&backup.name, &json!(object)).await?.key);
+            Ok(())
+        }
+        Order::Show { backup, format } => backup.objects().show(&backup.name, format).await,
+        Order::Run(backup) => run_now(&backup).await,
+        Order::Snapshots { backup, agent, format } => snapshots(&backup, agent, format).await,
+        Order::Restore(flags) => restore(flags).await,
+        Order::Remove(backup) => backup.objects().remove(&[backup.name]).await,
+        Order::Destination(order) => destination::run(order).await,
+    }
+}
+
+async fn run_now(backup: &Named) -> Result<(), Failure> {
+    let status = with_progress("backing up", backup.call("/backups/run?", Some(json!({})))).await?;
+    let status: Status =
+        serde_json::from_value(status).map_err(|it| Failure::new(it.to_string()))?;
+    if let Some(why) = status.error {
+        return Err(Failure::new(format!("the backup {} has failed: {why}", backup.name)));
+    }
+    for (name, it) in status.saved {
+        outln!("{name} is saved as snapshot {}, {}", escape(&it.snapshot), list::size(it.bytes));
+    }
+    Ok(())
+}
+
+async fn snapshots(backup: &Named, agent: Option<String>, format: Format) -> Result<(), Failure> {
+    let route = format!("/backups/snapshots?agent={}&", encoded(&agent.unwrap_or_default()));
+    let all = backup.call(&route, None).await?;
+    if format.is_data() {
+        format.print(&all);
+        return Ok(());
+    }
+    let mut table = Table::new(&["SNAPSHOT", "OF", "TIME"]);
+    for [id, volume, time] in
+        items(&all).map(|it| ["id", "volume", "time"].map(|key| text(&it[key])))
+    {
+        table.row(vec![format!("{id:.8}"), volume.to_owned(), minute(time)]);
+    }
+    table.print("no snapshots");
+    Ok(())
+}
+
+async fn restore(flags: Restore) -> Result<(), Failure> {
+    let Restore { backup, volume, snapshot, to, replace, agent } = flags;
+    let wish = json!({"volume": volume, "snapshot": snapshot, "to": to, "replace": replace, "agent": agent});
+    let done = with_progress("restoring", backup.call("/backups/restore?", Some(wish))).await?;
+    let (id, time) = (text(&done["snapshot"]["id"]), minute(text(&done["snapshot"]["time"])));
+    let (name, host) = (to.unwrap_or(volume), text(&done["agent"]["hostname"]));
+    outln!(
+        "{}",
+        escape(&format!("volume {name} is restored on {host}, from snapshot {id:.8} of {time}"))
+    );
+    Ok(())
+}
+
+fn minute(time: &str) -> String {
+    format!("{:.16} UTC", time.replace('T', " "))
+}
