@@ -146,6 +146,8 @@ class Manual(unittest.TestCase):
         agent = json.loads(meros("agents", "--json"))[0]["pid"].split("@")[1]
         urls = [f"{agent}/metrics", f"{ADDRESSES['master']}/metrics", f"{ADDRESSES['marathon']}/metrics/prometheus"]
         meros("job", "run", "--", "true")
+        Client("master", kinds="backup-destinations", name="a")("putObject", {"spec": {"url": "/nonexistent", "credentials": {"password": "a"}}})
+        meros("backup", "create", "a", "--cluster", "--to", "a", "--cron", "@yearly")
         served = "".join(urlopen(f"http://{url}").read().decode() for url in urls)
         for file in ("alerts.yml", "dashboard.json"):
             used = set(re.findall(r"(?:meros|marathon)_\w+", (ROOT / "examples/monitoring" / file).read_text()))
@@ -208,6 +210,7 @@ class Manual(unittest.TestCase):
         api("followWrites", query=f"path={quote(executors[0]['directory'])}")
         api("followPulls", query="images=nginx")
         # It authenticates nobody.
+        api("orderBackup", {}, refused=403)
         for name in ("copyOut", "copyIn", "connect"):
             api(name, query=f"id={executors[0]['container']}.session&path=stdout&port=80", refused=403)
         for name in ("exportVolume", "importVolume"):
@@ -233,6 +236,9 @@ class Manual(unittest.TestCase):
         api("moveVolume", {"step": "cancel", "id": "a"})
         # No task is in a network.
         api("explainConnection", query="from=/a&to=/b&port=80", refused=404)
+        api("runBackup", query="name=missing", refused=404)
+        api("listSnapshots", query="name=missing", refused=404)
+        api("restoreVolume", {"volume": "shop"}, query="name=missing", refused=404)
         api("whoami")
         self.assertTrue(api("canI", query="right=view_apps")["allowed"])
         api("backUp", query="format=2")

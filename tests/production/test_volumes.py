@@ -1,11 +1,12 @@
-"""Named volumes on a host of `meros init`, where the frameworks need their rights and a namespace confines its tasks."""
+"""Named volumes and their backups on hosts of `meros init`, where the frameworks need their rights and a namespace confines its tasks."""
 
 from __future__ import annotations
 
 import json
+import re
 
-from cluster import IMAGES, MEROS, SETUP, wait_until_ready
-from test_setup import Hosts, eventually, meros
+from cluster import IMAGES, MEROS, SETUP, join_tokens, wait_for, wait_until_ready
+from test_setup import Hosts, eventually, meros, tasks
 
 DATABASE = {
     "image": "busybox",
@@ -14,6 +15,9 @@ DATABASE = {
     "restart": "always",
     "stop_grace_period": "0s",
 }
+# As in docs/backups.md.
+BASE_BACKUP = "rm -rf /copy/* && chown postgres /copy && chmod 700 /copy && gosu postgres pg_basebackup -D /copy -c fast"
+SQL = f"{MEROS} exec shop/db -- psql postgres://postgres:secret@127.0.0.1 -Atc"
 
 
 class Volumes(Hosts):
@@ -37,3 +41,81 @@ class Volumes(Hosts):
             self.assertEqual(meros(one, f"{job} -- ls /data").strip(), "")
             meros(one, f"{compose} down --volumes")
             self.assertEqual([it["namespace"] for it in json.loads(meros(one, "volume list --json"))], ["default"])
+
+    def test_a_tenants_database_and_then_the_masters_come_back_from_backups(self):
+        with self.logs_on_failure():
+            one, two, three = self.one, self.two, self.three
+            # All hosts see this folder, as they would a mounted share.
+            self.vault = self.lan.folder / "vault"
+            self.lan.folder.chmod(0o755)
+            options = f"--foreground {IMAGES} --agent-flag userns-remap=200000"
+            one.start(SETUP, f"{MEROS} init {options}")
+            printed = wait_until_ready(one)
+            meros(one, f"agent deactivate {one.address}")
+            join = f"{MEROS} join {join_tokens(printed)[0]} {options}"
+            two.start(SETUP, join)
+            self.tokens = {}
+            for name in ("shop", "blog"):
+                meros(one, f"namespace create {name}")
+                self.tokens[name] = meros(one, f"token create admin -n {name} --policy admin").strip()
+            one.run(f"echo planted >~/password; install -d -o meros {self.vault}/_cluster")
+            self.open_vault("shop")
+            meros(one, "backup create masters --cluster --to vault --cron '* * * * *' --keep-last 2")
+            wait_until_ready(two)
+
+            volumes = "-v pgdata:/var/lib/postgresql/data -v pgcopy:/copy"
+            program = "--env POSTGRES_PASSWORD=secret --entrypoint docker-entrypoint.sh patroni postgres"
+            self.member("shop", f"app run --name shop/db --memory 256m --monitor 0s {volumes} {program}")
+            eventually(one, f"{SQL} 'create table orders as select generate_series(1, 10000) as id'")
+            three.start(SETUP, join)
+            self.member("shop", f"backup create db --to vault --volume pgcopy --cron @yearly --before '{BASE_BACKUP}'")
+            self.member("shop", "backup run db")
+            one.run(f"{SQL} 'delete from orders'")
+            wait_until_ready(three)
+            self.tenants_keep_to_their_own()
+
+            two.switch_off()
+            (two.folder / "disk.img").unlink()
+            meros(one, f"agent remove {two.address} --yes")
+            self.member("shop", f"backup restore db pgcopy --to pgdata --replace --agent {three.address}")
+            self.member("shop", "volume remove pgcopy")
+            self.assertEqual(eventually(one, f"{SQL} 'select sum(id) from orders'").strip(), "50005000")
+            self.assertEqual(list(tasks(one, "shop/db").values()), [three.address])
+            self.lose_the_masters(re.search(r"recovery key.*\n\n +(\S+)", printed)[1])
+
+    def member(self, namespace, line):
+        return self.one.run(f"MEROS_TOKEN={self.tokens[namespace]} {MEROS} {line}")
+
+    def open_vault(self, namespaces):
+        meros(self.one, f"backup destination set vault {self.vault} --password-file ~/password --namespaces {namespaces}")
+
+    def tenants_keep_to_their_own(self):
+        for line, why in (
+            (f"destination set own {self.vault} --password-file ~/password", "Not authorized"),
+            ("create own --cluster --to vault", "Not authorized"),
+            ("snapshots masters --cluster", "Not authorized"),
+            ("snapshots db -n shop", "Not authorized"),
+            ("restore db pgcopy -n shop --to other", "Not authorized"),
+            ("create db --to vault --volume pgcopy", "no backup-destination vault for the namespace blog"),
+        ):
+            self.assertRaisesRegex(AssertionError, why, self.member, "blog", f"backup {line}")
+        self.open_vault("shop,blog")
+        self.member("blog", "backup create db --to vault --volume pgcopy")
+        self.assertRaisesRegex(AssertionError, "vault/blog/db", self.member, "blog", f"backup restore db pgcopy --agent {self.two.address}")
+        self.assert_refused(self.one, "namespace remove blog --yes", "vault is still open to it")
+
+    def lose_the_masters(self, key):
+        one = self.one
+        # Nobody has asked for this run.
+        wait_for("a scheduled run", lambda: json.loads(meros(one, "backup show masters --cluster --json"))["status"]["lastSuccess"], 120)
+        meros(one, "backup update masters --cluster --cron @yearly")
+        meros(one, "backup run masters --cluster")
+        before = tasks(one, "shop/db")
+        one.stop(SETUP)
+        one.run(f"rm -r /var/lib/meros/master ~/.config; echo {key} >~/key")
+        one.run(f"restic -r {self.vault}/_cluster/masters -p ~/password dump latest cluster.backup >~/backup")
+        one.start(SETUP, f"{MEROS} init --foreground --restore ~/backup --recovery-key-file ~/key")
+        wait_until_ready(one, times=2)
+        # That needs the schedule, the destination's password, and the volume's agent.
+        self.assertIn("pgcopy is saved", meros(one, "backup run db -n shop"))
+        self.assertEqual(tasks(one, "shop/db"), before)

@@ -134,6 +134,11 @@ async fn a_full_namespace_takes_nothing_from_another_and_can_recover() {
         let line = format!("namespace create {name} --allow host --limit store-bytes:{SHARE}");
         admin(&home, &master, &line).await;
     }
+    let (vault, password) = (home.join("vault"), home.write("password", "a"));
+    let line = format!(
+        "backup destination set a {vault} --password-file {password} --namespaces shop,blog"
+    );
+    admin(&home, &master, &line).await;
     let shop = Member::of(&home, &master, "shop").await;
     let blog = Member::of(&home, &master, "blog").await;
     shop.put_secret().await;
@@ -149,6 +154,7 @@ async fn a_full_namespace_takes_nothing_from_another_and_can_recover() {
         ("secrets", json!({"text": "a"})),
         ("configs", json!({"text": "a"})),
         ("volumes", json!({})),
+        ("backups", json!({"destination": "a", "volumes": ["a"], "cron": "@yearly"})),
     ];
     let namespaced = meros_objects::kinds::ALL.iter().filter(|it| it.is_namespaced);
     assert_eq!(namespaced.count(), kinds.len(), "a kind is missing here");

@@ -1,6 +1,7 @@
 //! The cluster's volumes, from `meros volume` to the tasks of any framework.
 
 mod archives;
+mod backups;
 mod csi;
 mod directories;
 mod drivers;

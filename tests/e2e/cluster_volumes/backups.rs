@@ -1,0 +1,330 @@
+//! `meros backup` with the real restic. `tests/production` has tenants, a lost host and lost masters.
+
+use std::fs;
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use meros_sdk::http::Method;
+use rustix::fs::{XattrFlags, getxattr, setxattr};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::status;
+use crate::app_waiting::check;
+use crate::cluster::{AWAY, Role, Roles, registered};
+use crate::home::Home;
+use crate::http::{list, text};
+use crate::marathon::running;
+use crate::process::{Ended, Process};
+use crate::wait::until;
+
+const PASSWORD: &str = "planted-password";
+const FLAGS: &[&str] = &["--anonymous-exec", "--recovery-timeout", "5mins"];
+/// Its file `state` says `clean` only between the two commands, which also leave a trace outside of the volume.
+const BEFORE: &str =
+    "echo clean >data/state; echo before $MEROS_BACKUP_VOLUME >>HOME/trace; . HOME/more";
+const AFTER: &str = "echo dirty >data/state; echo after >>HOME/trace";
+
+/// An agent, the ordered app `db` with the volume `data`, and its backup `nightly` to the directory `vault`.
+struct Cluster {
+    marathon: Role,
+    roles: Roles,
+}
+
+impl Cluster {
+    async fn start(instances: u64) -> Self {
+        let mut roles = Roles::start(0).await;
+        roles.agents.push(roles.agent(1, FLAGS).await);
+        let cluster = Self { marathon: roles.marathon().await, roles };
+        let home = &cluster.roles.home;
+        let script = |it: &str| it.replace("HOME/", &home.join(""));
+        let volume = json!({"containerPath": "data", "mode": "RW", "external": {"name": "data", "provider": "meros"}});
+        let app = json!({
+            "id": "/db", "cmd": script("echo found $(cat data/state) >>HOME/starts; exec sleep 600"), "ordered": {},
+            "instances": instances, "cpus": 0.1, "mem": 32, "portDefinitions": [], "backoffFactor": 1,
+            "container": {"type": "MESOS", "volumes": [volume]},
+        });
+        crate::marathon::deploy(&cluster.marathon.api, &app).await;
+        home.write("password", format!("{PASSWORD}\n"));
+        home.write("more", "");
+        fs::create_dir(home.join("vault")).expect("it is ours");
+        cluster.set_vault("password").await;
+        let [before, after] = [BEFORE, AFTER].map(|it| script(it).replace(' ', "\t"));
+        let options = format!("-v data --cron @yearly --before {before} --after {after}");
+        cluster.succeeds(&format!("backup create nightly --to vault {options}")).await;
+        cluster
+    }
+
+    async fn set_vault(&self, password: &str) {
+        let vault = self.roles.home.join("vault");
+        self.succeeds(&format!("backup destination set vault {vault} --password-file {password}"))
+            .await;
+    }
+
+    fn begin(&self, line: &str) -> Process {
+        self.roles.run(&self.marathon.address(), line)
+    }
+
+    async fn succeeds(&self, line: &str) -> String {
+        let ended = self.begin(line).ended().await;
+        check(&ended, 0, &[]);
+        ended.stdout
+    }
+
+    async fn fails(&self, line: &str, why: &str) {
+        check(&self.begin(line).ended().await, 1, &[why]);
+    }
+
+    async fn snapshots(&self) -> Vec<Value> {
+        serde_json::from_str(&self.succeeds("backup snapshots nightly --json").await)
+            .expect("a list")
+    }
+
+    async fn data(&self, agent: usize, volume: &str) -> PathBuf {
+        let id = status(&self.roles.master.api, volume).await["id"].take();
+        self.roles
+            .home
+            .join(&format!("agent-{agent}/cluster-volumes-v1/volumes/{}/data", text(&id)))
+            .into()
+    }
+
+    /// Waits until a file has just these lines, and empties it.
+    async fn take(&self, file: &str, expected: &str) {
+        until(expected, async || {
+            let found = fs::read_to_string(self.roles.home.join(file)).unwrap_or_default();
+            if Vec::from_iter(found.lines()).join(",") == expected { Ok(()) } else { Err(found) }
+        })
+        .await;
+        self.roles.home.write(file, "");
+    }
+
+    /// Plain restic, as a user would run it.
+    fn restic(&self, line: &str) -> Process {
+        let line = format!("--no-cache -r vault/default/nightly -p password {line}");
+        Process::start_program(
+            &self.roles.home,
+            Path::new("restic"),
+            &Vec::from_iter(line.split(' ')),
+        )
+    }
+
+    async fn stop(mut self) {
+        let allowed = [AWAY, &["a backup has failed", "is no task's; ending it"]].concat();
+        kill(&mut self.marathon.process).await;
+        assert!(!self.roles.master.process.stderr().contains(PASSWORD));
+        for agent in self.roles.agents.drain(..) {
+            assert!(!agent.process.stderr().contains(PASSWORD));
+            agent.stop_allowing(&allowed).await;
+        }
+        self.roles.stop_allowing(&allowed).await;
+    }
+}
+
+async fn kill(process: &mut Process) -> Ended {
+    process.signal(Signal::KILL);
+    process.ended().await
+}
+
+#[tokio::test]
+async fn a_lost_volume_comes_back_whole_and_its_app_never_starts_without_it() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.take("starts", "found").await;
+    let old = cluster.data(1, "data-0").await;
+    let script = "cd $0; seq 99999 >file; ln file same; ln -s /etc link; truncate -s 16M hole; chown 7:8 . file; \
+                  chmod 2750 . file; touch -d @1000 hole";
+    std::process::Command::new("sh").args(["-c", script]).arg(&old).output().expect("it runs");
+    setxattr(old.join("file"), "user.note", b"kept", XattrFlags::empty()).expect("it is ours");
+    let facts = |data: &Path| {
+        let all =
+            [".", "file", "link", "hole"].map(|it| data.join(it).symlink_metadata().expect(it));
+        (
+            all.map(|it| (it.uid(), it.gid(), it.mode(), it.nlink(), it.mtime())),
+            fs::read(data.join("same")).ok(),
+        )
+    };
+    cluster.succeeds("backup update nightly --keep-last 1").await;
+    assert!(cluster.succeeds("backup run nightly").await.contains("data-0 is saved as snapshot"));
+    cluster.take("trace", "before data-0,after").await;
+    let (expected, first) = (facts(&old), cluster.snapshots().await);
+    assert_eq!(cluster.restic("dump latest /data/state").ended().await.stdout, "clean\n");
+
+    cluster.roles.agents.remove(0).stop().await;
+    fs::remove_dir_all(&old).expect("it is ours");
+    cluster.roles.agents.push(cluster.roles.agent(2, FLAGS).await);
+    registered(&cluster.roles.master.api, 1).await;
+    cluster.fails("backup run nightly", "was removed").await;
+    cluster.fails("backup restore nightly data-0", "give --replace").await;
+    cluster.fails("backup restore nightly data-0 --snapshot nothing", "no snapshot").await;
+    // The largest pack has the files' contents, so restic fails in the middle.
+    let folders =
+        fs::read_dir(cluster.roles.home.join("vault/default/nightly/data")).expect("it exists");
+    let packs = folders.flatten().flat_map(|it| fs::read_dir(it.path())).flatten().flatten();
+    let pack =
+        packs.max_by_key(|it| it.metadata().expect("it exists").len()).expect("a pack").path();
+    let intact = fs::read(&pack).expect("it exists");
+    let replace = |bytes: &[u8]| fs::remove_file(&pack).and_then(|()| fs::write(&pack, bytes));
+    replace(&vec![0; intact.len()]).expect("it is ours");
+    cluster.fails("backup restore nightly data-0 --replace", "restic: ").await;
+    cluster.fails("backup restore nightly data-0 --to copy", "restic: ").await;
+    cluster.fails("volume export copy -", "its data is missing").await;
+    replace(&intact).expect("it is ours");
+    cluster.take("starts", "").await;
+
+    cluster.succeeds("backup restore nightly data-0 --replace").await;
+    cluster.take("starts", "found clean").await;
+    let new = cluster.data(2, "data-0").await;
+    assert!(facts(&new) == expected, "{:?} for {:?}", facts(&new).0, expected.0);
+    assert!(new.join("hole").metadata().expect("it exists").blocks() < 64);
+    assert_eq!(getxattr(new.join("file"), "user.note", &mut [0; 8]), Ok(4));
+
+    // The volume now has another id, path and host.
+    running(&cluster.marathon.api, "db", 1).await;
+    cluster.succeeds("backup run nightly").await;
+    let kept = cluster.snapshots().await;
+    assert!(kept.len() == 1 && kept != first, "{kept:?}");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn each_failure_is_reported_and_leaves_no_task_quiesced() {
+    let mut cluster = Cluster::start(1).await;
+    for (line, why) in [
+        ("update nightly --cron often", "cron: "),
+        ("update nightly --time-zone Mars", "unknown time zone"),
+        ("update nightly --to nowhere", "no backup-destination nowhere"),
+        ("create all --cluster --to vault -v data", "has no volumes"),
+        ("destination set vault /elsewhere", "needs a password"),
+        (
+            "destination set s3 s3:http://127.0.0.1:0/a --password-file password",
+            "S3 needs an access key",
+        ),
+        ("destination rm vault", "uses the backup-destination"),
+    ] {
+        cluster.fails(&format!("backup {line}"), why).await;
+    }
+    assert!(!cluster.succeeds("backup destination ls --json").await.contains(PASSWORD));
+    cluster.succeeds("backup create all --cluster --to vault").await;
+    cluster.fails("backup run all --cluster", "needs a recovery key").await;
+    cluster.succeeds("backup rm all --cluster").await;
+
+    cluster.succeeds("backup update nightly --command-timeout 2s").await;
+    for (more, why) in
+        [("echo too busy; exit 7", "status 7: too busy"), ("sleep 600", "longer than 2s")]
+    {
+        cluster.roles.home.write("more", more);
+        cluster.fails("backup run nightly", why).await;
+        cluster.take("trace", "before data-0,after").await;
+    }
+    cluster.succeeds("backup update nightly --command-timeout 10m").await;
+    cluster.roles.home.write("wrong", "wrong");
+    cluster.set_vault("wrong").await;
+    cluster.fails("backup run nightly", "wrong password").await;
+    assert!(cluster.succeeds("status").await.contains("wrong password"));
+    let master = cluster.roles.master.api.clone();
+    assert!(master.send(Method::GET, "/ui", "").await.text.contains("wrong password"));
+    let metrics = master.send(Method::GET, "/metrics", "").await.text;
+    assert!(metrics.contains("meros_backups_failed{backup=\"default/nightly\"} 1"), "{metrics}");
+    cluster.set_vault("password").await;
+
+    // The next agent runs the command that a killed one owes.
+    let mut command = cluster.begin("backup run nightly");
+    cluster.take("trace", "before data-0").await;
+    let port = cluster.roles.agents[0].api.address.port().to_string();
+    kill(&mut cluster.roles.agents[0].process).await;
+    check(&command.ended().await, 1, &["has failed"]);
+    cluster.roles.agents[0] = cluster.roles.agent(1, &[FLAGS, &["--port", &port]].concat()).await;
+    cluster.take("trace", "after").await;
+
+    // The next leader repeats the run of a killed one.
+    let _command = cluster.begin("backup run nightly");
+    cluster.take("trace", "before data-0").await;
+    kill(&mut cluster.roles.master.process).await;
+    cluster.take("trace", "after").await;
+    let (home, port) = (&cluster.roles.home, master.address.port().to_string());
+    home.write("more", "");
+    let line = ["--work-dir", &home.join("master"), "--port", &port];
+    cluster.roles.master = Role::start(home, "master", &line).await;
+    cluster.take("trace", "before data-0,after").await;
+    until("a success", async || {
+        let shown = cluster.succeeds("backups").await;
+        if shown.contains(" ok ") { Ok(()) } else { Err(shown) }
+    })
+    .await;
+    assert_eq!(cluster.snapshots().await.len(), 1, "no failed run has left one");
+
+    // A killed restic leaves its lock, which keeps old snapshots from being removed.
+    let huge = fs::File::create(home.join("huge")).and_then(|it| it.set_len(1 << 40));
+    let mut stray = huge.map(|()| cluster.restic("backup huge")).expect("it is ours");
+    let locks = || {
+        let all = fs::read_dir(home.join("vault/default/nightly/locks")).expect("it exists");
+        all.flatten().filter(|it| it.file_name().len() == 64).count()
+    };
+    until("a lock", async || (locks() > 0).then_some(()).ok_or("none")).await;
+    kill(&mut stray).await;
+    cluster.succeeds("backup update nightly --keep-daily 1").await;
+    cluster.succeeds("backup run nightly").await;
+    assert_eq!(locks(), 0);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn all_numbers_go_to_a_bucket_and_an_earlier_snapshot_comes_back() {
+    let Ok(weed) = std::env::var("MEROS_TEST_SEAWEEDFS") else {
+        return eprintln!("skipped: needs MEROS_TEST_SEAWEEDFS");
+    };
+    let storage = Home::new();
+    let (_server, port) = start_s3(&storage, &weed);
+    let cluster = Cluster::start(2).await;
+    until("S3", async || TcpStream::connect(("127.0.0.1", port))).await;
+    let files = "--password-file password --access-key-file key";
+    cluster.roles.home.write("key", format!("meros:{PASSWORD}"));
+    let set = format!("backup destination set vault s3:http://127.0.0.1:{port}/bucket/a {files}");
+    cluster.succeeds(&set).await;
+    let file = cluster.data(1, "data-1").await.join("file");
+    fs::write(&file, "first").expect("it is ours");
+    cluster.succeeds("backup run nightly").await;
+    cluster.take("trace", "before data-0,after,before data-1,after").await;
+    fs::write(&file, "second").expect("it is ours");
+    cluster.succeeds("backup update nightly -v data-1 -v typo --keep-last 2").await;
+    cluster.fails("backup run nightly", "typo: there is no such volume").await;
+
+    let all = json!(cluster.snapshots().await);
+    assert_eq!(
+        Vec::from_iter(list(&all).iter().map(|it| &it["volume"])),
+        ["data-0", "data-1", "data-1"]
+    );
+    for (snapshot, expected) in [(&text(&all[1]["id"])[..8], "first"), ("latest", "second")] {
+        cluster
+            .succeeds(&format!(
+                "backup restore nightly data-1 --to copy --replace --snapshot {snapshot}"
+            ))
+            .await;
+        let found = fs::read_to_string(cluster.data(1, "copy").await.join("file"));
+        assert_eq!(found.expect("it is restored"), expected);
+    }
+    cluster.fails("backup restore nightly data-1 --replace", "stop its tasks").await;
+    cluster.roles.home.write("key", "meros:wrong");
+    cluster.succeeds(&set).await;
+    cluster.fails("backup snapshots nightly", "signature").await;
+    cluster.stop().await;
+}
+
+/// SeaweedFS on loopback, and the port of its S3.
+fn start_s3(home: &Home, weed: &str) -> (Process, u16) {
+    let key = json!({"accessKey": "meros", "secretKey": PASSWORD});
+    home.write(
+        "s3.json",
+        json!({"identities": [{"name": "a", "credentials": [key], "actions": ["Admin"]}]}),
+    );
+    let mut line = "server -dir=. -ip=127.0.0.1 -master.telemetry=false -master.raftHashicorp -volume.max=30 \
+        -master.volumeSizeLimitMB=16 -volume.minFreeSpace=0 -s3 -s3.config=s3.json -s3.port.iceberg=0 \
+        -s3.localSocket=s3.sock -filer.localSocket=filer.sock"
+        .to_owned();
+    let free = [(); 8].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let ports = free.map(|it| it.local_addr().expect("it is bound").port());
+    for (part, ports) in ["s3", "master", "volume", "filer"].iter().zip(ports.chunks(2)) {
+        line += &format!(" -{part}.port={} -{part}.port.grpc={}", ports[0], ports[1]);
+    }
+    (Process::start_program(home, Path::new(weed), &Vec::from_iter(line.split(' '))), ports[0])
+}
