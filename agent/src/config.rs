@@ -32,6 +32,7 @@ pub use crate::oversubscription::settings::{
 use crate::prepare::AllAdditions;
 pub use crate::reconfigure::ReconfigurationPolicy;
 pub use crate::sandbox::gc::Settings as GcSettings;
+use crate::sandbox::image_volumes::ImageVolumes;
 pub use crate::sandbox::quota::Settings as QuotaSettings;
 use crate::simulate::Simulation;
 
@@ -190,6 +191,7 @@ pub(crate) struct LaunchSettings {
     pub(crate) resolver: Resolver,
     /// What was prepared for each container.
     pub(crate) additions: AllAdditions,
+    pub(crate) image_volumes: ImageVolumes,
     /// `None`: the agent has no part in the cluster's networks.
     pub(crate) networks: Option<Arc<DaemonNetworks>>,
 }
@@ -327,6 +329,7 @@ impl Config {
             recovery_timeout: self.recovery_timeout,
             reregistration_timeout: self.executor_reregistration,
             additions: AllAdditions::default(),
+            image_volumes: ImageVolumes::default(),
             networks: None,
             resolver: self.resolver.clone(),
         }

@@ -26,6 +26,7 @@ use crate::link::{LinkHandle, Order};
 use crate::networks::Networks;
 use crate::prepare::{Job, Preparations};
 use crate::runtimes::Router;
+use crate::sandbox::image_volumes::ImageVolumes;
 use crate::sandbox::volumes;
 
 /// What effects are carried out with.
@@ -89,6 +90,7 @@ impl Performer {
             Effect::Check(probe) => self.checker.check(probe),
             Effect::Forget(container) => {
                 self.preparations.release(&container);
+                self.settings.image_volumes.release(&container);
                 self.settings.networks.iter().for_each(|it| it.release(&container));
                 self.router.forget(container);
             }
@@ -150,6 +152,7 @@ pub(crate) async fn observe(
     containerizer: Containerizer,
     checker: CheckerHandle,
     networks: Option<Networks>,
+    image_volumes: ImageVolumes,
     inbox: Inbox<Input>,
 ) {
     loop {
@@ -167,7 +170,16 @@ pub(crate) async fn observe(
             Input::Container(id, ContainerEvent::Started { .. }) => facts_of(&containerizer, id),
             _ => Vec::new(),
         };
-        for input in facts.into_iter().chain([input]) {
+        let kept = match &input {
+            Input::Container(
+                id,
+                ContainerEvent::Started { .. } | ContainerEvent::Exited { .. },
+            ) if image_volumes.has_any(id) => {
+                Some(Input::Container(id.clone(), ContainerEvent::ImageVolumes))
+            }
+            _ => None,
+        };
+        for input in facts.into_iter().chain(kept).chain([input]) {
             if inbox.send(input).await.is_err() {
                 return;
             }

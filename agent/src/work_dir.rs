@@ -54,6 +54,9 @@ pub(crate) const PLUGIN_TASKS: &str = "plugin-tasks-v1";
 /// The directory in it with the data and the mounts of the cluster's volumes.
 pub(crate) const VOLUMES: &str = "cluster-volumes-v1";
 
+/// The directory in it with the `VOLUME`s of images that are kept for restarts.
+pub(crate) const IMAGE_VOLUMES: &str = "image-volumes-v1";
+
 /// What releases before 0.3.0 left open to other users, apart from sandboxes and volumes.
 const FORMERLY_OPEN: [&str; 8] = [
     LOG,

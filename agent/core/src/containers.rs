@@ -59,6 +59,9 @@ impl Agent {
             (Some(key), ContainerEvent::ImageCheck(check)) => {
                 self.tasks.get_mut(&key).into_iter().for_each(|task| task.adopt_check(&check));
             }
+            (Some(key), ContainerEvent::ImageVolumes) => {
+                self.tasks.get_mut(&key).into_iter().for_each(|task| task.has_image_volumes = true);
+            }
             (Some(key), ContainerEvent::Lost) => {
                 let status = self.status_of_lost(now, &key, false);
                 self.end(now, &key, status, out);
@@ -73,6 +76,7 @@ impl Agent {
                 | ContainerEvent::Attached { .. }
                 | ContainerEvent::Joined { .. }
                 | ContainerEvent::ImageCheck(_)
+                | ContainerEvent::ImageVolumes
                 | ContainerEvent::Lost,
             )
             | (_, ContainerEvent::UpdateFailed { .. }) => {}

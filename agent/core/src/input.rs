@@ -243,6 +243,8 @@ pub enum ContainerEvent {
     },
     /// Its image has a health check. Comes before `Started`.
     ImageCheck(Box<meros_proto::image_check::ImageCheck>),
+    /// The volumes of its image are kept for a successor. Comes before `Started` and `Exited`.
+    ImageVolumes,
     /// It runs.
     Started {
         /// Its first process.

@@ -36,6 +36,7 @@ mod adopt;
 mod containers;
 mod disk;
 pub mod drain;
+mod image_volumes;
 mod kill;
 mod network;
 mod oversubscription;

@@ -48,6 +48,8 @@ impl fmt::Display for TaskKey {
 
 /// Followed by a plugin's name: the label with which a task asks for that plugin's steps.
 pub const PLUGIN_LABEL: &str = "meros.plugin.";
+/// The label under which the `VOLUME`s of a task's image are kept for its successor.
+pub const IMAGE_VOLUMES: &str = "MEROS_IMAGE_VOLUMES";
 
 /// What the agent has to know of a framework to run its tasks.
 #[derive(Debug, Clone, PartialEq)]
@@ -99,6 +101,8 @@ pub(crate) struct Task {
     pub(crate) container: ContainerId,
     /// Its container's, once that is known to have addresses of its own.
     pub(crate) network: Option<Network>,
+    /// The agent keeps the volumes of its image for a successor.
+    pub(crate) has_image_volumes: bool,
     /// Those of its number start all or none.
     pub(crate) group: Option<u64>,
     pub(crate) phase: Phase,
@@ -184,7 +188,17 @@ impl Task {
         let updates = Updates::default();
         let phase = if spec.executor.is_some() { Phase::Queued } else { Phase::first(&spec) };
         let (network, group) = (None, None);
-        Self { spec, container, network, group, phase, updates, silent: false, recorded: true }
+        Self {
+            spec,
+            container,
+            network,
+            has_image_volumes: false,
+            group,
+            phase,
+            updates,
+            silent: false,
+            recorded: true,
+        }
     }
 
     /// Whether it is not over yet.

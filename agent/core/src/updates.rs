@@ -138,7 +138,7 @@ impl Agent {
     pub(crate) fn report_update(&mut self, now: Now, key: &TaskKey, update: Update, out: &mut Out) {
         let Some(task) = self.tasks.get_mut(key).filter(|task| !task.silent) else { return };
         task.share_address(&self.executors);
-        let status = task.with_network(task.with_check(update.status));
+        let status = task.with_image_volumes(task.with_network(task.with_check(update.status)));
         let update = Arc::new(Update { status, ..update });
         if task.recorded {
             out.persist(Record::Update { task: key.clone(), update: Arc::clone(&update) });

@@ -72,6 +72,19 @@ impl Image {
         beginning_of(self.locate(path).as_deref())
     }
 
+    /// The absolute paths of its `VOLUME`s without links, outer ones first. Files and the root are left out. Blocks.
+    pub fn volumes(&self) -> std::collections::BTreeSet<PathBuf> {
+        let root = Merged::new(self.layers.iter().map(PathBuf::as_path));
+        let declared = self.process.volumes.iter().flatten().take(crate::KEPT_VOLUMES_MAX);
+        declared
+            .filter_map(|(path, _)| root.resolve(path.as_ref(), LastLink::Follow).ok())
+            .filter(|it| {
+                it.path.file_name().is_some() && it.found.as_ref().is_none_or(|it| it.1.is_dir())
+            })
+            .map(|it| Path::new("/").join(it.path))
+            .collect()
+    }
+
     /// Copies one of its directories into the empty `target`. Returns false if it has none at `path`. Blocks.
     pub(crate) fn copy_directory(&self, path: &Path, target: &Path) -> std::io::Result<bool> {
         Merged::new(self.layers.iter().map(PathBuf::as_path)).copy_directory(path, target)

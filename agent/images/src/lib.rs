@@ -30,6 +30,7 @@ pub mod owner;
 mod seed;
 pub mod small_file;
 pub mod tree;
+mod volume_folder;
 
 #[cfg(test)]
 mod test_images;
@@ -46,3 +47,4 @@ pub use registry::{InsecureRegistries, Mirror, Proxies};
 pub use seed::Seed;
 pub use settings::{Settings, Source};
 pub use store::{PullRequest, Store};
+pub use volume_folder::{KEPT_VOLUMES_MAX, VolumeFolder};

@@ -29,6 +29,8 @@ pub struct LaunchSpec {
     pub files: Vec<AddedFile>,
     /// Its volumes of the cluster.
     pub mounts: Vec<Mount>,
+    /// The folder that keeps the `VOLUME`s of its image. Without one they are ordinary directories.
+    pub image_volumes: Option<PathBuf>,
     /// How it relates to other containers.
     pub nesting: Nesting,
     /// The task's labels, some of which are options of the container.
@@ -96,6 +98,7 @@ impl LaunchSpec {
             limits: Limits::default(),
             user: None,
             is_confined: false,
+            image_volumes: None,
             applicant: None,
         }
     }

@@ -15,7 +15,7 @@ use crate::config::{LaunchSettings, Overhead};
 use crate::containerizer::{LaunchSpec, Nesting};
 use crate::host::Host;
 use crate::networks::Applicant;
-use crate::sandbox::{paths, volumes};
+use crate::sandbox::{image_volumes, paths, volumes};
 
 /// What the containerizer needs to know to start a task: a command by itself, or one in the container of
 /// a default executor.
@@ -74,6 +74,7 @@ pub(crate) fn launch_spec(
         volumes,
         files: additions.files(),
         mounts: additions.mounts(),
+        image_volumes: image_volumes::folder_of(&host.work_dir, launch, &task),
         limits: limits::of_task(&launch.task.resources, &task.limits, overhead, settings.cfs_quota),
         command,
         sandbox,

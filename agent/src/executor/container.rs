@@ -25,6 +25,7 @@ pub(crate) fn prepare(
     launch: &Launch,
 ) -> Result<ContainerLaunch, String> {
     let mut spec = command::launch_spec(host, settings, launch)?;
+    settings.image_volumes.hold(&spec)?;
     let docker = spec.info.as_mut().and_then(|it| it.docker.as_mut());
     if let Some((docker, most)) = docker.zip(meros_namespaces::processes_max(&spec.labels)) {
         // The task's own is lower, and replaces it.
@@ -59,6 +60,7 @@ pub(crate) fn prepare(
         user: None,
         kill_grace: launch.task.kill_grace,
         is_confined: spec.is_confined,
+        image_volumes: spec.image_volumes,
     })
 }
 
@@ -99,6 +101,7 @@ pub(crate) fn prepare_executor(
         user: None,
         kill_grace: launch.executor.shutdown_grace.unwrap_or(settings.shutdown_grace),
         is_confined: spec.is_confined,
+        image_volumes: spec.image_volumes,
     })
 }
 

@@ -92,6 +92,7 @@ pub(crate) fn launch_spec(
         info: info.container,
         files: additions.files(),
         mounts: additions.mounts(),
+        image_volumes: None,
         volumes: own_volumes(&host.work_dir, resources, tasks),
     })
 }

@@ -249,6 +249,8 @@ async fn run_role(
         }
         None => opened.map(|it| it.keeping_only(|it| existing.contains(it))),
     };
+    let image_volumes = settings.image_volumes.clone();
+    image_volumes.recover(work_dir.path(), |it| existing.contains(it));
     drop(existing);
     let link_done = CancellationToken::new();
     let link = link.fetching(FetchAhead::new(
@@ -315,6 +317,7 @@ async fn run_role(
         containerizer.clone(),
         checker_handle,
         own,
+        image_volumes.clone(),
         inbox.clone(),
     ));
     let mut upkeep = Upkeep::default();
@@ -331,6 +334,8 @@ async fn run_role(
     upkeep.spawn("oversubscription", |done| {
         oversubscription::run(config.oversubscription.clone(), inbox.clone(), done)
     });
+    let deleting = image_volumes.clone().run(config.gc.delay, runtimes.clone());
+    upkeep.spawn("image volumes", async |done| _ = done.run_until_cancelled(deleting).await);
     let gc_metrics = upkeep.tend_sandboxes(&config, work_dir.path(), &inbox.clone().into());
     let link = tokio::spawn(link.run(inbox.clone(), link_done.clone()));
     let api = Api::new(Arc::clone(&host), inbox.clone(), guard, plugins.disabled_endpoints)
@@ -370,6 +375,9 @@ async fn run_role(
     };
     upkeep.stop().await;
     runtimes.shut_down(end.containers()).await;
+    if matches!(end, End::Stopped(Ok(()))) && config.recover != Recover::Stop {
+        image_volumes.delete_all(&runtimes).await;
+    }
     match end {
         End::Stopped(_) => containerizer.stop().await,
         End::Kept | End::Failed(_) => containerizer.detach().await,

@@ -52,7 +52,9 @@ impl Router {
         match self.place(&launch.container, launch.task.needs.runtime) {
             Some(kind) => self.others.order(kind, Order::Launch(Box::new(launch))),
             None => {
-                self.built_in.launch(command::launch_spec(&self.host, &self.settings, &launch)?);
+                let spec = command::launch_spec(&self.host, &self.settings, &launch)?;
+                self.settings.image_volumes.hold(&spec)?;
+                self.built_in.launch(spec);
             }
         }
         Ok(())

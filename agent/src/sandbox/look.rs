@@ -10,13 +10,16 @@ use tokio::sync::oneshot;
 
 use crate::mailbox::Mailbox;
 
+/// Removal recurses as deep as a container has nested its directories.
+const STACK_BYTES: usize = 256 << 20;
+
 /// Runs work that may take long on a thread that the agent doesn't wait for when it stops.
 pub(super) async fn aside<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
     let (done, outcome) = oneshot::channel();
-    let thread = thread::Builder::new().name(name.to_owned());
+    let thread = thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES);
     thread.spawn(move || drop(done.send(work()))).ok()?;
     outcome.await.ok()
 }

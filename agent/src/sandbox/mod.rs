@@ -7,6 +7,7 @@
 //! makes in a sandbox it makes through [`directory`], since a task may have put links there.
 
 pub mod gc;
+pub(crate) mod image_volumes;
 pub mod logs;
 pub mod paths;
 pub mod place;

@@ -96,6 +96,7 @@ impl Subject for Agent {
             user: None,
             kill_grace: Duration::ZERO,
             is_confined: false,
+            image_volumes: None,
         }
     }
 }

@@ -222,6 +222,9 @@ pub struct ContainerLaunch {
     pub kill_grace: Duration,
     /// It is a namespace's task, whose image may take nothing from other repositories or from the host.
     pub is_confined: bool,
+    /// Where the runtime may keep the image's `VOLUME`s for the task's successor, with `meros_images::VolumeFolder`.
+    /// No other container has it at the same time, and the agent deletes it.
+    pub image_volumes: Option<PathBuf>,
 }
 
 /// A directory that outlives the container.

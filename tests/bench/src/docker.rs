@@ -204,5 +204,6 @@ fn container_launch(image: &str, id: &str, sandbox: PathBuf) -> anyhow::Result<C
         user: None,
         kill_grace: Duration::ZERO,
         is_confined: false,
+        image_volumes: None,
     })
 }

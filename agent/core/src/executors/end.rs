@@ -122,7 +122,8 @@ impl Agent {
             // Executors are reached by no address: they call the agent.
             ContainerEvent::Connected { .. }
             | ContainerEvent::Attached { .. }
-            | ContainerEvent::ImageCheck(_) => {}
+            | ContainerEvent::ImageCheck(_)
+            | ContainerEvent::ImageVolumes => {}
             ContainerEvent::Joined { address } => executor.address = Some(address),
             ContainerEvent::Started { pid } => self.executor_started(now, key, pid, out),
             ContainerEvent::UpdateFailed { message } => {

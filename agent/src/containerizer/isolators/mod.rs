@@ -24,6 +24,7 @@ mod user_namespace;
 mod name_files;
 mod network;
 
+mod image_volumes;
 mod root_file_system;
 mod volumes;
 

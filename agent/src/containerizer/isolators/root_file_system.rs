@@ -10,6 +10,7 @@ use meros_images::{Image, owner, tree};
 use meros_launcher::setup::{MountSource, SetupStep};
 use rustix::mount::MountFlags;
 
+use super::image_volumes;
 use super::isolator::{Container, Isolator, Plan, c_text, kernel_view};
 use super::privileges::Privileges;
 use crate::containerizer::overlay;
@@ -23,6 +24,7 @@ impl Isolator for RootFileSystem {
         let Some(image) = container.image else { return Ok(()) };
         let root = mount_image(container, plan, image, container.directory)?;
         plan.mounts.push(SetupStep::SelectRoot(c_text(root)?));
+        image_volumes::mount(container, plan)?;
         let with_devices =
             |kind: &CStr, flags: MountFlags, options: &CStr| MountSource::FileSystem {
                 kind: kind.into(),

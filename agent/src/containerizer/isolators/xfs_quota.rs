@@ -119,7 +119,7 @@ fn control(disk: &File, command: i32, project: u32, bytes: u64) -> rustix::io::R
 
 /// Includes what was fetched. New files inherit the project.
 #[expect(unsafe_code, reason = "FS_IOC_FSSETXATTR has no safe wrapper among our dependencies")]
-fn assign(directory: &Path, project: u32) -> io::Result<()> {
+pub(super) fn assign(directory: &Path, project: u32) -> io::Result<()> {
     let mut pending = vec![(directory.to_owned(), true)];
     while let Some((path, is_directory)) = pending.pop() {
         let file = rustix::fs::open(

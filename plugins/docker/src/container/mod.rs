@@ -9,6 +9,7 @@
 //! Once a start was asked for, only the daemon can say what became of it: the container is watched until it does.
 
 mod cluster_network;
+mod image_volumes;
 mod new_volumes;
 mod observed;
 mod recover;

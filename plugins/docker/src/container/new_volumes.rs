@@ -178,7 +178,7 @@ fn folder_archive(name: &Path, (uid, gid): (u32, u32)) -> io::Result<Bytes> {
     archive.into_inner().map(Bytes::from)
 }
 
-async fn blocking<T: Send + 'static>(
+pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, String> {
     spawn_blocking(work).await.map_err(io::Error::other).flatten().map_err(|it| it.to_string())

@@ -77,6 +77,7 @@ impl Container {
             }
             let made = async {
                 self.seed_volumes(launch, &request).await?;
+                self.keep_image_volumes(launch, &mut request).await?;
                 may_exist.store(true, Ordering::Relaxed);
                 self.make(&request, is_member).await
             };

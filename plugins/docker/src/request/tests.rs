@@ -36,6 +36,7 @@ fn launch(command: Value, docker: Value, more: Value) -> ContainerLaunch {
         user: None,
         kill_grace: Duration::from_millis(2_500),
         is_confined: false,
+image_volumes: None,
     }
 }
 

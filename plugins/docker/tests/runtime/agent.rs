@@ -108,6 +108,7 @@ impl Agent {
             user: None,
             kill_grace: Duration::from_secs(3),
             is_confined: false,
+            image_volumes: None,
         }
     }
 

@@ -1,0 +1,29 @@
+//! Tells a framework that a task's successor should run on this agent, which keeps the volumes of its image.
+
+use meros_proto::v1;
+use meros_proto::wire::{self, Encoding};
+
+use crate::status::Status;
+use crate::task::IMAGE_VOLUMES;
+use crate::task::Task;
+
+impl Task {
+    /// The status with the label that says so.
+    pub(crate) fn with_image_volumes(&self, status: Status) -> Status {
+        if !self.has_image_volumes {
+            return status;
+        }
+        let label = v1::Label { key: Some(IMAGE_VOLUMES.into()), value: Some("true".into()) };
+        let labelled = v1::TaskStatus {
+            // Required.
+            task_id: Some(self.spec.key.task.to_proto()),
+            state: Some(status.state.into()),
+            labels: Some(v1::Labels { labels: vec![label] }),
+            ..v1::TaskStatus::default()
+        };
+        // Protobuf merges messages that follow each other.
+        let mut more = Vec::from(status.more.unwrap_or_default());
+        more.extend(wire::encode(Encoding::Protobuf, &labelled));
+        Status { more: Some(more.into()), ..status }
+    }
+}

@@ -1,0 +1,104 @@
+//! The folder in which an agent keeps the `VOLUME`s of an image from one task of an instance to the next. Blocks.
+//!
+//! ```text
+//! holder          the container that had it last
+//! DIGEST/data     the files at the path with this digest, in the built-in runtime
+//! DIGEST.docker   the name of the daemon's volume for that path
+//! ```
+//! It exists only if the image has a `VOLUME`.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use meros_proto::ids::ContainerId;
+use meros_runtime::private;
+use meros_runtime::whole_file::{replace, sync_folder};
+
+use crate::{Digest, Image, Seed};
+
+const HOLDER: &str = "holder";
+const DOCKER: &str = "docker";
+/// How many of an image's volumes are kept. Each begins as a copy.
+pub const KEPT_VOLUMES_MAX: usize = 32;
+
+/// The path of such a folder. The errors of its methods are those of the operating system.
+#[derive(Debug, Clone)]
+pub struct VolumeFolder(pub PathBuf);
+
+#[expect(clippy::missing_errors_doc, reason = "the type says it for all")]
+impl VolumeFolder {
+    /// Creates it if it is missing, and records that `container` has it.
+    pub fn take(&self, container: &ContainerId) -> io::Result<()> {
+        if !self.0.try_exists()? {
+            // Users of the host must not reach the setuid programs of containers.
+            private::make_folder(&self.0.with_file_name(""))?;
+            private::make_folder(&self.0)?;
+            self.0.ancestors().take(2).try_for_each(sync_folder)?;
+        }
+        // Not synced: no container outlives the host's page cache.
+        fs::write(self.0.join(HOLDER), container.as_str())
+    }
+
+    /// The container that has taken it last.
+    pub fn holder(&self) -> Option<ContainerId> {
+        ContainerId::parse(&fs::read_to_string(self.0.join(HOLDER)).ok()?).ok()
+    }
+
+    /// The directory for `path`. A new one has the image's files, or else belongs to `user`.
+    pub fn directory(
+        &self,
+        image: &Image,
+        path: &Path,
+        user: Option<(u32, u32)>,
+    ) -> io::Result<PathBuf> {
+        let own = self.0.join(name_of(path));
+        let data = own.join("data");
+        if !data.try_exists()? {
+            private::make_folder(&own)?;
+            sync_folder(&own)?;
+            Seed::expect(&data)?;
+        }
+        if let Some(seed) = Seed::begin(&data, HOLDER)? {
+            seed.fill(Some((image, path)), user)?;
+            seed.finish()?;
+        }
+        Ok(data)
+    }
+
+    /// The name of the daemon's volume for `path`. It is on record before the daemon hears of it.
+    pub fn docker_volume(&self, container: &ContainerId, path: &Path) -> io::Result<String> {
+        let file = self.0.join(name_of(path)).with_extension(DOCKER);
+        if !file.try_exists()? {
+            replace(&file, format!("meros-{container}-{}", name_of(path)).as_bytes(), 0o600)?;
+        }
+        fs::read_to_string(file)
+    }
+
+    /// All such names.
+    pub fn docker_volumes(&self) -> io::Result<Vec<String>> {
+        let all: Vec<_> =
+            fs::read_dir(&self.0)?.map(|it| Ok(it?.path())).collect::<io::Result<_>>()?;
+        let files = all.into_iter().filter(|it| it.extension().is_some_and(|it| it == DOCKER));
+        files.map(fs::read_to_string).collect()
+    }
+}
+
+fn name_of(path: &Path) -> String {
+    Digest::of(path.as_os_str().as_encoded_bytes()).hex()[..16].to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_sample_names_its_holder_and_keeps_its_volume_for_the_next() {
+        let sample =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/formats/0.3.0/image-volumes");
+        let (folder, next) = (VolumeFolder(sample), ContainerId::parse("next").unwrap());
+        assert_eq!(folder.holder().unwrap().as_str(), "first");
+        let name = folder.docker_volume(&next, Path::new("/data")).unwrap();
+        assert!(name.starts_with("meros-first-"), "{name}");
+        assert_eq!(folder.docker_volumes().unwrap(), [name]);
+    }
+}
