@@ -128,6 +128,7 @@ impl Marathon {
             Timer::LaunchOverdue(instance) => self.launch_overdue(now, &instance),
             Timer::Inactive(instance) => self.replace_unreachable(now, &instance, out),
             Timer::Expunge(instance) => self.give_up_unreachable(now, &instance, out),
+            Timer::Home(instance) => self.home_overdue(now, &instance),
             Timer::KillRetry(task) => self.kills.retry(task),
             Timer::Reconcile => self.reconcile(now, out),
             Timer::ScaleCheck => self.check_all_apps(now),

@@ -130,6 +130,7 @@ impl Marathon {
             attempts: stored.attempts,
             slot: stored.slot,
             reservation: stored.reservation,
+            image_home: stored.image_home,
             leaving: stored.leaving,
         };
         if instance.reservation.as_ref().is_some_and(|it| !it.is_used || it.is_unconfirmed) {
@@ -137,6 +138,7 @@ impl Marathon {
         }
         if instance.is_scheduled() {
             self.queue_begins(now, &app);
+            self.await_home(now, &instance);
         }
         self.watch_launch(now, &instance);
         if instance.condition() == Condition::Running {

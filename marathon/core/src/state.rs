@@ -40,7 +40,7 @@ use crate::secrets::SecretUse;
 use crate::timers::Timers;
 use crate::version::{Version, Versions};
 use crate::view::{TaskFailure, VersionsOfApp, View};
-use crate::volumes::{NamedVolumes, Overdue, Releases};
+use crate::volumes::{NamedVolumes, Overdue, Releases, Returning};
 
 /// The records and effects of a batch.
 pub(crate) type Out = Outputs<Record, Effect>;
@@ -66,6 +66,7 @@ pub struct Marathon {
     pub(crate) releases: Releases,
     pub(crate) overdue: Overdue,
     pub(crate) named: NamedVolumes,
+    pub(crate) returning: Returning,
     pub(crate) vacancies: Vacancies,
     pub(crate) placer: Placer,
     pub(crate) demand: ReportedDemand,
@@ -127,6 +128,7 @@ impl Marathon {
             releases: Releases::default(),
             overdue: Overdue::default(),
             named: NamedVolumes::default(),
+            returning: Returning::default(),
             vacancies: Vacancies::default(),
             placer: Placer::default(),
             demand: ReportedDemand::default(),

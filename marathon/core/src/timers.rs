@@ -49,6 +49,8 @@ pub(crate) enum Timer {
     Vacancy(PathId),
     /// The instances of a revision of an app stop waiting for better agents.
     Survey(PathId, Version),
+    /// An instance stops waiting for the agent with the volumes of its image.
+    Home(InstanceId),
     /// A new reservation should have been offered by now.
     ReservationOverdue(InstanceId),
     /// All tasks are compared with what the master knows.

@@ -30,6 +30,8 @@ pub struct TaskUpdate {
     pub unreachable_since: Option<Timestamp>,
     /// Its addresses; empty where the status names none.
     pub addresses: Vec<IpAddress>,
+    /// Its agent keeps the volumes of its image for a successor.
+    pub has_image_volumes: bool,
 }
 
 /// An address of a task.
@@ -75,6 +77,7 @@ impl TaskUpdate {
             check: None,
             unreachable_since: None,
             addresses: Vec::new(),
+            has_image_volumes: false,
         }
     }
 
@@ -104,6 +107,11 @@ impl TaskUpdate {
             unreachable_since: unreachable_nanos
                 .map(|nanos| Timestamp::from_nanos(u64::try_from(nanos).unwrap_or(0))),
             addresses,
+            has_image_volumes: status
+                .labels
+                .iter()
+                .flat_map(|it| &it.labels)
+                .any(|it| it.key() == "MEROS_IMAGE_VOLUMES"),
         })
     }
 }

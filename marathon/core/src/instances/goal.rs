@@ -56,6 +56,7 @@ impl Marathon {
             attempts: Attempts::default(),
             slot: None,
             reservation: None,
+            image_home: None,
             leaving: None,
         }
     }
@@ -116,6 +117,7 @@ impl Marathon {
             self.save(
                 Arc::new(Instance {
                     goal: Goal::Stopped,
+                    image_home: None,
                     end: None,
                     attempts: Attempts::default(),
                     since: now.wall,
@@ -138,6 +140,9 @@ impl Marathon {
 
     /// Stores an instance without an event.
     pub(crate) fn save(&mut self, instance: Arc<Instance>, out: &mut Out) {
+        if !instance.is_scheduled() {
+            self.stop_awaiting_home(&instance.id);
+        }
         self.mark(instance.id.app());
         self.instances.put(Arc::clone(&instance));
         out.persist(Record::Instance(instance));
@@ -212,6 +217,7 @@ impl Marathon {
         }
         self.timers.cancel(&Timer::LaunchOverdue(id.clone()));
         self.stop_watching_unreachable(id);
+        self.stop_awaiting_home(id);
         self.stop_watching_health(&instance);
         self.retire_checks(now, id.app(), out);
         self.release_volumes(now, &instance, out);

@@ -14,6 +14,7 @@ use super::instance_id::InstanceId;
 use crate::apps::RunSpec;
 use crate::health::{self, CheckResult, HealthRecord, ReadinessResult};
 use crate::reconciler::Leaving;
+use crate::volumes::ImageHome;
 
 /// One of the instances that an app wants.
 #[derive(Debug, Clone, PartialEq)]
@@ -40,6 +41,8 @@ pub struct Instance {
     pub slot: Option<u32>,
     /// Where its persistent volumes are.
     pub reservation: Option<Reservation>,
+    /// Where the volumes of its image are.
+    pub image_home: Option<ImageHome>,
     /// Set while its task is to be replaced for a drain, rebalancing or preemption.
     pub leaving: Option<Leaving>,
 }

@@ -96,6 +96,9 @@ impl Marathon {
         out: &mut Out,
     ) {
         let mut moved = Instance::clone(instance);
+        if update.has_image_volumes {
+            moved.note_image_volumes();
+        }
         let mut task = task.clone();
         task.condition = condition;
         if condition == Condition::Killing {
@@ -287,12 +290,16 @@ impl Marathon {
             return;
         }
         let health = instance.healthy();
+        let was_leaving = instance.leaving.is_some();
         (instance.task, instance.leaving) = (None, None);
         if health.is_some() {
             self.publish_health(now, &instance, out);
         }
         if instance.is_parked() || instance.end.is_some() {
             return self.save(Arc::new(instance), out);
+        }
+        if !was_leaving {
+            self.await_home(now, &instance);
         }
         self.queue_begins(now, instance.id.app());
         self.store(now, &Arc::new(instance), out);

@@ -58,6 +58,7 @@ pub(crate) mod tests {
             since: Timestamp::default(),
             task: None,
             reservation: None,
+            image_home: None,
             leaving: None,
             end: None,
             ended_on: None,

@@ -31,7 +31,11 @@ impl Marathon {
                 (condition, now.wall, update.message.clone());
         }
         self.publish_status(now, instance, &task, update, out);
-        let instance = Arc::new(Instance { task: Some(task.clone()), ..instance.clone() });
+        let mut instance = Instance { task: Some(task.clone()), ..instance.clone() };
+        if update.has_image_volumes {
+            instance.note_image_volumes();
+        }
+        let instance = Arc::new(instance);
         self.save(Arc::clone(&instance), out);
 
         let (whole, cause) = sum(&task);

@@ -74,7 +74,12 @@ impl Delays {
 
     /// Whether launches of `spec` have to wait.
     pub(crate) fn holds(&self, now: Mono, spec: &RunSpec) -> bool {
-        self.find(spec).is_some_and(|delay| now < delay.since + delay.length)
+        self.end(spec).is_some_and(|end| now < end)
+    }
+
+    /// Until when they have to.
+    pub(crate) fn end(&self, spec: &RunSpec) -> Option<Mono> {
+        self.find(spec).map(|delay| delay.since + delay.length)
     }
 
     /// The delay of `spec`, for showing.

@@ -114,10 +114,11 @@ impl Marathon {
         // A number that was stopped may be meant to move.
         let instance = id.as_ref().and_then(|id| self.instances.get(id));
         let is_restart = instance.is_some_and(|it| !it.is_parked() || it.reservation.is_some());
+        let returns = id.as_ref().is_some_and(|id| self.returning.home(id).is_some());
         let spec = id.and_then(|id| self.root.apps.get(id.app()));
         let key = spec.map(|it| Key(it.id.clone(), it.global.then(|| agent.clone())));
         let prefers_elsewhere =
-            spec.is_some_and(|it| self.is_poor_place(now, it, agent, is_restart));
+            !returns && spec.is_some_and(|it| self.is_poor_place(now, it, agent, is_restart));
         self.demand.reporter.task_ended(&update.task, key.as_ref(), prefers_elsewhere);
     }
 
@@ -228,7 +229,8 @@ impl Marathon {
     }
 
     fn qualifying(&mut self, spec: &Arc<RunSpec>) -> Qualifying {
-        let next = spec.has_named_volumes().then(|| self.next_instances(spec));
+        let may_be_bound = spec.has_named_volumes() || self.returning.count(&spec.id) > 0;
+        let next = may_be_bound.then(|| self.next_instances(spec));
         let homes = next.filter(|it| it.free.is_none());
         if spec.constraints.is_empty()
             && homes.is_none()

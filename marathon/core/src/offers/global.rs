@@ -336,7 +336,7 @@ impl Marathon {
     }
 
     /// Whether offers of an agent can be expected.
-    pub(super) fn may_be_offered(&self, agent: &AgentId) -> bool {
+    pub(crate) fn may_be_offered(&self, agent: &AgentId) -> bool {
         use AgentState::{Active, Disconnected, Recovered};
         !self.agents.is_complete()
             || matches!(self.agent_state(agent), Some(Active | Disconnected | Recovered))

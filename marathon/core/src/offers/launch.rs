@@ -148,6 +148,7 @@ impl Marathon {
     ) {
         instance.incarnation += 1;
         instance.since = now.wall;
+        instance.image_home.take_if(|it| it.agent != open.offer.agent.id);
         let Instance { id, spec, incarnation, .. } = &instance;
         let mut task =
             Task::new(id.task(*incarnation), open.offer.agent.clone(), taken.ports, now.wall);
@@ -176,15 +177,16 @@ impl Marathon {
                 &self.config.framework_name,
             ),
         };
-        match spec.pod {
-            Some(_) => {
-                open.operations.push(tasks::pod::launch_group(
-                    &launch,
-                    (id, *incarnation),
-                    self.framework(),
-                ));
-            }
-            None => open.launches.push(tasks::task_info(&launch)),
+        if spec.pod.is_some() {
+            let mut operation =
+                tasks::pod::launch_group(&launch, (id, *incarnation), self.framework());
+            let group = operation.launch_group.iter_mut().flat_map(|it| &mut it.task_group);
+            group.flat_map(|it| &mut it.tasks).for_each(|it| instance.label_image_volumes(it));
+            open.operations.push(operation);
+        } else {
+            let mut info = tasks::task_info(&launch);
+            instance.label_image_volumes(&mut info);
+            open.launches.push(info);
         }
         drop(expanded);
         open.free -= &taken.resources;

@@ -114,6 +114,7 @@ impl Marathon {
         self.reconcile_gone(changed, out);
         self.review_coverage(now, changed, out);
         self.give_up_volumes(now, changed, out);
+        self.review_homes();
     }
 
     /// What the master says of an agent, if it lists its agents and knows this one.

@@ -14,6 +14,7 @@ use crate::instances::{
 use crate::reconciler::{Leaving, Reason};
 use crate::reserves::NOTE_BYTES_MAX;
 use crate::version::Version;
+use crate::volumes::ImageHome;
 
 /// An instance with the version of its definition.
 #[derive(Debug)]
@@ -29,6 +30,7 @@ pub(crate) struct StoredInstance {
     pub(crate) attempts: Attempts,
     pub(crate) slot: Option<u32>,
     pub(crate) reservation: Option<Reservation>,
+    pub(crate) image_home: Option<ImageHome>,
     pub(crate) leaving: Option<Leaving>,
 }
 
@@ -63,6 +65,9 @@ pub(super) struct InstanceBody {
     /// Earlier releases pass over it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_reservation_unconfirmed: bool,
+    /// The agent with the volumes of its image, and their first and last incarnation. Earlier releases pass over it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    image_home: Option<(String, u32, u32)>,
     /// Why it is being replaced, and by which instance. Earlier releases pass over it.
     #[serde(skip_serializing_if = "Option::is_none")]
     leaving: Option<(Reason, Option<String>)>,
@@ -122,6 +127,10 @@ impl InstanceBody {
                 .as_ref()
                 .map(|it| (AgentBody::of(&it.agent), it.is_used, it.was_used)),
             is_reservation_unconfirmed: instance.reservation.iter().any(|it| it.is_unconfirmed),
+            image_home: instance
+                .image_home
+                .as_ref()
+                .map(|it| (it.agent.to_string(), it.first, it.last)),
             leaving: instance
                 .leaving
                 .as_ref()
@@ -138,6 +147,9 @@ impl InstanceBody {
                 agent.read().map(|agent| Reservation { agent, is_used, was_used, is_unconfirmed })
             })
             .transpose()?;
+        let image_home = self.image_home.map(|(agent, first, last)| {
+            AgentId::parse(&agent).map(|agent| ImageHome { agent, first, last })
+        });
         let (count, times) = self.attempts.unwrap_or_default();
         let times = times.into_iter().map(Timestamp::from_nanos).collect();
         Ok(StoredInstance {
@@ -152,6 +164,7 @@ impl InstanceBody {
             ended_on: self.ended_on.map(AgentBody::read).transpose()?,
             slot: self.slot,
             reservation,
+            image_home: image_home.transpose()?,
             leaving: self.leaving.map(|(reason, successor)| Leaving {
                 reason,
                 successor: successor.as_deref().and_then(InstanceId::parse),

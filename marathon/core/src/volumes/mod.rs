@@ -14,6 +14,7 @@
 mod adoption;
 mod disks;
 mod named;
+mod of_images;
 mod operations;
 mod overdue;
 mod releases;
@@ -21,6 +22,8 @@ mod reservations;
 
 pub use adoption::Adoption;
 pub(crate) use named::NamedVolumes;
+pub use of_images::ImageHome;
+pub(crate) use of_images::Returning;
 pub(crate) use overdue::Overdue;
 pub use releases::Release;
 pub(crate) use releases::Releases;

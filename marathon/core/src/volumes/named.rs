@@ -77,15 +77,25 @@ impl Marathon {
 
     pub(crate) fn next_instances(&self, spec: &RunSpec) -> NextInstances {
         let mut next = NextInstances::default();
-        for instance in self.unplaced(spec).take(spec.distinct_volume_users()) {
-            match self.volume_place(instance) {
-                VolumePlace::Anywhere => _ = next.free.get_or_insert_with(|| Arc::clone(instance)),
-                VolumePlace::Only(home) => {
-                    next.bound.entry(home.agent).or_insert_with(|| Arc::clone(instance));
-                }
-                VolumePlace::Among(needs) => next.among.push((needs, Arc::clone(instance))),
-                VolumePlace::Nowhere(_) => {}
-            }
+        let distinct = spec.distinct_volume_users().saturating_add(self.returning.count(&spec.id));
+        for instance in self.unplaced(spec).take(distinct) {
+            let home = match self.volume_place(instance) {
+                VolumePlace::Anywhere => self.returning.home(&instance.id).cloned(),
+                VolumePlace::Only(home) => Some(home.agent),
+                // Its last task had these volumes at its home.
+                VolumePlace::Among(needs) => match self.returning.home(&instance.id) {
+                    Some(home) => Some(home.clone()),
+                    None => {
+                        next.among.push((needs, Arc::clone(instance)));
+                        continue;
+                    }
+                },
+                VolumePlace::Nowhere(_) => continue,
+            };
+            match home {
+                Some(agent) => next.bound.entry(agent).or_insert_with(|| Arc::clone(instance)),
+                None => next.free.get_or_insert_with(|| Arc::clone(instance)),
+            };
         }
         next
     }
@@ -161,6 +171,7 @@ impl Marathon {
             let count = waiting.peek().map_or(0, |it| it.spec.distinct_volume_users());
             all.extend(waiting.take(count).filter_map(|it| self.volume_blocker(now, it)));
         }
+        all.extend(self.home_blockers(now, app));
         all.dedup();
         all
     }

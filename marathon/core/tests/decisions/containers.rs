@@ -10,7 +10,7 @@ use meros_marathon_core::output::Call;
 use crate::world::{World, app, task_of};
 
 /// A container of the Docker engine with these ports.
-fn docker(port_mappings: Vec<PortMapping>) -> Option<Container> {
+pub(crate) fn docker(port_mappings: Vec<PortMapping>) -> Option<Container> {
     let docker = Docker {
         image: "nginx".into(),
         force_pull: false,

@@ -61,6 +61,7 @@ fn stored_slots_counts_of_restarts_and_ends_are_found_again() {
         (Some(3), None, true),
     ];
     assert_eq!(found, expected);
+    assert_eq!(view.instances_of(&id("/seed")).filter(|it| it.image_home.is_some()).count(), 1);
     assert_eq!(view.restarts.of(&view.root.apps[&id("/seed")]).map(|it| it.count), Some(2));
 }
 

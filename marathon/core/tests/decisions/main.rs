@@ -15,6 +15,7 @@ mod formats;
 mod global;
 mod health;
 mod idle;
+mod image_volumes;
 mod invariants;
 mod kills;
 mod lost_volumes;

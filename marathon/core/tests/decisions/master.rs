@@ -495,6 +495,8 @@ impl Master {
                 reason,
                 healthy,
                 uuid,
+                has_image_volumes: state == TaskState::TaskRunning
+                    && id.as_str().starts_with(crate::image_volumes::NAME),
                 ..update
             })));
         }

@@ -28,6 +28,7 @@ pub(crate) fn update(id: &TaskId, state: TaskState, agent: Option<AgentId>) -> T
         check: None,
         unreachable_since: None,
         addresses: Vec::new(),
+        has_image_volumes: false,
     }
 }
 

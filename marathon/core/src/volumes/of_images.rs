@@ -1,0 +1,140 @@
+//! Restarts an instance on the agent that keeps the `VOLUME`s of its image.
+//!
+//! Each task with an image has a label, under which its agent keeps them. If there are any, the task's status says so,
+//! and that agent becomes the instance's *home*. A restart waits for the home, but only for a while.
+//!
+//! Invariant: the label changes whenever the instance runs elsewhere or is stopped, so no task gets outdated files.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use meros_proto::ids::AgentId;
+use meros_proto::time::Now;
+use meros_proto::v1;
+
+use crate::instances::{Goal, Instance, InstanceId};
+use crate::offers::blockers::{Blocker, RESTART_TIME};
+use crate::path_id::PathId;
+use crate::state::Marathon;
+use crate::timers::Timer;
+
+const IMAGE_VOLUMES: &str = "MEROS_IMAGE_VOLUMES";
+/// How long an instance waits for its home after its back-off.
+const HOME_WAIT_MAX: Duration = Duration::from_secs(60);
+/// After so many tasks in a row that could not start there, any agent will do.
+const FAILED_STARTS_MAX: u32 = 5;
+
+/// The agent that keeps the volumes of an instance's image.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImageHome {
+    pub(crate) agent: AgentId,
+    /// The first incarnation that had them.
+    pub(crate) first: u32,
+    /// The last one.
+    pub(crate) last: u32,
+}
+
+/// The instances that wait for their homes, by app. Not stored: a new leader lets them wait anew.
+#[derive(Debug, Default)]
+pub(crate) struct Returning(BTreeMap<PathId, BTreeMap<InstanceId, AgentId>>);
+
+impl Returning {
+    pub(crate) fn home(&self, id: &InstanceId) -> Option<&AgentId> {
+        self.0.get(id.app())?.get(id)
+    }
+
+    pub(crate) fn count(&self, app: &PathId) -> usize {
+        self.0.get(app).map_or(0, BTreeMap::len)
+    }
+}
+
+impl Instance {
+    /// Labels one of the tasks of its current incarnation.
+    pub(crate) fn label_image_volumes(&self, task: &mut v1::TaskInfo) {
+        let has_image = |it: &v1::ContainerInfo| {
+            it.docker.is_some() || it.mesos.iter().any(|it| it.image.is_some())
+        };
+        if !task.container.as_deref().is_some_and(has_image) {
+            return;
+        }
+        let first = self.image_home.as_ref().map_or(self.incarnation, |it| it.first);
+        let value = match self.spec.global {
+            // Each restart is another instance.
+            true => format!("{} {} {}", self.id.app(), self.spec.revision(), task.name()),
+            false => format!("{} {first} {}", self.id.uuid(), task.name()),
+        };
+        let labels = &mut task.labels.get_or_insert_default().labels;
+        labels.retain(|it| it.key() != IMAGE_VOLUMES);
+        labels.push(v1::Label { key: Some(IMAGE_VOLUMES.to_owned()), value: Some(value) });
+    }
+
+    /// The agent of its task says that it keeps volumes.
+    pub(crate) fn note_image_volumes(&mut self) {
+        if let Some(task) = self.task.as_ref().filter(|_| self.goal == Goal::Running) {
+            let first = self.image_home.as_ref().map_or(self.incarnation, |it| it.first);
+            self.image_home =
+                Some(ImageHome { agent: task.agent.id.clone(), first, last: self.incarnation });
+        }
+    }
+}
+
+impl Marathon {
+    /// An instance begins to wait for an offer.
+    pub(crate) fn await_home(&mut self, now: Now, instance: &Instance) {
+        let Some(ImageHome { agent, last, .. }) = &instance.image_home else { return };
+        if self.may_be_offered(agent)
+            && instance.incarnation < last.saturating_add(FAILED_STARTS_MAX)
+        {
+            let id = &instance.id;
+            self.returning.0.entry(id.app().clone()).or_default().insert(id.clone(), agent.clone());
+            let from = self.queue.delays().end(&instance.spec).unwrap_or_default().max(now.mono);
+            self.timers.set(Timer::Home(id.clone()), from + HOME_WAIT_MAX);
+        }
+    }
+
+    /// The wait is over, unless the instance could not have started on any agent.
+    pub(crate) fn home_overdue(&mut self, now: Now, id: &InstanceId) {
+        self.give_up_home(id);
+        if let Some(instance) = self.instances.get(id).cloned()
+            && (self.is_held_back(now, &instance.spec) || !self.connection.is_settled(now.mono))
+        {
+            self.await_home(now, &instance);
+        }
+    }
+
+    /// No instance waits for an agent that is lost, drained or deactivated.
+    pub(crate) fn review_homes(&mut self) {
+        let lost = self.returning.0.values().flatten().filter(|it| !self.may_be_offered(it.1));
+        for id in Vec::from_iter(lost.map(|it| it.0.clone())) {
+            self.give_up_home(&id);
+        }
+    }
+
+    pub(crate) fn stop_awaiting_home(&mut self, id: &InstanceId) {
+        let Some(of_app) = self.returning.0.get_mut(id.app()) else { return };
+        if of_app.remove(id).is_some() && of_app.is_empty() {
+            self.returning.0.remove(id.app());
+        }
+        self.timers.cancel(&Timer::Home(id.clone()));
+    }
+
+    /// The homes that an app's instances have waited for longer than a restart takes.
+    pub(super) fn home_blockers(&self, now: Now, app: &PathId) -> impl Iterator<Item = Blocker> {
+        self.returning.0.get(app).into_iter().flatten().filter_map(move |(id, agent)| {
+            let instance = self.instances.get(id).filter(|it| !self.is_held_back(now, &it.spec))?;
+            (now.wall >= instance.since + RESTART_TIME).then(|| Blocker::NamedVolume {
+                why: format!(
+                    "it waits up to {} s for the agent {agent}, which has the volumes of its image",
+                    HOME_WAIT_MAX.as_secs()
+                ),
+                home: None,
+            })
+        })
+    }
+
+    fn give_up_home(&mut self, id: &InstanceId) {
+        self.stop_awaiting_home(id);
+        self.demand.touch(id.app());
+        self.request_offers(id.app());
+    }
+}
