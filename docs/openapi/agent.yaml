@@ -6,6 +6,26 @@ security:
 - {}
 - {basic: []}
 paths:
+  /docker-volume:
+    get:
+      operationId: findDockerVolume
+      summary: Whether the Docker daemon has a plain volume of this name that no volume of the cluster uses
+      parameters:
+      - {$ref: '#/components/parameters/volume'}
+      responses:
+        '200':
+          description: '`data` is null, or a text that is the same on all agents of that daemon'
+          content: {application/json: {schema: {type: object, required: [data], properties: {data: {type: [string, 'null']}}}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      operationId: adoptDockerVolume
+      summary: Make it the data of the new volume of that name in the namespace default
+      parameters:
+      - {$ref: '#/components/parameters/volume'}
+      - {$ref: '#/components/parameters/grant'}
+      responses:
+        '204': {description: The volume belongs to this agent}
+        default: {$ref: '#/components/responses/Error'}
   /files/changes:
     get:
       operationId: followWrites

@@ -209,6 +209,8 @@ class Manual(unittest.TestCase):
         executors = [it for one in state["frameworks"] + state["completed_frameworks"] for it in one["executors"] + one["completed_executors"]]
         api("followWrites", query=f"path={quote(executors[0]['directory'])}")
         api("followPulls", query="images=nginx")
+        api("findDockerVolume", query="name=a")
+        api("adoptDockerVolume", query="name=a&grant=a", refused=400)
         # It authenticates nobody.
         api("orderBackup", {}, refused=403)
         for name in ("copyOut", "copyIn", "connect"):

@@ -10,6 +10,7 @@ mod answer;
 mod backups;
 mod container_calls;
 mod containers;
+mod docker_volume;
 mod executor;
 mod files;
 mod launched;
@@ -259,6 +260,9 @@ impl Api {
         match path {
             ["api", "v1"] => self.operator(request).await,
             ["api", "v1", "executor"] => self.executor(request).await,
+            ["docker-volume"] => {
+                Box::pin(self.docker_volume(request)).await.unwrap_or_else(|refusal| refusal)
+            }
             ["api", "v1", "resource_provider"] => Answer::text(
                 StatusCode::NOT_IMPLEMENTED,
                 "This agent takes no resource providers yet",
@@ -331,7 +335,9 @@ fn realm_of(path: &[&str], is_cluster: bool) -> Option<Realm> {
         ["volumes", "incoming"] => return None,
         ["version"] if !is_cluster => return None,
         ["api", "v1", "executor"] => Realm::AgentExecutor,
-        ["api", "v1"] | ["logging", "toggle"] | ["sessions", ..] => Realm::AgentReadWrite,
+        ["api", "v1"] | ["logging", "toggle"] | ["sessions", ..] | ["docker-volume"] => {
+            Realm::AgentReadWrite
+        }
         _ => Realm::AgentReadOnly,
     })
 }
@@ -359,6 +365,7 @@ const ENDPOINTS: &[&str] = &[
 
 /// Those that Mesos doesn't have.
 const OWN_ENDPOINTS: &[&str] = &[
+    "docker-volume",
     "files/changes",
     "metrics",
     "pulls",

@@ -9,6 +9,7 @@
 //! only on the leader's order. Each volume has a lock of its own, so one that hangs delays no other.
 
 mod acquire;
+mod adoption;
 mod archives;
 pub(crate) mod backups;
 mod drivers;

@@ -5,6 +5,7 @@
 //! Invariant: nothing changes before all apps and jobs have passed their framework's validation.
 
 mod changes;
+mod docker_volumes;
 mod exec;
 mod inspect;
 mod jobs;
@@ -153,7 +154,7 @@ pub(crate) async fn run(Flags { mut shared, verb }: Flags) -> Result<(), Failure
                 Err(_) => Deployed::default(),
             };
             let stack = shared.stack(&project, &selection, &deployed, report)?;
-            up::run(stack, running?, &batch, up, flags).await
+            up::run(stack, running?, &batch, &up, flags).await
         }
         Verb::Down { operands, flags, .. } => {
             let running = shared.running(&operands, &flags.change.cluster, &batch).await?;

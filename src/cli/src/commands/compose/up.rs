@@ -12,6 +12,7 @@ use meros_sdk::http::{Method, StatusCode};
 use serde_json::Value;
 
 use super::changes::{ChangeFlags, Removal};
+use super::docker_volumes::Adoptions;
 use super::jobs::{Runner, Wait};
 use super::networks::Pending;
 use super::open_ports;
@@ -28,7 +29,7 @@ use crate::output::terminal::escape;
 /// How often health is read while Marathon's events are out of reach.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Clone, Copy, clap::Args)]
+#[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(super) struct UpFlags {
     /// Remove services that are no longer in the files
@@ -43,6 +44,9 @@ pub(super) struct UpFlags {
     /// Also restart services whose only change is that a port becomes private
     #[arg(long)]
     close_ports: bool,
+    /// If Docker has a volume of the project on several agents, use the data on this one. May be repeated
+    #[arg(long, value_name = "AGENT")]
+    volumes_on: Vec<String>,
 }
 
 /// What the frameworks say to a project.
@@ -70,7 +74,7 @@ pub(super) async fn run(
     mut stack: Stack,
     mut before: Running,
     batch: &Api,
-    up: UpFlags,
+    up: &UpFlags,
     flags: ChangeFlags,
 ) -> Result<(), Failure> {
     let marathon = Api::marathon(&flags.change.cluster.marathon);
@@ -85,9 +89,12 @@ pub(super) async fn run(
     let networks = Pending::read(&flags.change.cluster.master, &stack).await?;
     let mut values = Stored::read(&flags.change.cluster.master, &mut stack).await?;
     let mut checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;
-    networks.changes().filter(|_| !flags.change.format.is_data()).for_each(|line| outln!("{line}"));
+    let volumes = Adoptions::find(&flags.change.cluster.master, &stack, &up.volumes_on).await?;
+    let lines = networks.changes().chain(volumes.changes());
+    lines.filter(|_| !flags.change.format.is_data()).for_each(|line| outln!("{line}"));
     if !flags.dry_run {
         networks.store(&flags.change.cluster.master).await?;
+        volumes.store(&flags.change.cluster.master).await?;
         let stored = values.store(&mut stack).await?;
         stored.iter().filter(|_| !flags.change.format.is_data()).for_each(|line| outln!("{line}"));
         if !stored.is_empty() {
@@ -130,7 +137,7 @@ async fn preview(
     stack: &Stack,
     before: &Running,
     (marathon, batch): (&Api, &Api),
-    up: UpFlags,
+    up: &UpFlags,
     flags: &ChangeFlags,
 ) -> Result<Preview, Failure> {
     let (mut definitions, locate) = (stack.definitions(), |path: &str| stack.locate(path));
