@@ -396,6 +396,10 @@ impl Api {
                 let hint = format!("the ACLs of {} don't allow {method} {path} with this credential", self.role);
                 Err(self.rejected(&answer).or_hint(hint))
             }
+            StatusCode::NOT_FOUND if request.path.starts_with("/objects/") && predates_objects(&answer) => {
+                let what = "this needs masters of Meros 0.3.0 or later".to_owned();
+                Err(Failure::from_answer(answer.status, what, &Value::Null))
+            }
             _ => Err(self.rejected(&answer)),
         }
     }
@@ -466,6 +470,11 @@ impl fmt::Display for Role {
             Self::Batch => "the batch framework",
         })
     }
+}
+
+/// Later masters answer each path below `/objects/` with what is missing.
+fn predates_objects(answer: &Response) -> bool {
+    answer.body.is_empty() || answer.body.starts_with(b"There is nothing at")
 }
 
 /// The release of each server, or `?` for those that don't answer within a few seconds.
