@@ -68,6 +68,17 @@ pub(crate) const EXPECTED: &[&str] = &[
     "upgrade finished",
 ];
 
+/// The same for seeds with named volumes.
+pub(crate) const EXPECTED_OF_VOLUMES: &[&str] = &[
+    "a claim was refused",
+    "a job wrote to a named volume",
+    "a move stopped a task",
+    "a move was cancelled",
+    "a named volume was removed",
+    "a volume was moved",
+    "an app wrote to a named volume",
+];
+
 /// Counters by name.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Counts(BTreeMap<&'static str, u64>);
@@ -80,8 +91,14 @@ impl Counts {
 
     /// Lists the expected situations that did not occur.
     pub(crate) fn missing(&self) -> Vec<&'static str> {
-        let expected = EXPECTED.iter().chain(faults::names());
-        expected.filter(|what| !self.0.contains_key(**what)).copied().collect()
+        self.missing_of(EXPECTED.iter().chain(faults::names()))
+    }
+
+    pub(crate) fn missing_of(
+        &self,
+        expected: impl IntoIterator<Item = &'static &'static str>,
+    ) -> Vec<&'static str> {
+        expected.into_iter().filter(|what| !self.0.contains_key(**what)).copied().collect()
     }
 
     /// Adds the counters of another run.

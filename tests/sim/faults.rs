@@ -316,6 +316,7 @@ impl World {
             | SimulationEvent::StopFaults
             | SimulationEvent::WindDown
             | SimulationEvent::Endpoints
+            | SimulationEvent::Volumes
             | SimulationEvent::Inspect => {}
         }
     }

@@ -138,7 +138,9 @@ impl World {
         let agents: Option<Vec<_>> =
             self.agents.iter_mut().map(|it| it.look(&self.kernel)?.agent).collect();
         let Some(agents) = agents else { return };
-        let is_bound = |it: &&Instance| it.reservation.is_some() || it.number().is_some();
+        let is_bound = |it: &&Instance| {
+            it.reservation.is_some() || it.number().is_some() || it.spec.has_named_volumes()
+        };
         let is_lost = |it: &&Instance| it.agent().is_some_and(|it| !agents.contains(&it.id));
         for lost in instances(&view).filter(is_bound).filter(is_lost) {
             let (caller, targets) =

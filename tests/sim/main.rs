@@ -23,6 +23,7 @@ mod users;
 mod endpoints;
 mod invariants;
 mod processes;
+mod volumes;
 mod wire;
 
 mod clock;
@@ -81,6 +82,19 @@ fn random_ordered_apps_keep_their_order_and_run_no_number_twice() {
     );
     println!("{total}");
     assert!(total.failed.is_empty(), "seeds that failed: {:?}", total.failed);
+}
+
+#[test]
+fn random_faults_and_moves_keep_each_named_volume_whole_and_on_one_agent() {
+    // These runs have apps and jobs, and take the longest.
+    let chosen = seeds::chosen().take(seeds::chosen().count().div_ceil(4));
+    let total = seeds::run_all(chosen.map(|seed| seeds::WITH_VOLUMES + seed % seeds::WITH_JOBS));
+    println!("{total}");
+    assert!(total.failed.is_empty(), "seeds that failed: {:?}", total.failed);
+    assert!(total.seeds < 5 || total.counts.missing_of(&["a volume was moved"]).is_empty());
+    if total.seeds >= 50 {
+        assert_eq!(total.counts.missing_of(counts::EXPECTED_OF_VOLUMES), [""; 0]);
+    }
 }
 
 #[test]

@@ -10,17 +10,18 @@ use rand::RngExt;
 
 use crate::group_users::with_volume;
 use crate::users::{path, plain_app};
+use crate::volumes;
 use crate::world::World;
 
 /// The words in an id say what it is.
-const APPS: [&str; 3] = ["/t/data", "/t/queue", "/t/parallel-data"];
+pub(crate) const APPS: [&str; 3] = ["/t/data", "/t/queue", "/t/parallel-data"];
 const BROKEN: &str = "run 50 1";
 
 impl World {
-    pub(crate) fn use_ordered_apps(&mut self) {
+    pub(crate) fn use_ordered_apps(&mut self, apps: &[&str]) {
         let Some(view) = self.marathon.look(&self.kernel) else { return };
         let (id, force) =
-            (APPS[self.chance.random_range(0..APPS.len())], self.chance.random_bool(0.5));
+            (apps[self.chance.random_range(0..apps.len())], self.chance.random_bool(0.5));
         let Some(current) = view.root.apps.get(&path(id)) else {
             let spec = self.random_ordered_app(id);
             return self.send(RootChange::PutApps(vec![put(spec)]), force);
@@ -77,7 +78,7 @@ impl World {
         spec.rollout.iter_mut().for_each(|it| it.steps.clear());
         // Volumes can't be changed.
         spec.container = spec.container.map(|_| with_volume(10));
-        if self.chance.random_bool(0.15) {
+        if self.chance.random_bool(0.15) && !volumes::JOBS.contains(&id.trim_start_matches("/t/")) {
             spec.cmd = Some(BROKEN.to_owned());
         }
         spec
@@ -95,5 +96,10 @@ impl World {
 }
 
 fn put(spec: RunSpec) -> PutApp {
+    let spec = if volumes::APPS.contains(&spec.id.as_str()) {
+        volumes::with_named_volume(spec)
+    } else {
+        spec
+    };
     PutApp { spec: Arc::new(spec), expect: Expect::Any }
 }

@@ -101,6 +101,8 @@ pub(crate) enum SimulationEvent {
     Replace,
     /// Masters and agents take a turn with their endpoint tables.
     Endpoints,
+    /// The same with named volumes.
+    Volumes,
     /// No more faults.
     StopFaults,
     /// Batch frameworks start no more tasks.

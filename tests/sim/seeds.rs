@@ -19,6 +19,8 @@ pub(crate) const WITH_JOBS: u64 = 1_000_000_000;
 pub(crate) const WITH_GROUPS: u64 = 2_000_000_000;
 /// From this seed on, they have ordered apps instead.
 pub(crate) const WITH_ORDERED: u64 = 3_000_000_000;
+/// From this seed on, apps and jobs have named volumes.
+pub(crate) const WITH_VOLUMES: u64 = 4_000_000_000;
 /// Added to a seed of any of these kinds, masters and agents also keep the endpoint table.
 pub(crate) const WITH_ENDPOINTS: u64 = WITH_JOBS / 2;
 
@@ -177,6 +179,7 @@ impl World {
                 );
             }
         }
+        self.volumes.iter().for_each(|it| println!("{it:#?}"));
         for agent in &self.agents {
             let running: Vec<_> = agent.launcher.running().collect();
             println!("{} runs {running:#?}", agent.host.hostname);

@@ -42,7 +42,8 @@ impl World {
                 self.batches[index].tear_down(&mut self.kernel);
             }
             16..80 if self.has_groups => self.use_groups(),
-            16..80 if self.has_ordered_apps => self.use_ordered_apps(),
+            16..80 if self.volumes.is_some() => self.use_volumes(),
+            16..80 if self.has_ordered_apps => self.use_ordered_apps(&crate::ordered_users::APPS),
             16..80 => self.use_marathon(),
             80..94 => self.give_random_order(),
             _ => self.set_random_classes(),

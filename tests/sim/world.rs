@@ -18,7 +18,8 @@ use crate::processes::jobs::JobsProcess;
 use crate::processes::marathon::MarathonProcess;
 use crate::processes::master::MasterProcess;
 use crate::schedule::{Event, SimulationEvent, Timer};
-use crate::seeds::{WITH_GROUPS, WITH_JOBS, WITH_ORDERED, has_endpoints};
+use crate::seeds::{WITH_GROUPS, WITH_JOBS, WITH_ORDERED, WITH_VOLUMES, has_endpoints};
+use crate::volumes::Volumes;
 use crate::wire;
 
 /// How many seconds faults are injected.
@@ -53,6 +54,7 @@ pub(crate) struct World {
     pub(crate) batches: Vec<BatchProcess>,
     pub(crate) jobs: Option<JobsProcess>,
     pub(crate) endpoints: Option<Endpoints>,
+    pub(crate) volumes: Option<Volumes>,
     pub(crate) has_groups: bool,
     pub(crate) has_ordered_apps: bool,
     pub(crate) faults: Faults,
@@ -83,6 +85,7 @@ impl World {
         let first = Duration::from_secs(5);
         world.kernel.schedule.at(Time(0) + first, Event::SimulationEvent(SimulationEvent::Fault));
         world.kernel.schedule.at(Time(0) + first, Event::SimulationEvent(SimulationEvent::User));
+        world.take_volume_turn();
         if has_endpoints(setting.seed) {
             world.endpoints = Some(Endpoints::new(&mut world.kernel));
         }
@@ -95,7 +98,8 @@ impl World {
         let (agents, batches) = (chance.random_range(2..=5), chance.random_range(1..=2));
         let masters = setting.masters.unwrap_or([1, 3, 3, 3, 3, 3, 5][chance.random_range(0..7)]);
         let first_agent = usize::from(masters);
-        let has_jobs = (WITH_JOBS..WITH_GROUPS).contains(&setting.seed);
+        let has_volumes = setting.seed >= WITH_VOLUMES;
+        let has_jobs = has_volumes || (WITH_JOBS..WITH_GROUPS).contains(&setting.seed);
         let nodes = first_agent + agents + 1 + batches + usize::from(has_jobs);
         let mut kernel = Kernel::new(setting.seed, masters, nodes, setting.shown);
         kernel.truth.look_every = setting.look_every;
@@ -128,6 +132,7 @@ impl World {
             agents,
             batches,
             endpoints: None,
+            volumes: has_volumes.then(Volumes::default),
             faults: Faults::new(setting.seed),
             chance,
             has_groups: (WITH_GROUPS..WITH_ORDERED).contains(&setting.seed),
@@ -422,6 +427,7 @@ impl World {
             SimulationEvent::User if self.kernel.injects_faults => self.make_request(),
             SimulationEvent::Fault | SimulationEvent::User => {}
             SimulationEvent::Endpoints => self.take_endpoint_turn(),
+            SimulationEvent::Volumes => self.take_volume_turn(),
             SimulationEvent::StopFaults => self.stop_faults(),
             SimulationEvent::Inspect => self.inspect(),
             SimulationEvent::WindDown => {

@@ -27,6 +27,7 @@ pub(crate) fn find_unsettled(world: &mut World) -> Option<String> {
     let disagreement = agents_differ(world, &master)
         .or_else(|| marathon_differs(world, &master))
         .or_else(|| frameworks_differ(world, &master))
+        .or_else(|| world.find_unsettled_volume())
         .or_else(|| super::endpoints::find_difference(world, &master));
     disagreement.or_else(|| {
         let owed = world.kernel.truth.tasks.pending_updates().next()?;

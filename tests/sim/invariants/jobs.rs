@@ -36,7 +36,7 @@ pub(crate) fn find_difference(batch: &Batch, truth: &TaskWatch) -> Option<String
         return Some("the jobs have no framework".into());
     };
     let mut real = truth.results_of(framework);
-    for job in EDITED.iter().flat_map(|id| batch.job(id)) {
+    for job in EDITED.iter().chain(&crate::volumes::JOBS).flat_map(|id| batch.job(id)) {
         let id = &job.spec.id;
         if !job.active.is_empty() || !job.spec.schedules.is_empty() {
             return Some(format!("{id} has a schedule, or the runs {:?}", job.active));

@@ -22,6 +22,7 @@ pub(crate) mod priorities;
 pub(crate) mod revisions;
 pub(crate) mod spread;
 pub(crate) mod tasks;
+pub(crate) mod volumes;
 mod write_ahead;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,6 +12,7 @@ use meros_agent_core::input::{ContainerEvent, FromMaster, Input, Reply, Room};
 use meros_agent_core::view::View;
 use meros_agent_core::{Agent, Config, Effect, Record};
 use meros_proto::attributes::Attributes;
+use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 use meros_proto::machine::{Core, Outputs};
 use meros_proto::resources::{Resources, Role};
@@ -26,6 +27,7 @@ use crate::disk::Log;
 use crate::kernel::Kernel;
 use crate::network::{Arrival, ConnId, Node, Packet};
 use crate::schedule::Timer;
+use crate::volumes::HostVolumes;
 use crate::wire::link::{self, ToAgent};
 
 /// Superfluous records at which the log is rewritten. The real agent waits for more.
@@ -66,6 +68,7 @@ pub(crate) struct AgentProcess {
     pub(super) talk: ExecutorStreams,
     /// Containers for which URIs are being fetched.
     fetches: BTreeSet<ContainerId>,
+    pub(crate) volumes: HostVolumes,
 }
 
 impl AgentProcess {
@@ -87,6 +90,7 @@ impl AgentProcess {
             looks: BTreeMap::new(),
             talk: ExecutorStreams::default(),
             fetches: BTreeSet::new(),
+            volumes: HostVolumes::default(),
         }
     }
 
@@ -105,10 +109,13 @@ impl AgentProcess {
         self.surplus = 0;
         let resources = self.host.resources.clone();
         let config = Config { resources, ..Config::default() };
-        let core = Agent::recover(config, kernel.chance.random(), records);
+        let mut core = Agent::recover(config, kernel.chance.random(), records);
+        // A job needs an image to have a volume.
+        core.add_runtime(RuntimeKind::Docker);
         let mut gate = Gate::new(self.node, core, Record::may_be_late);
         self.launcher.forget_kills(kernel);
         let found = self.launcher.found(kernel);
+        self.volumes.users.retain(|id, _| found.iter().any(|it| it.0 == *id));
         if !found.is_empty() {
             kernel.counts.add("agent started and found containers");
         }
@@ -164,7 +171,7 @@ impl AgentProcess {
         self.feed(kernel, Input::Stop);
     }
 
-    pub(super) fn feed(&mut self, kernel: &mut Kernel, input: Input) {
+    pub(crate) fn feed(&mut self, kernel: &mut Kernel, input: Input) {
         if let Some(gate) = &mut self.gate {
             gate.feed(kernel, input);
         }
@@ -339,6 +346,9 @@ impl AgentProcess {
             if let Some((rule, how)) = kernel.truth.agent_stored(self.index, &record) {
                 kernel.report_violation(rule, how);
             }
+            if let Record::Admitted(id) = &record {
+                self.volumes.agent = Some(id.clone());
+            }
             if let Some(reader) = &mut self.reader {
                 reader.replay(record);
             }
@@ -376,6 +386,7 @@ impl AgentProcess {
                     self.retry(kernel);
                 }
             }
+            Effect::Prepare(launch) if self.volumes.prepare(&launch) => {}
             Effect::Prepare(launch) => self.fetch(kernel, launch.container),
             Effect::PrepareExecutor(launch) => self.fetch(kernel, launch.container),
             Effect::Launch(launch) => self.launch(kernel, &launch),
@@ -392,7 +403,7 @@ impl AgentProcess {
                 if let Some((rule, how)) = kernel.truth.executors.check_kill(&container) {
                     kernel.report_violation(rule, how);
                 }
-                if self.fetches.remove(&container) {
+                if self.fetches.remove(&container) || self.volumes.interrupt(&container) {
                     let message = "it was stopped".to_owned();
                     let event = ContainerEvent::LaunchFailed { message };
                     self.handle_launcher_event(kernel, (container, event));
@@ -413,6 +424,7 @@ impl AgentProcess {
                     kernel.report_violation(rule, how);
                 }
                 self.launcher.forget(&container);
+                self.volumes.users.remove(&container);
             }
             // Its containers join no network.
             Effect::Readiness { .. } => {}

@@ -17,6 +17,7 @@ use crate::job_users::{last_edit, random_edit};
 use crate::kernel::Kernel;
 use crate::network::{Arrival, Node};
 use crate::schedule::Timer;
+use crate::volumes::Statuses;
 
 pub(crate) struct JobsProcess {
     pub(crate) node: Node,
@@ -121,6 +122,13 @@ impl JobsProcess {
             Box::new(()) as _
         };
         gate.feed(kernel, Input::Request(ReplyTo(0), Box::new(answered)));
+    }
+
+    pub(crate) fn show_volumes(&mut self, kernel: &mut Kernel, statuses: &Statuses) {
+        let Some((gate, subscription)) = &mut self.running else { return };
+        for event in subscription.volumes.update(statuses, gate.is_idle()) {
+            gate.feed(kernel, event.into());
+        }
     }
 
     pub(crate) fn arrived(&mut self, kernel: &mut Kernel, arrival: Arrival) {

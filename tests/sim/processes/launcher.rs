@@ -73,6 +73,10 @@ impl Launcher {
         self.containers.iter().filter(move |(_, one)| is_alive(one))
     }
 
+    pub(crate) fn is_alive(&self, id: &ContainerId) -> bool {
+        self.alive().any(|it| it.0 == id)
+    }
+
     /// Running tasks.
     pub(crate) fn running(&self) -> impl Iterator<Item = TaskKey> {
         self.alive().flat_map(|(_, one)| match &one.workload {

@@ -26,6 +26,7 @@ use crate::invariants::revisions::Requests;
 use crate::kernel::Kernel;
 use crate::network::{Arrival, Node};
 use crate::schedule::Timer;
+use crate::volumes::Statuses;
 
 /// Marathon, running or not.
 #[derive(Debug)]
@@ -152,6 +153,13 @@ impl MarathonProcess {
         };
         if let Some(gate) = &mut self.gate {
             gate.feed(kernel, input);
+        }
+    }
+
+    pub(crate) fn show_volumes(&mut self, kernel: &mut Kernel, statuses: &Statuses) {
+        let (Some(gate), Some(subscription)) = (&mut self.gate, &mut self.driver) else { return };
+        for event in subscription.volumes.update(statuses, gate.is_idle()) {
+            gate.feed(kernel, event.into());
         }
     }
 

@@ -15,6 +15,7 @@ use super::driver::Driver;
 use crate::kernel::Kernel;
 use crate::network::{Arrival, Node};
 use crate::schedule::Timer;
+use crate::volumes::Mirror;
 use crate::wire;
 
 /// Longer than any run.
@@ -27,6 +28,7 @@ pub(crate) struct Subscription {
     driver: Driver,
     info: v1::FrameworkInfo,
     framework: Option<FrameworkId>,
+    pub(crate) volumes: Mirror,
 }
 
 impl Subscription {
@@ -50,7 +52,13 @@ impl Subscription {
             ..v1::FrameworkInfo::default()
         };
         extension::opt_in(&mut info, &WANTED_FEATURES);
-        Self { node, driver: Driver::start(kernel, node, info.clone()), info, framework: None }
+        Self {
+            node,
+            driver: Driver::start(kernel, node, info.clone()),
+            info,
+            framework: None,
+            volumes: Mirror::default(),
+        }
     }
 
     pub(crate) fn arrived(&mut self, kernel: &mut Kernel, arrival: Arrival) -> Vec<MasterEvent> {
@@ -64,6 +72,10 @@ impl Subscription {
     }
 
     pub(crate) fn call(&mut self, kernel: &mut Kernel, call: Call) -> Vec<MasterEvent> {
+        if let Some((rule, how)) = call.tasks().iter().find_map(|it| self.volumes.check_launch(it))
+        {
+            kernel.report_violation(rule, how);
+        }
         if let Call::ChangeRoles { roles, suppressed } = call {
             self.info.roles = roles;
             self.driver.update_framework(kernel, self.info.clone(), suppressed);
