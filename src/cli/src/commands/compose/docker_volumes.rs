@@ -112,7 +112,7 @@ fn directories(stack: &Stack) -> BTreeSet<String> {
     plain.map(|it| text(&it["name"]).to_owned()).collect()
 }
 
-/// An agent that doesn't answer stops only a user who has named it: one lost host must not hold up all new projects.
+/// An agent that doesn't answer stops only a project that is known to have data: a lost host must not hold up new ones.
 async fn search(
     agents: &[Agent],
     names: &BTreeSet<String>,
@@ -134,6 +134,14 @@ async fn search(
         }
     }
     if let Some(first) = silent.first() {
+        let is_chosen = |at: &usize| preferred.iter().any(|it| is_called(&agents[*at], it));
+        if let Some((name, copies)) = found.iter().find(|it| !it.1.keys().any(is_chosen)) {
+            let titles = Vec::from_iter(copies.keys().map(|at| agents[*at].title())).join(", ");
+            let what = format!(
+                "Docker has a volume {name} on {titles}, and may have a newer one on {first}"
+            );
+            return Err(Failure::new(what).hint("try again later, or choose: --volumes-on AGENT"));
+        }
         errln!(
             "warning: {} of {} agents could not be searched for Docker volumes of this project, such as {}",
             silent.len(),
