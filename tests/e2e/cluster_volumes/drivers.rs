@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use rustix::process::Signal;
@@ -145,6 +146,11 @@ async fn rclone_serves_a_shared_volume() {
     let Ok(rclone) = std::env::var("MEROS_TEST_RCLONE") else {
         return eprintln!("skipped: needs MEROS_TEST_RCLONE");
     };
+    let has_fuse = fs::File::open("/dev/fuse").is_ok()
+        && Command::new("fusermount3").arg("-V").output().is_ok();
+    if !has_fuse || !has_mounts() || !rustix::process::geteuid().is_root() {
+        return eprintln!("skipped: needs root, /dev/fuse and fusermount3");
+    }
     let mut roles = Roles::start(0).await;
     let (home, master) = (&roles.home, &roles.master.api);
     let (socket, base, remote) = (home.join("rclone.sock"), home.join("base"), home.join("remote"));

@@ -13,7 +13,7 @@ use crate::scheduler::Scheduler;
 use crate::secret_tasks::{framework, meros, prints, run};
 
 /// A cluster whose agent has both runtimes and the images, and the daemon's socket.
-async fn with_docker(flags: &[&str]) -> Option<(Roles, String)> {
+pub(super) async fn with_docker(flags: &[&str]) -> Option<(Roles, String)> {
     let (Ok(socket), Ok(images)) =
         (std::env::var("MEROS_TEST_DOCKER"), std::env::var("MEROS_TEST_IMAGES"))
     else {
@@ -29,7 +29,7 @@ async fn with_docker(flags: &[&str]) -> Option<(Roles, String)> {
     Some((roles, socket))
 }
 
-fn in_image(kind: &str, image: &str, script: &str, volumes: &[Value]) -> Value {
+pub(super) fn in_image(kind: &str, image: &str, script: &str, volumes: &[Value]) -> Value {
     let mut container = json!({"type": kind, "volumes": volumes});
     match kind {
         "DOCKER" => container["docker"] = json!({"image": image}),
@@ -38,7 +38,7 @@ fn in_image(kind: &str, image: &str, script: &str, volumes: &[Value]) -> Value {
     json!({"command": {"value": script}, "container": container})
 }
 
-fn docker(socket: &str, arguments: &[&str]) -> Option<String> {
+pub(super) fn docker(socket: &str, arguments: &[&str]) -> Option<String> {
     let ended =
         Command::new("docker").arg(format!("--host=unix://{socket}")).args(arguments).output();
     let ended = ended.expect("the tests' daemon has a client");

@@ -6,7 +6,9 @@ mod csi;
 mod directories;
 mod drivers;
 mod images;
+mod kept_data;
 mod moves;
+mod nfs;
 
 use std::path::PathBuf;
 
