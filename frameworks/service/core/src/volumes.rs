@@ -243,7 +243,9 @@ impl VolumePlace {
             false => state.map_or("", AgentState::aside),
         };
         // With the namespace, since another one may have a volume of this name.
-        let removal = format!("`meros volume remove --namespace {namespace} {volume}`");
+        let removal = format!(
+            "`meros volume remove --namespace {namespace} {volume}`, or instead `meros backup restore --replace`"
+        );
         let hint = match state {
             Some(AgentState::Unreachable | AgentState::Disconnected) if *is_movable => {
                 format!("; if that host is off, `meros agent remove {agent}` frees the volume")
