@@ -29,6 +29,15 @@ pub(crate) enum Way {
     In(u32),
 }
 
+/// Why the agent itself claims a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Archive,
+    Backup,
+    /// To bind it to Docker's volume of its name.
+    Adoption,
+}
+
 /// Counts as a container of the volume until it is dropped. It isn't recorded, since no session outlasts the agent.
 pub(super) struct User {
     volumes: Arc<Volumes>,
@@ -48,7 +57,7 @@ impl Volumes {
         self: &Arc<Self>,
         namespace: &str,
         reference: Reference,
-        needs_directory: bool,
+        purpose: Purpose,
     ) -> Result<(User, Opened), String> {
         let id = ContainerId::parse(&format!("archive-{:032x}", rand::random::<u128>()));
         let (id, name) = (id.expect("it is plain"), (namespace.to_owned(), reference.name.clone()));
@@ -58,9 +67,9 @@ impl Volumes {
             container: id,
             name,
             reference,
-            is_confined: true,
-            is_docker: false,
-            needs_directory,
+            is_confined: purpose != Purpose::Adoption,
+            is_docker: purpose == Purpose::Adoption,
+            needs_directory: purpose != Purpose::Backup,
         };
         // A task of its own, so that a client that leaves interrupts no step.
         let opened = tokio::spawn(Arc::clone(self).open_for(wish)).await;
@@ -75,7 +84,7 @@ impl Volumes {
         way: Way,
     ) -> Result<Session, String> {
         let name = (namespace.to_owned(), reference.name.clone());
-        let (user, opened) = self.open_for_agent(namespace, reference, true).await?;
+        let (user, opened) = self.open_for_agent(namespace, reference, Purpose::Archive).await?;
         let id = user.id.clone();
         let slot = match (way, opened.is_new) {
             (Way::Out, true) => return Err("it has no data yet".to_owned()),

@@ -9,6 +9,7 @@ use meros_volumes::Reference;
 use tokio_util::sync::CancellationToken;
 
 use super::commands::{Command, Exec, Tasks};
+use crate::volumes::archives::Purpose;
 use crate::volumes::folder::Name;
 use crate::volumes::granted_namespace;
 use crate::volumes::state::Volumes;
@@ -42,7 +43,7 @@ impl Volumes {
         let turn = self.backup_turn(&name).await;
         // No program is quiesced for a destination that doesn't work.
         restic.open().await?;
-        let (user, opened) = self.open_for_agent(&name.0, reference, false).await?;
+        let (user, opened) = self.open_for_agent(&name.0, reference, Purpose::Backup).await?;
         if opened.is_new {
             return Err("it has no data yet".to_owned());
         }
