@@ -330,6 +330,25 @@ async fn a_drain_takes_volumes_where_their_instances_can_run_and_keeps_the_budge
     cluster.roles.stop().await;
 }
 
+#[tokio::test]
+async fn a_drain_also_takes_along_a_volume_that_is_on_its_way_to_the_agent() {
+    let cluster = Cluster::start().await;
+    let mut moving = cluster.begin_held_move().await;
+    let mut drain = cluster.begin("agent drain 127.0.0.2 --move-volumes");
+    drain.says("waiting for the volume db").await;
+    check(
+        &cluster.run("agent drain 127.0.0.1 --move-volumes").await,
+        1,
+        &["no other agent is active"],
+    );
+    cluster.let_task_end();
+    check(&moving.ended().await, 0, &["is moved to"]);
+    check(&drain.ended().await, 0, &["is moved to"]);
+    cluster.writes_on(1).await;
+    cluster.marathon.stop().await;
+    cluster.roles.stop().await;
+}
+
 /// A small file system, until it is dropped.
 struct Disk(PathBuf);
 

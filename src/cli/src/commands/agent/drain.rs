@@ -55,8 +55,8 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let (agent, others) = flags.which.find_with_others(&master).await?;
     if flags.cancel {
         let had_moves = Evacuation::cancel(&flags.which.cluster, &agent.id).await?;
-        if had_moves && agent.state() != State::Draining {
-            return Ok(());
+        if had_moves && agent.state() == State::Deactivated {
+            return super::reactivate(flags.which).await;
         }
         let answer = post(&master, "/agents/cancel-drain", &json!({ "agent_id": agent.id })).await;
         answer.map_err(|failure| match agent.state() {
@@ -82,12 +82,12 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         confirm_last_agent(&agent, &others, flags.which.confirmation)?;
     }
     let evacuation = match flags.move_volumes {
-        true => Evacuation::prepare(&flags.which.cluster, &agent, others).await?,
+        true => Evacuation::prepare(&flags.which.cluster, &agent).await?,
         false => Evacuation::default(),
     };
     if let Err(refusal) = start(&master, &agent.id, &flags, is_gone_at_once).await {
         if flags.move_volumes {
-            Evacuation::cancel(&flags.which.cluster, &agent.id).await?;
+            Evacuation::undo(&flags.which.cluster, &agent).await?;
         }
         return Err(refusal);
     }

@@ -179,7 +179,7 @@ async fn prune(which: Which, keep: &[String]) -> Result<(), Failure> {
     Ok(())
 }
 
-fn naming(agent: &Agent) -> Value {
+pub(super) fn naming(agent: &Agent) -> Value {
     json!({"agent_id": {"value": agent.id}})
 }
 

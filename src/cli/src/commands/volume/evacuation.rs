@@ -4,13 +4,15 @@
 
 use std::collections::BTreeSet;
 
-use meros_objects::Spec;
 use meros_objects::kinds::volume::Volume;
+use meros_objects::{Object, Spec};
 
 use super::groups::{self, Group};
 use super::moves::{self, Begun};
 use crate::client::addresses::Cluster;
-use crate::cluster::agents::{Agent, State};
+use crate::client::api::Api;
+use crate::cluster::agents::{Agent, Agents, State};
+use crate::commands::agent::naming;
 use crate::commands::objects::Objects;
 use crate::failure::Failure;
 use crate::output::print::with_progress;
@@ -20,12 +22,28 @@ use crate::output::print::with_progress;
 pub(crate) struct Evacuation(Vec<Begun>);
 
 impl Evacuation {
-    /// Returns when each volume has a copy on one of the `others`. After a failure no move is left waiting.
-    pub(crate) async fn prepare(
-        cluster: &Cluster,
-        agent: &Agent,
-        mut others: Vec<Agent>,
-    ) -> Result<Self, Failure> {
+    /// Returns when each volume has a copy on another agent. After a failure no move is left waiting.
+    pub(crate) async fn prepare(cluster: &Cluster, agent: &Agent) -> Result<Self, Failure> {
+        // From now on it gets no new volume, and no other drain chooses it.
+        Api::master(&cluster.master).operator_call("deactivate_agent", naming(agent)).await?;
+        let copied = Self::copy(cluster, agent).await;
+        if copied.is_err() {
+            Self::undo(cluster, agent).await?;
+        }
+        copied.map_err(|it| it.or_hint("this command has stopped no task"))
+    }
+
+    /// `agent` is as it was before [`Self::prepare`].
+    pub(crate) async fn undo(cluster: &Cluster, agent: &Agent) -> Result<(), Failure> {
+        Self::cancel(cluster, &agent.id).await?;
+        if !matches!(agent.state(), State::Deactivated | State::Draining | State::Drained) {
+            Api::master(&cluster.master).operator_call("reactivate_agent", naming(agent)).await?;
+        }
+        Ok(())
+    }
+
+    async fn copy(cluster: &Cluster, agent: &Agent) -> Result<Self, Failure> {
+        await_arrivals(&cluster.master, &agent.id).await?;
         let volumes = Objects::new(&cluster.master, Volume::KIND, None).all().await?;
         let mut groups = groups::on_agent(&cluster.marathon, &agent.id, &volumes).await;
         let is_away =
@@ -36,7 +54,7 @@ impl Evacuation {
                 agent.title()
             )));
         }
-        others.retain(|it| matches!(it.state(), State::Active | State::DockerDown));
+        let mut others = active_agents(&cluster.master).await?;
         groups.sort_by(|one, other| other.needs().1.total_cmp(&one.needs().1));
         let (mut placed, mut targets) = (BTreeSet::new(), Vec::new());
         for group in &groups {
@@ -46,21 +64,24 @@ impl Evacuation {
             let earlier = own.and_then(|it| it.volume_status().moving).map(|it| it.to.id);
             targets.push(place(group, earlier.as_deref(), &mut others, &mut placed)?);
         }
-        let copying = async {
-            let mut all = Vec::new();
-            for (group, target) in groups.iter().zip(targets) {
-                all.push(Begun::begin(&cluster.master, group, &others[target], None, true).await?);
-            }
-            for begun in &all {
-                begun.until(|it| it.is_ready).await?;
-            }
-            Ok::<_, Failure>(Self(all))
-        };
-        let copied = with_progress("copying", copying).await;
-        if copied.is_err() {
-            Self::cancel(cluster, &agent.id).await?;
+        let mut all = Vec::new();
+        for (group, target) in groups.iter().zip(&targets) {
+            all.push(Begun::begin(&cluster.master, group, &others[*target], None, true).await?);
         }
-        copied.map_err(|it| it.hint("this command has stopped no task"))
+        // A drain that begins after this sees the moves.
+        let active = active_agents(&cluster.master).await?;
+        let mut chosen = targets.iter().map(|it| &others[*it]);
+        if let Some(lost) = chosen.find(|target| active.iter().all(|it| it.id != target.id)) {
+            return Err(Failure::new(format!(
+                "the agent {} takes no tasks any more",
+                lost.title()
+            ))
+            .hint("repeat this command"));
+        }
+        for begun in &all {
+            with_progress("copying", begun.until(|it| it.is_ready)).await?;
+        }
+        Ok(Self(all))
     }
 
     pub(crate) async fn finish(self) -> Result<(), Failure> {
@@ -91,6 +112,25 @@ impl Evacuation {
         }
         Ok(has_cancelled)
     }
+}
+
+async fn active_agents(master: &str) -> Result<Vec<Agent>, Failure> {
+    let mut all = Agents::of(&Api::master(master)).await?.slaves;
+    all.retain(|it| matches!(it.state(), State::Active | State::DockerDown));
+    Ok(all)
+}
+
+/// Volumes that are on their way to an agent have to leave it too.
+async fn await_arrivals(master: &str, agent: &str) -> Result<(), Failure> {
+    let volumes = |namespace| Objects::new(master, Volume::KIND, namespace);
+    let is_arriving = |it: &Object| it.volume_status().moving.is_some_and(|it| it.to.id == agent);
+    for Object { key, .. } in volumes(None).all().await?.into_iter().filter(is_arriving) {
+        outln!("waiting for the {key}, which is being moved to this agent");
+        volumes(Some(key.namespace))
+            .until(&key.name, |it| (!is_arriving(it)).then_some(()))
+            .await?;
+    }
+    Ok(())
 }
 
 /// Chooses the agent with the most free memory, and counts the group's instances there. Instances of one app are kept

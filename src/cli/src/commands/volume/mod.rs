@@ -134,12 +134,13 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     }
 }
 
-/// The volumes whose data is on an agent, as far as the caller may see them. Earlier masters have none.
+/// The volumes whose data is on an agent or on its way there, as far as the caller may see them. Earlier masters have none.
 pub(super) async fn on_agent(master: &Api, agent: &str) -> Vec<String> {
     let all: Vec<Object> = master.get("/objects/volumes").await.unwrap_or_default();
     let is_there = |it: &Object| {
         let status = it.volume_status();
-        !status.movable && status.agent.is_some_and(|it| it.id == agent)
+        let mut homes = status.agent.into_iter().chain(status.moving.map(|it| it.to));
+        !status.movable && homes.any(|it| it.id == agent)
     };
     let title = |it: Object| match &*it.key.namespace {
         DEFAULT_NAMESPACE => it.key.name,
@@ -180,7 +181,8 @@ pub(super) async fn confirm_leaving(
     match on_agent(master, agent).await.join(", ") {
         names if names.is_empty() => Ok(()),
         names => confirmation.ask_or_warn(&format!(
-            "the tasks of the volumes {names} can't start until an agent joins with the same work directory"
+            "the tasks of the volumes {names} can't start until an agent joins with the same work directory; \
+             `meros agent drain --move-volumes` takes them elsewhere"
         )),
     }
 }

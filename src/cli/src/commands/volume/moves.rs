@@ -45,6 +45,8 @@ const KEPT_FOR: Duration = Duration::from_secs(24 * 3_600);
 pub(super) struct Begun {
     volumes: Objects,
     names: Vec<String>,
+    /// That of the first one after the move.
+    generation: u64,
     title: String,
     /// Its id, and its title.
     target: (String, String),
@@ -79,7 +81,7 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
         return Err(Failure::new(format!("the agent {} takes no tasks", target.title()))
             .hint("`meros agent list` shows its state"));
     }
-    choose(place, Some(&source)).await?;
+    choose(place, Some(&source)).await.map_err(|it| it.about("the data is out of reach"))?;
     let mut all = groups::on_agent(&place.cluster.marathon, &source, &volumes.all().await?).await;
     let group = groups::take_joined(&mut all, place.namespace(), &flags.names);
     let group = group.ok_or_else(|| Failure::new("the volume was moved or removed meanwhile"))?;
@@ -129,28 +131,35 @@ impl Begun {
         let (agent, with) = (target.id.clone(), Vec::from_iter(group.names.clone()));
         let first = with[0].clone();
         let order = MoveOrder::Begin { agent, keep_seconds, with, waits_for_tasks };
-        volumes.post(&first, "move", &json!(order)).await?;
+        let status = volumes.post(&first, "move", &json!(order)).await?.volume_status();
+        let generation = status.generation + u64::from(status.moving.is_some());
         let (title, shown) = (group.title(), escape(&target.title()).to_string());
         outln!("moving the {title} to agent {shown}");
         let names = Vec::from_iter(group.names.clone());
-        Ok(Self { volumes, names, title, target: (target.id.clone(), shown) })
+        Ok(Self { volumes, names, generation, title, target: (target.id.clone(), shown) })
     }
 
     /// Waits until all volumes have come this far, or have moved.
     pub(super) async fn until(&self, is_reached: fn(&Move) -> bool) -> Result<(), Failure> {
+        let own_move =
+            |it: &Object| it.volume_status().moving.filter(|it| it.to.id == self.target.0);
         for name in &self.names {
-            let last = |it: &Object| {
-                Some(it.volume_status()).filter(|it| it.moving.as_ref().is_none_or(is_reached))
-            };
-            let Status { agent, moving, move_failure, .. } = self.volumes.until(name, last).await?;
-            if moving.map(|it| it.to).or(agent).is_none_or(|it| it.id != self.target.0) {
-                let why =
-                    move_failure.unwrap_or_else(|| "another command has cancelled it".to_owned());
-                return Err(Failure::new(format!("the move has failed: {why}"))
-                    .hint("the volume stays where it was"));
-            }
+            self.volumes
+                .until(name, |it| own_move(it).as_ref().is_none_or(is_reached).then_some(()))
+                .await?;
         }
-        Ok(())
+        // They switch together, and may have moved on since.
+        let first = self.volumes.until(&self.names[0], |it| Some(it.clone())).await?;
+        let Status { generation, move_failure, .. } = first.volume_status();
+        if generation >= self.generation || own_move(&first).is_some() {
+            return Ok(());
+        }
+        let why = move_failure.unwrap_or_else(|| "another command has cancelled it".to_owned());
+        Err(Failure::new(format!(
+            "the move of the {} to agent {} has failed: {why}",
+            self.title, self.target.1
+        ))
+        .hint("the volume stays where it was"))
     }
 
     pub(super) async fn finish(&self) -> Result<(), Failure> {
