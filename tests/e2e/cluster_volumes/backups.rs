@@ -328,3 +328,19 @@ fn start_s3(home: &Home, weed: &str) -> (Process, u16) {
     }
     (Process::start_program(home, Path::new(weed), &Vec::from_iter(line.split(' '))), ports[0])
 }
+
+#[tokio::test]
+async fn a_move_lets_a_backup_finish() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.roles.agents.push(cluster.roles.agent(2, FLAGS).await);
+    crate::cluster::registered(&cluster.roles.master.api, 2).await;
+    cluster.take("starts", "found").await;
+    let copy = cluster.roles.home.join("agent-2/cluster-volumes-v1/volumes/*/data/state");
+    cluster.roles.home.write("more", format!("until [ -e {copy} ]; do sleep 0.1; done; sleep 1"));
+    let mut backup = cluster.begin("backup run nightly");
+    cluster.take("trace", "before data-0").await;
+    cluster.succeeds("volume move data-0 --to 127.0.0.2").await;
+    check(&backup.ended().await, 0, &["is saved"]);
+    cluster.take("starts", "found dirty").await;
+    cluster.stop().await;
+}

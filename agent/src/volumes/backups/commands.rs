@@ -77,7 +77,10 @@ impl Command {
 
 impl Volumes {
     /// Keeps two backups from mixing their commands. Tasks don't wait for this lock.
-    pub(super) async fn backup_turn(&self, (namespace, name): &Name) -> OwnedMutexGuard<Slot> {
+    pub(in crate::volumes) async fn backup_turn(
+        &self,
+        (namespace, name): &Name,
+    ) -> OwnedMutexGuard<Slot> {
         self.slot(&(format!("backup of {namespace}"), name.clone())).await
     }
 

@@ -29,6 +29,7 @@ use super::exchange::{MOVE_MEDIA_TYPE, PIECES_QUEUED, TICKET_HEADER, open_tree};
 use crate::fetcher::rights;
 use crate::transfer::{Reader, Writer};
 use crate::volumes::folder::{Folder, Record};
+use crate::volumes::leader::name_of;
 use crate::volumes::state::Volumes;
 
 /// A move is cancelled when its target hasn't answered for this long, or after that many connections.
@@ -204,6 +205,8 @@ impl Departure {
             Ok(sender)
         };
         let sender = rights::with(&None, copy_early).await?;
+        // The tasks have to outlast a backup, which may have quiesced them.
+        let _turn = self.volumes.backup_turn(&name_of(&self.volume)).await;
         self.report_readiness_until(|it| it.is_frozen).await;
         rights::with(&None, || sender.finish()).await?;
         self.report_readiness_until(|_| false).await;
