@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meros_images::Seed;
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
 use meros_volume_link::confirmation::Step;
@@ -133,8 +134,13 @@ impl Volumes {
             return driver.mount().await;
         }
         let is_same = slot.mounted.as_ref().is_some_and(|it| it.id == record.id);
-        if let Some(opened) = slot.opened.clone().filter(|_| is_same) {
-            return Ok(opened);
+        if let Some(opened) = slot.opened.as_mut().filter(|_| is_same) {
+            // An earlier container may have filled it.
+            if opened.is_new {
+                let path = opened.path.clone();
+                opened.is_new = self.folder.run(move |_| Seed::is_due(&path)).await?;
+            }
+            return Ok(opened.clone());
         }
         self.unmount(slot).await?;
         lock(&self.uses).mounted.insert(record.key());

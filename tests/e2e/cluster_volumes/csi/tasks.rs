@@ -113,3 +113,24 @@ async fn the_user_of_an_image_owns_a_new_volume_in_both_runtimes() {
     // The agent leaves before the release, and no mount may stay.
     site.stop(&[]).await;
 }
+
+#[tokio::test]
+async fn a_volume_is_saved_during_its_first_mount() {
+    let Some(mut site) = Site::start(&["a"], &[]).await else { return };
+    site.add_agent(1, &["--anonymous-exec"]).await;
+    let (home, mut scheduler) = (&site.roles.home, site.scheduler().await);
+    let script =
+        format!("printf kept >data/file; until [ -e {} ]; do sleep 0.1; done", home.join("end"));
+    run(&mut scheduler, "writer", task(&script, &disk("db")), "TASK_RUNNING").await;
+    site.has("storage/db/data/file", "kept").await;
+    let (vault, key) = (home.join("vault"), home.write("key", "secret"));
+    fs::create_dir(&vault).expect("it is ours");
+    site.meros(&format!("backup destination set vault {vault} --password-file {key}"), 0, "").await;
+    site.meros("backup create b --to vault -v db --cron @yearly", 0, "").await;
+    site.meros("backup run b", 0, "is saved").await;
+    site.meros("backup restore b db --to copy", 0, "").await;
+    site.meros("volume export copy -", 0, "kept").await;
+    home.write("end", "");
+    released(site.master(), "db").await;
+    site.stop(&[]).await;
+}
