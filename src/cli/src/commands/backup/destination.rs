@@ -49,9 +49,9 @@ pub(crate) struct Settings {
     /// The bucket's region, if its server doesn't tell
     #[arg(long)]
     region: Option<String>,
-    /// The namespaces that may use it, with commas between them; '' for none
-    #[arg(long, value_name = "NAMES", default_value = DEFAULT_NAMESPACE)]
-    namespaces: String,
+    /// The namespaces that may use it, with commas between them; '' for none [default: as before, or default]
+    #[arg(long, value_name = "NAMES")]
+    namespaces: Option<String>,
     #[command(flatten)]
     cluster: Cluster,
 }
@@ -59,8 +59,7 @@ pub(crate) struct Settings {
 pub(super) async fn run(order: Order) -> Result<(), Failure> {
     match order {
         Order::List { listing, quiet } => {
-            let none =
-                "no destinations; the cluster's admin adds one with `meros backup destination set`";
+            let none = "no destinations that you may see; only the cluster's admin lists them, and adds one with `meros backup destination set`";
             objects(&listing.cluster).list(listing.format, quiet, none).await
         }
         Order::Set(settings) => set(settings).await,
@@ -78,7 +77,22 @@ async fn set(settings: Settings) -> Result<(), Failure> {
         access_key_id: id.to_owned(),
         secret_access_key: secret.to_owned(),
     });
-    let namespaces = namespaces.split_terminator(',').map(str::to_owned).collect();
+    let old: Option<Destination> = objects(&cluster)
+        .all()
+        .await?
+        .iter()
+        .find(|it| it.key.name == name)
+        .and_then(|it| it.spec());
+    let region = region.or_else(|| Some(old.as_ref().filter(|it| it.url == url)?.region.clone()));
+    let namespaces = match (namespaces, old) {
+        (None, Some(old)) => old.namespaces,
+        (given, _) => given
+            .as_deref()
+            .unwrap_or(DEFAULT_NAMESPACE)
+            .split_terminator(',')
+            .map(str::to_owned)
+            .collect(),
+    };
     let spec = Destination { url, region: region.unwrap_or_default(), namespaces, credentials };
     outln!("{} is set", objects(&cluster).put(&name, &json!({"spec": spec})).await?.key);
     if spec.credentials.is_some() {
