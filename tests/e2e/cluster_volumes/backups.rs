@@ -5,6 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use meros_proto::time::Timestamp;
 use meros_sdk::http::Method;
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use rustix::process::Signal;
@@ -154,6 +155,10 @@ async fn a_lost_volume_comes_back_whole_and_its_app_never_starts_without_it() {
     cluster.roles.agents.push(cluster.roles.agent(2, FLAGS).await);
     registered(&cluster.roles.master.api, 1).await;
     cluster.fails("backup run nightly", "was removed").await;
+    let failed = cluster.roles.master.api.get("/objects/backups/nightly").await;
+    let [now, due] = [&failed["updated"], &failed["status"]["due"]]
+        .map(|it| Timestamp::parse(text(it)).expect("a time").as_millis());
+    assert!(due <= now + 300_000, "it is repeated soon: {failed}");
     cluster.fails("backup restore nightly data-0", "give --replace").await;
     cluster.fails("backup restore nightly data-0 --snapshot nothing", "no snapshot").await;
     // The largest pack has the files' contents, so restic fails in the middle.

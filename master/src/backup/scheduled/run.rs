@@ -21,6 +21,8 @@ use crate::objects::Transaction;
 
 /// Stands for a volume's name in the backups of the cluster.
 const CLUSTER: &str = "cluster";
+/// A first failure may come from a reboot or a move. Further repetitions would push out older snapshots.
+const REPEAT_AFTER: Duration = Duration::from_secs(300);
 
 /// By volume, unless the run has failed as a whole.
 type Outcomes = Result<BTreeMap<String, Result<Outcome, String>>, String>;
@@ -135,6 +137,7 @@ fn record(
 ) -> Option<Object> {
     let object = Object::clone(transaction.table.get(key)?);
     let mut status = object.backup_status();
+    let was_working = status.error.is_none();
     (status.runs, status.error) = (status.runs + 1, error_of(outcomes));
     if let Ok(all) = outcomes {
         status.saved.retain(|name, _| all.contains_key(name));
@@ -148,6 +151,11 @@ fn record(
     let spec = object.backup().ok_or_else(|| "it is of a later release".to_owned());
     if let Err(why) = spec.and_then(|it| plan_next_run(&it, &mut status, transaction.now)) {
         (status.due, status.error) = (String::new(), Some(why));
+    } else if was_working
+        && status.error.is_some()
+        && !status.is_due(transaction.now + REPEAT_AFTER)
+    {
+        status.due = (transaction.now + REPEAT_AFTER).to_string();
     }
     Some(transaction.put(Object { status: json!(status), ..object }))
 }
