@@ -102,7 +102,10 @@ fn choose_snapshot<'a>(all: &'a [Snapshot], wish: &Wish) -> Result<&'a Snapshot,
         |it: &&Snapshot| it.volume == wish.volume && (id == "latest" || it.id.starts_with(id));
     let mut found = all.iter().rev().filter(fits);
     match (found.next(), found.next()) {
-        (None, _) => Err(format!("the backup has no snapshot '{id:.64}' of {:.128}", wish.volume)),
+        (None, _) => Err(format!(
+            "the backup has no snapshot '{id:.64}' of {:.128}: `meros backup snapshots` lists them",
+            wish.volume
+        )),
         (_, Some(_)) if id != "latest" => Err(format!("several snapshots begin with '{id}'")),
         (Some(snapshot), _) => Ok(snapshot),
     }

@@ -52,7 +52,9 @@ fn time_after(
     let next = parser.parse(cron).and_then(|it| it.find_next_occurrence(&start, false));
     next.map(|it| Timestamp::from_millis(it.timestamp().as_millisecond().cast_unsigned())).map_err(
         |error| {
-            let why = error.to_string();
+            let why = error
+                .to_string()
+                .replace("CronScheduler time search limit exceeded", "that time never comes");
             format!("cron: {}; an example is 30 2 * * MON-FRI", why.trim_end_matches('.'))
         },
     )
