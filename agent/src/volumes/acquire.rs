@@ -10,9 +10,9 @@ use meros_volume_link::{Claim, Claimed, Created};
 use meros_volumes::{Reference, Storage};
 use tokio_util::sync::CancellationToken;
 
-use super::drivers::{Creation, Opened, Scope};
+use super::drivers::{Creation, Scope};
 use super::folder::{Mount, Name, Record};
-use super::state::{Slot, Volumes};
+use super::state::{Opened, Slot, Volumes};
 use crate::containerizer::{LaunchSpec, lock};
 
 /// One of a container's volumes.

@@ -8,7 +8,7 @@ use meros_proto::containers::RuntimeKind;
 use meros_volumes::Reference;
 
 use super::acquire::granted_namespace;
-use super::archives::Purpose;
+use super::own_use::Purpose;
 use super::state::Volumes;
 
 impl Volumes {

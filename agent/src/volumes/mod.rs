@@ -2,7 +2,7 @@
 //!
 //! A container [`acquire`]s its volumes: they are claimed at the [`leader`], and one of the [`drivers`] makes each a
 //! path of the host. [`upkeep`] gives back what no container has, and deletes what was removed. What the agent has to
-//! remember is in its [`folder`]. Exports and imports ([`archives`]) claim a volume as a container does, and
+//! remember is in its [`folder`]. [`archives`], [`backups`] and an [`adoption`] claim a volume for its [`own_use`], and
 //! [`moves`] copy it without a claim.
 //!
 //! Invariants: a volume is mounted only under a claim, and a claim is released only after the unmount. Data is deleted
@@ -16,12 +16,12 @@ mod drivers;
 mod folder;
 mod leader;
 mod moves;
+mod own_use;
 mod state;
 mod upkeep;
 
 pub(crate) use acquire::granted_namespace;
 pub(crate) use archives::Way;
-pub(crate) use drivers::Drivers;
 pub(crate) use folder::{Mount, kept_in};
 pub(crate) use moves::{MOVE_MEDIA_TYPE, TICKET_HEADER};
-pub(crate) use state::Volumes;
+pub(crate) use state::{Drivers, Volumes};

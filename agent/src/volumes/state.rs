@@ -9,10 +9,10 @@ use meros_images::Seed;
 use meros_proto::ids::ContainerId;
 use tokio::sync::{Notify, OwnedMutexGuard, SetOnce};
 
-use super::drivers::{Drivers, Opened};
 use super::folder::{Folder, Mount, Name, Record};
 use super::leader::{Leader, Session};
 use crate::containerizer::lock;
+use crate::runtimes::Runtimes;
 
 #[derive(Debug)]
 pub(crate) struct Volumes {
@@ -49,6 +49,31 @@ pub(super) struct Slot {
     pub(super) mounted: Option<Record>,
     /// That mount, if a container has had it since it was made.
     pub(super) opened: Option<Opened>,
+}
+
+/// A volume as a path of the host.
+#[derive(Debug, Clone)]
+pub(super) struct Opened {
+    pub(super) path: PathBuf,
+    /// The path appears with its [`Seed`](meros_images::Seed).
+    pub(super) is_new: bool,
+    /// The volume's author has chosen the path.
+    pub(super) is_host_path: bool,
+}
+
+impl Opened {
+    pub(super) fn at(path: PathBuf) -> Self {
+        Self { path, is_new: false, is_host_path: false }
+    }
+}
+
+/// What drivers need of the agent.
+#[derive(Debug)]
+pub(crate) struct Drivers {
+    pub(crate) runtimes: Runtimes,
+    /// Instead of Docker's directories of plugins.
+    pub(crate) plugins_dir: Option<PathBuf>,
+    pub(crate) csi: meros_csi::Drivers,
 }
 
 impl Volumes {

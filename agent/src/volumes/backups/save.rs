@@ -9,9 +9,9 @@ use meros_volumes::Reference;
 use tokio_util::sync::CancellationToken;
 
 use super::commands::{Command, Exec, Tasks};
-use crate::volumes::archives::Purpose;
 use crate::volumes::folder::Name;
 use crate::volumes::granted_namespace;
+use crate::volumes::own_use::Purpose;
 use crate::volumes::state::Volumes;
 
 /// restic opens files by their paths. A task could replace a folder by a link meanwhile, and so get the host's files

@@ -6,15 +6,14 @@ mod host_path;
 mod nfs;
 mod plugin;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use meros_volumes::Storage;
 
 use super::folder::Record;
-use super::state::Volumes;
-use crate::runtimes::Runtimes;
+use super::state::{Drivers, Opened, Volumes};
 
 /// How long a mount or a plugin's answer may take.
 const STEP_WAIT_MAX: Duration = Duration::from_secs(60);
@@ -71,31 +70,6 @@ pub(super) struct Creation {
 pub(super) enum Scope {
     Host,
     Global,
-}
-
-/// A volume as a path of the host.
-#[derive(Debug, Clone)]
-pub(super) struct Opened {
-    pub(super) path: PathBuf,
-    /// The path appears with its [`Seed`](meros_images::Seed).
-    pub(super) is_new: bool,
-    /// The volume's author has chosen the path.
-    pub(super) is_host_path: bool,
-}
-
-impl Opened {
-    pub(super) fn at(path: PathBuf) -> Self {
-        Self { path, is_new: false, is_host_path: false }
-    }
-}
-
-/// What drivers need of the agent.
-#[derive(Debug)]
-pub(crate) struct Drivers {
-    pub(crate) runtimes: Runtimes,
-    /// Instead of Docker's directories of plugins.
-    pub(crate) plugins_dir: Option<PathBuf>,
-    pub(crate) csi: meros_csi::Drivers,
 }
 
 impl Drivers {
