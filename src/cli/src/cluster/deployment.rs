@@ -79,12 +79,18 @@ impl Follower {
     /// Returns false if it waits for approval instead.
     pub async fn follow(&mut self, marathon: &Api, id: &str) -> Result<bool, Failure> {
         let (mut step, mut next_look) = (0, Instant::now() + LOOK_INTERVAL);
+        let mut has_ended = false;
         loop {
             let Some(event) = self.next_event(marathon, next_look).await? else {
                 let running: Value = outlast(async || marathon.get(RUNNING).await).await?;
                 let Some(deployment) = items(&running).find(|deployment| deployment["id"] == id)
                 else {
-                    break;
+                    // The event that says how it has ended may still be unread.
+                    if std::mem::replace(&mut has_ended, true) {
+                        break;
+                    }
+                    next_look = Instant::now() + LOOK_INTERVAL;
+                    continue;
                 };
                 if self.is_paused(deployment)? {
                     return Ok(false);
