@@ -12,6 +12,7 @@ use super::moves::{self, Begun};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents, State};
+use crate::cluster::tasks::{Tasks, app_of};
 use crate::commands::agent::naming;
 use crate::commands::objects::Objects;
 use crate::failure::Failure;
@@ -56,7 +57,13 @@ impl Evacuation {
         }
         let mut others = active_agents(&cluster.master).await?;
         groups.sort_by(|one, other| other.needs().1.total_cmp(&one.needs().1));
-        let (mut placed, mut targets) = (BTreeSet::new(), Vec::new());
+        let tasks = Tasks::of(&Api::master(&cluster.master))
+            .await?
+            .tasks
+            .into_iter()
+            .filter(|it| !it.has_ended());
+        let apps = tasks.filter_map(|it| Some((app_of(&it.id)?, it.slave_id)));
+        let (mut placed, mut targets) = (BTreeSet::from_iter(apps), Vec::new());
         for group in &groups {
             let own = volumes.iter().find(|it| {
                 it.key.namespace == group.namespace && group.names.contains(&it.key.name)
@@ -135,14 +142,15 @@ async fn await_arrivals(master: &str, agent: &str) -> Result<(), Failure> {
 
 /// Chooses the agent with the most free memory, and counts the group's instances there. Instances of one app are kept
 /// apart if possible. Groups without instances end up together, since a job may need several of them.
-fn place<'a>(
-    group: &'a Group,
+fn place(
+    group: &Group,
     earlier: Option<&str>,
     agents: &mut [Agent],
-    placed: &mut BTreeSet<(usize, &'a str)>,
+    placed: &mut BTreeSet<(String, String)>,
 ) -> Result<usize, Failure> {
-    let rank = |(at, agent): &(usize, &Agent)| {
-        let is_apart = group.users.iter().all(|it| !placed.contains(&(*at, it.app_id.as_str())));
+    let rank = |(_, agent): &(usize, &Agent)| {
+        let is_apart =
+            group.users.iter().all(|it| !placed.contains(&(it.app_id.clone(), agent.id.clone())));
         (
             earlier == Some(&agent.id),
             is_apart,
@@ -162,6 +170,6 @@ fn place<'a>(
     };
     let ((cpus, mem), used) = (group.needs(), &mut agents[at].used_resources);
     (used.cpus, used.mem) = (used.cpus + cpus, used.mem + mem);
-    placed.extend(group.users.iter().map(|it| (at, it.app_id.as_str())));
+    placed.extend(group.users.iter().map(|it| (it.app_id.clone(), agents[at].id.clone())));
     Ok(at)
 }
