@@ -93,6 +93,8 @@ labels! {
 
     /// Of a task in a named network: the id of its app, pod or job, by which rules select it.
     APP = "MEROS_APP", [];
+    /// Of a task: the next one with this value gets the `VOLUME`s of its image. Of a status: the agent keeps some.
+    IMAGE_VOLUMES = "MEROS_IMAGE_VOLUMES", [];
     /// Of NetworkInfo: the network is, or has to be, one of the cluster's. Only its members reach the address.
     CLUSTER_NETWORK = "MEROS_CLUSTER_NETWORK", [];
     /// Of DiscoveryInfo: the task isn't ready until its framework says so.

@@ -1,10 +1,10 @@
 //! Tells a framework that a task's successor should run on this agent, which keeps the volumes of its image.
 
+use meros_proto::labels::IMAGE_VOLUMES;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
 use crate::status::Status;
-use crate::task::IMAGE_VOLUMES;
 use crate::task::Task;
 
 impl Task {

@@ -48,8 +48,6 @@ impl fmt::Display for TaskKey {
 
 /// Followed by a plugin's name: the label with which a task asks for that plugin's steps.
 pub const PLUGIN_LABEL: &str = "meros.plugin.";
-/// The label under which the `VOLUME`s of a task's image are kept for its successor.
-pub const IMAGE_VOLUMES: &str = "MEROS_IMAGE_VOLUMES";
 
 /// What the agent has to know of a framework to run its tasks.
 #[derive(Debug, Clone, PartialEq)]

@@ -12,10 +12,10 @@ use std::time::Duration;
 use std::{fs, io};
 
 use meros_agent_core::effect::Launch;
-use meros_agent_core::task::IMAGE_VOLUMES;
 use meros_images::{Digest, VolumeFolder, tree};
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
+use meros_proto::labels::IMAGE_VOLUMES;
 use meros_proto::v1;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use meros_proto::ids::{AgentId, IdError, TaskId};
+use meros_proto::labels::IMAGE_VOLUMES;
 use meros_proto::time::Timestamp;
 use meros_proto::v1;
 use meros_proto::v1::TaskState;
@@ -111,7 +112,7 @@ impl TaskUpdate {
                 .labels
                 .iter()
                 .flat_map(|it| &it.labels)
-                .any(|it| it.key() == "MEROS_IMAGE_VOLUMES"),
+                .any(|it| it.key() == IMAGE_VOLUMES),
         })
     }
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meros_proto::ids::AgentId;
+use meros_proto::labels::IMAGE_VOLUMES;
 use meros_proto::time::Now;
 use meros_proto::v1;
 
@@ -18,7 +19,6 @@ use crate::path_id::PathId;
 use crate::state::Marathon;
 use crate::timers::Timer;
 
-const IMAGE_VOLUMES: &str = "MEROS_IMAGE_VOLUMES";
 /// How long an instance waits for its home after its back-off.
 const HOME_WAIT_MAX: Duration = Duration::from_secs(60);
 /// After so many tasks in a row that could not start there, any agent will do.
