@@ -1,10 +1,12 @@
 //! What each kind does when one of its objects is put or removed, one file each.
 
 mod backup;
+mod domain;
 mod identity_provider;
 mod keyring;
 mod namespace;
 mod network;
+mod route;
 mod secret;
 mod secret_claim;
 mod token;
@@ -93,6 +95,8 @@ pub(super) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Cont
         Box::new(network::Rules),
         Box::new(network::Pools(Arc::clone(secrets))),
         Box::new(network::Hosts),
+        Box::new(domain::Domains),
+        Box::new(route::Routes),
         Box::new(token::Tokens),
         Box::new(user_group::UserGroups),
         Box::new(identity_provider::IdentityProviders(Arc::clone(secrets))),

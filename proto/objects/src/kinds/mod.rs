@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod backup_destination;
+pub mod domain;
 pub mod identity_provider;
 pub mod keyring;
 pub mod namespace;
@@ -9,6 +10,7 @@ pub mod network;
 pub mod network_host;
 pub mod network_pool;
 pub mod network_rule;
+pub mod route;
 pub mod secret;
 pub mod secret_claim;
 pub mod token;
@@ -24,6 +26,7 @@ pub const ALL: &[Kind] = &[
     backup::Backup::KIND,
     backup::ClusterBackup::KIND,
     backup_destination::Destination::KIND,
+    domain::Domain::KIND,
     identity_provider::IdentityProvider::KIND,
     keyring::Keyring::KIND,
     namespace::Namespace::KIND,
@@ -31,6 +34,7 @@ pub const ALL: &[Kind] = &[
     network_host::NetworkHost::KIND,
     network_pool::NetworkPool::KIND,
     network_rule::NetworkRule::KIND,
+    route::Route::KIND,
     token::Token::KIND,
     user_group::UserGroup::KIND,
     secret::Config::KIND,
